@@ -10,8 +10,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/cli"
 	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -76,13 +76,13 @@ func run(ctx context.Context, args []string) int {
 	case "local":
 		return local.HolderMain(ctx, log)
 	case "agent":
-		return hosts.AgentMain(ctx, args[1:], os.Stdin, os.Stdout, cli.BuildVersion().String())
+		return hosts.AgentMain(ctx, args[1:], os.Stdin, os.Stdout, version.Build().String())
 	case "host":
 		return local.HostMain(ctx, log)
 	case "node":
 		return local.NodeMain(ctx, log)
 	case "version", "--version":
-		fmt.Println(cli.BuildVersion())
+		fmt.Println(version.Build())
 		return 0
 	case "help", "--help", "-h":
 		fmt.Print(usage)

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cli"
+	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/mpirun"
 )
 
@@ -21,6 +21,6 @@ func run() int {
 		fmt.Fprintf(os.Stderr, "mpirun: %v\n", err)
 		return apierror.ExitCode(err)
 	}
-	p.Version = cli.BuildVersion().String()
+	p.Version = version.Build().String()
 	return mpirun.Main(context.Background(), p, os.Args[1:])
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 )
 
@@ -117,11 +118,11 @@ func TestShowHealth(t *testing.T) {
 }
 
 func TestVersionString(t *testing.T) {
-	v := Version{Version: "v1", Revision: "abc", Go: "go1.26"}
+	v := version.Version{Version: "v1", Revision: "abc", Go: "go1.26"}
 	if got := v.String(); got != "lampause v1 (abc) go1.26" {
 		t.Error(got)
 	}
-	if BuildVersion().Go == "" {
+	if version.Build().Go == "" {
 		t.Error("the build says nothing of its Go version")
 	}
 }

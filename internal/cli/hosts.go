@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
@@ -36,7 +37,7 @@ func (h *hostFlags) given() bool { return h.file != "" || h.list != "" }
 // hostOptions turns the flags into options of package hosts.
 func (a *App) hostOptions(h hostFlags) (hosts.Options, error) {
 	o := hosts.Options{
-		Launcher: strings.Fields(h.launcher), Ship: h.ship, Version: BuildVersion().String(),
+		Launcher: strings.Fields(h.launcher), Ship: h.ship, Version: version.Build().String(),
 		RuntimeDir: a.Env.Get("LAM_RUNTIME_DIR"), StateDir: a.Env.Get("LAM_STATE_DIR"),
 		Say: func(line string) { a.note("%s", line) },
 	}

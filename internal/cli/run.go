@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -25,7 +26,7 @@ func (a *App) process(name string) (p mpirun.Process, release func(), err error)
 		return p, nil, err
 	}
 	p.Stdin, p.Stdout, p.Stderr = a.Stdin, a.Stdout, a.Stderr
-	p.Version = BuildVersion().String()
+	p.Version = version.Build().String()
 	if p.Dirs, err = a.Dirs(); err != nil {
 		release()
 		return p, nil, err

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -144,7 +145,7 @@ func (a *App) steps(s spread) (hosts.Options, error) {
 		return filepath.Join(otherwise, name)
 	}
 	o := hosts.Options{
-		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: BuildVersion().String(), Wait: local.DefaultWait,
+		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
 		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
 		Say: func(string) {}, // the script's output is the program's
 		// A step has all that the job has on its host, unless it asks for less, as by these variables.

@@ -2,52 +2,11 @@ package cli
 
 import (
 	"fmt"
-	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/internal/version"
 )
-
-// Version describes the build.
-type Version struct {
-	Version  string `json:"version"`
-	Revision string `json:"revision,omitempty"` // commit, "+dirty" when the tree was changed
-	Go       string `json:"go"`
-}
-
-// BuildVersion reads what the Go tool recorded in the program.
-func BuildVersion() Version {
-	v := Version{Version: "devel"}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return v
-	}
-	v.Go = info.GoVersion
-	if info.Main.Version != "" && info.Main.Version != "(devel)" {
-		v.Version = info.Main.Version
-	}
-	dirty := false
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			v.Revision = s.Value[:min(12, len(s.Value))]
-		case "vcs.modified":
-			dirty = s.Value == "true"
-		}
-	}
-	if dirty && v.Revision != "" {
-		v.Revision += "+dirty"
-	}
-	return v
-}
-
-// String is the line that `lam version` and `lamd version` print.
-func (v Version) String() string {
-	s := "lampause " + v.Version
-	if v.Revision != "" {
-		s += " (" + v.Revision + ")"
-	}
-	return s + " " + v.Go
-}
 
 func newVersion(a *App) *cobra.Command {
 	return &cobra.Command{
@@ -55,7 +14,7 @@ func newVersion(a *App) *cobra.Command {
 		Short: "Print the version",
 		Args:  exactly(),
 		RunE: func(*cobra.Command, []string) error {
-			v := BuildVersion()
+			v := version.Build()
 			if a.Format == formatJSON {
 				return a.emitJSON(v)
 			}

@@ -1,0 +1,47 @@
+// Package version tells which build of lampause a program is. It stands alone, so that
+// lamd and mpirun need not link the whole command line of lam for it.
+package version
+
+import "runtime/debug"
+
+// Version describes the build.
+type Version struct {
+	Version  string `json:"version"`
+	Revision string `json:"revision,omitempty"` // commit, "+dirty" when the tree was changed
+	Go       string `json:"go"`
+}
+
+// Build reads what the Go tool recorded in the program.
+func Build() Version {
+	v := Version{Version: "devel"}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return v
+	}
+	v.Go = info.GoVersion
+	if info.Main.Version != "" && info.Main.Version != "(devel)" {
+		v.Version = info.Main.Version
+	}
+	dirty := false
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			v.Revision = s.Value[:min(12, len(s.Value))]
+		case "vcs.modified":
+			dirty = s.Value == "true"
+		}
+	}
+	if dirty && v.Revision != "" {
+		v.Revision += "+dirty"
+	}
+	return v
+}
+
+// String is the line that `lam version` and `lamd version` print.
+func (v Version) String() string {
+	s := "lampause " + v.Version
+	if v.Revision != "" {
+		s += " (" + v.Revision + ")"
+	}
+	return s + " " + v.Go
+}
