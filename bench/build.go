@@ -10,8 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-
-	"github.com/lampause/lampause/internal/mpich"
 )
 
 //go:embed nas/*.c nas/*.h mpi/*.c mpi/*.sh
@@ -38,15 +36,15 @@ const Trips = "trips"
 //
 // Expected errors: mpich.ErrMissing; an unknown program; what the compiler said.
 func Build(ctx context.Context, dir string, programs ...string) error {
-	mpicc, err := mpich.Compiler(ctx)
-	if err != nil {
-		return fmt.Errorf("bench: build: %w; on Debian or Ubuntu: %s", err, mpich.Install)
-	}
-	return build(ctx, mpicc, dir, programs...)
+	return MPICH().Build(ctx, dir, programs...)
 }
 
-// build is Build with the compiler of any MPI.
-func build(ctx context.Context, mpicc, dir string, programs ...string) error {
+// Build is the function Build with the compiler of l.
+func (l Library) Build(ctx context.Context, dir string, programs ...string) error {
+	mpicc, err := l.compiler(ctx)
+	if err != nil {
+		return fmt.Errorf("bench: build: %w; on Debian or Ubuntu: %s", err, l.install)
+	}
 	src, err := os.MkdirTemp(dir, ".src-")
 	if err != nil {
 		return fmt.Errorf("bench: build: %w", err)

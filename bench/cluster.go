@@ -19,11 +19,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Cluster is a local cluster in a private directory, driven through the lam
-// command. Its methods are safe for concurrent use.
+// Cluster is a cluster that is driven through the lam command: a local one in a private
+// directory, or the user's. Its methods are safe for concurrent use.
 type Cluster struct {
 	lam    string   // the lam program
-	dir    string   // holds runtime and state directories
+	dir    string   // holds runtime and state directories; empty: the environment names them
 	boot   []string // arguments of lam boot
 	client *control.Client
 }
@@ -64,11 +64,18 @@ func Boot(ctx context.Context, o BootOptions) (*Cluster, error) {
 	return c, c.Boot(ctx)
 }
 
+// Booted is the cluster that the user has booted and that client speaks to. It is not
+// for Boot and Halt.
+func Booted(lam string, client *control.Client) *Cluster { return &Cluster{lam: lam, client: client} }
+
 func (c *Cluster) runtime() string { return filepath.Join(c.dir, "r") }
 func (c *Cluster) state() string   { return filepath.Join(c.dir, "s") }
 
 // Env is the environment in which commands reach the cluster.
 func (c *Cluster) Env() []string {
+	if c.dir == "" {
+		return os.Environ()
+	}
 	env := make([]string, 0, len(os.Environ())+2)
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "LAM_") {
@@ -141,32 +148,19 @@ type Run struct {
 	err   error
 }
 
-// Outcome is how a run ended.
-type Outcome struct {
-	Stdout  string
-	Stderr  string
-	Code    int
-	Elapsed time.Duration // from the start of the launcher to its end
-}
-
-// Seconds returns what the program itself measured: its line "# time X s".
-func (o Outcome) Seconds() (float64, bool) {
-	for line := range strings.Lines(o.Stdout) {
-		f := strings.Fields(line)
-		if len(f) == 4 && f[0] == "#" && f[1] == "time" && f[3] == "s" {
-			v, err := strconv.ParseFloat(f[2], 64)
-			return v, err == nil
-		}
-	}
-	return 0, false
-}
-
 // Start runs `lam run ARGS`. each, unless nil, gets every line of stdout as it
 // comes, without its end.
 //
 // Expected errors: those of starting a process.
 func (c *Cluster) Start(ctx context.Context, each func(line string), args ...string) (*Run, error) {
 	return start(command(ctx, c.Env(), c.lam, append([]string{"run", "-v", "--stdin", "none"}, args...)...), each)
+}
+
+// Attach runs `lam attach`, which prints what a restarted job prints.
+//
+// Expected errors: those of starting a process.
+func (c *Cluster) Attach(ctx context.Context, id job.ID) (*Run, error) {
+	return start(command(ctx, c.Env(), c.lam, "attach", id.String()), nil)
 }
 
 // command prepares a launcher. When ctx ends it is asked to end its ranks.
@@ -208,6 +202,9 @@ func (r *Run) Job(ctx context.Context) (job.ID, error) {
 		return 0, fmt.Errorf("bench: number of the job: %w", context.Cause(ctx))
 	}
 }
+
+// Ended is closed when the launcher has ended.
+func (r *Run) Ended() <-chan struct{} { return r.ended }
 
 // Wait returns how the run ended. A program's exit code is no error.
 //

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
@@ -111,7 +110,7 @@ func (s *Suite) stall(ctx context.Context) error {
 		return err
 	}
 	for range s.Rounds * 2 {
-		if _, err := s.checkpoint(ctx, id); err != nil {
+		if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
 			return err
 		}
 	}
@@ -129,23 +128,6 @@ func (s *Suite) stall(ctx context.Context) error {
 	}
 	s.result.Stall = &Stall{MB: s.MB, Parts: summarizeAll(values)}
 	return nil
-}
-
-// retryAfter is the pause before a refused checkpoint is tried again.
-const retryAfter = 250 * time.Millisecond
-
-// checkpoint takes a checkpoint. It tries repeatedly, since a job may not be ready
-// for one right after its start.
-func (s *Suite) checkpoint(ctx context.Context, id job.ID) (control.Checkpointed, error) {
-	for attempt := 0; ; attempt++ {
-		done, err := s.cluster.client.Checkpoint(ctx, id)
-		if err == nil || attempt == 20 {
-			return done, err
-		}
-		if err := pause(ctx, retryAfter); err != nil {
-			return done, err
-		}
-	}
 }
 
 func summarizeAll(values map[string][]float64) map[string]Sample {
@@ -193,7 +175,7 @@ func (s *Suite) recovery(ctx context.Context) error {
 // loseOne takes a checkpoint, fails the node of one rank, waits for the
 // recovery and boots the node again, which becomes the next spare.
 func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) error {
-	if _, err := s.checkpoint(ctx, id); err != nil {
+	if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
 		return err
 	}
 	d, err := s.cluster.client.Job(ctx, id)
@@ -208,14 +190,8 @@ func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) error {
 	if err := s.cluster.Fail(ctx, lost); err != nil {
 		return err
 	}
-	e, err := s.cluster.AwaitEvent(ctx, after, func(e control.Event) bool {
-		return e.Job == id && (e.Event == "recovery.done" || e.Event == "job.ended")
-	})
-	if err != nil {
-		return err
-	}
-	if e.Event == "job.ended" {
-		return fmt.Errorf("the job ended when %s was lost: %v", lost, e.Data["reason"])
+	if err := s.cluster.AwaitRecovery(ctx, id, after); err != nil {
+		return fmt.Errorf("%s was lost: %w", lost, err)
 	}
 	return s.cluster.Revive(ctx, lost)
 }
@@ -264,7 +240,7 @@ func (s *Suite) restart(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, err := s.checkpoint(ctx, id); err != nil {
+		if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
 			kill()
 			return err
 		}

@@ -41,7 +41,7 @@ func (s *Suite) launch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		ours, theirs = append(ours, millis(o.Elapsed)), append(theirs, millis(h.Elapsed))
+		ours, theirs = append(ours, Millis(o.Elapsed)), append(theirs, Millis(h.Elapsed))
 	}
 	s.result.Launch = &Launch{LamMS: Summarize(ours), LoopMS: Summarize(theirs)}
 	return nil
@@ -57,12 +57,8 @@ func (s *Suite) compareAll(ctx context.Context, near bool) error {
 		return errors.New("needs two cores")
 	}
 	for _, l := range libraries() {
-		mpicc, err := l.compiler(ctx)
-		if err != nil {
-			return err
-		}
 		programs := append([]string{Trips}, s.Kernels...)
-		if err := build(ctx, mpicc, s.dir, programs...); err != nil {
+		if err := l.Build(ctx, s.dir, programs...); err != nil {
 			return err
 		}
 		ways, where := s.far(l), "ranks on nodes of their own"
@@ -72,10 +68,10 @@ func (s *Suite) compareAll(ctx context.Context, near bool) error {
 		for _, program := range programs {
 			found, err := s.compare(ctx, ways, program)
 			if err != nil {
-				return fmt.Errorf("%s: %w", l.name, err)
+				return fmt.Errorf("%s: %w", l.Name, err)
 			}
 			for _, c := range found {
-				c.What, c.Near = fmt.Sprintf("%s, %s, %s", c.What, l.name, where), near
+				c.What, c.Near = fmt.Sprintf("%s, %s, %s", c.What, l.Name, where), near
 				s.result.Compared = append(s.result.Compared, c)
 			}
 		}

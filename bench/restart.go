@@ -20,6 +20,41 @@ func PauseMS(bill map[string]float64) float64 {
 	return bill["stop"] + max(bill["rollback"], bill["restore"]) + bill["rewire"] + bill["refill"]
 }
 
+// retryAfter is the pause before a refused checkpoint is tried again.
+const retryAfter = 250 * time.Millisecond
+
+// Checkpoint takes a checkpoint. It tries repeatedly while the job runs, since that may not
+// be ready for one right after its start.
+//
+// Expected errors: *apierror.Error; the context's.
+func (c *Cluster) Checkpoint(ctx context.Context, id job.ID) (control.Checkpointed, error) {
+	for attempt := 0; ; attempt++ {
+		done, err := c.client.Checkpoint(ctx, id)
+		if err == nil || attempt == 20 {
+			return done, err
+		}
+		if d, unknown := c.client.Job(ctx, id); unknown == nil && d.State.Final() {
+			return done, err
+		}
+		if err := pause(ctx, retryAfter); err != nil {
+			return done, err
+		}
+	}
+}
+
+// AwaitRecovery waits for the end of the first recovery of a job after event number after.
+//
+// Expected errors: the job ended instead; those of AwaitEvent.
+func (c *Cluster) AwaitRecovery(ctx context.Context, id job.ID, after uint64) error {
+	e, err := c.AwaitEvent(ctx, after, func(e control.Event) bool {
+		return e.Job == id && (e.Event == "recovery.done" || e.Event == "job.ended")
+	})
+	if err == nil && e.Event == "job.ended" {
+		err = fmt.Errorf("bench: job %v ended without a recovery: %v", id, e.Data["reason"])
+	}
+	return err
+}
+
 // RestartTimes are the parts of a whole-job restart.
 type RestartTimes struct {
 	RebootMS  float64 `json:"reboot_ms"`  // lam halt and lam boot
@@ -33,28 +68,44 @@ type RestartTimes struct {
 // Expected errors: those of the commands; the job did not come back.
 func (c *Cluster) MeasureRestart(ctx context.Context, id job.ID, r *Run) (RestartTimes, error) {
 	var t RestartTimes
-	if err := c.client.Do(ctx, id, control.Vacate); err != nil {
-		return t, fmt.Errorf("bench: vacate job %v: %w", id, err)
-	}
-	if _, err := r.Wait(); err != nil {
+	err := c.Vacate(ctx, id, r)
+	if err != nil {
 		return t, err
 	}
 	began := time.Now()
-	if err := c.Halt(ctx); err != nil {
+	if err := c.Reboot(ctx); err != nil {
 		return t, err
 	}
-	if err := c.Boot(ctx); err != nil {
-		return t, err
-	}
-	t.RebootMS = millis(time.Since(began))
-	var err error
-	t.RestartMS, err = c.restart(ctx, id)
+	t.RebootMS = Millis(time.Since(began))
+	t.RestartMS, err = c.Restart(ctx, id)
 	return t, err
 }
 
-// restart orders a restart and returns after how many milliseconds the job
-// runs.
-func (c *Cluster) restart(ctx context.Context, id job.ID) (float64, error) {
+// Vacate checkpoints and ends a job, and waits for the end of r, its run.
+//
+// Expected errors: *apierror.Error; those of Run.Wait.
+func (c *Cluster) Vacate(ctx context.Context, id job.ID, r *Run) error {
+	if err := c.client.Do(ctx, id, control.Vacate); err != nil {
+		return fmt.Errorf("bench: vacate job %v: %w", id, err)
+	}
+	_, err := r.Wait()
+	return err
+}
+
+// Reboot ends the daemons and starts new ones, which find the images.
+//
+// Expected errors: those of Halt and Boot.
+func (c *Cluster) Reboot(ctx context.Context) error {
+	if err := c.Halt(ctx); err != nil {
+		return err
+	}
+	return c.Boot(ctx)
+}
+
+// Restart starts a job from its images and returns after how many milliseconds it runs.
+//
+// Expected errors: *apierror.Error; the job did not come back.
+func (c *Cluster) Restart(ctx context.Context, id job.ID) (float64, error) {
 	began := time.Now()
 	if _, err := c.client.Restart(ctx, id, 0, ""); err != nil {
 		return 0, fmt.Errorf("bench: restart job %v: %w", id, err)
@@ -62,7 +113,8 @@ func (c *Cluster) restart(ctx context.Context, id job.ID) (float64, error) {
 	if _, err := c.AwaitState(ctx, id, job.Running); err != nil {
 		return 0, err
 	}
-	return millis(time.Since(began)), nil
+	return Millis(time.Since(began)), nil
 }
 
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+// Millis is d in milliseconds.
+func Millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

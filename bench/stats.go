@@ -3,6 +3,9 @@ package bench
 import (
 	"math"
 	"slices"
+
+	"gonum.org/v1/gonum/stat"
+	"gonum.org/v1/gonum/stat/distuv"
 )
 
 // Sample sums up repeated measurements of one thing. All figures are in the
@@ -47,4 +50,53 @@ func Ratios(a, b []float64) []float64 {
 		}
 	}
 	return out
+}
+
+// Add appends a measurement.
+func (s *Sample) Add(v float64) { *s = Summarize(append(s.Values, v)) }
+
+// Line is y = Intercept + Slope x. R2 is the share of the variance of y that it explains.
+type Line struct {
+	Slope     float64 `json:"slope"`
+	Intercept float64 `json:"intercept"`
+	R2        float64 `json:"r2"`
+}
+
+// Fit returns the line of least squares through points. Where all xs are the same it is level.
+func Fit(xs, ys []float64) Line {
+	if len(xs) == 0 {
+		return Line{}
+	}
+	if slices.Min(xs) == slices.Max(xs) || slices.Min(ys) == slices.Max(ys) {
+		return Line{Intercept: stat.Mean(ys, nil)}
+	}
+	intercept, slope := stat.LinearRegression(xs, ys, nil, false)
+	return Line{Slope: slope, Intercept: intercept, R2: stat.RSquared(xs, ys, nil, intercept, slope)}
+}
+
+// Margin is half the width of the 95 % confidence interval of the mean, by Student's t;
+// infinite for fewer than two values.
+func (s Sample) Margin() float64 {
+	if s.N < 2 {
+		return math.Inf(1)
+	}
+	t := distuv.StudentsT{Sigma: 1, Nu: float64(s.N - 1)}
+	return t.Quantile(0.975) * stat.StdErr(stat.StdDev(s.Values, nil), float64(s.N))
+}
+
+// Mean is the mean of the values, of which there are some.
+func (s Sample) Mean() float64 { return stat.Mean(s.Values, nil) }
+
+// Chance is how likely noise alone sets the means of two samples as far apart as they are:
+// the two-sided p-value of Welch's t-test. It is 1 where one has fewer than two values.
+func Chance(a, b Sample) float64 {
+	if a.N < 2 || b.N < 2 || a.Mean() == b.Mean() {
+		return 1
+	}
+	va, vb := stat.Variance(a.Values, nil)/float64(a.N), stat.Variance(b.Values, nil)/float64(b.N)
+	if va+vb == 0 {
+		return 0
+	}
+	t := distuv.StudentsT{Sigma: 1, Nu: (va + vb) * (va + vb) / (va*va/float64(a.N-1) + vb*vb/float64(b.N-1))}
+	return 2 * t.Survival(math.Abs(a.Mean()-b.Mean())/math.Sqrt(va+vb))
 }

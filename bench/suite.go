@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,9 +17,6 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
-
-// ErrTooFewCores refuses a measurement in which ranks would share cores.
-var ErrTooFewCores = errors.New("more ranks than cores: MPI polls busily, and the figures would mean nothing")
 
 // Suite measures lampause on this machine. Fields are read by Run only.
 type Suite struct {
@@ -44,9 +40,6 @@ const DefaultKernels = "cg.A cg.B mg.A ep.A"
 // AllParts names the parts of a Suite, in the order in which they run.
 const AllParts = "launch near far overhead stall recovery restart"
 
-// quietLoad is the load average above which others disturb the measurement.
-const quietLoad = 0.5
-
 // Result is what a Suite measured. Absent parts were not asked for.
 type Result struct {
 	Machine  Machine      `json:"machine"`
@@ -57,19 +50,6 @@ type Result struct {
 	Stall    *Stall       `json:"stall,omitempty"`
 	Recovery *Recovery    `json:"recovery,omitempty"`
 	Restart  *Restart     `json:"restart,omitempty"`
-}
-
-// Machine says where the figures come from.
-type Machine struct {
-	Cores  int    `json:"cores"`
-	CPU    string `json:"cpu"`
-	Kernel string `json:"kernel"`
-	Root   bool   `json:"root"`
-	Date   string `json:"date"`
-
-	// Load is the load average of the last minute before the start; a quiet
-	// machine has nearly none.
-	Load float64 `json:"load"`
 }
 
 // Overhead compares runs with and without checkpoints, in seconds.
@@ -117,14 +97,11 @@ func (s *Suite) Run(ctx context.Context) (Result, error) {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	s.dir = dir
-	s.result = Result{Machine: thisMachine(), Ranks: s.Ranks}
-	if s.result.Machine.Load > quietLoad {
+	s.result = Result{Machine: ThisMachine(), Ranks: s.Ranks}
+	if s.result.Machine.Busy() {
 		s.Log.Warn().Float64("load", s.result.Machine.Load).Msg("the machine is not quiet; the figures will be worse than they could be")
 	}
 	if err := Build(ctx, dir, Ballast); err != nil {
-		return s.result, err
-	}
-	if err := scripts(dir); err != nil {
 		return s.result, err
 	}
 	// One node per rank and a spare: at least three, to agree on a loss.
@@ -195,26 +172,6 @@ func (s *Suite) complete() error {
 }
 
 func (s *Suite) path(program string) string { return filepath.Join(s.dir, program) }
-
-// thisMachine describes where this runs. What cannot be read stays empty.
-func thisMachine() Machine {
-	m := Machine{Cores: runtime.NumCPU(), Root: os.Geteuid() == 0, Date: time.Now().UTC().Format(time.DateOnly)}
-	if text, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
-		m.Kernel = strings.TrimSpace(string(text))
-	}
-	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(text)) {
-			if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == "model name" {
-				m.CPU = strings.TrimSpace(value)
-				break
-			}
-		}
-	}
-	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
-		_, _ = fmt.Sscanf(string(text), "%f", &m.Load)
-	}
-	return m
-}
 
 // digestEvery is how many steps a digest is printed after: often enough that
 // one is on its way at any moment of a recovery, seldom enough that printing is

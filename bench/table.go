@@ -43,12 +43,7 @@ func Write(w io.Writer, r Result, format string) error {
 
 // where says where the figures come from.
 func (r Result) where() string {
-	who := "an ordinary user"
-	if r.Machine.Root {
-		who = "root"
-	}
-	return fmt.Sprintf("%d ranks, %d cores, %s, Linux %s, as %s, %s, load %.2f at the start",
-		r.Ranks, r.Machine.Cores, r.Machine.CPU, r.Machine.Kernel, who, r.Machine.Date, r.Machine.Load)
+	return fmt.Sprintf("%d ranks, %v", r.Ranks, r.Machine)
 }
 
 func writeTable(w io.Writer, r Result) error {

@@ -2,14 +2,12 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/rs/zerolog"
 )
 
 // TestPlainNodes runs a kernel of every MPI between two network namespaces and sees
@@ -27,20 +25,19 @@ func TestPlainNodes(t *testing.T) {
 		t.Skipf("the kernel does not let this user make such namespaces: %v: %s", err, out)
 	}
 	for _, l := range libraries() {
-		t.Run(l.name, func(t *testing.T) {
-			mpicc, err := l.compiler(ctx)
-			if err != nil {
+		t.Run(l.Name, func(t *testing.T) {
+			if _, err := l.compiler(ctx); err != nil {
 				t.Skip(err)
 			}
-			s := &Suite{dir: t.TempDir(), cluster: &Cluster{dir: t.TempDir()}, Log: zerolog.New(zerolog.NewTestWriter(t))}
-			if err := errors.Join(build(ctx, mpicc, s.dir, "cg.S"), scripts(s.dir)); err != nil {
+			dir := t.TempDir()
+			if err := l.Build(ctx, dir, "cg.S"); err != nil {
 				t.Fatal(err)
 			}
-			o, err := s.runPlain(ctx, l, 2, s.path("cg.S"))
+			o, err := l.OnPlainNodes(ctx, 2, filepath.Join(dir, "cg.S"))
 			if err != nil || !strings.Contains(o.Stdout, "2 ranks") || !strings.Contains(o.Stdout, "VERIFICATION SUCCESSFUL") {
 				t.Fatalf("%v\n%s%s", err, o.Stdout, o.Stderr)
 			}
-			o, err = s.runPlain(ctx, l, 2, "cat", "/sys/class/net/eth0/address")
+			o, err = l.OnPlainNodes(ctx, 2, "cat", "/sys/class/net/eth0/address")
 			if macs := strings.Fields(o.Stdout); err != nil || len(macs) != 2 || macs[0] == macs[1] {
 				t.Errorf("%v: hardware addresses %q: want one per node", err, macs)
 			}
@@ -51,7 +48,6 @@ func TestPlainNodes(t *testing.T) {
 // TestUntilToldEndsAHang: a program that has said its last line and does not
 // end is no failure; one that says nothing is.
 func TestUntilToldEndsAHang(t *testing.T) {
-	s := &Suite{Log: zerolog.New(zerolog.NewTestWriter(t))}
 	script := func(text string) func(context.Context) *exec.Cmd {
 		return func(ctx context.Context) *exec.Cmd {
 			cmd := command(ctx, nil, "/bin/sh", "-c", text)
@@ -59,11 +55,11 @@ func TestUntilToldEndsAHang(t *testing.T) {
 			return cmd
 		}
 	}
-	o, err := s.untilTold(t.Context(), script("echo '# time 1.5 s'; exec /bin/sleep 600"))
+	o, err := untilTold(t.Context(), script("echo '# time 1.5 s'; exec /bin/sleep 600"))
 	if v, ok := o.Seconds(); err != nil || !ok || v != 1.5 {
 		t.Errorf("%+v, %v", o, err)
 	}
-	if o, err := s.untilTold(t.Context(), script("echo '# time 1.5 s'; exit 3")); err == nil {
+	if o, err := untilTold(t.Context(), script("echo '# time 1.5 s'; exit 3")); err == nil {
 		t.Errorf("%+v", o)
 	}
 }
