@@ -5,7 +5,7 @@
 MPICC ?= $(shell command -v mpicc.mpich || echo mpicc)
 CFLAGS ?= -O3 -std=gnu11 -Wall -Wextra
 OUT ?= .
-KERNELS = ep cg is mg
+KERNELS = ep cg is mg ft
 CLASSES = S W A B C
 ALL = $(foreach k,$(KERNELS),$(foreach c,$(CLASSES),$(k).$(c)))
 

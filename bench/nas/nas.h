@@ -1,4 +1,4 @@
-/* What the four NAS kernels of lampause share.
+/* What the NAS kernels of lampause share.
  *
  * The kernels follow the algorithm descriptions of the NASA reports
  * RNR-94-007 ("The NAS Parallel Benchmarks") and NAS-95-020 (NPB 2.0). The
