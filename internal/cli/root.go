@@ -52,7 +52,7 @@ func newRoot(a *App) *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(
 		newBoot(a), newHalt(a), newFail(a), newRevive(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a),
-		newWeb(a), newDoctor(a), newVersion(a), newCompletion(a),
+		newWeb(a), newBench(a), newDoctor(a), newVersion(a), newCompletion(a),
 	)
 	root.AddCommand(jobCommands(a)...)
 	root.AddCommand(proctool.Command())

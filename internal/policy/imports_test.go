@@ -53,6 +53,7 @@ func layers() []struct {
 		{"internal/logfile", nil, "a leaf"},
 		{"internal/logind", nil, "a leaf"},
 		{"internal/nearest", nil, "a leaf"},
+		{"internal/version", nil, "a leaf"},
 		{"internal/statefile", []string{"job"}, "a leaf"},
 		{"internal/trust", []string{"job", "internal/statefile"}, "who belongs to a cluster"},
 		{"internal/mpilib", nil, "a leaf"},
@@ -87,6 +88,9 @@ func TestImportDirections(t *testing.T) {
 func forbidden(from, to string) string {
 	if under(to, "cmd") {
 		return "nobody imports a command"
+	}
+	if to == "internal/cli" && !under(from, "cmd/lam") && !under(from, to) {
+		return "the command line of lam, with its page and its figures, is in no other program"
 	}
 	if rest, ok := strings.CutPrefix(from, "lamd/pod/"); ok && under(to, "lamd/pod") {
 		if part, _, _ := strings.Cut(rest, "/"); !under(to, "lamd/pod/"+part) {
@@ -147,6 +151,8 @@ func TestForbidden(t *testing.T) {
 		{"lamd", "pause", false},
 		{"pmi", "lamd", true},
 		{"lamd", "cmd/lamd", true},
+		{"cmd/lamd", "internal/cli", true},
+		{"cmd/lam", "internal/cli", false},
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
@@ -170,6 +176,8 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"github.com/klauspost/compress", []string{"image"}},
 		{"github.com/spf13/cobra", []string{"internal/cli", "cmd", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "internal/cli", "lamd"}},
+		{"gonum.org/v1/gonum", []string{"bench"}},
+		{"gonum.org/v1/plot", []string{"bench/report"}},
 		{"github.com/prometheus", []string{"lamd/metrics"}},
 	}
 	ex := except(map[string]string{})

@@ -1,0 +1,186 @@
+package eval
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/job"
+)
+
+// disturbed is the run to which everything happens: two checkpoints, the loss of a node,
+// and a restart of the whole job under new daemons. Then it has to end as if nothing had.
+// Its figures count only then.
+func (t *trial) disturbed(ctx context.Context, round int) (err error) {
+	const what = "recovery and restart"
+	j, err := t.start(ctx)
+	if err != nil {
+		return err
+	}
+	nextMB, err := t.twoCheckpoints(ctx, j)
+	if err != nil {
+		return t.cutShort(ctx, j, what, err)
+	}
+	var bill map[string]float64
+	victim := t.victim(round)
+	if victim != "" {
+		bill, err = t.lose(ctx, j, victim)
+	}
+	if err == nil {
+		err = t.site.Vacate(ctx, j.id, j.Run)
+	}
+	over := err != nil || !t.vacated(j)
+	if over {
+		err = t.cutShort(ctx, j, what, err)
+	}
+	if victim != "" {
+		err = errors.Join(err, t.revive(ctx, victim))
+	}
+	if over || err != nil {
+		return err
+	}
+	if err := t.restart(ctx, j.id); err != nil {
+		t.kill(ctx, j.id)
+		return err
+	}
+	t.NextMB.Add(nextMB)
+	t.enter(bill)
+	return nil
+}
+
+// vacated tells whether a run that has ended did so by an order, and can be restarted.
+func (t *trial) vacated(j running) bool {
+	o, _ := j.Wait() // Vacate has told its error
+	return o.Code == job.ExitCheckpoint
+}
+
+// twoCheckpoints takes them a tenth of the run apart, and returns what the second one wrote.
+func (t *trial) twoCheckpoints(ctx context.Context, j running) (mb float64, err error) {
+	if _, err := t.checkpointAt(ctx, j, t.early()); err != nil {
+		return 0, err
+	}
+	if _, err := t.checkpointAt(ctx, j, t.early()+t.timed/10); err != nil {
+		return 0, err
+	}
+	d, err := t.site.Client().Job(ctx, j.id)
+	if err != nil {
+		return 0, err
+	}
+	for _, e := range d.Epochs {
+		if e.Epoch == d.Epoch {
+			return float64(e.NewBytes) / 1e6, nil
+		}
+	}
+	return 0, fmt.Errorf("job %v has no record of epoch %d", j.id, d.Epoch)
+}
+
+// victim chooses the node that is lost, another one in each round; "" where none can be.
+func (t *trial) victim(round int) job.NodeID {
+	others := slices.DeleteFunc(slices.Clone(t.nodes), func(n string) bool { return job.NodeID(n) == t.site.here })
+	switch {
+	case t.site.fail == nil:
+		t.miss("recovery: --fail-with and --revive-with say how a host is switched off and on")
+	case !t.spare:
+		t.miss("recovery: it takes a spare, and three nodes in all")
+	case len(others) == 0:
+		t.miss("recovery: the job has no host but the one that measures")
+	default:
+		return job.NodeID(others[round%len(others)])
+	}
+	return ""
+}
+
+// lose takes a node's power away and returns the bill of the recovery.
+func (t *trial) lose(ctx context.Context, j running, victim job.NodeID) (map[string]float64, error) {
+	if err := t.site.fail(ctx, victim); err != nil {
+		return nil, err
+	}
+	if err := t.site.AwaitRecovery(ctx, j.id, 0); err != nil {
+		return nil, err
+	}
+	d, err := t.site.Client().Job(ctx, j.id)
+	if err != nil {
+		return nil, err
+	}
+	if len(d.Bills) == 0 {
+		return nil, fmt.Errorf("job %v has no recovery on record", j.id)
+	}
+	return d.Bills[0].MS, nil
+}
+
+// enter adds a bill to the case.
+func (t *trial) enter(bill map[string]float64) {
+	if bill == nil {
+		return
+	}
+	if t.Recovery == nil {
+		t.Recovery = map[string]bench.Sample{}
+	}
+	for _, phase := range strings.Fields("detect agree stop files rollback restore rewire refill fence total") {
+		t.Recovery[phase] = bench.Summarize(append(t.Recovery[phase].Values, bill[phase]))
+	}
+	t.PauseMS.Add(bench.PauseMS(bill))
+}
+
+// offError says that a node is still switched off, which the user has to hear in any case.
+type offError struct {
+	node job.NodeID
+	err  error
+}
+
+// Error implements error.
+func (e *offError) Error() string { return fmt.Sprintf("%s is still switched off: %v", e.node, e.err) }
+
+// asOff returns the offError in err, or nil.
+func asOff(err error) error {
+	if off, ok := errors.AsType[*offError](err); ok {
+		return off
+	}
+	return nil
+}
+
+// revive brings a node back, also when ctx has ended.
+func (t *trial) revive(ctx context.Context, n job.NodeID) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
+	defer cancel()
+	if err := t.site.revive(ctx, n); err != nil {
+		return &offError{n, err}
+	}
+	return nil
+}
+
+// restart has a vacated job go on to its end, under new daemons where that can be done.
+func (t *trial) restart(ctx context.Context, id job.ID) error {
+	began := time.Now()
+	if t.site.reboot == nil {
+		t.miss("new runtime: --reboot-with says how the cluster is halted and booted")
+	} else if err := t.site.reboot(ctx); err != nil {
+		return err
+	}
+	rebootMS := bench.Millis(time.Since(began))
+	restartMS, err := t.site.Restart(ctx, id)
+	if err != nil {
+		return err
+	}
+	r, err := t.site.Attach(ctx, id)
+	if err != nil {
+		return err
+	}
+	o, err := r.Wait()
+	if _, err := verified(o, err); err != nil {
+		return err
+	}
+	// NASA's programs do not mark the lines that depend on the clock.
+	if rest := bench.Digits(o.Stdout); !t.NPB && !strings.HasSuffix(t.digits, rest) {
+		return fmt.Errorf("the digits differ: undisturbed\n%s\nafter the restart\n%s", t.digits, rest)
+	}
+	t.RestartMS.Add(restartMS)
+	if t.site.reboot != nil {
+		t.RebootMS.Add(rebootMS)
+	}
+	return nil
+}

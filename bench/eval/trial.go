@@ -1,0 +1,223 @@
+package eval
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/job"
+)
+
+// trial measures one Case.
+type trial struct {
+	*Case
+	program
+	site *site
+	work string
+
+	// Of the round that is going on.
+	nodes []string // on which all its runs begin
+	spare bool     // the loss of one of them is survived
+	oneS  float64  // run time with one checkpoint; 0: not measured
+
+	// Of the last undisturbed run under lampause.
+	whole, timed time.Duration // from the start to the end; the part that the program times
+	digits       string
+
+	runs  int // that are over
+	spent time.Duration
+}
+
+// runsInRound are the three runs that are timed, and the disturbed one.
+const runsInRound = 4
+
+// round does one run of each kind. The timed ones take turns in being first; the very first
+// tells how long the program takes.
+func (t *trial) round(ctx context.Context, number int, tell func(kind string)) error {
+	if err := t.place(ctx); err != nil {
+		return err
+	}
+	type run struct {
+		kind string
+		do   func(context.Context) error
+	}
+	timed := []run{{"lampause", t.lampause}, {"own launcher", t.plain}, {"one checkpoint", t.oneCheckpoint}}
+	first := number % len(timed)
+	disturbed := run{"node loss and restart", func(ctx context.Context) error { return t.disturbed(ctx, number) }}
+	t.oneS = 0
+	for _, r := range append(append(timed[first:], timed[:first]...), disturbed) {
+		tell(r.kind)
+		began := time.Now()
+		if err := t.limited(ctx, r.do); err != nil {
+			return fmt.Errorf("%s: %w", r.kind, err)
+		}
+		t.runs, t.spent = t.runs+1, t.spent+time.Since(began)
+	}
+	if t.oneS > 0 {
+		t.CostS.Add(t.oneS - t.LamS.Values[number])
+	}
+	return nil
+}
+
+// limited ends a run that hangs, once it is known how long one takes.
+func (t *trial) limited(ctx context.Context, run func(context.Context) error) error {
+	limit := 24 * time.Hour
+	if t.whole > 0 {
+		limit = 10*t.whole + 3*commandLimit
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no end after %v", limit.Round(time.Second)))
+	defer cancel()
+	err := run(ctx)
+	if err != nil && ctx.Err() != nil {
+		return errors.Join(context.Cause(ctx), asOff(err))
+	}
+	return err
+}
+
+// place chooses the nodes of a round. A loss changes which ones are spares.
+func (t *trial) place(ctx context.Context) error {
+	free, spare, err := idle(ctx, t.site.Client())
+	if err != nil {
+		return err
+	}
+	if len(free) < t.Nodes {
+		return fmt.Errorf("%w: %d are left to compute on", ErrTooFewNodes, len(free))
+	}
+	t.nodes, t.spare = nil, spare
+	for _, n := range free[:t.Nodes] {
+		t.nodes = append(t.nodes, string(n.Node))
+	}
+	return nil
+}
+
+// verified returns the time that a program tells, if all went well with it.
+func verified(o bench.Outcome, err error) (float64, error) {
+	if _, err := bench.Good(o, err); err != nil {
+		return 0, err
+	}
+	s, told := o.Seconds()
+	if !told || !o.Verified() {
+		return 0, fmt.Errorf("the program has not verified its result:\n%s%s", o.Stdout, o.Stderr)
+	}
+	return s, nil
+}
+
+func (t *trial) plain(ctx context.Context) error {
+	run := func() (bench.Outcome, error) { return t.mpi.OnPlainNodes(ctx, t.Nodes, t.path) }
+	if t.site.here != "" {
+		run = func() (bench.Outcome, error) { return t.mpi.OnHosts(ctx, t.nodes, t.Ranks/t.Nodes, t.path) }
+	}
+	s, err := verified(run())
+	if err == nil {
+		t.PlainS.Add(s)
+	}
+	return err
+}
+
+func (t *trial) lampause(ctx context.Context) error {
+	j, err := t.start(ctx)
+	if err != nil {
+		return err
+	}
+	o, err := j.Wait()
+	s, err := verified(o, err)
+	if err != nil {
+		return err
+	}
+	t.LamS.Add(s)
+	t.whole, t.timed, t.digits = o.Elapsed, time.Duration(s*float64(time.Second)), bench.Digits(o.Stdout)
+	return nil
+}
+
+// tooShort is why a program of a small class leaves gaps.
+const tooShort = "the program ends too soon; take a larger class"
+
+func (t *trial) oneCheckpoint(ctx context.Context) error {
+	// All that is not timed may lie before what is timed, or after it.
+	if t.early() > t.timed {
+		t.miss("one checkpoint: the program times too little of its run; take a larger class")
+		return nil
+	}
+	j, err := t.start(ctx)
+	if err != nil {
+		return err
+	}
+	done, err := t.checkpointAt(ctx, j, t.early())
+	if err != nil {
+		return t.cutShort(ctx, j, "one checkpoint", err)
+	}
+	if t.oneS, err = verified(j.Wait()); err != nil {
+		return err
+	}
+	t.StallMS.Add(done.StallMS)
+	t.FirstMB.Add(float64(done.Bytes) / 1e6)
+	return nil
+}
+
+// early is a time after the start at which the program is at work, with all its memory, and
+// most of the run is still to come.
+func (t *trial) early() time.Duration { return t.whole - t.timed + t.timed/10 }
+
+// running is a job of a trial.
+type running struct {
+	*bench.Run
+	id    job.ID
+	began time.Time
+}
+
+// start starts the program under lampause, which takes no checkpoint by itself.
+func (t *trial) start(ctx context.Context) (running, error) {
+	j := running{began: time.Now()}
+	var err error
+	j.Run, err = t.site.Start(ctx, nil, "-q", "--ckpt-interval", "off", "-wdir", t.work, "-name", t.Program,
+		"-H", strings.Join(t.nodes, ","), "-n", strconv.Itoa(t.Ranks), "-ppn", strconv.Itoa(t.Ranks/t.Nodes), t.path)
+	if err != nil {
+		return j, err
+	}
+	if j.id, err = j.Job(ctx); err != nil {
+		_, _ = j.Wait() // it has ended, or ends with ctx
+	}
+	return j, err
+}
+
+// checkpointAt takes a checkpoint so long after the start.
+func (t *trial) checkpointAt(ctx context.Context, j running, at time.Duration) (control.Checkpointed, error) {
+	select {
+	case <-time.After(time.Until(j.began.Add(at))):
+	case <-j.Ended(): // also with ctx
+	}
+	return t.site.Checkpoint(ctx, j.id)
+}
+
+// endingLimit is how long the launcher of a job may outlive its ranks.
+const endingLimit = 5 * time.Second
+
+// cutShort ends a run in which a step has failed with err. That is no error if the program
+// got to its own end first; then the case says what it lacks.
+func (t *trial) cutShort(ctx context.Context, j running, what string, err error) error {
+	select {
+	case <-j.Ended():
+		_, failed := verified(j.Wait())
+		if failed == nil {
+			t.miss(what + ": " + tooShort)
+			return nil
+		}
+		err = errors.Join(err, failed)
+	case <-time.After(endingLimit):
+	}
+	t.kill(ctx, j.id)
+	_, _ = j.Wait() // err says more
+	return err
+}
+
+// kill ends a job, also when ctx has ended. One that is over already refuses that.
+func (t *trial) kill(ctx context.Context, id job.ID) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
+	defer cancel()
+	_ = t.site.Client().Do(ctx, id, control.Kill)
+}
