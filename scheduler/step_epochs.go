@@ -161,10 +161,20 @@ func (t *txn) voidCheckpoint(j *Job, reason string) {
 
 // nodes returns the nodes that the job's pods are on.
 func (j *Job) nodes() []job.NodeID {
-	var out []job.NodeID
-	for _, p := range j.Pods {
-		if p.Node != "" && !slices.Contains(out, p.Node) {
-			out = append(out, p.Node)
+	out := make([]job.NodeID, len(j.Pods))
+	for i, p := range j.Pods {
+		out[i] = p.Node
+	}
+	return distinct(out)
+}
+
+// distinct removes "" and repetitions from nodes, in place.
+func distinct(nodes []job.NodeID) []job.NodeID {
+	seen := map[job.NodeID]bool{"": true}
+	out := nodes[:0]
+	for _, n := range nodes {
+		if !seen[n] {
+			out, seen[n] = append(out, n), true
 		}
 	}
 	return out
@@ -199,13 +209,9 @@ func (t *txn) collect(c *Collect) *apierror.Error {
 func (t *txn) dropEpoch(j *Job, e Epoch) {
 	nodes := j.nodes()
 	for _, im := range e.Images {
-		for _, h := range im.Holders {
-			if !slices.Contains(nodes, h) {
-				nodes = append(nodes, h)
-			}
-		}
+		nodes = append(nodes, im.Holders...)
 	}
-	t.drop(j.ID, e.Epoch, nodes)
+	t.drop(j.ID, e.Epoch, distinct(nodes))
 }
 
 func (t *txn) replicated(c *Replicated) *apierror.Error {
