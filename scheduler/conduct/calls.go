@@ -1,6 +1,8 @@
 package conduct
 
 import (
+	"cmp"
+	"container/heap"
 	"slices"
 	"time"
 
@@ -14,7 +16,8 @@ type scope struct{ over bool }
 
 // call is a request on its way, or waiting to be repeated.
 type call struct {
-	ref     Ref
+	ref     Ref // of the newest try
+	first   Ref // orders calls by their age
 	scope   *scope
 	make    func(ref Ref, timeout time.Duration) Action
 	done    func(Done)
@@ -39,8 +42,8 @@ func (l *Leader) request(s *scope, limit, each time.Duration, mk func(Ref, time.
 	if limit > 0 {
 		c.until = l.now + limit
 	}
-	l.calls = append(l.calls, c)
 	l.send(c)
+	c.first = c.ref
 	return c
 }
 
@@ -50,65 +53,97 @@ func (l *Leader) send(c *call) {
 	if c.until > 0 {
 		timeout = min(timeout, max(c.until-l.now, time.Millisecond))
 	}
+	delete(l.calls, c.ref)
 	c.ref, c.retryAt, c.late = l.lastRef, 0, l.now+timeout+slack
+	l.calls[c.ref] = c
+	heap.Push(&l.alarms, alarm{c.late, c.ref})
 	l.emit(c.make(c.ref, timeout))
 }
 
 // complete passes an answer to the requester, or plans a repetition.
 func (l *Leader) complete(d Done) {
-	i := slices.IndexFunc(l.calls, func(c *call) bool { return c.ref == d.Ref && c.retryAt == 0 })
-	if i < 0 {
+	c := l.calls[d.Ref]
+	if c == nil || c.retryAt != 0 {
 		return
 	}
-	c := l.calls[i]
 	if c.scope.over {
-		l.calls = slices.Delete(l.calls, i, i+1)
+		delete(l.calls, c.ref)
 		return
 	}
 	if f := d.Failure; f != nil && (f.Code == apierror.Unavailable || f.Code == apierror.NotNow && c.again || c.always) {
 		at := l.now + l.cfg.Retry
 		if (c.until == 0 || at < c.until) && (c.tries == 0 || at < c.tries) && (c.gone == nil || !c.gone()) {
 			c.retryAt = at
+			heap.Push(&l.alarms, alarm{at, c.ref})
 			return
 		}
 	}
-	l.calls = slices.Delete(l.calls, i, i+1)
+	delete(l.calls, c.ref)
 	c.done(d)
 }
 
 // dropGone fails the requests to nodes that were declared dead.
 func (l *Leader) dropGone() {
-	for _, c := range slices.Clone(l.calls) {
-		if c.gone != nil && !c.scope.over && c.gone() {
+	var gone []*call
+	for _, c := range l.calls {
+		if c.gone != nil && c.gone() {
+			gone = append(gone, c)
+		}
+	}
+	for _, c := range byAge(gone) {
+		if !c.scope.over {
 			c.retryAt, c.until = 0, l.now
 			l.complete(Done{Ref: c.ref, Failure: &apierror.Error{Code: apierror.Unavailable, Text: "the node was declared dead"}})
 		}
 	}
 }
 
+func byAge(calls []*call) []*call {
+	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(a.first, b.first) })
+	return calls
+}
+
+// tickCalls repeats the requests whose time has come, and fails those that are overdue.
 func (l *Leader) tickCalls() {
-	for _, c := range slices.Clone(l.calls) {
+	var due []*call
+	for c := l.soonest(); c != nil && c.due() <= l.now; c = l.soonest() {
+		heap.Pop(&l.alarms)
+		due = append(due, c)
+	}
+	for _, c := range slices.Compact(byAge(due)) {
 		switch {
 		case c.scope.over:
-		case c.retryAt > 0 && c.retryAt <= l.now:
+			delete(l.calls, c.ref)
+		case c.retryAt > 0:
 			l.send(c)
-		case c.retryAt == 0 && c.late <= l.now:
+		default:
 			l.complete(Done{Ref: c.ref, Failure: &apierror.Error{Code: apierror.Unavailable, Text: "no answer in time"}})
 		}
 	}
-	l.calls = slices.DeleteFunc(l.calls, func(c *call) bool { return c.scope.over })
 }
 
 func (l *Leader) nextCall(d *deadline) {
-	for _, c := range l.calls {
-		switch {
+	if c := l.soonest(); c != nil {
+		d.by(c.due())
+	}
+}
+
+// due is when the call is repeated, or overdue.
+func (c *call) due() time.Duration { return cmp.Or(c.retryAt, c.late) }
+
+// soonest returns the call that is due first, nil when there is none. Its alarm is the first
+// one then: those before it, which mean nothing any more, are dropped with the calls of ended scopes.
+func (l *Leader) soonest() *call {
+	for ; len(l.alarms) > 0; heap.Pop(&l.alarms) {
+		switch c := l.calls[l.alarms[0].ref]; {
+		case c == nil:
 		case c.scope.over:
-		case c.retryAt > 0:
-			d.by(c.retryAt)
-		default:
-			d.by(c.late)
+			delete(l.calls, c.ref)
+		case c.due() == l.alarms[0].at:
+			return c
 		}
 	}
+	return nil
 }
 
 // propose puts a command into the log and calls done with its outcome. It repeats

@@ -108,7 +108,7 @@ func TestRequestThatIsNotDelivered(t *testing.T) {
 			a.want("late", 2, 0)
 		}
 		a.sent, a.done = a.sent[:i+2], nil
-		a.calls[0].late = now + time.Hour // this one answers in time
+		a.calls[a.last().Ref].late = now + time.Hour // this one answers in time
 	}
 	a.at(time.Hour, Done{Ref: a.last().Ref})
 	a.want("done", 51, 1)
@@ -172,7 +172,7 @@ func TestRequestsOfAPhaseThatIsOver(t *testing.T) {
 			a.at(time.Hour, Tick{})
 		},
 		"to a dead node": func(a *asker, s *scope) {
-			a.calls[0].gone = func() bool { return true }
+			a.calls[a.last().Ref].gone = func() bool { return true }
 			s.over = true
 			a.dropGone()
 			a.at(time.Second, Tick{})

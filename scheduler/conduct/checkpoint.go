@@ -194,10 +194,7 @@ func (c *conductor) resume(r *checkpoint) {
 // write stores the images; each is replicated as soon as it is written.
 func (c *conductor) write(r *checkpoint) {
 	r.wrote, r.left = c.l.now, len(c.j.Pods)
-	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
-		q.Placement, q.Book = c.j.Placement(), c.l.st.Book(c.j)
-	}
-	c.step(r, podapi.OpWrite, c.l.cfg.WriteMax, fill, func(p job.PodIndex, rep *podapi.PhaseReply) {
+	c.step(r, podapi.OpWrite, c.l.cfg.WriteMax, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if rep.Written == nil {
 			c.failCheckpoint(r, fmt.Sprintf("write: %s: no word of what was written", c.podText(p)), false)
 			return

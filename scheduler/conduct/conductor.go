@@ -35,6 +35,12 @@ type conductor struct {
 	scope   *scope          // requests that belong to mode and incarnation
 	attempt uint64          // of the recovery or launch; checkpoints have their own
 
+	// What follows from the record, worked out once and not for every pod. Requests share
+	// layout and book, so these are replaced and never changed.
+	layout []job.PodPlacement
+	book   []job.PodAddress
+	podsAt map[scheduler.NodeRef][]job.PodIndex
+
 	// Ends of ranks in this incarnation.
 	seen    map[podKey]uint64 // newest event of each supervisor
 	exits   map[job.Rank]job.Exit
@@ -90,7 +96,10 @@ func newConductor(l *Leader, id job.ID, adopted bool) *conductor {
 // committed follows the replicated record.
 func (c *conductor) committed(j *scheduler.Job) {
 	first := c.j == nil
-	c.j = j
+	c.j, c.layout, c.book, c.podsAt = j, j.Placement(), c.l.st.Book(j), map[scheduler.NodeRef][]job.PodIndex{}
+	for _, p := range c.pods() {
+		c.podsAt[c.where(p)] = append(c.podsAt[c.where(p)], p)
+	}
 	c.remember()
 	if j.Incarnation != c.inc {
 		c.broker.reset()
@@ -114,9 +123,13 @@ func (c *conductor) remember() {
 			}
 		}
 	}
+	known := map[job.NodeID]bool{"": true}
+	for _, n := range c.holders {
+		known[n] = true
+	}
 	note := func(n job.NodeID) {
-		if n != "" && !slices.Contains(c.holders, n) {
-			c.holders = append(c.holders, n)
+		if !known[n] {
+			c.holders, known[n] = append(c.holders, n), true
 		}
 	}
 	for _, p := range c.j.Pods {
@@ -228,7 +241,7 @@ func (c *conductor) header(attempt uint64) podapi.Header {
 func (c *conductor) podSpec(p job.PodIndex, restore bool) podapi.PodSpec {
 	return podapi.PodSpec{
 		Header: c.header(c.attempt), Spec: c.j.Spec, Node: c.j.Pods[p].Node, Boot: c.j.Pods[p].Boot,
-		Placement: c.j.Placement()[p], Book: c.l.st.Book(c.j), Layout: c.j.Placement(),
+		Placement: c.layout[p], Book: c.book, Layout: c.layout,
 		Restore: restore, LeaseMS: c.l.cfg.Lease.Milliseconds(),
 	}
 }

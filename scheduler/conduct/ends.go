@@ -92,10 +92,7 @@ func (c *conductor) rollCall(ev RollCall) {
 	if c.mode != running {
 		return
 	}
-	for _, p := range c.pods() {
-		if c.where(p) != ev.Node {
-			continue
-		}
+	for _, p := range c.podsAt[ev.Node] {
 		built := c.j.Pods[p].Built
 		switch since, missing := c.absent[p]; {
 		case slices.Contains(ev.Pods, PodAt{Job: c.id, Pod: p, Built: built}):

@@ -31,6 +31,7 @@ type guard struct {
 	grants  map[scheduler.NodeRef]time.Duration // last renewal
 	certain map[scheduler.NodeRef]bool
 	heard   map[scheduler.NodeRef]time.Duration // of nodes with pods: last renewal asked for, or since when it has pods
+	silent  *deadline                           // none of heard is silent for too long before that; nil = to be worked out
 	leases  bool                                // some node renews: then all do
 	away    time.Duration                       // until when verdicts are not believed, as most nodes vanished together
 	awayMax time.Duration                       // ... at the latest
@@ -72,6 +73,7 @@ func (g *guard) cleared(ref scheduler.NodeRef) {
 		return
 	}
 	delete(g.doubts, ref)
+	g.silent = nil
 	g.back()
 }
 
@@ -105,6 +107,7 @@ func (g *guard) evidence(ev Evidence) {
 // committed forgets doubts about lives that are over, and learns which nodes
 // have pods.
 func (g *guard) committed() {
+	g.silent = nil
 	busy := map[scheduler.NodeRef]bool{}
 	for _, j := range g.l.st.Jobs {
 		if j.State.Final() {
@@ -211,9 +214,10 @@ func (g *guard) believed(nodes []scheduler.NodeRef) []scheduler.NodeRef {
 // tickSilence takes a node with pods for dead when it has asked for no lease for
 // Config.Silence, in case gossip does not notice. Its ranks stand still by then.
 func (g *guard) tickSilence() {
-	if !g.leases {
+	if d := g.firstSilent(); !d.set || d.at > g.l.now {
 		return
 	}
+	g.silent = nil
 	for ref, at := range g.heard {
 		if d := g.doubts[ref]; at+g.l.cfg.Silence <= g.l.now && (d == nil || !d.verdict) {
 			g.evidence(Evidence{Node: ref, Source: "no lease asked for", AgeMS: ms(g.l.now - at)})
@@ -222,13 +226,26 @@ func (g *guard) tickSilence() {
 	}
 }
 
-func (g *guard) next(d *deadline) {
-	if g.leases {
+// firstSilent returns a time before which tickSilence has nothing to do. It is kept while nodes
+// renew their leases, which only puts that off: each of them does so five times a second.
+func (g *guard) firstSilent() deadline {
+	if !g.leases {
+		return deadline{}
+	}
+	if g.silent == nil {
+		g.silent = &deadline{}
 		for ref, at := range g.heard {
 			if b := g.doubts[ref]; b == nil || !b.verdict {
-				d.by(at + g.l.cfg.Silence)
+				g.silent.by(at + g.l.cfg.Silence)
 			}
 		}
+	}
+	return *g.silent
+}
+
+func (g *guard) next(d *deadline) {
+	if first := g.firstSilent(); first.set {
+		d.by(first.at)
 	}
 	if g.settle != 0 && !g.asking {
 		d.by(g.settle)

@@ -13,7 +13,11 @@ import (
 const lateAfter = 30 * time.Second
 
 // lateAt is when the next disk is late with an image of the checkpoint under way, 0 for never.
+// As long as none can be, it is the earliest time at which one might: that takes no look at every pod.
 func (c *conductor) lateAt() time.Duration {
+	if r := c.ckpt; r != nil && r.left > 0 && c.l.now < r.wrote+c.latest() {
+		return r.wrote + c.latest()
+	}
 	if node, since := c.slowest(); node != "" {
 		return since + c.latest()
 	}

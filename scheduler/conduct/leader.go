@@ -17,10 +17,13 @@ type Leader struct {
 	now     time.Duration
 	start   time.Duration
 	st      *scheduler.State
+	open    []scheduler.Node   // st.OpenNodes
+	openAt  map[job.NodeID]int // positions in open, counted from 1
 	guard   *guard
 	jobs    map[job.ID]*conductor
 	ids     []job.ID // of jobs, ascending
-	calls   []*call  // ascending Ref
+	calls   map[Ref]*call
+	alarms  alarms // of calls
 	lastRef Ref
 	attempt uint64        // numbers checkpoints and recoveries of this term
 	decided time.Duration // when the newest DeclareDead or Recover was proposed
@@ -35,7 +38,7 @@ const attemptsPerTerm = 1_000_000
 // NewLeader returns a Leader for a term. The first event must be Committed,
 // with a state that holds every entry of earlier terms (after a raft barrier).
 func NewLeader(cfg Config, term uint64, now time.Duration) *Leader {
-	l := &Leader{cfg: cfg.withDefaults(), term: term, attempt: term * attemptsPerTerm, now: now, start: now, jobs: map[job.ID]*conductor{}}
+	l := &Leader{cfg: cfg.withDefaults(), term: term, attempt: term * attemptsPerTerm, now: now, start: now, jobs: map[job.ID]*conductor{}, calls: map[Ref]*call{}}
 	l.guard = newGuard(l)
 	return l
 }
@@ -127,7 +130,10 @@ func (l *Leader) committed(st *scheduler.State) {
 	if !first {
 		l.deaths += deaths(l.st, st)
 	}
-	l.st = st
+	l.st, l.open, l.openAt = st, st.OpenNodes(), map[job.NodeID]int{}
+	for i, n := range l.open {
+		l.openAt[n.ID] = i + 1
+	}
 	l.guard.committed()
 	for _, id := range st.JobIDs() {
 		j := st.Jobs[id]

@@ -112,7 +112,7 @@ func (c *conductor) stopSurvivors() {
 func (c *conductor) rollback() {
 	r := c.rec
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
-		q.Lost, q.Book, q.Placement = r.r.LostPods(), c.l.st.Book(c.j), c.j.Placement()
+		q.Lost, q.Book, q.Placement = r.r.LostPods(), c.book, c.layout
 	}
 	c.all(c.recoveryPhase(podapi.OpRollback, fill), c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if len(rep.LostRanks) > 0 {
@@ -211,7 +211,7 @@ func (c *conductor) build(p job.PodIndex, ready func()) {
 func (c *conductor) restore(p job.PodIndex) {
 	r, begun := c.rec, c.l.now
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
-		q.Book, q.Placement, q.Lost = c.l.st.Book(c.j), c.j.Placement(), r.r.LostPods()
+		q.Book, q.Placement, q.Lost = c.book, c.layout, r.r.LostPods()
 	}
 	c.call(c.recoveryPhase(podapi.OpRestore, fill), p, func(d Done) {
 		if d.Failure != nil {

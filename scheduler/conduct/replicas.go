@@ -3,6 +3,7 @@ package conduct
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -41,22 +42,29 @@ type healKey struct {
 // targets returns where copies of a pod's image may go, the best first: the
 // spare meant for the pod, then the nodes after the pod's own in the order of
 // names, so that load and risk are spread. Those whose disks were late come last.
-func (c *conductor) targets(p job.PodIndex) []job.NodeID {
-	own := c.j.Pods[p].Node
-	var out []job.NodeID
-	if in := c.j.Pods[p].Intended; in != "" && in != own && c.l.st.Nodes[in].State == scheduler.Alive {
-		out = append(out, in)
-	}
-	open := c.l.st.OpenNodes()
-	at := slices.IndexFunc(open, func(n scheduler.Node) bool { return n.ID == own })
-	for i := range open {
-		n := open[(at+1+i)%len(open)].ID
-		if n != own && !slices.Contains(out, n) {
-			out = append(out, n)
+// Callers seldom need more than the first, so the others are not worked out before.
+func (c *conductor) targets(p job.PodIndex) iter.Seq[job.NodeID] {
+	return func(yield func(job.NodeID) bool) {
+		var late []job.NodeID
+		offer := func(n job.NodeID) bool {
+			if c.lateUntil(n) == 0 {
+				return yield(n)
+			}
+			late = append(late, n)
+			return true
 		}
+		own, in := c.j.Pods[p].Node, c.j.Pods[p].Intended
+		if in != own && c.l.st.Nodes[in].State == scheduler.Alive && !offer(in) {
+			return
+		}
+		for i := range c.l.open {
+			if n := c.l.open[(c.l.openAt[own]+i)%len(c.l.open)].ID; n != own && n != in && !offer(n) {
+				return
+			}
+		}
+		slices.SortStableFunc(late, func(a, b job.NodeID) int { return cmp.Compare(c.lateUntil(a), c.lateUntil(b)) })
+		slices.Values(late)(yield)
 	}
-	slices.SortStableFunc(out, func(a, b job.NodeID) int { return cmp.Compare(c.lateUntil(a), c.lateUntil(b)) })
-	return out
 }
 
 // replicate copies an image until Spec.Replicas nodes that are not drained hold it, or all
@@ -66,7 +74,7 @@ func (c *conductor) replicate(r *checkpoint, im *imageCopies) {
 	if im.done || c.ckpt != r {
 		return
 	}
-	want := min(c.j.Spec.Replicas, len(c.l.st.OpenNodes()))
+	want := min(c.j.Spec.Replicas, len(c.l.open))
 	if c.l.st.Lasting(im.holders) >= want {
 		im.done = true
 		c.imageDone(r)
@@ -78,7 +86,7 @@ func (c *conductor) replicate(r *checkpoint, im *imageCopies) {
 			missing--
 		}
 	}
-	for _, to := range c.targets(im.pod) {
+	for to := range c.targets(im.pod) {
 		if missing <= 0 {
 			break
 		}
@@ -163,18 +171,24 @@ func (c *conductor) publish(e *scheduler.Epoch, pods bool) {
 // sealAll has every living holder of an epoch write its COMMITTED record; each
 // is called before every request, done after its answer.
 func (c *conductor) sealAll(e scheduler.Epoch, each func(), done func(Done)) {
+	held := heldBy(e)
 	for _, n := range c.l.st.AliveNodes() {
-		var held []job.PodIndex
-		for _, im := range e.Images {
-			if slices.Contains(im.Holders, n.ID) {
-				held = append(held, im.Pod)
-			}
-		}
-		if len(held) > 0 {
+		if pods := held[n.ID]; len(pods) > 0 {
 			each()
-			c.seal(n.ID, e, held, done)
+			c.seal(n.ID, e, pods, done)
 		}
 	}
+}
+
+// heldBy returns the images of an epoch that each node holds.
+func heldBy(e scheduler.Epoch) map[job.NodeID][]job.PodIndex {
+	held := map[job.NodeID][]job.PodIndex{}
+	for _, im := range e.Images {
+		for _, n := range im.Holders {
+			held[n] = append(held[n], im.Pod)
+		}
+	}
+	return held
 }
 
 func (c *conductor) seal(node job.NodeID, e scheduler.Epoch, pods []job.PodIndex, done func(Done)) {
@@ -224,18 +238,17 @@ func (c *conductor) collectBefore(e job.Epoch) {
 			return
 		}
 		for _, o := range old {
+			held := heldBy(o)
+			for _, p := range c.j.Pods { // these may have files that the log does not count on
+				held[p.Node] = append(held[p.Node], p.Index)
+			}
 			for _, n := range c.l.st.AliveNodes() {
-				if c.mayHold(o, n.ID) {
+				if len(held[n.ID]) > 0 {
 					c.l.emit(Drop{Node: n.ID, Job: c.id, Epoch: o.Epoch})
 				}
 			}
 		}
 	})
-}
-
-func (c *conductor) mayHold(e scheduler.Epoch, n job.NodeID) bool {
-	return slices.ContainsFunc(e.Images, func(im scheduler.PodImage) bool { return slices.Contains(im.Holders, n) }) ||
-		slices.ContainsFunc(c.j.Pods, func(p scheduler.Pod) bool { return p.Node == n })
 }
 
 // heal replaces lost replicas of the newest epoch, one per image at a time.
@@ -244,12 +257,12 @@ func (c *conductor) heal() {
 	if e == nil || c.ckpt != nil {
 		return
 	}
-	want := min(c.j.Spec.Replicas, len(c.l.st.OpenNodes()))
+	want := min(c.j.Spec.Replicas, len(c.l.open))
 	for _, im := range e.Images {
 		if len(im.Holders) == 0 || c.l.st.Lasting(im.Holders) >= want {
 			continue
 		}
-		for _, to := range c.targets(im.Pod) {
+		for to := range c.targets(im.Pod) {
 			ref := scheduler.NodeRef{Node: to, Boot: c.l.st.Nodes[to].Boot}
 			key := healKey{epoch: e.Epoch, pod: im.Pod, node: ref}
 			tried, known := c.healing[key]

@@ -257,7 +257,7 @@ func TestTargets(t *testing.T) {
 		j.Pods = slices.Clone(j.Pods)
 		j.Pods[x.pod].Intended = x.intended
 		c.j = &j
-		if got := c.targets(x.pod); !slices.Equal(got, x.want) {
+		if got := slices.Collect(c.targets(x.pod)); !slices.Equal(got, x.want) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

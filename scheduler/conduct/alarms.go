@@ -1,0 +1,32 @@
+package conduct
+
+import "time"
+
+// alarm is when a request is due, unless something else has become of it since.
+type alarm struct {
+	at  time.Duration
+	ref Ref
+}
+
+// alarms is a heap, the earliest first. With a request to every node on its way, each answer
+// would otherwise have all of them looked at.
+type alarms []alarm
+
+// Len implements heap.Interface.
+func (a alarms) Len() int { return len(a) }
+
+// Less implements heap.Interface.
+func (a alarms) Less(i, j int) bool { return a[i].at < a[j].at }
+
+// Swap implements heap.Interface.
+func (a alarms) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
+
+// Push implements heap.Interface.
+func (a *alarms) Push(x any) { *a = append(*a, x.(alarm)) }
+
+// Pop implements heap.Interface.
+func (a *alarms) Pop() any {
+	x := (*a)[len(*a)-1]
+	*a = (*a)[:len(*a)-1]
+	return x
+}
