@@ -31,8 +31,9 @@ func (a *actor) batch(acts []conduct.Action) (rest []conduct.Action, batches [][
 	}
 	var asks []nodeapi.Ask
 	var of []conduct.Action
+	var k asker
 	for _, act := range acts {
-		if ask, ok := askOf(act); ok {
+		if ask, ok := k.of(act); ok {
 			asks, of = append(asks, ask), append(of, act)
 		} else {
 			rest = append(rest, act)
@@ -57,8 +58,9 @@ func (a *actor) batch(acts []conduct.Action) (rest []conduct.Action, batches [][
 // callAll carries out a batch, and returns a Done for every action of it.
 func (a *actor) callAll(ctx context.Context, batch []conduct.Action) []conduct.Done {
 	asks := make([]nodeapi.Ask, len(batch))
+	var k asker
 	for i, act := range batch {
-		asks[i], _ = askOf(act) // batch took only those that have one
+		asks[i], _ = k.of(act) // batch took only those that have one
 	}
 	out := make([]conduct.Done, len(batch))
 	for i, d := range a.relay.Call(ctx, asks) {

@@ -34,6 +34,25 @@ func askOf(act conduct.Action) (nodeapi.Ask, bool) {
 	return nodeapi.Ask{}, false
 }
 
+// asker is askOf for the actions of one step. The COMMITTED record of an epoch grows with the job
+// and is the same for all holders: it is encoded once, and their asks share it.
+type asker struct {
+	seal conduct.Seal // the last one
+	ask  nodeapi.Ask  // ... and what became of it
+}
+
+func (k *asker) of(act conduct.Action) (nodeapi.Ask, bool) {
+	s, seal := act.(conduct.Seal)
+	if seal && s.Job == k.seal.Job && s.Epoch.Epoch == k.seal.Epoch.Epoch {
+		return newAsk(s.Ref, s.Node, k.ask.Pod, s.Timeout, nodeapi.Seal, k.ask.Body, ""), true
+	}
+	ask, ok := askOf(act)
+	if seal && ok {
+		k.seal, k.ask = s, ask
+	}
+	return ask, ok
+}
+
 func newAsk(ref conduct.Ref, node job.NodeID, id job.PodID, timeout time.Duration, kind nodeapi.Kind, body any, step string) nodeapi.Ask {
 	return nodeapi.Ask{Ref: uint64(ref), Node: node, Pod: id, Kind: kind, Step: step, Body: body, Timeout: timeout}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -235,5 +236,28 @@ func checkWide(t *testing.T, a nodeapi.Ask, d conduct.Done) {
 	}
 	if (kind == "") != (d.Failure == nil) || d.Failure != nil && (d.Failure.Code != kind || d.Failure.Exit != exit) {
 		t.Errorf("%s %s: %+v, want %q, exit %d", a.Kind, a.Node, d.Failure, kind, exit)
+	}
+}
+
+// TestARecordIsEncodedOnce: the holders of an epoch share its record, and get no other one's.
+func TestARecordIsEncodedOnce(t *testing.T) {
+	one, other := &scheduler.Job{ID: 7}, &scheduler.Job{ID: 8}
+	var k asker
+	var records []*byte
+	for i, s := range []conduct.Seal{
+		{Job: one, Epoch: scheduler.Epoch{Epoch: 3}},
+		{Job: one, Epoch: scheduler.Epoch{Epoch: 3}},
+		{Job: one, Epoch: scheduler.Epoch{Epoch: 4}},
+		{Job: other, Epoch: scheduler.Epoch{Epoch: 4}},
+	} {
+		s.Ref, s.Node = conduct.Ref(i+1), nodeName(i)
+		got, ok := k.of(s)
+		if want, _ := askOf(s); !ok || !reflect.DeepEqual(got, want) {
+			t.Fatalf("seal %d: %+v, want %+v", i, got, want)
+		}
+		records = append(records, &got.Body.(nodeapi.SealRequest).Commit.Record[0])
+	}
+	if records[0] != records[1] {
+		t.Error("the same record was encoded twice")
 	}
 }
