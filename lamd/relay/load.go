@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/lampause/lampause/job"
@@ -37,26 +38,17 @@ const commonMin = 32
 func pack(asks []nodeapi.Ask) (json.RawMessage, error) {
 	l := load{Parts: map[job.NodeID]json.RawMessage{}}
 	parts := map[job.NodeID][]part{}
-	for _, a := range asks {
-		fields, err := fieldsOf(a.Body)
-		if err != nil {
-			return nil, err
-		}
-		if l.Common == nil {
-			l.Common = maps.Clone(fields)
-			maps.DeleteFunc(l.Common, func(_ string, v json.RawMessage) bool { return len(v) < commonMin })
-		}
-		p := part{Ref: a.Ref, Pod: a.Pod, Kind: a.Kind}
-		for name, v := range l.Common {
-			if bytes.Equal(fields[name], v) {
-				delete(fields, name)
-				p.Common = append(p.Common, name)
+	var p part
+	for i, a := range asks {
+		// Bodies that share their large fields are compared in no time; encoding each would
+		// grow with the square of the job.
+		if i == 0 || !reflect.DeepEqual(a.Body, asks[i-1].Body) {
+			var err error
+			if p, err = l.partOf(a.Body); err != nil {
+				return nil, err
 			}
 		}
-		slices.Sort(p.Common)
-		if p.Body, err = json.Marshal(fields); err != nil {
-			return nil, fmt.Errorf("encode ops: %w", err)
-		}
+		p.Ref, p.Pod, p.Kind = a.Ref, a.Pod, a.Kind
 		parts[a.Node] = append(parts[a.Node], p)
 	}
 	for node, of := range parts {
@@ -67,6 +59,29 @@ func pack(asks []nodeapi.Ask) (json.RawMessage, error) {
 		l.Parts[node] = b
 	}
 	return json.Marshal(l)
+}
+
+// partOf returns a part with a body, less the fields that the load has. It takes those from the first body.
+func (l *load) partOf(body any) (p part, err error) {
+	fields, err := fieldsOf(body)
+	if err != nil {
+		return p, err
+	}
+	if l.Common == nil {
+		l.Common = maps.Clone(fields)
+		maps.DeleteFunc(l.Common, func(_ string, v json.RawMessage) bool { return len(v) < commonMin })
+	}
+	for name, v := range l.Common {
+		if bytes.Equal(fields[name], v) {
+			delete(fields, name)
+			p.Common = append(p.Common, name)
+		}
+	}
+	slices.Sort(p.Common)
+	if p.Body, err = json.Marshal(fields); err != nil {
+		return p, fmt.Errorf("encode ops: %w", err)
+	}
+	return p, nil
 }
 
 // fieldsOf returns the fields of a body as they travel.
