@@ -1,0 +1,44 @@
+package membership
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/lampause/lampause/job"
+)
+
+// ObserveEvery is how often Observer.Tick has to be called.
+const ObserveEvery = tickEvery
+
+// Observer is the table of one member without gossip, network and clock, for simulations: it
+// hears of no other member's doubts, and whoever is accused answers no probe. Times count from
+// an arbitrary start and never decrease. Not safe for concurrent use.
+type Observer struct {
+	table  *table
+	probes []target // under way, the oldest first
+}
+
+// NewObserver returns member self, to which the first boots of all nodes are known as alive.
+func NewObserver(self job.NodeID, nodes []job.NodeID) *Observer {
+	t := newTable(self, DefaultTuning())
+	for _, n := range nodes {
+		t.seen(0, Meta{Node: n, Boot: 1}, netip.AddrPort{})
+	}
+	t.drain(0)
+	return &Observer{table: t}
+}
+
+// Report is Cluster.Report. What follows from it comes with the next Tick.
+func (o *Observer) Report(now time.Duration, e Evidence) { o.table.report(now, e) }
+
+// Tick lets time pass, and returns what has changed.
+func (o *Observer) Tick(now time.Duration) []Event {
+	for len(o.probes) > 0 && o.probes[0].sent+o.table.tun.DialTimeout <= now {
+		o.table.probed(now, o.probes[0], reachNone)
+		o.probes = o.probes[1:]
+	}
+	o.table.tick(now)
+	out := o.table.drain(now)
+	o.probes = append(o.probes, out.probes...)
+	return out.events
+}

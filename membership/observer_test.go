@@ -1,0 +1,24 @@
+package membership
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/job"
+)
+
+// TestObserver: the accused member is suspected and then held dead, and no other one.
+func TestObserver(t *testing.T) {
+	o := NewObserver("n1", []job.NodeID{"n1", "n2", "n3", "n4"})
+	o.Report(0, Evidence{Node: "n3", Source: SourcePod})
+	var got []string
+	for now := ObserveEvery; now < 5*time.Second; now += ObserveEvery {
+		for _, e := range o.Tick(now) {
+			got = append(got, string(e.Node)+" "+string(e.Kind))
+		}
+	}
+	if want := []string{"n3 suspect", "n3 dead"}; !slices.Equal(got, want) {
+		t.Errorf("events %q, want %q", got, want)
+	}
+}
