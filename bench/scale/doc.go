@@ -1,0 +1,29 @@
+// Package scale is a SIMULATION of clusters larger than a machine can hold, in virtual time. A
+// job with one rank on each node starts, takes checkpoints, loses a node and goes on on the only
+// spare. Measure takes the same figures from real local clusters, Fit makes a Model of them, and
+// Simulate plays it for any number of nodes. The same model and seed give the same figures.
+//
+// Real, the code that daemons run:
+//
+//   - the replicated state (scheduler.Step) and the conductor with its leases, fences and
+//     time limits (scheduler/conduct): they decide who is asked what, and when;
+//   - the shape of the tree along which the leader asks (membership/tree);
+//   - the leader's table of evidence about other nodes (membership.Observer);
+//   - the sizes of requests, replies and entries of the log, which are encoded for that.
+//
+// Modelled, by Model: latency and bandwidth, which are assumptions; processor time for each message
+// and each byte of JSON; an entry of the log; what a node takes for each request. Which requests
+// go through the tree is written again here after lamd/lead. The time that the real cores take
+// is measured beside (Result.Cores), and is not part of the virtual time.
+//
+// Left out:
+//
+//   - gossip. The leader finds the loss alone, as requests for leases cease; gossip is faster.
+//   - what the program adds. The measured one sleeps: it has next to no memory, and no connections
+//     or PMI barriers. Their cost does not show here, nor does the pairing of connections.
+//   - nodes that are slower than others, for the slowest of which every barrier waits; switches,
+//     lost packets, TLS; work of a pod that grows with the job, such as its table of neighbours.
+//   - that threads take turns: work keeps a core until it is done, so a short one may wait for long.
+//   - the cost of carrying requests for leases, five a second from each node. The conductor gets them.
+//   - the joining of the nodes, what it costs to encode the starts of all pods, and the loss of the leader.
+package scale

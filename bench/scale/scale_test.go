@@ -1,0 +1,124 @@
+package scale
+
+import (
+	"context"
+	"errors"
+	"math"
+	"runtime"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// known is a model in which no two kinds of work cost the same.
+func known() Model {
+	m := Model{LatencyUS: 25, Gbits: 10, Cores: 4, MessageUS: 15, ByteNS: 4, ImageBytes: 80_000, Work: map[string]Cost{}}
+	for i, p := range parts() {
+		c := Cost{WaitMS: 1 + float64(i)/2}
+		if p.all {
+			c.CPUMS = 2 + float64(i)/4
+		}
+		m.Work[p.work] = c
+	}
+	return m
+}
+
+// simulate returns what follows from model and seed alone.
+func simulate(t *testing.T, m Model, nodes int, seed uint64) Result {
+	t.Helper()
+	r, err := Simulate(t.Context(), m, nodes, seed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Cores = CoreTimes{}
+	return r
+}
+
+func TestASeedGivesTheSameFigures(t *testing.T) {
+	first := simulate(t, known(), 20, 1)
+	if diff := cmp.Diff(first, simulate(t, known(), 20, 1)); diff != "" {
+		t.Error(diff)
+	}
+	if cmp.Equal(first, simulate(t, known(), 20, 2)) {
+		t.Error("another seed changes nothing")
+	}
+}
+
+func TestTheJobGoesOnOnTheSpare(t *testing.T) {
+	r := simulate(t, known(), 20, 1)
+	if r.Spare != "n21" || r.Lost == "" || r.Lost == r.Spare || len(r.Late) > 0 {
+		t.Errorf("lost %q, goes on on %q, late %v", r.Lost, r.Spare, r.Late)
+	}
+	if f := r.MS; !slices.IsSorted([]float64{1, f[Barrier], f[Stall], f[Commit], f[Sealed]}) || f[Recovery] <= 0 {
+		t.Errorf("figures %v", f)
+	}
+	if r.MS[Detect] < millis(silenceMax) {
+		t.Errorf("detected after %v ms", r.MS[Detect])
+	}
+}
+
+// TestABarrierGrowsWithTheTree: where only latency counts, it is two ways for each level.
+func TestABarrierGrowsWithTheTree(t *testing.T) {
+	for nodes, levels := range map[int]int{8: 1, 17: 1, 18: 2, 60: 2, 258: 3} {
+		r := simulate(t, Model{LatencyUS: 1000, Gbits: math.Inf(1), Cores: 1}, nodes, 1)
+		if r.MS[Barrier] != float64(2*levels) || r.MS[Stall] != 4*r.MS[Barrier] || max(r.Depth, 1) != levels {
+			t.Errorf("%d nodes: barrier %v, stall %v, depth %d; want %d levels", nodes, r.MS[Barrier], r.MS[Stall], r.Depth, levels)
+		}
+	}
+}
+
+// TestNodesOfOneMachineTakeTurns, and those with hosts of their own do not.
+func TestNodesOfOneMachineTakeTurns(t *testing.T) {
+	m := Model{Gbits: math.Inf(1), Cores: 1, Work: map[string]Cost{"capture-recv": {CPUMS: 3, WaitMS: 1}}}
+	if apart, together := simulate(t, m, 8, 1).MS[Barrier], simulate(t, m.local(2), 8, 1).MS[Barrier]; apart != 4 || together != 13 {
+		t.Errorf("a barrier takes %v ms on hosts, %v ms on two cores", apart, together)
+	}
+}
+
+func TestFitFindsAKnownModel(t *testing.T) {
+	want := known()
+	seen := Measured{Cores: 2, MessageUS: want.MessageUS, ByteNS: want.ByteNS, ImageBytes: want.ImageBytes, Clusters: map[int]Figures{}}
+	for _, n := range []int{2, 4, 8} {
+		seen.Clusters[n] = simulate(t, want.local(seen.Cores), n, 1).MS
+	}
+	got, check, err := Fit(t.Context(), Model{LatencyUS: want.LatencyUS, Gbits: want.Gbits, Cores: want.Cores}, seen, 1)
+	if err != nil || len(check) != len(seen.Clusters) {
+		t.Fatalf("%d clusters checked: %v", len(check), err)
+	}
+	if diff := cmp.Diff(want, got, cmp.Comparer(func(a, b float64) bool { return math.Abs(a-b) < 0.1 })); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestTimeLimits(t *testing.T) {
+	m := known()
+	m.Work["freeze"] = Cost{WaitMS: 5500} // more than is allowed, less than is waited for
+	if r := simulate(t, m, 2, 1); !slices.Equal(r.Late, []string{"freeze"}) {
+		t.Errorf("late: %v", r.Late)
+	}
+	m.Work["freeze"] = Cost{WaitMS: 60_000}
+	if _, err := Simulate(t.Context(), m, 2, 1); !errors.Is(err, ErrStuck) {
+		t.Errorf("pods that never freeze in time: %v", err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := Simulate(ctx, known(), 2, 1); !errors.Is(err, context.Canceled) {
+		t.Errorf("after the end of the context: %v", err)
+	}
+}
+
+// TestNothingGrowsWithTheSquare: a core that goes through all nodes for each node shows in the
+// memory that is allocated, which other work on the machine does not change.
+func TestNothingGrowsWithTheSquare(t *testing.T) {
+	allocated := func(nodes int) float64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		simulate(t, known(), nodes, 1)
+		runtime.ReadMemStats(&after)
+		return float64(after.TotalAlloc - before.TotalAlloc)
+	}
+	if ratio := allocated(128) / allocated(32); ratio > 6 {
+		t.Errorf("four times the nodes take %.1f times the memory", ratio)
+	}
+}
