@@ -1,0 +1,176 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/bench/scale"
+	"github.com/lampause/lampause/job"
+)
+
+// benchScale is what `lam bench scale` was asked for.
+type benchScale struct {
+	app          *App
+	nodes, local []int
+	rounds       int
+	seed         uint64
+	from         string
+	hosts        scale.Model // the assumptions
+}
+
+// scaleReport is what `lam bench scale -o json` prints.
+type scaleReport struct {
+	Simulation bool           `json:"simulation"` // always true, so that nobody takes it for less
+	Seed       uint64         `json:"seed"`
+	Measured   scale.Measured `json:"measured"`
+	Model      scale.Model    `json:"model"`
+	Check      []scale.Result `json:"check"` // the measured clusters, simulated on this machine's cores
+	Simulated  []scale.Result `json:"simulated"`
+}
+
+// maxSimulated bounds a simulation by its memory.
+const maxSimulated = 16384
+
+func newBenchScale(a *App) *cobra.Command {
+	b := &benchScale{app: a}
+	cmd := &cobra.Command{
+		Use:   "scale",
+		Short: "Simulate checkpoints and a recovery on thousands of nodes",
+		Long: `Measure checkpoints and recoveries in small clusters on this machine, fit a model
+to them, and SIMULATE larger ones: the code that decides in the daemons runs in
+virtual time, and the model says what network and pods take. The program sleeps,
+so the figures are those of the coordination alone. Takes about two minutes.
+Nothing is left behind.`,
+		Args: exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			err := b.run(cmd.Context())
+			if err != nil && cmd.Context().Err() != nil {
+				return WithExit(exitInterrupted, errors.New("interrupted"))
+			}
+			return err
+		},
+	}
+	f := cmd.Flags()
+	f.IntSliceVar(&b.nodes, "nodes", []int{16, 64, 256, 1024, 4096}, "sizes to simulate")
+	f.IntSliceVar(&b.local, "local", []int{2, 4, 8, 16}, "sizes to measure on this machine")
+	f.IntVar(&b.rounds, "rounds", 3, "losses of a node in each of these, with three checkpoints each")
+	f.StringVar(&b.from, "from", "", "measure nothing, and take the measurements in this `file`, which -o json has printed")
+	f.Float64Var(&b.hosts.LatencyUS, "latency-us", 25, "assumed time of a message between hosts, one way, in microseconds")
+	f.Float64Var(&b.hosts.Gbits, "gbits", 10, "assumed speed of a host's link, in Gbit/s")
+	f.IntVar(&b.hosts.Cores, "cores", 4, "assumed cores of a host that lampause can use")
+	f.Uint64Var(&b.seed, "seed", 1, "chooses which node is lost, and when")
+	return cmd
+}
+
+func (b *benchScale) run(ctx context.Context) (err error) {
+	switch sizes := slices.Concat(b.nodes, b.local); {
+	case len(b.nodes) == 0 || len(b.local) == 0 || slices.Min(sizes) < 2 || slices.Max(sizes) > maxSimulated:
+		return usage("--nodes and --local: numbers from 2 to %d", maxSimulated)
+	case b.rounds < 1 || b.hosts.Cores < 1 || !(b.hosts.Gbits > 0) || !(b.hosts.LatencyUS >= 0):
+		return usage("--rounds, --cores and --gbits have to be more than 0, --latency-us 0 or more")
+	}
+	r := scaleReport{Simulation: true, Seed: b.seed}
+	if r.Measured, err = b.measure(ctx); err != nil {
+		return err
+	}
+	if r.Model, r.Check, err = scale.Fit(ctx, b.hosts, r.Measured, b.seed); err != nil {
+		return fmt.Errorf("fit the model: %w", err)
+	}
+	for _, n := range b.nodes {
+		b.app.note("simulating %d nodes", n)
+		got, err := scale.Simulate(ctx, r.Model, n, b.seed)
+		if errors.Is(err, scale.ErrStuck) { // which is a result, too
+			b.app.note("%v", err)
+		} else if err != nil {
+			return err
+		}
+		r.Simulated = append(r.Simulated, got)
+	}
+	if b.app.Format == formatJSON {
+		return b.app.emit(r, nil, nil)
+	}
+	return b.print(r)
+}
+
+// measure measures, or reads what an earlier run has.
+func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
+	if b.from == "" {
+		exe, err := os.Executable()
+		if err != nil {
+			return scale.Measured{}, fmt.Errorf("bench scale: %w", err)
+		}
+		return scale.Measure(ctx, exe, b.local, b.rounds, func(n int) { b.app.note("measuring %d nodes and a spare on this machine", n) })
+	}
+	var r scaleReport
+	text, err := os.ReadFile(b.from)
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	if err == nil && (r.Measured.Cores < 1 || len(r.Measured.Clusters) == 0) {
+		err = errors.New("it has no measurements")
+	}
+	if err != nil {
+		return r.Measured, usage("--from %s: %v", b.from, err)
+	}
+	return r.Measured, nil
+}
+
+// print shows what is simulated, how well the model fits, and what is real, each under its title.
+func (b *benchScale) print(r scaleReport) error {
+	var simulated, fit, cores [][]string
+	for _, s := range r.Simulated {
+		simulated = append(simulated, simulatedRow(s))
+		if s.MS != nil {
+			cores = append(cores, []string{strconv.Itoa(s.Nodes), tenths(s.Cores.CheckpointMS), tenths(s.Cores.RecoveryMS), tenths(s.Cores.SecondMS)})
+		}
+	}
+	for _, s := range r.Check {
+		row := []string{strconv.Itoa(s.Nodes)}
+		for _, name := range []string{scale.Barrier, scale.Stall, scale.Commit, scale.Detect, scale.Recovery} {
+			row = append(row, tenths(r.Measured.Clusters[s.Nodes][name])+" / "+tenths(s.MS[name]))
+		}
+		fit = append(fit, row)
+	}
+	m := r.Model
+	for _, t := range []struct {
+		title, header string
+		rows          [][]string
+	}{
+		{
+			fmt.Sprintf("SIMULATION, times in ms. Assumed: %g us one way, %g Gbit/s, %d cores on each host.\nMeasured: %.0f us for a message and %.1f ns for a byte at each end, %s of image for each node.",
+				m.LatencyUS, m.Gbits, m.Cores, m.MessageUS, m.ByteNS, job.SizeText(int64(m.ImageBytes))),
+			"NODES,HOPS,BARRIER,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEADER: CHECKPOINT,RECOVERY,TOO LATE", simulated,
+		},
+		{fmt.Sprintf("\nThe fit: measured / simulated, in ms, with all nodes on %d cores.", r.Measured.Cores), "NODES,BARRIER,STALL,COMMIT,DETECT,RECOVERY", fit},
+		{"\nMeasured on this machine: processor time of the leader's real code, in ms. It comes on top.", "NODES,CHECKPOINT,RECOVERY,EVERY SECOND", cores},
+	} {
+		if err := errors.Join(b.app.say("%s", t.title), b.app.emitTable(strings.Split(t.header, ","), t.rows)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func simulatedRow(s scale.Result) []string {
+	row := []string{strconv.Itoa(s.Nodes), strconv.Itoa(max(s.Depth, 1))}
+	if s.MS == nil {
+		return append(row, "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
+	}
+	for _, name := range []string{scale.Barrier, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery} {
+		row = append(row, tenths(s.MS[name]))
+	}
+	for _, t := range []scale.Traffic{s.Checkpoint, s.Recovery} {
+		row = append(row, fmt.Sprintf("%d msgs, %s", t.Messages, job.SizeText(int64(t.Bytes))))
+	}
+	return append(row, strings.Join(s.Late, ","))
+}
+
+func tenths(v float64) string { return strconv.FormatFloat(v, 'f', 1, 64) }
