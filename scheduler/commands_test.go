@@ -471,3 +471,26 @@ func TestEndedJobsAreForgotten(t *testing.T) {
 		t.Errorf("two submissions without a key are one: newest job %v", p.st.LastJob)
 	}
 }
+
+// TestASpareIsMeantForFewPods: it would get the images of a whole job at every checkpoint.
+// Pods that it is not meant for move to it all the same.
+func TestASpareIsMeantForFewPods(t *testing.T) {
+	const pods = 3 * podsPerSpare
+	p := newPlay(t)
+	for i := 5; i <= pods+1; i++ {
+		p.do(Command{Join: &Join{Node: nodeName(i), Addr: "10.0.0.1", Boot: 1, Session: 1, Slots: 2}})
+	}
+	meant := map[job.NodeID]int{}
+	for _, pod := range p.run(func(s *job.Spec) { *s = testSpec(args{"n": fmt.Sprint(2 * pods)}) }).Pods {
+		meant[pod.Intended]++
+	}
+	if meant["n4"] != podsPerSpare || meant[""] != pods-podsPerSpare {
+		t.Fatalf("pods by the spare that is meant for them: %v", meant)
+	}
+	p.checkpoint(1, "n1")
+	last := p.st.Jobs[1].Pods[pods-1]
+	p.do(dead(NodeRef{Node: last.Node, Boot: 1}))
+	if to := p.st.Jobs[1].Pods[pods-1].Node; last.Intended != "" || to != "n4" {
+		t.Errorf("a pod that %q was meant for goes to %q", last.Intended, to)
+	}
+}

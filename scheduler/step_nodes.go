@@ -209,6 +209,11 @@ func (t *txn) poolChanged() {
 	}
 }
 
+// podsPerSpare bounds the pods of a job that one spare is meant for. It gets all their images
+// at every checkpoint, through one link and on one disk. The images of other pods go to the
+// job's own nodes, and travel to a spare only when they are needed.
+const podsPerSpare = 8
+
 // intend chooses for every pod of a job the spare that would take it over, which
 // also gets the first replica of its images. A choice that still fits is kept. idle are the
 // idleNodes.
@@ -218,9 +223,10 @@ func (t *txn) intend(id job.ID, idle []Node) {
 		return
 	}
 	spares := old.spares(idle)
-	next, j := 0, (*Job)(nil)
+	next, j, meant := 0, (*Job)(nil), map[job.NodeID]int{}
 	for i, p := range old.Pods {
 		pool := t.s.fitting(spares, t.s.home(old, p).machine)
+		pool = slices.DeleteFunc(slices.Clone(pool), func(n job.NodeID) bool { return meant[n] >= podsPerSpare })
 		want := p.Intended
 		if !slices.Contains(pool, want) {
 			want = ""
@@ -229,6 +235,7 @@ func (t *txn) intend(id job.ID, idle []Node) {
 			}
 		}
 		next++
+		meant[want]++
 		if want != p.Intended {
 			if j == nil {
 				j = t.job(id)
