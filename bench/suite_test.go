@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -28,6 +29,38 @@ func TestSummarize(t *testing.T) {
 	}
 	if d := cmp.Diff([]float64{2, 0.5}, Ratios([]float64{4, 9, 1, 8}, []float64{2, 0, 2})); d != "" {
 		t.Error(d)
+	}
+}
+
+// The figures are those of a table of Student's t, and of the formulas by hand.
+func TestStatistics(t *testing.T) {
+	a, b := Summarize([]float64{1, 2, 3}), Summarize([]float64{4, 5, 6})
+	line := Fit([]float64{0, 1, 2}, []float64{1, 2, 6})
+	for name, c := range map[string]struct{ got, want float64 }{
+		"margin":            {a.Margin(), 4.303 / math.Sqrt(3)},
+		"chance":            {Chance(a, b), 0.0213},
+		"chance of one run": {Chance(a, Summarize([]float64{9})), 1},
+		"chance, no noise":  {Chance(Summarize([]float64{1, 1}), Summarize([]float64{2, 2})), 0},
+		"slope":             {line.Slope, 2.5},
+		"intercept":         {line.Intercept, 0.5},
+		"explained":         {line.R2, 12.5 / 14},
+		"slope over one x":  {Fit([]float64{1, 1}, []float64{2, 4}).Slope, 0},
+	} {
+		if !(math.Abs(c.got-c.want) < 0.001) {
+			t.Errorf("%s: %v, want %v", name, c.got, c.want)
+		}
+	}
+}
+
+func TestNASAsOutput(t *testing.T) {
+	o := Outcome{Stdout: " Initialization time = 3.0\n Time in seconds =         0.48\n Verification    =         SUCCESSFUL\n"}
+	if v, ok := o.Seconds(); !ok || v != 0.48 || !o.Verified() {
+		t.Errorf("%v s, %v, verified: %v", v, ok, o.Verified())
+	}
+	for _, wrong := range []string{" Verification    =       UNSUCCESSFUL\n", "cg.S VERIFICATION FAILED\n", ""} {
+		if (Outcome{Stdout: wrong}).Verified() {
+			t.Errorf("%q is taken for verified", wrong)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"testing"
 	"time"
@@ -113,6 +114,8 @@ func runScripts(t *testing.T, bin, path, uid string) {
 			switch name {
 			case "demo":
 				return uid != "" || os.Getuid() != 0, nil
+			case "two-cores":
+				return runtime.GOMAXPROCS(0) >= 2, nil
 			case "mpich":
 				_, err := mpich.Compiler(t.Context())
 				return err == nil, nil
