@@ -2,13 +2,15 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -143,17 +145,26 @@ type Run struct {
 	took  time.Duration
 	out   *lineBuffer
 	said  bytes.Buffer
-	id    chan job.ID
 	ended chan struct{} // closed when the launcher has ended, with err
 	err   error
+
+	// Of a run under lam: what its job is called, and where.
+	name   string
+	client *control.Client
 }
 
 // Start runs `lam run ARGS`. each, unless nil, gets every line of stdout as it
-// comes, without its end.
+// comes, without its end. The job is listed with name and a few letters, by which
+// Run.Job finds it: -v tells the number, but belongs to Open MPI when that starts the ranks.
 //
 // Expected errors: those of starting a process.
-func (c *Cluster) Start(ctx context.Context, each func(line string), args ...string) (*Run, error) {
-	return start(command(ctx, c.Env(), c.lam, append([]string{"run", "-v", "--stdin", "none"}, args...)...), each)
+func (c *Cluster) Start(ctx context.Context, name string, each func(line string), args ...string) (*Run, error) {
+	name += "-" + strings.ToLower(rand.Text()[:6])
+	r, err := start(command(ctx, c.Env(), c.lam, append([]string{"run", "-name", name, "--stdin", "none"}, args...)...), each)
+	if err == nil {
+		r.name, r.client = name, c.client
+	}
+	return r, err
 }
 
 // Attach runs `lam attach`, which prints what a restarted job prints.
@@ -173,9 +184,9 @@ func command(ctx context.Context, env []string, program string, args ...string) 
 }
 
 func start(cmd *exec.Cmd, each func(string)) (*Run, error) {
-	r := &Run{cmd: cmd, out: &lineBuffer{each: each}, id: make(chan job.ID, 1), ended: make(chan struct{})}
+	r := &Run{cmd: cmd, out: &lineBuffer{each: each}, ended: make(chan struct{})}
 	r.cmd.Stdout = r.out
-	r.cmd.Stderr = io.MultiWriter(&r.said, &jobFinder{found: r.id})
+	r.cmd.Stderr = &r.said
 	r.start = time.Now()
 	if err := r.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("bench: start %s: %w", cmd.Path, err)
@@ -188,18 +199,27 @@ func start(cmd *exec.Cmd, each func(string)) (*Run, error) {
 	return r, nil
 }
 
-// Job waits until the job's number is known.
+// Job waits until the number of a job that Cluster.Start started is known.
 //
 // Expected errors: the context's; the launcher ended before there was a job.
 func (r *Run) Job(ctx context.Context) (job.ID, error) {
-	select {
-	case id := <-r.id:
-		r.id <- id
-		return id, nil
-	case <-r.ended:
-		return 0, fmt.Errorf("bench: no job: %w: %s", r.err, strings.TrimSpace(r.said.String()))
-	case <-ctx.Done():
-		return 0, fmt.Errorf("bench: number of the job: %w", context.Cause(ctx))
+	for {
+		var over bool // before the question, or a short job could come and go behind it
+		select {
+		case <-r.ended:
+			over = true
+		default:
+		}
+		jobs, err := r.client.Jobs(ctx)
+		if i := slices.IndexFunc(jobs, func(j control.Job) bool { return j.Name == r.name }); i >= 0 {
+			return jobs[i].Job, nil
+		}
+		if over {
+			return 0, fmt.Errorf("bench: no job: %v: %s", r.cmd.ProcessState, strings.TrimSpace(r.said.String()))
+		}
+		if err := cmp.Or(err, pause(ctx, 10*time.Millisecond)); err != nil {
+			return 0, fmt.Errorf("bench: number of the job: %w", err)
+		}
 	}
 }
 
@@ -250,30 +270,6 @@ func (b *lineBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.all.String()
-}
-
-// jobFinder looks for the line "...: job N" of a verbose launcher.
-type jobFinder struct {
-	text  []byte
-	found chan<- job.ID
-	done  bool
-}
-
-// Write implements io.Writer.
-func (f *jobFinder) Write(p []byte) (int, error) {
-	if f.done {
-		return len(p), nil
-	}
-	f.text = append(f.text, p...)
-	for line := range bytes.Lines(f.text) {
-		_, number, ok := strings.Cut(strings.TrimSuffix(string(line), "\n"), ": job ")
-		if id, err := job.ParseID(number); ok && err == nil && bytes.HasSuffix(line, []byte{'\n'}) {
-			f.done, f.text = true, nil
-			f.found <- id
-			break
-		}
-	}
-	return len(p), nil
 }
 
 // AwaitState waits until a job is in one of the states.

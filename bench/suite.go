@@ -188,7 +188,7 @@ const endless = 1 << 30
 
 // background starts a ballast job that lasts until kill is called.
 func (s *Suite) background(ctx context.Context, interval string) (id job.ID, r *Run, kill func(), err error) {
-	r, err = s.cluster.Start(ctx, nil, lamArgs(s.Ranks, 1, interval, s.ballastArgs(64, endless)...)...)
+	r, err = s.cluster.Start(ctx, Ballast, nil, lamArgs(s.Ranks, 1, interval, s.ballastArgs(64, endless)...)...)
 	if err != nil {
 		return 0, nil, nil, err
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/internal/control"
 )
 
 func TestSummarize(t *testing.T) {
@@ -95,17 +95,7 @@ func TestDigestLines(t *testing.T) {
 	}
 }
 
-func TestJobFinderAndLines(t *testing.T) {
-	found := make(chan job.ID, 1)
-	f := &jobFinder{found: found}
-	for _, part := range []string{"lam run: no", "te\nlam run: jo", "b 4", "2\nlam run: job 9\n"} {
-		if _, err := f.Write([]byte(part)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if id := <-found; id != 42 {
-		t.Errorf("job %v", id)
-	}
+func TestLines(t *testing.T) {
 	var lines []string
 	b := &lineBuffer{each: func(l string) { lines = append(lines, l) }}
 	for _, part := range []string{"a", "b\n\nc\nd"} {
@@ -132,6 +122,8 @@ func TestStartReportsALauncherThatFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	<-r.Ended()
+	r.client = control.NewClient(func() []string { return nil }, t.TempDir())
 	if _, err := r.Job(t.Context()); err == nil || !strings.Contains(err.Error(), "no cluster") {
 		t.Error(err)
 	}

@@ -48,7 +48,7 @@ func lamArgs(n, perNode int, interval string, words ...string) []string {
 
 // runLam runs a program to its end under lam.
 func (s *Suite) runLam(ctx context.Context, args []string) (Outcome, error) {
-	r, err := s.cluster.Start(ctx, nil, args...)
+	r, err := s.cluster.Start(ctx, "bench", nil, args...)
 	if err != nil {
 		return Outcome{}, err
 	}

@@ -63,7 +63,7 @@ func (t *trial) twoCheckpoints(ctx context.Context, j running) (mb float64, err 
 	if _, err := t.checkpointAt(ctx, j, t.early()); err != nil {
 		return 0, err
 	}
-	if _, err := t.checkpointAt(ctx, j, t.early()+t.timed/10); err != nil {
+	if _, err := t.checkpointAt(ctx, j, t.early()+t.whole/10); err != nil {
 		return 0, err
 	}
 	d, err := t.site.Client().Job(ctx, j.id)

@@ -21,16 +21,17 @@ func TestPrograms(t *testing.T) {
 		{"MG.b cg mg", "B", "mg.B cg.B"},
 		{"cg", "", "which class"},
 		{"cg.AB", "", "not one of"},
+		{"cg.D", "", "not one of"},
 		{"cg.", "A", "not one of"},
 		{"../cg.A", "", "no NAS program"},
 	} {
-		names, err := Programs(strings.Fields(c.words), strings.FieldsFunc(c.classes, func(r rune) bool { return r == ',' }), "cg.B ep.A")
+		names, err := Programs(strings.Fields(c.words), strings.FieldsFunc(c.classes, func(r rune) bool { return r == ',' }), "cg.B ep.A", bench.Classes)
 		if got := strings.Join(names, " "); got != c.want && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%q in classes %q: %q, %v; want %q", c.words, c.classes, got, err, c.want)
 		}
 	}
 	for _, list := range []string{Full, Quick} {
-		if _, err := Programs(nil, nil, list); err != nil {
+		if _, err := Programs(nil, nil, list, bench.Classes); err != nil {
 			t.Error(err)
 		}
 	}

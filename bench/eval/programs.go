@@ -30,10 +30,11 @@ type program struct {
 
 // Programs returns the names, as "cg.A", that words and classes ask for. A word is such a
 // name, or a kernel, which stands for each of the classes. Without words all kernels
-// are meant, in the classes of the list fallback unless some are given.
+// are meant, in the classes of the list fallback unless some are given. known are the
+// classes that there are.
 //
 // Expected errors: a word or class that there is not.
-func Programs(words, classes []string, fallback string) ([]string, error) {
+func Programs(words, classes []string, fallback, known string) ([]string, error) {
 	if len(words) == 0 {
 		if words = strings.Fields(fallback); len(classes) > 0 {
 			for i := range words {
@@ -55,8 +56,8 @@ func Programs(words, classes []string, fallback string) ([]string, error) {
 			return nil, fmt.Errorf("%s: which class? Say %[1]s.B, or --class B", word)
 		}
 		for _, c := range wanted {
-			if c = strings.ToUpper(c); len(c) != 1 || !strings.Contains(npbClasses, c) {
-				return nil, fmt.Errorf("class %q: not one of %s", c, npbClasses)
+			if c = strings.ToUpper(c); len(c) != 1 || !strings.Contains(known, c) {
+				return nil, fmt.Errorf("class %q: not one of %s", c, known)
 			}
 			if name := strings.ToLower(kernel) + "." + c; !slices.Contains(out, name) {
 				out = append(out, name)
@@ -66,8 +67,8 @@ func Programs(words, classes []string, fallback string) ([]string, error) {
 	return out, nil
 }
 
-// npbClasses are those of NASA's programs; ours end with C.
-const npbClasses = bench.Classes + "DEF"
+// NPBClasses are those of NASA's programs; ours end with C.
+const NPBClasses = bench.Classes + "DEF"
 
 // InNPB lists the programs in the bin directory of NASA's NPB-MPI. It calls them cg.A.x
 // since 3.4, and cg.A.4, for four ranks, before.
@@ -78,7 +79,7 @@ func InNPB(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := regexp.MustCompile(`^((?:` + strings.ReplaceAll(bench.Kernels, " ", "|") + `)\.[` + npbClasses + `])\.(?:x|\d+)$`)
+	name := regexp.MustCompile(`^((?:` + strings.ReplaceAll(bench.Kernels, " ", "|") + `)\.[` + NPBClasses + `])\.(?:x|\d+)$`)
 	var found []string
 	for _, f := range files {
 		if m := name.FindStringSubmatch(f.Name()); m != nil {

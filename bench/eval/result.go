@@ -43,8 +43,11 @@ type Case struct {
 	PlainS bench.Sample `json:"plain_s,omitzero"` // under the MPI's own launcher
 	LamS   bench.Sample `json:"lam_s,omitzero"`   // under lampause, without checkpoints
 
-	// What exactly one checkpoint adds to LamS of the same round.
-	CostS   bench.Sample `json:"cost_s,omitzero"`
+	// What exactly one checkpoint adds to the run without of the same round. These are whole
+	// runs, from the launcher's start to its end: programs time only a part of themselves.
+	CostS       bench.Sample `json:"cost_s,omitzero"`
+	CostPercent bench.Sample `json:"cost_percent,omitzero"`
+
 	StallMS bench.Sample `json:"stall_ms,omitzero"` // for which ranks stood still for it
 	FirstMB bench.Sample `json:"first_mb,omitzero"` // its images, of all ranks together
 	NextMB  bench.Sample `json:"next_mb,omitzero"`  // what a second one writes, a tenth of the run after a first
@@ -72,15 +75,6 @@ func (c *Case) miss(why string) {
 // Ratio is the run time under lampause over that under the MPI's own launcher, round by round.
 func (c *Case) Ratio() bench.Sample {
 	return bench.Summarize(bench.Ratios(c.LamS.Values, c.PlainS.Values))
-}
-
-// CostPercent is CostS in percent of the run time without a checkpoint.
-func (c *Case) CostPercent() bench.Sample {
-	var out bench.Sample
-	for _, s := range c.CostS.Values {
-		out.Add(100 * s / c.LamS.Median)
-	}
-	return out
 }
 
 // Read reads the file of an evaluation.
@@ -112,14 +106,11 @@ func parse(text []byte) (Result, error) {
 	}
 	for _, c := range r.Cases {
 		// The values count: whoever strikes a run from the file need not sum up the rest.
-		for _, s := range []*bench.Sample{&c.PlainS, &c.LamS, &c.CostS, &c.StallMS, &c.FirstMB, &c.NextMB, &c.PauseMS, &c.RestartMS, &c.RebootMS} {
+		for _, s := range []*bench.Sample{&c.PlainS, &c.LamS, &c.CostS, &c.CostPercent, &c.StallMS, &c.FirstMB, &c.NextMB, &c.PauseMS, &c.RestartMS, &c.RebootMS} {
 			*s = bench.Summarize(s.Values)
 		}
 		for phase, s := range c.Recovery {
 			c.Recovery[phase] = bench.Summarize(s.Values)
-		}
-		if c.CostS.N > 0 && c.LamS.Median <= 0 {
-			return r, fmt.Errorf("%s: %s has the cost of a checkpoint and no run time", other, c.Name())
 		}
 	}
 	return r, nil

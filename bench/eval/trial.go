@@ -21,9 +21,9 @@ type trial struct {
 	work string
 
 	// Of the round that is going on.
-	nodes []string // on which all its runs begin
-	spare bool     // the loss of one of them is survived
-	oneS  float64  // run time with one checkpoint; 0: not measured
+	nodes []string      // on which all its runs begin
+	spare bool          // the loss of one of them is survived
+	with  time.Duration // the whole run with one checkpoint; 0: not measured
 
 	// Of the last undisturbed run under lampause.
 	whole, timed time.Duration // from the start to the end; the part that the program times
@@ -49,7 +49,7 @@ func (t *trial) round(ctx context.Context, number int, tell func(kind string)) e
 	timed := []run{{"lampause", t.lampause}, {"own launcher", t.plain}, {"one checkpoint", t.oneCheckpoint}}
 	first := number % len(timed)
 	disturbed := run{"node loss and restart", func(ctx context.Context) error { return t.disturbed(ctx, number) }}
-	t.oneS = 0
+	t.with = 0
 	for _, r := range append(append(timed[first:], timed[:first]...), disturbed) {
 		tell(r.kind)
 		began := time.Now()
@@ -58,8 +58,9 @@ func (t *trial) round(ctx context.Context, number int, tell func(kind string)) e
 		}
 		t.runs, t.spent = t.runs+1, t.spent+time.Since(began)
 	}
-	if t.oneS > 0 {
-		t.CostS.Add(t.oneS - t.LamS.Values[number])
+	if t.with > 0 {
+		t.CostS.Add((t.with - t.whole).Seconds())
+		t.CostPercent.Add(100 * (t.with.Seconds()/t.whole.Seconds() - 1))
 	}
 	return nil
 }
@@ -138,11 +139,6 @@ func (t *trial) lampause(ctx context.Context) error {
 const tooShort = "the program ends too soon; take a larger class"
 
 func (t *trial) oneCheckpoint(ctx context.Context) error {
-	// All that is not timed may lie before what is timed, or after it.
-	if t.early() > t.timed {
-		t.miss("one checkpoint: the program times too little of its run; take a larger class")
-		return nil
-	}
 	j, err := t.start(ctx)
 	if err != nil {
 		return err
@@ -151,17 +147,19 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return t.cutShort(ctx, j, "one checkpoint", err)
 	}
-	if t.oneS, err = verified(j.Wait()); err != nil {
+	o, err := j.Wait()
+	if _, err := verified(o, err); err != nil {
 		return err
 	}
+	t.with = o.Elapsed
 	t.StallMS.Add(done.StallMS)
 	t.FirstMB.Add(float64(done.Bytes) / 1e6)
 	return nil
 }
 
 // early is a time after the start at which the program is at work, with all its memory, and
-// most of the run is still to come.
-func (t *trial) early() time.Duration { return t.whole - t.timed + t.timed/10 }
+// most of the run is still to come. What the program does not time may all lie before.
+func (t *trial) early() time.Duration { return min(t.whole-t.timed+t.timed/10, t.whole*2/5) }
 
 // running is a job of a trial.
 type running struct {
@@ -174,14 +172,12 @@ type running struct {
 func (t *trial) start(ctx context.Context) (running, error) {
 	j := running{began: time.Now()}
 	var err error
-	j.Run, err = t.site.Start(ctx, nil, "-q", "--ckpt-interval", "off", "-wdir", t.work, "-name", t.Program,
+	j.Run, err = t.site.Start(ctx, t.Program, nil, "--ckpt-interval", "off", "-wdir", t.work,
 		"-H", strings.Join(t.nodes, ","), "-n", strconv.Itoa(t.Ranks), "-ppn", strconv.Itoa(t.Ranks/t.Nodes), t.path)
 	if err != nil {
 		return j, err
 	}
-	if j.id, err = j.Job(ctx); err != nil {
-		_, _ = j.Wait() // it has ended, or ends with ctx
-	}
+	j.id, err = j.Job(ctx)
 	return j, err
 }
 

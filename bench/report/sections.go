@@ -86,12 +86,12 @@ func (cs cases) overhead() section {
 	return section{
 		Title: "Relative overhead",
 		Text: []string{"What a program takes longer under lampause than under the own launcher of its MPI, and what exactly one checkpoint adds to that. " +
-			"Times are those that the program tells. Each is compared with the run of the same round."},
+			"The first compares the times that the program tells, the second whole runs; both within each round."},
 		Figure: cs.bars("overhead.svg", "% of the run time", false,
 			cs.series("lampause against the own launcher", light, slower),
-			cs.series("one checkpoint against none", teal, (*eval.Case).CostPercent)),
+			cs.series("one checkpoint against none", teal, func(c *eval.Case) bench.Sample { return c.CostPercent })),
 		Table: cs.table("own launcher s|lampause s|longer by %|one checkpoint s|one checkpoint %", func(c *eval.Case) []string {
-			return append(medians(c.PlainS, c.LamS), mean(slower(c)), mean(c.CostS), mean(c.CostPercent()))
+			return append(medians(c.PlainS, c.LamS), mean(slower(c)), mean(c.CostS), mean(c.CostPercent))
 		}),
 	}
 }

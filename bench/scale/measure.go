@@ -80,7 +80,7 @@ func (t *trial) play(ctx context.Context, dir string, nodes, rounds int) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(1+rounds)*time.Minute)
 	defer cancel()
-	run, err := t.Start(ctx, nil, "-n", strconv.Itoa(nodes), "-wdir", dir, "--ckpt-interval", "1h", "sleep", "3600")
+	run, err := t.Start(ctx, "sleep", nil, "-n", strconv.Itoa(nodes), "-wdir", dir, "--ckpt-interval", "1h", "sleep", "3600")
 	if err != nil {
 		return err
 	}

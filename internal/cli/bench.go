@@ -104,11 +104,12 @@ func (e *evaluation) complete(words []string) (err error) {
 	default:
 		return fmt.Errorf("--mpi %q: mpich or openmpi", e.mpi)
 	}
-	all := eval.Full
+	all, classes := eval.Full, bench.Classes
 	if e.quick {
 		all = eval.Quick
 	}
 	if p.NPBBin != "" {
+		classes = eval.NPBClasses
 		if p.NPBBin, err = filepath.Abs(p.NPBBin); err != nil {
 			return err
 		}
@@ -116,7 +117,7 @@ func (e *evaluation) complete(words []string) (err error) {
 			return fmt.Errorf("--npb-bin: %w", err)
 		}
 	}
-	p.Programs, err = eval.Programs(words, e.classes, all)
+	p.Programs, err = eval.Programs(words, e.classes, all, classes)
 	return err
 }
 

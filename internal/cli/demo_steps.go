@@ -47,7 +47,7 @@ func (d *demo) outcome(r *bench.Run) (bench.Outcome, error) {
 // undisturbed runs the kernel for its digits and its time.
 func (d *demo) undisturbed(ctx context.Context) error {
 	d.head("first run: %s on %d ranks, undisturbed", d.kernel, d.ranks)
-	r, err := d.cluster.Start(ctx, d.progress(), d.mpiArgs("off")...)
+	r, err := d.cluster.Start(ctx, d.kernel, d.progress(), d.mpiArgs("off")...)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (d *demo) disturbed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := d.cluster.Start(ctx, d.progress(), d.mpiArgs(d.interval.String())...)
+	r, err := d.cluster.Start(ctx, d.kernel, d.progress(), d.mpiArgs(d.interval.String())...)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (d *demo) restarted(ctx context.Context) error {
 	}
 	computing := make(chan struct{})
 	var once sync.Once
-	r, err := d.cluster.Start(ctx, func(line string) {
+	r, err := d.cluster.Start(ctx, d.kernel, func(line string) {
 		if strings.HasPrefix(line, "iteration") {
 			once.Do(func() { close(computing) })
 		}
