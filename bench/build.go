@@ -18,9 +18,12 @@ var sources embed.FS
 // Kernels are the NAS kernels of this package and Classes their sizes, small
 // to large. A program is named KERNEL.CLASS: "cg.A".
 const (
-	Kernels = "ep cg is mg ft"
+	Kernels = "ep cg is mg " + flows
 	Classes = "SWABC"
 )
+
+// flows are the simulated applications among Kernels, which need nas/flow.c.
+const flows = "lu"
 
 // Ballast is the name of the program with a chosen amount of memory and of
 // change (bench/mpi/ballast.c).
@@ -98,7 +101,11 @@ func compile(ctx context.Context, mpicc, src, dir, name string) error {
 		if !ok || len(class) != 1 || !strings.Contains(Classes, class) || !hasWord(Kernels, kernel) {
 			return fmt.Errorf("not a program: kernels are %s, classes %s, as in cg.A; or %s, %s", Kernels, Classes, Ballast, Trips)
 		}
-		args = append(args, "-DCLASS='"+class+"'", kernel+".c", "nas.c", "-lm")
+		args = append(args, "-DCLASS='"+class+"'", kernel+".c", "nas.c")
+		if hasWord(flows, kernel) {
+			args = append(args, "flow.c")
+		}
+		args = append(args, "-lm")
 	}
 	cmd := exec.CommandContext(ctx, mpicc, args...)
 	cmd.Dir = src

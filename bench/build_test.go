@@ -18,7 +18,7 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "ft.S", "cg.W", "mg.W", "is.W"}
+	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "cg.W", "mg.W", "is.W", "lu.S"}
 	if err := Build(ctx, dir, programs...); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestBallastIsDeterministic(t *testing.T) {
 }
 
 func TestBuildRefuses(t *testing.T) {
-	for _, name := range []string{"cg", "cg.Z", "lu.A", "cg.AB", "../x"} {
+	for _, name := range []string{"cg", "cg.Z", "ua.A", "cg.AB", "../x"} {
 		if err := Build(t.Context(), t.TempDir(), name); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%q: %v, want a refusal that names it", name, err)
 		}

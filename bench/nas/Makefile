@@ -5,7 +5,9 @@
 MPICC ?= $(shell command -v mpicc.mpich || echo mpicc)
 CFLAGS ?= -O3 -std=gnu11 -Wall -Wextra
 OUT ?= .
-KERNELS = ep cg is mg ft
+KERNELS = ep cg is mg $(FLOWS)
+# The simulated applications, which need flow.c.
+FLOWS = lu
 CLASSES = S W A B C
 ALL = $(foreach k,$(KERNELS),$(foreach c,$(CLASSES),$(k).$(c)))
 
@@ -14,7 +16,8 @@ all: $(foreach k,$(KERNELS),$(foreach c,S W A,$(k).$(c)))
 every: $(ALL)
 
 $(ALL):
-	$(MPICC) $(CFLAGS) -DCLASS=\'$(subst .,,$(suffix $@))\' -o $(OUT)/$@ $(basename $@).c nas.c -lm
+	$(MPICC) $(CFLAGS) -DCLASS=\'$(subst .,,$(suffix $@))\' -o $(OUT)/$@ $(basename $@).c nas.c \
+		$(if $(filter $(FLOWS),$(basename $@)),flow.c) -lm
 
 clean:
 	rm -f $(addprefix $(OUT)/,$(ALL))

@@ -1,4 +1,5 @@
-/* What the NAS kernels of lampause share.
+/* What the NAS kernels of lampause share. The simulated applications among
+ * them have more in common, which is in flow.h.
  *
  * The kernels follow the algorithm descriptions of the NASA reports
  * RNR-94-007 ("The NAS Parallel Benchmarks") and NAS-95-020 (NPB 2.0). The
