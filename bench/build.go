@@ -23,7 +23,7 @@ const (
 )
 
 // flows are the simulated applications among Kernels, which need nas/flow.c.
-const flows = "lu"
+const flows = "lu bt sp"
 
 // Ballast is the name of the program with a chosen amount of memory and of
 // change (bench/mpi/ballast.c).

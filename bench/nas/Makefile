@@ -7,7 +7,7 @@ CFLAGS ?= -O3 -std=gnu11 -Wall -Wextra
 OUT ?= .
 KERNELS = ep cg is mg $(FLOWS)
 # The simulated applications, which need flow.c.
-FLOWS = lu
+FLOWS = lu bt sp
 CLASSES = S W A B C
 ALL = $(foreach k,$(KERNELS),$(foreach c,$(CLASSES),$(k).$(c)))
 

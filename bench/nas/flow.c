@@ -178,6 +178,45 @@ static void residual(void)
 			add_differences(d, line_start(d, line));
 }
 
+/* One way through the lines of a plane, between the ranks before and after. */
+static void pass(const struct flow_line_solver *solver, int d, int plane, int forth, double *kept, double *carry)
+{
+	const int count = lines_per_plane(d), width = forth ? solver->forth : solver->back;
+	const int from = forth ? flow.before[d] : flow.after[d], to = forth ? flow.after[d] : flow.before[d];
+	const int tag = forth ? FLOW_TAG_FORTH : FLOW_TAG_BACK;
+
+	memset(carry, 0, (size_t)(count * width) * sizeof *carry);
+	MPI_Recv(carry, count * width, MPI_DOUBLE, from, tag, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+	for (int i = 0; i < count; i++)
+		(forth ? solver->eliminate : solver->substitute)(d, line_start(d, plane * count + i),
+			kept + i * flow.n[d] * solver->kept, carry + i * width);
+	MPI_Send(carry, count * width, MPI_DOUBLE, to, tag, MPI_COMM_WORLD);
+}
+
+/* Lines that cross boxes are a pipeline: all planes go forth, then all back,
+ * and each has to keep its factors meanwhile. Lines that do not are finished
+ * plane by plane, in the same memory, while that is in the cache. */
+void flow_solve_lines(const struct flow_line_solver *solver)
+{
+	static double *kept, *carry;
+
+	if (kept == NULL) {
+		const size_t n = (size_t)flow.class->n;
+
+		kept = nas_alloc(nas_size > 1 ? (size_t)flow.points : n * n, (size_t)solver->kept * sizeof *kept);
+		carry = nas_alloc(n, (size_t)(solver->forth + solver->back) * sizeof *carry);
+	}
+	for (int d = 0; d < 3; d++) {
+		const int together = flow.n[d] < flow.class->n - 2 ? planes(d) : 1;
+		const size_t size = (size_t)(lines_per_plane(d) * flow.n[d] * solver->kept);
+
+		for (int plane = 0; plane < planes(d); plane += together)
+			for (int forth = 1; forth >= 0; forth--)
+				for (int i = 0; i < together; i++)
+					pass(solver, d, plane + i, forth, kept + (size_t)i * size, carry);
+	}
+}
+
 /* The root mean square of each quantity over the inner points of the grid. */
 static void norms(state *field, state rms)
 {

@@ -59,6 +59,19 @@ void flow_start(int *argc, char ***argv, const char *name, const struct flow_cla
  * x; gain dt x is added to u. */
 double flow_march(void (*solve)(void), double gain);
 
+/* Gaussian elimination along the box's part of a grid line, which starts at
+ * index p and has direction d. What one box has to tell the next is in carry,
+ * which both functions read and renew; it is zero where the grid ends. */
+struct flow_line_solver {
+	int kept;                        /* doubles per point, from eliminate for substitute */
+	int forth, back;                 /* doubles of carry in eliminate, in substitute */
+	void (*eliminate)(int d, int p, double *kept, double *carry);
+	void (*substitute)(int d, int p, double *kept, double *carry);
+};
+
+/* Solves along all lines of x, then of y, then of z. A program has one solver. */
+void flow_solve_lines(const struct flow_line_solver *solver);
+
 /* Print results beside the published ones and return whether they agree: one
  * number; all norms of residual and error. */
 int flow_check(const char *what, double got, double want);
