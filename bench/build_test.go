@@ -18,7 +18,7 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "cg.W", "mg.W", "is.W", "lu.S"}
+	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "cg.W", "mg.W", "is.W"}
 	if err := Build(ctx, dir, programs...); err != nil {
 		t.Fatal(err)
 	}
@@ -37,6 +37,33 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The simulated applications wait for a neighbour hundreds of times, and with more ranks
+// than cores each wait is a turn of the scheduler. So only two ranks run twice.
+func TestApplicationsVerifyUnderHydra(t *testing.T) {
+	progtest.NeedMPI(t)
+	for kernel := range strings.FieldsSeq(flows) {
+		t.Run(kernel, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			defer cancel()
+			dir, name := t.TempDir(), kernel+".S"
+			if err := Build(ctx, dir, name); err != nil {
+				t.Fatal(err)
+			}
+			said := map[string]string{}
+			for _, ranks := range []string{"1", "2", "2", "4"} {
+				out := Digits(hydra(ctx, t, ranks, filepath.Join(dir, name)))
+				if !strings.Contains(out, name+" VERIFICATION SUCCESSFUL") {
+					t.Errorf("no verification in\n%s", out)
+				}
+				if first, ok := said[ranks]; ok && first != out {
+					t.Errorf("digits differ:\n%s\n%s", first, out)
+				}
+				said[ranks] = out
+			}
+		})
 	}
 }
 
