@@ -1,0 +1,187 @@
+package story
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib"
+)
+
+// prepare builds or finds the program, and finds its launcher.
+func (t *teller) prepare(ctx context.Context) error {
+	t.story.Command = t.Command
+	if len(t.Command) == 0 {
+		if err := bench.Build(ctx, t.dir, t.Kernel); err != nil {
+			return err
+		}
+		t.story.Command, t.Command = []string{t.Kernel}, []string{filepath.Join(t.dir, t.Kernel)}
+	}
+	path, err := exec.LookPath(t.Command[0])
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err != nil {
+		return fmt.Errorf("find the program: %w; install it, or give its path", err)
+	}
+	t.Command = slices.Concat([]string{path}, t.Command[1:])
+	t.story.Title, t.story.Ranks = cmp.Or(t.Title, filepath.Base(path)), t.Ranks
+	return t.findLauncher(ctx, path)
+}
+
+// findLauncher chooses how the plain job is started: as much like on separate nodes as its
+// MPI allows, so that the price is not that of the network.
+func (t *teller) findLauncher(ctx context.Context, path string) error {
+	n, search := strconv.Itoa(t.Ranks), os.Getenv("LD_LIBRARY_PATH")
+	path = cmp.Or(mpilib.Python(ctx, path, os.Environ()), path)
+	if mpilib.File(path, search) != "" {
+		launcher, err := mpilib.Launcher(path, search)
+		t.story.Launcher, t.story.Transport = "Open MPI's mpirun", "TCP"
+		t.own = []string{
+			launcher, "--allow-run-as-root", "--host", "localhost:" + n, "-n", n,
+			"--mca", "pml", "ob1", "--mca", "btl", "tcp,self", "--mca", "btl_tcp_if_include", "lo",
+			"--mca", "odls_base_sigkill_timeout", "0", // else a killed job lingers for seconds
+		}
+		return err
+	}
+	launcher, err := mpich.Launcher(ctx)
+	if err != nil {
+		return fmt.Errorf("%w; on Debian or Ubuntu: %s", err, mpich.Install)
+	}
+	// Over TCP, MPICH may hang in MPI_Finalize under its own launcher. NOLOCAL has it add
+	// up in the same order as on separate nodes, which decides the last digit.
+	t.story.Launcher, t.story.Transport = "MPICH's mpiexec", "shared memory"
+	t.own = []string{launcher, "-n", n, "-genv", "MPIR_CVAR_NOLOCAL", "1"}
+	return nil
+}
+
+// endLimit is how long a launcher may take to end its ranks.
+const endLimit = 10 * time.Second
+
+// launch is a launcher that was started.
+type launch struct {
+	cancel context.CancelFunc
+	done   chan struct{} // closed when it has ended; then the fields below may be read
+	ended  time.Time
+	err    error
+	said   bytes.Buffer
+}
+
+// start runs a launcher in dir. The caller calls stop.
+func start(ctx context.Context, dir string, env []string, stdout io.Writer, words ...string) (*launch, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	l := &launch{cancel: cancel, done: make(chan struct{})}
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...) //nolint:gosec // the user's own program
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, slices.Concat(env, []string{"PWD=" + dir}), stdout, &l.said
+	// Ctrl-C is not to reach it as well: at a second signal, launchers leave their ranks behind.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = endLimit
+	if err := cmd.Start(); err != nil {
+		cancel()
+		return nil, fmt.Errorf("start %s: %w", words[0], err)
+	}
+	go func() {
+		l.err = cmd.Wait()
+		l.ended = time.Now()
+		close(l.done)
+	}()
+	return l, nil
+}
+
+// stop ends the launcher with its ranks, if it still runs, and waits for it.
+func (l *launch) stop() {
+	l.cancel()
+	<-l.done
+}
+
+// over reports whether the launcher has ended.
+func (l *launch) over() bool {
+	select {
+	case <-l.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// failure returns why a launcher that has ended did not succeed, with the last words of
+// both streams, as programs complain on either; nil when it did.
+func (l *launch) failure(stdout string) error {
+	if l.err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w\n%s", l.err, strings.TrimSpace(tail(stdout)+"\n"+tail(l.said.String())))
+}
+
+func tail(text string) string {
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	return strings.Join(lines[max(0, len(lines)-10):], "\n")
+}
+
+// keep saves under name what a job has computed in the directory work.
+func (t *teller) keep(name, work, stdout string) error {
+	to := filepath.Join(t.dir, name)
+	if t.Result == "" {
+		return os.WriteFile(to, []byte(bench.Digits(stdout)), 0o600)
+	}
+	from := filepath.Join(work, t.Result)
+	if fi, err := os.Stat(from); err != nil || !fi.Mode().IsRegular() || fi.Size() == 0 {
+		return fmt.Errorf("the program has ended and written nothing to %s; --result names a file that it writes in its working directory", t.Result)
+	}
+	return copyFile(from, to)
+}
+
+func copyFile(from, to string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = in.Close() }() // read only
+	out, err := os.Create(to)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Close())
+}
+
+// compare does what cmp does.
+func compare(a, b string) (Result, error) {
+	var in [2]*bufio.Reader
+	for i, path := range []string{a, b} {
+		f, err := os.Open(path)
+		if err != nil {
+			return Result{}, fmt.Errorf("compare: %w", err)
+		}
+		defer func() { _ = f.Close() }() // read only
+		in[i] = bufio.NewReader(f)
+	}
+	for n := int64(0); ; n++ {
+		x, errX := in[0].ReadByte()
+		y, errY := in[1].ReadByte()
+		if errX == nil && errY == nil && x == y {
+			continue
+		}
+		for _, err := range []error{errX, errY} {
+			if err != nil && !errors.Is(err, io.EOF) {
+				return Result{}, fmt.Errorf("compare: %w", err)
+			}
+		}
+		return Result{Equal: errX != nil && errY != nil, Bytes: n}, nil
+	}
+}
