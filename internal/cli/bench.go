@@ -81,7 +81,7 @@ func newBench(a *App) *cobra.Command {
 	f.StringVar(&e.with.Fail, "fail-with", "", "command that takes the power of host $NODE away")
 	f.StringVar(&e.with.Revive, "revive-with", "", "command that ends when host $NODE is in the cluster again")
 	f.StringVar(&e.with.Reboot, "reboot-with", "", "command that halts the cluster and boots it again")
-	cmd.AddCommand(newBenchCompare(a), newBenchReport(a), newBenchScale(a))
+	cmd.AddCommand(newBenchCompare(a), newBenchReport(a), newBenchStory(a), newBenchScale(a))
 	return cmd
 }
 

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/bits"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/bench/story"
+	"github.com/lampause/lampause/job"
+)
+
+const benchStoryLong = `Run one program through two time limits, a preemption and the loss of a node,
+on a cluster inside this machine: under lampause, and with plain requeue. Measure
+what protection costs, compare the results byte by byte, and draw all that as
+story.svg. The command plays the batch system itself. It takes about ten times as
+long as the program, and wants a quiet machine.
+
+The program is a NAS kernel, or any of MPICH or Open MPI after --. That one runs
+in empty directories, so name its input by absolute paths.`
+
+func newBenchStory(a *App) *cobra.Command {
+	var o story.Options
+	var from string
+	cmd := &cobra.Command{
+		Use:   "story [flags] [--result FILE -- PROGRAM [ARGUMENT]...]",
+		Short: "Draw one job's life under lampause and with plain requeue",
+		Long:  benchStoryLong,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && (cmd.ArgsLenAtDash() != 0 || from != "" || cmd.Flags().Changed("kernel")) {
+				return usage("unexpected argument %q: a program comes after --, and not with --from or --kernel", args[0])
+			}
+			if from != "" {
+				return a.redrawStory(from, o.Out, cmd.Flags().Changed("out"))
+			}
+			o.Command = args
+			return a.tellStory(cmd.Context(), o)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&o.Kernel, "kernel", "cg.B", "NAS kernel and class: ep, cg, is or mg, with S W A B C")
+	f.StringVar(&o.Result, "result", "", "the `file` that PROGRAM writes in its working directory")
+	f.StringVar(&o.Title, "title", "", "what the figure calls the program (default: its name)")
+	f.IntVar(&o.Ranks, "ranks", 0, "number of ranks, each on a node (default: a power of two up to the cores, at most 4)")
+	f.IntVar(&o.Pairs, "runs", 3, "undisturbed runs of each kind from which the price is taken")
+	f.DurationVar(&o.Interval, "ckpt-interval", 0, "time between checkpoints (default: a tenth of the undisturbed run)")
+	f.StringVar(&o.Out, "out", "story", "`directory` for the figure, its data and the results")
+	f.StringVar(&from, "from", "", "run nothing: draw this story.json `file` again, beside it or in --out")
+	return cmd
+}
+
+// checkStory refuses options with which the story would fail late, or tell nothing.
+func checkStory(o story.Options, cores int) error {
+	switch own := len(o.Command) > 0; {
+	case o.Ranks < 1 || o.Ranks > cores:
+		return usage("--ranks %d: from 1 to %d, the cores of this machine; ranks that share a core measure nothing", o.Ranks, cores)
+	case !own && o.Ranks&(o.Ranks-1) != 0:
+		return usage("--ranks %d: a NAS kernel needs a power of two", o.Ranks)
+	case o.Pairs < 1:
+		return usage("--runs %d: at least 1", o.Pairs)
+	case o.Interval != 0 && o.Interval < time.Second:
+		return usage("--ckpt-interval %v: at least 1s", o.Interval)
+	case own && !filepath.IsLocal(o.Result):
+		return usage("--result FILE has to name the file that %s writes, relative to its working directory", o.Command[0])
+	case !own && o.Result != "":
+		return usage("--result needs the program that writes it: --result %s -- PROGRAM", o.Result)
+	}
+	return nil
+}
+
+func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
+	cores := runtime.NumCPU()
+	if o.Ranks == 0 {
+		o.Ranks = 1 << (bits.Len(uint(min(cores, 4))) - 1)
+	}
+	if err := checkStory(o, cores); err != nil {
+		return err
+	}
+	if o.Lam, err = os.Executable(); err != nil {
+		return fmt.Errorf("find lam: %w", err)
+	}
+	if err := os.MkdirAll(o.Out, 0o777); err != nil {
+		return usage("%v; choose another directory with --out", err)
+	}
+	began := time.Now()
+	o.Say = func(format string, args ...any) {
+		_, _ = fmt.Fprintf(a.Stderr, "%6.1fs  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...)) // only progress
+	}
+	s, err := story.Tell(ctx, o)
+	if err != nil {
+		_ = os.Remove(o.Out) // if it is empty
+		if ctx.Err() != nil {
+			return WithExit(exitInterrupted, errors.New("interrupted; the cluster of the story is ended"))
+		}
+		return err
+	}
+	text, err := json.MarshalIndent(s, "", "  ")
+	if err == nil {
+		err = os.WriteFile(filepath.Join(o.Out, story.StoryFile), append(text, '\n'), 0o666)
+	}
+	if err != nil {
+		return fmt.Errorf("save the story: %w", err)
+	}
+	return a.drawStory(s, o.Out)
+}
+
+func (a *App) redrawStory(from, out string, elsewhere bool) error {
+	s, err := story.Load(from)
+	if err != nil {
+		return WithExit(job.ExitUsage, err)
+	}
+	if !elsewhere {
+		out = filepath.Dir(from)
+	}
+	if err := os.MkdirAll(out, 0o777); err != nil {
+		return usage("%v; choose another directory with --out", err)
+	}
+	return a.drawStory(s, out)
+}
+
+// drawStory writes the figure and prints what it shows. It fails when the results differ.
+func (a *App) drawStory(s story.Story, dir string) error {
+	figure := filepath.Join(dir, story.FigureFile)
+	err := os.WriteFile(figure, s.SVG(), 0o666)
+	if err != nil {
+		return fmt.Errorf("save the figure: %w", err)
+	}
+	if a.Format == formatJSON {
+		err = a.emitJSON(s)
+	} else {
+		err = a.say("%s\n  figure         %s", s.Summary(), figure)
+	}
+	if !s.Complete() {
+		a.note("the job ended before all events had come, and the figure shows those that did; take a longer program, or a quieter machine")
+	}
+	switch {
+	case s.Result.Equal:
+		return err
+	case s.Result.Unsettled:
+		return WithExit(job.ExitInternal, errors.New("the results differ, and so do those of two plain runs; choose a --result without times or random numbers"))
+	}
+	return WithExit(job.ExitInternal, fmt.Errorf("the results differ, though two plain runs agree; compare %s with %s, and report it if the program does not depend on its hosts", story.LampauseFile, story.RequeueFile))
+}
