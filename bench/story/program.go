@@ -29,7 +29,10 @@ func (t *teller) prepare(ctx context.Context) error {
 		if err := bench.Build(ctx, t.dir, t.Kernel); err != nil {
 			return err
 		}
-		t.story.Command, t.Command = []string{t.Kernel}, []string{filepath.Join(t.dir, t.Kernel)}
+		// The kernel prints to a file, which goes back with the job. On its standard output,
+		// what comes between the last checkpoint and the end of a run would be twice.
+		t.Command = []string{"sh", "-c", `exec "$0" >printed.$PMI_RANK`, filepath.Join(t.dir, t.Kernel)}
+		t.story.Command, t.Title, t.Result, t.timed = []string{t.Kernel}, cmp.Or(t.Title, t.Kernel), "printed.0", true
 	}
 	path, err := exec.LookPath(t.Command[0])
 	if err == nil {
@@ -134,16 +137,19 @@ func tail(text string) string {
 }
 
 // keep saves under name what a job has computed in the directory work.
-func (t *teller) keep(name, work, stdout string) error {
-	to := filepath.Join(t.dir, name)
-	if t.Result == "" {
-		return os.WriteFile(to, []byte(bench.Digits(stdout)), 0o600)
-	}
-	from := filepath.Join(work, t.Result)
+func (t *teller) keep(name, work string) error {
+	from, to := filepath.Join(work, t.Result), filepath.Join(t.dir, name)
 	if fi, err := os.Stat(from); err != nil || !fi.Mode().IsRegular() || fi.Size() == 0 {
 		return fmt.Errorf("the program has ended and written nothing to %s; --result names a file that it writes in its working directory", t.Result)
 	}
-	return copyFile(from, to)
+	if !t.timed {
+		return copyFile(from, to)
+	}
+	text, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(to, []byte(bench.Digits(string(text))), 0o600)
 }
 
 func copyFile(from, to string) error {

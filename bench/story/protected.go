@@ -62,7 +62,7 @@ func (t *teller) protected(ctx context.Context, p plan) (Lane, []Event, error) {
 	r := l.run()
 	r.End = l.launcher.ended.Sub(l.began).Seconds()
 	r.Leaving = r.End
-	return l.lane, l.events, t.keep(LampauseFile, l.work, l.stdout.String())
+	return l.lane, l.events, t.keep(LampauseFile, l.work)
 }
 
 // clear ends and removes what a life has made, also when ctx has ended.
@@ -109,7 +109,7 @@ func (l *life) enter(ctx context.Context) (err error) {
 		l.cluster, err = bench.Boot(whole, bench.BootOptions{Lam: l.Lam, Dir: l.home, Nodes: max(2, l.Ranks), Spares: 1, Slots: 1})
 		words = slices.Concat([]string{
 			l.Lam, "run", "-n", strconv.Itoa(l.Ranks), "-ppn", "1", "--stdin", "none", "--on-failure", "pause",
-			"--ckpt-interval", l.Interval.String(), "--output", "committed", // no line twice in the result
+			"--ckpt-interval", l.Interval.String(),
 		}, l.Command)
 	} else {
 		err = l.cluster.Boot(whole)

@@ -61,5 +61,5 @@ func (t *teller) plainRun(ctx context.Context, name string, began time.Time, kil
 		return Run{}, fmt.Errorf("the program fails under %s (it runs in an empty directory: name its input by absolute paths): %w", t.story.Launcher, err)
 	}
 	end := l.ended.Sub(began).Seconds()
-	return Run{Begin: begin, Going: begin, Leaving: end, End: end}, t.keep(name, work, stdout.String())
+	return Run{Begin: begin, Going: begin, Leaving: end, End: end}, t.keep(name, work)
 }

@@ -30,6 +30,7 @@ type teller struct {
 	Options
 	dir   string   // private
 	own   []string // the MPI's own launcher, with its options
+	timed bool     // the result is a NAS kernel's, and has lines with times
 	story Story
 }
 
