@@ -18,7 +18,7 @@ var sources embed.FS
 // Kernels are the NAS kernels of this package and Classes their sizes, small
 // to large. A program is named KERNEL.CLASS: "cg.A".
 const (
-	Kernels = "ep cg is mg " + flows
+	Kernels = "ep cg is mg ft " + flows
 	Classes = "SWABC"
 )
 

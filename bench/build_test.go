@@ -18,7 +18,7 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "cg.W", "mg.W", "is.W"}
+	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "ft.S", "cg.W", "mg.W", "is.W"}
 	if err := Build(ctx, dir, programs...); err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@
 MPICC ?= $(shell command -v mpicc.mpich || echo mpicc)
 CFLAGS ?= -O3 -std=gnu11 -Wall -Wextra
 OUT ?= .
-KERNELS = ep cg is mg $(FLOWS)
+KERNELS = ep cg is mg ft $(FLOWS)
 # The simulated applications, which need flow.c.
 FLOWS = lu bt sp
 CLASSES = S W A B C
