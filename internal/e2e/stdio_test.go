@@ -57,6 +57,23 @@ func TestInputSurvivesANodeLoss(t *testing.T) {
 	})
 }
 
+// Ranks go on printing while the images of a vacate are written. A restart prints that again,
+// so it is not committed.
+func TestCommittedOutputComesOnceOverARestart(t *testing.T) {
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 2, 1)
+		const lines = 4000
+		r := c.start(2*time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "500ms", "--output", "committed", "lines", fmt.Sprint(lines), "1000")
+		c.awaitEpoch(1, 0)
+		c.must("lam", "vacate", "1")
+		code, first := r.wait()
+		all := first + c.must("lam", "restart", "1", "--attach")
+		if got := strings.Count(all, "\n"); code != job.ExitCheckpoint || first == "" || got != 2*(lines+1) || !inOrder(all, 0) || !inOrder(all, 1) {
+			t.Errorf("exit code %d after %d bytes; %d lines in all, want %d", code, len(first), got, 2*(lines+1))
+		}
+	})
+}
+
 // afterLine is what follows the first line of s.
 func afterLine(s string) string {
 	_, rest, _ := strings.Cut(s, "\n")

@@ -50,7 +50,7 @@ func (a *API) output(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	frames := make(chan job.Output, 64)
-	readers := newReaders(a, j, cur, tail)
+	readers := newReaders(ctx, a, j, cur, tail)
 	all, ctx := errgroup.WithContext(ctx) // if one reader fails, all begin anew
 	for _, rd := range readers {
 		all.Go(func() error { return rd.run(ctx, frames) })
@@ -81,10 +81,11 @@ func endOf(readers []*podReader) control.StreamEnd {
 
 // newReaders makes a reader for each pod of a job, from the places in cur on; with tail they
 // get no more than the newest bytes of each stream.
-func newReaders(a *API, j *scheduler.Job, cur control.Cursor, tail int) []*podReader {
+func newReaders(ctx context.Context, a *API, j *scheduler.Job, cur control.Cursor, tail int) []*podReader {
 	var out []*podReader
+	again := sync.OnceValue(func() control.Cursor { return a.printedAgain(ctx, j.ID) })
 	for i := range j.Pods {
-		rd := &podReader{api: a, job: j.ID, pod: job.PodIndex(i), tail: tail, pos: control.Cursor{}, eof: map[control.Stream]bool{}}
+		rd := &podReader{api: a, job: j.ID, pod: job.PodIndex(i), tail: tail, again: again, pos: control.Cursor{}, eof: map[control.Stream]bool{}}
 		for _, rank := range j.Pods[i].Ranks {
 			for fd := 1; fd <= 2; fd++ {
 				s := control.Stream{Rank: rank, FD: fd}
@@ -94,6 +95,16 @@ func newReaders(a *API, j *scheduler.Job, cur control.Cursor, tail int) []*podRe
 		out = append(out, rd)
 	}
 	return out
+}
+
+// printedAgain returns from where on a restart will print the streams of a job that has ended.
+// It is empty where none is expected, and where a rank has failed, whose last words are wanted.
+func (a *API) printedAgain(ctx context.Context, id job.ID) control.Cursor {
+	j := a.cfg.State().Jobs[id]
+	if j == nil || !j.State.Final() || !j.KeepImages || j.Own || len(j.Exits) > 0 || j.Newest() == nil {
+		return nil
+	}
+	return a.cfg.Images.Printed(ctx, id, *j.Newest())
 }
 
 // copyFrames writes frames until there are no more or the client is gone.
@@ -131,6 +142,8 @@ type podReader struct {
 	eof map[control.Stream]bool
 
 	tail int // as in the request, 0 = everything
+
+	again func() control.Cursor // API.printedAgain, for all readers of the request
 
 	lost string // after run: what could not be read and never will be
 }
@@ -239,7 +252,12 @@ func (p *podReader) complete() bool {
 // read passes on one stream of a pod; nil means that it was read to its end.
 func (p *podReader) read(ctx context.Context, node job.NodeID, out chan<- job.Output) error {
 	path := fmt.Sprintf("%s?at=%s&gen=%d", nodeapi.PodPath(job.PodID{Job: p.job, Pod: p.pod}, podapi.PathOutput), url.QueryEscape(p.pos.String()), p.gen)
-	if j := p.api.cfg.State().Jobs[p.job]; j != nil && j.Spec.Output == job.OutputCommitted {
+	var until control.Cursor // what a restart prints again is not committed
+	switch j := p.api.cfg.State().Jobs[p.job]; {
+	case j == nil || j.Spec.Output != job.OutputCommitted:
+	case j.State.Final():
+		until = p.again()
+	default:
 		path += "&committed=1"
 	}
 	if p.tail > 0 {
@@ -261,6 +279,12 @@ func (p *podReader) read(ctx context.Context, node job.NodeID, out chan<- job.Ou
 			return fmt.Errorf("output of pod %d: %w", p.pod, err)
 		}
 		s := control.Stream{Rank: f.Rank, FD: f.FD}
+		if end, ok := until[s]; ok && f.Offset+int64(len(f.Data)) > end {
+			f.Data = f.Data[:max(0, end-f.Offset)]
+			if f.Offset = min(f.Offset, end); len(f.Data) == 0 && !f.EOF {
+				continue
+			}
+		}
 		p.pos[s], p.eof[s] = f.Offset+int64(len(f.Data)), f.EOF
 		if len(f.Data) > 0 || f.EOF { // all that a recovery took back has been told before
 			p.gen = f.Gen

@@ -154,6 +154,10 @@ func (a *archive) serve(w http.ResponseWriter, r *http.Request, id job.PodID) bo
 		return true
 	}
 	defer func() { _ = f.Close() }()
+	if r.URL.Query().Get("committed") == "1" { // the log tells how much of it is, and the reader's is behind
+		apierror.Write(w, apierror.New(apierror.Unavailable, "pod %v has ended", id))
+		return true
+	}
 	cur, err := control.ParseCursor(r.URL.Query().Get("at"))
 	if err != nil {
 		apierror.Write(w, apierror.New(apierror.Malformed, "%w", err))
