@@ -21,7 +21,7 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	if err != nil {
 		return err
 	}
-	nextMB, err := t.twoCheckpoints(ctx, j)
+	nextMB, err := t.checkpoints(ctx, j)
 	if err != nil {
 		return t.cutShort(ctx, j, what, err)
 	}
@@ -47,7 +47,9 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 		t.kill(ctx, j.id)
 		return err
 	}
-	t.NextMB.Add(nextMB)
+	if nextMB > 0 {
+		t.NextMB.Add(nextMB)
+	}
 	t.enter(bill)
 	return nil
 }
@@ -58,12 +60,21 @@ func (t *trial) vacated(j running) bool {
 	return o.Code == job.ExitCheckpoint
 }
 
-// twoCheckpoints takes them a tenth of the run apart, and returns what the second one wrote.
-func (t *trial) twoCheckpoints(ctx context.Context, j running) (mb float64, err error) {
-	if _, err := t.checkpointAt(ctx, j, t.early()); err != nil {
+// checkpoints takes two, a tenth of the run apart or as soon as the first is safe, and
+// returns what the second one wrote. It is left out, with 0, where the program would not
+// outlive it: writing gives way to ranks. The rollback to the first gives back its time.
+func (t *trial) checkpoints(ctx context.Context, j running) (mb float64, err error) {
+	first := j.began.Add(t.early())
+	j.computeUntil(first)
+	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
 		return 0, err
 	}
-	if _, err := t.checkpointAt(ctx, j, t.early()+t.whole/10); err != nil {
+	if time.Since(j.began)+time.Since(first)*3/2 > t.whole {
+		t.miss("next image: " + tooShort)
+		return 0, nil
+	}
+	j.computeUntil(first.Add(t.whole / 10))
+	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
 		return 0, err
 	}
 	d, err := t.site.Client().Job(ctx, j.id)
@@ -143,6 +154,10 @@ func asOff(err error) error {
 	return nil
 }
 
+// settle is how long a cluster is left alone after a node has come back. The leader may still be
+// dialling its former self; a halt would wait for that, and make a new runtime look slower than it is.
+const settle = 3 * time.Second
+
 // revive brings a node back, also when ctx has ended.
 func (t *trial) revive(ctx context.Context, n job.NodeID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
@@ -150,6 +165,7 @@ func (t *trial) revive(ctx context.Context, n job.NodeID) error {
 	if err := t.site.revive(ctx, n); err != nil {
 		return &offError{n, err}
 	}
+	time.Sleep(settle)
 	return nil
 }
 

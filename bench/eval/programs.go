@@ -15,11 +15,11 @@ import (
 	"github.com/lampause/lampause/internal/mpilib"
 )
 
-// The programs when none are named: the paper's seven and IS. On two cores a run of Full takes
-// 10 to 40 seconds, one of Quick a few.
+// The programs when none are named. Full are the paper's seven and IS, which take up to 20 seconds
+// each on two cores. Quick are those that take a few, and still outlive a checkpoint.
 const (
 	Full  = "bt.A cg.B ep.B ft.B is.C lu.A mg.B sp.A"
-	Quick = "bt.W ep.A ft.A is.B lu.W mg.B sp.W"
+	Quick = "bt.W ep.A lu.W mg.B sp.W"
 )
 
 // program is a file to run, with the MPI that it was built for.

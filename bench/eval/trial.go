@@ -143,7 +143,8 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done, err := t.checkpointAt(ctx, j, t.early())
+	j.computeUntil(j.began.Add(t.early()))
+	done, err := t.site.Checkpoint(ctx, j.id)
 	if err != nil {
 		return t.cutShort(ctx, j, "one checkpoint", err)
 	}
@@ -159,7 +160,9 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 
 // early is a time after the start at which the program is at work, with all its memory, and
 // most of the run is still to come. What the program does not time may all lie before.
-func (t *trial) early() time.Duration { return min(t.whole-t.timed+t.timed/10, t.whole*2/5) }
+func (t *trial) early() time.Duration {
+	return min(max(t.whole-t.timed+t.timed/10, t.whole/4), t.whole*2/5)
+}
 
 // running is a job of a trial.
 type running struct {
@@ -181,13 +184,12 @@ func (t *trial) start(ctx context.Context) (running, error) {
 	return j, err
 }
 
-// checkpointAt takes a checkpoint so long after the start.
-func (t *trial) checkpointAt(ctx context.Context, j running, at time.Duration) (control.Checkpointed, error) {
+// computeUntil lets the job run until then, or to its end, which also comes with its context's.
+func (j running) computeUntil(then time.Time) {
 	select {
-	case <-time.After(time.Until(j.began.Add(at))):
-	case <-j.Ended(): // also with ctx
+	case <-time.After(time.Until(then)):
+	case <-j.Ended():
 	}
-	return t.site.Checkpoint(ctx, j.id)
 }
 
 // endingLimit is how long the launcher of a job may outlive its ranks.

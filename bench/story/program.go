@@ -30,7 +30,7 @@ func (t *teller) prepare(ctx context.Context) error {
 			return err
 		}
 		// The kernel prints to a file, which goes back with the job. On its standard output,
-		// what comes between the last checkpoint and the end of a run would be twice.
+		// what comes between the last checkpoint and the end of a run is printed again.
 		t.Command = []string{"sh", "-c", `exec "$0" >printed.$PMI_RANK`, filepath.Join(t.dir, t.Kernel)}
 		t.story.Command, t.Title, t.Result, t.timed = []string{t.Kernel}, cmp.Or(t.Title, t.Kernel), "printed.0", true
 	}

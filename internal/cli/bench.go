@@ -56,7 +56,7 @@ func newBench(a *App) *cobra.Command {
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, words []string) error {
 			if !cmd.Flags().Changed("rounds") && e.quick {
-				e.plan.Rounds = 2
+				e.plan.Rounds = 3
 			}
 			if err := e.complete(words); err != nil {
 				if len(words) > 0 && len(cmd.SuggestionsFor(words[0])) > 0 && len(words[0]) > len("cg.B") {
@@ -69,7 +69,7 @@ func newBench(a *App) *cobra.Command {
 		SuggestionsMinimumDistance: 2,
 	}
 	f := cmd.Flags()
-	f.BoolVar(&e.quick, "quick", false, "small classes and two rounds: five minutes on two cores")
+	f.BoolVar(&e.quick, "quick", false, "five programs of small classes, three rounds: five minutes on two cores")
 	f.StringSliceVar(&e.classes, "class", nil, "classes of the programs that are named without one, of S W A B C")
 	f.IntSliceVar(&e.plan.Nodes, "nodes", nil, "numbers of nodes (default: 2, 4, 8 and 16, as far as there is room)")
 	f.IntVar(&e.plan.PerNode, "ppn", 1, "ranks on each host")

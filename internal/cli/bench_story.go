@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/story"
 	"github.com/lampause/lampause/job"
 )
@@ -45,7 +46,7 @@ func newBenchStory(a *App) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Kernel, "kernel", "cg.B", "NAS kernel and class: ep, cg, is or mg, with S W A B C")
+	f.StringVar(&o.Kernel, "kernel", "cg.B", "NAS program and class: one of "+bench.Kernels+", with S W A B C")
 	f.StringVar(&o.Result, "result", "", "the `file` that PROGRAM writes in its working directory")
 	f.StringVar(&o.Title, "title", "", "what the figure calls the program (default: its name)")
 	f.IntVar(&o.Ranks, "ranks", 0, "number of ranks, each on a node (default: a power of two up to the cores, at most 4)")
