@@ -55,8 +55,13 @@ func TestUnfit(t *testing.T) {
 		ranks     int
 		npb, fits bool
 	}{
-		{"ep.A", 3, false, true}, {"cg.A", 3, false, false}, {"cg.A", 8, true, true},
-		{"bt.A", 8, false, true}, {"bt.A", 8, true, false}, {"sp.A", 9, true, true}, {"sp.A", 9, false, false},
+		{"ep.A", 3, false, true},
+		{"cg.A", 3, false, false},
+		{"cg.A", 8, true, true},
+		{"bt.A", 8, false, true},
+		{"bt.A", 8, true, false},
+		{"sp.A", 9, true, true},
+		{"sp.A", 9, false, false},
 	} {
 		if why := unfit(c.name, c.ranks, c.npb); (why == "") != c.fits {
 			t.Errorf("%+v: %q", c, why)
