@@ -8,8 +8,10 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -97,14 +99,33 @@ func newReaders(ctx context.Context, a *API, j *scheduler.Job, cur control.Curso
 	return out
 }
 
+// sealLimit bounds the wait for the nodes to record the last epoch of a job, which they do
+// while it ends. mpirun waits longer for the rest of the output.
+const sealLimit = 10 * time.Second
+
 // printedAgain returns from where on a restart will print the streams of a job that has ended.
-// It is empty where none is expected, and where a rank has failed, whose last words are wanted.
-func (a *API) printedAgain(ctx context.Context, id job.ID) control.Cursor {
-	j := a.cfg.State().Jobs[id]
-	if j == nil || !j.State.Final() || !j.KeepImages || j.Own || len(j.Exits) > 0 || j.Newest() == nil {
-		return nil
+// It is empty where no restart is to be counted on, and where a rank has failed, whose last
+// words are wanted. A stream that it lacks is printed whole: twice is better than never.
+func (a *API) printedAgain(ctx context.Context, id job.ID) (at control.Cursor) {
+	ctx, cancel := context.WithTimeout(ctx, sealLimit)
+	defer cancel()
+	for ; ctx.Err() == nil; nodeapi.Pause(ctx, nodeapi.RetryPause) {
+		j := a.cfg.State().Jobs[id]
+		if j == nil || j.ExitCode == nil || *j.ExitCode != job.ExitCheckpoint || !j.KeepImages || j.Own || len(j.Exits) > 0 || j.Newest() == nil {
+			return nil
+		}
+		at = a.cfg.Images.Printed(ctx, id, *j.Newest())
+		unknown := func(p scheduler.Pod) bool {
+			return slices.ContainsFunc(p.Ranks, func(r job.Rank) bool {
+				_, ok := at[control.Stream{Rank: r, FD: 1}]
+				return !ok
+			})
+		}
+		if j.Retired || !slices.ContainsFunc(j.Pods, unknown) {
+			break
+		}
 	}
-	return a.cfg.Images.Printed(ctx, id, *j.Newest())
+	return at
 }
 
 // copyFrames writes frames until there are no more or the client is gone.

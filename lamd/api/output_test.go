@@ -306,3 +306,48 @@ func TestOutputOfAnOnlooker(t *testing.T) {
 		t.Errorf("the pod was asked for %q bytes", tail)
 	}
 }
+
+// lateStores have the record of an epoch only when they are asked again.
+type lateStores struct {
+	stores
+	asked *int
+}
+
+func (s lateStores) Printed(ctx context.Context, id job.ID, e scheduler.Epoch) control.Cursor {
+	if *s.asked++; *s.asked == 1 {
+		return nil
+	}
+	return s.stores.Printed(ctx, id, e)
+}
+
+// TestCommittedOutputEndsWhereARestartGoesOn, and only where one is to be counted on.
+func TestCommittedOutputEndsWhereARestartGoesOn(t *testing.T) {
+	const covered, more = "twelve bytes", ", and more"
+	for name, c := range map[string]struct {
+		output string
+		code   int
+		exits  []job.Exit
+		want   string
+	}{
+		"vacated":         {job.OutputCommitted, job.ExitCheckpoint, nil, covered},
+		"live":            {job.OutputLive, job.ExitCheckpoint, nil, covered + more},
+		"images are lost": {job.OutputCommitted, job.ExitNoNodes, nil, covered + more},
+		"a rank failed":   {job.OutputCommitted, job.ExitCheckpoint, []job.Exit{{}}, covered + more},
+	} {
+		w := newWorld()
+		w.change(func(_ *scheduler.State, j *scheduler.Job) {
+			j.State, j.ExitCode, j.Exits, j.KeepImages = job.Failed, &c.code, c.exits, true
+			j.Spec.Output, j.Epochs = c.output, []scheduler.Epoch{{Epoch: 3}}
+		})
+		archive := lamdtest.Sending(lamdtest.Frame(1, 0, covered+more[:2], false), lamdtest.Frame(1, 14, more[2:], true), lamdtest.Frame(2, 0, "", true))
+		a := w.api(t, lamdtest.Nodes{"n1": http.HandlerFunc(archive)})
+		a.cfg.Images = lateStores{asked: new(int)}
+		got := ""
+		for _, f := range readOutput(t, a, "") {
+			got += string(f.Data)
+		}
+		if got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
