@@ -39,6 +39,10 @@ type healKey struct {
 	node  scheduler.NodeRef
 }
 
+// smallCluster is the most nodes among which a copy goes to the very next. Among more, neighbours
+// by name are likely to share a chassis and its power, and it goes half way round.
+const smallCluster = 8
+
 // targets returns where copies of a pod's image may go, the best first: the
 // spare meant for the pod, then the nodes after the pod's own in the order of
 // names, so that load and risk are spread. Those whose disks were late come last.
@@ -57,8 +61,12 @@ func (c *conductor) targets(p job.PodIndex) iter.Seq[job.NodeID] {
 		if in != own && c.l.st.Nodes[in].State == scheduler.Alive && !offer(in) {
 			return
 		}
+		from := c.l.openAt[own]
+		if len(c.l.open) > smallCluster {
+			from += len(c.l.open)/2 - 1
+		}
 		for i := range c.l.open {
-			if n := c.l.open[(c.l.openAt[own]+i)%len(c.l.open)].ID; n != own && n != in && !offer(n) {
+			if n := c.l.open[(from+i)%len(c.l.open)].ID; n != own && n != in && !offer(n) {
 				return
 			}
 		}

@@ -262,3 +262,19 @@ func TestTargets(t *testing.T) {
 		}
 	}
 }
+
+// TestCopiesGoFarInALargeCluster: neighbours may lose their power together, and no node gets more than its share.
+func TestCopiesGoFarInALargeCluster(t *testing.T) {
+	const nodes = 20
+	c := &conductor{l: &Leader{st: &scheduler.State{}, openAt: map[job.NodeID]int{}}, j: &scheduler.Job{}}
+	for i := range nodes {
+		n := job.NodeID(rune('a' + i))
+		c.l.open, c.l.openAt[n] = append(c.l.open, scheduler.Node{ID: n}), i+1
+		c.j.Pods = append(c.j.Pods, scheduler.Pod{Node: n})
+	}
+	for i := range nodes {
+		if got := slices.Collect(c.targets(job.PodIndex(i))); len(got) != nodes-1 || got[0] != c.l.open[(i+nodes/2)%nodes].ID {
+			t.Errorf("from %s: %v", c.l.open[i].ID, got)
+		}
+	}
+}
