@@ -44,7 +44,6 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 		return err
 	}
 	if err := t.restart(ctx, j.id); err != nil {
-		t.kill(ctx, j.id)
 		return err
 	}
 	if nextMB > 0 {
@@ -137,22 +136,8 @@ func (t *trial) enter(bill map[string]float64) {
 	t.PauseMS.Add(bench.PauseMS(bill))
 }
 
-// offError says that a node is still switched off, which the user has to hear in any case.
-type offError struct {
-	node job.NodeID
-	err  error
-}
-
-// Error implements error.
-func (e *offError) Error() string { return fmt.Sprintf("%s is still switched off: %v", e.node, e.err) }
-
-// asOff returns the offError in err, or nil.
-func asOff(err error) error {
-	if off, ok := errors.AsType[*offError](err); ok {
-		return off
-	}
-	return nil
-}
+// errLeft begins what the user has to hear in any case, also after Ctrl-C.
+var errLeft = errors.New("the cluster is not as it was")
 
 // settle is how long a cluster is left alone after a node has come back. The leader may still be
 // dialling its former self; a halt would wait for that, and make a new runtime look slower than it is.
@@ -163,7 +148,7 @@ func (t *trial) revive(ctx context.Context, n job.NodeID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
 	defer cancel()
 	if err := t.site.revive(ctx, n); err != nil {
-		return &offError{n, err}
+		return fmt.Errorf("%w: %s is not back: %w", errLeft, n, err)
 	}
 	time.Sleep(settle)
 	return nil
@@ -174,8 +159,8 @@ func (t *trial) restart(ctx context.Context, id job.ID) error {
 	began := time.Now()
 	if t.site.reboot == nil {
 		t.miss("new runtime: --reboot-with says how the cluster is halted and booted")
-	} else if err := t.site.reboot(ctx); err != nil {
-		return err
+	} else if err := t.site.reboot(context.WithoutCancel(ctx)); err != nil {
+		return fmt.Errorf("%w: it is not booted again: %w", errLeft, err)
 	}
 	rebootMS := bench.Millis(time.Since(began))
 	restartMS, err := t.site.Restart(ctx, id)

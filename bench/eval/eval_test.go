@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"context"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -169,4 +170,14 @@ func FuzzParse(f *testing.F) {
 			Compare(r, r)
 		}
 	})
+}
+
+// Half of a command of the user would leave a host switched off.
+func TestCommandsOutliveAnInterrupt(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := shell(`echo "$NODE leads its session: $(($(cut -d" " -f6 /proc/$$/stat) == $$))"; exit 3`)(ctx, "h7")
+	if err == nil || !strings.HasSuffix(err.Error(), "exit status 3: h7 leads its session: 1") {
+		t.Error(err)
+	}
 }

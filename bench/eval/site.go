@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/bench"
@@ -80,12 +81,16 @@ func (p *Plan) enter(ctx context.Context, n int) (*site, error) {
 // commandLimit is what a command of the user may take: a server needs minutes to boot.
 const commandLimit = 20 * time.Minute
 
+// shell runs a command of the user to its end, also after Ctrl-C: half of it would leave a
+// host switched off, or the cluster halted.
 func shell(line string) func(context.Context, job.NodeID) error {
 	return func(ctx context.Context, node job.NodeID) error {
-		ctx, cancel := context.WithTimeout(ctx, commandLimit)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line)
 		cmd.Env = append(os.Environ(), "NODE="+string(node))
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of the terminal's reach
+		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 		cmd.WaitDelay = time.Second // what it leaves running may keep its output open
 		if said, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 			return fmt.Errorf("%q: %w: %s", line, err, strings.TrimSpace(string(said)))

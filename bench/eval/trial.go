@@ -25,6 +25,8 @@ type trial struct {
 	spare bool          // the loss of one of them is survived
 	with  time.Duration // the whole run with one checkpoint; 0: not measured
 
+	job job.ID // of the newest run under lampause
+
 	// Of the last undisturbed run under lampause.
 	whole, timed time.Duration // from the start to the end; the part that the program times
 	digits       string
@@ -74,8 +76,12 @@ func (t *trial) limited(ctx context.Context, run func(context.Context) error) er
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no end after %v", limit.Round(time.Second)))
 	defer cancel()
 	err := run(ctx)
-	if err != nil && ctx.Err() != nil {
-		return errors.Join(context.Cause(ctx), asOff(err))
+	if err == nil {
+		return nil
+	}
+	t.kill(ctx, t.job) // one that hangs outlives its launcher
+	if ctx.Err() != nil && !errors.Is(err, errLeft) {
+		return context.Cause(ctx)
 	}
 	return err
 }
@@ -181,6 +187,7 @@ func (t *trial) start(ctx context.Context) (running, error) {
 		return j, err
 	}
 	j.id, err = j.Job(ctx)
+	t.job = j.id
 	return j, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"time"
@@ -189,7 +190,7 @@ func benchExit(ctx context.Context, err error) error {
 		return WithExit(exitInterrupted, err)
 	case errors.Is(err, bench.ErrTooFewCores):
 		return WithExit(job.ExitUsage, err)
-	case errors.Is(err, eval.ErrTooFewNodes), errors.Is(err, eval.ErrBusy), errors.Is(err, mpich.ErrMissing):
+	case errors.Is(err, eval.ErrTooFewNodes), errors.Is(err, eval.ErrBusy), errors.Is(err, mpich.ErrMissing), errors.Is(err, exec.ErrNotFound):
 		return WithExit(job.ExitNoNodes, err)
 	}
 	return err
