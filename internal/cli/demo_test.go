@@ -65,7 +65,7 @@ func TestDemoRefuses(t *testing.T) {
 	for args, want := range map[string]string{
 		"demo --ranks 3":     "a power of two",
 		"demo --ranks -1":    "a power of two",
-		"demo --kernel lu.A": "lu.A",
+		"demo --kernel ua.A": "ua.A",
 		"demo x":             `unexpected argument "x"`,
 	} {
 		if strings.Contains(args, "kernel") && needMPI(t.Context()) != nil {
