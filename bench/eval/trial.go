@@ -115,6 +115,9 @@ func verified(o bench.Outcome, err error) (float64, error) {
 }
 
 func (t *trial) plain(ctx context.Context) error {
+	// hydra waits for ever for a node that it has failed to reach.
+	ctx, cancel := context.WithTimeout(ctx, 10*t.whole+time.Minute)
+	defer cancel()
 	run := func() (bench.Outcome, error) { return t.mpi.OnPlainNodes(ctx, t.Nodes, t.path) }
 	if t.site.here != "" {
 		run = func() (bench.Outcome, error) { return t.mpi.OnHosts(ctx, t.nodes, t.Ranks/t.Nodes, t.path) }

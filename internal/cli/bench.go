@@ -131,9 +131,11 @@ func (e *evaluation) place() (err error) {
 		}
 		e.with.Client.Old, p.Booted = false, &e.with
 		dirs, _ := e.app.Dirs() // Client has asked for them
-		if c, err := local.Read(dirs); err != nil {
-			return err
-		} else if len(c.Hosts) > 0 {
+		c, err := local.Read(dirs)
+		if err != nil {
+			return fmt.Errorf("%w; lam boot starts one, and without --booted this command boots its own", err)
+		}
+		if len(c.Hosts) > 0 {
 			e.with.Here = c.Nodes[0].Node
 		}
 	}
