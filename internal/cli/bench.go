@@ -70,7 +70,7 @@ func newBench(a *App) *cobra.Command {
 		SuggestionsMinimumDistance: 2,
 	}
 	f := cmd.Flags()
-	f.BoolVar(&e.quick, "quick", false, "five programs of small classes, three rounds: five minutes on two cores")
+	f.BoolVar(&e.quick, "quick", false, "five programs of small classes, three rounds: six minutes on two cores")
 	f.StringSliceVar(&e.classes, "class", nil, "classes of the programs that are named without one, of S W A B C")
 	f.IntSliceVar(&e.plan.Nodes, "nodes", nil, "numbers of nodes (default: 2, 4, 8 and 16, as far as there is room)")
 	f.IntVar(&e.plan.PerNode, "ppn", 1, "ranks on each host")
