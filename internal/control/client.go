@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -75,7 +76,7 @@ type request struct {
 	key          string // makes a submission one, however often it arrives
 	again        bool
 	silence      time.Duration // how long lamd may say nothing; 0: as long as ctx allows
-	patient      bool          // a lamd without a leader is waited for as long as ctx allows
+	patient      bool          // a lamd that hangs, or has no leader, is waited for as long as ctx allows
 	stream       bool          // the answer is read by the caller, while it comes
 }
 
@@ -156,8 +157,9 @@ func (t *trial) failed(err error, c *Client) error {
 	var refused *apierror.Error
 	var cut *cutError
 	now := time.Now()
+	silent := t.patient && hangs(err) && c.met() // the job is likely to go on when the lamd does
 	heard := errors.As(err, &refused) || errors.As(err, &cut)
-	if heard && t.patient || t.deadline.IsZero() {
+	if heard && t.patient || silent || t.deadline.IsZero() {
 		t.deadline = now.Add(retryFor)
 	}
 	left := t.deadline.Sub(now)
@@ -169,6 +171,9 @@ func (t *trial) failed(err error, c *Client) error {
 	case errors.Is(err, errNoSocket) && (!c.met() || left < retryFor-restartMax), !t.again, left < 0:
 		return apierror.New(apierror.Unavailable, "%w in %s: %v", ErrNoDaemon, c.where, err)
 	case refused == nil:
+		if silent {
+			c.notice("no lamd answers, though one is there: it is stopped, or its host is very slow; waiting")
+		}
 		t.refusing = time.Time{}
 		return nil
 	case t.refusing.IsZero():
@@ -264,12 +269,20 @@ func (c *Client) round(ctx context.Context, r request) (*http.Response, error) {
 func tells(err error) int {
 	var refused *apierror.Error
 	switch {
+	case hangs(err):
+		return 1
 	case !errors.As(err, &refused):
 		return 0
 	case !refused.Tell:
-		return 1
+		return 2
 	}
-	return 2
+	return 3
+}
+
+// hangs reports whether a lamd is there and says nothing. In time its socket takes no more
+// connections.
+func hangs(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, syscall.EAGAIN)
 }
 
 // noSocket says why there is no lamd to ask.

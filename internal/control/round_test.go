@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -72,5 +74,41 @@ func TestAHangingLamdIsLeft(t *testing.T) {
 		if o := c.order(); o[2] != hung {
 			t.Fatalf("asked in the order %q", o)
 		}
+	}
+}
+
+// All daemons stood still for 20 s, and mpirun ended with 69 although the job went on with them.
+func TestWhoWaitsForAJobOutlastsAHangingLamd(t *testing.T) {
+	for name, c := range map[string]struct {
+		err          error
+		patient, met bool
+		waits        bool
+	}{
+		"silent":         {os.ErrDeadlineExceeded, true, true, true},
+		"backlog full":   {syscall.EAGAIN, true, true, true},
+		"dead":           {syscall.ECONNREFUSED, true, true, false},
+		"never answered": {os.ErrDeadlineExceeded, true, false, false},
+		"a listing":      {os.ErrDeadlineExceeded, false, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				told := 0
+				client := &Client{Notice: func(string) { told++ }}
+				if c.met {
+					client.remember("1", true)
+				}
+				tries := trial{request: request{again: true, patient: c.patient}}
+				var err error
+				for end := time.Now().Add(5 * time.Minute); err == nil && time.Now().Before(end); time.Sleep(readTimeout) {
+					err = tries.failed(c.err, client)
+				}
+				if (err == nil) != c.waits || (told == 1) != c.waits {
+					t.Errorf("told %d times: %v", told, err)
+				}
+			})
+		})
+	}
+	if tells(os.ErrDeadlineExceeded) <= tells(syscall.ECONNREFUSED) {
+		t.Error("a dead node's socket hides that a lamd is there")
 	}
 }
