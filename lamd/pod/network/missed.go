@@ -2,9 +2,7 @@ package network
 
 import (
 	"context"
-	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -27,7 +25,7 @@ func (l *Link) Missed(ctx context.Context) (why string) {
 		if err != nil {
 			return ""
 		}
-		now := noRoute(string(text))
+		now := counter(string(text), "Ip", "OutNoRoutes")
 		_, _, state := l.place()
 		// While the links are down again, packets for other pods have no route either.
 		if state > 0 && (state == at || at == 0) && now > before && !nodelink.HasWayOut() {
@@ -44,18 +42,4 @@ func (l *Link) whyShut() string {
 		return l.shut.Error()
 	}
 	return "the process that carried what they say there has ended"
-}
-
-// noRoute returns how many packets had no route, of /proc/net/snmp (proc_pid_net(5)): a
-// line of names, then one of numbers.
-func noRoute(snmp string) (n uint64) {
-	names, rest, _ := strings.Cut(snmp, "\n")
-	numbers, _, _ := strings.Cut(rest, "\n")
-	values := strings.Fields(numbers)
-	for i, name := range strings.Fields(names) {
-		if name == "OutNoRoutes" && i < len(values) {
-			_, _ = fmt.Sscan(values[i], &n) // the kernel writes numbers
-		}
-	}
-	return n
 }

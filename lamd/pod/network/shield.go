@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -78,6 +77,8 @@ type Shield struct {
 	ranks  Ranks
 	guards Guards
 	log    zerolog.Logger
+
+	closings closings
 
 	mu       sync.Mutex // guards below, and the kernel's tables
 	now      shieldState
@@ -203,10 +204,7 @@ func (s *Shield) look(closed bool) shieldView {
 	// The running ranks come first: the connections of a killed rank are closed some
 	// time before its end is known, and would look like those of one that lives.
 	running := s.ranks.Running()
-	if f, err := os.Open("/proc/self/net/tcp"); err == nil {
-		v.closing = closingSockets(f)
-		_ = f.Close() // read only
-	}
+	v.closing = s.closings.count()
 	var ended []job.Rank
 	for r, pid := range running {
 		if (closed || v.closing > 0) && proc.Ending(pid) {

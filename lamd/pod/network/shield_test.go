@@ -67,6 +67,9 @@ func TestShieldSeesDeath(t *testing.T) {
 		if err := s.set(shieldState{rst: true, fin: true}); err != nil {
 			t.Fatal(err)
 		}
+		if v := s.look(false); v.closing != 0 || s.closings.calm == nil {
+			t.Fatalf("before any connection: %+v", v)
+		}
 		if endArrives(t, false) {
 			t.Fatal("the end of a connection passes the shield")
 		}

@@ -1,0 +1,54 @@
+package network
+
+import (
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// counter returns a number of /proc/net/snmp (proc_pid_net(5)), which has for each protocol a
+// line of names, then one of numbers.
+func counter(snmp, protocol, name string) (n uint64) {
+	_, lines, _ := strings.Cut(snmp, protocol+": ")
+	names, lines, _ := strings.Cut(lines, "\n"+protocol+": ")
+	numbers, _, _ := strings.Cut(lines, "\n")
+	values := strings.Fields(numbers)
+	if i := slices.Index(strings.Fields(names), name); i >= 0 && i < len(values) {
+		n, _ = strconv.ParseUint(values[i], 10, 64) // the kernel writes numbers
+	}
+	return n
+}
+
+// closings counts the pod's sockets that are being closed. To list them the kernel walks through
+// its table for all networks, and takes a core from a rank for milliseconds: so it is asked only
+// when a connection may have changed. Safe for concurrent use.
+type closings struct {
+	mu   sync.Mutex // guards below
+	calm *[4]uint64 // the counters of TCP before the last list, if that had none
+}
+
+func (c *closings) count() (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	snmp, err := os.ReadFile("/proc/self/net/snmp")
+	var now [4]uint64
+	// A FIN that does not get out is sent again, whatever the state of its socket was.
+	for i, name := range []string{"ActiveOpens", "PassiveOpens", "CurrEstab", "RetransSegs"} {
+		now[i] = counter(string(snmp), "Tcp", name)
+	}
+	if err == nil && c.calm != nil && *c.calm == now {
+		return 0
+	}
+	c.calm = nil
+	f, err := os.Open("/proc/self/net/tcp")
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = f.Close() }() // read only
+	if n = closingSockets(f); n == 0 {
+		c.calm = &now
+	}
+	return n
+}
