@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/logfile"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/internal/version"
@@ -41,6 +43,11 @@ const usage = `usage: lamd COMMAND
 lam boot starts the daemons; see lam --help.
 `
 
+// daemonSlack keeps a daemon from taking the core from a rank more often than it must. Each time
+// that it has some work, Go's monitor thread wakes every 20 us for a while: that was half of its
+// context switches, and more than a third of its processor time.
+const daemonSlack = 2 * time.Millisecond
+
 func main() {
 	// The hosts of a job know the program as the one that runs commands on the others.
 	if name := filepath.Base(os.Args[0]); name == "ssh" || name == "rsh" {
@@ -66,8 +73,10 @@ func run(ctx context.Context, args []string) int {
 	switch args[0] {
 	case "run":
 		logfile.TakeStandard(log)
+		kernel.SetTimerSlack(daemonSlack)
 		return lamd.Main(ctx, args[1:], os.Stderr, log)
 	case "pod", "podinit", "switch", "gate":
+		kernel.SetTimerSlack(kernel.UsualSlack) // ranks inherit it
 		return pod.Main(ctx, args, os.Stderr)
 	case images.Command:
 		return images.OwnerMain(ctx, os.Stdin, os.Stdout, os.Stderr)

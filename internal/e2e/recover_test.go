@@ -186,7 +186,7 @@ func shellOf(t *testing.T, umask int, stack uint64) (restore func()) {
 }
 
 // countRanks counts the processes of a program in a cluster that have a umask and a limit
-// of the stack.
+// of the stack. They must not have the timer slack of their daemon, which only root can read.
 func countRanks(t *testing.T, dir, program string, umask uint32, stack uint64) (n int) {
 	t.Helper()
 	for _, p := range leftovers(dir) {
@@ -205,6 +205,9 @@ func countRanks(t *testing.T, dir, program string, umask uint32, stack uint64) (
 		limits, err := proc.ReadLimits(pid)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if slack, err := os.ReadFile("/proc/" + f[0] + "/timerslack_ns"); err == nil && string(slack) != "50000\n" {
+			t.Errorf("process %d has a timer slack of %s", pid, slack)
 		}
 		if st.Umask == umask && limits[syscall.RLIMIT_STACK].Cur == stack {
 			n++
