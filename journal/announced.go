@@ -181,7 +181,7 @@ func (e *epoch) keepPart(s *spot, at, n int64) (done bool, err error) {
 	if !e.mustCopy(id) || (end-i-1)*cfg.Block > max(cfg.Largest, longestWrite) {
 		return true, e.keepAll(s)
 	}
-	err = e.withRoom(func() (err error) {
+	err = e.v.withRoom(func() (err error) {
 		var next int64
 		if next, err = e.copyBlocks(s, id, i, end); err == nil {
 			for ; i < next; i++ {
@@ -190,7 +190,7 @@ func (e *epoch) keepPart(s *spot, at, n int64) (done bool, err error) {
 		}
 		return err
 	})
-	if e.v.idle = (idle{}); err != nil { // there may be something to give up now
+	if err != nil {
 		e.lose(id, s.path(), err)
 	}
 	return i == end, nil

@@ -55,7 +55,7 @@ func (e *epoch) keepInBlocks(s *spot, f file) error {
 	if e.has(rec) || e.shares(s, f) {
 		return nil
 	}
-	err := e.withRoom(func() error {
+	err := e.v.withRoom(func() error {
 		to, err := e.v.j.disk.create(e.dir.fd, rec, 0)
 		if err != nil {
 			return err
@@ -110,6 +110,7 @@ func (e *epoch) fillStore(to store, from *os.File, id fileID, i int64, marks []b
 			if err := e.v.j.disk.write(to.File, b, to.data(i+int64(n))); err != nil {
 				return err
 			}
+			e.v.added.add(to.block, 0)
 		}
 	}
 	// Once there is a copy of all, changes come unannounced: what was read may be one.

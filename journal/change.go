@@ -100,15 +100,16 @@ func (e *epoch) takeAway(s *spot, flags int) bool {
 		return true
 	}
 	d, kept := e.v.j.disk, record(files, f.id)
+	e.v.added.add(f.takes(), 1)
 	// An NFS client would give a file that is open a silly name instead of none.
-	if !(e.v.remote && f.last()) && e.withRoom(func() error { return d.link(s.dir.fd, s.name, e.dir.fd, kept) }) == nil {
+	if !(e.v.remote && f.last()) && e.v.withRoom(func() error { return d.link(s.dir.fd, s.name, e.dir.fd, kept) }) == nil {
 		if unix.Unlinkat(s.dir.fd, s.name, 0) == nil {
 			return true
 		}
 		_ = d.unlink(e.dir.fd, kept)
 		return false
 	}
-	err := e.withRoom(func() error { return d.rename(s.dir.fd, s.name, e.dir.fd, kept, 0) })
+	err := e.v.withRoom(func() error { return d.rename(s.dir.fd, s.name, e.dir.fd, kept, 0) })
 	if err != nil && err != unix.EACCES && err != unix.EPERM && err != unix.EBUSY && err != unix.EROFS {
 		e.loseFile(f.id, s.path(), err)
 	}
@@ -172,7 +173,8 @@ func (e *epoch) replace(a, b *spot) (done bool, err error) {
 		}
 		return true, err
 	}
-	if e.withRoom(func() error { return d.link(b.dir.fd, b.name, e.dir.fd, kept) }) == nil {
+	e.v.added.add(old.takes(), 1)
+	if e.v.withRoom(func() error { return d.link(b.dir.fd, b.name, e.dir.fd, kept) }) == nil {
 		if err = unix.Renameat(a.dir.fd, a.call, b.dir.fd, b.call); err != nil {
 			_ = d.unlink(e.dir.fd, kept)
 		}

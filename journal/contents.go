@@ -19,7 +19,7 @@ func (e *epoch) keepName(s *spot) {
 	if s.name == "" {
 		note = e.touchUnnamed
 	}
-	if err := e.withRoom(func() error { return note(s.dir, s.name) }); err != nil {
+	if err := e.v.withRoom(func() error { return note(s.dir, s.name) }); err != nil {
 		e.loseName(s, err)
 	}
 }
@@ -50,6 +50,7 @@ type copyFirst struct {
 	path string
 	from *os.File
 	size int64
+	used int64 // of the disk
 }
 
 func (c *copyFirst) Error() string { return "to be copied first: " + c.path }
@@ -73,17 +74,16 @@ func (e *epoch) keepContents(s *spot, f file, most int64) error {
 		return nil
 	}
 	e.v.forgetContents(from)
-	c := &copyFirst{id: f.id, path: s.path(), from: from, size: a.size}
+	c := &copyFirst{id: f.id, path: s.path(), from: from, size: a.size, used: min(a.size, f.takes())}
 	if err = e.clone(c); err != nil && err != errHeld {
-		used := min(c.size, int64(f.st.Blocks)*512)
 		switch {
-		case used > most:
+		case c.used > most:
 			e.lose(f.id, c.path, errors.New(job.SizeText(c.size)+" are too much to copy before a change in place"))
 			err = nil
-		case used > e.v.j.quick:
+		case c.used > e.v.j.quick:
 			return c
 		default:
-			err = e.withRoom(func() error { return e.copyAside(c, false) })
+			err = e.v.withRoom(func() error { return e.copyAside(c, false) })
 		}
 	}
 	if err == errHeld { // somebody copies it: who waits for him must not keep others waiting
@@ -131,12 +131,17 @@ func (e *epoch) clone(c *copyFirst) error {
 
 // copyAside copies contents. Who comes second waits, or gets errHeld.
 func (e *epoch) copyAside(c *copyFirst, wait bool) error {
-	return e.build(c, wait, func(to *os.File) error { return copySparse(to, c.from, c.size) })
+	return e.build(c, wait, func(to *os.File) error {
+		if err := e.v.affords(c.used); err != nil {
+			return err
+		}
+		return copySparse(to, c.from, c.size)
+	})
 }
 
 // copyLate copies what was to be copied first, outside of the lock, and closes the epoch.
 func (e *epoch) copyLate(c *copyFirst) {
-	err := e.withRoom(func() error { return e.copyAside(c, true) })
+	err := e.v.withRoom(func() error { return e.copyAside(c, true) })
 	_ = c.from.Close()
 	e.v.mu.Lock()
 	defer e.v.mu.Unlock()
@@ -167,6 +172,7 @@ func (e *epoch) build(c *copyFirst, wait bool, fill func(to *os.File) error) err
 		return e.v.j.disk.unlink(e.dir.fd, tmp)
 	}
 	if err == nil {
+		e.v.added.add(c.used, 1)
 		// The first copy counts: after it the file may have changed.
 		err = e.v.j.disk.link(e.dir.fd, tmp, e.dir.fd, record(contents, c.id))
 		if err != nil && err != unix.EEXIST { // no links on this file system

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -15,18 +14,14 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Most writes are not announced, so the room on the disk is watched.
-const (
-	lowest  = 1 << 30 // bytes that are left to programs, or a twentieth of a small disk
-	notable = 1 << 20 // smaller files are not worth to be given up
-	rest    = time.Minute
-)
-
-// watch gives room back before programs see a full disk that they would not have met alone.
+// watch looks at the room every second, as most writes are not announced.
 func (j *Journal) watch(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
+		for _, v := range j.volumes {
+			v.quota.Find()
+		}
 		select {
 		case <-ctx.Done():
 			return
@@ -42,14 +37,73 @@ func (j *Journal) watch(ctx context.Context) {
 	}
 }
 
-// short reports whether programs may soon find the disk full.
-func (v *volume) short() bool {
-	var st unix.Statfs_t
-	if unix.Fstatfs(v.place.fd, &st) != nil || st.Blocks == 0 {
-		return false
+// ease gives room back before programs meet a full disk, or the end of a quota, that they would
+// not have met alone. What is needed least goes first.
+func (v *volume) ease() {
+	v.easing.Lock()
+	defer v.easing.Unlock()
+	added, r := v.added.take(), v.room()
+	v.warnOfUnseen(added, r)
+	if v.measured != nil {
+		v.measured.added = v.measured.added.plus(added)
 	}
-	free, all := st.Bavail*uint64(st.Bsize), st.Blocks*uint64(st.Bsize)
-	return free < min(lowest, all/20)
+	if !r.short(amount{aheadBytes, aheadFiles}) {
+		v.measured = nil
+		return
+	}
+	for !v.measured.holds(r) {
+		v.measured = nil
+		taken, ok := v.measure()
+		if !ok {
+			return
+		}
+		if r = v.room(); r.short(taken) {
+			freed, err := v.free(r, taken)
+			if err != nil {
+				return // until the next look
+			}
+			if freed {
+				continue
+			}
+		}
+		v.measured = &measured{taken: taken, room: r}
+	}
+}
+
+// warnOfUnseen says once that the journals do not give way to a quota, when they begin to matter
+// for one.
+func (v *volume) warnOfUnseen(added amount, r room) {
+	const much = 100 << 20
+	if !v.remote || r.unseen == nil || v.unseenBytes >= much {
+		return
+	}
+	if v.unseenBytes += added.bytes; v.unseenBytes >= much {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.tell(fmt.Sprintf("%s has kept %s so that files can go back: if you have a quota there, leave room for that, as %v",
+			v.place.path, job.SizeText(v.unseenBytes), r.unseen))
+	}
+}
+
+// free gives up something: what nobody needs; else large files of the newest epochs; at last
+// all. People are told of these.
+//
+// Expected errors: errHeld; ErrPlaying, as files may be in a journal and nowhere else then.
+func (v *volume) free(r room, taken amount) (freed bool, err error) {
+	if all, _ := v.epochs(); len(all) == 0 { // the place may be being removed: it gets no new lock
+		return v.makeRoom(), nil
+	}
+	_, err = v.locked(func(e *epoch) error {
+		if e != nil && e.held {
+			return errHeld
+		}
+		if mark, err := fresh(v.place.fd, playing); err != nil || mark.Size > 0 {
+			return ErrPlaying
+		}
+		freed = v.makeRoom() || e != nil && (v.giveUp(r, taken) || r.exhausted(taken) && e.giveUpAll(r))
+		return nil
+	}, nil)
+	return freed, err
 }
 
 // held is a file that takes room in a journal.
@@ -60,58 +114,15 @@ type held struct {
 	size int64
 }
 
-// ease gives up what is needed least, while the disk is short of room. At last that is what
-// the newest epochs need: the largest files first, and people are told.
-func (v *volume) ease() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if !v.known || v.lock == nil || v.isClaimed() { // files may be on their way back
-		return
+// giveUp gives up kept files, the largest first, until there are bytes to spare. It returns false
+// when there was none.
+func (v *volume) giveUp(r room, taken amount) (freed bool) {
+	if r.spare(taken) >= 0 {
+		return false
 	}
-	if err := lockFile(v.lock, unix.F_WRLCK); err == unix.EAGAIN || err == unix.EACCES {
-		return // another node makes a change
-	}
-	defer func() { _ = lockFile(v.lock, unix.F_UNLCK) }()
-	for v.short() && v.makeRoom() {
-	}
-	if !v.short() {
-		return
-	}
-	epochs, _ := v.epochs()
-	state := v.kept(epochs)
-	if state == v.idle.state && time.Since(v.idle.since) < rest {
-		return
-	}
-	if !v.giveUp(epochs) {
-		v.idle = idle{state, time.Now()}
-	}
-}
-
-// idle is how the journals were when there was nothing to give up. A disk may stay nearly full,
-// and looking through them every second would hold up the job.
-type idle struct {
-	state string
-	since time.Time
-}
-
-// kept changes when another file is kept.
-func (v *volume) kept(epochs []job.Epoch) string {
-	var state strings.Builder
-	for _, n := range epochs {
-		for _, kind := range []string{files, contents} {
-			var st unix.Stat_t
-			_ = unix.Fstatat(v.place.fd, path.Join(epochName(n), kind), &st, 0)
-			fmt.Fprintln(&state, n, st.Ino, st.Mtim)
-		}
-	}
-	return state.String()
-}
-
-// giveUp gives up kept files until the disk is no longer short of room. It returns false when
-// there was none.
-func (v *volume) giveUp(epochs []job.Epoch) (freed bool) {
 	var all []held
-	for _, n := range epochs {
+	epochs, _ := v.epochs()
+	for _, n := range slices.Backward(epochs) { // of equal ones the newest: an older copy does without it
 		e, err := v.open(n)
 		if err != nil {
 			continue
@@ -122,26 +133,60 @@ func (v *volume) giveUp(epochs []job.Epoch) (freed bool) {
 			all = append(all, held...)
 		}
 	}
-	slices.SortFunc(all, func(a, b held) int { return cmp.Compare(b.size, a.size) })
+	slices.SortStableFunc(all, func(a, b held) int { return cmp.Compare(b.size, a.size) })
 	for _, h := range all {
-		if !v.short() {
+		if r.spare(taken) >= 0 {
 			break
 		}
 		lose := h.in.e.lose
 		if h.rec == record(files, h.id) {
 			lose = h.in.e.loseFile
 		}
-		lose(h.id, h.in.pathOf(h.id), errors.New("the disk was nearly full, and "+job.SizeText(h.size)+" were given back"))
-		err := v.j.disk.unlink(h.in.e.dir.fd, h.rec) // blocks went with the loss
-		freed = freed || err == nil || vanished(err)
+		lose(h.id, h.in.pathOf(h.id), errors.New(r.why()+", and "+job.SizeText(h.size)+" were given back"))
+		if err := v.j.disk.unlink(h.in.e.dir.fd, h.rec); err == nil || vanished(err) { // blocks went with the loss
+			freed = true
+			r.Bytes.Free, taken.bytes = r.Bytes.Free+h.size, taken.bytes-h.size
+		}
 	}
 	return freed
 }
 
-// isClaimed reports whether a way back has begun since the newest epoch did.
-func (v *volume) isClaimed() bool {
-	all, err := list(v.place.fd, "")
-	return err != nil || slices.ContainsFunc(all, func(n string) bool { return strings.HasPrefix(n, "claim-") })
+// voidPrefix begins the name that the newest journal gets when it is given up. A node that is
+// late with that epoch must not make it anew: it would lack what the others have noted.
+const voidPrefix = "void-"
+
+var errVoid = errors.New("there is no room for it")
+
+func voidName(n job.Epoch) string { return voidPrefix + epochName(n) }
+
+// giveUpAll gives up this journal, the newest, and those before it. Nothing is noted until the
+// next epoch.
+func (e *epoch) giveUpAll(r room) bool {
+	v := e.v
+	all, err := v.epochs()
+	if err != nil || len(all) == 0 {
+		return false
+	}
+	newest := all[len(all)-1]
+	for _, n := range all[:len(all)-1] { // the oldest first: none is of use without those after it
+		if v.discard(v.place.fd, epochName(n)) != nil {
+			return false
+		}
+	}
+	if v.j.disk.rename(v.place.fd, epochName(newest), v.place.fd, voidName(newest), 0) != nil {
+		return false
+	}
+	for _, root := range v.roots {
+		v.tell(fmt.Sprintf("files in %s do not go back if a node dies: %s, and all that was kept of them was given back", root.path, r.why()))
+	}
+	for _, kind := range kinds() {
+		_ = v.discard(e.dir.fd, kind) // or with the next epoch
+	}
+	if v.retire(e.lock) != nil { // that takes a file
+		v.makeRoom()
+		_ = v.retire(e.lock) // or others name each change that they cannot note
+	}
+	return true
 }
 
 // holds lists what takes notable room.
@@ -152,7 +197,7 @@ func (p *player) holds() []held {
 		for _, id := range ids {
 			rec := record(kind, fileID(id))
 			f, err := look(p.e.dir.fd, rec)
-			if size := int64(f.st.Blocks) * 512; err == nil && f.is(unix.S_IFREG) && size >= notable {
+			if size := f.takes(); err == nil && f.is(unix.S_IFREG) && size >= notable {
 				all = append(all, held{p, rec, fileID(id), size})
 			}
 		}

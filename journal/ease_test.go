@@ -1,38 +1,40 @@
 package journal
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/quota"
 )
 
 // TestEaseTakesNothingFromOthers has the disk nearly full while another node uses the
 // journal.
 func TestEaseTakesNothingFromOthers(t *testing.T) {
-	r := newRigIn(t, mountTmpfs(t, "size=40m"))
+	r := newRig(t)
 	other := journalOf(t, r.dir).volumes[0]
-	v := r.j.volumes[0]
-	for _, j := range []*Journal{r.j, other.j} { // they ease when the test says so
-		j.stop()
-		j.watching.Wait()
-	}
-	text := strings.Repeat("0123456789abcdef", 1<<16) // 1 MiB
-	r.create("old", strings.Repeat(text, 20))
+	v, q := r.j.volumes[0], r.limit(r.j, 0, 0)
+	r.create("old", noise(2<<20))
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("old")
-	r.create("new", strings.Repeat(text, 18))
+	q.bytes, r.j.patience = 2<<20, 0
 
 	e, err := other.newest()
 	r.ok(err)
 	r.ok(lockFile(e.lock, unix.F_WRLCK))
 	v.ease()
 	r.ok(lockFile(e.lock, unix.F_UNLCK))
-	r.ok(other.j.disk.symlink("epoch-1", other.place.fd, "claim-x"))
+	r.ok(os.Truncate(in(other.place.fd, playing), 1))
 	v.ease()
+	v.lost() // of the lock
 	if notes := r.back(1, "a"); len(notes) > 0 {
 		t.Errorf("given up: %q", notes)
 	}
@@ -55,16 +57,15 @@ func TestEmptiedOnServer(t *testing.T) {
 
 // TestGivenUpFileWasReplaced: the new version is the only one when the old one had to go.
 func TestGivenUpFileWasReplaced(t *testing.T) {
-	r := newRigIn(t, mountTmpfs(t, "size=40m"))
-	r.j.stop()
-	r.j.watching.Wait()
-	text := strings.Repeat("0123456789abcdef", 1<<16) // 1 MiB
-	r.create("state", strings.Repeat(text, 20))
+	r := newRig(t)
+	q := r.limit(r.j, 0, 0)
+	r.create("state", noise(2<<20))
 	r.begin(1)
-	r.create("tmp", strings.Repeat(text, 18)+"new")
+	r.create("tmp", noise(1<<20)+"new")
 	r.rename("tmp", "state")
 	r.begin(2)
 	r.ok(r.j.Chmod(r.at("state"), 0o640, 0))
+	q.bytes = 4 << 20
 	r.j.volumes[0].ease()
 	for _, claim := range []string{"a", "b"} {
 		if notes := r.back(1, claim); len(notes) != 2 {
@@ -76,26 +77,200 @@ func TestGivenUpFileWasReplaced(t *testing.T) {
 	}
 }
 
-// TestEaseRests while a full disk stays as it is, and not when a program removes a file to have
-// room for another one.
-func TestEaseRests(t *testing.T) {
-	r := newRigIn(t, mountTmpfs(t, "size=40m"))
-	r.j.stop()
-	r.j.watching.Wait()
-	v := r.j.volumes[0]
-	text := strings.Repeat("0123456789abcdef", 1<<16) // 1 MiB
-	r.create("old", strings.Repeat(text, 20))
-	r.begin(1)
-	r.create("new", strings.Repeat(text, 19))
-	v.ease()
-	since := v.idle.since
-	v.ease()
-	if since.IsZero() || v.idle.since != since {
-		t.Error("looked again through what has not changed")
+// share is a quota on all that is in a directory, as a file server would count it.
+type share struct {
+	dir          string
+	bytes, files int64 // 0: no limit
+	err          error
+}
+
+func (*share) Find() {}
+
+func (s *share) used() (sum amount) {
+	seen := map[uint64]bool{}
+	_ = filepath.WalkDir(s.dir, func(name string, _ fs.DirEntry, _ error) error {
+		var st unix.Stat_t
+		if unix.Lstat(name, &st) == nil && !seen[st.Ino] {
+			seen[st.Ino], sum = true, sum.plus(amount{st.Blocks * 512, 1})
+		}
+		return nil
+	})
+	return sum
+}
+
+func (s *share) Left() (quota.Room, error) {
+	r, used := quota.Unlimited(), s.used()
+	if s.bytes > 0 {
+		r.Bytes = quota.Limit{Free: max(0, s.bytes-used.bytes), All: s.bytes}
 	}
-	r.unlink("old")
-	v.ease()
-	if v.short() || len(v.losses) != 1 || !strings.Contains(v.losses[0], "/work/old could not be kept") {
-		t.Errorf("no room, told: %q", v.losses)
+	if s.files > 0 {
+		r.Files = quota.Limit{Free: max(0, s.files-used.files), All: s.files}
+	}
+	return r, s.err
+}
+
+// limit gives a journal a quota. From now on it looks at the room only when a change makes it.
+func (r *rig) limit(j *Journal, bytes, files int64) *share {
+	j.stop()
+	j.watching.Wait()
+	s := &share{dir: filepath.Dir(r.dir), bytes: bytes, files: files}
+	j.volumes[0].quota = s
+	return s
+}
+
+// TestQuota has programs that stay below their quota when they are alone. They are faster than
+// any watch, and two nodes share it.
+func TestQuota(t *testing.T) {
+	state := noise(2 << 20)
+	for name, c := range map[string]struct {
+		bytes, files int64
+		step         func(r *rig, name string, check func())
+		told         string
+	}{
+		"replaced": {bytes: 7 << 20, told: "could not be kept: the quota was nearly used up", step: func(r *rig, name string, check func()) {
+			r.create(name+".new", state)
+			check()
+			r.rename(name+".new", name)
+		}},
+		"emptied": {bytes: 5 << 20, told: "could not be kept: the quota was nearly used up", step: func(r *rig, name string, _ func()) {
+			r.create(name, state)
+		}},
+		"removed": {bytes: 5 << 20, told: "could not be kept: the quota was nearly used up", step: func(r *rig, name string, _ func()) {
+			r.unlink(name)
+			r.create(name, state)
+		}},
+		"changed in place": {bytes: 5 << 20, told: "the quota was nearly used up, and a copy takes 2", step: func(r *rig, name string, _ func()) {
+			r.patch(name, "x")
+		}},
+		"enough for all": {bytes: 64 << 20, step: func(r *rig, name string, _ func()) { r.create(name, state) }},
+		"many small": {bytes: 20 << 20, told: "/work do not go back if a node dies: the quota", step: func(r *rig, name string, _ func()) {
+			for i := range 10 {
+				r.create(fmt.Sprint(name, i), state[:512<<10])
+			}
+		}},
+		"many names": {files: 2400, told: "/work do not go back if a node dies: the quota", step: func(r *rig, name string, _ func()) {
+			for i := range 500 {
+				r.create(fmt.Sprint(name, i), "x")
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newRig(t)
+			b := &rig{t, a.dir, journalOf(t, a.dir)}
+			a.limit(a.j, c.bytes, c.files)
+			q := b.limit(b.j, c.bytes, c.files)
+			check := func() {
+				if used := q.used(); c.bytes > 0 && used.bytes > c.bytes || c.files > 0 && used.files > c.files {
+					t.Fatalf("the program has met its quota: %+v", used)
+				}
+			}
+			a.create("a", state)
+			b.create("b", state)
+			var told []string
+			for n := job.Epoch(1); n <= 4; n++ {
+				for _, r := range []*rig{a, b} {
+					notes, err := r.j.Begin(t.Context(), n, max(1, n-1), nil)
+					r.ok(errors.Join(err, r.j.Drop(n-1)))
+					r.j.wg.Wait()
+					told = append(told, notes...)
+				}
+				c.step(a, "a", check)
+				check()
+				c.step(b, "b", check)
+				check()
+			}
+			if all := strings.Join(told, "\n"); !strings.Contains(all, c.told) || c.told == "" && all != "" {
+				t.Errorf("told: %q", told)
+			}
+		})
+	}
+}
+
+// TestAllGivenUp: nobody returns to a journal that was given up, nobody makes it anew, and the
+// next epoch that has room goes back again.
+func TestAllGivenUp(t *testing.T) {
+	r := newRig(t)
+	late := journalOf(t, r.dir)
+	q := r.limit(r.j, 0, 0)
+	r.create("a", "1")
+	r.begin(1)
+	r.create("a", "2")
+	r.begin(2)
+	r.create("a", "3")
+	q.files = q.used().files + 1
+	r.j.volumes[0].ease()
+	if left := q.files - q.used().files; left < 20 {
+		t.Errorf("room for %d files", left)
+	}
+	q.files = 0
+	if _, err := late.Begin(t.Context(), 2, 0, nil); !errors.Is(err, errVoid) {
+		t.Errorf("a node that is late with the epoch: %v", err)
+	}
+	r.create("a", "4")
+	for to := job.Epoch(1); to <= 2; to++ {
+		if _, err := r.j.Back(t.Context(), to, fmt.Sprint(to)); !errors.Is(err, ErrUnknownEpoch) {
+			t.Errorf("back to epoch %d: %v", to, err)
+		}
+	}
+	if notes, err := r.j.Begin(t.Context(), 3, 0, nil); err != nil || len(notes) != 1 {
+		t.Fatalf("notes %q: %v", notes, err)
+	}
+	want := snapshot(t, r.dir)
+	r.create("a", "5")
+	r.back(3, "x")
+	same(t, want, snapshot(t, r.dir))
+}
+
+// TestRoomAfterTheWayBack: the journal gives way before the next epoch, too.
+func TestRoomAfterTheWayBack(t *testing.T) {
+	r := newRig(t)
+	q := r.limit(r.j, 3<<20, 0)
+	r.create("a", noise(2<<20))
+	r.begin(1)
+	r.back(1, "x")
+	r.unlink("a")
+	if used := q.used(); used.bytes >= 1<<20 {
+		t.Errorf("%+v are in use", used)
+	}
+}
+
+// TestUnseenQuota is named once, when much was kept.
+func TestUnseenQuota(t *testing.T) {
+	r := newRig(t)
+	r.limit(r.j, 0, 0).err = errors.New("nobody tells")
+	v := r.j.volumes[0]
+	v.remote = true
+	for _, want := range []int{0, 1, 0} {
+		v.added.add(60<<20, 1)
+		v.ease()
+		if told := v.lost(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
+			t.Errorf("told: %q", told)
+		}
+	}
+}
+
+func TestMeasuredAgain(t *testing.T) {
+	const mib = 1 << 20
+	at := func(bytes, files int64) room {
+		return room{Room: quota.Room{Bytes: quota.Limit{Free: bytes, All: 2000 * mib}, Files: quota.Limit{Free: files, All: 1 << 20}}}
+	}
+	large := amount{100 * mib, 10000}
+	for name, c := range map[string]struct {
+		m     *measured
+		now   room
+		holds bool
+	}{
+		"never measured":          {nil, at(1000*mib, 50000), false},
+		"a full disk stays so":    {&measured{taken: large, room: at(0, 50000)}, at(0, 50000), true},
+		"far from short":          {&measured{taken: large, room: at(1000*mib, 50000), added: amount{99 * mib, 9}}, at(700*mib, 45000), true},
+		"half of the bytes":       {&measured{taken: large, room: at(1000*mib, 50000)}, at(600*mib, 50000), false},
+		"half of the files":       {&measured{taken: large, room: at(1000*mib, 50000)}, at(1000*mib, 30000), false},
+		"removed files are kept":  {&measured{taken: large, room: at(1000*mib, 50000), added: amount{400 * mib, 1}}, at(1000*mib, 50000), false},
+		"in the reserve":          {&measured{taken: large, room: at(150*mib, 50000), added: amount{mib, 1}}, at(150*mib, 50000), false},
+		"small, and a large file": {&measured{taken: amount{mib, 30}, room: at(1000*mib, 50000), added: amount{mib, 1}}, at(1000*mib, 50000), false},
+	} {
+		if got := c.m.holds(c.now); got != c.holds {
+			t.Errorf("%s: holds: %v", name, got)
+		}
 	}
 }

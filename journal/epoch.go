@@ -51,8 +51,13 @@ func kinds() []string {
 }
 
 // make makes the journal of an epoch, which is whole for everybody who sees it.
-func (v *volume) make(n job.Epoch) error {
+func (v *volume) make(n job.Epoch) (err error) {
 	d, tmp := v.j.disk, "making-"+rand.Text()
+	defer func() {
+		if isFull(err) { // programs need the room
+			_ = d.removeAll(v.place.fd, tmp)
+		}
+	}()
 	for _, sub := range append([]string{""}, kinds()...) {
 		if err := d.mkdir(v.place.fd, path.Join(tmp, sub)); err != nil {
 			return err
@@ -153,6 +158,7 @@ func (e *epoch) note(rec, text string) error {
 	if err != nil && err != unix.EEXIST {
 		return err
 	}
+	e.v.added.add(0, 1)
 	e.remember(rec)
 	return nil
 }

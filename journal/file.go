@@ -31,6 +31,9 @@ func isSilly(name string) bool { return strings.HasPrefix(name, ".nfs") }
 
 func (f file) is(kind uint16) bool { return f.id != nothing && f.st.Mode&unix.S_IFMT == kind }
 
+// takes returns how many bytes of the disk the file takes.
+func (f file) takes() int64 { return int64(f.st.Blocks) * 512 } //nolint:gosec // far from the limit
+
 // last reports whether the file is gone with one more name.
 func (f file) last() bool { return f.is(unix.S_IFDIR) || f.st.Nlink <= 1 }
 

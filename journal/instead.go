@@ -37,6 +37,7 @@ func (e *epoch) putInstead(s *spot, f file) bool {
 		_ = d.unlink(e.dir.fd, record(files, f.id))
 		return false
 	}
+	e.v.added.add(f.takes(), 1)
 	// Emptying a file does not change its directory. Only an owner can hide that it did.
 	_ = unix.UtimesNanoAt(unix.AT_FDCWD, fdPath(s.dir.fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
 	return true

@@ -18,11 +18,16 @@ var errMoved = errors.New("the name leads elsewhere now")
 // change makes one change at a time, on all nodes that share the volume: between what is
 // noted and what is changed nobody comes in. do gets nil when no epoch has begun.
 //
-// A large copy is made outside of the lock, and do begins anew after it.
+// A large copy is made outside of the lock, and do begins anew after it. When much was kept, the
+// program goes on only once it has the room that it may count on.
 func (v *volume) change(do func(e *epoch) error, spots ...*spot) error {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()
-	return v.apart(do, spots...)
+	err := v.apart(do, spots...)
+	if v.added.isNotable() {
+		v.ease()
+	}
+	return err
 }
 
 // apart is change for who holds the journal already.

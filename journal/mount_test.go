@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -84,16 +85,16 @@ func TestPatternsWithSharedBlocks(t *testing.T) {
 // TestFullDisk has no room for what must be kept. Old epochs are given up for it, and then
 // protection, but the program never sees that the disk is full.
 func TestFullDisk(t *testing.T) {
-	r := newRigIn(t, mountTmpfs(t, "size=8m"))
+	r := newRigIn(t, mountTmpfs(t, "size=10m"))
 	text := strings.Repeat("0123456789abcdef", 1<<17) // 2 MiB
 	r.create("old", text)
 	r.create("a", text)
 	r.begin(1)
-	r.unlink("old") // 2 of 8 MiB are kept for epoch 1
+	r.unlink("old") // 2 of 10 MiB are kept for epoch 1
 	r.begin(2)
 	r.begin(3)
 	r.create("b", text)
-	r.create("c", text[1<<20:]) // 7 of 8
+	r.create("c", text[1<<20:]) // 7 of 10
 	_, err := r.j.Begin(t.Context(), 4, 4, nil)
 	r.ok(err)
 	want := snapshot(t, r.dir)
@@ -101,11 +102,11 @@ func TestFullDisk(t *testing.T) {
 	r.patch("b", "changed") // finds none
 	notes, err := r.j.Begin(t.Context(), 5, 0, nil)
 	r.ok(err)
-	if len(notes) != 1 || !strings.Contains(notes[0], "/b could not be kept: no space left") {
+	if len(notes) != 1 || !strings.Contains(notes[0], "/b could not be kept: the disk was nearly full") {
 		t.Errorf("notes: %q", notes)
 	}
 	notes = r.back(4, "a")
-	if len(notes) != 1 || !strings.Contains(notes[0], "/b could not be kept: no space left") {
+	if len(notes) != 1 || !strings.Contains(notes[0], "/b could not be kept: the disk was nearly full") {
 		t.Errorf("notes of the way back: %q", notes)
 	}
 	got := snapshot(t, r.dir)
@@ -117,14 +118,14 @@ func TestFullDisk(t *testing.T) {
 // TestFullDiskAfterFailures has checkpoints fail while the disk is full: the epoch before them
 // is the one that the job needs.
 func TestFullDiskAfterFailures(t *testing.T) {
-	r := newRigIn(t, mountTmpfs(t, "size=8m"))
+	r := newRigIn(t, mountTmpfs(t, "size=11m"))
 	text := strings.Repeat("0123456789abcdef", 1<<17) // 2 MiB
 	r.create("old", text)
 	r.create("a", text)
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("old")
-	r.patch("a", "changed") // 6 of 8 MiB
+	r.patch("a", "changed") // 6 of 11 MiB
 	for _, abandoned := range []uint64{2, 3, 4} {
 		_, err := r.j.Begin(t.Context(), epochOf(abandoned), 1, nil)
 		r.ok(err)
@@ -138,7 +139,7 @@ func TestFullDiskAfterFailures(t *testing.T) {
 func TestNearlyFullDisk(t *testing.T) {
 	r := newRigIn(t, mountTmpfs(t, "size=40m"))
 	text := strings.Repeat("0123456789abcdef", 1<<16) // 1 MiB
-	r.create("old", strings.Repeat(text, 20))
+	r.create("old", strings.Repeat(text, 12))
 	r.create("a", text)
 	r.begin(1)
 	r.unlink("old")
@@ -146,14 +147,27 @@ func TestNearlyFullDisk(t *testing.T) {
 	if len(r.j.volumes[0].losses) > 0 {
 		t.Fatalf("given up without need: %q", r.j.volumes[0].losses)
 	}
-	r.create("new", strings.Repeat(text, 18))
+	r.create("new", strings.Repeat(text, 14))
 	r.j.volumes[0].ease()
 	r.create("more", strings.Repeat(text, 18))
 	notes := r.back(1, "a")
-	if len(notes) != 1 || !strings.Contains(notes[0], "/work/old could not be kept: the disk was nearly full, and 2") {
+	if len(notes) != 1 || !strings.Contains(notes[0], "/work/old could not be kept: the disk was nearly full, and 12") {
 		t.Errorf("notes: %q", notes)
 	}
 	if got := snapshot(t, r.dir); len(got) != 2 || got["a"] == "" {
 		t.Errorf("left: %v", got)
+	}
+}
+
+// TestFewInodes has a program make files on a disk that has inodes for these, and not for their
+// records, too.
+func TestFewInodes(t *testing.T) {
+	r := newRigIn(t, mountTmpfs(t, "nr_inodes=2000"))
+	r.begin(1)
+	for i := range 1900 {
+		r.create(strconv.Itoa(i), "")
+	}
+	if notes, err := r.j.Begin(t.Context(), 2, 0, nil); err != nil || len(notes) != 1 || !strings.Contains(notes[0], "do not go back if a node dies: the disk") {
+		t.Errorf("notes %q: %v", notes, err)
 	}
 }

@@ -119,7 +119,7 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 	}
 	e.keepName(s)
 	if f.is(unix.S_IFREG) && changesOld(flags) && e.mustCopy(f.id) {
-		large := flags&unix.O_TRUNC != 0 && int64(f.st.Blocks)*512 > e.v.j.quick
+		large := flags&unix.O_TRUNC != 0 && f.takes() > e.v.j.quick
 		if err := s.mayOpen(flags, large); err != nil {
 			return -1, err // no copy for a call that fails
 		}

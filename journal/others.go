@@ -59,6 +59,7 @@ func (e *epoch) touchNew(d folder, name string) error {
 func (e *epoch) noteFree(rec string, d folder, name string) error {
 	err := e.v.j.disk.symlink(string(nothing), e.dir.fd, rec)
 	if err == nil {
+		e.v.added.add(0, 1)
 		e.free = append(e.free, freeName{rec, d.fd, name})
 	} else if err != unix.EEXIST {
 		return err

@@ -16,10 +16,10 @@ const whole = "whole"
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
 // withRoom repeats what the disk has no room for, while something can be given up for it.
-func (e *epoch) withRoom(do func() error) error {
+func (v *volume) withRoom(do func() error) error {
 	for {
 		err := do()
-		if !isFull(err) || !e.v.makeRoom() {
+		if !isFull(err) || !v.makeRoom() {
 			return err
 		}
 	}
@@ -41,15 +41,10 @@ func (v *volume) makeRoom() bool {
 	return err == nil && len(all) > 1 && all[0] < v.oldest && v.discard(v.place.fd, epochName(all[0])) == nil
 }
 
-// nearlyFull reports whether less than a tenth of the disk is left.
+// nearlyFull reports whether less than a tenth of the disk is left, or of the quota.
 func (v *volume) nearlyFull() bool {
-	return v.j.disk.do("statfs", func() error {
-		var fs unix.Statfs_t
-		if unix.Fstatfs(v.place.fd, &fs) == nil && fs.Bavail < fs.Blocks/10 {
-			return unix.ENOSPC
-		}
-		return nil
-	}) != nil
+	r := v.room()
+	return r.Bytes.Free < r.Bytes.All/10
 }
 
 // lose remembers for people what does not go back. The disk may have no room for that, so

@@ -108,16 +108,10 @@ func TestDropOnAFullDisk(t *testing.T) {
 			t.Errorf("epochs %v, want %v: %v", all, want, err)
 		}
 	}
-	full := false
-	r.j.disk.before = func(op string) error {
-		if op == "statfs" && full {
-			return unix.ENOSPC
-		}
-		return nil
-	}
 	if !r.j.volumes[0].nearlyFull() { // the test's own disk may be
 		kept(1, 2, 3, 4)
 	}
-	full = true
+	r.limit(r.j, 1<<20, 0)
+	r.ok(os.WriteFile(r.dir+"/other", make([]byte, 1<<20), 0o600))
 	kept(3, 4)
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/quota"
 )
 
 // tried is a file in a directory below which files go back, as somebody found out from several
@@ -26,7 +28,7 @@ func SetTried(dir, by string) error {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
 	defer d.close()
-	name, kind := filepath.Join(dir, tried), kindOf(d.mount)
+	name, kind := filepath.Join(dir, tried), mountOf(d.mount).Kind
 	if by == "" {
 		err = os.Remove(name)
 	} else if err = remember(name, kind+" "+by+"\n"); errors.Is(err, unix.EPERM) && saysTried(dir, kind) {
@@ -68,7 +70,7 @@ func (v *volume) untried() (warnings []string) {
 	if !v.remote {
 		return nil
 	}
-	kind := kindOf(v.mount)
+	kind := mountOf(v.mount).Kind
 	for _, r := range v.roots {
 		if !v.isTried(r.path, kind) {
 			warnings = append(warnings, fmt.Sprintf("%s is on a file system (%s) on which it was never tried whether files go back: "+
@@ -98,14 +100,14 @@ func (v *volume) isTried(dir, kind string) bool {
 	}
 }
 
-// kindOf names the file system of a mount, such as nfs4.
-func kindOf(mount int) string {
+// mountOf names the file system of a mount.
+func mountOf(mount int) quota.Mount {
 	all, _ := os.ReadFile("/proc/self/mountinfo")
 	for line := range strings.Lines(string(all)) {
 		if before, after, ok := strings.Cut(line, " - "); ok && strings.HasPrefix(before, fmt.Sprint(mount, " ")) {
-			kind, _, _ := strings.Cut(after, " ")
-			return kind
+			f := append(strings.Split(strings.TrimSpace(after), " "), "", "")
+			return quota.Mount{Kind: f[0], Source: f[1], Options: f[2]}
 		}
 	}
-	return "unknown"
+	return quota.Mount{Kind: "unknown"}
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/quota"
 )
 
 // PlacePrefix begins the name of every directory that holds journals. What a program has
@@ -54,7 +55,19 @@ type volume struct {
 
 	cloneless bool // the file system cannot share blocks between files
 	clones    bool // it was seen to
-	idle      idle
+
+	quota limits
+	added tally
+
+	easing      sync.Mutex // guards below; taken before mu
+	measured    *measured  // nil while there is plenty of room
+	unseenBytes int64      // kept while a quota would not have been seen
+}
+
+// limits are those of a *quota.Quota.
+type limits interface {
+	Find()
+	Left() (quota.Room, error)
 }
 
 // cover finds the volumes of the directories, and a place in each.
@@ -90,6 +103,11 @@ func (j *Journal) cover() error {
 			return fmt.Errorf("journal: %s: %w", v.roots[0].path, err)
 		}
 		v.shared = append(v.shared, v.untried()...)
+		f, err := look(v.place.fd, "") // its owner is who the file server takes us for
+		if err != nil {
+			return fmt.Errorf("journal: %s: %w", v.place.path, err)
+		}
+		v.quota = quota.New(v.roots[0].fd, mountOf(v.mount), f.st.Uid, f.st.Gid)
 	}
 	return nil
 }
@@ -261,10 +279,29 @@ func (v *volume) start(ctx context.Context, n job.Epoch) error {
 		}
 		return nil
 	}
-	if err := errors.Join(v.isOver(), v.make(n), v.raise(n)); err != nil {
+	if err := v.forgetVoid(n); err != nil {
+		return err
+	}
+	if err := errors.Join(v.isOver(), v.withRoom(func() error { return v.make(n) }), v.raise(n)); err != nil {
 		return err
 	}
 	return v.retire(lock)
+}
+
+// forgetVoid discards what is left of journals that were given up before epoch n.
+//
+// Expected errors: errVoid, when that of n was.
+func (v *volume) forgetVoid(n job.Epoch) error {
+	names, err := list(v.place.fd, "")
+	if slices.Contains(names, voidName(n)) {
+		return errVoid
+	}
+	for _, name := range names {
+		if strings.HasPrefix(name, voidPrefix) {
+			_ = v.discard(v.place.fd, name) // or with the next epoch
+		}
+	}
+	return err
 }
 
 var errLate = errors.New("a later epoch has begun")

@@ -30,7 +30,7 @@ root=$tmp/root
 . internal/e2e/testdata/guests.sh
 begin_root
 mpicc.mpich -O1 -o "$tmp/writers" internal/e2e/testdata/writers.c
-add_programs bin/{lam,lamd,mpirun} "$tmp/writers" "$dir"/usr/sbin/{rpc.nfsd,rpc.mountd,exportfs} /usr/sbin/setquota
+add_programs bin/{lam,lamd,mpirun} "$tmp/writers" "$dir"/usr/sbin/{rpc.nfsd,rpc.mountd,exportfs} /usr/sbin/{setquota,rpc.rquotad} /sbin/rpcbind
 cp -L --parents /usr/lib/*/ucx/libuct_cma.so.0 "$root" # UCX loads it, or complains
 add_modules virtio_pci virtio_net virtio_blk nfsd nfsv4 quota_v2 tun vxlan inet_diag tcp_diag unix_diag
 install internal/e2e/testdata/nfs-init.sh "$root/init"

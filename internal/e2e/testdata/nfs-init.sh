@@ -20,14 +20,17 @@ ip link set lo up; ip addr add "10.9.0.$guest/24" dev eth0; ip link set eth0 up
 if [ "$guest" = 9 ]; then
 	modprobe -a virtio_blk quota_v2 nfsd
 	touch /var/lib/nfs/etab /var/lib/nfs/rmtab
-	echo 'tcp tpi_cots_ord v inet tcp - -' >/etc/netconfig
-	echo 'nfs 2049/tcp' >/etc/services
+	printf '%s\n' 'tcp tpi_cots_ord v inet tcp - -' 'udp tpi_clts v inet udp - -' 'local tpi_cots_ord - loopback - - -' >/etc/netconfig
+	printf '%s\n' 'nfs 2049/tcp' 'sunrpc 111/tcp' 'sunrpc 111/udp' >/etc/services
+	echo _rpc:x:2:2::/: >>/etc/passwd
+	mkdir /run/rpcbind; ln -s /run /var/run
 	ln -s /proc/mounts /etc/mtab
 	mount -o usrquota /dev/vda /mnt; mkdir -p /mnt/work; chown user: /mnt/work
 	[ "$delegations" != 0 ] || sysctl -qw fs.leases-enable=0
 	mount -t nfsd n /proc/fs/nfsd
 	echo '/mnt 10.9.0.0/24(rw,root_squash,fsid=0,no_subtree_check)' >/etc/exports
 	exportfs -ra; rpc.mountd -N 3; rpc.nfsd -N 3 -V 4.2 -G 10 -L "$lease" 8
+	rpcbind; rpc.rquotad
 else
 	modprobe nfsv4
 	until mount -t nfs4 -o "$nfs,addr=10.9.0.9,clientaddr=10.9.0.$guest" 10.9.0.9:/ /mnt 2>/run/error; do

@@ -1,8 +1,8 @@
 # The test of nfs.sh, on h1. Jobs of two ranks change files on the server while hosts lose
 # their power, and have to end with the output and the files of an undisturbed run.
 # shellcheck shell=dash
-cases=${cases:-doctor,losses,lock,flock,server_away,root} # NFS_CASES; quota is left out, as it fails
-rounds=${rounds:-2}                                       # NFS_ROUNDS
+cases=${cases:-doctor,losses,lock,flock,server_away,quota,root} # NFS_CASES
+rounds=${rounds:-2}                                             # NFS_ROUNDS
 steps=12
 options="--ckpt-interval 4s"
 failed=0
@@ -79,14 +79,23 @@ case_server_away() {
 	! grep -q recover /tmp/err || wrong "away: a false alarm"
 }
 
-# The quota is enough for the program, but not for its journals. They do not give way yet:
-# statfs(2) tells nothing of a user's quota (docs/engine.md).
+# The quota is enough for a program that replaces a file of 3 MiB again and again, but not for its
+# journals: as two ranks, and as one program on the server's own disk.
 case_quota() {
-	used=$(on h9 'du -sk /mnt/work; du -sk /mnt/work/calm' | awk 'NR == 1 { all = $1 } END { print all + $1 + 32 }')
-	on h9 "setquota -u user 0 $used 0 0 /mnt"
-	start quota
-	finish quota
-	grep -qi quota /tmp/err || wrong "quota: not named"
+	as user 'echo "for _ in 1 2 3 4 5 6 7 8; do
+		sleep 3; dd if=/dev/zero of=new.\$PMI_RANK bs=1M count=3 conv=fsync status=none && mv new.\$PMI_RANK state.\$PMI_RANK || exit 1
+	done" >replace'
+	within_quota 14 h1 "mpirun -n 2 -ppn 1 $options sh ../replace"
+	within_quota 8 h9 'lam batch --lam-dir /tmp/lam-batch --lam-interval 4s sh ../replace'
+}
+
+# within_quota MIB HOST COMMAND
+within_quota() {
+	used=$(on h9 'du -sk /mnt/work' | cut -f1)
+	on h9 "setquota -u user 0 $((used + $1 * 1024)) 0 0 /mnt"
+	on "$2" "su user -c 'mkdir /mnt/work/quota-$2 && cd /mnt/work/quota-$2 && $3; echo status \$?' </dev/null >/tmp/quota 2>&1; cat /tmp/quota" | tee /tmp/err
+	grep -qx 'status 0' /tmp/err || wrong "quota on $2: the program failed"
+	grep -q 'the quota was nearly used up' /tmp/err || wrong "quota on $2: not named"
 	on h9 'setquota -u user 0 0 0 0 /mnt'
 }
 

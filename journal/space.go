@@ -1,0 +1,185 @@
+package journal
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/quota"
+)
+
+// Journals leave to programs a reserve, and as much as they take themselves: what a job has
+// removed it is likely to write again, faster than anybody looks.
+const (
+	reserve    = 1 << 30 // bytes, or a twentieth of a small disk or quota
+	aheadBytes = 4 << 30 // to write more than this takes long enough to be seen
+	aheadFiles = 1 << 16
+
+	notable  = 1 << 20 // smaller files are not worth to be given up one by one
+	fewFiles = 256     // journals that have no more are quickly measured
+)
+
+// amount is what something takes of a file system.
+type amount struct{ bytes, files int64 }
+
+func (a amount) plus(b amount) amount { return amount{a.bytes + b.bytes, a.files + b.files} }
+
+// room is what programs may still put on a volume.
+type room struct {
+	quota.Room
+	byQuota bool  // which is tighter than the disk
+	unseen  error // why a quota would not be known
+}
+
+// why is for people.
+func (r room) why() string {
+	if r.byQuota {
+		return "the quota was nearly used up"
+	}
+	return "the disk was nearly full"
+}
+
+// beyond returns what is free after programs have got as much as the journals take. Less than
+// nothing is the end of all journals.
+func (r room) beyond(taken amount) amount {
+	return amount{r.Bytes.Free - min(taken.bytes, aheadBytes), r.Files.Free - min(taken.files, aheadFiles)}
+}
+
+// spare returns how many bytes are free after that and the reserve. Less than none is the end
+// of large files.
+func (r room) spare(taken amount) int64 {
+	return r.beyond(taken).bytes - min(reserve, r.Bytes.All/20)
+}
+
+func (r room) exhausted(taken amount) bool {
+	left := r.beyond(taken)
+	return left.bytes < 0 || left.files < 0
+}
+
+func (r room) short(taken amount) bool { return r.spare(taken) < 0 || r.exhausted(taken) }
+
+// room asks the disk and the quota.
+func (v *volume) room() room {
+	r := room{Room: quota.Unlimited()}
+	var st unix.Statfs_t
+	if unix.Fstatfs(v.place.fd, &st) == nil {
+		n := func(u uint64, unit int64) int64 { return int64(min(u, uint64(quota.None().All/unit))) * unit } //nolint:gosec // bounded
+		if unit := max(1, st.Bsize); st.Blocks > 0 {
+			r.Bytes = quota.Limit{Free: n(st.Bavail, unit), All: n(st.Blocks, unit)}
+		}
+		if st.Files > 0 {
+			r.Files = quota.Limit{Free: n(st.Ffree, 1), All: n(st.Files, 1)}
+		}
+	}
+	disk := r.Room
+	left, err := v.quota.Left()
+	r.Room, r.unseen = disk.Within(left), err
+	r.byQuota = r.Bytes != disk.Bytes || r.Files != disk.Files && r.Files.Free < aheadFiles
+	return r
+}
+
+// tight is a full disk that the journal foresees.
+type tight string
+
+func (t tight) Error() string { return string(t) }
+
+func (tight) Is(err error) bool { return err == unix.ENOSPC }
+
+// affords keeps a large copy from taking what other processes need while it is made.
+//
+// Expected errors: ENOSPC, by errors.Is.
+func (v *volume) affords(bytes int64) error {
+	if bytes < notable {
+		return nil
+	}
+	r := v.room()
+	if r.Bytes.Free -= bytes; r.spare(amount{bytes: bytes}) < 0 {
+		return tight(fmt.Sprintf("%s, and a copy takes %s", r.why(), job.SizeText(bytes)))
+	}
+	return nil
+}
+
+// tally counts what this node has put into the journals since it looked at the room. Safe for
+// concurrent use.
+type tally struct {
+	mu  sync.Mutex
+	sum amount
+}
+
+func (t *tally) add(bytes, files int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sum = t.sum.plus(amount{bytes, files})
+}
+
+func (t *tally) isNotable() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.sum.bytes >= notable || t.sum.files >= fewFiles
+}
+
+func (t *tally) take() (sum amount) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	sum, t.sum = t.sum, amount{}
+	return sum
+}
+
+// measured is what the journals took at some time. There may be millions of records, so they
+// are measured again only when that could make a difference.
+type measured struct {
+	taken amount
+	room  room   // at that time
+	added amount // by this node since
+}
+
+// holds reports whether programs have enough room now if they had then, and there is no more to
+// give up. It takes all that was used up since to be in the journals.
+func (m *measured) holds(now room) bool {
+	if m == nil || m.added.bytes >= notable && m.taken.files <= fewFiles { // other nodes may have added as much
+		return false
+	}
+	grown := m.added.plus(amount{max(0, m.room.Bytes.Free-now.Bytes.Free), max(0, m.room.Files.Free-now.Files.Free)})
+	gap := m.room.beyond(m.taken)
+	if spare := m.room.spare(m.taken); spare >= 0 {
+		gap.bytes = spare
+	} else {
+		gap.bytes = min(gap.bytes, 2*notable)
+	}
+	return (grown.bytes == 0 || 2*grown.bytes < gap.bytes) && (grown.files == 0 || 2*grown.files < gap.files)
+}
+
+// measure returns what the journals take, with what was discarded of them. It gives up when
+// everybody is to stand still.
+func (v *volume) measure() (taken amount, ok bool) {
+	epochs, err := v.epochs()
+	taken = v.takes("trash")
+	for _, n := range epochs {
+		taken = taken.plus(v.takes(epochName(n)))
+	}
+	return taken, err == nil && v.j.stands.Load() == 0
+}
+
+// takes measures a directory beside the journals. What others remove meanwhile takes nothing.
+func (v *volume) takes(dir string) (sum amount) {
+	entries, _ := os.ReadDir(in(v.place.fd, dir))
+	for _, entry := range entries {
+		if v.j.stands.Load() > 0 {
+			break
+		}
+		sum.files++
+		name := path.Join(dir, entry.Name())
+		var st unix.Stat_t
+		if entry.Type() != os.ModeSymlink && unix.Fstatat(v.place.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil {
+			sum.bytes += st.Blocks * 512
+		}
+		if entry.IsDir() {
+			sum = sum.plus(v.takes(name))
+		}
+	}
+	return sum
+}
