@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -13,10 +14,15 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+// played ends the name of a link beside that of a claim, once its work is done.
+const played = ".played"
+
 // back plays the journals of a volume back, unless another node has the claim.
 func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
 	v.forget()
-	err = v.j.disk.symlink(epochName(to), v.place.fd, "claim-"+claim)
+	v.inUse.Store(false)
+	v.claim = "claim-" + claim
+	err = v.j.disk.symlink(epochName(to), v.place.fd, v.claim)
 	if err == unix.EEXIST {
 		return nil, nil
 	}
@@ -34,7 +40,10 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 		}
 		return v.stay(to)
 	}
-	return v.playTo(ctx, mark, to)
+	if notes, err = v.playTo(ctx, mark, to); err == nil {
+		_ = unix.Symlinkat("-", v.place.fd, v.claim+played) // without it a node gives way after its next change
+	}
+	return notes, err
 }
 
 // stay forgets what is noted of a former life, in which the job had other numbers of epochs
@@ -60,6 +69,9 @@ func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch) (notes
 	all, err := v.epochs()
 	if err != nil {
 		return nil, err
+	}
+	if !slices.Contains(all, to) { // it was given up while we waited
+		return nil, errors.Join(ErrUnknownEpoch, v.j.disk.truncate(mark, 0))
 	}
 	for _, n := range slices.Backward(all) {
 		if n < to {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,10 +32,23 @@ func (j *Journal) watch(ctx context.Context) {
 			continue // all stand still
 		}
 		for _, v := range j.volumes {
-			v.ease()
+			if !j.found && v.isInUse() {
+				v.ease()
+			}
 		}
 		j.mu.RUnlock()
 	}
+}
+
+// isInUse reports whether programs may need room. Before a restart, and from Flush until the
+// files are back, none does, and the journals are needed most.
+func (v *volume) isInUse() bool {
+	if !v.inUse.Load() && v.claim != "" {
+		if all, _ := list(v.place.fd, ""); slices.Contains(all, v.claim+played) {
+			v.inUse.Store(true)
+		}
+	}
+	return v.inUse.Load()
 }
 
 // ease gives room back before programs meet a full disk, or the end of a quota, that they would
@@ -93,17 +107,24 @@ func (v *volume) free(r room, taken amount) (freed bool, err error) {
 	if all, _ := v.epochs(); len(all) == 0 { // the place may be being removed: it gets no new lock
 		return v.makeRoom(), nil
 	}
+	if v.isPlaying() { // before the wait for its lock
+		return false, ErrPlaying
+	}
 	_, err = v.locked(func(e *epoch) error {
 		if e != nil && e.held {
 			return errHeld
-		}
-		if mark, err := fresh(v.place.fd, playing); err != nil || mark.Size > 0 {
-			return ErrPlaying
 		}
 		freed = v.makeRoom() || e != nil && (v.giveUp(r, taken) || r.exhausted(taken) && e.giveUpAll(r))
 		return nil
 	}, nil)
 	return freed, err
+}
+
+// isPlaying is asked before each step that gives up something: who puts files back waits only
+// some seconds for the lock, and in another process he calls no Flush here.
+func (v *volume) isPlaying() bool {
+	mark, err := fresh(v.place.fd, playing)
+	return err != nil || mark.Size > 0
 }
 
 // held is a file that takes room in a journal.
@@ -135,7 +156,7 @@ func (v *volume) giveUp(r room, taken amount) (freed bool) {
 	}
 	slices.SortStableFunc(all, func(a, b held) int { return cmp.Compare(b.size, a.size) })
 	for _, h := range all {
-		if r.spare(taken) >= 0 {
+		if r.spare(taken) >= 0 || v.isPlaying() {
 			break
 		}
 		lose := h.in.e.lose
@@ -159,12 +180,14 @@ var errVoid = errors.New("there is no room for it")
 
 func voidName(n job.Epoch) string { return voidPrefix + epochName(n) }
 
+func isVoid(name string) bool { return strings.HasPrefix(name, voidPrefix) }
+
 // giveUpAll gives up this journal, the newest, and those before it. Nothing is noted until the
 // next epoch.
 func (e *epoch) giveUpAll(r room) bool {
 	v := e.v
 	all, err := v.epochs()
-	if err != nil || len(all) == 0 {
+	if err != nil || len(all) == 0 || v.isPlaying() {
 		return false
 	}
 	newest := all[len(all)-1]
@@ -176,8 +199,8 @@ func (e *epoch) giveUpAll(r room) bool {
 	if v.j.disk.rename(v.place.fd, epochName(newest), v.place.fd, voidName(newest), 0) != nil {
 		return false
 	}
-	for _, root := range v.roots {
-		v.tell(fmt.Sprintf("files in %s do not go back if a node dies: %s, and all that was kept of them was given back", root.path, r.why()))
+	for _, line := range v.givenUp(r.why()) {
+		v.tell(line)
 	}
 	for _, kind := range kinds() {
 		_ = v.discard(e.dir.fd, kind) // or with the next epoch
@@ -187,6 +210,26 @@ func (e *epoch) giveUpAll(r room) bool {
 		_ = v.retire(e.lock) // or others name each change that they cannot note
 	}
 	return true
+}
+
+func (v *volume) givenUp(why string) (lines []string) {
+	for _, root := range v.roots {
+		lines = append(lines, fmt.Sprintf("files in %s do not go back if a node dies: %s, and all that was kept of them was given back", root.path, why))
+	}
+	return lines
+}
+
+// lostByOthers returns what another process could not keep since the newest epoch.
+func (v *volume) lostByOthers() (lines []string) {
+	if names, _ := list(v.place.fd, ""); slices.ContainsFunc(names, isVoid) {
+		return v.givenUp("there was too little room")
+	}
+	v.forget()
+	if e, _ := v.newest(); e != nil {
+		p := &player{e: e}
+		_ = p.records(losses, func(_, text string) error { lines = append(lines, text); return nil }) // the way back names them, too
+	}
+	return lines
 }
 
 // holds lists what takes notable room.

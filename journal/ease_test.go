@@ -274,3 +274,67 @@ func TestMeasuredAgain(t *testing.T) {
 		}
 	}
 }
+
+// TestInUse: the watch gives up nothing that a restart or a recovery is about to need.
+func TestInUse(t *testing.T) {
+	r := newRig(t)
+	other := journalOf(t, r.dir)
+	r.limit(other, 0, 0)
+	is := func(want bool, when string) {
+		t.Helper()
+		if other.volumes[0].isInUse() != want {
+			t.Errorf("in use %s: %v", when, !want)
+		}
+	}
+	r.create("a", "1")
+	r.begin(1)
+	is(false, "before a restart")
+	for _, claim := range []string{"x", "y"} {
+		r.create("a", "2")
+		r.ok(other.Flush(t.Context()))
+		is(false, "after Flush")
+		r.j.disk.before = func(op string) error {
+			if op == "truncate" { // the claim is made, and no file is back yet
+				r.j.disk.before = nil
+				_, err := other.Back(t.Context(), 1, claim)
+				r.ok(err)
+				is(false, "while another node plays")
+			}
+			return nil
+		}
+		r.back(1, claim)
+		is(true, "when the files are back")
+	}
+}
+
+// TestGivenUpUnderTheWayBack has the witness give all up just as another process wants to go
+// back: that must not pass for a success. The process that begins epochs hears of losses, too.
+func TestGivenUpUnderTheWayBack(t *testing.T) {
+	r := newRig(t)
+	q := r.limit(r.j, 3<<20, 0)
+	command, err := Find(r.j.cfg)
+	r.ok(err)
+	defer func() { r.ok(command.Close()) }()
+	begin := func(n job.Epoch, want string) {
+		t.Helper()
+		notes, err := command.Begin(t.Context(), n, 0, nil)
+		if all := strings.Join(notes, ""); err != nil || !strings.Contains(all, want) {
+			t.Errorf("notes %q: %v", notes, err)
+		}
+	}
+	r.create("a", noise(2<<20))
+	begin(1, "")
+	r.unlink("a")
+	begin(2, "/work/a could not be kept")
+	command.disk.before = func(op string) error {
+		if op == "truncate" {
+			command.disk.before, q.files = nil, 1
+			r.j.volumes[0].ease()
+		}
+		return nil
+	}
+	if _, err := command.Back(t.Context(), 2, "x"); !errors.Is(err, ErrUnknownEpoch) {
+		t.Errorf("the way back: %v", err)
+	}
+	begin(3, "/work do not go back")
+}

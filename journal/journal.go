@@ -106,6 +106,10 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 	defer j.standStill()()
 	for _, v := range j.volumes {
 		v.oldest = oldest
+		v.inUse.Store(true)
+		if j.found {
+			notes = append(notes, v.lostByOthers()...)
+		}
 		v.suspect(epoch, func() []Writer { return writers })
 		if err := v.begin(ctx, epoch); err != nil {
 			return notes, fmt.Errorf("journal: begin epoch %d in %s: %w", epoch, v.place.path, err)
@@ -115,6 +119,7 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 		v.shared = nil
 	}
 	more, err := j.keepWriters(ctx, writers)
+	notes = slices.DeleteFunc(notes, func(n string) bool { return slices.Contains(more, n) }) // as at the epoch before
 	return append(notes, more...), err
 }
 

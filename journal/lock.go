@@ -23,6 +23,7 @@ var errMoved = errors.New("the name leads elsewhere now")
 func (v *volume) change(do func(e *epoch) error, spots ...*spot) error {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()
+	v.inUse.Store(true)
 	err := v.apart(do, spots...)
 	if v.added.isNotable() {
 		v.ease()
@@ -69,6 +70,9 @@ func (v *volume) locked(do func(e *epoch) error, spots []*spot) (*epoch, error) 
 func (v *volume) current() *epoch {
 	for {
 		e, err := v.newest()
+		if vanished(err) { // a journal was given up between the list and its opening
+			e, err = v.newest()
+		}
 		if err != nil { // somebody removed the journals: no reason for a program to fail
 			v.tell(fmt.Sprintf("%s: files do not go back until the next checkpoint: %v", v.place.path, err))
 			v.e, v.known, v.lock = nil, true, nil

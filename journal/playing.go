@@ -150,7 +150,7 @@ func (v *volume) resume(ctx context.Context, mark *os.File) error {
 		return err
 	}
 	to := job.Epoch(st.Size) //nolint:gosec // a length
-	if _, err := v.playTo(ctx, mark, to); err != nil {
+	if _, err := v.playTo(ctx, mark, to); err != nil && !errors.Is(err, ErrUnknownEpoch) {
 		return fmt.Errorf("files are on their way back to epoch %d: %w", to, err)
 	}
 	return nil

@@ -134,7 +134,7 @@ func (j *Journal) Forget(ctx context.Context) error {
 		}
 		old, err := v.takeLock(ctx)
 		if err == nil {
-			err = errors.Join(v.drop(func(job.Epoch) bool { return true }), v.raise(0), v.retire(old), old.Close())
+			err = errors.Join(v.drop(func(job.Epoch) bool { return true }), v.forgetVoid(0), v.raise(0), v.retire(old), old.Close())
 		}
 		errs = append(errs, err, mark.Close())
 	}

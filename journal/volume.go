@@ -57,6 +57,8 @@ type volume struct {
 	clones    bool // it was seen to
 
 	quota limits
+	inUse atomic.Bool // programs run, as far as this process has seen
+	claim string      // the name of that of the last Back, until Flush; guarded by Journal.mu
 	added tally
 
 	easing      sync.Mutex // guards below; taken before mu
@@ -297,7 +299,7 @@ func (v *volume) forgetVoid(n job.Epoch) error {
 		return errVoid
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, voidPrefix) {
+		if isVoid(name) {
 			_ = v.discard(v.place.fd, name) // or with the next epoch
 		}
 	}

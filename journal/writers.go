@@ -159,6 +159,8 @@ func (j *Journal) Flush(ctx context.Context) error {
 func (j *Journal) flush() (waits []chan struct{}) {
 	defer j.standStill()()
 	for _, v := range j.volumes {
+		v.inUse.Store(false)
+		v.claim = ""
 		if !v.remote {
 			continue
 		}

@@ -21,7 +21,7 @@ if [ "$guest" = 9 ]; then
 	modprobe -a virtio_blk quota_v2 nfsd
 	touch /var/lib/nfs/etab /var/lib/nfs/rmtab
 	printf '%s\n' 'tcp tpi_cots_ord v inet tcp - -' 'udp tpi_clts v inet udp - -' 'local tpi_cots_ord - loopback - - -' >/etc/netconfig
-	printf '%s\n' 'nfs 2049/tcp' 'sunrpc 111/tcp' 'sunrpc 111/udp' >/etc/services
+	printf '%s\n' 'nfs 2049/tcp' 'portmapper 111/tcp sunrpc rpcbind' 'portmapper 111/udp sunrpc rpcbind' >/etc/services
 	echo _rpc:x:2:2::/: >>/etc/passwd
 	mkdir /run/rpcbind; ln -s /run /var/run
 	ln -s /proc/mounts /etc/mtab

@@ -82,9 +82,16 @@ case_server_away() {
 # The quota is enough for a program that replaces a file of 3 MiB again and again, but not for its
 # journals: as two ranks, and as one program on the server's own disk.
 case_quota() {
-	as user 'echo "for _ in 1 2 3 4 5 6 7 8; do
-		sleep 3; dd if=/dev/zero of=new.\$PMI_RANK bs=1M count=3 conv=fsync status=none && mv new.\$PMI_RANK state.\$PMI_RANK || exit 1
-	done" >replace'
+	as user 'cat >replace' <<'END'
+epochs=0
+while [ $epochs -lt 3 ]; do # what is given up after one is named at the next
+	dd if=/dev/zero of="new$PMI_RANK" bs=1M count=3 conv=fsync status=none && mv "new$PMI_RANK" "state$PMI_RANK" || exit 1
+	sleep 2
+	now=$(find .. -maxdepth 2 -name 'epoch-*' | sort | tail -n 1)
+	[ "$now" = "$seen" ] || epochs=$((epochs + 1))
+	seen=$now
+done
+END
 	within_quota 14 h1 "mpirun -n 2 -ppn 1 $options sh ../replace"
 	within_quota 8 h9 'lam batch --lam-dir /tmp/lam-batch --lam-interval 4s sh ../replace'
 }
