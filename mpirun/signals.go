@@ -2,6 +2,7 @@ package mpirun
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -210,7 +211,12 @@ func (w *warden) late(ctx context.Context) {
 	}
 	kill := func() error { return w.to.Do(ctx, w.id, control.Kill) }
 	if w.killing {
-		go func() { _ = kill() }() // an error of the first one was reported
+		go func() {
+			// The error of the first one was reported. Daemons that hang would be waited for for ever.
+			if errors.Is(kill(), control.ErrNoDaemon) {
+				w.giveUp()
+			}
+		}()
 		return
 	}
 	w.killing = true

@@ -92,6 +92,25 @@ func (l leaderless) Do(ctx context.Context, _ job.ID, v control.Verb) error {
 	return nil
 }
 
+// hanging is a cluster whose daemons are there and say nothing.
+type hanging struct{ silence }
+
+func (hanging) Do(context.Context, job.ID, control.Verb) error { return control.ErrNoDaemon }
+
+// timeout(1) sends one signal, and has to end mpirun although that waits for daemons that hang.
+func TestOnceIsEnoughWithoutDaemons(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		signals := make(chan os.Signal, 1)
+		ctx, giveUp := context.WithTimeout(t.Context(), time.Hour)
+		defer giveUp()
+		w := &warden{to: hanging{}, signals: signals, note: func(string) {}, giveUp: giveUp}
+		signals <- syscall.SIGTERM
+		if w.run(ctx); ctx.Err() != context.Canceled {
+			t.Error(ctx.Err())
+		}
+	})
+}
+
 // The order to end a job outlives a time without a leader, and the user hears of
 // it once.
 func TestKillIsRepeated(t *testing.T) {

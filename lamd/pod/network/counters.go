@@ -26,16 +26,15 @@ func counter(snmp, protocol, name string) (n uint64) {
 // when a connection may have changed. Safe for concurrent use.
 type closings struct {
 	mu   sync.Mutex // guards below
-	calm *[4]uint64 // the counters of TCP before the last list, if that had none
+	calm *[3]uint64 // the counters of TCP before the last list, if that had none
 }
 
-func (c *closings) count() (n int) {
+func (c *closings) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	snmp, err := os.ReadFile("/proc/self/net/snmp")
-	var now [4]uint64
-	// A FIN that does not get out is sent again, whatever the state of its socket was.
-	for i, name := range []string{"ActiveOpens", "PassiveOpens", "CurrEstab", "RetransSegs"} {
+	var now [3]uint64
+	for i, name := range []string{"ActiveOpens", "PassiveOpens", "CurrEstab"} {
 		now[i] = counter(string(snmp), "Tcp", name)
 	}
 	if err == nil && c.calm != nil && *c.calm == now {
@@ -47,7 +46,8 @@ func (c *closings) count() (n int) {
 		return 0
 	}
 	defer func() { _ = f.Close() }() // read only
-	if n = closingSockets(f); n == 0 {
+	n, half := closingSockets(f)
+	if n == 0 && !half { // older kernels count nothing when such a one is closed
 		c.calm = &now
 	}
 	return n

@@ -226,16 +226,17 @@ func (s *Shield) look(closed bool) shieldView {
 
 // closingSockets counts the sockets in states FIN_WAIT1, LAST_ACK and CLOSING
 // of /proc/net/tcp (proc_pid_net(5)), but for those with an end outside of the job.
-func closingSockets(r io.Reader) int {
-	n := 0
+// half says that the other end of one has closed (CLOSE_WAIT).
+func closingSockets(r io.Reader) (n int, half bool) {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		w := strings.Fields(lines.Text())
 		if len(w) > 3 && (w[3] == "04" || w[3] == "09" || w[3] == "0B") && network(w[1]) == network(w[2]) {
 			n++
 		}
+		half = half || len(w) > 3 && w[3] == "08"
 	}
-	return n
+	return n, half
 }
 
 // network returns the prefix of an address of /proc/net/tcp, "0201800A:1F90" for
