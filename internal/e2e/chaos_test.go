@@ -266,7 +266,7 @@ func (r *round) keepLogs() {
 		cp -r --parents work r/*.log r/*/*.log r/*/ended r/*/pods/*/pod.log kept`
 	cmd := r.command(time.Minute, "/bin/sh", "-c", gather, "sh", r.id.String())
 	if r.client != nil {
-		cmd.Stdin = &r.client.out
+		cmd.Stdin = strings.NewReader(r.client.out.String())
 	}
 	_ = cmd.Run() // not all of it is always there
 	r.asSelf(`cp -r kept "$1"`, to)

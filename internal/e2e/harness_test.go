@@ -259,9 +259,27 @@ func (c *cluster) scrape(series, script string) (lines []string) {
 type run struct {
 	c        *cluster
 	cmd      *exec.Cmd
-	out, err bytes.Buffer
+	out, err stream
 	done     chan struct{}
 	waited   error
+}
+
+// stream is output that may be read while it is written.
+type stream struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (s *stream) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.text.Write(b)
+}
+
+func (s *stream) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.text.String()
 }
 
 // start starts mpirun in the background; the job has limit to end.

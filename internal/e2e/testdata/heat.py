@@ -11,6 +11,7 @@ for step in range(int(sys.argv[1])):
     left = world.sendrecv(field[-1], (rank + 1) % size, 0, None, (rank - 1) % size, 0)
     field = [left] + [(a + 2 * b + c) / 4 for a, b, c in zip(field, field[1:], field[2:])] + [field[-1]]
     time.sleep(0.01)
-total = world.allreduce(sum(field))
-if rank == 0:
-    print(repr(total))
+    if step % 10 == 9:
+        total = world.allreduce(sum(field))
+        if rank == 0:
+            print(step, repr(total), flush=True)

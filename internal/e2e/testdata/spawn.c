@@ -1,4 +1,4 @@
-/* spawn STEPS: a ring whose ranks start another process every 20 steps, which
+/* spawn STEPS: a ring whose ranks start another process every 60 steps, which
  * computes with them and ends. */
 #include <mpi.h>
 #include <stdio.h>
@@ -48,7 +48,7 @@ int main(int argc, char **argv)
 			     (rank + size - 1) % size, 0, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
 		x = y * 6364136223846793005UL + 1442695040888963407UL;
 		usleep(20000);
-		if (s % 20 == 0) {
+		if (s % 60 == 0) {
 			const unsigned long answer = ask(argv[0], rank, x);
 
 			if (rank == 0)
