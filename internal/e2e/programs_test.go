@@ -20,10 +20,10 @@ import (
 )
 
 // The three applications of TestOwnLaunchers run side by side with larger inputs, for about
-// ten minutes on two cores, and each loses ten nodes.
+// ten minutes on two busy cores, and each loses ten nodes.
 func TestApplicationsAtLength(t *testing.T) {
 	if os.Getenv("LAM_TEST_LONG") == "" {
-		t.Skip("takes twenty minutes: LAM_TEST_LONG=1")
+		t.Skip("takes up to half an hour: LAM_TEST_LONG=1")
 	}
 	users := usersHere(t)
 	var all sync.WaitGroup // t.Parallel would run no more of them than there are cores
