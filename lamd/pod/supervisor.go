@@ -180,6 +180,7 @@ func (s *supervisor) makeParts() error {
 		Running:   s.procs.Running,
 		Exits:     s.procs.Exits,
 		Phases:    s.mpi.Phases,
+		Init:      s.procs.InitPID,
 	}, s.engine.Streams(), s.log)
 	return nil
 }

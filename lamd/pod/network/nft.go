@@ -17,6 +17,10 @@ import (
 //	table ip NAME { chain out { type filter hook output priority 0;
 //	    tcp flags & FLAGS != 0 ip protocol tcp oifname != "out0" drop } }
 //
+// or, where each end of a connection is decided on (queue.go),
+//
+//	tcp flags & (fin|rst) != 0 ip protocol tcp oifname "eth0" queue to 0
+//
 // Every segment of every rank passes this rule, so the test that ends it for most
 // comes first, although that byte holds flags in TCP only. Measured, one way of an
 // 8-byte message between two pods: 4.49 us without, 4.63 us with two tables of which
@@ -37,13 +41,39 @@ const (
 // without CAP_NET_ADMIN over the network namespace; EPROTONOSUPPORT or EINVAL
 // from a kernel without nftables.
 func dropFlags(table string, flags byte) error {
+	const nfDrop = 0 // NF_DROP
+	drop := expr("immediate", number(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT),
+		nested(unix.NFTA_IMMEDIATE_DATA, nested(unix.NFTA_DATA_VERDICT, number(unix.NFTA_VERDICT_CODE, nfDrop))))
+	return putRule(table, flags, compare(unix.NFT_CMP_NEQ, linkName(nodelink.WayOut)...), drop)
+}
+
+// queueEnds makes a table that puts FIN and RST for other pods into the queue. It names
+// the target of iptables, as iptables-nft does: some kernels have only that.
+//
+// Expected errors: as dropFlags; ENOENT from a kernel without nft_compat or xt_NFQUEUE.
+func queueEnds(table string) error {
+	info := make([]byte, 8) // struct xt_NFQ_info, aligned
+	binary.NativeEndian.PutUint16(info, queueNumber)
+	target := expr("target", text(unix.NFTA_TARGET_NAME, "NFQUEUE"), number(unix.NFTA_TARGET_REV, 0), attr(unix.NFTA_TARGET_INFO, info))
+	return putRule(table, tcpFIN|tcpRST, compare(unix.NFT_CMP_EQ, linkName(nodelink.Name)...), target)
+}
+
+// linkName is a name as loadLink has it.
+func linkName(name string) []byte {
+	b := make([]byte, unix.IFNAMSIZ)
+	copy(b, name)
+	return b
+}
+
+// putRule makes a table with one rule.
+func putRule(table string, flags byte, link, action []byte) error {
 	b := &nftBatch{}
 	// Made, deleted and made again: so it is new whether it was there or not.
 	b.table(unix.NFT_MSG_NEWTABLE, table)
 	b.table(unix.NFT_MSG_DELTABLE, table)
 	b.table(unix.NFT_MSG_NEWTABLE, table)
 	b.chain(table)
-	b.rule(table, flags)
+	b.rule(table, flags, link, action)
 	if err := b.run(); err != nil {
 		return fmt.Errorf("nftables: table %s: %w", table, err)
 	}
@@ -151,23 +181,19 @@ func compare(op uint32, value ...byte) []byte {
 		nested(unix.NFTA_CMP_DATA, attr(unix.NFTA_DATA_VALUE, value)))
 }
 
-func (b *nftBatch) rule(table string, flags byte) {
+// rule does action to TCP segments with one of the flags, if their link compares so.
+func (b *nftBatch) rule(table string, flags byte, link, action []byte) {
 	const ipProtocol, tcpFlags = 9, 13 // offsets in the headers
 	mask := expr("bitwise", number(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1), number(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1),
 		number(unix.NFTA_BITWISE_LEN, 1),
 		nested(unix.NFTA_BITWISE_MASK, attr(unix.NFTA_DATA_VALUE, []byte{flags})),
 		nested(unix.NFTA_BITWISE_XOR, attr(unix.NFTA_DATA_VALUE, []byte{0})))
-	const nfDrop = 0 // NF_DROP
-	drop := expr("immediate", number(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT),
-		nested(unix.NFTA_IMMEDIATE_DATA, nested(unix.NFTA_DATA_VERDICT, number(unix.NFTA_VERDICT_CODE, nfDrop))))
-	wayOut := make([]byte, unix.IFNAMSIZ)
-	copy(wayOut, nodelink.WayOut)
 	b.message(unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND,
 		text(unix.NFTA_RULE_TABLE, table), text(unix.NFTA_RULE_CHAIN, nftChain),
 		nested(unix.NFTA_RULE_EXPRESSIONS,
 			load(unix.NFT_PAYLOAD_TRANSPORT_HEADER, tcpFlags), mask, compare(unix.NFT_CMP_NEQ, 0),
 			load(unix.NFT_PAYLOAD_NETWORK_HEADER, ipProtocol), compare(unix.NFT_CMP_EQ, unix.IPPROTO_TCP),
-			loadLink(), compare(unix.NFT_CMP_NEQ, wayOut...), drop))
+			loadLink(), link, action))
 }
 
 // run sends the batch as one transaction in the caller's network namespace and
@@ -180,6 +206,11 @@ func (b *nftBatch) run() (err error) {
 		return fmt.Errorf("socket: %w", err)
 	}
 	defer func() { err = errors.Join(err, unix.Close(fd)) }()
+	return b.exchange(fd, want)
+}
+
+// exchange sends the messages over a socket and waits for so many acknowledgements.
+func (b *nftBatch) exchange(fd int, want uint32) error {
 	limit := unix.NsecToTimeval(int64(2 * time.Second))
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit); err != nil {
 		return err

@@ -2,14 +2,19 @@ package network
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -27,6 +32,7 @@ const (
 type shieldState struct {
 	rst bool // RST is dropped
 	fin bool // FIN is dropped
+	ask bool // both wait for a verdict instead
 }
 
 // shieldView is what the decision depends on.
@@ -40,7 +46,7 @@ type shieldView struct {
 // shieldFor decides what is to be in force. It is pure.
 func shieldFor(v shieldView) shieldState {
 	if !v.protected || !v.inMPI && !v.died {
-		return shieldState{}
+		return shieldState{ask: v.protected}
 	}
 	return shieldState{rst: true, fin: v.died || v.closing == 0}
 }
@@ -63,6 +69,11 @@ func shieldFor(v shieldView) shieldState {
 // At the end of MPI_Finalize both are let out again: a rank may wait for just
 // that (package pmi, the hang in MPI_Finalize).
 //
+// Where no rank speaks PMI, as under a launcher of the job's own, programs close
+// connections all the time and wait for the other end to hear of it. There each FIN and
+// RST waits in a queue of the kernel, and the shield lets it out at once, unless a rank or
+// pod-init was killed. Without the supervisor nobody does.
+//
 // Connections to the outside of the job are not shielded: whoever is there has to hear
 // that they end.
 //
@@ -77,6 +88,7 @@ type Shield struct {
 	ranks  Ranks
 	guards Guards
 	log    zerolog.Logger
+	opened chan *queue // capacity 1: for Run
 
 	closings closings
 
@@ -84,6 +96,8 @@ type Shield struct {
 	now      shieldState
 	finished bool // MPI_Finalize: down for good
 	broken   bool // the kernel has no nftables: said once, not tried again
+	queued   bool // the queue was opened
+	noQueue  bool // the kernel has none: likewise said once
 }
 
 // Ranks is what a shield asks about the ranks of its pod. No lock is held.
@@ -92,6 +106,7 @@ type Ranks struct {
 	Running   func() map[job.Rank]int       // their process numbers
 	Exits     func() []job.Exit             // of those that have ended
 	Phases    func() map[job.Rank]pmi.Phase // where they are in MPI
+	Init      func() int                    // the process number of pod-init
 }
 
 // Guards keep promoted connections from ending with their ranks, as stream.Streams do.
@@ -103,19 +118,41 @@ type Guards interface {
 
 // NewShield returns a shield that is down.
 func NewShield(ranks Ranks, guards Guards, log zerolog.Logger) *Shield {
-	return &Shield{ranks: ranks, guards: guards, log: log}
+	return &Shield{ranks: ranks, guards: guards, log: log, opened: make(chan *queue, 1)}
 }
 
-// Run updates the shield until ctx ends.
+// Run updates the shield, and gives its verdicts, until ctx ends.
 func (s *Shield) Run(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
 	t := time.NewTicker(Look)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return ctx.Err()
+			return cmp.Or(g.Wait(), ctx.Err())
+		case q := <-s.opened:
+			g.Go(func() error { return q.serve(ctx, s.killed) })
 		case <-t.C:
 			s.Update()
+		}
+	}
+}
+
+// endKnown bounds the wait to hear how a rank has ended. Then it counts as not killed: an
+// end that is let out costs a rebuild at worst, one that is kept may hang the job.
+const endKnown = time.Second
+
+// killed reports whether pod-init or a rank was killed, so that the pod is lost. A process
+// is marked as ending before its connections are closed, and pod-init before the kernel
+// kills the others.
+func (s *Shield) killed() bool {
+	for begin := time.Now(); ; time.Sleep(time.Millisecond) {
+		ending := slices.ContainsFunc(slices.Collect(maps.Values(s.ranks.Running())), proc.Ending)
+		if proc.Ending(s.ranks.Init()) || slices.ContainsFunc(s.ranks.Exits(), func(x job.Exit) bool { return x.Signal == int(unix.SIGKILL) }) {
+			return true
+		}
+		if !ending || time.Since(begin) > endKnown {
+			return false
 		}
 	}
 }
@@ -142,9 +179,14 @@ func (s *Shield) set(want shieldState) error {
 		return nil
 	}
 	var err error
-	if !s.broken {
+	if want.ask && !s.noQueue {
 		err = s.change(want)
-		s.broken = err != nil
+		s.noQueue = err != nil
+	}
+	want.ask = want.ask && !s.noQueue
+	if !s.broken {
+		failed := s.change(want)
+		s.broken, err = failed != nil, cmp.Or(failed, err)
 	}
 	return errors.Join(err, s.guards.Guard(want.rst))
 }
@@ -172,15 +214,31 @@ func (s *Shield) change(want shieldState) error {
 		return nil
 	}
 	var err error
-	if flags := want.flags(); flags != 0 {
+	switch flags := want.flags(); {
+	case want.ask:
+		err = s.ask()
+	case flags != 0:
 		err = dropFlags(shieldTable, flags)
-	} else {
+	default:
 		err = passAgain(shieldTable)
 	}
 	if err == nil {
 		s.now = want
 	}
 	return err
+}
+
+// ask has the ends of connections wait for Run. Precondition: mu is held.
+func (s *Shield) ask() error {
+	if !s.queued {
+		q, err := openQueue()
+		if err != nil {
+			return err
+		}
+		s.queued = true
+		s.opened <- q
+	}
+	return queueEnds(shieldTable)
 }
 
 // flags returns the TCP flags whose segments are dropped.

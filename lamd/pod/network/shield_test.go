@@ -192,7 +192,7 @@ func TestShieldDecision(t *testing.T) {
 		want shieldState
 	}{
 		{shieldView{inMPI: true}, shieldState{}}, // nothing to go back to
-		{shieldView{protected: true}, shieldState{}},
+		{shieldView{protected: true}, shieldState{ask: true}},
 		{shieldView{protected: true, inMPI: true}, shieldState{rst: true, fin: true}},
 		{shieldView{protected: true, inMPI: true, closing: 1}, shieldState{rst: true}},
 		{shieldView{protected: true, inMPI: true, died: true, closing: 9}, shieldState{rst: true, fin: true}},
@@ -222,5 +222,8 @@ func TestClosingSockets(t *testing.T) {
 
 func FuzzAnswers(f *testing.F) {
 	f.Add([]byte("\x24\x00\x00\x00\x02\x00"))
-	f.Fuzz(func(_ *testing.T, b []byte) { _, _ = nftAnswers(b) })
+	f.Fuzz(func(_ *testing.T, b []byte) {
+		_, _ = nftAnswers(b)
+		_, _ = packetID(b)
+	})
 }
