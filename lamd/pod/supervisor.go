@@ -181,6 +181,7 @@ func (s *supervisor) makeParts() error {
 		Exits:     s.procs.Exits,
 		Phases:    s.mpi.Phases,
 		Init:      s.procs.InitPID,
+		Mourns:    s.procs.Mourns,
 	}, s.engine.Streams(), s.log)
 	return nil
 }

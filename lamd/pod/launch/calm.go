@@ -29,7 +29,7 @@ type calm struct {
 
 // look takes the processes of now and reports whether a checkpoint may be taken.
 func (c *calm) look(pids []int, now time.Time) bool {
-	gone := slices.ContainsFunc(c.seen, func(pid int) bool { return !slices.Contains(pids, pid) })
+	gone := missing(c.seen, pids)
 	c.seen = pids
 	if gone {
 		c.ended = now
@@ -65,13 +65,32 @@ func (p *Processes) Committed() time.Duration {
 	if p.calm.found {
 		p.calm.since = time.Time{}
 	}
+	p.Mourns()
 	return p.over()
 }
 
 // Recovered says that the processes of an epoch begin to run: those that are there now.
 func (p *Processes) Recovered() {
 	p.calm = calm{seen: p.pids()}
+	p.Mourns()
 	p.over()
+}
+
+// Mourns reports whether a launcher or daemon of Open MPI may have the end of a process to
+// tell: one is gone since the last call, commit or recovery, and the keeper is not alone. Safe
+// for concurrent use.
+func (p *Processes) Mourns() bool {
+	if p.cfg.Spec.Launcher != job.LauncherOpenMPI {
+		return false
+	}
+	now := p.pids()
+	before := p.known.Swap(&now)
+	return before != nil && len(now) > 1 && missing(*before, now)
+}
+
+// missing reports whether a process of before is not among those of now.
+func missing(before, now []int) bool {
+	return slices.ContainsFunc(before, func(pid int) bool { return !slices.Contains(now, pid) })
 }
 
 // pids returns those of Everybody.

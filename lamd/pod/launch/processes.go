@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -46,7 +47,8 @@ type Processes struct {
 
 	cfg      Config
 	calm     calm
-	launched chan struct{} // closed when Launch is through, whether it succeeded or not
+	known    atomic.Pointer[[]int] // the processes that Mourns saw last
+	launched chan struct{}         // closed when Launch is through, whether it succeeded or not
 
 	mu     sync.Mutex // guards below
 	begun  bool       // Launch was called

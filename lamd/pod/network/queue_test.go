@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -44,6 +45,7 @@ func TestShieldWithoutPMI(t *testing.T) {
 			Exits:     func() []job.Exit { return []job.Exit{{Rank: 1, Signal: int(signal.Load())}} },
 			Phases:    func() map[job.Rank]pmi.Phase { return nil },
 			Init:      func() int { return int(init.Load()) },
+			Mourns:    func() bool { return false },
 		}, &guards{}, zerolog.Nop())
 		if err := s.set(shieldState{ask: true}); errors.Is(err, syscall.ENOENT) {
 			t.Skipf("the kernel has no NFQUEUE: %v", err)
@@ -125,4 +127,21 @@ func TestVerdictAwaitsTheEndOfARank(t *testing.T) {
 			t.Errorf("%+v: killed is %v", exit, got)
 		}
 	}
+}
+
+// The peers of a process that has ended hear of it, but its launcher does so first.
+func TestLauncherHasAHeadStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for mourns, want := range map[bool]time.Duration{false: 0, true: headStart} {
+			s := NewShield(Ranks{
+				Running: func() map[job.Rank]int { return nil },
+				Exits:   func() []job.Exit { return nil },
+				Init:    os.Getpid,
+				Mourns:  func() bool { return mourns },
+			}, &guards{}, zerolog.Nop())
+			if begin := time.Now(); s.keep() || time.Since(begin) != want {
+				t.Errorf("a process has ended: %v; ends are kept, or wait for %v", mourns, time.Since(begin))
+			}
+		}
+	})
 }

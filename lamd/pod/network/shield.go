@@ -107,6 +107,7 @@ type Ranks struct {
 	Exits     func() []job.Exit             // of those that have ended
 	Phases    func() map[job.Rank]pmi.Phase // where they are in MPI
 	Init      func() int                    // the process number of pod-init
+	Mourns    func() bool                   // a launcher may be about to hear that a process has ended
 }
 
 // Guards keep promoted connections from ending with their ranks, as stream.Streams do.
@@ -131,11 +132,24 @@ func (s *Shield) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return cmp.Or(g.Wait(), ctx.Err())
 		case q := <-s.opened:
-			g.Go(func() error { return q.serve(ctx, s.killed) })
+			g.Go(func() error { return q.serve(ctx, s.keep) })
 		case <-t.C:
 			s.Update()
 		}
 	}
+}
+
+// headStart is how long the daemon of a launcher has to tell of the end of a process, before
+// the peers of that hear of it. Those of Open MPI 5 abort at once, and a launcher that hears of
+// them first ends with their status: the job would fail where it has to be recovered.
+const headStart = 250 * time.Millisecond
+
+// keep decides on the ends of connections that wait.
+func (s *Shield) keep() bool {
+	if s.ranks.Mourns() {
+		time.Sleep(headStart)
+	}
+	return s.killed()
 }
 
 // endKnown bounds the wait to hear how a rank has ended. Then it counts as not killed: an
