@@ -170,11 +170,11 @@ func children(pid int) (all []int) {
 }
 
 // processes lists those of a kind on a node.
-func (r *round) processes(node job.NodeID, kind chaos.Process) (pids []int) {
+func (c *cluster) processes(node job.NodeID, kind chaos.Process) (pids []int) {
 	words := map[chaos.Process][]string{
 		chaos.Daemon: {"run"}, chaos.Supervisor: {"pod"}, chaos.PodInit: {"podinit"}, chaos.Rank: {"podinit"}, chaos.Carrier: {"switch", "gate"},
 	}[kind]
-	for _, pid := range family(r.initPID(node)) {
+	for _, pid := range family(c.initPID(node)) {
 		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // nothing: it has ended
 		switch args := strings.Split(string(line), "\x00"); {
 		case len(args) < 2 || !slices.Contains(words, args[1]):

@@ -160,12 +160,12 @@ func (r *round) protectedAnew(over func() bool) func() bool {
 // programs returns the command of the plan's program, which runs for twenty seconds and
 // mostly waits, and one with the same result that does not wait.
 func (r *round) programs() (slow, quick []string) {
-	name, openMPI := strings.CutSuffix(r.Plan.Program, ".openmpi")
+	name, open := strings.CutSuffix(r.Plan.Program, ".openmpi")
 	source := map[string]string{"writers": "testdata/writers.c", "pairs": "../../examples/pairs.c"}[name]
 	exe := []string{r.Plan.Program}
 	switch _, missing := os.Stat(filepath.Join(r.bins, r.Plan.Program)); {
-	case openMPI:
-		r.need("mpicc.openmpi")
+	case open:
+		r.need(openMPI("mpicc"))
 		r.buildOpenMPI(source)
 		exe = append([]string{"--mca", "mpi_yield_when_idle", "1"}, exe...)
 	case name == "writers" && missing != nil:

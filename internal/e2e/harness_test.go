@@ -291,9 +291,14 @@ func (c *cluster) start(limit time.Duration, args ...string) *run {
 // startCommand starts any command that follows a job.
 func (c *cluster) startCommand(limit time.Duration, name string, args ...string) *run {
 	c.t.Helper()
-	r := &run{c: c, done: make(chan struct{})}
-	r.cmd = c.command(limit, name, args...)
-	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.err
+	return c.follow(c.command(limit, name, args...))
+}
+
+// follow starts a command that is prepared.
+func (c *cluster) follow(cmd *exec.Cmd) *run {
+	c.t.Helper()
+	r := &run{c: c, cmd: cmd, done: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr = &r.out, &r.err
 	if err := r.cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}

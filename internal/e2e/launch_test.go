@@ -114,7 +114,7 @@ func reachMachine(t *testing.T, c *cluster) {
 // refuseOpenMPI runs a program of Open MPI as ranks that do not find each other: where it
 // is asked for, and where only the running process tells.
 func refuseOpenMPI(t *testing.T, c *cluster) {
-	mpicc, err := exec.LookPath("mpicc.openmpi")
+	mpicc, err := exec.LookPath(openMPI("mpicc"))
 	if err != nil {
 		t.Skipf("no program of Open MPI can be built: %v", err)
 	}

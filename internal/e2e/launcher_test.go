@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -16,17 +17,19 @@ import (
 // the launcher, and ends with the output and the files that it has without lampause.
 func TestOwnLaunchers(t *testing.T) {
 	data := testdata(t)
-	orterun := []string{"orterun", "--allow-run-as-root", "--oversubscribe", "-n", "2"}
+	orterun := []string{openMPI("mpirun"), "--allow-run-as-root", "--oversubscribe", "-n", "2"}
 	hydra := []string{"mpiexec.hydra", "-n", "2"}
-	window := openMPI("window", 2, "window.openmpi", "-n", "400", "-k", "5", "-u", "20000")
+	window := onTwoNodes("window", 2, "window.openmpi", "-n", "400", "-k", "5", "-u", "20000")
 	// Its result depends on which ranks share a node, and without lampause there is only one.
 	window.plain = append([]string{"mpirun", "--ckpt-interval", "off"}, window.args...)
+	// The program that spawns hangs under Open MPI 5.0, also without lampause.
+	spawns := hasOpenMPI + " && " + orterun[0] + " --allow-run-as-root --version | awk '/ 5[.]0[.]/ { exit 1 }' || exit 1"
 	cores := min(runtime.NumCPU(), 4) // what computes has to outlast its losses on all of them
 	cases := []launchedCase{
 		// One rank a node, and Open MPI's defaults. Processes that end put checkpoints off for
 		// up to 6 s, so spawn runs longer.
 		{name: "ring", needs: hasOpenMPI, plain: orterun, args: []string{"-N", "1"}, prog: []string{"ring.openmpi", "400", "5", "20000"}, pods: []int{1, 0}},
-		{name: "spawn", needs: hasOpenMPI, plain: orterun, args: []string{"-n", "2", "--map-by", "node"}, prog: []string{"spawn.openmpi", "720"}, pods: []int{1, 0}},
+		{name: "spawn", needs: spawns, plain: orterun, args: []string{"-n", "2", "--map-by", "node"}, prog: []string{"spawn.openmpi", "720"}, pods: []int{1, 0}},
 		// Two ranks a node, which share memory.
 		window,
 		mpi4py(t, 2, 600),
@@ -69,10 +72,19 @@ func TestOwnLaunchers(t *testing.T) {
 	})
 }
 
+// openMPI names mpicc or mpirun of the Open MPI that programs are built with: Debian's, or
+// the one whose programs are in the directory LAM_TEST_OPENMPI.
+func openMPI(program string) string {
+	if dir := os.Getenv("LAM_TEST_OPENMPI"); dir != "" {
+		return filepath.Join(dir, program)
+	}
+	return program + ".openmpi"
+}
+
 // buildOpenMPI builds NAME.c as NAME.openmpi, where Open MPI is installed: all tests
 // share the programs of MPICH.
 func (c *cluster) buildOpenMPI(sources ...string) {
-	mpicc, err := exec.LookPath("mpicc.openmpi")
+	mpicc, err := exec.LookPath(openMPI("mpicc"))
 	if err != nil {
 		return // their tests are skipped
 	}

@@ -52,8 +52,8 @@ type launchedCase struct {
 
 const hasOpenMPI = "command -v mpicc.openmpi"
 
-// openMPI is a program of Open MPI on two nodes. There may be more ranks than cores.
-func openMPI(name string, perNode int, prog ...string) launchedCase {
+// onTwoNodes is a program of Open MPI. There may be more ranks than cores.
+func onTwoNodes(name string, perNode int, prog ...string) launchedCase {
 	both := []string{"-n", strconv.Itoa(2 * perNode), "--oversubscribe", "--bind-to", "none", "--mca", "mpi_yield_when_idle", "1"}
 	return launchedCase{
 		name: name, needs: hasOpenMPI, prog: prog, pods: []int{1, 0},
@@ -64,13 +64,13 @@ func openMPI(name string, perNode int, prog ...string) launchedCase {
 }
 
 func mpi4py(t *testing.T, perNode, steps int) launchedCase {
-	k := openMPI("mpi4py", perNode, "/usr/bin/python3", testdata(t)+"/heat.py", strconv.Itoa(steps))
+	k := onTwoNodes("mpi4py", perNode, "/usr/bin/python3", testdata(t)+"/heat.py", strconv.Itoa(steps))
 	k.needs = "/usr/bin/python3 -c 'import mpi4py'"
 	return k
 }
 
 func lammps(t *testing.T, perNode, cells, steps int) launchedCase {
-	k := openMPI("LAMMPS", perNode, "lmp", "-log", "none", "-in", "melt.in")
+	k := onTwoNodes("LAMMPS", perNode, "lmp", "-log", "none", "-in", "melt.in")
 	k.needs, k.input = "command -v lmp", fmt.Sprintf("sh '%s/melt.sh' %d %d", testdata(t), cells, steps)
 	k.lines = `^ +[0-9]+ +[-0-9.]+ `
 	return k
@@ -79,7 +79,7 @@ func lammps(t *testing.T, perNode, cells, steps int) launchedCase {
 // espresso and openFOAM print times in every step. Live output would bring the lines after
 // them a second time.
 func espresso(t *testing.T, perNode, cutoff, steps int) launchedCase {
-	k := openMPI("Quantum ESPRESSO", perNode, "pw.x", "-in", "hydrogen.in")
+	k := onTwoNodes("Quantum ESPRESSO", perNode, "pw.x", "-in", "hydrogen.in")
 	k.needs, k.input = "command -v pw.x", fmt.Sprintf("sh '%s/hydrogen.sh' %d %d", testdata(t), cutoff, steps)
 	k.args = append(k.args, "--output", "committed")
 	k.lines = `energy|accuracy|force =|temperature|^H `
@@ -88,7 +88,7 @@ func espresso(t *testing.T, perNode, cutoff, steps int) launchedCase {
 }
 
 func openFOAM(t *testing.T, perNode, cells, steps int) launchedCase {
-	k := openMPI("OpenFOAM", perNode, "icoFoam", "-parallel")
+	k := onTwoNodes("OpenFOAM", perNode, "icoFoam", "-parallel")
 	k.needs, k.input = "command -v icoFoam", fmt.Sprintf("sh '%s/cavity.sh' %d %d %d", testdata(t), cells, steps, 2*perNode)
 	k.env = append(k.env, "WM_PROJECT_DIR=/usr/share/openfoam")
 	k.args = append(k.args, "--output", "committed")

@@ -144,7 +144,7 @@ func TestPromotionSoak(t *testing.T) {
 	usersHosts(t, func(t *testing.T, m *machines) {
 		m.buildOpenMPI("../../examples/pairs.c")
 		programs := []string{"pairs"}
-		if _, err := exec.LookPath("mpicc.openmpi"); err == nil {
+		if _, err := exec.LookPath(openMPI("mpicc")); err == nil {
 			programs = append(programs, "pairs.openmpi")
 		}
 		want, id := m.reference(3, 1, checker("pairs", 100)), job.ID(1)
