@@ -17,7 +17,7 @@ const queueNumber = 0
 
 // Source: linux/netfilter/nfnetlink_queue.h.
 const (
-	queuePacket   = unix.NFNL_SUBSYS_QUEUE<<8 | 0 // NFQNL_MSG_PACKET
+	queuePacket   = unix.NFNL_SUBSYS_QUEUE << 8   // NFQNL_MSG_PACKET
 	queueConfig   = unix.NFNL_SUBSYS_QUEUE<<8 | 2 // NFQNL_MSG_CONFIG
 	queueVerdicts = unix.NFNL_SUBSYS_QUEUE<<8 | 3 // NFQNL_MSG_VERDICT_BATCH
 )
