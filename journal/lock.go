@@ -225,8 +225,24 @@ func (v *volume) isRoot(id fileID) bool {
 //
 // Expected errors: EAGAIN when somebody else has it.
 func lockFile(f *os.File, kind int16) error {
+	if kind == unix.F_UNLCK {
+		return lockBytes(f, kind, 0) // all
+	}
+	return lockBytes(f, kind, 1)
+}
+
+// lockedBytes returns the length of the lock that somebody else has, 0 for none.
+func lockedBytes(f *os.File) int64 {
+	l := unix.Flock_t{Type: unix.F_WRLCK, Len: 1}
+	if unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &l) != nil || l.Type == unix.F_UNLCK {
+		return 0
+	}
+	return l.Len
+}
+
+func lockBytes(f *os.File, kind int16, n int64) error {
 	for {
-		err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Len: 1})
+		err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Len: n})
 		if err != unix.EINTR {
 			return err
 		}

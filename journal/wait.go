@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"os"
 	"time"
 
@@ -25,17 +26,27 @@ func (j *Journal) standStill() (goOn func()) {
 
 // acquire locks a file for its open file description. It waits less while everybody does.
 //
+// Locks are not fair, so a busy node may have it again and again. Each lock has a length of its
+// own, by which that is told from a lost node: only the time of one lock counts.
+//
 // Expected errors: errHeld; those of a file system without locks.
 func (j *Journal) acquire(f *os.File, most time.Duration) error {
-	begin := time.Now()
+	begin, holder := time.Now(), int64(0)
+	looked := begin
 	for pause := 100 * time.Microsecond; ; pause = min(2*pause, 20*time.Millisecond) {
-		err := lockFile(f, unix.F_WRLCK)
+		err := lockBytes(f, unix.F_WRLCK, 1+rand.Int64N(1<<30)) //nolint:gosec // no secret
 		if err != unix.EAGAIN && err != unix.EACCES {
 			return err
 		}
 		left := most
 		if j.stands.Load() > 0 {
 			left /= 10
+		}
+		if left > 0 && time.Since(looked) >= left/10 {
+			was := holder
+			if looked, holder = time.Now(), lockedBytes(f); holder != was {
+				begin = looked
+			}
 		}
 		if time.Since(begin) >= left {
 			return errHeld

@@ -1,10 +1,12 @@
 package journal
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -55,4 +57,42 @@ func TestLostNodeHoldsLock(t *testing.T) {
 		t.Error(err)
 	}
 	same(t, want, snapshot(t, r.dir))
+}
+
+// TestBusyIsNotLost has another node get the lock again and again, for longer than a lost one is
+// waited for. On slow hosts with NFS, changes went on without the lock then.
+func TestBusyIsNotLost(t *testing.T) {
+	name := filepath.Join(t.TempDir(), lock)
+	open := func() *os.File {
+		f, err := os.Create(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = f.Close() })
+		return f
+	}
+	busy, waiter := open(), open()
+	synctest.Test(t, func(t *testing.T) {
+		var j Journal
+		if err := j.acquire(busy, 0); err != nil {
+			t.Fatal(err)
+		}
+		got := make(chan error)
+		go func() { got <- j.acquire(waiter, 10*time.Second) }()
+		for range 60 {
+			time.Sleep(time.Second)
+			synctest.Wait() // the waiter sleeps, and misses the moment
+			if err := errors.Join(lockFile(busy, unix.F_UNLCK), j.acquire(busy, 0)); err != nil {
+				t.Fatal(err)
+			}
+			select {
+			case err := <-got:
+				t.Fatalf("the wait has ended: %v", err)
+			default:
+			}
+		}
+		if err := <-got; err != errHeld { // now it is lost
+			t.Error(err)
+		}
+	})
 }
