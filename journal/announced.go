@@ -120,6 +120,9 @@ func (v *volume) onOpen(fd int, id fileID, keep func(e *epoch, s *spot) error) e
 				without = e
 				return nil
 			}
+			if v.remote {
+				askAgain(unix.AT_FDCWD, p) // before it is opened again
+			}
 			return keep(e, s)
 		})
 		if err != nil || without == nil {

@@ -273,6 +273,9 @@ func (p *player) clear(d folder) error {
 }
 
 func (p *player) clearName(d folder, name string, want fileID) error {
+	if p.e.v.remote {
+		askAgain(d.fd, name)
+	}
 	f, err := look(d.fd, name)
 	if err != nil {
 		return err

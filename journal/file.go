@@ -101,6 +101,14 @@ func fresh(dir int, name string) (unix.Statx_t, error) {
 	return st, err
 }
 
+// askAgain has an NFS client ask its server what a name leads to. That the directory is fresh is
+// not enough: when a file is opened again through /proc, Linux 6.12 takes the name by which it
+// knew the file for right, though another node has given it to another file. The client always
+// asks before it makes a name, and to make one for a directory always fails.
+func askAgain(dir int, name string) {
+	_ = unix.Linkat(dir, path.Dir(name)+"/.", dir, name, 0)
+}
+
 // handleID spells a handle, short enough for a name.
 func handleID(b []byte) fileID {
 	if len(b) > 24 {

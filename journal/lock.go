@@ -173,10 +173,12 @@ func (s *spot) refresh(v *volume) error {
 		if _, err := fresh(s.dir.fd, ""); err == unix.ESTALE {
 			return err // another node removed it, and the program would be told the same
 		}
-		if s.name != "" {
-			if err := v.findWay(s.dir); err != nil {
-				return err
-			}
+		if s.name == "" {
+			askAgain(unix.AT_FDCWD, p) // before it is opened again
+		} else if err := v.findWay(s.dir); err != nil {
+			return err
+		} else {
+			askAgain(s.dir.fd, s.name)
 		}
 	}
 	if now := s.v; now != nil && !now.covers(s.path()) {

@@ -119,6 +119,9 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 		}
 		late[i] = true
 		j.wg.Go(func() {
+			if name, err := readLink(unix.AT_FDCWD, w.File); err == nil {
+				askAgain(unix.AT_FDCWD, name) // before it is opened again
+			}
 			if f, err := j.disk.openToRead(w.File); err == nil {
 				_ = j.disk.do("sync", f.Sync) // an error is the program's, which meets it at its next call
 				_ = f.Close()
