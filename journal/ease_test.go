@@ -303,6 +303,7 @@ func TestInUse(t *testing.T) {
 			return nil
 		}
 		r.back(1, claim)
+		r.j.wg.Wait() // for what uses the disk in the background
 		is(true, "when the files are back")
 	}
 }
