@@ -3,6 +3,8 @@ package launch
 import (
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/job"
 )
 
 // No checkpoint is taken within two seconds of the end of a process, but for programs
@@ -22,7 +24,7 @@ func TestCalm(t *testing.T) {
 		"long ago":            {{0, []int{1, 2}, true, true}, {30, []int{1}, false, false}, {32, []int{1}, true, true}},
 		"another pod refuses": {{0, []int{1}, true, true}, {1, []int{2}, false, false}, {5, []int{2}, true, false}, {9, []int{3}, true, false}, {13, []int{3}, true, true}, {17, []int{5}, false, false}},
 	} {
-		p := Processes{Holds: &Holds{}}
+		p := Processes{Holds: &Holds{}, cfg: Config{Spec: &job.Spec{}}}
 		for _, l := range looks {
 			if got := p.calm.look(l.pids, time.Time{}.Add(time.Hour+time.Duration(l.at*float64(time.Second)))); got != l.want {
 				t.Errorf("%s: %v at %v s", name, got, l.at)
