@@ -47,7 +47,7 @@ func (c *cluster) startLines(id job.ID) *run {
 	r := c.start(2*time.Minute, "--ckpt-interval", "500ms", "--output", "committed", "--mca", "mpi_yield_when_idle", "1",
 		"-N", "1", "lines.openmpi", "100000", "10000")
 	c.await(time.Minute, "lines of the ranks", func() bool { return strings.Contains(r.out.String(), " line 20\n") }) // behind a barrier
-	c.awaitEpoch(id, c.job(id).Epoch) // pods hear of a commit after the log
+	c.awaitEpoch(id, c.job(id).Epoch)                                                                                 // pods hear of a commit after the log
 	return r
 }
 
