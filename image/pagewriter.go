@@ -41,11 +41,10 @@ const maxIovecs = 1024
 // Memory given to Write is not copied: it is hashed by other goroutines and
 // written in large pieces, so it must stay as it is until Settle or Close returns.
 type PageWriter struct {
-	w      *Writer
-	part   partID
-	f      *os.File
-	direct bool
-	enc    *zstd.Encoder
+	w    *Writer
+	part partID
+	f    directFile
+	enc  *zstd.Encoder
 
 	base      *PageReader // nil without one
 	headerSum uint64
@@ -66,10 +65,7 @@ type PageWriter struct {
 }
 
 func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, error) {
-	p := &PageWriter{
-		w: w, part: part, f: f, direct: o.Direct && o.Compression == CompressNone,
-		hasher: newPieceHasher(),
-	}
+	p := &PageWriter{w: w, part: part, f: directFile{File: f}, hasher: newPieceHasher()}
 	if o.Compression == CompressZstd {
 		enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 		if err != nil {
@@ -77,28 +73,17 @@ func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, 
 		}
 		p.enc = enc
 	}
-	header, err := alignedPage()
+	header, err := aligned(headerSize)
 	if err != nil {
 		return nil, err
 	}
 	copy(header, encodeHeader(part, o.Compression))
 	p.headerSum = leUint64(header[headerSize-8:])
-	if p.direct {
-		p.setDirect(true)
-	}
+	p.f.direct(o.Direct && o.Compression == CompressNone)
 	p.queue(header)
 	p.flush() // the header page belongs to this function
 	p.hasher.write([][]byte{bytes.Clone(header)})
 	return p, errors.Join(p.err, unix.Munmap(header))
-}
-
-// alignedPage maps a page of memory, aligned for O_DIRECT.
-func alignedPage() ([]byte, error) {
-	b, err := unix.Mmap(-1, 0, headerSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
-	if err != nil {
-		return nil, fmt.Errorf("mmap: %w", err)
-	}
-	return b, nil
 }
 
 // Write adds memory that begins at addr of the process (or offset of the
@@ -235,7 +220,7 @@ func (p *PageWriter) flush() {
 	}
 	err := p.w.step.before("write " + p.part.name())
 	if err == nil && p.w.opts.Modest {
-		err = room(p.f, p.end-p.off, p.w.opts.Memory)
+		err = room(p.f.File, p.end-p.off, p.w.opts.Memory)
 	}
 	if err != nil {
 		p.err = err
@@ -254,10 +239,7 @@ func (p *PageWriter) pwritev(bufs [][]byte) error {
 	for len(rest) > 0 {
 		n, err := unix.Pwritev(int(p.f.Fd()), rest, off)
 		switch {
-		case errors.Is(err, unix.EINTR):
-			continue
-		case errors.Is(err, unix.EINVAL) && p.direct:
-			p.setDirect(false)
+		case errors.Is(err, unix.EINTR), p.f.refused(err):
 			continue
 		case err != nil:
 			return fmt.Errorf("write %s at %d: %w", p.part.name(), off, err)
@@ -282,21 +264,6 @@ func advance(bufs [][]byte, n int) [][]byte {
 	return bufs
 }
 
-// setDirect switches O_DIRECT. A file system that cannot do it stays buffered.
-func (p *PageWriter) setDirect(on bool) {
-	flags, err := unix.FcntlInt(p.f.Fd(), unix.F_GETFL, 0)
-	if err != nil {
-		p.direct = false
-		return
-	}
-	flags &^= unix.O_DIRECT
-	if on {
-		flags |= unix.O_DIRECT
-	}
-	_, err = unix.FcntlInt(p.f.Fd(), unix.F_SETFL, flags)
-	p.direct = on && err == nil
-}
-
 // Settle waits until all that was given to Write is written and hashed: the
 // memory is the caller's again, also after an error.
 //
@@ -318,9 +285,7 @@ func (p *PageWriter) Close() error {
 	p.closed = true
 	p.seal()
 	p.flushHashed()
-	if p.direct {
-		p.setDirect(false)
-	}
+	p.f.direct(false)
 	index := encodeIndex(p.segs, p.runs)
 	t := trailer{
 		indexOff: p.end, segments: uint64(len(p.segs)), runs: uint64(len(p.runs)), indexSum: xxh3.Hash(index),
@@ -334,7 +299,7 @@ func (p *PageWriter) Close() error {
 		p.err = errors.Join(p.err, p.enc.Close())
 	}
 	if p.err == nil {
-		p.err = p.w.syncFile(p.f, p.part.name())
+		p.err = p.w.syncFile(p.f.File, p.part.name())
 	}
 	if err := p.f.Close(); err != nil && p.err == nil {
 		p.err = fmt.Errorf("close %s: %w", p.part.name(), err)

@@ -36,6 +36,7 @@ type Receiver struct {
 	careful bool       // what is shared is read first: an image was damaged here
 	modest  bool       // as of Options
 	memory  Memory     // likewise
+	direct  bool       // likewise
 
 	mu       sync.Mutex
 	manifest *Manifest // nil before it arrived
@@ -71,6 +72,10 @@ func (d *JobDir) Receive(epoch job.Epoch, pod job.PodIndex, want job.Written) (*
 // Modest has the image leave room on the disk for others, as Options.Modest does with
 // Options.Memory. It is called before File.
 func (r *Receiver) Modest(m Memory) { r.modest, r.memory = true, m }
+
+// Direct has the image written past the page cache, as Options.Direct does. It is called
+// before File.
+func (r *Receiver) Direct() { r.direct = true }
 
 // checkList checks that want names only files of this package's making and
 // has the digest that it says.
@@ -256,18 +261,19 @@ func (p *pageFile) match(ctx context.Context, sums []uint64) error {
 	return nil
 }
 
-// receiveBytes is how much of a file is taken at a time: a multiple of the page
-// size, and little enough to be in a core's cache still when it is hashed and
-// written.
-const receiveBytes = 256 << 10
-
 // roomBytes is how much is taken before it is made sure anew that there is room for the rest.
 const roomBytes = 4 << 20
 
 // take writes exactly size bytes of src to f and shows them to see in pieces of
-// receiveBytes, the last one being shorter.
+// travelBytes, the last one being shorter.
 func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader, see func([]byte)) error {
-	buf := make([]byte, min(receiveBytes, size+1))
+	buf, err := aligned(int(min(travelBytes, size+1)))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Munmap(buf) }() // cannot fail for a mapping of ours
+	out := directFile{File: f}
+	out.direct(r.direct && size > travelBytes)
 	var n int64
 	for {
 		if err := ctx.Err(); err != nil {
@@ -288,7 +294,7 @@ func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64
 		if stepErr := r.step.before("write " + name); stepErr != nil {
 			return stepErr
 		}
-		if _, err := f.Write(buf[:k]); err != nil {
+		if _, err := out.Write(buf[:k]); err != nil {
 			return err
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {

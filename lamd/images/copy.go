@@ -45,6 +45,9 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 	if !r.Urgent {
 		recv.Modest(k.Memory)
 	}
+	if !r.Urgent && (k.Idle == nil || !k.Idle()) {
+		recv.Direct()
+	}
 	var errs []error
 	for _, from := range r.From {
 		if from == k.self {
@@ -67,10 +70,10 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 		if _, err := recv.Commit(); err != nil {
 			return out, fmt.Errorf("copy image: %w", errors.Join(err, recv.Abort()))
 		}
-		if !r.Digests {
+		if !r.Urgent && !r.Digests {
 			return out, nil
 		}
-		return out, checkImage(ctx, dir, r.Check())
+		return out, checkImage(ctx, dir, r.Check()) // files that it shares with other epochs did not pass by
 	}
 	if len(errs) == 0 {
 		errs = append(errs, errors.New("no other node has it"))

@@ -38,6 +38,10 @@ type Keeper struct {
 	Exe    string       // program with OwnerMain, default /proc/self/exe. Set before use
 	Memory image.Memory // what images may take where they are in memory; nil for all. Likewise
 
+	// Idle reports whether no rank wants the cores and the memory of this machine. Copies stay
+	// in the page cache then, as a recovery is likely to read them here. nil: never. Likewise.
+	Idle func() bool
+
 	self  job.NodeID
 	dir   string // of all jobs
 	store *image.Store

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -79,7 +78,7 @@ func (k *Keeper) serveImage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Length", strconv.FormatInt(st.Size(), 10))
-	_, _ = io.Copy(w, f) // a short answer is seen by its length at the receiver
+	_ = image.Send(w, f) // a short answer is seen by its length at the receiver
 }
 
 func (k *Keeper) openImage(r *http.Request) (*os.File, error) {

@@ -118,6 +118,9 @@ func (n *Node) adopt(ctx context.Context) {
 	all.Wait()
 }
 
+// Empty reports whether the node has no pod.
+func (n *Node) Empty() bool { return len(n.pods.list()) == 0 }
+
 // End ends every pod: this life of the node is over.
 func (n *Node) End() error {
 	each := func(*localPod) bool { return true }

@@ -1,0 +1,93 @@
+package image
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Images are large, and seldom read. In the page cache each of their pages is taken from
+// what the ranks might use, cleared, filled, and given back an epoch later; a virtual machine
+// may have to ask its host for it first. All that happens on the cores of the ranks. With
+// O_DIRECT the disk takes the bytes from memory that is there already.
+
+// directFile is a file that is read or written past the page cache, as long as the file
+// system and the alignment of the memory allow it.
+type directFile struct {
+	*os.File
+	on bool
+}
+
+// direct switches O_DIRECT. A file system that cannot do it stays buffered.
+func (f *directFile) direct(on bool) {
+	f.on = false
+	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
+	if err != nil {
+		return
+	}
+	flags &^= unix.O_DIRECT
+	if on {
+		flags |= unix.O_DIRECT
+	}
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, flags)
+	f.on = on && err == nil
+}
+
+// refused reports whether err is the kernel's no to a direct transfer, as for the last bytes
+// of a file. The call is to be repeated then: the file is buffered from now on.
+func (f *directFile) refused(err error) bool {
+	if !f.on || !errors.Is(err, unix.EINVAL) {
+		return false
+	}
+	f.direct(false)
+	return true
+}
+
+// Read implements io.Reader.
+func (f *directFile) Read(b []byte) (int, error) {
+	n, err := f.File.Read(b)
+	if f.refused(err) {
+		return f.File.Read(b)
+	}
+	return n, err
+}
+
+// Write implements io.Writer.
+func (f *directFile) Write(b []byte) (int, error) {
+	n, err := f.File.Write(b)
+	if f.refused(err) {
+		more, err := f.File.Write(b[n:])
+		return n + more, err
+	}
+	return n, err
+}
+
+// aligned maps memory as O_DIRECT wants it. The caller unmaps it.
+func aligned(size int) ([]byte, error) {
+	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return nil, fmt.Errorf("mmap: %w", err)
+	}
+	return b, nil
+}
+
+// travelBytes is how much of a file is sent or received at a time: a multiple of the page
+// size, enough to keep a disk busy, and little enough to stay in the cache of a core.
+const travelBytes = 1 << 20
+
+// Send writes a file of JobDir.OpenFile to w, and leaves nothing of it in the page cache.
+//
+// Expected errors: those of the file system and of w.
+func Send(w io.Writer, file *os.File) error {
+	buf, err := aligned(travelBytes)
+	if err != nil {
+		return err
+	}
+	f := directFile{File: file}
+	f.direct(true)
+	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{&f}, buf) // not their own ways to copy
+	return errors.Join(err, unix.Munmap(buf))
+}
