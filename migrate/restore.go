@@ -43,6 +43,9 @@ type Config struct {
 	// Owner is checked against the image's host when it is set: who the
 	// processes belong to, on which machine. Nil trusts the caller's own check.
 	Owner *image.Host
+	// Verified says that the image was just read whole and found intact. It is not read twice
+	// then; each page is still checked as it is stored.
+	Verified bool
 }
 
 // Restored are the rebuilt processes of a pod, all frozen.
@@ -73,8 +76,8 @@ type rebuilt struct {
 }
 
 // Restore rebuilds every process of the image, frozen. Before that, all of r is
-// verified, and the files that the processes had mapped are compared with those
-// of this machine. The caller keeps r open until Restore returns.
+// verified (see Config.Verified), and the files that the processes had mapped are compared
+// with those of this machine. The caller keeps r open until Restore returns.
 //
 // On an error no process is left, and the seeds run on.
 //
@@ -219,8 +222,10 @@ func (b *builder) check(ctx context.Context) error {
 	if err := b.m.CheckFiles(b.root); err != nil {
 		return err
 	}
-	if err := b.r.Verify(ctx, b.cfg.Workers); err != nil {
-		return err
+	if !b.cfg.Verified {
+		if err := b.r.Verify(ctx, b.cfg.Workers); err != nil {
+			return err
+		}
 	}
 	return b.awaitLocks(ctx)
 }

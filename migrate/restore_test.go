@@ -133,6 +133,11 @@ func restore(t *testing.T, dir string, out *os.File) (*nsinit.Namespace, *migrat
 
 func tryRestore(t testing.TB, n *nsinit.Namespace, hook kernel.Hook, dir string, out *os.File) (*migrate.Restored, error) {
 	t.Helper()
+	return tryRestoreWith(t, n, migrate.Config{Sys: kernel.New(hook)}, dir, out)
+}
+
+func tryRestoreWith(t testing.TB, n *nsinit.Namespace, cfg migrate.Config, dir string, out *os.File) (*migrate.Restored, error) {
+	t.Helper()
 	r, err := image.OpenAt(dir)
 	if err != nil {
 		return nil, err
@@ -142,10 +147,8 @@ func tryRestore(t testing.TB, n *nsinit.Namespace, hook kernel.Hook, dir string,
 	defer cancel()
 	s, end := seedWithEnd(t, n)
 	defer end()
-	return migrate.Restore(ctx, migrate.Config{
-		Sys: kernel.New(hook), Log: zerolog.Nop(),
-		Seeds: []int{s}, Sources: newStdio(t, out),
-	}, r)
+	cfg.Log, cfg.Seeds, cfg.Sources = zerolog.Nop(), []int{s}, newStdio(t, out)
+	return migrate.Restore(ctx, cfg, r)
 }
 
 // run runs a program undisturbed and returns what it writes.
@@ -361,6 +364,11 @@ func TestRefusals(t *testing.T) {
 	if _, err := tryRestore(t, n, nil, dir, out); !errors.Is(err, image.ErrCorrupt) {
 		t.Errorf("corrupt image: %v", err)
 	}
+	other := namespace(t) // processes are made and ended there
+	if _, err := tryRestoreWith(t, other, migrate.Config{Verified: true}, dir, out); !errors.Is(err, image.ErrCorrupt) {
+		t.Errorf("an image that was damaged after it was verified: %v", err)
+	}
+	wantNobody(t, other, "damage")
 	if err := os.WriteFile(path, good, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -80,7 +80,8 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader, host *
 	from.move(e.cfg.Processes.Moved)
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: from,
-		Files: job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Owner: host, AwaitLocks: job.LocksOutlive,
+		Verified: true, // by the daemon, while the recovery waited for the fence
+		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Owner: host, AwaitLocks: job.LocksOutlive,
 	}
 	for _, s := range b.seeds {
 		cfg.Seeds = append(cfg.Seeds, s.Outer)
