@@ -69,6 +69,7 @@ type Lead struct {
 	cfg Config
 
 	returned sync.Map // scheduler.NodeRef of lives that are over, as the node itself is back
+	unsaved  unsaved
 
 	mu  sync.Mutex // guards below
 	now *term      // nil while this node does not lead
@@ -88,7 +89,7 @@ func (l *Lead) Run(ctx context.Context, number uint64) {
 	t.contacts.also = l.cfg.May
 	l.set(t)
 	defer l.set(nil)
-	for _, ev := range l.cfg.Doubts(l.cfg.Scheduler.State()) {
+	for _, ev := range append(l.cfg.Doubts(l.cfg.Scheduler.State()), l.unsaved.events()...) {
 		t.event(ev)
 	}
 	var watcher sync.WaitGroup

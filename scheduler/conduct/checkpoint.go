@@ -75,6 +75,17 @@ func (c *conductor) planAfter(begun time.Duration) {
 	}
 }
 
+// catchUp brings the first checkpoint of a term forward by what has passed of the interval
+// under former leaders.
+func (c *conductor) catchUp(u Unsaved) {
+	if e := c.j.Newest(); u.Incarnation != c.j.Incarnation || e != nil && e.Epoch != u.Epoch {
+		return // there was news since
+	}
+	if every := c.j.Interval(); every > 0 && c.schedule.at > 0 {
+		c.schedule.at = min(c.schedule.at, c.l.now+max(every-u.For, c.l.cfg.CkptRetry))
+	}
+}
+
 // maybeCheckpoint begins a checkpoint when one is due or wanted.
 func (c *conductor) maybeCheckpoint() {
 	if !c.mayBegin() || c.schedule.at == 0 || c.schedule.at > c.l.now {

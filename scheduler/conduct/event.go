@@ -17,7 +17,7 @@ type Ref uint64
 type Ticket uint64
 
 // Event is something that a Leader is told: Committed, Tick, Done, Suspect,
-// Cleared, Evidence, Former, PodReport, PodGone, RollCall, Verb or Barrier.
+// Cleared, Evidence, Former, Unsaved, PodReport, PodGone, RollCall, Verb or Barrier.
 type Event interface{ event() }
 
 // Committed brings the replicated state after the newest applied entry. It is
@@ -72,6 +72,16 @@ type Evidence struct {
 // begun right after such a lease.
 type Former struct {
 	Age time.Duration
+}
+
+// Unsaved tells a new leader for how long an incarnation of a job has run since the commit of
+// Epoch, or since it began if that was later. Without it the interval would begin anew with
+// every term.
+type Unsaved struct {
+	Job         job.ID
+	Incarnation job.Incarnation
+	Epoch       job.Epoch // 0 for none
+	For         time.Duration
 }
 
 // PodReport passes on an event of a pod's stream. The driver reads the stream
@@ -149,6 +159,7 @@ func (Done) event()      {}
 func (Suspect) event()   {}
 func (Cleared) event()   {}
 func (Former) event()    {}
+func (Unsaved) event()   {}
 func (Evidence) event()  {}
 func (PodReport) event() {}
 func (PodGone) event()   {}

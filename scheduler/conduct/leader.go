@@ -64,6 +64,10 @@ func (l *Leader) Step(now time.Duration, ev Event) []Action {
 		l.guard.evidence(ev)
 	case Former:
 		l.guard.former = min(l.guard.former, l.now-ev.Age)
+	case Unsaved:
+		if c := l.jobs[ev.Job]; c != nil {
+			c.catchUp(ev)
+		}
 	case PodReport:
 		if c := l.jobs[ev.Job]; c != nil {
 			c.report(ev)

@@ -72,3 +72,33 @@ func TestLife(t *testing.T) {
 		t.Errorf("one of four died within a day: %v", got)
 	}
 }
+
+// TestIntervalOutlastsALeader: what has passed of the interval counts under the next leader,
+// unless it is told of another epoch or incarnation than the job has.
+func TestIntervalOutlastsALeader(t *testing.T) {
+	const every = time.Minute
+	for _, c := range []struct {
+		what  string
+		wrong func(*Unsaved)
+		want  time.Duration
+	}{
+		{"two thirds have passed", func(*Unsaved) {}, every / 3},
+		{"it is overdue", func(u *Unsaved) { u.For = time.Hour }, Config{}.withDefaults().CkptRetry},
+		{"an older epoch", func(u *Unsaved) { u.Epoch-- }, every},
+		{"an older incarnation", func(u *Unsaved) { u.Incarnation-- }, every},
+	} {
+		w := newWorld(1, 4, 2)
+		w.work = time.Hour
+		w.start(simSpec(8, every))
+		w.run(every+2*every/3, func() bool { return false })
+		j := w.st.Jobs[1]
+		l := NewLeader(Config{Pair: pairAll}, w.term+1, 0)
+		l.Step(0, Committed{State: w.st})
+		u := Unsaved{Job: 1, Incarnation: j.Incarnation, Epoch: j.Newest().Epoch, For: 2 * every / 3}
+		c.wrong(&u)
+		l.Step(0, u)
+		if got := l.jobs[1].schedule.at; got != c.want {
+			t.Errorf("%s: the next checkpoint in %v, want %v", c.what, got, c.want)
+		}
+	}
+}
