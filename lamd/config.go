@@ -60,6 +60,8 @@ type Config struct {
 	StateDir   string // raft log, images: STATE/NODE
 	TmpDir     string // $TMPDIR of jobs are in there; "" = RuntimeDir/tmp
 	Exe        string // binary that supervisors are started from, default /proc/self/exe
+
+	resting func(on bool) // told when the daemon begins to rest for lack of jobs, and when it ends; may be nil
 }
 
 // Peer is a node known at boot.

@@ -126,7 +126,7 @@ func runOnce(ctx context.Context, cfg Config, log zerolog.Logger) error {
 	g.Go(func() error { return d.halt.Run(ctx) })
 	g.Go(func() error { return d.member.Run(ctx) })
 	g.Go(func() error { return d.sched.Run(ctx) })
-	g.Go(func() error { return d.news.follow(ctx, d.sched, &d.lull) })
+	g.Go(func() error { return d.news.follow(ctx, d.sched, &d.lull, d.lead.Saw) })
 	g.Go(func() error { return d.quorum.Run(ctx) })
 	g.Go(func() error { return d.serve(ctx) })
 	g.Go(func() error { return d.node.Run(ctx) })
@@ -134,6 +134,7 @@ func runOnce(ctx context.Context, cfg Config, log zerolog.Logger) error {
 	g.Go(func() error { return d.stores.Beat(ctx) })
 	g.Go(func() error { return logfile.Bound(ctx, log) })
 	err = g.Wait()
+	d.lull.Set(false) // the next life of the node does not begin at rest
 	var stale *member.StaleBoot
 	if errors.As(err, &stale) {
 		return errors.Join(err, d.node.End())
@@ -152,6 +153,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 		}
 	}
 	d := &Daemon{cfg: cfg, log: log, news: newNews()}
+	d.lull.Turn = cfg.resting
 	d.peers = peersOf(cfg)
 	d.leader = &nodeapi.Leader{Who: func() (job.NodeID, bool) { return d.quorum.Leader() }, Peers: d.peers}
 	if d.images, err = images.Open(cfg.Node, cfg.StateDir, d.peers, component(log, "images")); err != nil {
@@ -163,6 +165,9 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led,
 		Starter: pod.Starter{Exe: cfg.Exe}, Linker: linker{cfg.Network.settle(), cfg.Addr}, Log: log,
 	})
+	if cfg.Identity != nil { // the nodes of a local cluster share one machine
+		d.images.Idle = d.node.Empty
+	}
 	d.halt = newHalt(cfg.Node, d.peers, d.node, component(log, "halt"))
 	d.relay = relay.New(cfg.Node, d.perform, d.peers, component(log, "tree"))
 	machine := host.Offers()

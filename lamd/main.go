@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -39,6 +40,7 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	cfg.resting = narrow
 	err = Run(ctx, cfg, log)
 	var order halted
 	if errors.As(err, &order) {
@@ -61,6 +63,17 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 		return job.ExitInternal
 	}
 	return 0
+}
+
+// narrow leaves a daemon that rests one thread for its goroutines. With more, the runtime wakes
+// another one for each message, in case that there is work for two: a third of what a quiet
+// daemon costs.
+func narrow(on bool) {
+	if on {
+		runtime.GOMAXPROCS(1)
+	} else {
+		runtime.SetDefaultGOMAXPROCS()
+	}
 }
 
 // parseArgs reads the flags of `lamd run`.

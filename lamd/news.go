@@ -30,10 +30,12 @@ func (n *news) after(index uint64) <-chan struct{} {
 	return n.changed
 }
 
-// follow passes on the scheduler's updates until ctx ends. Each ends a lull: it may bring a job.
-func (n *news) follow(ctx context.Context, s *scheduler.Scheduler, rest *lull.Lull) error {
+// follow passes on the scheduler's updates until ctx ends, to saw as well. Each ends a lull: it
+// may bring a job.
+func (n *news) follow(ctx context.Context, s *scheduler.Scheduler, rest *lull.Lull, saw func(*scheduler.State)) error {
 	w := s.Watch()
 	defer w.Close()
+	saw(s.State())
 	n.reach(s.State().Index)
 	for {
 		u, err := w.Next(ctx)
@@ -41,6 +43,7 @@ func (n *news) follow(ctx context.Context, s *scheduler.Scheduler, rest *lull.Lu
 			return err
 		}
 		rest.Set(false)
+		saw(u.State)
 		n.reach(u.State.Index)
 	}
 }

@@ -13,6 +13,9 @@ import (
 
 // Lull is safe for concurrent use. The zero value is no lull, and nil never is one.
 type Lull struct {
+	// Turn is told when a lull begins or ends, in their order; may be nil. Set before use.
+	Turn func(on bool)
+
 	mu   sync.Mutex    // guards below
 	next chan struct{} // closed by the next Set; nil when there is no lull
 }
@@ -32,6 +35,9 @@ func (l *Lull) set(on func() bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	goesOn := on()
+	if l.Turn != nil && goesOn != (l.next != nil) {
+		l.Turn(goesOn)
+	}
 	if l.next != nil {
 		close(l.next)
 	}

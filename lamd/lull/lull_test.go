@@ -2,6 +2,7 @@ package lull
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -41,4 +42,17 @@ func TestWhoWakesWhen(t *testing.T) {
 		cancel()
 		l.Outlast(ctx)
 	})
+}
+
+// TestTurn: only changes are told.
+func TestTurn(t *testing.T) {
+	var told []bool
+	l := Lull{Turn: func(on bool) { told = append(told, on) }}
+	for _, on := range []bool{false, true, true, false, false, true} {
+		l.Set(on)
+		l.Keep()
+	}
+	if want := []bool{true, false, true}; !slices.Equal(told, want) {
+		t.Errorf("told %v, want %v", told, want)
+	}
 }
