@@ -87,6 +87,12 @@ func TestBallastIsDeterministic(t *testing.T) {
 	if Digits(a) != Digits(b) || !strings.Contains(a, "digest ") {
 		t.Errorf("not the same digest twice:\n%s\n%s", a, b)
 	}
+	// The overhead part needs less than 1 KB in a step. Once it had all memory rewritten.
+	none := hydra(t.Context(), t, "2", filepath.Join(dir, Ballast), "4", "0", "50")
+	some := hydra(t.Context(), t, "2", filepath.Join(dir, Ballast), "4", "0.001", "50")
+	if Digits(none) == Digits(some) {
+		t.Errorf("a fraction of a word in each step changes nothing:\n%s", some)
+	}
 }
 
 func TestBuildRefuses(t *testing.T) {

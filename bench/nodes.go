@@ -192,6 +192,7 @@ func (l *rows) sizes(all []Size) {
 			l.list[len(l.list)-1].Verdict, l.list[len(l.list)-1].Note = Missed, "DIGESTS DIFFER"
 		}
 		l.add("  detection", "ms", s.Recovery.Parts["detect"], "")
+		l.silences("  ", s.Recovery)
 	}
 }
 

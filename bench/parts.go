@@ -7,85 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
-
-// Settings of the overhead part: a run lasts for a little more than two
-// intervals, so that it has two checkpoints.
-const (
-	overheadInterval = 30.0 // seconds
-	overheadRuns     = 2.15 // intervals
-	overheadDirtyMB  = 64   // per rank and interval
-	overheadPairs    = 2
-)
-
-// overhead compares runs of the ballast with and without checkpoints, in turns.
-func (s *Suite) overhead(ctx context.Context) error {
-	perSecond, err := s.stepsPerSecond(ctx)
-	if err != nil {
-		return err
-	}
-	perInterval := perSecond * overheadInterval
-	// The dirty memory of an interval is spread over its steps, at least 1 KB in each.
-	dirtyKB := max(1, int(overheadDirtyMB*1024/perInterval))
-	args := s.ballastArgs(dirtyKB, int(perInterval*overheadRuns))
-	after, err := s.cluster.LastEvent(ctx)
-	if err != nil {
-		return err
-	}
-	var with, without []float64
-	for pair := range overheadPairs {
-		runs := []func() error{
-			func() error {
-				o, err := s.runLam(ctx, lamArgs(s.Ranks, 1, "off", args...))
-				return appendSeconds(&without, o, err)
-			},
-			func() error {
-				o, err := s.runLam(ctx, lamArgs(s.Ranks, 1, fmt.Sprintf("%.0fs", overheadInterval), args...))
-				return appendSeconds(&with, o, err)
-			},
-		}
-		if pair%2 == 1 {
-			slices.Reverse(runs)
-		}
-		for _, run := range runs {
-			if err := run(); err != nil {
-				return err
-			}
-		}
-	}
-	epochs, err := s.eventsAfter(ctx, after, "checkpoint.committed")
-	if err != nil {
-		return err
-	}
-	s.result.Overhead = &Overhead{
-		IntervalS: overheadInterval, DirtyMB: overheadDirtyMB, WithS: Summarize(with), WithoutS: Summarize(without),
-		RatioOf: Summarize(Ratios(with, without)), Epochs: len(epochs),
-	}
-	return nil
-}
-
-// stepsPerSecond finds how fast the ballast runs, with steps of 1 KB.
-func (s *Suite) stepsPerSecond(ctx context.Context) (float64, error) {
-	const enough = 2.0 // seconds
-	for steps := 4000; ; steps *= 4 {
-		o, err := s.runLam(ctx, lamArgs(s.Ranks, 1, "off", s.ballastArgs(1, steps)...))
-		if err != nil {
-			return 0, err
-		}
-		took, ok := o.Seconds()
-		switch {
-		case !ok:
-			return 0, errors.New("the program tells no time")
-		case took >= enough:
-			return float64(steps) / took, nil
-		case steps > endless/4:
-			return 0, fmt.Errorf("%d steps take %.3f s only", steps, took)
-		}
-	}
-}
 
 func (s *Suite) eventsAfter(ctx context.Context, after uint64, name string) ([]control.Event, error) {
 	var out []control.Event
@@ -110,7 +36,7 @@ func (s *Suite) stall(ctx context.Context) error {
 		return err
 	}
 	for range s.Rounds * 2 {
-		if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
+		if err := s.checkpoint(ctx, id); err != nil {
 			return err
 		}
 	}
@@ -146,10 +72,13 @@ func (s *Suite) recovery(ctx context.Context) error {
 		return err
 	}
 	defer kill()
-	for round := range s.Rounds {
-		if err := s.loseOne(ctx, id, round); err != nil {
+	silent := map[bool][]float64{} // by whether the lost node led
+	for round := range s.Rounds * 2 {
+		ms, led, err := s.loseOne(ctx, id, round)
+		if err != nil {
 			return err
 		}
+		silent[led] = append(silent[led], ms)
 	}
 	d, err := s.cluster.client.Job(ctx, id)
 	if err != nil {
@@ -168,32 +97,73 @@ func (s *Suite) recovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.result.Recovery = &Recovery{MB: s.MB, Parts: summarizeAll(values), PauseMS: Summarize(pauses), Equal: equal}
+	s.result.Recovery = &Recovery{
+		MB: s.MB, Parts: summarizeAll(values), PauseMS: Summarize(pauses), Equal: equal,
+		SilentMS: Summarize(silent[false]), LeaderMS: Summarize(silent[true]),
+	}
 	return nil
 }
 
-// loseOne takes a checkpoint, fails the node of one rank, waits for the
-// recovery and boots the node again, which becomes the next spare.
-func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) error {
+// tidy is how long the daemons get to seal an epoch and to delete older ones. That is long
+// over when the next checkpoint of a real job begins.
+const tidy = 500 * time.Millisecond
+
+// checkpoint takes one, and lets the daemons tidy up.
+func (s *Suite) checkpoint(ctx context.Context, id job.ID) error {
 	if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
 		return err
 	}
-	d, err := s.cluster.client.Job(ctx, id)
-	if err != nil {
-		return err
+	return pause(ctx, tidy)
+}
+
+// loseOne takes a checkpoint, fails the node of one rank, waits for the recovery and boots
+// the node again, which becomes the next spare. It returns the time from the order to fail
+// until the ranks ran again, and whether the node led the cluster.
+func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) (ms float64, led bool, err error) {
+	if err := s.checkpoint(ctx, id); err != nil {
+		return 0, false, err
 	}
-	lost := d.Placement[round%len(d.Placement)].Node
+	lost, led, err := s.victim(ctx, id, round)
+	if err != nil {
+		return 0, false, err
+	}
 	after, err := s.cluster.LastEvent(ctx)
 	if err != nil {
-		return err
+		return 0, false, err
 	}
+	off := time.Now()
 	if err := s.cluster.Fail(ctx, lost); err != nil {
-		return err
+		return 0, false, err
 	}
 	if err := s.cluster.AwaitRecovery(ctx, id, after); err != nil {
-		return fmt.Errorf("%s was lost: %w", lost, err)
+		return 0, false, fmt.Errorf("%s was lost: %w", lost, err)
 	}
-	return s.cluster.Revive(ctx, lost)
+	done, err := s.eventsAfter(ctx, after, "recovery.done")
+	if err != nil || len(done) == 0 {
+		return 0, false, errors.Join(err, errors.New("no event tells when the recovery was done"))
+	}
+	return done[0].Time.Sub(off).Seconds() * 1000, led, s.cluster.Revive(ctx, lost)
+}
+
+// victim chooses a node with a rank. In every second round that is the leader if it has one,
+// and in the others it is not.
+func (s *Suite) victim(ctx context.Context, id job.ID, round int) (lost job.NodeID, leads bool, err error) {
+	d, err := s.cluster.client.Job(ctx, id)
+	if err != nil {
+		return "", false, err
+	}
+	nodes, err := s.cluster.client.Nodes(ctx)
+	if err != nil {
+		return "", false, err
+	}
+	for i := range d.Placement {
+		lost = d.Placement[(round+i)%len(d.Placement)].Node
+		leads = slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Node == lost && n.Raft == "leader" })
+		if leads == (round%2 == 1) {
+			break
+		}
+	}
+	return lost, leads, nil
 }
 
 // sameDigests compares the digests printed so far with those of an undisturbed

@@ -37,6 +37,7 @@ const (
 	overheadBar = 1.02
 	stallBar    = 30.0
 	pauseBar    = 150.0
+	silentBar   = 1300.0
 	rebootBar   = 0.2
 	quietBar    = 0.3
 	growthBar   = 2.0
@@ -71,7 +72,8 @@ func (r Result) Rows() []Row {
 	if o := r.Overhead; o != nil {
 		l.add("run without checkpoints", "s", o.WithoutS, "")
 		l.add(fmt.Sprintf("  every %.0f s", o.IntervalS), "s", o.WithS, fmt.Sprintf("%d epochs; %d MB dirty per rank and interval", o.Epochs, o.DirtyMB))
-		l.judge("  ratio", "", o.RatioOf, overheadBar, "<= 1.02", "")
+		l.judge("  ratio", "", o.RatioOf, overheadBar, "<= 1.02", "with the first checkpoint, which holds everything")
+		l.judge("  a later one holds ranks up for", "ms", o.CostMS, (overheadBar-1)*o.IntervalS*1000, "<= 2 % of the interval", "as they measure it")
 	}
 	r.recoveryRows(&l)
 	l.sizes(r.Sizes)
@@ -112,6 +114,7 @@ func (r Result) recoveryRows(l *rows) {
 			l.list[len(l.list)-1].Verdict = Missed
 		}
 		l.parts(c.Parts, "")
+		l.silences("", c)
 	}
 	if s := r.Restart; s != nil {
 		l.add("whole-job restart from images", "ms", s.RestartMS, "")
@@ -120,6 +123,16 @@ func (r Result) recoveryRows(l *rows) {
 			l.add("  pause / restart", "", Summarize([]float64{s.PauseToRestart}), "")
 			l.judge("  pause / restart with reboot", "", Summarize([]float64{s.PauseToReboot}), rebootBar, "<= 0.2", "")
 		}
+	}
+}
+
+// silences adds how long the ranks do not compute after a power-off, as far as that came up.
+func (l *rows) silences(indent string, r *Recovery) {
+	if r.SilentMS.N > 0 {
+		l.judge(indent+"from power-off until ranks run again", "ms", r.SilentMS, silentBar, "<= 1300", "")
+	}
+	if r.LeaderMS.N > 0 {
+		l.judge(indent+"likewise when that node led", "ms", r.LeaderMS, silentBar, "<= 1300", "")
 	}
 }
 

@@ -62,6 +62,10 @@ type Overhead struct {
 	WithoutS  Sample  `json:"without_s"`
 	RatioOf   Sample  `json:"ratio"`
 	Epochs    int     `json:"epochs"` // committed in all runs together
+
+	// CostMS is for how long the ranks are held up by one checkpoint of a job that has had
+	// some: stall, writing and copies.
+	CostMS Sample `json:"cost_ms"`
 }
 
 // Stall is what checkpoints of MB megabytes cost, per part in milliseconds.
@@ -76,6 +80,10 @@ type Recovery struct {
 	Parts   map[string]Sample `json:"parts_ms"` // detect, agree, ..., total
 	PauseMS Sample            `json:"pause_ms"` // without detection and fence
 	Equal   bool              `json:"equal"`    // the digests agree with an undisturbed run
+
+	// From the power-off until the ranks run again, for nodes that did not lead and for leaders.
+	SilentMS Sample `json:"silent_ms"`
+	LeaderMS Sample `json:"leader_ms"`
 }
 
 // Restart is the whole-job restart from the same images, in milliseconds.
@@ -183,8 +191,8 @@ func (s *Suite) path(program string) string { return filepath.Join(s.dir, progra
 const digestEvery = "500"
 
 // ballastArgs are the words of the ballast program with mb megabytes in all.
-func (s *Suite) ballastArgs(dirtyKB, steps int) []string {
-	args := []string{s.path(Ballast), strconv.Itoa(max(1, s.MB/s.Ranks)), strconv.Itoa(dirtyKB), strconv.Itoa(steps)}
+func (s *Suite) ballastArgs(dirtyKB float64, steps int) []string {
+	args := []string{s.path(Ballast), strconv.Itoa(max(1, s.MB/s.Ranks)), strconv.FormatFloat(dirtyKB, 'g', -1, 64), strconv.Itoa(steps)}
 	if s.nap > 0 {
 		return append(args, "1", strconv.Itoa(s.nap))
 	}
