@@ -40,7 +40,7 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	cfg.resting = narrow
+	cfg.resting = narrow(runtime.GOMAXPROCS(0))
 	err = Run(ctx, cfg, log)
 	var order halted
 	if errors.As(err, &order) {
@@ -68,11 +68,13 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 // narrow leaves a daemon that rests one thread for its goroutines. With more, the runtime wakes
 // another one for each message, in case that there is work for two: a third of what a quiet
 // daemon costs.
-func narrow(on bool) {
-	if on {
-		runtime.GOMAXPROCS(1)
-	} else {
-		runtime.SetDefaultGOMAXPROCS()
+func narrow(usual int) func(resting bool) {
+	return func(resting bool) {
+		if resting {
+			runtime.GOMAXPROCS(1)
+		} else {
+			runtime.GOMAXPROCS(usual)
+		}
 	}
 }
 
