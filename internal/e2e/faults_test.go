@@ -187,6 +187,10 @@ func TestTwoLossesOfFour(t *testing.T) {
 // ones are still there. They stand still when their lease has run out, before the new ones
 // go on, and die when the daemon is back, as a new boot.
 func TestFalseAlarm(t *testing.T) {
+	outage := 15 * time.Second
+	if os.Getenv("LAM_TEST_LONG") != "" {
+		outage = time.Minute
+	}
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		want := c.reference(2, 1, program(400))
@@ -194,7 +198,7 @@ func TestFalseAlarm(t *testing.T) {
 		epoch := c.awaitEpoch(2, 0)
 		ranks := c.ranks("pairs")
 		c.network(false)
-		time.Sleep(15 * time.Second)
+		time.Sleep(outage)
 		c.network(true)
 		c.awaitEpoch(2, epoch+1) // the next one may have been under way
 		if now := c.ranks("pairs"); len(ranks) != 2 || !slices.Equal(now, ranks) || c.job(2).Recoveries != 0 {
