@@ -165,7 +165,8 @@ func (g *group) freeze(ctx context.Context, limit time.Duration) (gone []job.Ran
 	}
 	if err := eg.Wait(); err != nil {
 		if limit > 0 && ctx.Err() == nil && (errors.Is(err, kernel.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)) {
-			err = &Refusal{Obstacles: []string{err.Error()}, Retry: true}
+			why := fmt.Sprintf("a process did not stop within %v, as when it waits for a disk or a file server (%v)", limit, err)
+			err = &Refusal{Obstacles: []string{why}, Retry: true}
 		}
 		return nil, errors.Join(err, g.thaw(context.WithoutCancel(ctx)))
 	}
