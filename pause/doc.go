@@ -14,9 +14,10 @@
 //	            Adopt (pods that migrate/ rebuilt), then as any other
 //	other:      Suspend -> Continue; Preflight; Prepare
 //
-// Only the time between Freeze and Resume stalls the ranks. Which step is
-// legal when is decided by a pure state machine (step.go, testdata/*.txt);
-// repeating the last step is harmless and answers the same.
+// Only the time between Freeze and Resume stalls the ranks. [Position.After]
+// (order.go) says which step is legal when; step.go adds epochs and actions
+// (testdata/step). Both are pure. Repeating the last step is harmless and answers
+// the same.
 //
 // # What is kept
 //

@@ -7,24 +7,6 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Phase is where a pod stands.
-type Phase string
-
-// The phases. In all but Running the ranks are frozen.
-const (
-	Running    Phase = "running"
-	FrozenAt   Phase = "frozen"      // a checkpoint has begun
-	Sent       Phase = "sent"        // send queues are captured
-	Captured   Phase = "captured"    // everything is captured
-	Torn       Phase = "torn"        // connections were left half-way (stream.ErrTorn): only a recovery follows
-	Stopped    Phase = "stopped"     // a recovery has begun
-	RolledBack Phase = "rolled-back" // whole again, waiting for the release
-	Suspended  Phase = "suspended"
-)
-
-// opAdopt is the event of a pod whose ranks migrate/ rebuilt.
-const opAdopt podapi.Op = "adopt"
-
 // State is the pure state of a pod: which epochs it keeps and where it stands.
 type State struct {
 	Phase     Phase
@@ -64,177 +46,127 @@ const (
 //
 // Expected errors: ErrOrder, ErrUnknownEpoch.
 func step(s State, e Event) (State, []Action, error) {
-	switch e.Op {
-	case podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume:
-		return stepCapture(s, e)
-	case podapi.OpWrite, podapi.OpCommit, podapi.OpAbandon:
-		return stepImage(s, e)
-	case podapi.OpStop, podapi.OpRollback, podapi.OpRelease:
-		return stepRecovery(s, e)
-	case podapi.OpSuspend:
-		if s.Phase == Suspended {
-			return s, nil, nil
-		}
-		if s.Phase == Running {
-			s.Phase = Suspended
-			return s, []Action{ActFreeze}, nil
-		}
-	case podapi.OpContinue:
-		if s.Phase == Running {
-			return s, nil, nil
-		}
-		if s.Phase == Suspended {
-			s.Phase = Running
-			return s, []Action{ActThaw}, nil
-		}
-	case opAdopt:
-		if s.Phase == Running && s.Tentative == 0 {
-			s.Committed, s.Last = e.Epoch, max(s.Last, e.Epoch)
-			return s, []Action{ActAdopt}, nil
-		}
-	}
-	return s, nil, outOfOrder(s, e)
-}
-
-// stepCapture is the stall of a checkpoint.
-func stepCapture(s State, e Event) (State, []Action, error) {
-	if e.Op == podapi.OpFreeze {
-		switch {
-		case s.Phase == FrozenAt && s.Tentative == e.Epoch:
-			return s, nil, nil
-		case s.Phase != Running || e.Epoch <= s.Last:
-			return s, nil, outOfOrder(s, e)
-		}
-		var acts []Action
-		if s.Tentative != 0 {
-			acts = append(acts, ActDropTentative) // its checkpoint was given up
-		}
-		s.Phase, s.Tentative, s.Written, s.Last = FrozenAt, e.Epoch, false, e.Epoch
-		return s, append(acts, ActFreeze), nil
-	}
-	if e.Op == podapi.OpResume && s.Committed == e.Epoch && s.Tentative == 0 { // written and committed first
-		switch s.Phase {
-		case Running:
-			return s, nil, nil
-		case Captured:
-			s.Phase = Running
-			return s, []Action{ActThaw}, nil
-		}
-	}
-	if s.Tentative != e.Epoch {
-		return s, nil, outOfOrder(s, e)
-	}
-	type move struct {
-		from, to Phase
-		act      Action
-	}
-	m := map[podapi.Op]move{
-		podapi.OpCaptureSend: {FrozenAt, Sent, ActCaptureSend},
-		podapi.OpCaptureRecv: {Sent, Captured, ActCaptureRecv},
-		podapi.OpResume:      {Captured, Running, ActThaw},
-	}[e.Op]
-	switch s.Phase {
-	case m.to:
-		return s, nil, nil
-	case m.from:
-		s.Phase = m.to
-		return s, []Action{m.act}, nil
-	}
-	return s, nil, outOfOrder(s, e)
-}
-
-// stepImage is what follows a stall in the background.
-func stepImage(s State, e Event) (State, []Action, error) {
-	switch e.Op {
-	case podapi.OpWrite:
-		if s.Tentative != e.Epoch || s.Phase == FrozenAt || s.Phase == Sent || s.Phase == Torn {
-			return s, nil, outOfOrder(s, e)
-		}
-		if s.Written {
-			return s, nil, nil
-		}
-		s.Written = true
-		return s, []Action{ActWrite}, nil
-	case podapi.OpCommit:
-		if s.Committed == e.Epoch {
-			return s, nil, nil
-		}
-		if s.Tentative != e.Epoch || !s.Written {
-			return s, nil, fmt.Errorf("commit of epoch %d: %w", e.Epoch, ErrUnknownEpoch)
-		}
-		s.Committed, s.Tentative, s.Written = e.Epoch, 0, false
-		return s, []Action{ActCommit}, nil
-	}
-	if s.Committed == e.Epoch { // abandon
-		return s, nil, outOfOrder(s, e)
-	}
-	if s.Tentative != e.Epoch {
-		return s, nil, nil
-	}
-	acts := []Action{ActDropTentative}
-	switch s.Phase {
-	case FrozenAt, Sent, Captured:
-		s.Phase = Running
-		acts = []Action{ActThaw, ActDropTentative}
-	}
-	s.Tentative, s.Written = 0, false
-	return s, acts, nil
-}
-
-// stepRecovery is the way back. A recovery interrupts a checkpoint: what was
-// captured and not written is dropped, the ranks stay frozen.
-func stepRecovery(s State, e Event) (State, []Action, error) {
-	switch e.Op {
-	case podapi.OpStop:
-		from := s.Phase
-		s.Phase = Stopped
-		switch from {
-		case Stopped:
-			return s, nil, nil
-		case Running:
-			return s, []Action{ActFreeze}, nil
-		case FrozenAt, Sent, Captured, Torn:
-			s.Tentative, s.Written = 0, false
-			return s, []Action{ActDropTentative}, nil
-		}
-		return s, nil, nil // suspended or rolled back: frozen already
-	case podapi.OpRollback:
-		if s.Phase == RolledBack && s.At == e.Epoch {
-			return s, nil, nil
-		}
-		if s.Phase != Stopped {
-			return s, nil, outOfOrder(s, e)
-		}
-		return stepRollback(s, e)
-	}
-	if s.Phase == Running && s.At != 0 && s.At == e.Epoch { // release
-		return s, nil, nil
-	}
-	if s.Phase != RolledBack {
-		return s, nil, outOfOrder(s, e)
-	}
-	s.Phase = Running
-	return s, []Action{ActRelease}, nil
-}
-
-func stepRollback(s State, e Event) (State, []Action, error) {
-	var acts []Action
+	to, ok := s.position().After(e.Op)
 	switch {
-	case e.Epoch == 0:
-		return s, nil, fmt.Errorf("rollback: %w", ErrUnknownEpoch)
-	case e.Epoch == s.Tentative && s.Written: // committed, but we were not told
-		s.Committed, s.Tentative, s.Written = e.Epoch, 0, false
-		acts = append(acts, ActCommit)
-	case e.Epoch == s.Committed:
-		if s.Tentative != 0 {
-			s.Tentative, s.Written = 0, false
-			acts = append(acts, ActDropTentative)
-		}
-	default:
+	case s.done(e, s.Phase == to.Phase):
+		return s, nil, nil
+	case ok && s.fits(e):
+		return s.after(e, to), s.actions(e, to), nil
+	case e.Op == podapi.OpCommit:
+		return s, nil, fmt.Errorf("commit of epoch %d: %w", e.Epoch, ErrUnknownEpoch)
+	case e.Op == podapi.OpRollback && ok:
 		return s, nil, fmt.Errorf("rollback to epoch %d: %w", e.Epoch, ErrUnknownEpoch)
 	}
-	s.Phase, s.At = RolledBack, e.Epoch
-	return s, append(acts, ActRollback), nil
+	return s, nil, outOfOrder(s, e)
+}
+
+// position is the state without the numbers of its epochs.
+func (s State) position() Position {
+	switch {
+	case s.Written:
+		return Position{s.Phase, Durable}
+	case s.Tentative != 0:
+		return Position{s.Phase, Unwritten}
+	}
+	return Position{s.Phase, NoEpoch}
+}
+
+// done reports whether nothing is left to do for an event. there says that the pod is in
+// the phase to which the event leads.
+func (s State) done(e Event, there bool) bool {
+	switch e.Op {
+	case podapi.OpFreeze:
+		return there && e.Epoch == s.Tentative
+	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpStop, podapi.OpSuspend, podapi.OpContinue:
+		return there && s.fits(e)
+	case podapi.OpWrite:
+		return s.Written && s.fits(e) && s.Phase != Torn
+	case podapi.OpCommit:
+		return e.Epoch == s.Committed
+	case podapi.OpAbandon:
+		return e.Epoch != s.Committed && e.Epoch != s.Tentative
+	case podapi.OpRollback, podapi.OpRelease:
+		return there && e.Epoch == s.At && s.At != 0
+	}
+	return false
+}
+
+// fits reports whether the event names an epoch that its step can be done with.
+func (s State) fits(e Event) bool {
+	switch e.Op {
+	case podapi.OpFreeze:
+		return e.Epoch > s.Last
+	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpWrite, podapi.OpCommit:
+		return e.Epoch == s.Tentative
+	case podapi.OpResume: // a held epoch is written and committed first
+		return e.Epoch == s.Tentative || e.Epoch == s.Committed && s.Tentative == 0
+	case podapi.OpAbandon:
+		return e.Epoch != s.Committed
+	case podapi.OpRollback:
+		return e.Epoch != 0 && (e.Epoch == s.Committed || s.commits(e))
+	}
+	return true
+}
+
+// commits reports whether the event makes the tentative epoch the committed one. A rollback
+// to it does: the log has committed it, and this pod was not told.
+func (s State) commits(e Event) bool {
+	return (e.Op == podapi.OpCommit || e.Op == podapi.OpRollback) && s.Written && e.Epoch == s.Tentative
+}
+
+// after returns the state after a step that leads to a position.
+func (s State) after(e Event, to Position) State {
+	if s.commits(e) {
+		s.Committed = e.Epoch
+	}
+	switch e.Op {
+	case podapi.OpFreeze:
+		s.Tentative, s.Last = e.Epoch, e.Epoch
+	case podapi.OpRollback:
+		s.At = e.Epoch
+	case opAdopt:
+		s.Committed, s.Last = e.Epoch, max(s.Last, e.Epoch)
+	}
+	if to.Image == NoEpoch {
+		s.Tentative = 0
+	}
+	s.Phase, s.Written = to.Phase, to.Image == Durable
+	return s
+}
+
+// actions lists what has to be done for a step that leads to a position.
+func (s State) actions(e Event, to Position) []Action {
+	var before []Action // what becomes of the tentative epoch
+	if s.commits(e) {
+		before = []Action{ActCommit}
+	} else if s.Tentative != 0 {
+		before = []Action{ActDropTentative}
+	}
+	switch e.Op {
+	case podapi.OpFreeze:
+		return append(before, ActFreeze)
+	case podapi.OpCommit:
+		return before
+	case podapi.OpRollback:
+		return append(before, ActRollback)
+	case podapi.OpAbandon:
+		if to.Phase != s.Phase {
+			return []Action{ActThaw, ActDropTentative}
+		}
+		return []Action{ActDropTentative}
+	case podapi.OpStop:
+		switch s.Phase {
+		case Running:
+			return []Action{ActFreeze}
+		case Suspended, RolledBack:
+			return nil // frozen already
+		}
+		return []Action{ActDropTentative}
+	}
+	return []Action{map[podapi.Op]Action{
+		podapi.OpCaptureSend: ActCaptureSend, podapi.OpCaptureRecv: ActCaptureRecv, podapi.OpResume: ActThaw, podapi.OpWrite: ActWrite,
+		podapi.OpRelease: ActRelease, podapi.OpSuspend: ActFreeze, podapi.OpContinue: ActThaw, opAdopt: ActAdopt,
+	}[e.Op]}
 }
 
 func outOfOrder(s State, e Event) error {

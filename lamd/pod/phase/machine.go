@@ -85,9 +85,9 @@ func New(cfg Config) *Machine {
 		turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
 	p.turn <- struct{}{}
-	p.state = State{Job: h.Job, Term: h.Term, Attempt: attempt{Incarnation: h.Incarnation}}
+	p.state = State{Job: h.Job, Term: h.Term, Attempt: attempt{Incarnation: h.Incarnation}, Stage: idle()}
 	if cfg.Restore {
-		p.state.Stage = stEmpty
+		p.state.Stage = without(unbuilt)
 	}
 	return p
 }
@@ -331,7 +331,7 @@ func (p *Machine) Idle(ctx context.Context, f func() error) error {
 		return ctx.Err()
 	}
 	defer func() { p.turn <- struct{}{} }()
-	if p.Look().Stage != stRunning {
+	if p.Look().Stage != idle() {
 		return nil
 	}
 	return f()

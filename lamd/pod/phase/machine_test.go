@@ -360,9 +360,13 @@ func TestWriteWaitsForASuspension(t *testing.T) {
 
 // Status words are the protocol's.
 func TestStageNames(t *testing.T) {
-	for s, want := range map[stage]string{stRunning: "running", stFrozen: "frozen", stResumed: "running", stStopped: "stopped", stEmpty: "building"} {
+	frozen := idle().after(podapi.OpFreeze)
+	for s, want := range map[stage]string{
+		idle(): "running", idle().after(podapi.OpPrepare): "running", frozen: "frozen", frozen.after(podapi.OpResume): "running",
+		idle().after(podapi.OpStop): "stopped", without(unbuilt): "building", without(broken): "broken", without(unbuilt).after(podapi.OpRestore): "rebuilt",
+	} {
 		if s.String() != want {
-			t.Errorf("%d is %s", s, s)
+			t.Errorf("%#v is %s", s, s)
 		}
 	}
 	if podapi.Version != 1 {

@@ -2,59 +2,14 @@ package phase
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"time"
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause"
 )
-
-// stage is where a pod is in an attempt of the coordinator.
-type stage int
-
-// The stages. Prepare or Freeze .. Resume has a deadline; Stop .. Release
-// is a recovery, during which the ranks never go on by themselves.
-const (
-	stRunning  stage = iota // no attempt is open, or only its background part
-	stFrozen                // OpFreeze done
-	stSent                  // OpCaptureSend done
-	stCaptured              // OpCaptureRecv done
-	stResumed               // OpResume done: the ranks run, the epoch is not written
-	stWritten               // OpWrite done
-	stPrepared              // OpPrepare done: the ranks run, and some programs wait for the checkpoint
-	stStopped               // OpStop done
-	stRebuilt               // OpRollback or OpRestore done
-	stEmpty                 // a pod built for a restore, before it
-	stBroken                // a rollback or restore failed half-way: only a new recovery or the end of the pod
-)
-
-// String names a stage as podapi.Status does.
-func (s stage) String() string {
-	switch s {
-	case stFrozen, stSent, stCaptured:
-		return "frozen"
-	case stStopped:
-		return "stopped"
-	case stRebuilt:
-		return "rebuilt"
-	case stEmpty:
-		return "building"
-	case stBroken:
-		return "broken"
-	}
-	return "running"
-}
-
-// stalled reports whether the ranks stand still for a checkpoint, or some programs wait
-// for one, with a deadline.
-func (s stage) stalled() bool {
-	return s == stPrepared || s == stFrozen || s == stSent || s == stCaptured
-}
-
-// recovering reports whether the ranks stand still for a recovery.
-func (s stage) recovering() bool {
-	return s == stStopped || s == stRebuilt || s == stEmpty || s == stBroken
-}
 
 // attempt identifies an attempt of the coordinator. Attempts are ordered by
 // incarnation, then number.
@@ -85,7 +40,7 @@ type State struct {
 
 // Restored reports whether the pod has ranks that are whole: not while it waits for
 // a restore, nor after one that failed.
-func (p State) Restored() bool { return p.Stage != stEmpty && p.Stage != stBroken }
+func (p State) Restored() bool { return p.Stage.ranks == whole }
 
 // verdict is what the core says to a request.
 type verdict struct {
@@ -133,64 +88,45 @@ func (p State) admit(q podapi.PhaseRequest) verdict {
 	if (q.Op == podapi.OpSuspend || q.Op == podapi.OpContinue) && r.before(p.Switch) {
 		return refuse(http.StatusConflict, "stale: %s of attempt %d, the pod has heard %d", q.Op, q.Attempt, p.Switch.Number)
 	}
-	v := p.order(q, r)
+	v := p.permit(q, r)
 	v.rename = v.run && q.Incarnation > p.Attempt.Incarnation
 	return v
 }
 
-// order judges whether the op may follow what was done.
-func (p State) order(q podapi.PhaseRequest, r attempt) verdict {
-	same := r == p.Attempt && q.Epoch == p.Epoch
-	bad := func() verdict {
-		return refuse(http.StatusConflict, "%s out of order: the pod is %s (attempt %d, epoch %d)", q.Op, p.Stage, p.Attempt.Number, p.Epoch)
-	}
+// permit judges an op of an attempt that may command. Whether a step may follow the one
+// before is asked of pause.
+func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
+	at, open := p.Stage, r == p.Attempt
+	ok, preempt := false, false
 	switch q.Op {
 	case podapi.OpPrepare, podapi.OpFreeze:
-		if p.Stage.recovering() || p.Stage == stWritten {
-			return bad() // a written epoch may be committed: only the log knows
-		}
-		if q.Epoch <= p.Seen {
+		ok = !at.recovering() && at.Image != pause.Durable // a written epoch may be committed: only the log knows
+		if ok && q.Epoch <= p.Seen {
 			return refuse(http.StatusConflict, "epoch %d is not above the committed %d", q.Epoch, p.Seen)
 		}
-		next := q.Op == podapi.OpFreeze && p.Stage == stPrepared && same
-		return verdict{run: true, preempt: p.Stage != stRunning && !next}
+		asked := q.Op == podapi.OpFreeze && at.prepared && open && q.Epoch == p.Epoch
+		preempt = at != idle() && !asked
 	case podapi.OpStop:
-		if p.Stage == stEmpty {
-			return bad()
-		}
-		return verdict{run: true, preempt: p.Stage.stalled() || p.Stage == stResumed}
-	case podapi.OpFiles, podapi.OpRestore:
-		survivor := q.Op == podapi.OpFiles && p.Stage == stStopped && r == p.Attempt
-		if !survivor && p.Stage != stEmpty && p.Stage != stBroken && p.Stage != stRebuilt {
-			return bad()
-		}
-		return verdict{run: true}
-	case podapi.OpAbandon:
-		if p.Stage.recovering() {
-			return bad()
-		}
-		// If the abandon has overtaken its own freeze, an older attempt may be open
-		// here.
-		return verdict{run: true, preempt: p.Stage != stRunning && r != p.Attempt}
+		ok, preempt = at.ranks != unbuilt, at.stalled() || at.Image == pause.Unwritten
+	case podapi.OpFiles:
+		ok = at.rebuildable() || at.Phase == pause.Stopped && open
+	case podapi.OpRestore:
+		ok = at.rebuildable()
+	case podapi.OpAbandon: // if it has overtaken its own freeze, an older attempt may be open here
+		ok, preempt = !at.recovering(), at != idle() && !open
 	case podapi.OpSuspend, podapi.OpContinue:
-		return verdict{run: true}
-	}
-	after := map[podapi.Op]stage{
-		podapi.OpCaptureSend: stFrozen, podapi.OpCaptureRecv: stSent, podapi.OpResume: stCaptured,
-		podapi.OpWrite: stResumed, podapi.OpCommit: stWritten,
-		podapi.OpRollback: stStopped, podapi.OpRelease: stRebuilt,
-	}
-	need, known := after[q.Op]
-	if !known {
+		ok = true
+	case podapi.OpRollback: // the epoch to go back to is named here for the first time
+		ok = open && at.permits(q.Op)
+	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit, podapi.OpRelease:
+		ok = open && q.Epoch == p.Epoch && at.permits(q.Op)
+	default:
 		return refuse(http.StatusBadRequest, "unknown op %q", q.Op)
 	}
-	if q.Op == podapi.OpRollback && r == p.Attempt {
-		same = true // the epoch to go back to is named here for the first time
+	if !ok {
+		return refuse(http.StatusConflict, "%s out of order: the pod is %s (attempt %d, epoch %d)", q.Op, at, p.Attempt.Number, p.Epoch)
 	}
-	if !same || p.Stage != need {
-		return bad()
-	}
-	return verdict{run: true}
+	return verdict{run: true, preempt: preempt}
 }
 
 // begin records that an admitted op is being carried out.
@@ -210,48 +146,26 @@ func (p State) begin(q podapi.PhaseRequest, now time.Duration) State {
 
 // finish records the end of an op: its reply when it succeeded.
 func (p State) finish(op podapi.Op, reply podapi.PhaseReply, ok bool) State {
+	if op == podapi.OpSuspend || op == podapi.OpContinue {
+		return p // they belong to no attempt
+	}
 	if !ok {
-		return p.failed(op)
-	}
-	next := map[podapi.Op]stage{
-		podapi.OpPrepare: stPrepared, podapi.OpFreeze: stFrozen, podapi.OpCaptureSend: stSent, podapi.OpCaptureRecv: stCaptured,
-		podapi.OpResume: stResumed, podapi.OpWrite: stWritten, podapi.OpCommit: stRunning,
-		podapi.OpAbandon: stRunning, podapi.OpStop: stStopped, podapi.OpRollback: stRebuilt,
-		podapi.OpRestore: stRebuilt, podapi.OpRelease: stRunning, podapi.OpFiles: p.Stage,
-	}
-	s, moves := next[op]
-	if !moves {
+		p.Stage = p.Stage.failed(op)
 		return p
 	}
-	p.Stage = s
+	p.Stage = p.Stage.after(op)
 	switch op {
 	case podapi.OpCommit:
 		p.Seen = p.Epoch
 	case podapi.OpAbandon:
 		p.Void = p.Attempt // also for its ops that are still on their way
-	}
-	if op == podapi.OpRelease {
+	case podapi.OpRelease:
 		p.Seen = max(p.Seen, p.Epoch)
 	}
-	replies := make(map[podapi.Op]podapi.PhaseReply, len(p.Replies)+1)
-	for k, v := range p.Replies {
-		replies[k] = v
-	}
+	replies := map[podapi.Op]podapi.PhaseReply{}
+	maps.Copy(replies, p.Replies)
 	replies[op] = reply
 	p.Replies = replies
-	return p
-}
-
-// failed is where a pod is after an op that did not succeed. A failed prepare, freeze
-// or stop left the ranks as they were. A failed capture stays frozen until the
-// coordinator abandons the attempt or the deadline does.
-func (p State) failed(op podapi.Op) State {
-	switch op {
-	case podapi.OpPrepare, podapi.OpFreeze:
-		p.Stage = stRunning
-	case podapi.OpRollback, podapi.OpRestore:
-		p.Stage = stBroken
-	}
 	return p
 }
 
@@ -262,6 +176,6 @@ func (p State) expired(now time.Duration) bool {
 
 // voided is the state after the pod gave up the open attempt.
 func (p State) voided() State {
-	p.Void, p.Stage, p.Replies = p.Attempt, stRunning, nil
+	p.Void, p.Stage, p.Replies = p.Attempt, idle(), nil
 	return p
 }

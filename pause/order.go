@@ -1,0 +1,83 @@
+package pause
+
+import "github.com/lampause/lampause/internal/podapi"
+
+// Phase is what the ranks of a pod do.
+type Phase string
+
+// The phases. In all but Running the ranks are frozen.
+const (
+	Running    Phase = "running"
+	FrozenAt   Phase = "frozen"      // a checkpoint has begun
+	Sent       Phase = "sent"        // send queues are captured
+	Captured   Phase = "captured"    // everything is captured
+	Torn       Phase = "torn"        // connections were left half-way (stream.ErrTorn): only a recovery follows
+	Stopped    Phase = "stopped"     // a recovery has begun
+	RolledBack Phase = "rolled-back" // whole again, waiting for the release
+	Suspended  Phase = "suspended"
+)
+
+// Stalled reports whether the ranks stand still for a checkpoint, and may go on when it
+// is given up.
+func (p Phase) Stalled() bool { return p == FrozenAt || p == Sent || p == Captured }
+
+// Progress is how far the image of the tentative epoch is.
+type Progress int
+
+// The stages of an image.
+const (
+	NoEpoch   Progress = iota // no epoch is tentative
+	Unwritten                 // it is in memory only
+	Durable                   // it is written, so the log may have committed it
+)
+
+// opAdopt is the event of a pod whose ranks migrate/ rebuilt.
+const opAdopt podapi.Op = "adopt"
+
+// Position is where a pod is in the order of steps.
+type Position struct {
+	Phase Phase
+	Image Progress
+}
+
+// After returns where a step leads, and whether it may be done here. It is the only place
+// that knows the order of steps: a Pod goes by it, and so does a supervisor, which has to
+// refuse a step before any of its parts does something for it.
+func (at Position) After(op podapi.Op) (next Position, ok bool) {
+	switch op {
+	case podapi.OpFreeze:
+		return Position{FrozenAt, Unwritten}, at.Phase == Running
+	case podapi.OpCaptureSend:
+		return Position{Sent, at.Image}, at.Phase == FrozenAt
+	case podapi.OpCaptureRecv:
+		return Position{Captured, at.Image}, at.Phase == Sent
+	case podapi.OpResume:
+		return Position{Running, at.Image}, at.Phase == Captured
+	case podapi.OpWrite:
+		captured := at.Phase != FrozenAt && at.Phase != Sent && at.Phase != Torn
+		return Position{at.Phase, Durable}, at.Image == Unwritten && captured
+	case podapi.OpCommit:
+		return Position{at.Phase, NoEpoch}, at.Image == Durable
+	case podapi.OpAbandon:
+		if at.Phase.Stalled() {
+			return Position{Running, NoEpoch}, true
+		}
+		return Position{at.Phase, NoEpoch}, true
+	case podapi.OpStop: // it interrupts a checkpoint, and the ranks stay frozen
+		if at.Phase.Stalled() || at.Phase == Torn {
+			return Position{Stopped, NoEpoch}, true
+		}
+		return Position{Stopped, at.Image}, true
+	case podapi.OpRollback:
+		return Position{RolledBack, NoEpoch}, at.Phase == Stopped
+	case podapi.OpRelease:
+		return Position{Running, at.Image}, at.Phase == RolledBack
+	case podapi.OpSuspend:
+		return Position{Suspended, at.Image}, at.Phase == Running
+	case podapi.OpContinue:
+		return Position{Running, at.Image}, at.Phase == Suspended
+	case opAdopt:
+		return at, at == Position{Running, NoEpoch}
+	}
+	return at, false
+}
