@@ -5,55 +5,14 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
-
-// checkEnded finds the ranks that cannot go back in place: a process of the epoch
-// has ended or lost its terminal since, or has reaped a zombie of the epoch that
-// cannot be made anew. Zombies that can be are made. When no rank can go back, all
-// of them are as they were, and the error says why.
-func (p *Pod) checkEnded(ctx context.Context, snap *snapshot, lost *losses) error {
-	for _, c := range snap.procs {
-		if q := p.group.procs[c.pid]; q == nil || q.frozen == nil {
-			lost.add(c.rank, fmt.Errorf("process %d has ended: %w", c.pid, kernel.ErrGone))
-		}
-	}
-	var undo []func(context.Context) error
-	for _, c := range snap.procs {
-		if lost.has(c.rank) {
-			continue
-		}
-		q := p.group.procs[c.pid]
-		forget, err := q.endAgain(ctx, c.image.Zombies)
-		undo = append(undo, forget)
-		if err != nil {
-			lost.add(c.rank, fmt.Errorf("process %d has waited for a child since: %w", c.pid, err))
-		} else if err := c.keepsTerminal(); err != nil {
-			lost.add(c.rank, fmt.Errorf("process %d: %w", c.pid, err))
-		}
-	}
-	whole := slices.ContainsFunc(snap.procs, func(c *captured) bool { return !lost.has(c.rank) })
-	if whole || len(lost.ranks) == 0 {
-		return nil
-	}
-	no := &Refusal{}
-	for _, err := range lost.errs {
-		no.Obstacles = append(no.Obstacles, err.Error())
-	}
-	err := errors.Join(lost.err(), no)
-	for _, fn := range undo {
-		err = errors.Join(err, fn(context.WithoutCancel(ctx)))
-	}
-	return err
-}
 
 // endAgain makes the zombies of the epoch anew that the process has reaped since.
 // forget reaps them, also after an error.

@@ -204,8 +204,9 @@ func (p *Pod) Stop(ctx context.Context) (*Report, error) {
 // numbers the recoveries of the job (its incarnation): every pod of the job
 // must be given the same, and never one twice.
 //
-// Expected errors: ErrOrder; ErrUnknownEpoch; ErrLost, with the ranks in
-// Report.LostRanks, the others being whole.
+// Expected errors: ErrOrder; ErrUnknownEpoch; *Refusal, when nothing was touched; ErrLost,
+// with the ranks in Report.LostRanks. It comes with a *Refusal when they were found before the
+// first change; otherwise the other ranks are whole.
 func (p *Pod) Rollback(ctx context.Context, epoch job.Epoch, generation uint64) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpRollback, epoch}, args{generation: generation})
 }

@@ -23,11 +23,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 		return err
 	}
 	lost := &losses{}
-	err := errors.Join(p.checkLocks(snap), p.checkFiles(snap))
-	if err == nil {
-		err = p.checkEnded(ctx, snap, lost)
-	}
-	if err != nil {
+	if err := p.checkBack(ctx, snap, lost); err != nil {
 		r.LostRanks = lost.ranks
 		return err
 	}
@@ -174,12 +170,8 @@ func (l *losses) err() error {
 func (p *Pod) rollbackJobs(snap *snapshot) []*undo {
 	var jobs []*undo
 	for _, c := range snap.procs {
-		q := p.group.procs[c.pid]
-		if q == nil || q.frozen == nil {
-			continue // lost: see checkEnded
-		}
 		jobs = append(jobs, &undo{
-			p: q, c: c, snap: snap, live: p.inventory.files, workers: p.workers(len(snap.procs)), times: map[string]float64{},
+			p: p.group.procs[c.pid], c: c, snap: snap, live: p.inventory.files, workers: p.workers(len(snap.procs)), times: map[string]float64{},
 		})
 	}
 	return jobs

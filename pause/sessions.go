@@ -57,8 +57,7 @@ func checkSessions(procs []*tracee, obs *obstacles) error {
 	return nil
 }
 
-// groups puts the processes back into their process groups. A session that
-// began since the epoch cannot be left again: that rank is lost.
+// groups puts the processes back into their process groups, those that lead one first.
 func (p *Pod) groups(ctx context.Context, jobs []*undo, lost *losses) {
 	pass := func(fn func(j *undo, st *proc.Status) error) {
 		for _, j := range jobs {
@@ -76,9 +75,6 @@ func (p *Pod) groups(ctx context.Context, jobs []*undo, lost *losses) {
 	}
 	pass(func(j *undo, st *proc.Status) error {
 		im := &j.c.image
-		if st.InnerSession() != im.SID {
-			return fmt.Errorf("process %d began a session since the epoch, and cannot leave it", im.PID)
-		}
 		if im.PGID == im.PID && st.InnerGroup() != im.PGID {
 			return setGroup(ctx, j, 0)
 		}

@@ -37,9 +37,6 @@ func (u *undo) layout(ctx context.Context) error {
 	f := u.p.frozen
 	begin := time.Now()
 	err := f.Tracer().Do(func() error {
-		if err := process.CheckFree(ctx, f); err != nil {
-			return err
-		}
 		if err := process.EndThreads(ctx, f, &u.c.image); err != nil {
 			return fmt.Errorf("end threads: %w", err)
 		}

@@ -178,6 +178,30 @@ func setRights(b *Batch, have, want *image.Rights) {
 	}
 }
 
+// RightsReach reports whether SetRights can give the rights want to a thread that has
+// those of have. Source: capabilities(7), setresuid(2), setgroups(2).
+func RightsReach(have, want *image.Rights) bool {
+	may := func(capability int) bool { return have.Permitted&(1<<capability) != 0 }
+	among := func(ids, of [4]uint32) bool { // the id of the file system is set last
+		has := func(id uint32) bool { return slices.Contains(of[:3], id) }
+		return ids == of || has(ids[0]) && has(ids[1]) && has(ids[2]) && slices.Contains(ids[:3], ids[3])
+	}
+	const lockBits, privileged = 0xaaaaaaaa, 0xef // each bit is followed by its lock; all but SECBIT_KEEP_CAPS
+	locks, secure := have.Secure&lockBits, have.Secure^want.Secure
+	inherited := want.Inheritable &^ have.Inheritable
+	switch {
+	case have.NoNewPrivs && !want.NoNewPrivs, secure&(locks|locks>>1) != 0:
+		return false
+	case want.Permitted&^have.Permitted != 0, (want.Bounding|inherited)&^have.Bounding != 0:
+		return false
+	case !may(unix.CAP_SETUID) && !among(want.UID, have.UID):
+		return false
+	case !may(unix.CAP_SETGID) && (!among(want.GID, have.GID) || !slices.Equal(have.Groups, want.Groups)):
+		return false
+	}
+	return may(unix.CAP_SETPCAP) || secure&privileged == 0 && inherited&^have.Permitted == 0 && have.Bounding == want.Bounding
+}
+
 // RightsDiffer names what a thread has and what it should have, "" when that
 // is the same.
 func RightsDiffer(have, want *image.Rights) string {

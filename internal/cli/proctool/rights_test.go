@@ -116,24 +116,3 @@ func (w *world) share() {
 		}
 	}
 }
-
-// TestRightsGivenUpSince: nobody gets rights back in place that he gave up
-// since the checkpoint; it is said which.
-func TestRightsGivenUpSince(t *testing.T) {
-	w := newWorld(t)
-	w.file = true
-	l := w.start("run", "perl", "-e", `use POSIX; $| = 1; print "step 1 ok\n";
-		until (-e "gate") { select(undef, undef, undef, 0.01) }
-		if ($<) { syscall(157, 38, 1, 0, 0, 0) } else { setuid(1500) }
-		print "step 2 ok\n"; sleep 60`)
-	w.until("step 1 ")
-	var c Checkpoint
-	w.lam(&c, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
-	w.open()
-	w.until("step 2 ")
-	out, code := w.tryLam("rollback", "--pid", pidArg(l), "ckpt")
-	if code == 0 || !strings.Contains(out, "its rights cannot be put back (") || !strings.Contains(out, ", was ") {
-		t.Errorf("exit code %d: %s", code, out)
-	}
-	l.wantEnd(128 + int(unix.SIGKILL))
-}

@@ -1,0 +1,101 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/limits"
+	"github.com/lampause/lampause/internal/proc"
+)
+
+// CheckBack refuses a frozen process that has done something for good since it was as
+// want: it has executed a program, begun a session, given up rights, lowered a hard limit
+// or confined itself. The process is as before afterwards, so call it before the first change.
+//
+// Expected errors: one that names what it has done; as of CheckFree.
+func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+	return f.Tracer().Do(func() error {
+		have := &image.Process{}
+		if err := readProcess(f, have); err != nil {
+			return err
+		}
+		if err := sameBirth(have, want); err != nil {
+			return err
+		}
+		if err := checkRights(ctx, f, want); err != nil {
+			return err
+		}
+		if err := checkLimits(ctx, f, have.Rlimits, want.Rlimits); err != nil {
+			return err
+		}
+		return CheckFree(ctx, f)
+	})
+}
+
+// sameBirth compares what only execve(2) and setsid(2) change. Names of programs do not
+// count, as an upgrade changes them; and the kernel places the same program elsewhere
+// when it is executed again.
+func sameBirth(have, want *image.Process) error {
+	places := func(m *image.MM) [4]uint64 { return [4]uint64{m.StartCode, m.EndCode, m.StartBrk, m.StartStack} }
+	if places(&have.MM) != places(&want.MM) {
+		return fmt.Errorf("it has executed %s since the checkpoint, and that cannot be taken back", have.Exe.Path)
+	}
+	if have.SID != want.SID {
+		return errors.New("it has begun a session since the checkpoint, and cannot leave it")
+	}
+	return nil
+}
+
+// checkRights refuses threads that cannot get the rights of want. One that has ended
+// begins with those of the first thread.
+func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+	live, err := byInnerID(f)
+	if err != nil {
+		return err
+	}
+	for i := range want.Threads {
+		t := &want.Threads[i]
+		if t.Rights == nil {
+			continue
+		}
+		th := live[t.TID]
+		if th == nil {
+			th = f.Leader()
+		}
+		have, err := f.Rights(ctx, th)
+		if err != nil {
+			return err
+		}
+		if !proc.RightsReach(have, t.Rights) {
+			return fmt.Errorf("thread %d has given up rights since the checkpoint, and cannot get them back (%s)", t.TID, proc.RightsDiffer(have, t.Rights))
+		}
+	}
+	return nil
+}
+
+// checkLimits refuses hard limits that were lowered and may not be raised. That takes
+// CAP_SYS_RESOURCE of the machine's first user namespace, which no process can see that
+// it has: so it is tried, and taken back.
+func checkLimits(ctx context.Context, f *proc.Frozen, have, want []image.Rlimit) error {
+	for _, now := range have {
+		k := slices.IndexFunc(want, func(l image.Rlimit) bool { return l.Resource == now.Resource })
+		if k < 0 || want[k].Max <= now.Max {
+			continue
+		}
+		name, raised := limits.Name(now.Resource), now
+		raised.Max = want[k].Max
+		err := setLimit(ctx, f, f.Leader(), raised)
+		if errors.Is(err, unix.EPERM) {
+			return fmt.Errorf("its hard limit %s is %d, lower than at the checkpoint, and may not be raised", name, now.Max)
+		}
+		if err = errors.Join(err, setLimit(ctx, f, f.Leader(), now)); err != nil {
+			return fmt.Errorf("limit %s: %w", name, err)
+		}
+	}
+	return nil
+}
