@@ -74,6 +74,7 @@ func TestExitCodes(t *testing.T) {
 		}
 		t.Run("Open MPI", func(t *testing.T) { refuseOpenMPI(t, c) })
 		t.Run("outside", func(t *testing.T) { reachMachine(t, c) })
+		t.Run("daemons", func(t *testing.T) { reachNoDaemon(t, c) })
 	})
 }
 

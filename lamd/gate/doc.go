@@ -19,6 +19,7 @@
 //
 // The nodes of a local cluster have a network of their own. They reach that of the machine
 // through one gate that they share, and their pods have gates on the nodes, as on hosts.
+// These do not reach the network of the nodes, where daemons ask for no identity.
 //
 // # TCP
 //

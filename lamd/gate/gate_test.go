@@ -109,7 +109,7 @@ func opened(t *testing.T) pod {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	go func() { done <- serve(ctx, files, zerolog.New(zerolog.NewTestWriter(t))) }()
+	go func() { done <- serve(ctx, files, nil, zerolog.New(zerolog.NewTestWriter(t))) }()
 	t.Cleanup(func() {
 		cancel()
 		<-done

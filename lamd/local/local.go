@@ -53,8 +53,8 @@ const (
 	nodeLinkName = "eth0"
 )
 
-// DefaultSubnet is where nodes (10.77.0.11 and up) live; the pods of jobs take
-// higher addresses of the same network.
+// DefaultSubnet is where nodes (10.77.0.11 and up) live. The pods of each job have
+// a network of their own, from 10.128.0.0 on.
 func DefaultSubnet() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, 0, 0}), prefixBits)
 }

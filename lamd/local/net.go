@@ -174,6 +174,15 @@ func configureNodeNet(addr netip.Prefix, known []netip.Addr) error {
 	return nil
 }
 
+// shutOutPods has a node take packets only from addresses that it reaches over its link.
+// The links of pods hang on the same switch, and a rank that binds a socket to its link
+// would reach the daemon, which believes whoever is on that network.
+// Source: rp_filter in the kernel's ip-sysctl.rst; the larger of the two values counts.
+func shutOutPods() error {
+	const conf = "/proc/sys/net/ipv4/conf/"
+	return errors.Join(os.WriteFile(conf+"all/rp_filter", []byte("0"), 0), os.WriteFile(conf+nodeLinkName+"/rp_filter", []byte("1"), 0))
+}
+
 // openGate lets a node reach what its machine does. Its pods do so through the node, as on
 // a real host.
 func openGate(self netip.Addr) error {

@@ -70,6 +70,9 @@ func (n *nodeInit) setUp() error {
 	if err := configureNodeNet(n.cfg.Addr, n.cfg.Known); err != nil {
 		return err
 	}
+	if err := shutOutPods(); err != nil {
+		warn("a filter against packets of ranks", err)
+	}
 	if err := openGate(n.cfg.Addr.Addr()); err != nil {
 		warn("a way to the outside", err)
 	}
