@@ -16,7 +16,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/batch"
-	"github.com/lampause/lampause/internal/cli/proctool"
+	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 )
 
@@ -128,7 +128,7 @@ func (o *batchOptions) batchSystem(getenv func(string) string) (batch.System, er
 // batch runs the program of one call in a batch script.
 func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 	script := os.Getppid()
-	signals := proctool.TakeSignals()
+	signals := solo.TakeSignals()
 	defer signal.Stop(signals)
 	// The reader of our output may end before us, which must not end us. SIGPIPE is
 	// caught, not ignored: the program would inherit that.
@@ -170,7 +170,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	if err != nil {
 		return batch.Result{Code: apierror.ExitCode(err)}, err
 	}
-	engine := batch.Engine(proctool.Engine{})
+	engine := batch.Engine(solo.Engine{})
 	if o.cluster != nil {
 		o.cluster.hear(signals, link.Stdio)
 		engine = o.cluster

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/batch"
-	"github.com/lampause/lampause/internal/cli/proctool"
+	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 )
 
@@ -99,7 +99,7 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error 
 // it finds our standard streams.
 func (a *App) throughStep(ctx context.Context, o *batchOptions, line func(offer string) []string) error {
 	script := os.Getppid()
-	signals := proctool.TakeSignals()
+	signals := solo.TakeSignals()
 	defer signal.Stop(signals)
 	offer, err := batch.NewOffer(ctx, batch.Stdio{os.Stdin, os.Stdout, os.Stderr}, batch.ScriptOutputs(a.Env.Get))
 	if err != nil {

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"path"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -59,6 +60,10 @@ func layers() []struct {
 		{"internal/mpilib", nil, "a leaf"},
 		{"internal/config", []string{"internal/nearest"}, "a leaf"},
 		{"internal/batch", []string{"job", "image", "journal", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/solo", []string{
+			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
+			"internal/nsinit", "internal/pid1", "internal/proc", "internal/readers", "internal/stream",
+		}, "one program without a cluster; knows no command line and no daemon"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
 		{"mpirun", []string{"job", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib"}, "a client"},
 	}
@@ -153,12 +158,29 @@ func TestForbidden(t *testing.T) {
 		{"lamd", "cmd/lamd", true},
 		{"cmd/lamd", "internal/cli", true},
 		{"cmd/lam", "internal/cli", false},
+		{"internal/solo", "internal/cli/proctool", true},
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
 	} {
 		if got := forbidden(c.from, c.to) != ""; got != c.bad {
 			t.Errorf("%s imports %s: forbidden %v, want %v", c.from, c.to, got, c.bad)
+		}
+	}
+}
+
+// TestPartsAreTestedAlone: every part of the daemon and of a supervisor has tests of its own.
+// They build it alone, as they may import neither its owner nor another part.
+func TestPartsAreTestedAlone(t *testing.T) {
+	tested := map[string]bool{}
+	for _, f := range source(t) {
+		if slices.Contains(parts(), f.pkg) || path.Dir(f.pkg) == "lamd/pod" {
+			tested[f.pkg] = tested[f.pkg] || f.test
+		}
+	}
+	for part, has := range tested {
+		if !has {
+			t.Errorf("%s has no test", part)
 		}
 	}
 }

@@ -2,19 +2,14 @@ package proctool
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 )
 
@@ -38,6 +33,14 @@ A program that shall be restarted with its pids is started by "lam proc run".`,
 	cmd.AddCommand(newRun(), newCheckpoint(), newRollback(), newRestart(), newInspect(), newCheck(), newInit())
 	return cmd
 }
+
+// What the commands print with -o json.
+type (
+	Checkpoint = solo.Checkpoint
+	Rollback   = solo.Rollback
+	Restart    = solo.Restart
+	Obstacles  = solo.Obstacles
+)
 
 // newInit is pid 1 of the namespaces of run and restart.
 func newInit() *cobra.Command {
@@ -98,85 +101,3 @@ func printJSON(w io.Writer, v any) error {
 	}
 	return nil
 }
-
-// theJob is the job number in images of `lam proc`: there is but one.
-const theJob job.ID = 1
-
-// openDir opens a directory of images; with create it is made if needed.
-func openDir(path string, create bool) (*image.JobDir, error) {
-	abs, err := filepath.Abs(path)
-	if err != nil {
-		return nil, err
-	}
-	if create {
-		if err := os.Mkdir(abs, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
-			return nil, err
-		}
-	}
-	d, err := image.OpenJob(abs, theJob)
-	if err != nil || !create {
-		return d, err
-	}
-	// Better now than when the program is gone: a restart refuses others' images.
-	if err := d.BelongsTo(os.Geteuid()); err != nil {
-		return nil, errors.Join(err, d.Close())
-	}
-	return d, nil
-}
-
-// openImage opens the image that "DIR" (the newest) or "DIR@EPOCH" names.
-//
-// Expected errors: those of image.JobDir.Open; one that says that DIR is empty.
-func openImage(arg string) (*image.Reader, error) {
-	path, number, given := arg, "", false
-	if i := strings.LastIndexByte(arg, '@'); i > 0 {
-		if _, err := os.Stat(arg); err != nil {
-			path, number, given = arg[:i], arg[i+1:], true
-		}
-	}
-	d, err := openDir(path, false)
-	if err != nil {
-		return nil, err
-	}
-	defer d.Close() //nolint:errcheck // readers have files of their own
-	var epoch job.Epoch
-	if given {
-		n, err := strconv.ParseUint(number, 10, 64)
-		if err != nil || n == 0 {
-			return nil, usage("epoch %q: not a positive number", number)
-		}
-		epoch = job.Epoch(n)
-	} else {
-		all, err := d.Epochs()
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range all {
-			if len(e.Pods) > 0 {
-				epoch = e.Epoch
-			}
-		}
-		if epoch == 0 {
-			return nil, fmt.Errorf("%s: no image in it: %w", path, image.ErrIncomplete)
-		}
-	}
-	return d.Open(epoch, 0)
-}
-
-// ownImage is openImage for an image that is going to run: one of somebody else
-// is refused.
-//
-// Expected errors: those of openImage and of image.Reader.BelongsTo.
-func ownImage(arg string) (*image.Reader, error) {
-	r, err := openImage(arg)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.BelongsTo(os.Geteuid()); err != nil {
-		return nil, errors.Join(err, r.Close())
-	}
-	return r, nil
-}
-
-// rounded is for reports: milliseconds with microseconds.
-func rounded(ms float64) float64 { return float64(int64(ms*1000+0.5)) / 1000 }

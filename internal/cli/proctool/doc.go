@@ -1,6 +1,6 @@
 // Package proctool is `lam proc`: checkpoint, roll back and restart the
-// processes of any Linux program, one tree at a time, without a cluster. It
-// wires pause, migrate, image and nsinit together.
+// processes of any Linux program, one tree at a time, without a cluster. It reads
+// the command line and prints; package solo does the work.
 //
 //	lam proc run CMD...                      in private pid namespaces
 //	lam proc checkpoint --pid P --out DIR    while it runs; --stop, --kill
@@ -11,7 +11,4 @@
 //
 // DIR holds images as a job's directory does (package image), numbered from 1.
 // Process ids on the command line are those that the caller sees.
-//
-// Every command is one goroutine that calls the packages named above, plus one
-// that forwards signals.
 package proctool

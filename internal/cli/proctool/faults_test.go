@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
@@ -37,7 +38,7 @@ func faulty(t *testing.T, w *world, x fixture, argv []string, sites *progtest.Si
 	l := w.start(append([]string{"run"}, argv...)...)
 	w.until("step 0 ")
 	f := &progtest.Fault{Sites: sites}
-	pod, err := newPod(kernel.New(f.Hook), l.pid, cmp.Or(x.files, "truncate"), outsiders{})
+	pod, err := solo.NewPod(kernel.New(f.Hook), l.pid, cmp.Or(x.files, "truncate"), solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func TestCheckpointFaults(t *testing.T) {
 		l, pod, f := faulty(t, w, x, argv, sites)
 		for epoch, hit := job.Epoch(1), "none"; hit != ""; epoch++ {
 			f.Arm(int(epoch)) //nolint:gosec // small
-			err := capture(t.Context(), pod, &Checkpoint{PID: l.pid, Epoch: epoch}, outsiders{})
+			err := solo.Capture(t.Context(), pod, &Checkpoint{PID: l.pid, Epoch: epoch}, solo.Outsiders{})
 			hit = f.Arm(0)
 			t.Logf("%s: %v", hit, err)
 			if aerr := pod.Abandon(t.Context(), epoch); aerr != nil {
@@ -63,7 +64,7 @@ func TestCheckpointFaults(t *testing.T) {
 			if st, serr := proc.ReadStatus(l.pid); serr != nil || st.TracerPid != 0 {
 				t.Fatalf("%s: %+v %v", hit, st, serr)
 			}
-			if passing(err) {
+			if solo.Passing(err) {
 				hit = "refused for the moment"
 			} else if hit == "" && err != nil {
 				t.Fatalf("undisturbed checkpoint: %v", err)
@@ -84,13 +85,13 @@ func TestRollbackFaults(t *testing.T) {
 	eachFixture(t, func(t *testing.T, w *world, x fixture, argv []string, want string) {
 		l, pod, f := faulty(t, w, x, argv, sites)
 		w.until("step 2 ")
-		d, err := openDir(filepath.Join(w.dir, "ckpt"), true)
+		d, err := solo.OpenDir(filepath.Join(w.dir, "ckpt"), true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = d.Close() }()
-		c := &Checkpoint{PID: l.pid, Epoch: 1, patience: wishes.Patience}
-		if err := c.take(t.Context(), pod, d, outsiders{}, image.Options{}); err != nil {
+		c := &Checkpoint{PID: l.pid, Epoch: 1, Patience: wishes.Patience}
+		if err := c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		img, err := d.Open(c.Epoch, 0)
@@ -149,26 +150,26 @@ func TestRestartFaults(t *testing.T) {
 
 func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progtest.Sites) {
 	ctx := t.Context()
-	n, err := startNamespace(ctx)
+	n, err := solo.StartNamespace(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = n.Close() }()
 	f := &progtest.Fault{Sites: sites}
 	for k := 1; ; k++ {
-		img, err := openImage(filepath.Join(w.dir, "ckpt"))
+		img, err := solo.OpenImage(filepath.Join(w.dir, "ckpt"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		f.Arm(k)
-		built, err := rebuild(ctx, kernel.New(f.Hook), n, img, migrate.Config{Files: job.FilePolicy(x.files)}, &extras{})
+		built, err := solo.Rebuild(ctx, kernel.New(f.Hook), n, img, migrate.Config{Files: job.FilePolicy(x.files)}, &solo.Extras{})
 		hit := f.Arm(0)
 		t.Logf("%s: %v", hit, err)
 		if cerr := img.Close(); cerr != nil {
 			t.Fatal(cerr)
 		}
 		if err == nil && hit != "" && x.name == "tcp" { // its end would hold the addresses for a minute
-			if err := errors.Join(built.Kill(), built.close()); err != nil {
+			if err := errors.Join(built.Kill(), built.Close()); err != nil {
 				t.Fatal(err)
 			}
 			continue
@@ -191,8 +192,8 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 
 // runOn lets a program that was restarted run to its end, which has to be that of
 // an undisturbed run.
-func runOn(t *testing.T, w *world, n *nsinit.Namespace, built *rebuilt, root int, x fixture, want, hit string) {
-	if _, err := built.release(t.Context()); err != nil {
+func runOn(t *testing.T, w *world, n *nsinit.Namespace, built *solo.Rebuilt, root int, x fixture, want, hit string) {
+	if _, err := built.Release(t.Context()); err != nil {
 		t.Fatalf("after %q: %v", hit, err)
 	}
 	ws, err := n.Wait(t.Context(), root)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/solo"
 )
 
 // firstDocument reads until one JSON document is whole. Without one it returns
@@ -49,12 +50,12 @@ func newInspect() *cobra.Command {
 		Short: "Verify an image and show what is in it",
 		Args:  oneArg("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			img, err := openImage(args[0])
+			img, err := solo.OpenImage(args[0])
 			if err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, img.Close()) }()
-			if err := errors.Join(img.Verify(cmd.Context(), workers), img.VerifyDigests(cmd.Context())); err != nil {
+			if err := errors.Join(img.Verify(cmd.Context(), solo.Workers), img.VerifyDigests(cmd.Context())); err != nil {
 				return err
 			}
 			v := &Inspection{Dir: img.Dir(), Verified: true, Pages: map[int]PageCount{}, Manifest: img.Manifest()}

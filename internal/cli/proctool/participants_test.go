@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/process/wishes"
@@ -212,16 +213,16 @@ func TestAskedAgain(t *testing.T) {
 	}
 	l := w.start("run", build(t, "asked"))
 	w.until("step 1 ")
-	pod, err := newPod(kernel.New(nil), l.pid, "truncate", outsiders{})
+	pod, err := solo.NewPod(kernel.New(nil), l.pid, "truncate", solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	images, err := openDir(file("ckpt"), true)
+	images, err := solo.OpenDir(file("ckpt"), true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	tries := 0
-	c := &Checkpoint{PID: l.pid, Epoch: 1, patience: wishes.Patience, standing: func() error {
+	c := &Checkpoint{PID: l.pid, Epoch: 1, Patience: wishes.Patience, Standing: func() error {
 		if tries++; tries == 1 {
 			if err := os.Rename(file("new"), file("mapped")); err != nil {
 				return err
@@ -230,7 +231,7 @@ func TestAskedAgain(t *testing.T) {
 		_, err := os.Stat(file("asked"))
 		return err
 	}}
-	err = c.take(t.Context(), pod, images, outsiders{}, image.Options{})
+	err = c.Take(t.Context(), pod, images, solo.Outsiders{}, image.Options{})
 	if err = errors.Join(err, pod.Close(), images.Close()); err != nil || tries != 2 {
 		t.Errorf("%d attempts: %v", tries, err)
 	}
@@ -246,19 +247,19 @@ func TestNotReleased(t *testing.T) {
 	var c Checkpoint
 	w.lam(&c, "checkpoint", "--pid", pidArg(l), "--out", "ckpt", "--patience", "0", "--kill")
 	l.wantEnd(128 + int(unix.SIGKILL))
-	n, err := startNamespace(t.Context())
+	n, err := solo.StartNamespace(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	img, err := openImage(filepath.Join(w.dir, "ckpt"))
+	img, err := solo.OpenImage(filepath.Join(w.dir, "ckpt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	built, err := rebuild(t.Context(), kernel.New(nil), n, img, migrate.Config{}, &extras{})
+	built, err := solo.Rebuild(t.Context(), kernel.New(nil), n, img, migrate.Config{}, &solo.Extras{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(built.close(), img.Close()); err != nil {
+	if err := errors.Join(built.Close(), img.Close()); err != nil {
 		t.Error(err)
 	}
 	ended := make(chan error, 1)
@@ -277,7 +278,7 @@ func TestNotReleased(t *testing.T) {
 // TestAsks: a batch job hears its program ask for checkpoints, also after a restart.
 func TestAsks(t *testing.T) {
 	dir := t.TempDir()
-	images, err := openDir(filepath.Join(dir, "ckpt"), true)
+	images, err := solo.OpenDir(filepath.Join(dir, "ckpt"), true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +289,7 @@ func TestAsks(t *testing.T) {
 	}
 	defer func() { _ = null.Close() }()
 	around := batch.Around{Stdio: batch.Stdio{null, null, null}, Temp: t.TempDir(), Step: dir}
-	p, err := Engine{}.Start(t.Context(), job.Program{Argv: []string{build(t, "asks")}, Env: os.Environ(), Dir: dir}, around)
+	p, err := solo.Engine{}.Start(t.Context(), job.Program{Argv: []string{build(t, "asks")}, Env: os.Environ(), Dir: dir}, around)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -300,7 +301,7 @@ func TestAsks(t *testing.T) {
 			t.Fatal(err)
 		}
 		var notes []string
-		if p, notes, err = (Engine{}).Restart(t.Context(), images, s.Epoch, around); err != nil || len(notes) > 0 {
+		if p, notes, err = (solo.Engine{}).Restart(t.Context(), images, s.Epoch, around); err != nil || len(notes) > 0 {
 			t.Fatal(err, notes)
 		}
 	}
@@ -317,21 +318,21 @@ func TestForksAsBefore(t *testing.T) {
 	l := w.start("run", build(t, "takespart"))
 	w.until("step 0 ")
 	calls, fails := 0, 0
-	pod, err := newPod(kernel.New(func(op string, _ int) unix.Errno {
+	pod, err := solo.NewPod(kernel.New(func(op string, _ int) unix.Errno {
 		if op == "inject madvise" {
 			if calls++; calls == fails {
 				return unix.EIO
 			}
 		}
 		return 0
-	}), l.pid, "truncate", outsiders{})
+	}), l.pid, "truncate", solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = pod.Close() }()
 	for epoch := job.Epoch(1); fails == 0 || calls >= fails; epoch++ {
 		calls, fails = 0, fails+1
-		err := capture(t.Context(), pod, &Checkpoint{PID: l.pid, Epoch: epoch}, outsiders{})
+		err := solo.Capture(t.Context(), pod, &Checkpoint{PID: l.pid, Epoch: epoch}, solo.Outsiders{})
 		t.Logf("call %d failed: %v", fails, err) // some are done without
 		if err := pod.Abandon(t.Context(), epoch); err != nil {
 			t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/solo"
 )
 
 // build compiles testdata/NAME.c.
@@ -292,7 +293,7 @@ func TestCheckpointAndContinue(t *testing.T) {
 // images lists what is in ckpt, the oldest first.
 func (w *world) images() []image.EpochInfo {
 	w.t.Helper()
-	d, err := openDir(filepath.Join(w.dir, "ckpt"), false)
+	d, err := solo.OpenDir(filepath.Join(w.dir, "ckpt"), false)
 	if err != nil {
 		w.t.Fatal(err)
 	}

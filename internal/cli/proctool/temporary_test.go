@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/solo"
 )
 
 const scriptText = `
@@ -98,7 +100,7 @@ func TestTemporaryFilesAreGone(t *testing.T) {
 				}
 				l.wantEnd(128 + int(unix.SIGKILL))
 				w.clear("tmp")
-				jvm, _ := filepath.Glob("/tmp/hsperfdata_*/" + strconv.Itoa(firstPID)) // of a JVM's own
+				jvm, _ := filepath.Glob("/tmp/hsperfdata_*/" + strconv.Itoa(solo.FirstPID)) // of a JVM's own
 				for _, path := range jvm {
 					if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrPermission) {
 						t.Fatal(err)

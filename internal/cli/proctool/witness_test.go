@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
 )
@@ -31,7 +32,7 @@ func TestFilesGoBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = null.Close() }()
-		p, err := n.Spawn(t.Context(), nsinit.Spec{PID: programPID(), Path: argv[0], Argv: argv, Env: os.Environ(), Dir: w.dir}, null, out, out)
+		p, err := n.Spawn(t.Context(), nsinit.Spec{PID: solo.ProgramPID(), Path: argv[0], Argv: argv, Env: os.Environ(), Dir: w.dir}, null, out, out)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +44,7 @@ func TestFilesGoBack(t *testing.T) {
 		}
 		n = w.witnessed()
 		w.files(n, witness.Order{Op: witness.Back, Epoch: img.Manifest().Epoch, Claim: "restart"})
-		built, err := rebuild(t.Context(), kernel.New(nil), n, img, migrate.Config{}, &extras{})
+		built, err := solo.Rebuild(t.Context(), kernel.New(nil), n, img, migrate.Config{}, &solo.Extras{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +57,7 @@ func TestFilesGoBack(t *testing.T) {
 // witnessed starts private namespaces with a witness of the world's directory.
 func (w *world) witnessed() *nsinit.Namespace {
 	w.t.Helper()
-	n, err := startNamespace(w.t.Context())
+	n, err := solo.StartNamespace(w.t.Context())
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -76,23 +77,23 @@ func (w *world) files(n *nsinit.Namespace, o witness.Order) {
 func (w *world) backAndForth(n *nsinit.Namespace, p *nsinit.Program) *image.Reader {
 	t := w.t
 	t.Helper()
-	pod, err := newPod(kernel.New(nil), p.PID, "truncate", outsiders{})
+	pod, err := solo.NewPod(kernel.New(nil), p.PID, "truncate", solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = pod.Close() }()
-	d, err := openDir(filepath.Join(w.dir, "ckpt"), true)
+	d, err := solo.OpenDir(filepath.Join(w.dir, "ckpt"), true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = d.Close() }()
 	c := &Checkpoint{PID: p.PID, Epoch: 1} // a later one where it was given up and taken again
-	c.standing = func() error {
+	c.Standing = func() error {
 		_, err := n.Files(t.Context(), witness.Order{Op: witness.Begin, Epoch: c.Epoch, Writers: writersOf(t, p.PID)})
 		return err
 	}
-	for err = c.take(t.Context(), pod, d, outsiders{}, image.Options{}); passing(err); {
-		err = c.take(t.Context(), pod, d, outsiders{}, image.Options{})
+	for err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); solo.Passing(err); {
+		err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"fmt"
@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// outsiders are what of a program's files comes from outside, beside pipes and
+// Outsiders are what of a program's files comes from outside, beside pipes and
 // terminals at its standard streams.
-type outsiders struct {
+type Outsiders struct {
 	nums  []int            // descriptors of its first process
 	given []pause.External // files, whoever has them open
 }
@@ -24,9 +24,9 @@ type outsiders struct {
 // extraName is what an image calls descriptor num that comes from outside.
 func extraName(num int) string { return "fd:" + strconv.Itoa(num) }
 
-// extraNumbers parses the values of --extra-file of checkpoint, check and
+// ParseOutsiders parses the values of --extra-file of checkpoint, check and
 // rollback: numbers of descriptors.
-func extraNumbers(words []string) (out outsiders, err error) {
+func ParseOutsiders(words []string) (out Outsiders, err error) {
 	for _, w := range words {
 		n, err := strconv.Atoi(w)
 		if err != nil || n < 0 {
@@ -38,7 +38,7 @@ func extraNumbers(words []string) (out outsiders, err error) {
 }
 
 // of finds the files of pid that are declared to come from outside.
-func (o outsiders) of(pid int) ([]pause.External, error) {
+func (o Outsiders) of(pid int) ([]pause.External, error) {
 	out := slices.Clone(o.given)
 	for _, num := range o.nums {
 		path := "/proc/" + strconv.Itoa(pid) + "/fd/" + strconv.Itoa(num)
@@ -58,17 +58,17 @@ func (o outsiders) of(pid int) ([]pause.External, error) {
 	return out, nil
 }
 
-// extras are the values of --extra-file of restart: what a descriptor that
+// Extras are the values of --extra-file of restart: what a descriptor that
 // came from outside is replaced by, a path or "&N" for lam's own descriptor N.
-type extras struct {
+type Extras struct {
 	words  map[string]string // by name in the image
 	stdio  [3]*os.File       // our own where nil
 	opened []*os.File
 }
 
 // parseExtras reads FD=PATH and FD=&N.
-func parseExtras(words []string) (*extras, error) {
-	e := &extras{words: map[string]string{}}
+func parseExtras(words []string) (*Extras, error) {
+	e := &Extras{words: map[string]string{}}
 	for _, w := range words {
 		num, what, ok := strings.Cut(w, "=")
 		n, err := strconv.Atoi(num)
@@ -91,7 +91,7 @@ func parseExtras(words []string) (*extras, error) {
 
 // get returns the replacement for a descriptor that the image names, which was
 // open with flags. ok is false when the name is not one of ours.
-func (e *extras) get(name string, flags int) (fd int, ok bool, err error) {
+func (e *Extras) get(name string, flags int) (fd int, ok bool, err error) {
 	num, ours := strings.CutPrefix(name, "fd:")
 	if !ours {
 		return -1, false, nil
@@ -118,7 +118,7 @@ func (e *extras) get(name string, flags int) (fd int, ok bool, err error) {
 }
 
 // standard returns the descriptor that the processes get for standard stream i.
-func (e *extras) standard(i int) int {
+func (e *Extras) standard(i int) int {
 	if e.stdio[i] != nil {
 		return int(e.stdio[i].Fd())
 	}
@@ -126,7 +126,7 @@ func (e *extras) standard(i int) int {
 }
 
 // open opens the terminal of our session, whatever it is.
-func (e *extras) open(path string, flags int) (int, error) {
+func (e *Extras) open(path string, flags int) (int, error) {
 	f, err := os.OpenFile(path, flags&(unix.O_ACCMODE|unix.O_NONBLOCK), 0)
 	if err != nil {
 		return -1, fmt.Errorf("the program had a terminal, and lam has none: %w", err)
@@ -136,9 +136,13 @@ func (e *extras) open(path string, flags int) (int, error) {
 }
 
 // close closes what was opened; the processes have their own by then.
-func (e *extras) close() {
+func (e *Extras) close() {
 	for _, f := range e.opened {
 		_ = f.Close() //nolint:errcheck // nothing was written through it
 	}
 	e.opened = nil
+}
+
+func usage(format string, args ...any) error {
+	return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf(format, args...)}
 }

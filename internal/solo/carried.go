@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"context"
@@ -47,18 +47,18 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	n, err := startNamespace(ctx)
+	n, err := StartNamespace(ctx)
 	if err != nil {
 		return nil, err
 	}
-	files := watch(ctx, n, a)
+	files := watch(ctx, n, a.Files, a.Temp)
 	requests, heard, _ := hear(a) // without, the program is told when it asks
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, requests.Close())
 		}
 	}()
-	spec := nsinit.Spec{PID: programPID(), Path: path, Argv: p.Argv, Env: wishes.Environ(p.Env, heard), Dir: p.Dir, Stopped: true}
+	spec := nsinit.Spec{PID: ProgramPID(), Path: path, Argv: p.Argv, Env: wishes.Environ(p.Env, heard), Dir: p.Dir, Stopped: true}
 	started, err := n.Spawn(ctx, spec, a.Stdio[:]...)
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
@@ -90,7 +90,7 @@ func (Engine) Check(ctx context.Context, images *image.JobDir, e job.Epoch) erro
 	if err != nil {
 		return err
 	}
-	return errors.Join(img.BelongsTo(os.Geteuid()), img.Verify(ctx, workers), img.Close())
+	return errors.Join(img.BelongsTo(os.Geteuid()), img.Verify(ctx, Workers), img.Close())
 }
 
 // Restart implements batch.Engine.
@@ -100,17 +100,17 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, img.Close()) }()
-	n, err := startNamespace(ctx)
+	n, err := StartNamespace(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	files := watch(ctx, n, a)
+	files := watch(ctx, n, a.Files, a.Temp)
 	stay, err := files.back(ctx, e)
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	how := migrate.Config{Files: job.FilesTruncate, Undone: files.undone, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
-	built, err := rebuild(ctx, kernel.New(nil), n, img, how, &extras{stdio: a.Stdio})
+	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, &Extras{stdio: a.Stdio})
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
 	}
@@ -123,9 +123,9 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	var late []string
 	if err == nil {
 		c.requests = requests
-		late, err = built.release(ctx)
+		late, err = built.Release(ctx)
 	}
-	if err = errors.Join(err, built.close()); err != nil {
+	if err = errors.Join(err, built.Close()); err != nil {
 		return nil, nil, errors.Join(err, requests.Close(), n.Close())
 	}
 	return c, slices.Concat(stay, built.Notes, late), nil
@@ -146,7 +146,7 @@ func newCarried(files *undo, inner, pid int, a batch.Around) (*carried, error) {
 		}
 	}
 	var err error
-	if c.pod, err = newPod(kernel.New(nil), pid, "truncate", outsiders{given: c.given}, a.Temp); err != nil {
+	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", Outsiders{given: c.given}, a.Temp); err != nil {
 		return nil, err
 	}
 	c.front = foreground(pid)
@@ -212,9 +212,9 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	}
 	epoch = max(epoch, c.tried+1) // one that failed may have left nothing
 	begin, written := time.Now(), int64(0)
-	k := &Checkpoint{PID: c.pid, Epoch: epoch, kill: last, patience: wishes.Patience}
+	k := &Checkpoint{PID: c.pid, Epoch: epoch, Kill: last, Patience: wishes.Patience}
 	var stay []string
-	k.standing = func() error {
+	k.Standing = func() error {
 		err := h.Standing("")
 		if err == nil {
 			stay, err = c.files.begin(ctx, k.Epoch, c.pod)
@@ -226,7 +226,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 		return h.Written(k.Epoch, k.Bytes)
 	}
 	defer func() { c.tried = k.Epoch }()
-	if err := k.take(ctx, c.pod, images, outsiders{given: c.given}, image.Options{Direct: true}); err != nil {
+	if err := k.Take(ctx, c.pod, images, Outsiders{given: c.given}, image.Options{Direct: true}); err != nil {
 		return batch.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
 	}
 	if err := c.files.committed(ctx, k.Epoch); err != nil && !last { // with last, its init may be gone

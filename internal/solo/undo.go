@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -28,10 +27,10 @@ type undo struct {
 
 // watch has the changes of files witnessed, from the first process in n on. A program runs
 // without, too: the first checkpoint says why.
-func watch(ctx context.Context, n *nsinit.Namespace, a batch.Around) *undo {
-	u := &undo{ns: n, files: a.Files, temp: a.Temp}
-	if len(a.Files.Dirs) > 0 {
-		_, u.none = n.Files(ctx, witness.Order{Op: witness.Open, Dirs: a.Files.Dirs, Key: a.Files.Key})
+func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config, temp string) *undo {
+	u := &undo{ns: n, files: files, temp: temp}
+	if len(files.Dirs) > 0 {
+		_, u.none = n.Files(ctx, witness.Order{Op: witness.Open, Dirs: files.Dirs, Key: files.Key})
 	}
 	return u
 }
@@ -45,15 +44,11 @@ func (u *undo) begin(ctx context.Context, e job.Epoch, pod *pause.Pod) (notes []
 	if u.none != nil {
 		return []string{fmt.Sprintf("when a run is killed, files get only their length back, not their contents: %v", u.none)}, nil
 	}
-	list, err := pod.Writers()
+	writers, err := writersOf(pod)
 	if err != nil {
 		return nil, err
 	}
-	o := witness.Order{Op: witness.Begin, Epoch: e}
-	for _, w := range list {
-		o.Writers = append(o.Writers, witness.Writer(w))
-	}
-	a, err := u.ns.Files(ctx, o)
+	a, err := u.ns.Files(ctx, witness.Order{Op: witness.Begin, Epoch: e, Writers: writers})
 	for _, path := range a.Outside {
 		if dir := filepath.Dir(path); !job.Within(path, []string{u.temp}) {
 			a.Notes = append(a.Notes, fmt.Sprintf("files in %s do not go back with the program when a run is killed, as it runs in %s", dir, u.files.Dirs[0]))
@@ -61,6 +56,16 @@ func (u *undo) begin(ctx context.Context, e job.Epoch, pod *pause.Pod) (notes []
 	}
 	slices.Sort(a.Notes)
 	return slices.Compact(a.Notes), err
+}
+
+// writersOf lists the files that the frozen processes of pod have open for writing.
+func writersOf(pod *pause.Pod) ([]witness.Writer, error) {
+	open, err := pod.Writers()
+	writers := make([]witness.Writer, len(open))
+	for i, w := range open {
+		writers[i] = witness.Writer(w)
+	}
+	return writers, err
 }
 
 // committed forgets what no run returns to: the image before the newest is the oldest kept.

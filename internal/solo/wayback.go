@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"context"
@@ -82,13 +82,9 @@ func (w *wayBack) begin(ctx context.Context, pod *pause.Pod, path string) (state
 }
 
 func (w *wayBack) beginNext(ctx context.Context, pod *pause.Pod, path string) (e job.Epoch, notes []string, err error) {
-	open, err := pod.Writers()
+	writers, err := writersOf(pod)
 	if err != nil {
 		return 0, nil, err
-	}
-	writers := make([]witness.Writer, len(open))
-	for i, o := range open {
-		writers[i] = witness.Writer(o)
 	}
 	if e, err = w.files.Next(); err != nil {
 		return 0, nil, err

@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"context"
@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -68,10 +67,10 @@ func (c *covered) start(ctx context.Context) (n *nsinit.Namespace, none, err err
 	if err != nil {
 		return nil, nil, err
 	}
-	if n, err = startNamespace(ctx, filesEnv+"="+string(text)); err != nil {
+	if n, err = StartNamespace(ctx, filesEnv+"="+string(text)); err != nil {
 		return nil, nil, err
 	}
-	if u := watch(ctx, n, batch.Around{Files: c.Files}); u.none != nil {
+	if u := watch(ctx, n, c.Files, ""); u.none != nil {
 		none = fmt.Errorf("files in %s get only their length back, not their contents: %w", c.Files.Dirs[0], u.none)
 	}
 	return n, none, nil

@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"errors"
@@ -15,13 +15,13 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// newPod returns a pod of process pid and what belongs to it.
-func newPod(sys *kernel.Sys, pid int, files string, extra outsiders, own ...string) (*pause.Pod, error) {
+// NewPod returns a pod of process pid and what belongs to it.
+func NewPod(sys *kernel.Sys, pid int, files string, extra Outsiders, own ...string) (*pause.Pod, error) {
 	return newPodWith(sys, pid, files, extra, nil, own...)
 }
 
-// newPodWith is newPod for a rollback that takes files along.
-func newPodWith(sys *kernel.Sys, pid int, files string, extra outsiders, way *wayBack, own ...string) (*pause.Pod, error) {
+// newPodWith is NewPod for a rollback that takes files along.
+func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *wayBack, own ...string) (*pause.Pod, error) {
 	dirs, err := temporary(pid)
 	if err != nil {
 		return nil, err

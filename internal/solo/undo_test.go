@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"errors"
@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -41,12 +40,12 @@ func TestNotUndone(t *testing.T) {
 			files, file := noted(t)
 			u := &undo{files: files, none: witness.ErrNone}
 			if seen {
-				n, err := startNamespace(t.Context())
+				n, err := StartNamespace(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer func() { _ = n.Close() }()
-				if u = watch(t.Context(), n, batch.Around{Files: files}); u.none != nil {
+				if u = watch(t.Context(), n, files, ""); u.none != nil {
 					t.Skip(u.none)
 				}
 			}

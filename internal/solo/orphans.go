@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 // setRanks tells the pod what belongs to process pid; extra are its
 // descriptors that come from outside, beside standard input and output.
-func setRanks(pod *pause.Pod, pid int, extra outsiders) ([]pause.Rank, error) {
+func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
 	// Whoever may not look at its descriptors may do nothing else.
 	if _, err := proc.FDs(pid); errors.Is(err, fs.ErrNotExist) {
 		return nil, &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("process %d: %w", pid, unix.ESRCH)}
@@ -39,7 +39,7 @@ func setRanks(pod *pause.Pod, pid int, extra outsiders) ([]pause.Rank, error) {
 // freezeAll begins a checkpoint; with hold the processes stand still until it is
 // written. A process whose parent ended between the look at the tree and the stop
 // is found by another look.
-func freezeAll(ctx context.Context, pod *pause.Pod, pid int, extra outsiders, epoch job.Epoch, hold bool) error {
+func freezeAll(ctx context.Context, pod *pause.Pod, pid int, extra Outsiders, epoch job.Epoch, hold bool) error {
 	const tries = 20
 	freeze := pod.Freeze
 	if hold {

@@ -1,4 +1,4 @@
-package proctool
+package solo
 
 import (
 	"errors"

@@ -1,0 +1,131 @@
+package solo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/wishes"
+)
+
+// Rollback is what `rollback -o json` prints. Times are in milliseconds.
+type Rollback struct {
+	PID           int       `json:"pid"`
+	Epoch         job.Epoch `json:"epoch"`
+	RollbackMS    float64   `json:"rollback_ms"`
+	RestoredBytes int64     `json:"restored_bytes"`
+	Notes         []string  `json:"notes,omitempty"` // files that are not as they were
+}
+
+// killTree kills a process with its descendants.
+func killTree(pid int) error {
+	pids, err := proc.Tree(pid)
+	return errors.Join(err, signalAll(pids, unix.SIGKILL))
+}
+
+// RollBack puts process pid and what belongs to it back to the image that arg names. After a
+// refusal they run on as they were; after another error they are killed.
+func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) (_ *Rollback, err error) {
+	img, err := ownImage(arg)
+	if err != nil {
+		return nil, err
+	}
+	way, err := wayOf(pid, files)
+	if err != nil {
+		return nil, errors.Join(err, img.Close())
+	}
+	defer func() { err = errors.Join(err, way.close()) }()
+	pod, err := podOf(ctx, pid, img, way, extra)
+	if err != nil {
+		return nil, errors.Join(err, img.Close())
+	}
+	defer func() { err = errors.Join(err, pod.Close()) }()
+	limit := opLimit
+	if way.to > 0 {
+		limit = filesLimit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	begin := time.Now()
+	if _, err := pod.Stop(ctx); err != nil {
+		return nil, err
+	}
+	epoch := img.Manifest().Epoch
+	r, err := pod.Rollback(ctx, epoch, uint64(time.Now().UnixNano())) //nolint:gosec // any number that was not used
+	var refusal *pause.Refusal
+	if errors.As(err, &refusal) { // nothing was touched: they run on when the pod is closed
+		return nil, explain(err)
+	}
+	if err == nil {
+		err = way.forget(ctx)
+	}
+	var part *participants
+	if err == nil {
+		part, err = release(ctx, pod, pid)
+	}
+	if err != nil { // neither what it was nor what it is to be: it must not run on
+		return nil, errors.Join(fmt.Errorf("process %d is lost; restart it from the image: %w", pid, err), killTree(pid))
+	}
+	took := msSince(begin)
+	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(way.notes, r.Notes, part.end(ctx, false))}, nil
+}
+
+// release tells the program of process pid that it was rolled back, and lets it go on.
+func release(ctx context.Context, pod *pause.Pod, pid int) (*participants, error) {
+	pids, err := trees(pid)
+	if err != nil {
+		return nil, err
+	}
+	part, err := tellRestored(ctx, pids, wishes.RolledBack)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := pod.Release(ctx); err != nil {
+		return nil, errors.Join(err, part.Close())
+	}
+	return part, nil
+}
+
+// filesLimit bounds a rollback that copies the contents of files.
+const filesLimit = 10 * opLimit
+
+// podOf returns the pod of process pid, ready to go back to an image, which belongs to the
+// pod then.
+func podOf(ctx context.Context, pid int, img *image.Reader, way *wayBack, extra Outsiders) (*pause.Pod, error) {
+	if err := img.Verify(ctx, Workers); err != nil {
+		return nil, err
+	}
+	state, err := coveredBy(img.Manifest().PMI)
+	if err != nil {
+		return nil, err
+	}
+	way.aim(state)
+	pod, err := newPodWith(kernel.New(nil), pid, string(way.policy), extra, way)
+	if err != nil {
+		return nil, err
+	}
+	// A look at the processes makes the pod know all of them.
+	// What descriptors it has by now does not matter: they go.
+	r, err := pod.Preflight(ctx)
+	if err == nil && len(r.Unfit) > 0 {
+		err = explain(&pause.Refusal{Obstacles: r.Unfit})
+	}
+	if err == nil {
+		if err = pod.Adopt(ctx, img, nil); err != nil {
+			err = fmt.Errorf("process %d: %w (only the processes that the image was made of go back in place, and none of them may have ended; lam proc restart rebuilds them)", pid, err)
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, pod.Close())
+	}
+	return pod, nil
+}
