@@ -2,6 +2,8 @@ package policy
 
 import (
 	"go/ast"
+	"go/types"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,14 +20,16 @@ func oneWayBack() []string {
 	}
 }
 
-// TestOneWayBack: such a call stands in package process, and neither in pause nor
-// in migrate.
+// TestOneWayBack: such a call stands in one file of package process, and neither in pause
+// nor in migrate.
 func TestOneWayBack(t *testing.T) {
 	ex := except(map[string]string{
-		"pause/undofds.go SYS_FCNTL": "close-on-exec of descriptors that stay",
+		"pause/undofds.go SYS_FCNTL":     "close-on-exec of descriptors that stay",
+		"process/owners.go SYS_FCNTL":    "another kind of state by the same call: who gets a file's signals",
+		"process/terminals.go SYS_FCNTL": "only reads close-on-exec",
 	})
 	defer ex.check(t)
-	found := map[string]bool{}
+	found := map[string]string{} // by call, its file
 	for _, f := range source(t) {
 		if f.test || !underAny(f.pkg, []string{"process", "pause", "migrate"}) {
 			continue
@@ -35,16 +39,64 @@ func TestOneWayBack(t *testing.T) {
 			if !ok || !strings.HasPrefix(sel.Sel.Name, "SYS_") || !slices.Contains(oneWayBack(), sel.Sel.Name) {
 				return true
 			}
-			found[sel.Sel.Name] = true
-			if f.pkg != "process" && !ex.has(f.path+" "+sel.Sel.Name) {
-				t.Errorf("%s: %s: state of a process is put back by package process", f.at(sel.Pos()), sel.Sel.Name)
+			switch call := sel.Sel.Name; {
+			case ex.has(f.path + " " + call):
+			case f.pkg != "process":
+				t.Errorf("%s: %s: state of a process is put back by package process", f.at(sel.Pos()), call)
+			case found[call] != "" && found[call] != f.path:
+				t.Errorf("%s: %s is made in %s, too", f.at(sel.Pos()), call, found[call])
+			default:
+				found[call] = f.path
 			}
 			return true
 		})
 	}
 	for _, name := range oneWayBack() {
-		if !found[name] {
+		if found[name] == "" {
 			t.Errorf("%s is nowhere: is it still the call?", name)
 		}
 	}
+}
+
+// TestNoDefaultDropsAnError: on the way back, a switch that tells errors apart does not take
+// those that it does not know for harmless: its default branch makes or passes on an error.
+func TestNoDefaultDropsAnError(t *testing.T) {
+	for _, f := range source(t) {
+		if f.test || !underAny(f.pkg, []string{"process", "pause", "migrate", "internal/proc", "internal/stream"}) {
+			continue
+		}
+		ast.Inspect(f.ast, func(n ast.Node) bool {
+			s, ok := n.(*ast.SwitchStmt)
+			if !ok {
+				return true
+			}
+			var rest *ast.CaseClause
+			some, all := false, false // errors that the cases take
+			for _, stmt := range s.Body.List {
+				c := stmt.(*ast.CaseClause) //nolint:forcetypeassert // by the grammar
+				if c.List == nil {
+					rest = c
+				}
+				for _, e := range c.List {
+					some = some || names(e, `^(Is|As|E[A-Z]{3,})$`)
+					all = all || types.ExprString(e) == "err != nil"
+				}
+			}
+			if some && !all && rest != nil && !names(rest, `^err|Err`) {
+				t.Errorf("%s: errors that are not understood are dropped", f.at(rest.Pos()))
+			}
+			return true
+		})
+	}
+}
+
+// names reports whether a name in n matches a pattern.
+func names(n ast.Node, pattern string) (found bool) {
+	word := regexp.MustCompile(pattern)
+	ast.Inspect(n, func(n ast.Node) bool {
+		id, ok := n.(*ast.Ident)
+		found = found || ok && word.MatchString(id.Name)
+		return !found
+	})
+	return found
 }
