@@ -50,6 +50,37 @@ func TestCrowdsCostLinearly(t *testing.T) {
 	}
 }
 
+// The stall grows with every time that a thread is stopped, and with every batch of calls that
+// it is made to run. Who needs more of them says so here, and measures.
+func TestStallHasFewStops(t *testing.T) {
+	const perProcess, perThread = 6, 4 // three of the four only where Landlock has to be ruled out by a fork
+	for _, backing := range []Backing{BackingCopy, BackingFork} {
+		count := func(n int) (stops, batches int64) {
+			var interrupts, runs atomic.Int64
+			pod, dir := newPodBacked(t, kernel.New(func(op string, _ int) unix.Errno {
+				switch op {
+				case "ptrace interrupt":
+					interrupts.Add(1)
+				case "ptrace cont":
+					runs.Add(1)
+				}
+				return 0
+			}), backing, startCrowd(t, "threads", n))
+			checkpoint(t, pod, dir, 1) // the first one also begins to track writes
+			interrupts.Store(0)
+			runs.Store(0)
+			checkpoint(t, pod, dir, 2)
+			return interrupts.Load(), runs.Load()
+		}
+		for _, n := range []int{1, 9} {
+			threads := int64(n + 1)
+			if stops, batches := count(n); stops != threads || batches < threads || batches > perProcess+perThread*threads {
+				t.Errorf("%s, %d threads: %d stops, %d batches", backing, threads, stops, batches)
+			}
+		}
+	}
+}
+
 // A checkpoint whose time is over in the middle of a crowd ends there, and the next one works.
 func TestCrowdsKeepDeadlines(t *testing.T) {
 	for kind, most := range crowds() {
