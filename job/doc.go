@@ -20,10 +20,12 @@
 //
 //   - checkpoint: a coordinated checkpoint of all ranks of a job, from the freeze to
 //     the commit. Its epoch is its number, never used twice.
-//   - freeze: every thread of the ranks is stopped. The stall is how long they stand
-//     still for a checkpoint.
+//   - freeze: every thread of the ranks is stopped (others say quiesce). The stall is how
+//     long they stand still for a checkpoint.
+//   - barrier: where all wait for the last: pods between two steps, ranks in MPI_Init.
+//   - dirty pages: those that were written since an epoch.
 //   - in flight: bytes of a connection that one end has sent and the other has not
-//     read.
+//     read. They are copied where they are; connections are not drained.
 //   - tentative: captured, and not yet committed. Only a committed epoch is ever
 //     returned to.
 //   - image: the stored state of the ranks of a pod at an epoch.
@@ -43,6 +45,7 @@
 //   - incarnation: a life of a job; it rises at every recovery. At most one
 //     incarnation of a rank ever computes.
 //   - fence: the proof that a lost node cannot compute any more, because its pod was
-//     killed or its lease has run out. What ranks wait at in MPI_Init is a barrier.
+//     killed or its lease has run out.
+//   - to drain: to move all ranks off a node that lives.
 //   - view: the agreed, numbered list of members.
 package job

@@ -1,10 +1,12 @@
-// Package process knows what the kernel keeps of a process beside its memory and
-// its descriptors: threads, signals, timers, limits, rights and attributes.
+// Package process knows what the kernel keeps of a process beside the contents of its
+// memory and its connections: threads, signals, timers (posixtimers.go, timers.go), limits,
+// rights, attributes and mappings; and how descriptions, locks and shared objects are made.
 //
 // [Look] reads that state from a frozen process. [Restore] compares what is there
 // with what an image has, and changes what differs. A process that goes back in
 // place and one that was built anew take the same way: the second only differs in
 // more. The first is asked for by package pause, the second by package migrate.
+// [CheckBack] finds beforehand what a living process cannot take back.
 //
 // # Adding a kind of state
 //
@@ -25,5 +27,6 @@
 //
 // # What it does not do
 //
-// It knows nothing of epochs, other processes, files or sockets.
+// It knows nothing of epochs. Which descriptors stay and which are made anew is decided by
+// pause and migrate, and no second look checks them.
 package process

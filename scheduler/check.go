@@ -28,7 +28,7 @@ func (s *State) checkJob(j *Job) error {
 	case j.State.Final() != (j.ExitCode != nil):
 		return fmt.Errorf("state %s, exit code set: %t", j.State, j.ExitCode != nil)
 	case j.Tentative != nil && j.State != job.Running:
-		return fmt.Errorf("epoch %d open while %s", j.Tentative.Epoch, j.State)
+		return fmt.Errorf("epoch %d tentative while %s", j.Tentative.Epoch, j.State)
 	}
 	if j.State.Final() {
 		return nil
@@ -64,7 +64,7 @@ func checkEpochs(j *Job) error {
 		last = e.Epoch
 	}
 	if j.Tentative != nil && (j.Tentative.Epoch <= last || j.Tentative.Epoch > j.LastEpoch) {
-		return fmt.Errorf("open epoch %d after %d", j.Tentative.Epoch, last)
+		return fmt.Errorf("tentative epoch %d after %d", j.Tentative.Epoch, last)
 	}
 	return nil
 }

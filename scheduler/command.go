@@ -164,7 +164,7 @@ type BeginEpoch struct {
 	Attempt     uint64          `json:"attempt"`
 }
 
-// Commit makes an open epoch the one that recoveries return to: every image
+// Commit makes a tentative epoch the one that recoveries return to: every image
 // is durable on its holders. Refused while recovering.
 type Commit struct {
 	Job         job.ID             `json:"job"`
@@ -185,7 +185,7 @@ type SetPace struct {
 	job.Pace
 }
 
-// Abandon gives up an open epoch. Passing says that the cause may pass by itself.
+// Abandon gives up a tentative epoch. Passing says that the cause may pass by itself.
 type Abandon struct {
 	Job     job.ID    `json:"job"`
 	Epoch   job.Epoch `json:"epoch"`
@@ -287,7 +287,7 @@ type Object struct {
 	Reason string `json:"reason"` // begins with podapi.Callback
 }
 
-// Late says why the open checkpoint takes so long that the user has to know. It may still
+// Late says why the checkpoint takes so long that the user has to know. It may still
 // be committed.
 type Late struct {
 	Job    job.ID    `json:"job"`

@@ -37,7 +37,7 @@ func (t *txn) commit(c *Commit) *apierror.Error {
 	case j.State != job.Running:
 		return refuse(apierror.Busy, job.ExitInternal, "job %v is %s: epoch %d cannot be committed", c.Job, j.State, c.Epoch)
 	case j.Tentative == nil || j.Tentative.Epoch != c.Epoch:
-		return refuse(apierror.Stale, job.ExitInternal, "job %v: epoch %d is not open", c.Job, c.Epoch)
+		return refuse(apierror.Stale, job.ExitInternal, "job %v: epoch %d is not tentative", c.Job, c.Epoch)
 	case len(c.Images) != len(j.Pods):
 		return refuse(apierror.Malformed, job.ExitInternal, "job %v: %d images for %d pods", c.Job, len(c.Images), len(j.Pods))
 	}
@@ -107,17 +107,17 @@ func (t *txn) setPace(c *SetPace) *apierror.Error {
 	return nil
 }
 
-// open returns a job whose open checkpoint is that of an epoch.
-func (t *txn) open(id job.ID, epoch job.Epoch) (*Job, *apierror.Error) {
+// tentative returns a job whose tentative epoch is the one named.
+func (t *txn) tentative(id job.ID, epoch job.Epoch) (*Job, *apierror.Error) {
 	j, r := t.find(id)
 	if r == nil && (j.Tentative == nil || j.Tentative.Epoch != epoch) {
-		r = refuse(apierror.Stale, job.ExitInternal, "job %v: epoch %d is not open", id, epoch)
+		r = refuse(apierror.Stale, job.ExitInternal, "job %v: epoch %d is not tentative", id, epoch)
 	}
 	return j, r
 }
 
 func (t *txn) abandon(c *Abandon) *apierror.Error {
-	j, r := t.open(c.Job, c.Epoch)
+	j, r := t.tentative(c.Job, c.Epoch)
 	if r != nil {
 		return r
 	}
@@ -129,7 +129,7 @@ func (t *txn) abandon(c *Abandon) *apierror.Error {
 }
 
 func (t *txn) late(c *Late) *apierror.Error {
-	j, r := t.open(c.Job, c.Epoch)
+	j, r := t.tentative(c.Job, c.Epoch)
 	if r != nil {
 		return r
 	}
@@ -151,7 +151,7 @@ func (t *txn) object(c *Object) *apierror.Error {
 	return nil
 }
 
-// voidCheckpoint abandons the open checkpoint of a job, if there is one.
+// voidCheckpoint abandons the tentative epoch of a job, if there is one.
 func (t *txn) voidCheckpoint(j *Job, reason string) {
 	if j.Tentative == nil {
 		return

@@ -18,7 +18,7 @@ import (
 // One voter after the other looks whether it is its turn: nodes without ranks first, as they
 // are lost without a recovery. It asks the others, so that a bad link of its own disturbs
 // nobody, and then stands as if the leader had handed over to it. Too early an election
-// costs a change of the leader and an open checkpoint, never more.
+// costs a change of the leader and a checkpoint, never more.
 const (
 	quietMax  = 500 * time.Millisecond // between words of a leader, which come every 120 to 240 ms
 	quietSame = quietMax * 3 / 5       // the same for others, who may have heard one heartbeat more

@@ -19,7 +19,7 @@ import (
 type Work interface {
 	// Do carries one op out. An error that wraps podapi.ErrRetry may be repeated.
 	Do(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error)
-	// GiveUp abandons the open checkpoint of epoch e; the ranks run on.
+	// GiveUp abandons the checkpoint of epoch e; the ranks run on.
 	GiveUp(ctx context.Context, e job.Epoch) error
 	// Renamed says that a new incarnation began.
 	Renamed(h podapi.Header)
@@ -245,7 +245,7 @@ func (p *Machine) perform(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	}
 }
 
-// giveUp voids the open checkpoint, durably, before the ranks go on.
+// giveUp voids the open attempt, durably, before the ranks go on.
 // Precondition: the caller has the turn.
 func (p *Machine) giveUp(ctx context.Context, open job.Epoch) error {
 	p.mu.Lock()
