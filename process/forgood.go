@@ -27,13 +27,13 @@ func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 		if err := sameBirth(have, want); err != nil {
 			return err
 		}
+		if err := CheckFree(ctx, f); err != nil { // before the rights, which Landlock makes a user give up, too
+			return err
+		}
 		if err := checkRights(ctx, f, want); err != nil {
 			return err
 		}
-		if err := checkLimits(ctx, f, have.Rlimits, want.Rlimits); err != nil {
-			return err
-		}
-		return CheckFree(ctx, f)
+		return checkLimits(ctx, f, have.Rlimits, want.Rlimits)
 	})
 }
 
