@@ -34,8 +34,9 @@ type Process struct {
 	Terminal   uint64       `json:"terminal,omitempty"`   // PtyEnd.ID of the program's own pseudo-terminal that controls it
 	Locks      []FileLock   `json:"locks,omitempty"`      // of kind posix
 	Owners     []FileOwner  `json:"owners,omitempty"`     // ascending by FD
-	Stopped    int          `json:"stopped,omitempty"`    // the signal that had stopped it
-	Exited     *int         `json:"exited,omitempty"`     // wait status: the process had ended before the epoch
+	SemUndo    []SemUndo    `json:"sem_undo,omitempty"`
+	Stopped    int          `json:"stopped,omitempty"` // the signal that had stopped it
+	Exited     *int         `json:"exited,omitempty"`  // wait status: the process had ended before the epoch
 
 	// Attributes are small numbers, by name: see process/attributes.go. Those that the
 	// kernel does not know are missing.
@@ -198,6 +199,7 @@ const (
 	FDUnixPair FDKind = "unix-pair"
 	FDUnix     FDKind = "unix" // unix sockets with names, listeners, unconnected ones
 	FDUDP      FDKind = "udp"
+	FDNetlink  FDKind = "netlink"
 	FDTCP      FDKind = "tcp"
 	FDListener FDKind = "tcp-listener"
 	FDTTY      FDKind = "tty"
@@ -230,6 +232,7 @@ type Description struct {
 	Unix     *UnixEnd    `json:"unix,omitempty"`
 	TCP      *TCPEnd     `json:"tcp,omitempty"`
 	UDP      *UDPEnd     `json:"udp,omitempty"`
+	Netlink  *NetlinkEnd `json:"netlink,omitempty"`
 	External string      `json:"external,omitempty"` // "stdin" "stdout" "stderr" "pmi"
 	Link     string      `json:"link,omitempty"`     // of an external one, as /proc/PID/fd had it
 	Locks    []FileLock  `json:"locks,omitempty"`    // of kinds ofd and flock

@@ -51,3 +51,14 @@ type Datagram struct {
 	From string `json:"from"` // ip:port
 	Data []byte `json:"data"`
 }
+
+// NetlinkEnd is a netlink socket that has nothing to read. Source: netlink(7).
+type NetlinkEnd struct {
+	Type       int    `json:"type"`     // SOCK_RAW, SOCK_DGRAM
+	Protocol   int    `json:"protocol"` // NETLINK_*
+	Port       uint32 `json:"port"`     // 0: not bound
+	Groups     []int  `json:"groups,omitempty"`
+	PeerPort   uint32 `json:"peer_port,omitempty"`   // 0: the kernel
+	PeerGroups uint32 `json:"peer_groups,omitempty"` // nl_groups of connect(2)
+	SocketOptions
+}

@@ -26,6 +26,13 @@ type SysVSemaphores struct {
 	Values []uint16 `json:"values"`
 }
 
+// SemUndo is what the kernel adds to a semaphore when a process ends: SEM_UNDO of semop(2).
+type SemUndo struct {
+	ID  int `json:"id"`  // of the set
+	Num int `json:"num"` // within it
+	Add int `json:"add"`
+}
+
 // SysVQueue is a message queue.
 type SysVQueue struct {
 	ID       int           `json:"id"`

@@ -16,6 +16,7 @@ func (b *builder) state(ctx context.Context, p *rebuilt) error {
 		func() error { return b.descriptors(ctx, p) },
 		func() error { return b.descs.Register(ctx, p.f, p.img, b.registrars) },
 		func() error { return b.locks(ctx, p) },
+		func() error { return process.RestoreSemUndo(ctx, p.f, b.m.SysV, p.img) },
 		func() error { return b.kept(ctx, p) },
 		func() error { return process.PermitReaders(ctx, p.f, p.img) },
 	} {

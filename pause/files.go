@@ -27,6 +27,7 @@ type openFile struct {
 	desc int // 1-based, into fileTable.descs
 
 	locks    []proc.Lock
+	netlink  *image.NetlinkEnd
 	terminal fileKey // of pseudo-terminals whose master the processes have
 	master   bool    // it is that
 	hungUp   bool    // it is a terminal whose master was closed
@@ -78,7 +79,7 @@ type fileTable struct {
 	groups    map[int]int                    // by pid, when there are such: the process group, as we see it
 	set       *stream.Set
 	passed    []int    // descriptors in flight through sockets, now also ours
-	netlinks  []uint64 // inodes of such sockets
+	netlinks  []uint64 // inodes of netlink sockets that are obstacles
 }
 
 // scanFiles lists the descriptors of procs and finds out which of them share
@@ -178,7 +179,7 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 			return err
 		}
 	}
-	if why == netlinkSocket {
+	if why != "" && o.netlink != nil {
 		t.netlinks = append(t.netlinks, o.stat.Ino)
 		obs.addRetry(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 	} else if why != "" {
@@ -197,7 +198,7 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	d := &description{id: id, num: o.desc, holders: []*openFile{o}, unix: pair}
 	d.Kind, d.Flags = id.kind, o.info.Flags&^unix.O_CLOEXEC
 	d.Locks = imageLocks(o.locks, o.num, false)
-	d.External = ""
+	d.External, d.Netlink = "", o.netlink
 	if id.kind == image.FDExternal {
 		d.External = id.name
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // TestNetlinkPasses: a checkpoint that comes while a program looks up a name is tried again. It
-// is refused for good when the socket stays.
+// is refused for good when the answer stays unread.
 func TestNetlinkPasses(t *testing.T) {
 	p := start(t, build(t, "netlink"))
 	pod, _ := newPod(t, nil, p)

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process"
 )
 
 // rollback puts all processes back to the committed epoch.
@@ -115,6 +116,7 @@ func (p *Pod) files(ctx context.Context, snap *snapshot, jobs []*undo, lost *los
 	if err := p.undoSysV(ctx, snap); err != nil {
 		return nil, err
 	}
+	each(jobs, lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, snap.sysv, &j.c.image) })
 	moved, err := p.undoObjects(ctx, plan, jobs, lost)
 	if err == nil && len(lost.ranks) == 0 {
 		if err := p.finishNames(plan); err != nil {

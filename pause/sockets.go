@@ -17,7 +17,7 @@ import (
 // unsupportedSocket is the obstacle of sockets that nothing here knows.
 const unsupportedSocket = "this kind of socket is not supported"
 
-// identifyOther admits unix and UDP sockets.
+// identifyOther admits unix, UDP and netlink sockets.
 func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kernel.UnixInfo, why string, err error) {
 	fd, err := t.dup(o)
 	if err != nil {
@@ -37,7 +37,9 @@ func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kern
 		id.name, id.shutR, id.shutW, err = message.UDPName(t.sys, fd)
 		return id, nil, "", err
 	case domain == unix.AF_NETLINK:
-		return id, nil, netlinkSocket, nil
+		id.kind = image.FDNetlink
+		o.netlink, why, err = message.DescribeNetlink(t.sys, fd)
+		return id, nil, why, err
 	case domain != unix.AF_UNIX:
 		return id, nil, unsupportedSocket, nil
 	}

@@ -56,7 +56,34 @@ func (p *Pod) captureSysV(ctx context.Context, snap *snapshot, add func(fileKey,
 		}
 		s.Object = add(key, image.Object{Kind: image.ObjectSysV, Size: int64(whole), Mode: s.Mode, Key: s.Key})
 	}
-	return nil
+	return p.captureSemUndo(ctx, snap)
+}
+
+// captureSemUndo notes what each process has to undo of the semaphores. It refuses
+// processes that share such a list: after a restart each would undo all of it.
+func (p *Pod) captureSemUndo(ctx context.Context, snap *snapshot) (err error) {
+	var holders []*tracee
+	obs := &obstacles{}
+	for _, c := range snap.procs {
+		q := p.group.procs[c.pid]
+		if c.image.SemUndo, err = q.frozen.ReadSemUndo(ctx, snap.sysv.Semaphores); err != nil {
+			return fmt.Errorf("rank %d: %w", c.rank, err)
+		}
+		if len(c.image.SemUndo) == 0 {
+			continue
+		}
+		for _, other := range holders {
+			order, err := p.group.sys.Kcmp(q.pid, other.pid, kernel.KcmpSysVSem, 0, 0)
+			if err != nil {
+				return err
+			}
+			if order == 0 {
+				obs.add(q, "it shares what it has to undo of semaphores (SEM_UNDO) with process %d", other.pid)
+			}
+		}
+		holders = append(holders, q)
+	}
+	return obs.err()
 }
 
 // attachObject attaches a segment that no process has mapped to the first

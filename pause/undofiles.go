@@ -86,6 +86,7 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 			}
 		}
 	}
+	pl.matchNetlinks()
 	pl.splitPipes()
 	pl.splitPtys()
 	pl.splitSockets()
@@ -141,6 +142,8 @@ func sameDescription(want *image.Description, l *description, t *fileTable) bool
 		return l.unix != nil
 	case image.FDUDP:
 		return want.UDP.Local == l.id.name && (want.UDP.ShutR || !l.id.shutR) && (want.UDP.ShutW || !l.id.shutW) && !t.holdsBack(l)
+	case image.FDNetlink:
+		return sameNetlink(want.Netlink, l.Netlink)
 	case image.FDEventfd:
 		return want.Event.Semaphore == o.info.EventSemaph
 	case image.FDTimerfd:

@@ -11,13 +11,15 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
 
 // Descriptions are the open file descriptions of an image on their way back. We
 // have a descriptor of each: a duplicate of one that lives, or of one that is made
 // anew. [Descriptions.Reset] gives either its state; who has them installs them in
-// the processes. Sockets are made elsewhere. Ids count from 1, as in images.
+// the processes. Other sockets than netlink are made elsewhere.
+// Ids count from 1, as in images.
 type Descriptions struct {
 	Sys   *kernel.Sys
 	Want  []image.Description
@@ -128,6 +130,8 @@ func (x *Descriptions) Make(id int) error {
 		fd, err = unix.Signalfd(-1, &set, unix.SFD_CLOEXEC)
 	case image.FDPidfd:
 		fd, err = x.openPidfd(d)
+	case image.FDNetlink:
+		fd, err = message.MakeNetlink(x.Sys, d.Netlink)
 	default:
 		err = errClosed
 	}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
 
@@ -39,6 +40,8 @@ func (x *Descriptions) Reset(id int) error {
 		err = resetEventfd(fd, w.Event)
 	case image.FDTimerfd:
 		err = x.resetTimerfd(fd, w.Timer)
+	case image.FDNetlink:
+		err = x.resetNetlink(fd, w.Netlink)
 	}
 	if err == nil && (have^w.Flags)&settable != 0 {
 		_, err = unix.FcntlInt(uintptr(fd), unix.F_SETFL, w.Flags&settable)
@@ -207,4 +210,12 @@ func (x *Descriptions) resetTimerfd(fd int, t *image.TimerState) error {
 		err = set(1)
 	}
 	return err
+}
+
+// resetNetlink puts a netlink socket back, and says so if it has missed announcements.
+func (x *Descriptions) resetNetlink(fd int, n *image.NetlinkEnd) error {
+	if len(n.Groups) > 0 {
+		x.Note(fmt.Sprintf("netlink socket of protocol %d: changes that were announced to its groups %v since the checkpoint are not told", n.Protocol, n.Groups))
+	}
+	return message.ResetNetlink(x.Sys, fd, n)
 }

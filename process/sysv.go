@@ -52,6 +52,50 @@ func RestoreSysV(ctx context.Context, f *proc.Frozen, have, want *image.SysV) er
 			func(_, q *image.SysVQueue) error { return f.SetQueue(ctx, q) }))
 }
 
+// RestoreSemUndo gives a process what it had to undo of the semaphores of v. Call it
+// after RestoreSysV: setting values makes the kernel forget that of all processes.
+//
+// Expected errors: those of proc.Batch.Run.
+func RestoreSemUndo(ctx context.Context, f *proc.Frozen, v *image.SysV, want *image.Process) error {
+	if v == nil {
+		return nil
+	}
+	for again := false; ; again = true {
+		have, err := f.ReadSemUndo(ctx, v.Semaphores)
+		if err != nil || slices.Equal(have, want.SemUndo) {
+			return err
+		}
+		if again {
+			return errors.New("what it has to undo of semaphores (SEM_UNDO) does not stay as it was set")
+		}
+		if err := changeSemUndo(ctx, f, v.Semaphores, have, want.SemUndo); err != nil {
+			return err
+		}
+	}
+}
+
+func changeSemUndo(ctx context.Context, f *proc.Frozen, sets []image.SysVSemaphores, have, want []image.SemUndo) error {
+	by := map[[2]int]int{}
+	for _, u := range have {
+		by[[2]int{u.ID, u.Num}] -= u.Add
+	}
+	for _, u := range want {
+		by[[2]int{u.ID, u.Num}] += u.Add
+	}
+	for _, set := range sets {
+		for num, value := range set.Values {
+			u := image.SemUndo{ID: set.ID, Num: num, Add: by[[2]int{set.ID, num}]}
+			if u.Add == 0 {
+				continue
+			}
+			if err := f.AddSemUndo(ctx, u, int(value)); err != nil {
+				return fmt.Errorf("system V semaphores %d: SEM_UNDO: %w", set.ID, err)
+			}
+		}
+	}
+	return nil
+}
+
 func segmentID(s *image.SysVSegment) (int, int32) { return s.ID, s.Key }
 
 // match removes what is not wanted, makes what is not there and changes the rest.

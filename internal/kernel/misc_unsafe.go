@@ -24,10 +24,11 @@ func (s *Sys) GetRobustList(tid int) (head, length uint64, err error) {
 
 // Types of Kcmp; linux/kcmp.h.
 const (
-	KcmpFile  = 0 // open file descriptions of descriptors a and b
-	KcmpVM    = 1
-	KcmpFiles = 2 // tables of descriptors
-	KcmpFS    = 3 // working directories, umasks
+	KcmpFile    = 0 // open file descriptions of descriptors a and b
+	KcmpVM      = 1
+	KcmpFiles   = 2 // tables of descriptors
+	KcmpFS      = 3 // working directories, umasks
+	KcmpSysVSem = 6 // lists of SEM_UNDO
 )
 
 // Kcmp compares kernel objects of two processes: 0 equal, 1 less, 2 greater,

@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -147,7 +147,7 @@ func alone() map[string][]string {
 			"mlockall future", "mlockall future since",
 		},
 		"advice":    {"mseal", "MAP_DROPPABLE"},
-		"children":  {"ended child", "child that is waited for later"},
+		"children":  {"ended child", "child that is waited for later", "SEM_UNDO", "SEM_UNDO that SETVAL clears later"},
 		"terminals": {"terminal of a session that is closed later"},
 		"owners":    {"O_PATH", "O_TMPFILE", "mode of a file", "epoll of a child's descriptor"},
 	}
@@ -187,13 +187,15 @@ func TestRefusedThings(t *testing.T) {
 	}{
 		{"owners", map[string]string{
 			"fanotify": "[fanotify]", "io_uring": "[io_uring]", "perf_event_open": "[perf_event]",
-			"landlock ruleset": "[landlock-ruleset]", "bpf map": "bpf-map", "netlink socket": "this kind of socket",
+			"landlock ruleset": "[landlock-ruleset]", "bpf map": "bpf-map", "generic netlink": "netlink sockets of protocol 16",
 			"/dev/fuse": "/dev/fuse", "/dev/net/tun": "/dev/net/tun", "packet mode of a pipe": "pipes in packet mode",
 		}},
 		{"owners", map[string]string{"mq_open": "POSIX message queues", "descriptor of a namespace": "(net:["}},
 		{"owners", map[string]string{"F_SETLEASE": "F_SETLEASE"}},
 		{"owners", map[string]string{"F_NOTIFY": "F_NOTIFY"}},
 		{"options", map[string]string{"begun datagram": "not sent yet"}},
+		{"netlink", map[string]string{"unread netlink message": "messages that were not read"}},
+		{"children", map[string]string{"SEM_UNDO of two processes": "(SEM_UNDO) with process"}},
 		{"advice", map[string]string{"userfaultfd": "[userfaultfd]"}},
 		{"advice", map[string]string{"memfd_secret": "/secretmem"}},
 		{"attributes", map[string]string{"seccomp filter": "seccomp"}},

@@ -1,5 +1,5 @@
 // Package message captures and restores the sockets that carry messages: unix
-// sockets of all types, and UDP. It copies their queues without emptying them,
+// sockets of all types, UDP and netlink. It copies their queues without emptying them,
 // and makes the sockets anew. pause/ and migrate/ both use it. It works on
 // descriptors of the calling process and knows no other processes.
 //
@@ -15,6 +15,11 @@
 //
 // Datagrams are sent again from the address they came from: by the socket of the
 // set that has it, or by a temporary one.
+//
+// # Netlink
+//
+// A socket gets its port, groups and peer again. Nobody can send in the kernel's
+// name, so one with unread messages is refused.
 //
 // # What it does not do
 //

@@ -33,7 +33,7 @@ func interfaces() []option {
 
 // readSettings returns nil when there are none.
 func (s Socket) readSettings() (m map[string]string, why string, err error) {
-	if s.Kind&inet == 0 {
+	if s.Kind&(inet|Netlink) == 0 {
 		return nil, "", nil
 	}
 	m = map[string]string{}
@@ -101,7 +101,7 @@ func (s Socket) writeDevice(want map[string]string) error {
 
 // writeSettings sets all settings but the device; nil resets them.
 func (s Socket) writeSettings(want map[string]string) error {
-	if s.Kind&(Listen|UDP) == 0 {
+	if s.Kind&(Listen|UDP|Netlink) == 0 {
 		return nil
 	}
 	program, _, err := s.filter()

@@ -16,10 +16,11 @@ const (
 	Listen                  // TCP listeners
 	UDP
 	Unix
+	Netlink
 
 	tcp  = Conn | Listen
 	inet = tcp | UDP
-	all  = inet | Unix
+	all  = inet | Unix | Netlink
 )
 
 // option is an option with a number as its value.
@@ -52,9 +53,9 @@ const maxSeg = "user_maxseg" // TCP_MAXSEG of listeners
 
 // options lists the options in the order in which they are set: IP_TOS changes
 // SO_PRIORITY, and SO_TIMESTAMPING the variant with 64-bit times.
-// Source: socket(7), ip(7), ipv6(7), tcp(7), udp(7), unix(7), include/uapi/linux.
+// Source: socket(7), ip(7), ipv6(7), tcp(7), udp(7), unix(7), netlink(7), include/uapi/linux.
 var options = sync.OnceValue(func() []option {
-	return slices.Concat(socketOptions(), ipOptions(), ipv6Options(), transportOptions())
+	return slices.Concat(socketOptions(), ipOptions(), ipv6Options(), transportOptions(), netlinkOptions())
 })
 
 func socketOptions() []option {
@@ -76,7 +77,7 @@ func socketOptions() []option {
 		{name: "rxq_ovfl", level: unix.SOL_SOCKET, opt: unix.SO_RXQ_OVFL, on: UDP},
 		{name: "no_check", level: unix.SOL_SOCKET, opt: unix.SO_NO_CHECK, on: UDP},
 		{name: "select_err_queue", level: unix.SOL_SOCKET, opt: unix.SO_SELECT_ERR_QUEUE, on: UDP},
-		{name: "passcred", level: unix.SOL_SOCKET, opt: unix.SO_PASSCRED, on: Unix},
+		{name: "passcred", level: unix.SOL_SOCKET, opt: unix.SO_PASSCRED, on: Unix | Netlink},
 		{name: "passsec", level: unix.SOL_SOCKET, opt: unix.SO_PASSSEC, on: Unix},
 		{name: "passpidfd", level: unix.SOL_SOCKET, opt: passPIDFD, on: Unix},
 		{name: "passrights", level: unix.SOL_SOCKET, opt: passRights, on: Unix, late: true, plain: 1},
@@ -157,6 +158,18 @@ func transportOptions() []option {
 		{name: "udp_gro", level: unix.IPPROTO_UDP, opt: unix.UDP_GRO, on: UDP, late: true},
 		{name: "udp_segment", level: unix.IPPROTO_UDP, opt: unix.UDP_SEGMENT, on: UDP, late: true},
 		{name: "udp_cork", level: unix.IPPROTO_UDP, opt: unix.UDP_CORK, on: UDP, late: true},
+	}
+}
+
+func netlinkOptions() []option {
+	return []option{
+		{name: "nl_pktinfo", level: unix.SOL_NETLINK, opt: unix.NETLINK_PKTINFO, on: Netlink},
+		{name: "nl_broadcast_error", level: unix.SOL_NETLINK, opt: unix.NETLINK_BROADCAST_ERROR, on: Netlink},
+		{name: "nl_no_enobufs", level: unix.SOL_NETLINK, opt: unix.NETLINK_NO_ENOBUFS, on: Netlink},
+		{name: "nl_listen_all_nsid", level: unix.SOL_NETLINK, opt: unix.NETLINK_LISTEN_ALL_NSID, on: Netlink},
+		{name: "nl_cap_ack", level: unix.SOL_NETLINK, opt: unix.NETLINK_CAP_ACK, on: Netlink},
+		{name: "nl_ext_ack", level: unix.SOL_NETLINK, opt: unix.NETLINK_EXT_ACK, on: Netlink},
+		{name: "nl_strict_check", level: unix.SOL_NETLINK, opt: unix.NETLINK_GET_STRICT_CHK, on: Netlink},
 	}
 }
 

@@ -1,10 +1,12 @@
 // Children: stopped, continued, ended, waited for; and what tasks share,
 // clone(2).
 #include "things.h"
+#include <errno.h>
 #include <sched.h>
 #include <signal.h>
 #include <sys/ptrace.h>
 #include <sys/resource.h>
+#include <sys/sem.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -131,6 +133,23 @@ static int own_namespace(const char *name) {
   return readlink(path, theirs, 63) > 0 && strcmp(ours, theirs);
 }
 
+// undo adds n to what the end of the process adds to a semaphore whose value is 0, and
+// returns the error.
+static int undo(int set, int num, int n) {
+  struct sembuf ops[2] = {{num, abs(n), n < 0 ? SEM_UNDO : 0}, {num, -abs(n), n < 0 ? 0 : SEM_UNDO}};
+  return semop(set, ops, 2) ? errno : 0;
+}
+
+// undoes tells whether that is n: by where the kernel finds the end of its range.
+static int undoes(int set, int num, int n) {
+  int rest = n < 0 ? -32767 - 1 - n : 32767 - n;
+  if (undo(set, num, rest)) return 0;
+  int full = undo(set, num, n < 0 ? -1 : 1) == ERANGE;
+  return !undo(set, num, -rest) && full;
+}
+
+static int sems, cleared;
+
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGUSR1, SIG_IGN);
@@ -158,6 +177,12 @@ int main(int argc, char **argv) {
     {"CLONE_SIGHAND", FN(!first || sharing(4, CLONE_SIGHAND | CLONE_VM | SIGCHLD) > 0), FN(same(4, 4)), ALONE},
     {"CLONE_IO", FN(({ syscall(SYS_ioprio_set, 1, 0, 2 << 13 | 4); !first || sharing(5, CLONE_IO | SIGCHLD) > 0; })), FN(same(5, 5))},
     {"CLONE_SYSVSEM", FN(!first || sharing(6, CLONE_SYSVSEM | SIGCHLD) > 0), FN(same(6, 6))},
+    {"SEM_UNDO", FN(({ if (first) sems = semget(IPC_PRIVATE, 5, 0600); first ? !undo(sems, 0, 1) && !undo(sems, 1, -1) && !undo(sems, 2, 32767) && !undo(sems, 3, -32767) && !undo(sems, 3, -1)
+                                                                              : !undo(sems, 0, -1) && !undo(sems, 2, -32767) && !undo(sems, 2, -9) && !undo(sems, 4, 700); })),
+     FN(undoes(sems, 0, first) && undoes(sems, 1, -1) && undoes(sems, 2, first ? 32767 : -9) && undoes(sems, 3, -32768) && undoes(sems, 4, first ? 0 : 700)), ALONE},
+    {"SEM_UNDO that SETVAL clears later", FN(first ? !undo(cleared = semget(IPC_PRIVATE, 1, 0600), 0, 12345) : !semctl(cleared, 0, SETVAL, 3)),
+     FN(first ? undoes(cleared, 0, 12345) : semctl(cleared, 0, GETVAL) == 3), ALONE},
+    {"SEM_UNDO of two processes", FN(!undo(sems = semget(IPC_PRIVATE, 1, 0600), 0, 2) && sharing(7, CLONE_SYSVSEM | SIGCHLD) > 0), FN(undoes(sems, 0, 2)), ALONE},
     {"unshare CLONE_FILES of a thread", FN(!first || begin(&own_files)), FN(differs(&own_files, 2)), ALONE},
     {"unshare CLONE_FS of a thread", FN(!first || begin(&own_fs)), FN(differs(&own_fs, 3)), ALONE},
     {"ended first thread of a child", FN(!first || behead()), FN(state(headless) == 'Z' && tasks(headless) == 2), ALONE},

@@ -183,7 +183,7 @@ int main(int argc, char **argv) {
     {"mq_open", OPEN(syscall(SYS_mq_open, "things", O_CREAT | O_RDWR, 0600, 0))},
     {"descriptor of a namespace", OPEN(open("/proc/self/ns/net", O_RDONLY))},
     {"descriptor of /proc/self", OPEN(open("/proc/self", O_RDONLY | O_DIRECTORY))},
-    {"netlink socket", OPEN(socket(AF_NETLINK, SOCK_RAW, 0))},
+    {"generic netlink", OPEN(socket(AF_NETLINK, SOCK_RAW, 16))},
     {"raw socket", OPEN(socket(AF_INET, SOCK_RAW, 1))},
     {"packet socket", OPEN(socket(AF_PACKET, SOCK_RAW, 0))},
     {"ping socket", OPEN(socket(AF_INET, SOCK_DGRAM, 1))},

@@ -31,6 +31,8 @@ int main(void) {
   need(a != (void *)-1 && b != (void *)-1 && g != (void *)-1 && shmctl(gone, IPC_RMID, 0) == 0);
   pid_t kid = fork();
   if (kid == 0) { // answers every change of a[1] in a[2], by way of a semaphore
+    struct sembuf owed[] = {{1, 5, 0}, {1, -5, SEM_UNDO}}; // its end adds 5
+    need(semop(sem, owed, 2) == 0);
     for (;;) {
       struct sembuf take = {2, -1, 0};
       while (semop(sem, &take, 1) < 0) {}
@@ -76,7 +78,7 @@ int main(void) {
   gate();
   a[1] = 255;
   struct sembuf ask = {2, 1, 0};
-  need(semop(sem, &ask, 1) == 0 && waitpid(kid, &status, 0) == kid && status == 0);
+  need(semop(sem, &ask, 1) == 0 && waitpid(kid, &status, 0) == kid && status == 0 && semctl(sem, 1, GETVAL) == 5);
   need(shmctl(shared, IPC_RMID, 0) == 0 && shmctl(loose, IPC_RMID, 0) == 0 && shmctl(extra, IPC_RMID, 0) == 0);
   need(semctl(sem, 0, IPC_RMID) == 0 && msgctl(queue, IPC_RMID, 0) == 0);
   printf("fine\n");
