@@ -29,10 +29,11 @@ func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kern
 		return id, nil, "", err
 	}
 	protocol, err := t.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_PROTOCOL)
+	typ, err2 := t.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_TYPE)
 	switch {
-	case err != nil:
-		return id, nil, "", err
-	case protocol == unix.IPPROTO_UDP && (domain == unix.AF_INET || domain == unix.AF_INET6):
+	case err != nil || err2 != nil:
+		return id, nil, "", errors.Join(err, err2)
+	case protocol == unix.IPPROTO_UDP && typ == unix.SOCK_DGRAM && (domain == unix.AF_INET || domain == unix.AF_INET6):
 		id.kind = image.FDUDP
 		id.name, id.shutR, id.shutW, err = message.UDPName(t.sys, fd)
 		return id, nil, "", err
@@ -120,6 +121,9 @@ func (t *fileTable) captureUnix(d *description, o *openFile, waiting map[uint64]
 			if err := t.capturePeer(d, o, fd, waiting[o.stat.Ino], obs); err != nil {
 				return err
 			}
+		}
+		if !d.unix.Peered && u.Type != unix.SOCK_DGRAM {
+			return nil // it was never connected: reading is an error
 		}
 		if u.Gone && d.unix.PeerIno != 0 {
 			return nil // what a server had said is lost with it

@@ -15,8 +15,14 @@ import (
 // splitSockets gives up live unix sockets that cannot become what they were.
 func (pl *filePlan) splitSockets() {
 	waits := map[int]bool{}
+	// A socket whose name was deleted can only be connected to while it is made, and it
+	// needs its path for that.
+	gone := map[string]bool{}
 	for i := range pl.descs {
 		if u := pl.descs[i].want.Unix; u != nil {
+			if u.Deleted && takesNames(u) {
+				gone[string(u.Name)] = true
+			}
 			for _, id := range u.Waiting {
 				waits[id] = true
 			}
@@ -27,7 +33,7 @@ func (pl *filePlan) splitSockets() {
 		if d.want.Unix == nil || d.live == nil {
 			continue
 		}
-		if peer := pl.unixPeer(d); !pl.stays(d, peer) || waits[i+1] {
+		if peer := pl.unixPeer(d); !pl.stays(d, peer) || waits[i+1] || gone[string(d.want.Unix.Name)] && takesNames(d.want.Unix) {
 			d.live = nil
 			if peer != nil && pl.unixPeer(peer) == d {
 				peer.live = nil
@@ -35,6 +41,9 @@ func (pl *filePlan) splitSockets() {
 		}
 	}
 }
+
+// takesNames reports whether others find a socket by its name.
+func takesNames(u *image.UnixEnd) bool { return u.Listen || u.Type == unix.SOCK_DGRAM }
 
 // stays reports whether the live socket of d can become what it was.
 func (pl *filePlan) stays(d, peer *planned) bool {

@@ -94,6 +94,9 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 		why = "bytes wait behind a connection that was not accepted yet"
 	case e.tcp.Closed:
 		why = "bytes before the end of the stream have no room at the receiver yet"
+		if err := e.letThrough(); err != nil {
+			return fmt.Errorf("stream: capture %s: %w", e.name(), err)
+		}
 	}
 	if why != "" {
 		return &Refusal{Obstacles: []Obstacle{{Rank: e.rank, FD: e.at, Flow: e.flow(), Reason: why, Retry: true}}}
@@ -104,6 +107,21 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 	}
 	e.peer.tcp.Recv, e.peer.gotRecv, e.peer.drained = all, true, true
 	return nil
+}
+
+// letThrough gives the receiver room for what e has still to send, so that the next attempt
+// finds it there: behind the end of a stream nothing can be written again.
+func (e *end) letThrough() error {
+	left, err := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
+	there, err2 := e.sys.SockIoctl(e.peer.fd, unix.SIOCINQ)
+	if err := errors.Join(err, err2); err != nil {
+		return err
+	}
+	if err := growBuffer(e.sys, e.peer.fd, 2*(left+there)); err != nil {
+		return err
+	}
+	_, err = e.sys.Peek(e.peer.fd, make([]byte, 1), 0) // at a read the kernel announces its room
+	return err
 }
 
 // exchange reads all bytes of a direction and writes them again. It goes on after

@@ -86,7 +86,7 @@ func (c *connector) connect(ctx context.Context, client, server *socket) error {
 	if err := c.client(ctx, client, to); err != nil {
 		return err
 	}
-	if server.fd, err = c.accept(ctx, client, listener); err != nil {
+	if server.fd, err = c.accept(ctx, client, c.sharing(listener)); err != nil {
 		return err
 	}
 	if server.cookie, err = server.sys.SockCookie(server.fd); err != nil {
@@ -116,6 +116,21 @@ func (c *connector) listener(server *socket) *socket {
 		}
 	}
 	return any
+}
+
+// sharing returns the listener fd and all others with its address (SO_REUSEPORT): the
+// kernel chooses which of them gets a connection.
+func (c *connector) sharing(fd int) []int {
+	fds := []int{fd}
+	for _, l := range c.r.sockets {
+		if l.fd != fd {
+			continue
+		}
+		for _, other := range c.r.sharing(l) {
+			fds = append(fds, other.fd)
+		}
+	}
+	return fds
 }
 
 // listen returns a listener for server, and the address to connect to.
@@ -244,7 +259,7 @@ func (c *connector) choosePort(k *socket, to netip.AddrPort, insist bool) error 
 
 // accept takes the connection of client out of a listener's queue. Clients from
 // outside that were faster are turned away, as by a server that restarts.
-func (c *connector) accept(ctx context.Context, client *socket, listener int) (int, error) {
+func (c *connector) accept(ctx context.Context, client *socket, listeners []int) (int, error) {
 	if err := client.sys.PreferPort(client.fd, 0); err != nil && !sockopt.Unknown(err) {
 		return -1, err
 	}
@@ -258,7 +273,8 @@ func (c *connector) accept(ctx context.Context, client *socket, listener int) (i
 	}
 	limit, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
-	for {
+	for turn := 0; ; turn++ {
+		listener := listeners[turn%len(listeners)]
 		fd, ok, err := client.sys.Accept(listener)
 		if err != nil {
 			return -1, err
@@ -275,6 +291,9 @@ func (c *connector) accept(ctx context.Context, client *socket, listener int) (i
 		}
 		if limit.Err() != nil {
 			return -1, fmt.Errorf("accept: %w", context.Cause(limit))
+		}
+		if (turn+1)%len(listeners) != 0 {
+			continue
 		}
 		if _, err := client.sys.Poll(listener, unix.POLLIN, int(pollSlice.Milliseconds())); err != nil {
 			return -1, err
@@ -301,11 +320,26 @@ const (
 	widenTurns = 64
 )
 
+// growBuffer lets the receive buffer grow to n bytes at once, or to half of what the kernel
+// lets it grow to. Unlike SO_RCVBUF that leaves it to the kernel's tuning, and is not bound
+// by the much lower net.core.rmem_max. Source: net/ipv4/tcp.c, tcp_set_rcvlowat.
+func growBuffer(sys *kernel.Sys, fd, n int) error {
+	old, err := sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_RCVLOWAT)
+	if err != nil {
+		return err
+	}
+	err = sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVLOWAT, n)
+	return errors.Join(err, twice(func() error { return sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVLOWAT, old) }))
+}
+
 // widen sends bytes over a new connection until its buffers take n bytes in one
 // direction that nobody reads.
 func widen(ctx context.Context, from, to *socket, n int) error {
 	if n <= narrow {
 		return nil
+	}
+	if err := growBuffer(to.sys, to.fd, n+n/4); err != nil {
+		return err
 	}
 	way := &end{sys: from.sys, fd: from.fd, peer: &end{fd: to.fd}}
 	junk := make([]byte, 64<<10)

@@ -54,7 +54,7 @@ func (r *Restored) restoreTree(ctx context.Context) error {
 		if k.connected() {
 			continue
 		}
-		if err := k.named("make", k.plain()); err != nil {
+		if err := k.named("make", k.plain(len(r.sharing(k)) > 0)); err != nil {
 			return err
 		}
 	}
@@ -202,18 +202,33 @@ func (k *socket) empty(ctx context.Context) error {
 	}
 }
 
-// plain makes a listener, or a socket that was not connected.
-func (k *socket) plain() error {
-	if !k.fresh { // its options follow at the release
-		return k.undefer()
+// sharing returns the other listeners that have the address of listener l.
+func (r *Restored) sharing(l *socket) (others []*socket) {
+	for _, k := range r.sockets {
+		if l.want.State == stateListen && k != l && k.want.State == stateListen && k.local == l.local {
+			others = append(others, k)
+		}
 	}
-	if err := k.create(); err != nil {
-		return err
+	return others
+}
+
+// plain makes a listener, or a socket that was not connected. One that shares its address
+// has SO_REUSEPORT until the release, whether the program has taken it back or not.
+func (k *socket) plain(shares bool) error {
+	if k.fresh { // else its options follow at the release
+		if err := k.create(); err != nil {
+			return err
+		}
+		if err := k.common(); err != nil {
+			return err
+		}
 	}
-	if err := k.common(); err != nil {
-		return err
+	if shares {
+		if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
+			return err
+		}
 	}
-	if err := k.undefer(); err != nil {
+	if err := k.undefer(); err != nil || !k.fresh {
 		return err
 	}
 	if k.local.Port() != 0 {

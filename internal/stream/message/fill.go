@@ -48,10 +48,11 @@ func (x *Unix) Close() error {
 	}
 	for name, l := range x.temporary {
 		errs = append(errs, x.sys.Close(l.FD))
-		if l.Want.Deleted {
-			errs = append(errs, x.where(l.Want.Name, l.Want.NameDir, func() error { return unix.Unlink(name) }))
-		}
 		delete(x.temporary, name)
+	}
+	for k, fd := range x.files {
+		errs = append(errs, x.sys.Close(fd))
+		delete(x.files, k)
 	}
 	return errors.Join(errs...)
 }
@@ -81,11 +82,11 @@ func (x *Unix) fill(k *UnixSocket, fd func(desc int) (int, error)) error {
 		}
 	}()
 	for i, m := range k.Want.Queue {
-		from, to, err := x.sender(k, i, &nobody)
+		from, connected, err := x.sender(k, i, &nobody)
 		if err != nil {
 			return err
 		}
-		send := func() error {
+		send := func(to unix.Sockaddr) error {
 			n, err := x.sys.GiveMessage(from, m, rights[i], to)
 			if err == nil && n < len(m) {
 				err = unix.EAGAIN
@@ -95,11 +96,12 @@ func (x *Unix) fill(k *UnixSocket, fd func(desc int) (int, error)) error {
 			}
 			return nil
 		}
-		if to != nil {
-			err = x.where(k.Want.Name, k.Want.NameDir, func() error { return x.roomy(from, total, send) })
-		} else {
-			err = x.roomy(from, total, send)
-		}
+		err = x.roomy(from, total, func() error {
+			if connected {
+				return send(nil)
+			}
+			return x.reach(k, func(name []byte) error { return send(address(name)) })
+		})
 		if err != nil {
 			return err
 		}
@@ -107,11 +109,11 @@ func (x *Unix) fill(k *UnixSocket, fd func(desc int) (int, error)) error {
 	return nil
 }
 
-// sender returns the socket that sends message i of k's queue again, and the
-// address to send it to, nil for a connected one.
-func (x *Unix) sender(k *UnixSocket, i int, nobody *int) (fd int, to unix.Sockaddr, err error) {
+// sender returns the socket that sends message i of k's queue again, and whether
+// it is connected to k.
+func (x *Unix) sender(k *UnixSocket, i int, nobody *int) (fd int, connected bool, err error) {
 	if k.stand >= 0 {
-		return k.stand, nil, nil
+		return k.stand, true, nil
 	}
 	peer := x.sockets[k.Want.Peer]
 	var from []byte
@@ -120,28 +122,28 @@ func (x *Unix) sender(k *UnixSocket, i int, nobody *int) (fd int, to unix.Sockad
 	}
 	if k.Want.Type != unix.SOCK_DGRAM || len(k.Want.Name) == 0 {
 		if peer == nil || peer.FD < 0 {
-			return -1, nil, fmt.Errorf("%w: messages without a sender", image.ErrCorrupt)
+			return -1, false, fmt.Errorf("%w: messages without a sender", image.ErrCorrupt)
 		}
-		return peer.FD, nil, nil
+		return peer.FD, true, nil
 	}
-	to = address(k.Want.Name)
 	if len(from) > 0 {
 		for _, id := range x.ids {
 			if s := x.sockets[id]; s.FD >= 0 && s.Want.Type == unix.SOCK_DGRAM && bytes.Equal(s.Want.Name, from) {
-				return s.FD, to, nil
+				return s.FD, x.sockets[s.Want.Peer] == k, nil
 			}
 		}
-		return -1, nil, fmt.Errorf("%w: no socket has the name %q of a sender", image.ErrMismatch, from)
+		return -1, false, fmt.Errorf("%w: no socket has the name %q of a sender", image.ErrMismatch, from)
 	}
 	if peer != nil && peer.Want.Peer != 0 && x.sockets[peer.Want.Peer] == k && len(peer.Want.Name) == 0 {
-		return peer.FD, to, nil
+		return peer.FD, true, nil
 	}
 	if *nobody < 0 {
 		if *nobody, err = x.sys.NewSocket(unix.AF_UNIX, unix.SOCK_DGRAM); err != nil {
-			return -1, nil, err
+			return -1, false, err
 		}
+		err = x.dial(*nobody, k)
 	}
-	return *nobody, to, nil
+	return *nobody, true, err
 }
 
 // roomy runs fn while the send buffer of fd has room for total bytes at once.

@@ -36,6 +36,9 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	if u.SocketOptions, why, err = options(sys, fd, u.Family).Read(); err != nil || why != "" {
 		return u, why, err
 	}
+	if gone, err := addressGone(sys, u); err != nil || gone {
+		return u, fmt.Sprintf("it is bound to %s, which this host does not have", u.Local), err
+	}
 	if held, err := HoldsBack(sys, fd); err != nil || held {
 		return u, "a datagram was begun and not sent yet (MSG_MORE, UDP_CORK)", err
 	}
@@ -59,6 +62,25 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	return u, "", nil
 }
 
+// addressGone reports whether a new socket could not be bound to the address of u: the host
+// has lost it, or the program has taken IP_FREEBIND back.
+func addressGone(sys *kernel.Sys, u *image.UDPEnd) (_ bool, err error) {
+	a, _ := netip.ParseAddrPort(u.Local) //nolint:errcheck // empty without an address
+	if !a.Addr().IsGlobalUnicast() || u.Options["freebind"] != 0 || u.Options["transparent"] != 0 {
+		return false, nil
+	}
+	fd, err := sys.NewSocket(u.Family, unix.SOCK_DGRAM)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, sys.Close(fd)) }()
+	err = sys.Bind(fd, kernel.Sockaddr(u.Family, netip.AddrPortFrom(a.Addr(), 0)))
+	if errors.Is(err, unix.EADDRNOTAVAIL) {
+		return true, nil
+	}
+	return false, err
+}
+
 // HoldsBack reports whether a UDP socket has the begin of a datagram that it was told
 // to hold back. The kernel counts it as unsent, with datagrams that the network device
 // has not taken yet: those are given some time to go.
@@ -72,7 +94,7 @@ func HoldsBack(sys *kernel.Sys, fd int) (bool, error) {
 }
 
 // UDPName returns the address that a UDP socket is bound to, empty for none, and
-// which directions are shut down. The kernel does not tell when only writing is.
+// which directions are shut down. That only writing is can be told of connected sockets only.
 func UDPName(sys *kernel.Sys, fd int) (name string, shutR, shutW bool, err error) {
 	sa, err := sys.SockName(fd)
 	if err != nil {
@@ -86,7 +108,32 @@ func UDPName(sys *kernel.Sys, fd int) (name string, shutR, shutW bool, err error
 		name = a.String()
 	}
 	ready, err := sys.Poll(fd, unix.POLLRDHUP, 0)
-	return name, ready&unix.POLLRDHUP != 0, ready&unix.POLLHUP != 0, err
+	if shutR, shutW = ready&unix.POLLRDHUP != 0, ready&unix.POLLHUP != 0; err == nil && !shutR {
+		shutW, err = shutForWriting(sys, fd, a)
+	}
+	return name, shutR, shutW, err
+}
+
+func shutForWriting(sys *kernel.Sys, fd int, local netip.AddrPort) (bool, error) {
+	sa, err := sys.PeerName(fd)
+	if errors.Is(err, unix.ENOTCONN) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	remote, err := kernel.AddrPort(sa)
+	var st unix.Stat_t
+	if err := errors.Join(err, unix.Fstat(fd, &st)); err != nil {
+		return false, err
+	}
+	t := kernel.TCPTuple{Family: unix.AF_INET6, LocalPort: local.Port(), RemotePort: remote.Port()}
+	if remote.Addr().Unmap().Is4() {
+		t.Family = unix.AF_INET
+	}
+	copy(t.Local[:], local.Addr().Unmap().AsSlice())
+	copy(t.Remote[:], remote.Addr().Unmap().AsSlice())
+	return sys.UDPShutForWriting(st.Ino, t)
 }
 
 // Yield lets a socket that is about to be closed share its address with the one

@@ -2,9 +2,9 @@ package message
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
@@ -27,11 +27,9 @@ func DescribeUnix(sys *kernel.Sys, fd int, info *kernel.UnixInfo, root, cwd stri
 		u.Backlog = 0
 	}
 	if info.Peered {
-		sa, err := sys.PeerName(fd)
-		if err != nil && !errors.Is(err, unix.ENOTCONN) {
+		if u.Remote, err = sys.UnixPeerName(fd); err != nil && !errors.Is(err, unix.ENOTCONN) {
 			return nil, "", err
 		}
-		u.Remote = unixName(sa)
 	}
 	if u.SocketOptions, why, err = options(sys, fd, unix.AF_UNIX).Read(); err != nil || why != "" {
 		return u, why, err
@@ -48,6 +46,9 @@ func DescribeUnix(sys *kernel.Sys, fd int, info *kernel.UnixInfo, root, cwd stri
 	if err == nil && st.Mode&unix.S_IFMT == unix.S_IFSOCK && uint32(st.Ino) == info.FileIno { //nolint:gosec // what the kernel tells of it
 		u.Mode = st.Mode & 0o7777
 		return u, "", nil
+	}
+	if err == nil && st.Mode&unix.S_IFMT != unix.S_IFSOCK {
+		return u, fmt.Sprintf("a file that is no socket has its name now, %s", u.Name), nil
 	}
 	if u.Deleted = true; u.NameDir != "" && !accepted(u) {
 		return u, fmt.Sprintf("the file of its name, %s, is not in the working directory", u.Name), nil
@@ -83,13 +84,15 @@ type Unix struct {
 	mine map[string]bool
 	// temporary are listeners for connections whose own listener is gone, by name.
 	temporary map[string]*UnixSocket
-	dirs      map[string]string // by name: what it is relative to
+	dirs      map[string]string   // by name: what it is relative to
+	files     map[*UnixSocket]int // O_PATH descriptors of the files of deleted names
 }
 
 // NewUnix returns the maker of the unix sockets among descs, whose names are in the file
 // tree root. mine are names that live sockets of the same processes have, nil for none.
 func NewUnix(sys *kernel.Sys, root string, descs []image.Description, mine map[string]bool) *Unix {
 	x := &Unix{sys: sys, root: root, sockets: map[int]*UnixSocket{}, mine: mine, temporary: map[string]*UnixSocket{}, dirs: map[string]string{}}
+	x.files = map[*UnixSocket]int{}
 	for i := range descs {
 		if u := descs[i].Unix; u != nil {
 			x.sockets[i+1] = &UnixSocket{Want: u, FD: -1, stand: -1}
@@ -117,7 +120,7 @@ func (x *Unix) Keep(desc, fd int) {
 // name), ENOENT (the directory of a path is gone), ECONNREFUSED (nobody answers
 // to a name).
 func (x *Unix) Make() error {
-	for _, step := range []func(k *UnixSocket) error{x.empty, x.unconnected, x.connected, x.datagrams, x.waiting} {
+	for _, step := range []func(k *UnixSocket) error{x.empty, x.deleted, x.unconnected, x.connected, x.datagrams, x.waiting} {
 		for _, id := range x.ids {
 			k := x.sockets[id]
 			if err := step(k); err != nil {
@@ -148,6 +151,9 @@ func (x *Unix) empty(k *UnixSocket) error {
 	if err := options(x.sys, k.FD, unix.AF_UNIX).Quiet(); err != nil {
 		return err
 	}
+	if !k.Want.Listen && k.Want.Type != unix.SOCK_DGRAM && k.Want.Peer == 0 {
+		return nil // it was never connected: reading is an error
+	}
 	if !k.Want.Listen {
 		return drain(x.sys, k.FD, k.Want.Type)
 	}
@@ -160,6 +166,15 @@ func (x *Unix) empty(k *UnixSocket) error {
 			return err
 		}
 	}
+}
+
+// deleted is unconnected for sockets whose names were deleted. They come first, as another
+// socket may have the same name since.
+func (x *Unix) deleted(k *UnixSocket) error {
+	if !k.Want.Deleted {
+		return nil
+	}
+	return x.unconnected(k)
 }
 
 // unconnected makes listeners, and sockets that have no other end (yet).
@@ -175,83 +190,10 @@ func (x *Unix) unconnected(k *UnixSocket) (err error) {
 	if k.FD, err = x.sys.NewSocket(unix.AF_UNIX, w.Type); err != nil {
 		return err
 	}
-	if err := x.bind(k.FD, w); err != nil || !w.Listen {
+	if err := x.bind(k); err != nil || !w.Listen {
 		return err
 	}
 	return x.sys.Listen(k.FD, w.Backlog)
-}
-
-// bind gives a socket its name.
-func (x *Unix) bind(fd int, w *image.UnixEnd) error {
-	if len(w.Name) == 0 {
-		return nil
-	}
-	if w.Name[0] == 0 {
-		return x.taken(x.sys.Bind(fd, address(w.Name)))
-	}
-	return x.where(w.Name, w.NameDir, func() error {
-		path := string(w.Name)
-		if err := x.clear(path); err != nil {
-			return err
-		}
-		if err := x.sys.Bind(fd, address(w.Name)); err != nil {
-			return x.taken(err)
-		}
-		if w.Deleted {
-			return unix.Unlink(path)
-		}
-		return unix.Chmod(path, w.Mode)
-	})
-}
-
-// where runs fn where name, relative to dir, leads to what it does for the processes.
-// They may have mounts of their own; what these do not change is reached without them,
-// as an ordinary user may not enter the root of a program.
-func (x *Unix) where(name []byte, dir string, fn func() error) error {
-	if len(name) == 0 || name[0] == 0 {
-		return fn()
-	}
-	path := string(name)
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(dir, path)
-	}
-	root := x.root
-	here, err := os.Stat(filepath.Dir(path))
-	there, err2 := os.Stat(root + filepath.Dir(path))
-	if err == nil && err2 == nil && os.SameFile(here, there) {
-		root = ""
-	}
-	return kernel.InDirectory(root, dir, fn)
-}
-
-func (x *Unix) taken(err error) error {
-	if errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("another program has the name: %w", err)
-	}
-	return err
-}
-
-// clear removes the file that a socket left behind, unless somebody answers
-// there.
-func (x *Unix) clear(path string) error {
-	var st unix.Stat_t
-	if err := unix.Lstat(path, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFSOCK {
-		return nil //nolint:nilerr // bind tells
-	}
-	if !x.mine[path] {
-		fd, err := x.sys.NewSocket(unix.AF_UNIX, unix.SOCK_DGRAM)
-		if err != nil {
-			return err
-		}
-		err = x.sys.Connect(fd, &unix.SockaddrUnix{Name: path})
-		if cerr := x.sys.Close(fd); cerr != nil {
-			return cerr
-		}
-		if !errors.Is(err, unix.ECONNREFUSED) { // it lives: connected, or EPROTOTYPE
-			return nil
-		}
-	}
-	return unix.Unlink(path)
 }
 
 // listener returns the listener with a name, and makes a temporary one when there
@@ -274,14 +216,12 @@ func (x *Unix) listener(name []byte, typ int) (*UnixSocket, error) {
 		})
 		l.Want.Deleted = err != nil
 	}
-	w := *l.Want
-	w.Deleted = false // not before the connections are made
 	var err error
 	if l.FD, err = x.sys.NewSocket(unix.AF_UNIX, typ); err != nil {
 		return nil, err
 	}
 	x.temporary[string(name)] = l
-	if err := x.bind(l.FD, &w); err != nil {
+	if err := x.bind(l); err != nil {
 		return nil, err
 	}
 	return l, x.sys.Listen(l.FD, 1)
@@ -348,10 +288,13 @@ func (x *Unix) connect(k, l *UnixSocket) (err error) {
 	if k.FD, err = x.sys.NewSocket(unix.AF_UNIX, k.Want.Type); err != nil {
 		return err
 	}
-	if err := x.bind(k.FD, k.Want); err != nil {
+	if err := x.sys.SetFileFlags(k.FD, unix.O_NONBLOCK); err != nil { // its own flags come later
 		return err
 	}
-	return x.where(l.Want.Name, l.Want.NameDir, func() error { return x.sys.StartConnect(k.FD, address(l.Want.Name)) })
+	if err := x.bind(k); err != nil {
+		return err
+	}
+	return x.dial(k.FD, l)
 }
 
 // waits reports whether k waits in a listener's queue.
@@ -392,15 +335,10 @@ func (x *Unix) datagrams(k *UnixSocket) error {
 		}
 		return nil
 	}
-	dir, ok := x.dirs[string(w.Remote)]
-	if !ok {
-		dir = w.NameDir
+	to := x.sockets[w.Peer]
+	if to == nil { // of another program
+		to = &UnixSocket{Want: &image.UnixEnd{}}
+		to.Want.Name, to.Want.NameDir = w.Remote, cmp.Or(x.dirs[string(w.Remote)], w.NameDir)
 	}
-	return x.where(w.Remote, dir, func() error {
-		err := x.sys.Connect(k.FD, address(w.Remote))
-		if err != nil {
-			return fmt.Errorf("connect to %q: %w", bytes.ReplaceAll(w.Remote, []byte{0}, []byte{'@'}), err)
-		}
-		return nil
-	})
+	return x.dial(k.FD, to)
 }

@@ -1,0 +1,150 @@
+package message
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// bind gives a socket its name.
+func (x *Unix) bind(k *UnixSocket) error {
+	w := k.Want
+	switch {
+	case len(w.Name) == 0:
+		return nil
+	case w.Name[0] == 0:
+		return x.taken(x.sys.UnixBind(k.FD, w.Name))
+	case w.Deleted:
+		return x.bindDeleted(k)
+	}
+	return x.where(w.Name, w.NameDir, func() error {
+		if err := x.bindPath(k); err != nil {
+			return err
+		}
+		return unix.Chmod(string(w.Name), w.Mode)
+	})
+}
+
+func (x *Unix) bindPath(k *UnixSocket) error {
+	if err := x.clear(string(k.Want.Name)); err != nil {
+		return err
+	}
+	return x.taken(x.sys.UnixBind(k.FD, k.Want.Name))
+}
+
+// bindDeleted binds a socket to a path that did not lead to it any more, and removes the
+// file again, with the directories that had to be made for it. The file stays open, so
+// that others can still connect to the socket, also when another one gets the path.
+func (x *Unix) bindDeleted(k *UnixSocket) error {
+	path := string(k.Want.Name)
+	return x.where(k.Want.Name, k.Want.NameDir, func() (err error) {
+		made, err := makeDirs(filepath.Dir(path))
+		defer func() {
+			for _, dir := range slices.Backward(made) {
+				err = errors.Join(err, unix.Rmdir(dir))
+			}
+		}()
+		if err != nil {
+			return err
+		}
+		if err := x.bindPath(k); err != nil {
+			return err
+		}
+		fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		if err == nil {
+			x.files[k] = fd
+		}
+		return errors.Join(err, unix.Unlink(path))
+	})
+}
+
+// makeDirs makes dir and those above it that are missing, and returns what it made, from
+// the top.
+func makeDirs(dir string) (made []string, err error) {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir) {
+		return nil, err
+	}
+	if made, err = makeDirs(filepath.Dir(dir)); err != nil {
+		return made, err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return made, err
+	}
+	return append(made, dir), nil
+}
+
+// reach runs fn with a name that leads to k.
+func (x *Unix) reach(k *UnixSocket, fn func(name []byte) error) error {
+	if fd, ok := x.files[k]; ok {
+		return fn([]byte("/proc/self/fd/" + strconv.Itoa(fd)))
+	}
+	return x.where(k.Want.Name, k.Want.NameDir, func() error { return fn(k.Want.Name) })
+}
+
+// dial connects the socket fd to k.
+func (x *Unix) dial(fd int, k *UnixSocket) error {
+	err := x.reach(k, func(name []byte) error { return x.sys.UnixConnect(fd, name) })
+	if err != nil {
+		return fmt.Errorf("connect to %q: %w", bytes.ReplaceAll(k.Want.Name, []byte{0}, []byte{'@'}), err)
+	}
+	return nil
+}
+
+// where runs fn where name, relative to dir, leads to what it does for the processes.
+// They may have mounts of their own; what these do not change is reached without them,
+// as an ordinary user may not enter the root of a program.
+func (x *Unix) where(name []byte, dir string, fn func() error) error {
+	if len(name) == 0 || name[0] == 0 {
+		return fn()
+	}
+	path := string(name)
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(dir, path)
+	}
+	root := x.root
+	here, err := os.Stat(filepath.Dir(path))
+	there, err2 := os.Stat(root + filepath.Dir(path))
+	if err == nil && err2 == nil && os.SameFile(here, there) {
+		root = ""
+	}
+	return kernel.InDirectory(root, dir, fn)
+}
+
+func (x *Unix) taken(err error) error {
+	if errors.Is(err, unix.EADDRINUSE) {
+		return fmt.Errorf("another program has the name: %w", err)
+	}
+	return err
+}
+
+// clear removes the file that a socket left behind, unless somebody answers
+// there.
+func (x *Unix) clear(path string) error {
+	var st unix.Stat_t
+	if err := unix.Lstat(path, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFSOCK {
+		return nil //nolint:nilerr // bind tells
+	}
+	if !x.mine[path] {
+		fd, err := x.sys.NewSocket(unix.AF_UNIX, unix.SOCK_DGRAM)
+		if err != nil {
+			return err
+		}
+		err = x.sys.Connect(fd, &unix.SockaddrUnix{Name: path})
+		if cerr := x.sys.Close(fd); cerr != nil {
+			return cerr
+		}
+		if !errors.Is(err, unix.ECONNREFUSED) { // it lives: connected, or EPROTOTYPE
+			return nil
+		}
+	}
+	return unix.Unlink(path)
+}
