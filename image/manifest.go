@@ -146,7 +146,7 @@ func (m *Manifest) LastPID() int {
 			n = max(n, th.TID)
 		}
 		for _, z := range p.Zombies {
-			n = max(n, z.PID)
+			n = max(n, z.PID, z.Group)
 		}
 	}
 	return n

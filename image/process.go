@@ -169,6 +169,9 @@ type PosixTimer struct {
 type Zombie struct {
 	PID    int `json:"pid"`
 	Status int `json:"status"`
+	// Group is set where it is not the parent's; with Leads it is its session, too.
+	Group int  `json:"group,omitempty"`
+	Leads bool `json:"leads,omitempty"`
 }
 
 // FileOwner is who gets a signal when I/O on a file is possible, as the process sees
@@ -228,7 +231,8 @@ type Description struct {
 	Watches  []Watch     `json:"watches,omitempty"` // of inotify, ascending by WD
 	Timer    *TimerState `json:"timer,omitempty"`
 	SigMask  uint64      `json:"sigmask,omitempty"`
-	PID      int         `json:"pid,omitempty"` // of a pidfd, in the pod; 0: the process has ended and was waited for
+	PID      int         `json:"pid,omitempty"`   // of a pidfd, in the pod; 0: the process has ended and was waited for
+	Ended    uint64      `json:"ended,omitempty"` // of a pidfd without PID: the same for all of one process
 	Unix     *UnixEnd    `json:"unix,omitempty"`
 	TCP      *TCPEnd     `json:"tcp,omitempty"`
 	UDP      *UDPEnd     `json:"udp,omitempty"`

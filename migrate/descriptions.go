@@ -138,6 +138,14 @@ func (b *builder) openDescription(id, flags int) (int, error) {
 // openObject opens what only the image has, as a description of its own.
 func (b *builder) openObject(id int) (int, error) {
 	d := b.m.Description(id)
+	// The kernel executes no file that is open for writing, but does not count the description
+	// that memfd_create(2) returns.
+	first := slices.IndexFunc(b.m.Descriptions, func(x image.Description) bool {
+		return x.Object == d.Object && x.Kind == image.FDMemfd && x.Flags&(unix.O_ACCMODE|unix.O_SYNC) == unix.O_RDWR
+	})
+	if first == id-1 {
+		return unix.FcntlInt(b.objects[d.Object-1].Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	}
 	path := fmt.Sprintf("/proc/self/fd/%d", b.objects[d.Object-1].Fd())
 	return unix.Open(path, d.OpenFlags()&^unix.O_NOFOLLOW, 0) // the path is a link
 }

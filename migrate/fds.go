@@ -57,13 +57,21 @@ func (b *builder) openLate(ctx context.Context, p *rebuilt, list []image.FD) err
 func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.Description) (err error) {
 	if d.Kind == image.FDPidfd && d.PID == 0 {
 		gone := b.freePID()
-		if err := p.f.CloneEnded(ctx, gone, 0); err != nil {
+		if err := p.f.CloneEnded(ctx, image.Zombie{PID: gone}); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, p.f.Reap(ctx, gone)) }()
 	}
-	if err := b.descs.Make(id); err != nil {
-		return err
+	for i := range b.m.Descriptions { // programs compare inodes to see whether pidfds are of one process
+		if i+1 != id && (d.Ended == 0 || b.m.Descriptions[i].Ended != d.Ended) {
+			continue
+		}
+		if err := b.descs.Make(i + 1); err != nil {
+			return err
+		}
+		if err := b.descs.Reset(i + 1); err != nil {
+			return err
+		}
 	}
-	return b.descs.Reset(id)
+	return nil
 }

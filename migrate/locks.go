@@ -104,7 +104,7 @@ func (b *builder) locks(ctx context.Context, p *rebuilt) error {
 	for _, l := range p.img.Locks {
 		want[l.FD] = append(want[l.FD], l)
 	}
-	err := process.LockFiles(ctx, p.f, want, process.LockTake)
+	err := errors.Join(process.LockFiles(ctx, p.f, want, process.LockTake), b.descs.OwnLocks(ctx, p.f, p.img, b.m.Processes))
 	if errors.Is(err, unix.EAGAIN) {
 		err = fmt.Errorf("somebody else took it: %w", err)
 	}

@@ -197,7 +197,7 @@ func (b *builder) freePID() int {
 			used[th.TID] = true
 		}
 		for _, z := range p.Zombies {
-			used[z.PID] = true
+			used[z.PID], used[z.Group] = true, true
 		}
 	}
 	pid := 1000

@@ -10,7 +10,7 @@ import (
 // zombies makes the children of p that had ended and were not waited for.
 func (b *builder) zombies(ctx context.Context, p *rebuilt) error {
 	for _, z := range p.img.Zombies {
-		if err := p.f.CloneEnded(ctx, z.PID, z.Status); err != nil {
+		if err := p.f.CloneEnded(ctx, z); err != nil {
 			return fmt.Errorf("zombie %d: %w", z.PID, err)
 		}
 	}

@@ -65,7 +65,7 @@ func (s *snapshot) adoptMaps(c *captured, built bool) error {
 		}
 		k := slices.IndexFunc(live, func(m proc.Map) bool { return m.Start <= v.Start && v.Start < m.End })
 		switch {
-		case k < 0 || v.Object != 0 && !mapsObject(&live[k], s.objects[v.Object-1]):
+		case k < 0 || v.Object != 0 && v.Shared != live[k].Shared || v.Object != 0 && !mapsObject(&live[k], s.objects[v.Object-1]):
 		case v.Object != 0:
 			v.File = &image.MappedFile{Path: live[k].Path, Dev: live[k].Dev, Ino: live[k].Ino}
 			s.objects[v.Object-1].key = fileKey{live[k].Dev, live[k].Ino}
@@ -85,7 +85,7 @@ func (s *snapshot) adoptMaps(c *captured, built bool) error {
 // was mapped since, and must not be written to.
 func mapsObject(m *proc.Map, o *object) bool {
 	now, why := process.Describe(m)
-	return why == "" && (now.Kind == image.MapObject || m.Shared && m.Path == o.Name)
+	return why == "" && (now.Kind == image.MapObject || now.Gone != nil || m.Shared && m.Path == o.Name)
 }
 
 // nowIs notes that the file of d is the one at path from now on.

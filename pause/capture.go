@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sort"
 	"strconv"
@@ -60,7 +61,7 @@ func (o *obstacles) err() error {
 
 // captureMaps describes the mappings of p and says which ranges are private
 // memory. It finds mappings that cannot be captured.
-func captureMaps(p *tracee, c *captured, obs *obstacles) (private []kernel.Range, maps []proc.Map, err error) {
+func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (private []kernel.Range, maps []proc.Map, err error) {
 	if maps, err = p.maps(); err != nil {
 		return nil, nil, err
 	}
@@ -75,10 +76,12 @@ func captureMaps(p *tracee, c *captured, obs *obstacles) (private []kernel.Range
 		if process.IsSegment(m.Path) && !privateIPC(p.pid) {
 			obs.add(p, "mapping %x-%x %s: System V shared memory outside of an IPC namespace of its own is not supported", m.Start, m.End, m.Path)
 		}
-		c.image.Maps = append(c.image.Maps, v)
-		if v.Gone != nil {
+		if v.Gone != nil && files.writes(m, maps) {
+			v.Kind = image.MapPrivate // see viewObjects
+		} else if v.Gone != nil {
 			p.orphaned = append(p.orphaned, readable(p.frozen, m.Range))
 		}
+		c.image.Maps = append(c.image.Maps, v)
 		if process.IsPrivate(&v) {
 			private = append(private, m.Range)
 			if m.Prot&unix.PROT_READ == 0 {
@@ -87,7 +90,26 @@ func captureMaps(p *tracee, c *captured, obs *obstacles) (private []kernel.Range
 		}
 	}
 	c.apart = apart(c.image.Maps)
-	return private, maps, noteBirths(p.pid, c.image.Maps)
+	return private, maps, errors.Join(checkVDSO(p, maps, obs), noteBirths(p.pid, c.image.Maps))
+}
+
+// checkVDSO finds a process that has unmapped pages which the kernel gives to every
+// program: a restart moves them all.
+func checkVDSO(p *tracee, maps []proc.Map, obs *obstacles) error {
+	for _, name := range []string{"[vdso]", "[vvar]"} {
+		named := func(m proc.Map) bool { return m.Path == name }
+		if slices.ContainsFunc(maps, named) {
+			continue
+		}
+		ours, err := proc.Maps(os.Getpid())
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(ours, named) {
+			obs.add(p, "it has unmapped the kernel's %s, which is not supported", name)
+		}
+	}
+	return nil
 }
 
 // readable returns the pages of a file mapping that exist: the mapping may be
@@ -107,7 +129,7 @@ func noteBirths(pid int, maps []image.Mapping) error {
 	last := &image.MappedFile{}
 	for i := range maps {
 		f := maps[i].File
-		if f == nil || maps[i].Kind != image.MapPrivate && maps[i].Kind != image.MapSharedFile {
+		if f == nil || maps[i].Object != 0 || maps[i].Kind != image.MapPrivate && maps[i].Kind != image.MapSharedFile {
 			continue
 		}
 		if f.Path != last.Path || f.Ino != last.Ino {

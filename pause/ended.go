@@ -36,7 +36,7 @@ func (q *tracee) endAgain(ctx context.Context, ended []image.Zombie) (forget fun
 		return forget, err
 	}
 	for _, z := range missing {
-		if err = q.frozen.CloneEnded(ctx, z.PID, z.Status); err != nil {
+		if err = q.frozen.CloneEnded(ctx, z); err != nil {
 			break
 		}
 		made = append(made, z.PID)

@@ -248,7 +248,7 @@ func identify(o *openFile, externals []External, set *stream.Set) (id identity, 
 		if strings.HasPrefix(o.link, "/memfd:") {
 			id.kind = image.FDMemfd
 		}
-	case unix.S_IFDIR:
+	case unix.S_IFDIR, unix.S_IFLNK: // a link by O_PATH
 		id.kind = image.FDFile
 	case unix.S_IFIFO:
 		id.kind = image.FDPipe

@@ -86,6 +86,7 @@ func (p *Pod) captureObjects(ctx context.Context, snap *snapshot, t *fileTable) 
 			v.Kind, v.Object = image.MapObject, add(fileKey{v.File.Dev, v.File.Ino}, obj)
 		}
 	}
+	viewObjects(snap, byKey)
 	if err := captureExecuted(snap, add); err != nil {
 		return err
 	}
@@ -244,7 +245,7 @@ func openClosed(g *group, snap *snapshot, id int, lost *losses) (*objectAccess, 
 			continue
 		}
 		for _, v := range c.image.Maps {
-			if v.Object == id {
+			if v.Object == id && v.Shared {
 				a.segs = append(a.segs, segment{
 					off:  kernel.Range{Start: v.Offset, End: v.Offset + v.End - v.Start},
 					addr: v.Start, f: q.frozen, prot: v.Prot, write: v.Prot&unix.PROT_WRITE != 0, disk: onDisk,

@@ -219,7 +219,7 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 		c.times[name] = ms(time.Since(begin))
 		begin = time.Now()
 	}
-	private, maps, err := captureMaps(q, c, obs)
+	private, maps, err := captureMaps(q, c, p.inventory.files, obs)
 	lap("maps")
 	if err != nil {
 		return err
@@ -414,7 +414,7 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 	unfit := &obstacles{}
 	for _, q := range p.group.list() {
 		c := &captured{pid: q.pid, rank: q.rank}
-		if _, _, err := captureMaps(q, c, unfit); err != nil {
+		if _, _, err := captureMaps(q, c, p.inventory.files, unfit); err != nil {
 			return nil, err
 		}
 		if err := captureProcess(ctx, q, c); err != nil {

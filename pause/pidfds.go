@@ -13,7 +13,8 @@ import (
 func (t *fileTable) capturePidfd(d *description, o *openFile, obs *obstacles) error {
 	pid := o.info.PID
 	if pid < 0 {
-		return nil // it has ended and was waited for
+		d.Ended = o.stat.Ino // it has ended and was waited for
+		return nil
 	}
 	if pid > 0 {
 		st, err := proc.ReadStatus(pid)

@@ -26,7 +26,7 @@ func (c *Config) tree(p *tracee) string {
 // missing says why path does not lead to the file with status st in the tree
 // root, "" when it does.
 func missing(root, path string, st *unix.Stat_t) string {
-	if strings.HasPrefix(path, "/proc/") {
+	if strings.HasPrefix(path, "/proc/") && !strings.HasSuffix(path, deleted) {
 		return "" // every pid namespace has its own
 	}
 	at := root + path // not joined: the root of a process is a link, which "/" leads through
@@ -48,6 +48,9 @@ func missing(root, path string, st *unix.Stat_t) string {
 // checkPlace finds files that a restart could not open again and whose contents
 // the image does not have.
 func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
+	if d.Kind == image.FDDevice && strings.HasSuffix(o.link, deleted) || d.Kind == image.FDFile && d.File.Deleted && o.stat.Mode&unix.S_IFMT != unix.S_IFREG {
+		obs.add(o.p, "descriptor %d (%s): a device, directory or link that was deleted is not supported", o.num, o.link)
+	}
 	if d.Kind != image.FDFile || shmPath(d.Path) {
 		return
 	}

@@ -148,7 +148,7 @@ func TestDroppedPages(t *testing.T) {
 		t.Fatal(err)
 	}
 	q := pod.group.list()[0]
-	private, _, err := captureMaps(q, &captured{}, &obstacles{})
+	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &obstacles{})
 	if err != nil {
 		t.Fatal(err)
 	}

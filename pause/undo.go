@@ -112,7 +112,7 @@ func (u *undo) findOrphaned() error {
 		return err
 	}
 	for i := range live {
-		if v, why := process.Describe(&live[i]); why == "" && v.Gone != nil {
+		if v, why := process.Describe(&live[i]); why == "" && v.Gone != nil && !u.c.views(v.Start) {
 			u.p.orphaned = append(u.p.orphaned, readable(u.p.frozen, live[i].Range))
 		}
 	}

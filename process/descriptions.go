@@ -167,9 +167,10 @@ func (x *Descriptions) openPidfd(d *image.Description) (int, error) {
 func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // makePipe makes a pipe. An end that nobody had is closed again, and those that
-// several had are opened through the first.
+// the program had opened through /proc, which gives them O_LARGEFILE, are opened so again.
 func (x *Descriptions) makePipe(pipe uint64) (err error) {
 	var ends [2]int
+	var given [2]bool
 	if err := unix.Pipe2(ends[:], unix.O_CLOEXEC|unix.O_NONBLOCK); err != nil {
 		return err
 	}
@@ -183,7 +184,14 @@ func (x *Descriptions) makePipe(pipe uint64) (err error) {
 		if d.Pipe.Write {
 			side = 1
 		}
-		fd, err := unix.Open(self(ends[side]), d.OpenFlags()|unix.O_NONBLOCK, 0)
+		const largeFile = 0x8000 // x/sys has 0, as the C library does
+		var fd int
+		if d.Flags&largeFile == 0 && !given[side] {
+			given[side] = true
+			fd, err = unix.FcntlInt(uintptr(ends[side]), unix.F_DUPFD_CLOEXEC, 0)
+		} else {
+			fd, err = unix.Open(self(ends[side]), d.OpenFlags()|unix.O_NONBLOCK, 0)
+		}
 		if err := x.keep(i+1, fd, err); err != nil {
 			return err
 		}

@@ -14,7 +14,8 @@ import (
 )
 
 // Registrars says for every epoll set which of the processes registers: the first
-// that has it and, if there is one, all that it watches.
+// that has it and, if there is one, all that it watches. A set that is only on its way
+// through a socket falls to the first process.
 func (x *Descriptions) Registrars(procs []*image.Process) map[int]*image.Process {
 	out := map[int]*image.Process{}
 	for id := range x.Want {
@@ -32,8 +33,18 @@ func (x *Descriptions) Registrars(procs []*image.Process) map[int]*image.Process
 				break
 			}
 		}
+		if out[id+1] == nil && x.FD(id+1) >= 0 && len(procs) > 0 && x.inFlight(id+1) {
+			out[id+1] = procs[0]
+		}
 	}
 	return out
+}
+
+// inFlight reports whether description id comes with a message that was not read.
+func (x *Descriptions) inFlight(id int) bool {
+	return slices.ContainsFunc(x.Want, func(d image.Description) bool {
+		return d.Unix != nil && slices.ContainsFunc(d.Unix.Passed, func(p image.Passed) bool { return slices.Contains(p.Descs, id) })
+	})
 }
 
 // Register makes the registrations of the epoll sets that p registers for those of
@@ -107,8 +118,9 @@ func (x *Descriptions) RegisterClosed(p *image.Process, who map[int]*image.Proce
 		if by != p {
 			continue
 		}
+		has := slices.ContainsFunc(p.FDs, func(fd image.FD) bool { return fd.Desc == id })
 		for _, e := range x.Want[id-1].Epoll {
-			if !isClosed(at, e) {
+			if has && !isClosed(at, e) {
 				continue
 			}
 			if x.FD(id) < 0 || x.FD(e.Desc) < 0 {

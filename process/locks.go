@@ -144,6 +144,32 @@ func (x *Descriptions) Lock(id int, pass LockPass, had map[proc.LockKind]bool) e
 	return nil
 }
 
+// OwnLocks has process p take the locks of flock(2) over that Lock took for the descriptions
+// which p is the first of all to have. The kernel lists a lock with whoever took it, and not at
+// all in a pid namespace that does not have that process.
+//
+// Expected errors: EAGAIN (somebody else was faster); those of proc.Batch.Run.
+func (x *Descriptions) OwnLocks(ctx context.Context, f *proc.Frozen, p *image.Process, all []image.Process) error {
+	b := f.Batch(f.Leader())
+	for _, fd := range p.FDs {
+		for _, l := range x.Want[fd.Desc-1].Locks {
+			has := func(q image.Process) bool {
+				return slices.ContainsFunc(q.FDs, func(o image.FD) bool { return o.Desc == fd.Desc })
+			}
+			if l.Kind != string(proc.LockFlock) || all[slices.IndexFunc(all, has)].PID != p.PID {
+				continue
+			}
+			how := uint64(unix.LOCK_SH)
+			if l.Write {
+				how = unix.LOCK_EX
+			}
+			b.Call(unix.SYS_FLOCK, uint64(fd.Num), unix.LOCK_UN)
+			b.Call(unix.SYS_FLOCK, uint64(fd.Num), how|unix.LOCK_NB)
+		}
+	}
+	return b.Run(ctx)
+}
+
 // flockPass is the same for flock(2), which knows whole files only.
 func flockPass(fd int, want []image.FileLock, pass LockPass) error {
 	how := unix.LOCK_UN

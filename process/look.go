@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -128,7 +129,19 @@ func Zombies(pid int) ([]image.Zombie, error) {
 		if err != nil {
 			return nil, fmt.Errorf("ended child %d: %w", kid, err)
 		}
-		out = append(out, image.Zombie{PID: st.Inner(), Status: stat.ExitCode})
+		parent, err := proc.ReadStat(pid)
+		if err != nil {
+			return nil, err
+		}
+		z := image.Zombie{PID: st.Inner(), Status: stat.ExitCode, Leads: stat.Session == kid}
+		if z.Leads || stat.Session == parent.Session && stat.PGrp != parent.PGrp {
+			z.Group = st.InnerGroup()
+		}
+		if z.Group == z.PID { // others may have to join it
+			out = slices.Insert(out, 0, z)
+		} else {
+			out = append(out, z)
+		}
 	}
 	return out, nil
 }

@@ -203,6 +203,9 @@ func sameMapping(s *image.Mapping, l *proc.Map) bool {
 	if s.File == nil || l.Ino == 0 && !IsSegment(l.Path) { // the first segment has number 0
 		return s.File == nil && l.Ino == 0
 	}
+	if s.Object != 0 && now.Gone != nil { // a private mapping of an object
+		now.File = now.Gone
+	}
 	return now.File != nil && s.File.Ino == now.File.Ino && s.File.Path == now.File.Path &&
 		s.Offset-s.Start == l.Offset-l.Start
 }

@@ -29,7 +29,7 @@ type Left struct {
 // Expected errors: those of proc.Batch.Run, with the kind of state.
 func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []Left, err error) {
 	err = f.Tracer().Do(func() error {
-		if err := stop(f, want.Stopped != 0); err != nil {
+		if err := stop(f, unix.Signal(want.Stopped)); err != nil {
 			return err
 		}
 		threads, now, err := makeThreads(ctx, f, want)
@@ -48,8 +48,8 @@ func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []L
 // on when it is thawed. The signal for that is taken off with the others. One that is
 // stopped already goes on and stops again: its parent may have been told since, and
 // would wait for that in vain.
-func stop(f *proc.Frozen, stopped bool) error {
-	f.LeaveStopped = stopped
+func stop(f *proc.Frozen, by unix.Signal) error {
+	f.LeaveStopped, f.StopBy = by != 0, by
 	if f.GroupStop == 0 {
 		return nil
 	}

@@ -97,6 +97,9 @@ func CheckFree(ctx context.Context, f *proc.Frozen) error {
 				return err
 			}
 			b := f.Batch(th)
+			if err := f.CheckThread(st); err != nil {
+				return err
+			}
 			u.landlock = append(u.landlock, proc.AskLandlock(b, st))
 			if err := b.RunAll(ctx); err != nil {
 				return err

@@ -3,21 +3,27 @@ package proc
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// CloneEnded gives f a zombie as its child, which ended with the given wait
-// status. pid is its id in the innermost pid namespace. After an error there is
+// CloneEnded gives f a zombie as its child, as z describes it, with
+// ids of the innermost pid namespace. After an error there is
 // no such child.
 //
 // Expected errors: as of CloneThread.
-func (f *Frozen) CloneEnded(ctx context.Context, pid, status int) error {
+func (f *Frozen) CloneEnded(ctx context.Context, z image.Zombie) error {
+	pid, status := z.PID, z.Status
 	child, err := f.CloneProcess(ctx, CloneArgs{ExitSignal: unix.SIGCHLD, SetTID: []int{pid}})
 	if err != nil {
 		return err
+	}
+	if err := f.joinGroup(ctx, child, z); err != nil {
+		return errors.Join(fmt.Errorf("group %d: %w", z.Group, err), child.Kill(), f.Reap(ctx, pid))
 	}
 	ws := unix.WaitStatus(uint32(status)) //nolint:gosec // a status is 16 bits
 	if ws.Signaled() {
@@ -31,6 +37,37 @@ func (f *Frozen) CloneEnded(ctx context.Context, pid, status int) error {
 		return errors.Join(err, child.Kill(), f.Reap(ctx, pid))
 	}
 	return nil
+}
+
+// joinGroup puts a new child of f into the group of z: shells wait for jobs by their groups.
+// A group that nobody is in is begun by a helper with its number.
+func (f *Frozen) joinGroup(ctx context.Context, child *Frozen, z image.Zombie) (err error) {
+	if z.Group == 0 {
+		return nil
+	}
+	call := func(p *Frozen, nr uint64) error {
+		b := p.Batch(p.Leader())
+		b.Call(nr, 0, uint64(z.Group)) //nolint:gosec // a pid
+		return b.Run(ctx)
+	}
+	if z.Leads {
+		return call(child, unix.SYS_SETSID)
+	}
+	if err := call(child, unix.SYS_SETPGID); !errors.Is(err, unix.EPERM) {
+		return err
+	}
+	h, err := f.CloneProcess(ctx, CloneArgs{SetTID: []int{z.Group}})
+	if errors.Is(err, unix.EEXIST) {
+		return nil // a process that has left the group has its number: the child stays in that of f
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, h.Kill(), f.Reap(ctx, z.Group)) }()
+	if err := call(h, unix.SYS_SETPGID); err != nil {
+		return err
+	}
+	return call(child, unix.SYS_SETPGID)
 }
 
 // Reap has f wait for its child pid, an id in the innermost pid namespace, if

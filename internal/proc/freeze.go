@@ -123,6 +123,9 @@ func (f *Frozen) requeue(ctx context.Context, th *Thread) error {
 	if err != nil {
 		return err
 	}
+	if own, err := ownFilters(st); err != nil || own { // a checkpoint names them
+		return err
+	}
 	b := f.Batch(th)
 	b.Call(unix.SYS_RT_TGSIGQUEUEINFO, uint64(st.NSTgid[len(st.NSTgid)-1]), uint64(st.Inner()),
 		uint64(th.Signal), b.Bytes(th.SigInfo))

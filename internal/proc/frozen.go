@@ -56,6 +56,10 @@ type Frozen struct {
 	// LeaveStopped makes Thaw stop the process by SIGSTOP before it lets go of
 	// any thread: it executes no instruction before somebody sends SIGCONT.
 	LeaveStopped bool
+	// StopBy is the signal for that in place of SIGSTOP, where it is sure to stop the process.
+	StopBy unix.Signal
+
+	filters *[2]int // seccomp mode and number of filters of the first thread, once they were found harmless
 
 	t      *Tracer
 	sys    *kernel.Sys
@@ -246,7 +250,7 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 			_ = f.mem.Close() // opened for writing through the page tables: nothing is buffered
 		}
 		if f.LeaveStopped { // pending until the threads are detached (ptrace(2), signal(7))
-			if kerr := unix.Kill(f.PID, unix.SIGSTOP); kerr != nil && kerr != unix.ESRCH {
+			if kerr := unix.Kill(f.PID, f.stopSignal()); kerr != nil && kerr != unix.ESRCH {
 				err = errors.Join(err, errorf(f.PID, "leave stopped: %w", kerr))
 			}
 		}

@@ -3,6 +3,7 @@ package proc
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,7 +30,7 @@ func AskRights(b *Batch) (*RightsAsk, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := trapPending(st); err != nil {
+	if err := errors.Join(trapPending(st), b.f.CheckThread(st)); err != nil {
 		return nil, err
 	}
 	q := &RightsAsk{Status: st, at: b.Alloc(24)}

@@ -44,3 +44,14 @@ func startedWith(init, st *Status) bool {
 		return err == nil && same(t)
 	})
 }
+
+// CheckThread refuses a thread with the status st that has other seccomp filters than the
+// first one: they might answer an injected call by killing it. Call it between Batch and Run.
+//
+// Expected errors: ErrUnsupported.
+func (f *Frozen) CheckThread(st *Status) error {
+	if f.filters != nil && *f.filters != [2]int{st.Seccomp, st.Filters} {
+		return errorf(f.PID, "inject: a thread of the program has a seccomp filter: %w", ErrUnsupported)
+	}
+	return nil
+}

@@ -92,6 +92,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	} else if own {
 		return errorf(f.PID, "inject: the program has a seccomp filter: %w", ErrUnsupported)
 	}
+	f.filters = &[2]int{st.Seccomp, st.Filters}
 	for _, t := range f.Threads {
 		on, err := f.sys.DispatchesCalls(t.TID)
 		if err != nil {

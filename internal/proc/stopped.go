@@ -1,0 +1,27 @@
+package proc
+
+import "golang.org/x/sys/unix"
+
+// stopSignal returns the signal that leaves the process stopped. Its parent is told which
+// one it was, so it is StopBy if that is sure to work: the process takes it as by default,
+// and its group is not orphaned, which an ancestor in another group of the session rules out.
+// Source: signal(7), setpgid(2).
+func (f *Frozen) stopSignal() unix.Signal {
+	if f.StopBy != unix.SIGTSTP && f.StopBy != unix.SIGTTIN && f.StopBy != unix.SIGTTOU {
+		return unix.SIGSTOP
+	}
+	st, err := ReadStatus(f.PID)
+	if err != nil || (st.SigIgn|st.SigCgt|f.Leader().SigMask)>>(f.StopBy-1)&1 != 0 {
+		return unix.SIGSTOP
+	}
+	own, err := ReadStat(f.PID)
+	for at := own; err == nil && at.PPid > 1; {
+		if at, err = ReadStat(at.PPid); err != nil || at.Session != own.Session {
+			break
+		}
+		if at.PGrp != own.PGrp {
+			return f.StopBy
+		}
+	}
+	return unix.SIGSTOP
+}
