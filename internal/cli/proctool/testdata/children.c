@@ -2,8 +2,12 @@
 // clone(2).
 #include "things.h"
 #include <errno.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <sched.h>
 #include <signal.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/resource.h>
 #include <sys/sem.h>
@@ -150,6 +154,38 @@ static int undoes(int set, int num, int n) {
 
 static int sems, cleared;
 
+// follower returns an ended child in a group whose leader was waited for.
+static pid_t follower(pid_t *group) {
+  pid_t pid = born();
+  *group = born();
+  nkids -= 2;
+  need(!setpgid(*group, 0) && !setpgid(pid, *group) && signal_child(*group, SIGKILL, WEXITED, 1) && signal_child(pid, SIGKILL, WEXITED, 0));
+  return pid;
+}
+
+static pid_t job, job_group, suspended;
+
+// without_vdso starts a child that unmaps it.
+static int without_vdso(void) {
+  int p[2];
+  char line[256];
+  unsigned long a, b;
+  need(!pipe(p));
+  if ((kids[nkids++] = fork())) return !close(p[1]) && read(p[0], line, 1) == 1;
+  for (FILE *maps = fopen("/proc/self/maps", "r"); fgets(line, sizeof line, maps);)
+    if (strstr(line, "[vdso]") && sscanf(line, "%lx-%lx", &a, &b) == 2 && !munmap((void *)a, b - a)) need(write(p[1], "x", 1) == 1);
+  close(p[1]);
+  for (;;) pause();
+}
+
+// filtered is a thread that dies of prctl(2), and the program with it.
+static void *filtered(void *arg) {
+  struct sock_filter f[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0), BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_prctl, 0, 1),
+                            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS), BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+  *(volatile int *)arg = prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &(struct sock_fprog){4, f}) ? -1 : 1;
+  return lone(arg);
+}
+
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGUSR1, SIG_IGN);
@@ -183,6 +219,14 @@ int main(int argc, char **argv) {
     {"SEM_UNDO that SETVAL clears later", FN(first ? !undo(cleared = semget(IPC_PRIVATE, 1, 0600), 0, 12345) : !semctl(cleared, 0, SETVAL, 3)),
      FN(first ? undoes(cleared, 0, 12345) : semctl(cleared, 0, GETVAL) == 3), ALONE},
     {"SEM_UNDO of two processes", FN(!undo(sems = semget(IPC_PRIVATE, 1, 0600), 0, 2) && sharing(7, CLONE_SYSVSEM | SIGCHLD) > 0), FN(undoes(sems, 0, 2)), ALONE},
+    {"group of an ended child", FN(first ? (job = follower(&job_group)) > 0 : waitpid(-job_group, 0, 0) == job), FN((getpgid(job) == job_group) == first), ALONE},
+    {"signal that stopped a child", FN(first ? !setpgid(suspended = born(), 0) && signal_child(suspended, SIGTSTP, WSTOPPED, 0) : signal_child(suspended, SIGCONT, WCONTINUED, 1)),
+     FN(event(suspended, WSTOPPED) == (first ? CLD_STOPPED << 8 | SIGTSTP : 0))},
+    {"working directory in /proc of an ended child", FN(({ char p[32]; pid_t pid = ended(0); sprintf(p, "/proc/%d", pid);
+       if (!(kids[nkids++] = fork())) { need(!chdir(p)); raise(SIGSTOP), idle(0); }
+       waitpid(kids[nkids - 1], 0, WUNTRACED) > 0 && waitpid(pid, 0, 0) == pid; })), FN(1), ALONE},
+    {"unmapped vdso", FN(without_vdso()), FN(1), ALONE},
+    {"seccomp filter of one thread", FN(({ static volatile int done; pthread_t t; need(!pthread_create(&t, NULL, filtered, (void *)&done)); while (!done) pause_ms(1); done > 0; })), FN(1), ALONE},
     {"unshare CLONE_FILES of a thread", FN(!first || begin(&own_files)), FN(differs(&own_files, 2)), ALONE},
     {"unshare CLONE_FS of a thread", FN(!first || begin(&own_fs)), FN(differs(&own_fs, 3)), ALONE},
     {"ended first thread of a child", FN(!first || behead()), FN(state(headless) == 'Z' && tasks(headless) == 2), ALONE},

@@ -6,12 +6,15 @@
 #include <signal.h>
 #include <sys/epoll.h>
 #include <sys/fanotify.h>
+#include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <sys/wait.h>
 #include <sys/xattr.h>
 
 static int has_text(int fd, const char *want) {
@@ -107,6 +110,34 @@ static int names(int fd, int from) {
   return got;
 }
 
+// executes tells whether the kernel takes the file for one that nobody writes to: then it
+// goes on to find that it is no program.
+static int executes(int fd) { return fexecve(fd, (char *[]){"none", NULL}, (char *[]){NULL}) && errno == ENOEXEC; }
+
+// holds tells whether the lock of a descriptor is listed as ours.
+static int holds(int fd) {
+  char name[64], text[512] = {0}, want[32];
+  sprintf(name, "/proc/self/fdinfo/%d", fd), sprintf(want, "WRITE %d ", getpid());
+  int info = open(name, O_RDONLY), n = read(info, text, sizeof text - 1);
+  return !close(info) && n > 0 && strstr(text, want);
+}
+
+// two_pidfds opens two pidfds of a child that ends and is waited for.
+static int two_pidfds(int *fds) {
+  pid_t pid = fork();
+  if (!pid) _exit(0);
+  fds[0] = syscall(SYS_pidfd_open, pid, 0), fds[1] = syscall(SYS_pidfd_open, pid, 0);
+  return waitpid(pid, 0, 0) == pid && fds[0] >= 0 && fds[1] >= 0;
+}
+
+// shows tells whether a private mapping shows what is written to its second page by the
+// descriptor, and not what is written to the first, which it has changed itself.
+static int shows(int fd, volatile char *m, char own) {
+  static char c;
+  c++;
+  return pwrite(fd, &c, 1, 1) == 1 && pwrite(fd, &c, 1, 4096) == 1 && m[0] == own && !m[1] && m[4096] == c;
+}
+
 #define FLAG(fd, flag) FN(!fcntl(fd, F_SETFL, first ? fcntl(fd, F_GETFL) | flag : fcntl(fd, F_GETFL) & ~flag)), FN(!!(fcntl(fd, F_GETFL) & flag) == first)
 #define OPEN(call) FN(!first || (call) >= 0), FN(1), ALONE
 
@@ -115,6 +146,8 @@ int main(int argc, char **argv) {
   signal(SIGIO, SIG_IGN);
   signal(SIGUSR1, SIG_IGN);
   static int told_by[2], p[2], q[2], s[2], tmp, del, own, old, mem, sealed, dir, ep, one, file, path;
+  static int script, locked, pidfds[2], viewed, symbolic;
+  static char *view;
   static off_t at[2];
   sigset_t rt;
   sigemptyset(&rt);
@@ -171,6 +204,16 @@ int main(int argc, char **argv) {
     {"epoll of a number that is another file now", FN(stale(first, &other_number, REUSED)), FN(told(other_number, first))},
     {"epoll of a closed socket", FN(stale(first, &closed_socket, SOCKET)), FN(told(closed_socket, first))},
     {"epoll of a child's descriptor", FN(!first || of_child(&child_set)), FN(told(child_set, 1)), ALONE},
+    {"flags of a pipe", FN(1), FN(fcntl(p[1], F_GETFL) == O_WRONLY)},
+    {"memfd that is executed", FN(!first || write(script = memfd_create("script", 0), "text", 4) == 4), FN(executes(script))},
+    {"owner of a flock", FN(!first || !flock(locked = open("locked", O_RDONLY | O_CREAT, 0600), LOCK_EX)), FN(holds(locked))},
+    {"pidfds of one ended process", FN(!first || two_pidfds(pidfds)), FN(stat_of(pidfds[0]).st_ino == stat_of(pidfds[1]).st_ino)},
+    {"private mapping of a deleted file that is written", FN(({
+       if (first) need(!ftruncate(viewed = memfd_create("viewed", 0), 8192) && (view = mmap(0, 8192, PROT_READ | PROT_WRITE, MAP_PRIVATE, viewed, 0)) != MAP_FAILED);
+       view[0] = first ? 'a' : 'b'; })), FN(shows(viewed, view, first ? 'a' : 'b'))},
+    {"O_PATH of a link", FN(first ? !symlink("nowhere", "link") && (symbolic = open("link", O_PATH | O_NOFOLLOW)) >= 0 : !close(symbolic)), FN(S_ISLNK(stat_of(symbolic).st_mode) == first)},
+    {"deleted directory", FN(!mkdir("empty", 0700) && open("empty", O_RDONLY) >= 0 && !rmdir("empty")), FN(1), ALONE},
+    {"deleted device", FN(!mknod("null", S_IFCHR | 0600, makedev(1, 3)) && open("null", O_RDONLY) >= 0 && !unlink("null")), FN(1), ALONE},
     {"F_SETLEASE", FN(({ close(open("lease", O_CREAT | O_WRONLY, 0600)); !fcntl(open("lease", O_RDONLY), F_SETLEASE, F_RDLCK); })), FN(1), ALONE},
     {"F_NOTIFY", FN(!fcntl(dir, F_NOTIFY, first ? DN_CREATE | DN_MULTISHOT : 0)),
      FN(({ static volatile int got; void f(int n) { (void)n; got = 1; } got = 0; signal(SIGIO, f); close(open("many/new", O_CREAT | O_WRONLY, 0600)); unlink("many/new"); pause_ms(20); got == first; })), ALONE},
@@ -181,6 +224,8 @@ int main(int argc, char **argv) {
     {"perf_event_open", OPEN(({ char v[128] = {1, 0, 0, 0, 112}; syscall(SYS_perf_event_open, v, 0, -1, -1, 0); }))},
     {"landlock ruleset", OPEN(({ uint64_t v = 1; syscall(444, &v, 8, 0); }))},
     {"mq_open", OPEN(syscall(SYS_mq_open, "things", O_CREAT | O_RDWR, 0600, 0))},
+    {"closed POSIX message queue", FN(first ? !close(syscall(SYS_mq_open, "closed", O_CREAT | O_RDWR, 0600, 0)) : !syscall(SYS_mq_unlink, "closed")),
+     FN(!close(syscall(SYS_mq_open, "closed", O_RDWR, 0, 0)) == first)},
     {"descriptor of a namespace", OPEN(open("/proc/self/ns/net", O_RDONLY))},
     {"descriptor of /proc/self", OPEN(open("/proc/self", O_RDONLY | O_DIRECTORY))},
     {"generic netlink", OPEN(socket(AF_NETLINK, SOCK_RAW, 16))},
