@@ -94,14 +94,14 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 		why = "bytes wait behind a connection that was not accepted yet"
 	case e.tcp.Closed:
 		why = "bytes before the end of the stream have no room at the receiver yet"
-		if err := e.letThrough(); err != nil {
+		if err := e.letThrough(); err != nil { // for the next attempt: nothing can be written behind the end
 			return fmt.Errorf("stream: capture %s: %w", e.name(), err)
 		}
 	}
 	if why != "" {
 		return &Refusal{Obstacles: []Obstacle{{Rank: e.rank, FD: e.at, Flow: e.flow(), Reason: why, Retry: true}}}
 	}
-	all, err := exchange(ctx, e)
+	all, err := exchangeWithRoom(ctx, e)
 	if err != nil {
 		return fmt.Errorf("stream: capture %s: %w", e.name(), err)
 	}
@@ -109,8 +109,27 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 	return nil
 }
 
-// letThrough gives the receiver room for what e has still to send, so that the next attempt
-// finds it there: behind the end of a stream nothing can be written again.
+// exchangeWithRoom is exchange while the receiver's buffer is large enough for all bytes. They
+// may not fit a second time otherwise, as when the program has made it smaller since they came.
+func exchangeWithRoom(ctx context.Context, e *end) (all []byte, err error) {
+	to, options := e.peer.fd, e.peer.tcp.Options
+	if lock := options[sockopt.BufLock]; lock&unix.SOCK_RCVBUF_LOCK != 0 {
+		if err := e.sys.SetSockInt(to, unix.SOL_SOCKET, unix.SO_BUF_LOCK, lock&^unix.SOCK_RCVBUF_LOCK); err != nil {
+			return nil, err
+		}
+		defer func() {
+			err = errors.Join(err, twice(func() error {
+				return setBuffer(e.sys, to, unix.SO_RCVBUF, unix.SO_RCVBUFFORCE, options[sockopt.RcvBuf])
+			}))
+		}()
+	}
+	if err := e.letThrough(); err != nil {
+		return nil, err
+	}
+	return exchange(ctx, e)
+}
+
+// letThrough gives the receiver room for what e has still to send.
 func (e *end) letThrough() error {
 	left, err := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
 	there, err2 := e.sys.SockIoctl(e.peer.fd, unix.SIOCINQ)

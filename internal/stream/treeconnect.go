@@ -338,6 +338,11 @@ func widen(ctx context.Context, from, to *socket, n int) error {
 	if n <= narrow {
 		return nil
 	}
+	if lock := to.want.Options[sockopt.BufLock]; lock&unix.SOCK_RCVBUF_LOCK != 0 { // finishTree gives it its size again
+		if err := to.sys.SetSockInt(to.fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, lock&^unix.SOCK_RCVBUF_LOCK); err != nil {
+			return err
+		}
+	}
 	if err := growBuffer(to.sys, to.fd, n+n/4); err != nil {
 		return err
 	}

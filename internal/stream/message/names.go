@@ -110,9 +110,13 @@ func (x *Unix) where(name []byte, dir string, fn func() error) error {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
-	root := x.root
-	here, err := os.Stat(filepath.Dir(path))
-	there, err2 := os.Stat(root + filepath.Dir(path))
+	root, above := x.root, filepath.Dir(path)
+	there, err2 := os.Stat(root + above)
+	for errors.Is(err2, fs.ErrNotExist) && above != filepath.Dir(above) { // it was deleted
+		above = filepath.Dir(above)
+		there, err2 = os.Stat(root + above)
+	}
+	here, err := os.Stat(above)
 	if err == nil && err2 == nil && os.SameFile(here, there) {
 		root = ""
 	}

@@ -109,24 +109,28 @@ static int all_carry(void) {
   return n == MANY;
 }
 
-// flood writes what the connection takes after it has carried a lot, and ends the stream.
-static int flooded[2];
-static long flood_bytes;
+// flood writes what a connection with large buffers takes, and ends the stream; or it gives the
+// receiver's buffer a fixed size, which is full then.
+struct flooded {
+  int ends[2], looked;
+  long bytes;
+};
 static char block[1 << 20];
 
-static int flood(void) {
+static int flood(struct flooded *f, int fixed) {
   struct sockaddr_in a = {0};
-  int l = inet(SOCK_STREAM, &a, 0), n, from = flooded[0] = dial(SOCK_STREAM, &a), to = flooded[1] = accept(l, 0, 0);
+  int l = inet(SOCK_STREAM, &a, 0), n, from = f->ends[0] = dial(SOCK_STREAM, &a), to = f->ends[1] = accept(l, 0, 0);
   need(!setsockopt(to, SOL_SOCKET, SO_RCVLOWAT, &(int){3 << 20}, sizeof(int)) && !setsockopt(to, SOL_SOCKET, SO_RCVLOWAT, &(int){1}, sizeof(int)));
   for (int i = 0; i < 5; i++, pause_ms(2))
-    while ((n = send(from, block, sizeof block, MSG_DONTWAIT)) > 0) flood_bytes += n;
-  return !shutdown(from, SHUT_WR);
+    while ((n = send(from, block, sizeof block, MSG_DONTWAIT)) > 0) f->bytes += n;
+  return fixed ? !setsockopt(to, SOL_SOCKET, SO_RCVBUF, &(int){100000}, sizeof(int)) : !shutdown(from, SHUT_WR);
 }
 
-static int all_arrive(void) {
+static int all_arrive(struct flooded *f) {
   long got = 0;
-  for (int n; (n = read(flooded[1], block, sizeof block)) > 0;) got += n;
-  return got == flood_bytes;
+  shutdown(f->ends[0], SHUT_WR);
+  for (int n; (n = read(f->ends[1], block, sizeof block)) > 0;) got += n;
+  return got == f->bytes;
 }
 
 // pass sends the descriptor *fd through a socket, or with MSG_PEEK gets a copy of it.
@@ -156,7 +160,8 @@ static int epoll_waits(int *pair) {
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGPIPE, SIG_IGN);
-  static int fresh[2], old[3], now, udp, pair[2], looked;
+  static int fresh[2], old[3], now, udp, pair[2];
+  static struct flooded ended, fixed;
   static struct served zeros, full, gone;
   struct thing things[] = {
     {"unix socket that is not connected", FN(!first || ((fresh[0] = socket(AF_UNIX, SOCK_STREAM, 0)) > 0 && (fresh[1] = socket(AF_UNIX, SOCK_SEQPACKET, 0)) > 0)),
@@ -173,7 +178,8 @@ int main(int argc, char **argv) {
     {"shutdown of udp for writing", FN(({ struct sockaddr_in a = {0}; !first || (inet(SOCK_DGRAM, &a, 0) > 0 && !shutdown(udp = dial(SOCK_DGRAM, &a), SHUT_WR)); })),
      FN(write(udp, "x", 1) < 0 && errno == EPIPE)},
     {"epoll set on its way through a socket", FN(!first || send_epoll(pair)), FN(epoll_waits(pair))},
-    {"end of a stream behind full buffers", FN(first ? flood() : all_arrive()), FN(!first || !looked++ || all_arrive())},
+    {"end of a stream behind full buffers", FN(first ? flood(&ended, 0) : all_arrive(&ended)), FN(!first || !ended.looked++ || all_arrive(&ended))},
+    {"full buffer of a fixed size", FN(first ? flood(&fixed, 1) : all_arrive(&fixed)), FN(!first || !fixed.looked++ || all_arrive(&fixed))},
     {"udp address that the host does not have", FN(({ struct sockaddr_in a = {AF_INET, 0, {htonl(0xc63364fe)}, {0}}; int fd = socket(AF_INET, SOCK_DGRAM, 0); // 198.51.100.254
        !setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &(int){1}, sizeof(int)) && !bind(fd, (void *)&a, sizeof a) && !setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &(int){0}, sizeof(int)); })), FN(1), ALONE},
     {"file in the place of a name", FN(server(SOCK_DGRAM, path("/f")) > 0 && !unlink("f") && !mkfifo("f", 0600)), FN(1), ALONE},
