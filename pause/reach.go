@@ -1,6 +1,8 @@
 package pause
 
 import (
+	"cmp"
+	"errors"
 	"os"
 	"strconv"
 	"strings"
@@ -56,7 +58,7 @@ func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
 	}
 	why := ""
 	if !d.File.Deleted {
-		why = missing(t.cfg.tree(o.p), d.Path, &o.stat)
+		why = cmp.Or(missing(t.cfg.tree(o.p), d.Path, &o.stat), forbidden(o))
 	}
 	if (d.File.Deleted || why != "") && isQueue(o) {
 		why = "POSIX message queues are not supported"
@@ -64,6 +66,19 @@ func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
 	if why != "" {
 		obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 	}
+}
+
+// forbidden says why we could not open the file of o as it is open, "" when we could. Somebody
+// with more rights may have opened it for the program, as sudo(8) does with its output.
+func forbidden(o *openFile) string {
+	need := [...]uint32{unix.R_OK, unix.W_OK, unix.R_OK | unix.W_OK, 0}[o.info.Flags&unix.O_ACCMODE]
+	if o.info.Flags&unix.O_PATH != 0 || o.stat.Mode&need == need || int(o.stat.Uid) == os.Geteuid() {
+		return ""
+	}
+	if err := unix.Faccessat2(unix.AT_FDCWD, o.path(), need, unix.AT_EACCESS); errors.Is(err, unix.EACCES) {
+		return "a restart would not be permitted to open it"
+	}
+	return ""
 }
 
 // isQueue reports whether an open file is a POSIX message queue.

@@ -103,7 +103,7 @@ func (x *Descriptions) Make(id int) error {
 	fd, err := -1, error(nil)
 	switch d.Kind {
 	case image.FDFile:
-		fd, err = x.Open(id, d.OpenFlags())
+		fd, err = x.openFile(id)
 	case image.FDDevice, image.FDTTY:
 		fd, err = x.openDevice(id)
 	case image.FDPipe:
@@ -136,6 +136,31 @@ func (x *Descriptions) Make(id int) error {
 		err = errClosed
 	}
 	return x.keep(id, fd, err)
+}
+
+// openFile opens a file by its path. A program may write to a file that it made without the
+// permission for that, as cp(1) does with a copy of a read-only one. As the owner we give
+// ourselves that permission for the moment.
+func (x *Descriptions) openFile(id int) (int, error) {
+	flags := x.Want[id-1].OpenFlags()
+	fd, denied := x.Open(id, flags)
+	if !errors.Is(denied, unix.EACCES) {
+		return fd, denied
+	}
+	at, err := x.Open(id, unix.O_PATH|unix.O_CLOEXEC)
+	if err != nil {
+		return -1, denied
+	}
+	defer func() { _ = unix.Close(at) }() // O_PATH
+	var st unix.Stat_t
+	if unix.Fstat(at, &st) != nil || unix.Chmod(self(at), st.Mode&0o7777|0o600) != nil {
+		return -1, denied
+	}
+	fd, err = x.Open(id, flags)
+	if back := unix.Chmod(self(at), st.Mode&0o7777); back != nil && err == nil {
+		return -1, errors.Join(back, unix.Close(fd))
+	}
+	return fd, err
 }
 
 // openDevice opens a device. What has its path now must be one.

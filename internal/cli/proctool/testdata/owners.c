@@ -146,7 +146,7 @@ int main(int argc, char **argv) {
   signal(SIGIO, SIG_IGN);
   signal(SIGUSR1, SIG_IGN);
   static int told_by[2], p[2], q[2], s[2], tmp, del, own, old, mem, sealed, dir, ep, one, file, path;
-  static int script, locked, pidfds[2], viewed, symbolic;
+  static int script, locked, pidfds[2], viewed, symbolic, sole;
   static char *view;
   static off_t at[2];
   sigset_t rt;
@@ -212,6 +212,8 @@ int main(int argc, char **argv) {
        if (first) need(!ftruncate(viewed = memfd_create("viewed", 0), 8192) && (view = mmap(0, 8192, PROT_READ | PROT_WRITE, MAP_PRIVATE, viewed, 0)) != MAP_FAILED);
        view[0] = first ? 'a' : 'b'; })), FN(shows(viewed, view, first ? 'a' : 'b'))},
     {"O_PATH of a link", FN(first ? !symlink("nowhere", "link") && (symbolic = open("link", O_PATH | O_NOFOLLOW)) >= 0 : !close(symbolic)), FN(S_ISLNK(stat_of(symbolic).st_mode) == first)},
+    {"read-only file that is open for writing", FN(first ? (sole = open("read-only", O_WRONLY | O_CREAT, 0444)) >= 0 : !close(sole)),
+     FN(first ? pwrite(sole, "x", 1, 0) == 1 && !(mode_of(sole) & 0222) : mode_of(sole) < 0)},
     {"deleted directory", FN(!mkdir("empty", 0700) && open("empty", O_RDONLY) >= 0 && !rmdir("empty")), FN(1), ALONE},
     {"deleted device", FN(!mknod("null", S_IFCHR | 0600, makedev(1, 3)) && open("null", O_RDONLY) >= 0 && !unlink("null")), FN(1), ALONE},
     {"F_SETLEASE", FN(({ close(open("lease", O_CREAT | O_WRONLY, 0600)); !fcntl(open("lease", O_RDONLY), F_SETLEASE, F_RDLCK); })), FN(1), ALONE},
