@@ -77,6 +77,7 @@ type fileTable struct {
 	control   map[int]fileKey                // by pid: the one of them that controls the process
 	outer     map[int]uint64                 // by pid, when there are such: the device of another one that does
 	groups    map[int]int                    // by pid, when there are such: the process group, as we see it
+	nameless  map[fileKey]bool               // deleted files that are open for writing
 	set       *stream.Set
 	passed    []int    // descriptors in flight through sockets, now also ours
 	netlinks  []uint64 // inodes of netlink sockets that are obstacles
@@ -123,6 +124,7 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 			return nil, fmt.Errorf("rank %d descriptor %d: %w", o.p.rank, o.num, err)
 		}
 	}
+	t.noteNameless()
 	return t, nil
 }
 

@@ -13,14 +13,22 @@ import (
 // wrong while the program can still write to the file, since pages that it has not written
 // through the mapping show what the file has. Such a mapping is one of the file's object.
 
+// noteNameless notes the deleted files that are open for writing. Mappings are looked at
+// while the table still grows by descriptors in flight, so they cannot ask the table itself.
+func (t *fileTable) noteNameless() {
+	t.nameless = map[fileKey]bool{}
+	for _, d := range t.descs {
+		st := &d.holders[0].stat
+		if (d.Kind == image.FDFile || d.Kind == image.FDMemfd) && st.Nlink == 0 && d.id.mode&unix.O_ACCMODE != unix.O_RDONLY {
+			t.nameless[fileKey{st.Dev, st.Ino}] = true
+		}
+	}
+}
+
 // writes reports whether the program can write what the private mapping m shows: by a
 // descriptor, or by a shared one among maps that covers it.
 func (t *fileTable) writes(m *proc.Map, maps []proc.Map) bool {
-	return slices.ContainsFunc(t.descs, func(d *description) bool {
-		st := &d.holders[0].stat
-		return (d.id.kind == image.FDFile || d.id.kind == image.FDMemfd) && st.Dev == m.Dev && st.Ino == m.Ino &&
-			st.Nlink == 0 && d.id.mode&unix.O_ACCMODE != unix.O_RDONLY
-	}) || slices.ContainsFunc(maps, func(s proc.Map) bool {
+	return t.nameless[fileKey{m.Dev, m.Ino}] || slices.ContainsFunc(maps, func(s proc.Map) bool {
 		return s.Shared && s.Dev == m.Dev && s.Ino == m.Ino && s.Prot&unix.PROT_WRITE != 0 &&
 			s.Offset <= m.Offset && m.Offset+m.Len() <= s.Offset+s.Len()
 	})
