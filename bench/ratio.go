@@ -136,15 +136,3 @@ func figures(program string, o Outcome) []measured {
 	}
 	return out
 }
-
-func appendSeconds(to *[]float64, o Outcome, err error) error {
-	if err != nil {
-		return err
-	}
-	v, ok := o.Seconds()
-	if !ok {
-		return fmt.Errorf("no line \"# time\" in %q", o.Stdout)
-	}
-	*to = append(*to, v)
-	return nil
-}
