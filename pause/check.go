@@ -6,7 +6,11 @@ import (
 	"fmt"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
 
@@ -21,6 +25,9 @@ func (p *Pod) checkBack(ctx context.Context, snap *snapshot, lost *losses) error
 		return err
 	}
 	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) == 0 {
+		checkMapped(snap, lost)
+	}
+	if len(lost.ranks) == 0 {
 		err = p.endAllAgain(ctx, snap, lost)
 	}
 	if len(lost.ranks) == 0 {
@@ -54,6 +61,52 @@ func (p *Pod) checkProcesses(ctx context.Context, snap *snapshot, lost *losses) 
 		})
 	}
 	wg.Wait()
+}
+
+// checkMapped finds files without a name that were open and mapped at the epoch, and that no
+// process has open any more: one that is made anew would not be the one that is mapped.
+func checkMapped(snap *snapshot, lost *losses) {
+	var open map[fileKey]bool // looked up when it is needed
+	for _, c := range snap.procs {
+		for _, fd := range c.image.FDs {
+			id := snap.descs[fd.Desc-1].Object
+			if id == 0 {
+				continue
+			}
+			o := snap.objects[id-1]
+			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted || leadsTo(c.pid, fd.Num) == o.key || !snap.maps(id) {
+				continue
+			}
+			if open == nil {
+				open = snap.openNow()
+			}
+			if !open[o.key] {
+				lost.add(c.rank, fmt.Errorf("process %d has closed %s since the checkpoint, which has no name and is mapped", c.pid, o.label()))
+				return
+			}
+		}
+	}
+}
+
+// openNow returns the files that the processes of an epoch have open now.
+func (s *snapshot) openNow() map[fileKey]bool {
+	open := map[fileKey]bool{}
+	for _, c := range s.procs {
+		fds, _ := proc.FDs(c.pid) // none after an error, which refuses
+		for _, fd := range fds {
+			open[leadsTo(c.pid, fd)] = true
+		}
+	}
+	return open
+}
+
+// leadsTo returns the file of a descriptor, and the zero key when that cannot be found out.
+func leadsTo(pid, fd int) fileKey {
+	var st unix.Stat_t
+	if unix.Stat(fmt.Sprintf("/proc/%d/fd/%d", pid, fd), &st) != nil {
+		return fileKey{}
+	}
+	return fileKey{st.Dev, st.Ino}
 }
 
 // endAllAgain makes the zombies of the epoch anew that were reaped since: whether that is

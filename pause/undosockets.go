@@ -15,29 +15,42 @@ import (
 // splitSockets gives up live unix sockets that cannot become what they were.
 func (pl *filePlan) splitSockets() {
 	waits := map[int]bool{}
-	// A socket whose name was deleted can only be connected to while it is made, and it
-	// needs its path for that.
-	gone := map[string]bool{}
 	for i := range pl.descs {
 		if u := pl.descs[i].want.Unix; u != nil {
-			if u.Deleted && takesNames(u) {
-				gone[string(u.Name)] = true
-			}
 			for _, id := range u.Waiting {
 				waits[id] = true
 			}
 		}
 	}
+	pl.giveUp(func(id int, d *planned) bool { return !pl.stays(d, pl.unixPeer(d)) || waits[id] })
+
+	// A socket whose name was deleted can only be connected to while it is made, and it needs
+	// its path for that. A listener stays as it is when no connection has to be made with it.
+	deleted, sought := map[string]bool{}, map[string]bool{}
+	for i := range pl.descs {
+		if d := &pl.descs[i]; d.want.Unix != nil {
+			u, name := d.want.Unix, string(d.want.Unix.Name)
+			deleted[name] = deleted[name] || u.Deleted && takesNames(u)
+			sought[name] = sought[name] || d.live == nil || len(u.Waiting) > 0 || u.Type == unix.SOCK_DGRAM
+			sought[string(u.Remote)] = sought[string(u.Remote)] || d.live == nil
+		}
+	}
+	pl.giveUp(func(_ int, d *planned) bool {
+		name := string(d.want.Unix.Name)
+		return deleted[name] && sought[name] && takesNames(d.want.Unix)
+	})
+}
+
+// giveUp has the live unix sockets that are chosen made anew, with their other ends.
+func (pl *filePlan) giveUp(chosen func(id int, d *planned) bool) {
 	for i := range pl.descs {
 		d := &pl.descs[i]
-		if d.want.Unix == nil || d.live == nil {
+		if d.want.Unix == nil || d.live == nil || !chosen(i+1, d) {
 			continue
 		}
-		if peer := pl.unixPeer(d); !pl.stays(d, peer) || waits[i+1] || gone[string(d.want.Unix.Name)] && takesNames(d.want.Unix) {
-			d.live = nil
-			if peer != nil && pl.unixPeer(peer) == d {
-				peer.live = nil
-			}
+		d.live = nil
+		if peer := pl.unixPeer(d); peer != nil && pl.unixPeer(peer) == d {
+			peer.live = nil
 		}
 	}
 }
@@ -89,10 +102,10 @@ func isMessage(k image.FDKind) bool {
 // openSockets makes the unix and UDP sockets that do not live, and empties
 // those that do.
 func (pl *filePlan) openSockets() (err error) {
-	mine := map[string]bool{}
+	mine := map[message.Bound]bool{}
 	for _, l := range pl.live.descs {
 		if l.unix != nil && len(l.unix.Name) > 0 {
-			mine[string(l.unix.Name)] = true
+			mine[message.Bound{Name: string(l.unix.Name), Ino: l.unix.FileIno}] = true
 		}
 	}
 	sys, root := pl.live.sys, ""

@@ -140,9 +140,10 @@ func (x *Descriptions) Make(id int) error {
 
 // openFile opens a file by its path. A program may write to a file that it made without the
 // permission for that, as cp(1) does with a copy of a read-only one. As the owner we give
-// ourselves that permission for the moment.
+// ourselves that permission for the moment. A file that was protected since the epoch stays so.
 func (x *Descriptions) openFile(id int) (int, error) {
-	flags := x.Want[id-1].OpenFlags()
+	want := &x.Want[id-1]
+	flags := want.OpenFlags()
 	fd, denied := x.Open(id, flags)
 	if !errors.Is(denied, unix.EACCES) {
 		return fd, denied
@@ -153,7 +154,7 @@ func (x *Descriptions) openFile(id int) (int, error) {
 	}
 	defer func() { _ = unix.Close(at) }() // O_PATH
 	var st unix.Stat_t
-	if unix.Fstat(at, &st) != nil || unix.Chmod(self(at), st.Mode&0o7777|0o600) != nil {
+	if unix.Fstat(at, &st) != nil || want.File == nil || want.File.Mode&0o600&^st.Mode != 0 || unix.Chmod(self(at), st.Mode&0o7777|0o600) != nil {
 		return -1, denied
 	}
 	fd, err = x.Open(id, flags)

@@ -17,6 +17,7 @@ sub rest { print "step 2 ok\n"; await("gate"); print "$memory ", -s "log" || 0, 
 if ($what eq "again") { $memory = "new"; rest() }
 if ($what =~ s/^daemon: //) { if (fork) { wait; await("over"); exit } exit if fork }
 elsif ($what =~ s/^child: //) { if (fork) { wait; exit } }
+if ($what =~ s/^mapped: //) { open(NONE, "+>", undef); truncate(NONE, 4096); syscall(9, 0, 4096, 1, 2, fileno(NONE), 0) == -1 and die "$!" }
 END { open(OVER, ">", "over") if $memory eq "new" }
 open(LOG, ">", "log"); print "step 1 ok\n"; await("change", "gate");
 unless (-e "gate") { syswrite(LOG, "new"); $memory = "new"; eval $what; die $@ if $@ }
@@ -33,6 +34,7 @@ func TestDoneForGood(t *testing.T) {
 		"session":                     {`child: setsid() > 0 or die "$!"`, "has begun a session"},
 		"session of one of two trees": {`daemon: setsid() > 0 or die "$!"`, "has begun a session"},
 		"no_new_privs":                {`syscall(157, 38, 1, 0, 0, 0)`, "cannot get them back (no_new_privs true, was false)"},
+		"mapped file without a name":  {`mapped: close(NONE)`, "which has no name and is mapped"},
 		"hard limit":                  {lower, "hard limit"},
 	}
 	if os.Geteuid() == 0 {

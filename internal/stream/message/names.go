@@ -15,6 +15,13 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
+// Bound is the name of a live socket, with the file that was made for it: the path may lead to
+// the socket of another program by now.
+type Bound struct {
+	Name string
+	Ino  uint32 // its lower bits
+}
+
 // bind gives a socket its name.
 func (x *Unix) bind(k *UnixSocket) error {
 	w := k.Want
@@ -137,7 +144,7 @@ func (x *Unix) clear(path string) error {
 	if err := unix.Lstat(path, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFSOCK {
 		return nil //nolint:nilerr // bind tells
 	}
-	if !x.mine[path] {
+	if !x.mine[Bound{path, uint32(st.Ino)}] { //nolint:gosec // what the kernel tells of it
 		fd, err := x.sys.NewSocket(unix.AF_UNIX, unix.SOCK_DGRAM)
 		if err != nil {
 			return err

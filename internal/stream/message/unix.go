@@ -81,7 +81,7 @@ type Unix struct {
 	ids     []int // ascending
 	// mine says which names live sockets of the same processes have: their
 	// files may be replaced.
-	mine map[string]bool
+	mine map[Bound]bool
 	// temporary are listeners for connections whose own listener is gone, by name.
 	temporary map[string]*UnixSocket
 	dirs      map[string]string   // by name: what it is relative to
@@ -90,7 +90,7 @@ type Unix struct {
 
 // NewUnix returns the maker of the unix sockets among descs, whose names are in the file
 // tree root. mine are names that live sockets of the same processes have, nil for none.
-func NewUnix(sys *kernel.Sys, root string, descs []image.Description, mine map[string]bool) *Unix {
+func NewUnix(sys *kernel.Sys, root string, descs []image.Description, mine map[Bound]bool) *Unix {
 	x := &Unix{sys: sys, root: root, sockets: map[int]*UnixSocket{}, mine: mine, temporary: map[string]*UnixSocket{}, dirs: map[string]string{}}
 	x.files = map[*UnixSocket]int{}
 	for i := range descs {
