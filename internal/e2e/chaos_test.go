@@ -235,6 +235,9 @@ func (r *round) resultOf(client *run, dir string) (code int, res result) {
 	code, out := client.wait()
 	lines := slices.Collect(strings.Lines(out))
 	rank := func(line string) string {
+		if r.Plan.Program == "habits" {
+			return line // each rank writes one
+		}
 		rest, ok := strings.CutPrefix(line, "rank ")
 		if !ok {
 			return ""
