@@ -36,8 +36,8 @@ func (pl *filePlan) splitSockets() {
 		}
 	}
 	pl.giveUp(func(_ int, d *planned) bool {
-		name := string(d.want.Unix.Name)
-		return deleted[name] && sought[name] && takesNames(d.want.Unix)
+		u := d.want.Unix
+		return deleted[string(u.Name)] && sought[string(u.Name)] && takesNames(u)
 	})
 }
 
