@@ -51,7 +51,7 @@ func TestDropAbsent(t *testing.T) {
 	snap := newSnapshot(1)
 	snap.objects = []*object{{Object: image.Object{Kind: image.ObjectAbsent}, pages: newMemory(nil, nil)}}
 	snap.release(g)
-	b, err := g.takeBuffer(t.Context(), pageSize)
+	b, err := g.takeBuffer(pageSize)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package pause
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -76,22 +77,63 @@ func TestRelieve(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := pod.group.inUse
-		if left = before / 2; e%2 == 0 {
+		if left = 2 * before; e%2 == 0 {
 			left = before / 5
 		}
-		if err := pod.Relieve(dir); err != nil {
+		if _, err := pod.Relieve(dir); err != nil {
 			t.Fatal(err)
 		}
 		if now := pod.group.inUse; e%2 == 1 && now != before || e%2 == 0 && now > before/2 {
 			t.Errorf("epoch %d: copies took %d bytes, and take %d", e, before, now)
 		}
 		if left = 0; e == 4 { // nothing stays
-			if err := pod.Relieve(dir); err != nil || pod.group.inUse != 0 {
+			if _, err := pod.Relieve(dir); err != nil || pod.group.inUse != 0 {
 				t.Errorf("%v, %d bytes are kept", err, pod.group.inUse)
 			}
 		}
 		left = 1 << 30
 		rollbackCompared(t, pod, e)
+	}
+}
+
+// TestSpareOfGrowingProgram: a program takes the memory that was free when its spare copy was
+// begun. That copy once stayed, and the kernel killed the program.
+func TestSpareOfGrowingProgram(t *testing.T) {
+	p := start(t, build(t, "big"), "96", "1")
+	pod, dir := newPod(t, nil, p)
+	checkpoint(t, pod, dir, 1)
+	kept := pod.group.inUse
+	looks := 0
+	pod.group.available = func(...int) int64 {
+		if looks++; looks > 2 { // the budget, and the first piece
+			return 100 << 20
+		}
+		return 1 << 30
+	}
+	if err := pod.Prepare(testCtx(t)); !errors.Is(err, ErrBudget) || pod.group.inUse != kept {
+		t.Errorf("%v; copies took %d bytes, and take %d", err, kept, pod.group.inUse)
+	}
+}
+
+func TestPressure(t *testing.T) {
+	const mb, ms = 1 << 20, time.Millisecond
+	for _, c := range []struct {
+		inUse, available int64
+		ranks            int
+		crowds           bool
+		again            time.Duration
+	}{
+		{500, 20000, 1, false, lookMost},
+		{500, 2048, 1, false, 250 * ms},
+		{500, 2048, 4, false, 125 * ms},
+		{140, 300, 1, false, lookLeast},
+		{140, 130, 1, true, lookLeast}, // a rank takes that between two looks
+		{5, 130, 1, false, lookLeast},
+		{64000, 8192, 16, true, 125 * ms},
+	} {
+		if crowds, again := pressure(c.inUse*mb, c.available*mb, c.ranks); crowds != c.crowds || again != c.again {
+			t.Errorf("%+v: %v, %v", c, crowds, again)
+		}
 	}
 }
 

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -15,7 +17,7 @@ import (
 
 // takeBuffer returns a buffer of at least size bytes: the smallest spare one
 // that fits, or a new one.
-func (g *group) takeBuffer(ctx context.Context, size int) (*buffer, error) {
+func (g *group) takeBuffer(size int) (*buffer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	best := -1
@@ -31,7 +33,7 @@ func (g *group) takeBuffer(ctx context.Context, size int) (*buffer, error) {
 		return b, nil
 	}
 	g.releaseSpares() // too small for anything now
-	return g.makeBuffer(ctx, size, 0)
+	return g.makeBuffer(size)
 }
 
 // releaseSpares gives the memory of all spare buffers back. g.mu is held.
@@ -49,17 +51,37 @@ func (g *group) dropSpares() {
 	g.releaseSpares()
 }
 
-// crowds reports whether copies leave less to others than a quarter of what they take.
-// New ones take half of what is left at most, so this is so when others want more.
-func (g *group) crowds() bool {
+// A program may grow at any time, and the kernel kills it if copies hold the memory that it
+// wants. So they leave it more than it can take until the next look.
+const (
+	headroom  = 256 << 20 // bytes
+	growth    = 4 << 30   // bytes a second that one process can fill
+	lookLeast = 50 * time.Millisecond
+	lookMost  = time.Second
+	lookNone  = 250 * time.Millisecond // without copies; a checkpoint may make some
+)
+
+// pressure reports whether copies that take inUse bytes leave too little to the ranks, and
+// when to look again if they stay. They leave a quarter of what they take, and headroom unless
+// they are too small to matter.
+func pressure(inUse, available int64, ranks int) (crowds bool, again time.Duration) {
+	lasts := time.Duration(float64(available) / float64(growth*max(2, ranks)) * float64(time.Second))
+	return available < max(inUse/4, min(2*inUse, headroom)), min(max(lasts, lookLeast), lookMost)
+}
+
+// crowds is pressure for the copies that there are.
+func (g *group) crowds() (_ bool, again time.Duration) {
 	pids := g.pids()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.inUse > 0 && g.available(pids...) < g.inUse/4
+	if g.inUse == 0 {
+		return false, lookNone
+	}
+	return pressure(g.inUse, g.available(pids...), min(len(pids), runtime.NumCPU()))
 }
 
 // makeBuffer maps a new buffer within the budget. g.mu is held.
-func (g *group) makeBuffer(ctx context.Context, size, touch int) (*buffer, error) {
+func (g *group) makeBuffer(size int) (*buffer, error) {
 	size += size / 8 // room to grow
 	limit := g.limit
 	if limit == 0 {
@@ -68,11 +90,36 @@ func (g *group) makeBuffer(ctx context.Context, size, touch int) (*buffer, error
 	if g.inUse+int64(size) > limit {
 		return nil, fmt.Errorf("copies may take %s of memory, and need %s: %w", job.SizeText(limit), job.SizeText(g.inUse+int64(size)), ErrBudget)
 	}
-	b, err := newBuffer(ctx, size, touch)
+	b, err := newBuffer(size)
 	if err != nil {
 		return nil, err
 	}
 	g.inUse += int64(len(b.mem))
+	return b, nil
+}
+
+// makeSpare makes a buffer for size bytes and has the kernel provide its pages. That takes
+// seconds, in which Relieve cannot look, and most programs still grow when their first buffer is
+// made: so it gives up as soon as the finished buffer would crowd the ranks. g.mu is held.
+func (g *group) makeSpare(ctx context.Context, size int, pids []int) (*buffer, error) {
+	b, err := g.makeBuffer(size)
+	if err != nil {
+		return nil, err
+	}
+	const step = 64 << 20
+	for rest := b.mem[:min(len(b.mem), (size+size/16+pageSize-1)&^(pageSize-1))]; err == nil && len(rest) > 0; {
+		if crowds, _ := pressure(g.inUse, g.available(pids...)-int64(len(rest)), 1); crowds {
+			err = fmt.Errorf("a spare copy would leave too little memory to the ranks: %w", ErrBudget)
+			break
+		}
+		n := min(step, len(rest))
+		err, rest = populate(ctx, rest[:n]), rest[n:]
+	}
+	if err != nil {
+		g.inUse -= int64(len(b.mem))
+		b.release()
+		return nil, err
+	}
 	return b, nil
 }
 
@@ -152,6 +199,7 @@ func (g *group) give(b *buffer) {
 // prepare makes spare buffers for all processes, as large as their memory is
 // now, and touches them.
 func (g *group) prepare(ctx context.Context) error {
+	pids := g.pids()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	want := make([]int, 0, len(g.ranks))
@@ -177,7 +225,7 @@ func (g *group) prepare(ctx context.Context) error {
 			used[fits] = true
 			continue
 		}
-		b, err := g.makeBuffer(ctx, n, n+n/16)
+		b, err := g.makeSpare(ctx, n, pids)
 		if err != nil {
 			return err
 		}

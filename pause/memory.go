@@ -345,8 +345,8 @@ type buffer struct {
 	of  *memory // older copy that it holds; nil for none
 }
 
-// newBuffer maps size bytes or more and touches the first touch bytes.
-func newBuffer(ctx context.Context, size, touch int) (*buffer, error) {
+// newBuffer maps size bytes or more, which take no memory before they are written.
+func newBuffer(size int) (*buffer, error) {
 	unit := hugeSize
 	if size < hugeSize { // of one of many small files
 		unit = pageSize
@@ -357,20 +357,15 @@ func newBuffer(ctx context.Context, size, touch int) (*buffer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map %d bytes: %w", size, err)
 	}
-	b := &buffer{mem: mem}
 	_ = unix.Madvise(mem, unix.MADV_HUGEPAGE) // a kernel without huge pages is only slower
-	if err := b.touch(ctx, min(touch, size)); err != nil {
-		b.release()
-		return nil, err
-	}
-	return b, nil
+	return &buffer{mem: mem}, nil
 }
 
-// touch makes the kernel provide the first n bytes, with several workers.
-func (b *buffer) touch(ctx context.Context, n int) error {
+// populate makes the kernel provide the pages of mem, with several workers.
+func populate(ctx context.Context, mem []byte) error {
 	const piece = 16 << 20
-	return spread(ctx, 4, (n+piece-1)/piece, func(i int) error {
-		part := b.mem[i*piece : min(len(b.mem), (i+1)*piece)]
+	return spread(ctx, 4, (len(mem)+piece-1)/piece, func(i int) error {
+		part := mem[i*piece : min(len(mem), (i+1)*piece)]
 		err := unix.Madvise(part, unix.MADV_POPULATE_WRITE)
 		if err == unix.EINVAL { // before Linux 5.14: touched when copied to
 			return nil

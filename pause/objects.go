@@ -305,7 +305,7 @@ func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) err
 	}
 	var buf *buffer
 	if err == nil {
-		buf, err = p.group.takeBuffer(ctx, int(total(runs)))
+		buf, err = p.group.takeBuffer(int(total(runs)))
 	}
 	if errors.Is(err, ErrBudget) && (!disk || p.cfg.Hold != nil) {
 		a.close()

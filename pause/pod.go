@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
@@ -77,20 +78,22 @@ func (p *Pod) Copies() int64 {
 
 // Relieve gives up copies of memory when little else is left, so that the ranks can
 // have it: a rollback then reads the image of the committed epoch, which dir has, and
-// the next checkpoint copies more.
-func (p *Pod) Relieve(dir *image.JobDir) error {
+// the next checkpoint copies more. It says when to call it again: the less memory is
+// left, the sooner.
+func (p *Pod) Relieve(dir *image.JobDir) (again time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state.Phase != Running || !p.group.crowds() {
-		return nil
+	crowds, again := p.group.crowds()
+	if p.state.Phase != Running || !crowds {
+		return again, nil
 	}
 	p.group.dropSpares()
-	if p.committed == nil || p.committed.used() || !p.group.crowds() {
-		return nil
+	if crowds, again = p.group.crowds(); p.committed == nil || p.committed.used() || !crowds {
+		return again, nil
 	}
-	err := p.lighten(p.committed, dir, true)
+	err = p.lighten(p.committed, dir, true)
 	p.group.dropSpares()
-	return err
+	return again, err
 }
 
 // Preflight stops the ranks for a moment and reports every obstacle to a

@@ -223,7 +223,7 @@ func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source
 	apart := intersect(src.runs, c.apart)
 	var m *memory
 	if len(apart) > 0 {
-		buf, err := p.group.takeBuffer(ctx, int(total(apart)))
+		buf, err := p.group.takeBuffer(int(total(apart)))
 		if err != nil {
 			return err
 		}

@@ -321,7 +321,7 @@ func (g *group) prefill(ctx context.Context, snap *snapshot) error {
 		if !ok || m.scan == 0 || m.of != g.procs[c.pid] || g.hasCopy(m.of) {
 			continue
 		}
-		buf, err := g.takeBuffer(ctx, m.size)
+		buf, err := g.takeBuffer(m.size)
 		if err != nil {
 			return err
 		}
@@ -353,7 +353,7 @@ func (g *group) place(ctx context.Context, q *tracee, s *scanned) (m *memory, wa
 		}
 		g.giveBuffer(old.buf)
 	}
-	buf, err := g.takeBuffer(ctx, int(total(s.present)))
+	buf, err := g.takeBuffer(int(total(s.present)))
 	if err != nil {
 		return nil, nil, err
 	}

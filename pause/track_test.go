@@ -199,7 +199,8 @@ func TestMovedPages(t *testing.T) {
 	defer cancel()
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			if b, err := newBuffer(ctx, 64<<20, 64<<20); err == nil { // something to make room for
+			if b, err := newBuffer(64 << 20); err == nil { // something to make room for
+				_ = populate(ctx, b.mem)
 				_ = compact()
 				b.release()
 			}

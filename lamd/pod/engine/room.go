@@ -22,28 +22,23 @@ func (e *Engine) WantRoom() {
 	}
 }
 
-// relieveEvery is how often Run looks whether the ranks need the memory of copies. A
-// program may fill some GB in that time, and copies leave it more (pause.Pod.Relieve).
-// After a failure, which will mostly last, it waits for relieveAgain.
-const (
-	relieveEvery = 250 * time.Millisecond
-	relieveAgain = time.Minute
-)
+// relieveAgain is how long Run waits when copies could not be given up, which will mostly last.
+const relieveAgain = time.Minute
 
 // Run makes room when asked, and gives it back when the ranks need it, until ctx ends.
 // idle calls a function while the ranks run and nobody uses the engine, or not at all.
 func (e *Engine) Run(ctx context.Context, idle func(context.Context, func() error) error) error {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
-	look := time.NewTimer(relieveEvery)
+	look := time.NewTimer(0)
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-look.C:
-			next := relieveEvery
-			if err := e.pod.Relieve(e.images); err != nil {
+			next, err := e.pod.Relieve(e.images)
+			if err != nil {
 				e.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
 				next = relieveAgain
 			}
@@ -55,9 +50,10 @@ func (e *Engine) Run(ctx context.Context, idle func(context.Context, func() erro
 		case <-t.C:
 		}
 		err := idle(ctx, func() error { return e.makeRoom(ctx) })
+		look.Reset(0)
 		switch {
 		case errors.Is(err, pause.ErrBudget):
-			e.cfg.Log.Debug().Err(err).Msg("no room for a copy of memory: the next epoch goes to disk")
+			e.cfg.Log.Debug().Err(err).Msg("no room for a spare copy of memory")
 		case err != nil && ctx.Err() == nil:
 			e.cfg.Log.Warn().Err(err).Msg("no room for the next copy yet: the next stall is longer")
 		}
