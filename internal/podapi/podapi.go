@@ -6,17 +6,18 @@
 //	leader --TCP--> lamd /v1/pods/JOB.POD/...  --unix--> supervisor /v1/...
 //
 // Every mutating message carries (term, job, incarnation, attempt). Messages
-// of an older term or incarnation are refused with 409; a repeated message is
-// answered as the first one was (every step is idempotent).
+// of an older term or incarnation are refused as apierror.Stale; a repeated
+// message is answered as the first one was (every step is idempotent).
 //
-// This package holds types and the client only. It imports job and the
-// standard library.
+// This package holds types and the client only. It imports job, apierror
+// and the standard library.
 package podapi
 
 import (
 	"encoding/json"
 	"errors"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/job"
 )
 
@@ -118,8 +119,7 @@ const NotBack = "did not go back"
 // Callback is how an Event about a callback of a program begins, and what is made of that.
 const Callback = "callback"
 
-// PhaseReply is the answer. A refused phase has HTTP status 409 (out of order,
-// stale) or 422 (cannot be done; the ranks are as they were) and an Error.
+// PhaseReply is the answer to an op.
 type PhaseReply struct {
 	Marks     json.RawMessage    `json:"marks,omitempty"` // CaptureRecv: the pod's ends of connections, for stream.Match
 	Written   *job.Written       `json:"written,omitempty"`
@@ -131,12 +131,18 @@ type PhaseReply struct {
 	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit: how much run time the ranks lost to the checkpoint after the stall
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
 	Notes     []string           `json:"notes,omitempty"`      // Files, Rollback, Restore: what is not as it was, such as files that were overwritten
-	Error     string             `json:"error,omitempty"`
-	Retry     bool               `json:"retry,omitempty"` // 422: trying again soon may succeed
+}
+
+// PhaseFailure is the answer to an op that failed: an error like that of any other
+// request, beside a reply that names the ranks that were lost.
+type PhaseFailure struct {
+	PhaseReply
+	apierror.Error
+	Retry bool `json:"retry,omitempty"` // stands for NotNow where Code is missing: in answers of older supervisors
 }
 
 // ErrRetry, wrapped in the error of an op that cannot be done, becomes
-// PhaseReply.Retry: a connection is being set up, a rank is about to end.
+// apierror.NotNow: a connection is being set up, a rank is about to end.
 var ErrRetry = errors.New("trying again may succeed")
 
 // Lease is the body of POST /v1/lease: the supervisor may let its ranks

@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -20,12 +23,13 @@ type Asker interface {
 // said is an Answer on its way.
 type said struct {
 	Answer
-	Error string `json:"error,omitempty"`
-	Is    string `json:"is,omitempty"` // the text of the sentinel that Error wraps
+	Failure *apierror.Error `json:"failure,omitempty"`
 }
 
-// sentinels are the errors that callers look for.
-func sentinels() []error { return []error{ErrNone, journal.ErrUnknownEpoch, journal.ErrPlaying} }
+// sentinels are the errors that callers look for, by the code under which each travels.
+func sentinels() map[apierror.Code]error {
+	return map[apierror.Code]error{apierror.Impossible: ErrNone, apierror.NoSuch: journal.ErrUnknownEpoch, apierror.Busy: journal.ErrPlaying}
+}
 
 // failed is an error of the witness, on this side.
 type failed struct {
@@ -59,16 +63,10 @@ func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return Answer{}, fmt.Errorf("files: %s: answer: %w", o.Op, err)
 	}
-	if s.Error == "" {
+	if s.Failure == nil {
 		return s.Answer, nil
 	}
-	f := &failed{text: s.Error}
-	for _, e := range sentinels() {
-		if e.Error() == s.Is {
-			f.is = e
-		}
-	}
-	return s.Answer, f
+	return s.Answer, &failed{text: s.Failure.Text, is: sentinels()[s.Failure.Code]}
 }
 
 // stopWith calls stop once ctx ends. What it returns ends that, and waits for a call under way:
@@ -87,10 +85,11 @@ func stopWith(ctx context.Context, stop func()) (end func()) {
 func answered(a Answer, err error) ([]byte, error) {
 	s := said{Answer: a}
 	if err != nil {
-		s.Error = err.Error()
-		for _, e := range sentinels() {
-			if errors.Is(err, e) {
-				s.Is = e.Error()
+		s.Failure = &apierror.Error{Code: apierror.Internal, Text: err.Error()}
+		codes := sentinels()
+		for _, code := range slices.Sorted(maps.Keys(codes)) {
+			if errors.Is(err, codes[code]) {
+				s.Failure.Code = code
 			}
 		}
 	}

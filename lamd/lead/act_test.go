@@ -56,12 +56,10 @@ func TestPhaseReplies(t *testing.T) {
 	}{
 		"done": {func(w http.ResponseWriter, _ *http.Request) { nodeapi.WriteJSON(w, podapi.PhaseReply{Bytes: 5}) }, ""},
 		"refused": {func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(http.StatusConflict)
-			nodeapi.WriteJSON(w, podapi.PhaseReply{Error: "stale"})
+			apierror.Write(w, apierror.New(apierror.Stale, "stale"))
 		}, apierror.Stale},
 		"refused now": {func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(http.StatusUnprocessableEntity)
-			nodeapi.WriteJSON(w, podapi.PhaseReply{Error: "connecting", Retry: true})
+			apierror.Write(w, apierror.New(apierror.NotNow, "connecting"))
 		}, apierror.NotNow},
 		"no pod": {func(w http.ResponseWriter, _ *http.Request) {
 			apierror.Write(w, apierror.New(apierror.NoSuch, "no pod"))

@@ -297,18 +297,20 @@ func PostPhase(ctx context.Context, c *http.Client, url string, in podapi.PhaseR
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var out podapi.PhaseReply
+	var out podapi.PhaseFailure
 	if err := json.NewDecoder(io.LimitReader(resp.Body, MaxBody)).Decode(&out); err != nil {
 		return nil, fmt.Errorf("phase %s: %s: %w", in.Op, resp.Status, err)
 	}
-	if resp.StatusCode == http.StatusOK {
-		return &out, nil
-	}
-	no := &apierror.Error{Code: apierror.FromStatus(resp.StatusCode), Text: out.Error}
-	if out.Retry {
+	no := &apierror.Error{Code: out.Code, Text: out.Text}
+	switch {
+	case resp.StatusCode == http.StatusOK:
+		return &out.PhaseReply, nil
+	case no.Code == "" && out.Retry:
 		no.Code = apierror.NotNow
+	case no.Code == "":
+		no.Code = apierror.FromStatus(resp.StatusCode)
 	}
-	return &out, no
+	return &out.PhaseReply, no
 }
 
 // AtMost calls do(0) ... do(n-1), at most atOnce of them at a time, and waits for

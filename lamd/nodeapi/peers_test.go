@@ -16,27 +16,31 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// TestPhase: what a supervisor answers to an op. Only the flag of its reply says
-// that it may be asked again soon.
+// TestPhase: the code of a supervisor's answer to an op arrives as it was sent, whatever the
+// HTTP status says. Only an answer without one is classed by that.
 func TestPhase(t *testing.T) {
 	for name, c := range map[string]struct {
 		status int
+		body   string
 		reply  podapi.PhaseReply
 		want   apierror.Code
 	}{
-		"done":         {http.StatusOK, podapi.PhaseReply{Bytes: 5}, ""},
-		"out of order": {http.StatusConflict, podapi.PhaseReply{Error: "stale"}, apierror.Stale},
-		"impossible":   {http.StatusUnprocessableEntity, podapi.PhaseReply{Error: "no", LostRanks: []job.Rank{1}}, apierror.Impossible},
-		"not now":      {http.StatusUnprocessableEntity, podapi.PhaseReply{Error: "connecting", Retry: true}, apierror.NotNow},
-		"ends":         {http.StatusServiceUnavailable, podapi.PhaseReply{Error: "ends"}, apierror.Unavailable},
+		"done":                {200, `{"bytes":5}`, podapi.PhaseReply{Bytes: 5}, ""},
+		"not now":             {409, `{"code":"not-now","error":"no"}`, podapi.PhaseReply{}, apierror.NotNow},
+		"out of order":        {409, `{"code":"refused","error":"no"}`, podapi.PhaseReply{}, apierror.Refused},
+		"ranks are lost":      {422, `{"code":"impossible","error":"no","lost_ranks":[1]}`, podapi.PhaseReply{LostRanks: []job.Rank{1}}, apierror.Impossible},
+		"of a later release":  {503, `{"code":"moon-phase","error":"no","retry":true}`, podapi.PhaseReply{}, "moon-phase"},
+		"older: out of order": {409, `{"error":"no"}`, podapi.PhaseReply{}, apierror.Stale},
+		"older: not now":      {422, `{"error":"no","retry":true}`, podapi.PhaseReply{}, apierror.NotNow},
+		"older: ends":         {503, `{"error":"no"}`, podapi.PhaseReply{}, apierror.Unavailable},
 	} {
 		mux := http.NewServeMux()
 		mux.HandleFunc("POST /v1/pods/7.3/v1/phase", func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(c.status)
-			nodeapi.WriteJSON(w, c.reply)
+			_, _ = w.Write([]byte(c.body))
 		})
 		got, err := lamdtest.Peers(t, lamdtest.Nodes{"n1": mux}).PostPhase(lamdtest.Context(t), "n1", job.PodID{Job: 7, Pod: 3}, podapi.PhaseRequest{Op: podapi.OpFreeze})
-		if got == nil || !reflect.DeepEqual(*got, c.reply) || apierror.CodeOf(err) != c.want || (err == nil) != (c.want == "") {
+		if got == nil || !reflect.DeepEqual(*got, c.reply) || apierror.CodeOf(err) != c.want || (err == nil) != (c.want == "") || err != nil && err.Error() != "no" {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/lamd/pod/launch"
-	"github.com/lampause/lampause/lamd/pod/phase"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 	"github.com/lampause/lampause/pmi"
 )
@@ -139,21 +138,11 @@ func (s *supervisor) postPhase(w http.ResponseWriter, r *http.Request) {
 		answerJSON(w, reply)
 		return
 	}
-	status := http.StatusServiceUnavailable
-	reply.Error = err.Error()
-	var no *phase.Refusal
-	if errors.As(err, &no) {
-		status, reply.Retry = no.Status, no.Retry
-		if apierror.FullDisk(err) {
-			status = apierror.NoSpace.Status()
-		}
-		if len(no.Lost) > 0 {
-			reply.LostRanks = no.Lost
-		}
-	}
+	no := podapi.PhaseFailure{PhaseReply: reply, Error: *apierror.Of(err)}
+	no.Retry = no.Code == apierror.NotNow
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(reply) // as answerJSON
+	w.WriteHeader(no.Code.Status())
+	_ = json.NewEncoder(w).Encode(no) // as answerJSON
 }
 
 func (s *supervisor) postLease(w http.ResponseWriter, r *http.Request) {

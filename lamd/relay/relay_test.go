@@ -147,10 +147,10 @@ func TestATroubledForest(t *testing.T) {
 		}
 		f.phases[slow], f.phases["n39"] = hang, hang
 		f.phases["n05"] = func(context.Context) (any, error) {
-			return &podapi.PhaseReply{Error: "stale"}, apierror.New(apierror.Refused, "stale")
+			return &podapi.PhaseReply{}, apierror.New(apierror.Refused, "stale")
 		}
 		f.phases["n06"] = func(context.Context) (any, error) {
-			return &podapi.PhaseReply{Error: "connecting", Retry: true}, apierror.New(apierror.NotNow, "connecting")
+			return &podapi.PhaseReply{}, apierror.New(apierror.NotNow, "connecting")
 		}
 		f.phases["n07"] = func(context.Context) (any, error) {
 			return nil, apierror.New(apierror.NoSuch, "no pod")
@@ -302,7 +302,7 @@ func TestTreeOverHTTP(t *testing.T) {
 		}}
 	}
 	f.phases["n05"] = func(context.Context) (any, error) {
-		return &podapi.PhaseReply{Error: "stale"}, apierror.New(apierror.Refused, "stale")
+		return &podapi.PhaseReply{}, apierror.New(apierror.Refused, "stale")
 	}
 	calls := freezes(12, lamdtest.Patience)
 	for node, got := range outcomes(t, calls, f.all["n00"].Call(lamdtest.Context(t), calls)) {

@@ -186,11 +186,8 @@ func (c *conductor) freeze(r *checkpoint) {
 func (c *conductor) resume(r *checkpoint) {
 	peers, err := c.l.cfg.Pair(r.marks)
 	if err != nil {
-		retry := true
-		if x, ok := err.(interface{ Retry() bool }); ok { //nolint:errorlint // what the pairing itself returns
-			retry = x.Retry()
-		}
-		c.failCheckpoint(r, err.Error(), retry)
+		x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
+		c.failCheckpoint(r, err.Error(), ok && x.Retry())
 		return
 	}
 	promote := c.mayPromote()

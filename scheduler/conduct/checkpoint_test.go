@@ -190,7 +190,7 @@ func (l later) Retry() bool   { return bool(l) }
 
 // TestMarksThatDoNotFit: the pairing says whether it is worth another try.
 func TestMarksThatDoNotFit(t *testing.T) {
-	for err, again := range map[error]bool{later(true): true, later(false): false, errors.New("odd"): true} {
+	for err, again := range map[error]bool{later(true): true, later(false): false, errors.New("odd"): false} {
 		s := newStepped(t, 1, nil)
 		s.l.cfg.Pair = func(map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error) { return nil, err }
 		s.checkpoint()
@@ -203,7 +203,7 @@ func TestMarksThatDoNotFit(t *testing.T) {
 	}
 }
 
-// TestNoRound: why there is none.
+// TestNoCheckpoint: why there is none.
 func TestNoCheckpoint(t *testing.T) {
 	for name, c := range map[string]struct {
 		play func(*stepped)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pmi"
@@ -51,13 +52,11 @@ func (f *others) Meet(ctx context.Context, x pmi.Barrier) (map[string]string, er
 		return nil, fmt.Errorf("barrier %d: %w", x.Seq, err)
 	}
 	defer func() { _ = resp.Body.Close() }() // read only
-	body := io.LimitReader(resp.Body, maxBarrierReply)
 	if resp.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(body, 512)) // only for the message
-		return nil, fmt.Errorf("barrier %d: lamd answered %s: %s", x.Seq, resp.Status, bytes.TrimSpace(text))
+		return nil, fmt.Errorf("barrier %d: lamd answered: %w", x.Seq, apierror.Read(resp))
 	}
 	var reply podapi.BarrierReply
-	if err := json.NewDecoder(body).Decode(&reply); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBarrierReply)).Decode(&reply); err != nil {
 		return nil, fmt.Errorf("barrier %d: %w", x.Seq, err)
 	}
 	if reply.Seq != x.Seq {

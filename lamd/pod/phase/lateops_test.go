@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -48,14 +49,14 @@ func TestAbandonOvertakesFreeze(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	for n := range uint64(2) {
 		e := job.Epoch(n + 1)
-		wantStatus(t, p, 200, request(podapi.OpAbandon, e, n+1))
-		wantStatus(t, p, 409, request(podapi.OpFreeze, e, n+1))
+		wantCode(t, p, carried, request(podapi.OpAbandon, e, n+1))
+		wantCode(t, p, apierror.NotNow, request(podapi.OpFreeze, e, n+1))
 		wantSaid(t, w, fmt.Sprintf("abandon %d", e))
 	}
-	wantStatus(t, p, 200, request(podapi.OpFreeze, 3, 3))
-	wantStatus(t, p, 200, request(podapi.OpAbandon, 4, 4)) // of an attempt that has not come here
+	wantCode(t, p, carried, request(podapi.OpFreeze, 3, 3))
+	wantCode(t, p, carried, request(podapi.OpAbandon, 4, 4)) // of an attempt that has not come here
 	wantSaid(t, w, "freeze 3, give up 3, abandon 4")
-	wantStatus(t, p, 200, request(podapi.OpFreeze, 5, 5))
+	wantCode(t, p, carried, request(podapi.OpFreeze, 5, 5))
 }
 
 // Attempts that fail anywhere, whose ops come late, twice or not at all: when

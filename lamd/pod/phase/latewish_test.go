@@ -1,9 +1,9 @@
 package phase
 
 import (
-	"net/http"
 	"testing"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 )
 
@@ -28,7 +28,7 @@ func TestLateWishIsRefused(t *testing.T) {
 	} {
 		q := ask(step.op, step.attempt)
 		v := p.admit(q)
-		if late := v.status == http.StatusConflict; late != step.late || v.run == step.late {
+		if late := v.refusal != nil && v.refusal.Code == apierror.Stale; late != step.late || v.run == step.late {
 			t.Errorf("%s of attempt %d: %+v", step.op, step.attempt, v)
 		}
 		if v.run {

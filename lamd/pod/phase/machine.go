@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -51,22 +51,6 @@ type running struct {
 	err    error
 }
 
-// Refusal is an op that was not carried out, or that failed and left the ranks
-// as they were.
-type Refusal struct {
-	Status int // HTTP status
-	Retry  bool
-	Lost   []job.Rank // ranks that could not be put back
-	reason string
-	cause  error // of one that failed
-}
-
-// Error implements error.
-func (r *Refusal) Error() string { return r.reason }
-
-// Unwrap returns the cause.
-func (r *Refusal) Unwrap() error { return r.cause }
-
 // Config is what a Machine needs. All fields are required.
 type Config struct {
 	Header  podapi.Header
@@ -95,7 +79,9 @@ func New(cfg Config) *Machine {
 // Handle carries a request out, or answers it from memory. It returns when the
 // op is done; a repetition waits for the first one.
 //
-// Expected errors: *Refusal.
+// Expected errors: apierror.Stale, Refused and Malformed for an op that was not begun;
+// Impossible and NoSpace for one that failed; NotNow for either if it may be tried again;
+// Unavailable when ctx ends first, or the attempt before could not be given up.
 func (p *Machine) Handle(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	for {
 		p.mu.Lock()
@@ -119,7 +105,7 @@ func (p *Machine) Handle(ctx context.Context, q podapi.PhaseRequest) (podapi.Pha
 			continue
 		}
 		if !p.mayInterrupt(cur.q, q) {
-			return podapi.PhaseReply{}, &Refusal{Status: http.StatusConflict, Retry: true, reason: fmt.Sprintf("%s is under way", cur.q.Op)}
+			return podapi.PhaseReply{}, apierror.New(apierror.NotNow, "%s is under way", cur.q.Op)
 		}
 		cur.cancel(fmt.Errorf("given up for %s of attempt %d", q.Op, q.Attempt))
 		if _, err := cur.wait(ctx); ctx.Err() != nil {
@@ -140,7 +126,7 @@ func (p *Machine) mayInterrupt(cur, q podapi.PhaseRequest) bool {
 	defer p.mu.Unlock()
 	v := p.state.admit(q)
 	if !v.run {
-		return q.Op == podapi.OpAbandon && v.status == 0
+		return q.Op == podapi.OpAbandon && v.refusal == nil
 	}
 	newer := attempt{cur.Incarnation, cur.Attempt}.before(attempt{q.Incarnation, q.Attempt})
 	begins := []podapi.Op{podapi.OpStop, podapi.OpPrepare, podapi.OpFreeze, podapi.OpRestore}
@@ -153,7 +139,7 @@ func (r *running) wait(ctx context.Context) (podapi.PhaseReply, error) {
 	case <-r.done:
 		return r.reply, r.err
 	case <-ctx.Done():
-		return podapi.PhaseReply{}, ctx.Err()
+		return podapi.PhaseReply{}, unanswered(ctx)
 	}
 }
 
@@ -164,7 +150,7 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 	select {
 	case <-p.turn:
 	case <-ctx.Done():
-		return reply, false, ctx.Err()
+		return reply, false, unanswered(ctx)
 	}
 	defer func() { p.turn <- struct{}{} }()
 	p.mu.Lock()
@@ -182,7 +168,7 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 		if v.cached != nil {
 			return *v.cached, false, nil
 		}
-		return reply, false, &Refusal{Status: v.status, reason: v.reason, Retry: v.retry}
+		return reply, false, v.refusal
 	}
 	open := p.state.Epoch
 	// The op is the pod's own from here on: a coordinator that goes away does
@@ -194,7 +180,9 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 	defer cancel(nil)
 
 	if v.preempt {
-		err = p.giveUp(opCtx, open)
+		if err = p.giveUp(opCtx, open); err != nil { // the attempt is void now, so a repetition gets further
+			err = apierror.New(apierror.Unavailable, "%w", err)
+		}
 	}
 	if err == nil {
 		p.mu.Lock()
@@ -235,14 +223,24 @@ func (p *Machine) perform(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	if err == nil {
 		return reply, nil
 	}
-	var r *Refusal
-	if errors.As(err, &r) {
-		return reply, err
+	return reply, failure(err)
+}
+
+// unanswered is the error of a request that ended before its op did, or before that began.
+func unanswered(ctx context.Context) error {
+	return apierror.New(apierror.Unavailable, "%w", ctx.Err())
+}
+
+// failure gives the error of an op its code.
+func failure(err error) error {
+	code := apierror.Impossible
+	switch {
+	case errors.Is(err, podapi.ErrRetry):
+		code = apierror.NotNow
+	case apierror.FullDisk(err):
+		code = apierror.NoSpace
 	}
-	return reply, &Refusal{
-		Status: http.StatusUnprocessableEntity, reason: err.Error(), Lost: reply.LostRanks,
-		Retry: errors.Is(err, podapi.ErrRetry), cause: err,
-	}
+	return apierror.New(code, "%w", err)
 }
 
 // giveUp voids the open attempt, durably, before the ranks go on.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -72,26 +72,24 @@ func request(op podapi.Op, e job.Epoch, attempt uint64) podapi.PhaseRequest {
 	return podapi.PhaseRequest{Header: podapi.Header{Term: 1, Job: 7, Incarnation: 1, Attempt: attempt}, Op: op, Epoch: e, DeadlineMS: 1000}
 }
 
-// statusOf is 200, or the status of a refusal.
-func statusOf(t *testing.T, p *Machine, q podapi.PhaseRequest) int {
+// carried is what codeOf says of an op that was carried out.
+const carried apierror.Code = ""
+
+// codeOf sends an op, and returns the code of its error.
+func codeOf(t *testing.T, p *Machine, q podapi.PhaseRequest) apierror.Code {
 	t.Helper()
 	_, err := p.Handle(t.Context(), q)
-	var r *Refusal
-	switch {
-	case err == nil:
-		return http.StatusOK
-	case errors.As(err, &r):
-		return r.Status
+	if err != nil && apierror.CodeOf(err) == "" {
+		t.Fatalf("%s: an error without a code: %v", q.Op, err)
 	}
-	t.Fatalf("%s: %v", q.Op, err)
-	return 0
+	return apierror.CodeOf(err)
 }
 
-func wantStatus(t *testing.T, p *Machine, want int, qs ...podapi.PhaseRequest) {
+func wantCode(t *testing.T, p *Machine, want apierror.Code, qs ...podapi.PhaseRequest) {
 	t.Helper()
 	for _, q := range qs {
-		if got := statusOf(t, p, q); got != want {
-			t.Errorf("%s epoch %d attempt %d: %d, want %d (pod is %s)", q.Op, q.Epoch, q.Attempt, got, want, p.Look().Stage)
+		if got := codeOf(t, p, q); got != want {
+			t.Errorf("%s epoch %d attempt %d: %q, want %q (pod is %s)", q.Op, q.Epoch, q.Attempt, got, want, p.Look().Stage)
 		}
 	}
 }
@@ -106,17 +104,17 @@ func wantSaid(t *testing.T, w *fakeWork, want string) {
 func TestRoundInOrder(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	for _, op := range []podapi.Op{podapi.OpCaptureSend, podapi.OpResume, podapi.OpWrite, podapi.OpCommit, podapi.OpRelease, podapi.OpRollback, podapi.OpRestore} {
-		wantStatus(t, p, http.StatusConflict, request(op, 1, 1))
+		wantCode(t, p, apierror.Refused, request(op, 1, 1))
 	}
 	all := []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit}
 	for _, op := range all {
-		wantStatus(t, p, http.StatusOK, request(op, 1, 1), request(op, 1, 1)) // a repetition is answered from memory
+		wantCode(t, p, carried, request(op, 1, 1), request(op, 1, 1)) // a repetition is answered from memory
 	}
 	wantSaid(t, w, "freeze 1, capture-send 1, capture-recv 1, resume 1, write 1, commit 1")
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpFreeze, 1, 2)) // an epoch is not used twice
-	wantStatus(t, p, http.StatusOK, request(podapi.OpFreeze, 2, 3), request(podapi.OpAbandon, 2, 3), request(podapi.OpFreeze, 3, 4))
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpCaptureSend, 2, 3)) // of the attempt before
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpCaptureSend, 9, 4)) // of another epoch
+	wantCode(t, p, apierror.Refused, request(podapi.OpFreeze, 1, 2)) // an epoch is not used twice
+	wantCode(t, p, carried, request(podapi.OpFreeze, 2, 3), request(podapi.OpAbandon, 2, 3), request(podapi.OpFreeze, 3, 4))
+	wantCode(t, p, apierror.Stale, request(podapi.OpCaptureSend, 2, 3)) // of the attempt before
+	wantCode(t, p, apierror.Refused, request(podapi.OpCaptureSend, 9, 4)) // of another epoch
 	if p.Look().Seen != 1 {
 		t.Errorf("committed epoch %d", p.Look().Seen)
 	}
@@ -126,15 +124,15 @@ func TestRoundInOrder(t *testing.T) {
 // other end of it is told to them, also when the coordinator falls silent.
 func TestPrepared(t *testing.T) {
 	p, w := newTestPhases(t, false)
-	wantStatus(t, p, http.StatusOK, request(podapi.OpPrepare, 1, 1), request(podapi.OpPrepare, 1, 1), request(podapi.OpFreeze, 1, 1), request(podapi.OpAbandon, 1, 1))
+	wantCode(t, p, carried, request(podapi.OpPrepare, 1, 1), request(podapi.OpPrepare, 1, 1), request(podapi.OpFreeze, 1, 1), request(podapi.OpAbandon, 1, 1))
 	wantSaid(t, w, "prepare 1, freeze 1, abandon 1")
-	wantStatus(t, p, http.StatusOK, request(podapi.OpPrepare, 2, 2), request(podapi.OpFreeze, 3, 3), request(podapi.OpAbandon, 3, 3))
+	wantCode(t, p, carried, request(podapi.OpPrepare, 2, 2), request(podapi.OpFreeze, 3, 3), request(podapi.OpAbandon, 3, 3))
 	wantSaid(t, w, "prepare 2, give up 2, freeze 3, abandon 3")
-	wantStatus(t, p, http.StatusOK, request(podapi.OpPrepare, 4, 4))
+	wantCode(t, p, carried, request(podapi.OpPrepare, 4, 4))
 	stop := request(podapi.OpStop, 0, 1)
 	stop.Incarnation = 2
-	wantStatus(t, p, http.StatusOK, stop)
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpPrepare, 5, 5))
+	wantCode(t, p, carried, stop)
+	wantCode(t, p, apierror.Stale, request(podapi.OpPrepare, 5, 5))
 	wantSaid(t, w, "prepare 4, give up 4, incarnation 2, stop 0")
 
 	synctest.Test(t, func(t *testing.T) {
@@ -142,11 +140,11 @@ func TestPrepared(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- p.Watch(ctx) }()
-		wantStatus(t, p, http.StatusOK, request(podapi.OpPrepare, 1, 1))
+		wantCode(t, p, carried, request(podapi.OpPrepare, 1, 1))
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		wantSaid(t, w, "prepare 1, give up 1")
-		wantStatus(t, p, http.StatusConflict, request(podapi.OpFreeze, 1, 1))
+		wantCode(t, p, apierror.NotNow, request(podapi.OpFreeze, 1, 1))
 		cancel()
 		<-done
 	})
@@ -156,13 +154,14 @@ func TestStaleRequests(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	q := request(podapi.OpFreeze, 1, 5)
 	q.Term = 3
-	wantStatus(t, p, http.StatusOK, q)
+	wantCode(t, p, carried, q)
 	older := request(podapi.OpCaptureSend, 1, 5)
 	other := request(podapi.OpFreeze, 2, 6)
 	other.Term, other.Job = 3, 8
 	future := request(podapi.OpFreeze, 2, 6)
 	future.Term, future.Incarnation = 3, 2
-	wantStatus(t, p, http.StatusConflict, older, other, future)
+	wantCode(t, p, apierror.Stale, older)
+	wantCode(t, p, apierror.Refused, other, future)
 	wantSaid(t, w, "freeze 1")
 }
 
@@ -170,16 +169,15 @@ func TestFailedFreezeAndCapture(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	w.fail[podapi.OpFreeze] = fmt.Errorf("unpaired: %w", podapi.ErrRetry)
 	_, err := p.Handle(t.Context(), request(podapi.OpFreeze, 1, 1))
-	var r *Refusal
-	if !errors.As(err, &r) || !r.Retry || r.Status != http.StatusUnprocessableEntity {
+	if apierror.CodeOf(err) != apierror.NotNow {
 		t.Fatalf("%v", err)
 	}
 	delete(w.fail, podapi.OpFreeze)
 	w.fail[podapi.OpCaptureSend] = errors.New("no memory")
-	wantStatus(t, p, http.StatusOK, request(podapi.OpFreeze, 1, 2))
-	wantStatus(t, p, http.StatusUnprocessableEntity, request(podapi.OpCaptureSend, 1, 2))
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpCaptureRecv, 1, 2))
-	wantStatus(t, p, http.StatusOK, request(podapi.OpAbandon, 1, 2))
+	wantCode(t, p, carried, request(podapi.OpFreeze, 1, 2))
+	wantCode(t, p, apierror.Impossible, request(podapi.OpCaptureSend, 1, 2))
+	wantCode(t, p, apierror.Refused, request(podapi.OpCaptureRecv, 1, 2))
+	wantCode(t, p, carried, request(podapi.OpAbandon, 1, 2))
 	wantSaid(t, w, "freeze 1, freeze 1, capture-send 1, abandon 1")
 }
 
@@ -193,21 +191,20 @@ func TestDeadline(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- p.Watch(ctx) }()
-		wantStatus(t, p, http.StatusOK, request(podapi.OpFreeze, 1, 1), request(podapi.OpCaptureSend, 1, 1))
+		wantCode(t, p, carried, request(podapi.OpFreeze, 1, 1), request(podapi.OpCaptureSend, 1, 1))
 		time.Sleep(999 * time.Millisecond)
 		synctest.Wait()
 		wantSaid(t, w, "freeze 1, capture-send 1")
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
 		wantSaid(t, w, "give up 1")
-		wantStatus(t, p, http.StatusConflict, request(podapi.OpFreeze, 1, 1))
-		var no *Refusal
-		if _, err := p.Handle(ctx, request(podapi.OpCaptureRecv, 1, 1)); !errors.As(err, &no) || no.Status != http.StatusConflict || !no.Retry {
-			t.Errorf("%+v: the next attempt may succeed", no)
+		wantCode(t, p, apierror.NotNow, request(podapi.OpFreeze, 1, 1))
+		if _, err := p.Handle(ctx, request(podapi.OpCaptureRecv, 1, 1)); apierror.CodeOf(err) != apierror.NotNow {
+			t.Errorf("%+v: the next attempt may succeed", err)
 		}
-		wantStatus(t, p, http.StatusOK, request(podapi.OpAbandon, 1, 1)) // is so already
+		wantCode(t, p, carried, request(podapi.OpAbandon, 1, 1)) // is so already
 		wantSaid(t, w, "")
-		wantStatus(t, p, http.StatusOK, request(podapi.OpFreeze, 2, 2))
+		wantCode(t, p, carried, request(podapi.OpFreeze, 2, 2))
 		cancel()
 		<-done
 	})
@@ -221,12 +218,12 @@ func TestStopInterrupts(t *testing.T) {
 	for _, at := range []podapi.Op{podapi.OpFreeze, podapi.OpCaptureRecv, podapi.OpWrite} {
 		p, w := newTestPhases(t, false)
 		w.block = at
-		ended := make(chan int, 1)
+		ended := make(chan apierror.Code, 1)
 		go func() {
 			for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite} {
 				q := request(op, 1, 1)
 				q.DeadlineMS = 60_000
-				if s := statusOf(t, p, q); s != http.StatusOK {
+				if s := codeOf(t, p, q); s != carried {
 					ended <- s
 					return
 				}
@@ -240,15 +237,15 @@ func TestStopInterrupts(t *testing.T) {
 		}
 		stop := request(podapi.OpStop, 0, 1)
 		stop.Incarnation = 2
-		wantStatus(t, p, http.StatusOK, stop)
-		if s := <-ended; s != http.StatusUnprocessableEntity {
-			t.Errorf("interrupted %s: %d", at, s)
+		wantCode(t, p, carried, stop)
+		if s := <-ended; s != apierror.Impossible {
+			t.Errorf("interrupted %s: %q", at, s)
 		}
 		back, release := request(podapi.OpRollback, 1, 1), request(podapi.OpRelease, 1, 1)
 		back.Incarnation, release.Incarnation = 2, 2
-		wantStatus(t, p, http.StatusConflict, release)
-		wantStatus(t, p, http.StatusOK, back, release, release)
-		wantStatus(t, p, http.StatusConflict, request(podapi.OpFreeze, 2, 9)) // of the old incarnation
+		wantCode(t, p, apierror.Refused, release)
+		wantCode(t, p, carried, back, release, release)
+		wantCode(t, p, apierror.Stale, request(podapi.OpFreeze, 2, 9)) // of the old incarnation
 		if !strings.HasSuffix(w.said(), "incarnation 2, stop 0, rollback 1, release 1") {
 			t.Errorf("after %s: wrong order", at)
 		}
@@ -260,12 +257,12 @@ func TestStopInterrupts(t *testing.T) {
 func TestWrittenEpochIsKept(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite} {
-		wantStatus(t, p, http.StatusOK, request(op, 1, 1))
+		wantCode(t, p, carried, request(op, 1, 1))
 	}
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpFreeze, 2, 2))
+	wantCode(t, p, apierror.Refused, request(podapi.OpFreeze, 2, 2))
 	stop := request(podapi.OpStop, 0, 1)
 	stop.Incarnation = 2
-	wantStatus(t, p, http.StatusOK, stop)
+	wantCode(t, p, carried, stop)
 	if got := w.said(); strings.Contains(got, "give up") {
 		t.Errorf("work: %s", got)
 	}
@@ -273,11 +270,11 @@ func TestWrittenEpochIsKept(t *testing.T) {
 
 func TestRebuiltPod(t *testing.T) {
 	p, w := newTestPhases(t, true)
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpFreeze, 1, 1), request(podapi.OpStop, 0, 1), request(podapi.OpRelease, 4, 1))
+	wantCode(t, p, apierror.Refused, request(podapi.OpFreeze, 1, 1), request(podapi.OpStop, 0, 1), request(podapi.OpRelease, 4, 1))
 	w.fail[podapi.OpRestore] = errors.New("no image")
-	wantStatus(t, p, http.StatusUnprocessableEntity, request(podapi.OpRestore, 4, 1))
+	wantCode(t, p, apierror.Impossible, request(podapi.OpRestore, 4, 1))
 	delete(w.fail, podapi.OpRestore)
-	wantStatus(t, p, http.StatusOK, request(podapi.OpRestore, 4, 2), request(podapi.OpRelease, 4, 2), request(podapi.OpFreeze, 5, 3))
+	wantCode(t, p, carried, request(podapi.OpRestore, 4, 2), request(podapi.OpRelease, 4, 2), request(podapi.OpFreeze, 5, 3))
 	if p.Look().Seen != 4 {
 		t.Errorf("committed epoch %d", p.Look().Seen)
 	}
@@ -287,18 +284,18 @@ func TestRebuiltPod(t *testing.T) {
 // while ranks run.
 func TestFiles(t *testing.T) {
 	p, w := newTestPhases(t, false)
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpFiles, 4, 1))
-	wantStatus(t, p, http.StatusOK, request(podapi.OpStop, 4, 2))
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpFiles, 4, 3))
-	wantStatus(t, p, http.StatusOK, request(podapi.OpFiles, 4, 2), request(podapi.OpFiles, 4, 2), request(podapi.OpRollback, 4, 2), request(podapi.OpRelease, 4, 2))
-	wantStatus(t, p, http.StatusConflict, request(podapi.OpFiles, 4, 5))
+	wantCode(t, p, apierror.Refused, request(podapi.OpFiles, 4, 1))
+	wantCode(t, p, carried, request(podapi.OpStop, 4, 2))
+	wantCode(t, p, apierror.Refused, request(podapi.OpFiles, 4, 3))
+	wantCode(t, p, carried, request(podapi.OpFiles, 4, 2), request(podapi.OpFiles, 4, 2), request(podapi.OpRollback, 4, 2), request(podapi.OpRelease, 4, 2))
+	wantCode(t, p, apierror.Refused, request(podapi.OpFiles, 4, 5))
 	wantSaid(t, w, "stop 4, files 4, rollback 4, release 4")
 
 	p, w = newTestPhases(t, true)
 	w.fail[podapi.OpFiles] = errors.New("the disk is full")
-	wantStatus(t, p, http.StatusUnprocessableEntity, request(podapi.OpFiles, 4, 1))
+	wantCode(t, p, apierror.Impossible, request(podapi.OpFiles, 4, 1))
 	delete(w.fail, podapi.OpFiles)
-	wantStatus(t, p, http.StatusOK, request(podapi.OpFiles, 4, 2), request(podapi.OpRestore, 4, 2), request(podapi.OpFiles, 4, 2), request(podapi.OpRelease, 4, 2))
+	wantCode(t, p, carried, request(podapi.OpFiles, 4, 2), request(podapi.OpRestore, 4, 2), request(podapi.OpFiles, 4, 2), request(podapi.OpRelease, 4, 2))
 	wantSaid(t, w, "files 4, files 4, restore 4, release 4")
 }
 
@@ -306,17 +303,17 @@ func TestFiles(t *testing.T) {
 func TestStopInterruptsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
-		wantStatus(t, p, http.StatusOK, request(podapi.OpStop, 4, 1))
+		wantCode(t, p, carried, request(podapi.OpStop, 4, 1))
 		w.block = podapi.OpFiles
 		long := request(podapi.OpFiles, 4, 1)
 		long.DeadlineMS = 60_000
 		begun := time.Now()
 		var files sync.WaitGroup
-		files.Go(func() { wantStatus(t, p, http.StatusUnprocessableEntity, long) })
+		files.Go(func() { wantCode(t, p, apierror.Impossible, long) })
 		synctest.Wait()
 		next := request(podapi.OpStop, 4, 1)
 		next.Incarnation = 2
-		wantStatus(t, p, http.StatusOK, next)
+		wantCode(t, p, carried, next)
 		files.Wait()
 		if took := time.Since(begun); took > 0 {
 			t.Errorf("stopped after %v", took)
@@ -331,10 +328,10 @@ func TestConcurrentRepetition(t *testing.T) {
 		w.block = podapi.OpFreeze
 		var wg sync.WaitGroup
 		for range 3 {
-			wg.Go(func() { wantStatus(t, p, http.StatusUnprocessableEntity, request(podapi.OpFreeze, 1, 1)) })
+			wg.Go(func() { wantCode(t, p, apierror.Impossible, request(podapi.OpFreeze, 1, 1)) })
 		}
 		synctest.Wait()
-		wantStatus(t, p, http.StatusConflict, request(podapi.OpSuspend, 0, 1)) // busy
+		wantCode(t, p, apierror.NotNow, request(podapi.OpSuspend, 0, 1)) // busy
 		wg.Wait()
 		wantSaid(t, w, "freeze 1")
 	})
@@ -345,14 +342,14 @@ func TestWriteWaitsForASuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
 		for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume} {
-			wantStatus(t, p, http.StatusOK, request(op, 1, 1))
+			wantCode(t, p, carried, request(op, 1, 1))
 		}
 		w.said()
 		w.block = podapi.OpSuspend
 		var wg sync.WaitGroup
-		wg.Go(func() { statusOf(t, p, request(podapi.OpSuspend, 0, 2)) })
+		wg.Go(func() { codeOf(t, p, request(podapi.OpSuspend, 0, 2)) })
 		synctest.Wait()
-		wantStatus(t, p, http.StatusOK, request(podapi.OpWrite, 1, 1))
+		wantCode(t, p, carried, request(podapi.OpWrite, 1, 1))
 		wg.Wait()
 		wantSaid(t, w, "suspend 0, write 1")
 	})

@@ -2,11 +2,11 @@ package phase
 
 import (
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 )
 
@@ -41,10 +41,10 @@ func TestWhatMayFollow(t *testing.T) {
 				continue // a repetition is answered from memory
 			}
 			p := after(t, before)
-			if s := statusOf(t, p, request(podapi.Op(op), 1, 1)); s == http.StatusOK {
+			if s := codeOf(t, p, request(podapi.Op(op), 1, 1)); s == carried {
 				got = append(got, op)
-			} else if s != http.StatusConflict {
-				t.Errorf("%s after %q: status %d", op, before, s)
+			} else if s != apierror.Refused {
+				t.Errorf("%s after %q: code %q", op, before, s)
 			}
 		}
 		if strings.Join(got, " ") != want {
@@ -60,11 +60,11 @@ func after(t *testing.T, story string) *Machine {
 	p, w := newTestPhases(t, restore)
 	for word := range strings.FieldsSeq(story) {
 		op, fails := strings.CutSuffix(word, "!")
-		want := http.StatusOK
+		want := carried
 		if fails {
-			w.fail[podapi.Op(op)], want = errors.New("it fails"), http.StatusUnprocessableEntity
+			w.fail[podapi.Op(op)], want = errors.New("it fails"), apierror.Impossible
 		}
-		wantStatus(t, p, want, request(podapi.Op(op), 1, 1))
+		wantCode(t, p, want, request(podapi.Op(op), 1, 1))
 		clear(w.fail)
 	}
 	return p

@@ -1,11 +1,10 @@
 package phase
 
 import (
-	"fmt"
 	"maps"
-	"net/http"
 	"time"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
@@ -46,15 +45,13 @@ func (p State) Restored() bool { return p.Stage.ranks == whole }
 type verdict struct {
 	run     bool               // carry it out
 	cached  *podapi.PhaseReply // answer this instead
-	status  int                // refusal: HTTP status
-	reason  string
-	retry   bool // another attempt may succeed
-	preempt bool // first give up what the older attempt left open
-	rename  bool // the request starts a new incarnation
+	refusal *apierror.Error    // or refuse it
+	preempt bool               // first give up what the older attempt left open
+	rename  bool               // the request starts a new incarnation
 }
 
-func refuse(status int, format string, args ...any) verdict {
-	return verdict{status: status, reason: fmt.Sprintf(format, args...)}
+func refuse(code apierror.Code, format string, args ...any) verdict {
+	return verdict{refusal: apierror.New(code, format, args...)}
 }
 
 // admit judges a request against the state; it changes nothing.
@@ -62,23 +59,21 @@ func (p State) admit(q podapi.PhaseRequest) verdict {
 	r := attempt{q.Incarnation, q.Attempt}
 	switch {
 	case q.Job != p.Job:
-		return refuse(http.StatusConflict, "this is a pod of job %d, not %d", p.Job, q.Job)
+		return refuse(apierror.Refused, "this is a pod of job %d, not %d", p.Job, q.Job)
 	case q.Term < p.Term:
-		return refuse(http.StatusConflict, "stale: term %d, the pod has seen %d", q.Term, p.Term)
+		return refuse(apierror.Stale, "stale: term %d, the pod has seen %d", q.Term, p.Term)
 	case r.before(p.Attempt):
-		return refuse(http.StatusConflict, "stale: incarnation %d attempt %d, the pod is at %d/%d",
+		return refuse(apierror.Stale, "stale: incarnation %d attempt %d, the pod is at %d/%d",
 			q.Incarnation, q.Attempt, p.Attempt.Incarnation, p.Attempt.Number)
 	}
 	if q.Incarnation > p.Attempt.Incarnation && q.Op != podapi.OpStop && q.Op != podapi.OpRestore {
-		return refuse(http.StatusConflict, "%s in incarnation %d: it has not been started here by a stop or restore", q.Op, q.Incarnation)
+		return refuse(apierror.Refused, "%s in incarnation %d: it has not been started here by a stop or restore", q.Op, q.Incarnation)
 	}
 	if q.Op == podapi.OpAbandon && !p.Void.before(r) {
 		return verdict{cached: &podapi.PhaseReply{}} // given up by the pod itself
 	}
 	if !p.Void.before(r) {
-		v := refuse(http.StatusConflict, "attempt %d is void: this pod gave it up", q.Attempt)
-		v.retry = true
-		return v
+		return refuse(apierror.NotNow, "attempt %d is void: this pod gave it up", q.Attempt) // another attempt may succeed
 	}
 	if r == p.Attempt {
 		if reply, ok := p.Replies[q.Op]; ok {
@@ -86,7 +81,7 @@ func (p State) admit(q podapi.PhaseRequest) verdict {
 		}
 	}
 	if (q.Op == podapi.OpSuspend || q.Op == podapi.OpContinue) && r.before(p.Switch) {
-		return refuse(http.StatusConflict, "stale: %s of attempt %d, the pod has heard %d", q.Op, q.Attempt, p.Switch.Number)
+		return refuse(apierror.Stale, "stale: %s of attempt %d, the pod has heard %d", q.Op, q.Attempt, p.Switch.Number)
 	}
 	v := p.permit(q, r)
 	v.rename = v.run && q.Incarnation > p.Attempt.Incarnation
@@ -102,7 +97,7 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 	case podapi.OpPrepare, podapi.OpFreeze:
 		ok = !at.recovering() && at.Image != pause.Durable // a written epoch may be committed: only the log knows
 		if ok && q.Epoch <= p.Seen {
-			return refuse(http.StatusConflict, "epoch %d is not above the committed %d", q.Epoch, p.Seen)
+			return refuse(apierror.Refused, "epoch %d is not above the committed %d", q.Epoch, p.Seen)
 		}
 		asked := q.Op == podapi.OpFreeze && at.prepared && open && q.Epoch == p.Epoch
 		preempt = at != idle() && !asked
@@ -121,10 +116,10 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit, podapi.OpRelease:
 		ok = open && q.Epoch == p.Epoch && at.permits(q.Op)
 	default:
-		return refuse(http.StatusBadRequest, "unknown op %q", q.Op)
+		return refuse(apierror.Malformed, "unknown op %q", q.Op)
 	}
 	if !ok {
-		return refuse(http.StatusConflict, "%s out of order: the pod is %s (attempt %d, epoch %d)", q.Op, at, p.Attempt.Number, p.Epoch)
+		return refuse(apierror.Refused, "%s out of order: the pod is %s (attempt %d, epoch %d)", q.Op, at, p.Attempt.Number, p.Epoch)
 	}
 	return verdict{run: true, preempt: preempt}
 }
