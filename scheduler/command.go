@@ -259,7 +259,7 @@ type Recovered struct {
 	Job         job.ID             `json:"job"`
 	Incarnation job.Incarnation    `json:"incarnation"`
 	MS          map[string]float64 `json:"ms"`
-	Notes       []string           `json:"notes,omitempty"` // what could not be put back, for people
+	Notes       []job.Note         `json:"notes,omitempty"` // what could not be put back, for people
 }
 
 // Note records an event that changes nothing.
@@ -284,7 +284,7 @@ type Stay struct {
 // recovery. The job runs on.
 type Object struct {
 	Job    job.ID `json:"job"`
-	Reason string `json:"reason"` // begins with podapi.Callback
+	Reason string `json:"reason"` // names the callback and the rank
 }
 
 // Late says why the checkpoint takes so long that the user has to know. It may still

@@ -1,25 +1,11 @@
 package scheduler
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/podapi"
-)
-
-// NoteKind says what a note of a recovery is about. The lower, the worse.
-type NoteKind int
-
-// The kinds: directories whose files did not go back with the job, files whose contents may
-// be wrong, files for which that is not known, callbacks of programs that failed, and attributes
-// of processes such as a priority.
-const (
-	NoteDirectory NoteKind = iota
-	NoteFile
-	NoteDoubt
-	NoteCallback
-	NoteAttribute
-	noteMore
+	"github.com/lampause/lampause/job"
 )
 
 // maxNotes bounds the notes that a job keeps; moreNotes stands for the others.
@@ -28,36 +14,16 @@ const (
 	moreNotes = "... and more: the `notes` of recovery.done in `lam events -o json` may have them"
 )
 
-// KindOf classes a note by its text, which is all that pods tell.
-func KindOf(note string) NoteKind {
-	switch {
-	case note == moreNotes:
-		return noteMore
-	case strings.Contains(note, podapi.NotBack):
-		return NoteDirectory
-	case strings.HasPrefix(note, podapi.Callback):
-		return NoteCallback
-	case strings.HasPrefix(note, "process "):
-		return NoteAttribute
-	case strings.Contains(note, "is not known"):
-		return NoteDoubt
-	}
-	return NoteFile
-}
-
 // WorstNotes joins lists of notes: each once, worst first, and as many as a
 // record may hold.
-func WorstNotes(lists ...[]string) []string {
+func WorstNotes(lists ...[]job.Note) []job.Note {
 	all := slices.Concat(lists...)
-	slices.SortFunc(all, func(a, b string) int {
-		if d := KindOf(a) - KindOf(b); d != 0 {
-			return int(d)
-		}
-		return strings.Compare(a, b)
+	slices.SortFunc(all, func(a, b job.Note) int {
+		return cmp.Or(b.Kind.Severity()-a.Kind.Severity(), cmp.Compare(a.Text, b.Text), cmp.Compare(a.Kind, b.Kind))
 	})
 	all = slices.Compact(all)
 	if len(all) > maxNotes {
-		all = append(all[:maxNotes-1:maxNotes-1], moreNotes)
+		all = append(all[:maxNotes-1:maxNotes-1], job.Note{Kind: job.NoteMore, Text: moreNotes})
 	}
 	return all
 }

@@ -60,18 +60,18 @@ func TestPlain(t *testing.T) {
 }
 
 func TestWorstNotes(t *testing.T) {
-	a := []string{"process 1: priority", "/b was opened for writing since the epoch"}
-	b := []string{"/c: whether it was overwritten since the epoch is not known", "/a: it was overwritten", a[1]}
-	c := []string{"the files of /z did not go back with the job"}
-	if got, want := WorstNotes(a, b, c), []string{c[0], b[1], a[1], b[0], a[0]}; !slices.Equal(got, want) {
+	a := []job.Note{{Kind: job.NoteAttribute, Text: "process 1: priority"}, {Kind: job.NoteFile, Text: "/b was opened"}}
+	b := []job.Note{{Kind: job.NoteDoubt, Text: "/c may be"}, {Kind: job.NoteOverwritten, Text: "/a: it was overwritten"}, a[1]}
+	c := job.Notes(job.NoteDirectory, "the files of /z did not go back with the job")
+	if got, want := WorstNotes(a, b, c), []job.Note{c[0], b[1], a[1], b[0], a[0]}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
-	var many []string
+	var many []job.Note
 	for i := range 3 * maxNotes {
-		many = append(many, fmt.Sprintf("process %03d: priority", i))
+		many = append(many, job.Note{Kind: job.NoteAttribute, Text: fmt.Sprintf("process %03d: priority", i)})
 	}
 	got := WorstNotes(WorstNotes(many), b)
-	if len(got) != maxNotes || got[0] != b[1] || got[maxNotes-1] != moreNotes {
+	if len(got) != maxNotes || got[0] != b[1] || got[maxNotes-1].Text != moreNotes {
 		t.Errorf("%d notes, from %q to %q", len(got), got[0], got[len(got)-1])
 	}
 }
@@ -85,7 +85,7 @@ func TestObject(t *testing.T) {
 	for range 2 {
 		p.do(Command{Object: &Object{Job: 1, Reason: reason}})
 	}
-	if j := p.st.Jobs[1]; !slices.Equal(j.Notes, []string{reason}) || p.st.LastSeq != before+1 || KindOf(reason) != NoteCallback {
+	if j := p.st.Jobs[1]; !slices.Equal(j.Notes, job.Notes(job.NoteCallback, reason)) || p.st.LastSeq != before+1 {
 		t.Errorf("notes %q, %d events", j.Notes, p.st.LastSeq-before)
 	}
 }

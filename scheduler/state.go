@@ -102,7 +102,7 @@ type Job struct {
 	Passing     bool       `json:"passing,omitempty"`     // each of these had a cause that may pass by itself
 	Silent      string     `json:"silent,omitempty"`      // which ranks do not reach each other, "" when all do
 	Stays       string     `json:"stays,omitempty"`       // as of Stay, since the last Drain of one of its nodes
-	Notes       []string   `json:"notes,omitempty"`       // what recoveries could not put back, see WorstNotes
+	Notes       []job.Note `json:"notes,omitempty"`       // what recoveries could not put back, see WorstNotes
 	ExitCode    *int       `json:"exit_code,omitempty"`   // set when the job ended
 	Reason      string     `json:"reason,omitempty"`      // why it ended, when not by itself
 	Exits       []job.Exit `json:"exits,omitempty"`

@@ -142,10 +142,11 @@ func (t *txn) late(c *Late) *apierror.Error {
 // object may be repeated: a new leader hears of it again.
 func (t *txn) object(c *Object) *apierror.Error {
 	j, r := t.live(c.Job, 0)
-	if r != nil || slices.Contains(j.Notes, c.Reason) {
+	note := job.Note{Kind: job.NoteCallback, Text: c.Reason}
+	if r != nil || slices.Contains(j.Notes, note) {
 		return r
 	}
-	j.Notes = WorstNotes(j.Notes, []string{c.Reason})
+	j.Notes = WorstNotes(j.Notes, []job.Note{note})
 	t.event(Event{Name: "callback.failed", Job: j.ID, Data: map[string]any{"reason": c.Reason}})
 	t.changed(j.ID)
 	return nil

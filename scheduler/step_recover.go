@@ -348,7 +348,7 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 	}
 	if len(c.Notes) > 0 {
 		j.Notes = WorstNotes(j.Notes, c.Notes)
-		data["notes"] = c.Notes
+		data["notes"] = job.Texts(c.Notes)
 	}
 	t.event(Event{Name: "recovery.done", Job: j.ID, Epoch: rec.Epoch, Data: data})
 	t.changed(j.ID)

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
 
@@ -67,8 +66,8 @@ func (a *App) describeJob(d control.JobDetail) error {
 		{"Pods", []string{"POD", "NODE", "RANKS", "ADDRESS", "HOSTNAME"}, podRows(d)},
 		{"Epochs", []string{"EPOCH", "TIME", "SIZE", "NEW", "STALL", "COPIES", "REPLICAS"}, epochRows(d.Epochs)},
 		{"Recoveries (ms)", slices.Concat([]string{"INC", "EPOCH", "LOST", "SPARES"}, upper(billParts()), []string{"CAUSE"}), billRows(d.Bills)},
-		{"Not put back by recoveries", []string{"WHAT"}, noteRows(d.Notes, false)},
-		{"Callbacks that failed", []string{"WHICH"}, noteRows(d.Notes, true)},
+		{"Not put back by recoveries", []string{"WHAT"}, noteRows(d.Notes, d.Callbacks)},
+		{"Callbacks that failed", []string{"WHICH"}, noteRows(d.Callbacks, nil)},
 		{"Ranks that failed", []string{"RANK", "STATUS"}, exitRows(d.Exits)},
 	} {
 		if len(t.rows) == 0 {
@@ -251,11 +250,11 @@ func billRows(bills []control.Bill) [][]string {
 	return rows
 }
 
-// noteRows lists the notes on callbacks, or all others.
-func noteRows(notes []string, callbacks bool) [][]string {
+// noteRows lists notes, except some.
+func noteRows(notes, except []string) [][]string {
 	var rows [][]string
 	for _, n := range notes {
-		if strings.HasPrefix(n, podapi.Callback) == callbacks {
+		if !slices.Contains(except, n) {
 			rows = append(rows, []string{n})
 		}
 	}

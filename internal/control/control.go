@@ -92,6 +92,7 @@ type JobDetail struct {
 	Exits       []job.Exit       `json:"exits,omitempty"`
 	Own         bool             `json:"own,omitempty"`          // the end is the program's, or its user's wish: nothing else cut it short
 	Notes       []string         `json:"notes,omitempty"`        // what recoveries could not put back, worst first
+	Callbacks   []string         `json:"callbacks,omitempty"`    // those of the notes that are about callbacks which failed
 	YieldsTo    job.ID           `json:"yields_to,omitempty"`    // the urgent job for which its ranks stand still
 	SharedNodes []job.NodeID     `json:"shared_nodes,omitempty"` // where ranks take processors from each other, as there was no spare
 }

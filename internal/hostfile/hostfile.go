@@ -9,6 +9,7 @@ package hostfile
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -65,11 +66,11 @@ func Read(path string) ([]Entry, error) {
 
 // cause drops the path that os errors repeat.
 func cause(err error) string {
-	text := err.Error()
-	if i := strings.LastIndex(text, ": "); i >= 0 {
-		return text[i+2:]
+	var e *os.PathError
+	if errors.As(err, &e) {
+		err = e.Err
 	}
-	return text
+	return err.Error()
 }
 
 // Parse reads a host file; name is what errors call it. Hosts keep the order

@@ -112,13 +112,6 @@ type PhaseRequest struct {
 	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
 }
 
-// NotBack is what a note of OpFiles says of the job's own directories when their files are not
-// those of the epoch: the result may be wrong.
-const NotBack = "did not go back"
-
-// Callback is how an Event about a callback of a program begins, and what is made of that.
-const Callback = "callback"
-
 // PhaseReply is the answer to an op.
 type PhaseReply struct {
 	Marks     json.RawMessage    `json:"marks,omitempty"` // CaptureRecv: the pod's ends of connections, for stream.Match
@@ -130,7 +123,7 @@ type PhaseReply struct {
 	Promoted  int                `json:"promoted,omitempty"`   // Resume: the pod's ends of connections that are on the hosts' own network
 	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit: how much run time the ranks lost to the checkpoint after the stall
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
-	Notes     []string           `json:"notes,omitempty"`      // Files, Rollback, Restore: what is not as it was, such as files that were overwritten
+	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what is not as it was, such as files that were overwritten
 }
 
 // PhaseFailure is the answer to an op that failed: an error like that of any other

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
@@ -96,8 +95,8 @@ func stay(j *scheduler.Job) job.Stay {
 		}
 	}
 	for _, n := range j.Notes {
-		if k := scheduler.KindOf(n); k == scheduler.NoteDirectory || k == scheduler.NoteCallback {
-			all.Notes = append(all.Notes, n)
+		if n.Kind.Severity() >= job.NoteDirectory.Severity() || n.Kind == job.NoteCallback {
+			all.Notes = append(all.Notes, n.Text)
 		}
 	}
 	slices.Sort(all.Outside)
@@ -108,26 +107,32 @@ func stay(j *scheduler.Job) job.Stay {
 // shownNotes is how many notes of a kind are printed at the end of a job.
 const shownNotes = 5
 
+// failedCallbacks returns the texts of a job's notes on callbacks.
+func failedCallbacks(j *scheduler.Job) []string {
+	return job.Texts(slices.DeleteFunc(slices.Clone(j.Notes), func(n job.Note) bool { return n.Kind != job.NoteCallback }))
+}
+
 // notesText writes what recoveries of a job could not put back as lines for its
 // user: a headline for each kind, the worst first, and what helps.
 func notesText(j *scheduler.Job) []string {
 	var out []string
 	for _, k := range []struct {
-		kind scheduler.NoteKind
+		kind job.NoteKind
 		head string
 	}{
-		{scheduler.NoteDirectory, "the result may be wrong, as a recovery went back and files did not"},
-		{scheduler.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},
-		{scheduler.NoteDoubt, "whether a recovery put these files back is not known"},
-		{scheduler.NoteCallback, "callbacks of the program did not do what they should, after a checkpoint or a recovery"},
-		{scheduler.NoteAttribute, "a recovery did not put these attributes back, which does not change results"},
+		{"", "a recovery did not put everything back"}, // kinds of another release
+		{job.NoteDirectory, "the result may be wrong, as a recovery went back and files did not"},
+		{job.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},
+		{job.NoteDoubt, "whether a recovery put these files back is not known"},
+		{job.NoteCallback, "callbacks of the program did not do what they should, after a checkpoint or a recovery"},
+		{job.NoteAttribute, "a recovery did not put these attributes back, which does not change results"},
 	} {
 		var lines []string
 		overwritten := false
 		for _, n := range j.Notes {
-			if scheduler.KindOf(n) == k.kind {
-				lines = append(lines, "  "+n)
-				overwritten = overwritten || strings.Contains(n, "overwritten")
+			if n.Kind.Severity() == k.kind.Severity() {
+				lines = append(lines, "  "+n.Text)
+				overwritten = overwritten || n.Kind == job.NoteOverwritten
 			}
 		}
 		if len(lines) == 0 {
@@ -136,9 +141,9 @@ func notesText(j *scheduler.Job) []string {
 		if more := len(lines) - shownNotes; more > 0 {
 			lines = append(lines[:shownNotes], fmt.Sprintf("  and %d more: lam job %v", more, j.ID))
 		}
-		if overwritten && k.kind == scheduler.NoteFile && j.Spec.Files != string(job.FilesUndo) {
+		if overwritten && j.Spec.Files != string(job.FilesUndo) {
 			lines = append(lines, "  with --files undo, all files in the job's directories go back with it")
-		} else if overwritten && k.kind == scheduler.NoteFile {
+		} else if overwritten {
 			lines = append(lines, "  with --files-dir DIR, what is in another directory goes back with the job, too")
 		}
 		out = append(append(out, fmt.Sprintf("job %v (%s): %s:", j.ID, j.Spec.Name, k.head)), lines...)

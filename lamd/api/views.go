@@ -84,7 +84,8 @@ func wall(atMS int64) time.Time {
 func detailView(st *scheduler.State, j *scheduler.Job) control.JobDetail {
 	d := control.JobDetail{
 		Job: jobView(st, j), Spec: j.Spec, Pace: j.Pace, Incarnation: j.Incarnation, Book: st.Book(j),
-		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own, Notes: j.Notes, SharedNodes: st.SharedNodes(j), YieldsTo: j.YieldsTo,
+		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own,
+		Notes: job.Texts(j.Notes), Callbacks: failedCallbacks(j), SharedNodes: st.SharedNodes(j), YieldsTo: j.YieldsTo,
 	}
 	if d.Reason == "" {
 		d.Reason = silent(j)

@@ -126,7 +126,10 @@ func TestFilesNotBackAreTold(t *testing.T) {
 	const lost, failed = "the files of /run did not go back with the job (n1: lost)", `callback "licence" of rank 3 (app) failed: it returned 7`
 	st := viewState()
 	j := *st.Jobs[7]
-	j.Notes, j.Epochs = []string{lost, "/out: it was overwritten", failed}, nil
+	j.Notes, j.Epochs = []job.Note{{Kind: job.NoteDirectory, Text: lost}, {Kind: job.NoteOverwritten, Text: "/out"}, {Kind: job.NoteCallback, Text: failed}}, nil
+	if got := failedCallbacks(&j); !slices.Equal(got, []string{failed}) {
+		t.Errorf("%q", got)
+	}
 	if got := stay(&j).Notes; !slices.Equal(got, []string{failed, lost}) {
 		t.Errorf("%q", got)
 	}
@@ -180,16 +183,22 @@ func TestEndedView(t *testing.T) {
 			control.Ended{Summary: "job 7 (cg): 2 recoveries; paused 150 ms, repeated 1 ms of work"},
 		},
 		"directory not put back": {
-			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: []string{"the files of /run did not go back with the job (n1: lost)"}},
+			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: job.Notes(job.NoteDirectory, "the files of /run did not go back with the job (n1: lost)")},
 			control.Ended{Notes: []string{
 				"job 7 (cg): the result may be wrong, as a recovery went back and files did not:",
 				"  the files of /run did not go back with the job (n1: lost)",
 			}},
 		},
+		"notes of another release": {
+			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: []job.Note{{Text: "older"}, {Kind: "moon", Text: "later"}}},
+			control.Ended{Notes: []string{"job 7 (cg): a recovery did not put everything back:", "  older", "  later"}},
+		},
 		"files not put back": {
-			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: []string{
-				"/out: it was overwritten", "/1 was opened", "/2 was opened", "/3 was opened", "/4 was opened", "/5 was opened", "process 1: priority",
-			}},
+			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: slices.Concat(
+				job.Notes(job.NoteOverwritten, "/out: it was overwritten"),
+				job.Notes(job.NoteFile, "/1 was opened", "/2 was opened", "/3 was opened", "/4 was opened", "/5 was opened"),
+				job.Notes(job.NoteAttribute, "process 1: priority"),
+			)},
 			control.Ended{Notes: []string{
 				"job 7 (cg): these files may not be those of an undisturbed run, as a recovery did not put them back:",
 				"  /out: it was overwritten", "  /1 was opened", "  /2 was opened", "  /3 was opened", "  /4 was opened",

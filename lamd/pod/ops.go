@@ -353,9 +353,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	if err != nil {
 		return r, err
 	}
-	if unbound != "" {
-		r.Notes = append(r.Notes, unbound)
-	}
+	r.Notes = append(r.Notes, job.Notes(job.NoteAttribute, unbound)...)
 	var rebuilt []launch.Rank
 	for _, m := range ranks {
 		if m.PID != 0 {

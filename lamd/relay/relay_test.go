@@ -72,7 +72,7 @@ func (m member) perform(ctx context.Context, kind nodeapi.Kind, id job.PodID, bo
 	if do := m.f.phases[m.id]; do != nil {
 		return do(ctx)
 	}
-	return &podapi.PhaseReply{Notes: []string{string(m.id)}}, nil
+	return &podapi.PhaseReply{Backing: string(m.id)}, nil
 }
 
 func nodeName(i int) job.NodeID { return job.NodeID(fmt.Sprintf("n%02d", i)) }
@@ -115,7 +115,7 @@ func outcomes(t *testing.T, asks []nodeapi.Ask, dones []nodeapi.Done) map[job.No
 			t.Errorf("answer %d to %d", d.Ref, a.Ref)
 		}
 		var r podapi.PhaseReply
-		if d.Failure == nil && (json.Unmarshal(d.Reply, &r) != nil || !slices.Equal(r.Notes, []string{string(a.Node)})) {
+		if d.Failure == nil && (json.Unmarshal(d.Reply, &r) != nil || r.Backing != string(a.Node)) {
 			t.Errorf("%s got the answer %s", a.Node, d.Reply)
 		}
 		out[a.Node] = d.Failure

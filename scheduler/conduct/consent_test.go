@@ -63,7 +63,7 @@ func TestProgramsRefuse(t *testing.T) {
 	for seq := range uint64(2) {
 		s.program(2+seq, "objects", text)
 	}
-	if got := s.job().Notes; !slices.Equal(got, []string{text}) {
+	if got := s.job().Notes; !slices.Equal(got, job.Notes(job.NoteCallback, text)) {
 		t.Errorf("notes %q", got)
 	}
 }

@@ -36,7 +36,7 @@ type recovery struct {
 	whole    time.Duration  // when all were
 	released bool           // the release was sent
 	ms       map[string]float64
-	notes    []string // of the pods
+	notes    []job.Note // of the pods
 }
 
 // began reports whether this recovery needs the supervisor of p: that of a

@@ -133,7 +133,7 @@ func (e *Engine) setRanks(ranks []Rank) error {
 func outcome(r *pause.Report, err error) (podapi.PhaseReply, error) {
 	var out podapi.PhaseReply
 	if r != nil {
-		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: r.Notes, Promoted: r.Promoted}
+		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: classed(r.Notes), Promoted: r.Promoted}
 	}
 	return out, markRetry(err)
 }
@@ -311,7 +311,7 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 	e.rebuilt = b
 	reply.TimesMS = map[string]float64{}
 	if b.procs != nil {
-		reply.Bytes, reply.Notes = b.procs.Bytes, b.procs.Notes
+		reply.Bytes, reply.Notes = b.procs.Bytes, append(classed(b.procs.Notes), b.notes...)
 		for name, d := range b.procs.Times {
 			reply.TimesMS[name] = float64(d.Microseconds()) / 1000
 		}

@@ -23,6 +23,7 @@ type rebuilding struct {
 	socks  *stream.Restored
 	procs  *migrate.Restored
 	seeds  []pid1.Process
+	notes  []job.Note // beside those of procs
 }
 
 // build makes sockets, then processes. Nothing runs and nothing is sent when
@@ -89,9 +90,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader, host *
 	if b.procs, err = migrate.Restore(ctx, cfg, r); err != nil {
 		return err
 	}
-	if note != "" {
-		b.procs.Notes = append(b.procs.Notes, note)
-	}
+	b.notes = job.Notes(job.NoteAttribute, note)
 	pids := b.procs.PIDs()
 	for i := range b.ranks {
 		if inner, ok := m.Ranks[b.ranks[i].Rank]; ok {

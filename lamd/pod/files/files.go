@@ -143,7 +143,7 @@ func (f *Files) Flush(ctx context.Context) error {
 //
 // Expected errors: podapi.ErrRetry without a lease, and nothing was done; those of the file
 // system, after which another claim may succeed.
-func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []string, err error) {
+func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []job.Note, err error) {
 	if f.failed != nil && f.claim == claim {
 		return nil, f.failed
 	}
@@ -158,16 +158,16 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []st
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Back, Epoch: e, Claim: claim})
 	switch {
 	case errors.Is(err, journal.ErrUnknownEpoch) && (f.cfg.First || f.begun > 0 && f.begun <= e):
-		return []string{fmt.Sprintf("the files of %s %s with the job (%s: %v)", strings.Join(f.cfg.Spec.FilesDirs, ", "), podapi.NotBack, f.cfg.Node, err)}, nil
+		return job.Notes(job.NoteDirectory, fmt.Sprintf("the files of %s did not go back with the job (%s: %v)", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
 	case errors.Is(err, witness.ErrNone), errors.Is(err, journal.ErrUnknownEpoch):
 		// The node has no such files, or never kept them, which was said then.
-		return []string{fmt.Sprintf("%s on %s: only lengths were put back: %v", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)}, nil
+		return job.Notes(job.NoteFile, fmt.Sprintf("%s on %s: only lengths were put back: %v", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
 	case err != nil:
 		f.failed = err
 		return nil, err
 	}
 	f.back.Store(true)
-	return a.Notes, nil
+	return job.Notes(job.NoteFile, a.Notes...), nil
 }
 
 // awaitLease gives a pod that was just built the time to get its first lease: to refuse would

@@ -101,7 +101,7 @@ func TestBack(t *testing.T) {
 	}
 	for i, none := range []error{witness.ErrNone, journal.ErrUnknownEpoch} {
 		w.err = fmt.Errorf("files: back: %w", none)
-		if notes, err := f.Back(t.Context(), 4, fmt.Sprint("d", i)); err != nil || len(notes) != 1 || !strings.Contains(notes[0], "/data/run on n1") || f.Undone(in) {
+		if notes, err := f.Back(t.Context(), 4, fmt.Sprint("d", i)); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Text, "/data/run on n1") || f.Undone(in) {
 			t.Errorf("%v: %q, %v", none, notes, err)
 		}
 	}
@@ -170,7 +170,7 @@ func TestLostJournal(t *testing.T) {
 		}
 		w.err = fmt.Errorf("files: back: %w", journal.ErrUnknownEpoch)
 		notes, err := f.Back(t.Context(), 4, "c1")
-		if err != nil || len(notes) != 1 || strings.Contains(notes[0], podapi.NotBack) != c.bad || !strings.Contains(notes[0], "/data/run") {
+		if err != nil || len(notes) != 1 || (notes[0].Kind == job.NoteDirectory) != c.bad || !strings.Contains(notes[0].Text, "/data/run") {
 			t.Errorf("%s: %q, %v", name, notes, err)
 		}
 	}

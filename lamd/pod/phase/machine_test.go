@@ -113,7 +113,7 @@ func TestRoundInOrder(t *testing.T) {
 	wantSaid(t, w, "freeze 1, capture-send 1, capture-recv 1, resume 1, write 1, commit 1")
 	wantCode(t, p, apierror.Refused, request(podapi.OpFreeze, 1, 2)) // an epoch is not used twice
 	wantCode(t, p, carried, request(podapi.OpFreeze, 2, 3), request(podapi.OpAbandon, 2, 3), request(podapi.OpFreeze, 3, 4))
-	wantCode(t, p, apierror.Stale, request(podapi.OpCaptureSend, 2, 3)) // of the attempt before
+	wantCode(t, p, apierror.Stale, request(podapi.OpCaptureSend, 2, 3))   // of the attempt before
 	wantCode(t, p, apierror.Refused, request(podapi.OpCaptureSend, 9, 4)) // of another epoch
 	if p.Look().Seen != 1 {
 		t.Errorf("committed epoch %d", p.Look().Seen)

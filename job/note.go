@@ -1,0 +1,74 @@
+package job
+
+import "encoding/json"
+
+// NoteKind says what a Note is about. Programs go by it, never by the text.
+type NoteKind string
+
+// The kinds, worst first.
+const (
+	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
+	NoteFile        NoteKind = "file"        // a file is not as it was
+	NoteOverwritten NoteKind = "overwritten" // the same, and a journal of its directory would have put it back
+	NoteDoubt       NoteKind = "doubt"       // it is not known whether a file is as it was
+	NoteCallback    NoteKind = "callback"    // a callback of the program failed
+	NoteAttribute   NoteKind = "attribute"   // a priority, a binding or a clock is not as it was
+	NoteMore        NoteKind = "more"        // stands for notes that were dropped
+)
+
+// Severity orders kinds: the higher, the worse. A kind that is not known is the worst.
+func (k NoteKind) Severity() int {
+	switch k {
+	case NoteMore:
+		return 0
+	case NoteAttribute:
+		return 1
+	case NoteCallback:
+		return 2
+	case NoteDoubt:
+		return 3
+	case NoteFile, NoteOverwritten:
+		return 4
+	case NoteDirectory:
+		return 5
+	}
+	return 6
+}
+
+// Note tells the user of something that a recovery did not put back, or of a callback
+// that failed.
+type Note struct {
+	Kind NoteKind `json:"kind"`
+	Text string   `json:"text"` // one line for people
+}
+
+// UnmarshalJSON also reads a bare text, as older logs and supervisors have it. Its kind
+// is not known.
+func (n *Note) UnmarshalJSON(b []byte) error {
+	*n = Note{}
+	if len(b) > 0 && b[0] == '"' {
+		return json.Unmarshal(b, &n.Text)
+	}
+	type fields Note // without this method
+	return json.Unmarshal(b, (*fields)(n))
+}
+
+// Notes makes a note of one kind of every text that is not empty.
+func Notes(kind NoteKind, texts ...string) []Note {
+	var out []Note
+	for _, text := range texts {
+		if text != "" {
+			out = append(out, Note{Kind: kind, Text: text})
+		}
+	}
+	return out
+}
+
+// Texts returns the texts of notes, in their order.
+func Texts(notes []Note) []string {
+	var out []string
+	for _, n := range notes {
+		out = append(out, n.Text)
+	}
+	return out
+}

@@ -1,0 +1,26 @@
+package engine
+
+import (
+	"strings"
+
+	"github.com/lampause/lampause/job"
+)
+
+// classed gives the notes of pause and migrate their kinds, as these packages tell
+// texts only. It is the one place that reads such a text; from here on the kind travels.
+func classed(notes []string) []job.Note {
+	var out []job.Note
+	for _, text := range notes {
+		kind := job.NoteFile
+		switch {
+		case strings.HasPrefix(text, "process "): // notes on files begin with a path
+			kind = job.NoteAttribute
+		case strings.HasSuffix(text, " is not known"), strings.Contains(text, " is not known: "):
+			kind = job.NoteDoubt
+		case strings.Contains(text, ": it was overwritten: "):
+			kind = job.NoteOverwritten
+		}
+		out = append(out, job.Note{Kind: kind, Text: text})
+	}
+	return out
+}
