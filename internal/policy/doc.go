@@ -3,7 +3,8 @@
 //
 // The rules are those of CONTRIBUTING.md: who may import whom, where unsafe and
 // os.Exit may stand, no hidden state in packages, comments on what is exported,
-// sizes of files and functions, and a page of documentation for every command.
+// one vocabulary of errors, one word for one notion, one way back for each kind of
+// state, sizes of files and functions, and a page of documentation for every command.
 // A rule that must be broken somewhere has a list of exceptions beside it, each
 // with its reason; an exception that is no longer needed fails, too.
 //

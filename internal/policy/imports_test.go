@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"go/ast"
 	"path"
 	"slices"
 	"strings"
@@ -12,15 +13,31 @@ func siblings() []string {
 	return []string{"membership", "scheduler", "pause", "migrate", "journal", "pmi"}
 }
 
-// parts of the daemon meet in lamd, which wires them together. None of them sees
-// its owner or another part; what daemons say to each other is in lamd/nodeapi.
-func parts() []string {
-	return []string{"lamd/api", "lamd/images", "lamd/lead", "lamd/member", "lamd/metrics", "lamd/node", "lamd/quorum", "lamd/relay"}
+// shared are the packages below lamd that several parts of the daemon use, or that are
+// programs of their own. Every other one is a part.
+func shared() []string {
+	return []string{"frames", "gate", "hosts", "keep", "lamdtest", "leftover", "local", "lull", "nodeapi", "nodelink", "pod"}
+}
+
+// partOf returns the part of the daemon to which a package belongs, "" for none. Parts
+// meet in lamd, which wires them together; what daemons say to each other is in lamd/nodeapi.
+func partOf(pkg string) string {
+	rest, ok := strings.CutPrefix(pkg, "lamd/")
+	name, _, _ := strings.Cut(rest, "/")
+	if !ok || slices.Contains(shared(), name) {
+		return ""
+	}
+	return name
+}
+
+// tops are the directories at the top of the drawing: they may import what they like.
+func tops() []string {
+	return []string{"cmd", "internal/cli", "bench", "internal/e2e", "internal/policy"}
 }
 
 // layers lists what the packages at and below a directory may import of our own
 // module, besides themselves and packages below them. A directory without an
-// entry may import anything.
+// entry may import nothing of ours, unless it is one of tops.
 func layers() []struct {
 	dir  string
 	may  []string
@@ -39,7 +56,7 @@ func layers() []struct {
 		{"internal/apierror", []string{"job"}, "what errors are called at the wire"},
 		{"internal/podapi", []string{"job", "internal/apierror"}, "types and client of a protocol"},
 		{"internal/control", []string{"job", "internal/apierror", "internal/kernel"}, "types and client of a protocol"},
-		{"image", []string{"job", "internal/kernel"}, "format and store"},
+		{"image", []string{"job"}, "format and store"},
 		{"internal/proc", []string{"job", "image", "internal/kernel"}, "one process"},
 		{"internal/stream", []string{"job", "image", "internal/kernel", "internal/proc"}, "byte streams"},
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
@@ -64,6 +81,18 @@ func layers() []struct {
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
 			"internal/nsinit", "internal/pid1", "internal/proc", "internal/readers", "internal/stream",
 		}, "one program without a cluster; knows no command line and no daemon"},
+		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
+		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
+		{"internal/progtest", []string{"internal/mpich"}, "programs for tests"},
+		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
+		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
+		{"internal/doctor", []string{"job", "internal/kernel", "internal/mpich", "internal/paths", "lamd/nodelink"}, "tries what a machine can do"},
+		{"lamd", slices.Concat(siblings(), []string{
+			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor",
+			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",
+			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
+			"internal/remote", "internal/statefile", "internal/stream", "internal/trust",
+		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
 		{"mpirun", []string{"job", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib"}, "a client"},
 	}
@@ -71,7 +100,9 @@ func layers() []struct {
 
 // TestImportDirections holds the drawing in docs/ARCHITECTURE.md.
 func TestImportDirections(t *testing.T) {
-	ex := except(map[string]string{})
+	ex := except(map[string]string{
+		"image -> internal/kernel": "one type: a rank's memory that cannot be read is not a failing disk",
+	})
 	defer ex.check(t)
 	for _, f := range source(t) {
 		for imp, pos := range f.imports() {
@@ -112,20 +143,28 @@ func forbidden(from, to string) string {
 	if from != "lamd" && under(from, "lamd") && to == "lamd" {
 		return "a part of the daemon never sees its owner"
 	}
-	for _, a := range parts() {
-		for _, b := range parts() {
-			if a != b && under(from, a) && under(to, b) {
-				return "parts of the daemon never import each other; they meet in lamd"
-			}
-		}
+	if part := partOf(to); part != "" && from != "lamd" && from != "cmd/lamd" && partOf(from) != part {
+		return "a part of the daemon is imported by lamd and its main alone"
 	}
+	if under(to, "internal/stream") && underAny(from, []string{"lamd/lead", "lamd/relay", "lamd/nodeapi", "lamd/api"}) {
+		return "marks of connections are opaque to the leader; lamd gives it the function that pairs them"
+	}
+	return outOfLayer(from, to)
+}
+
+// outOfLayer is forbidden for the table of layers.
+func outOfLayer(from, to string) string {
+	placed := underAny(from, tops())
 	for _, l := range layers() {
-		if !under(from, l.dir) || under(to, l.dir) {
+		if !under(from, l.dir) {
 			continue
 		}
-		if !underAny(to, l.may) {
+		if placed = true; !under(to, l.dir) && !underAny(to, l.may) {
 			return "below " + l.dir + " (" + l.note + ") only " + orNothing(l.may) + " may be imported"
 		}
+	}
+	if !placed && !under(to, from) {
+		return "it has no entry in layers yet"
 	}
 	return ""
 }
@@ -162,6 +201,13 @@ func TestForbidden(t *testing.T) {
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
+		{"lamd/new", "lamd/images", true},
+		{"lamd/pod", "lamd/node", true},
+		{"lamd/lead", "internal/stream", true},
+		{"scheduler/conduct", "internal/stream", true},
+		{"lamd/api", "mpirun", true},
+		{"internal/new", "lamd", true},
+		{"bench/scale", "scheduler", false},
 	} {
 		if got := forbidden(c.from, c.to) != ""; got != c.bad {
 			t.Errorf("%s imports %s: forbidden %v, want %v", c.from, c.to, got, c.bad)
@@ -169,13 +215,13 @@ func TestForbidden(t *testing.T) {
 	}
 }
 
-// TestPartsAreTestedAlone: every part of the daemon and of a supervisor has tests of its own.
-// They build it alone, as they may import neither its owner nor another part.
+// TestPartsAreTestedAlone: every package below lamd has tests of its own. They build it alone,
+// as they may import neither its owner nor another part.
 func TestPartsAreTestedAlone(t *testing.T) {
 	tested := map[string]bool{}
 	for _, f := range source(t) {
-		if slices.Contains(parts(), f.pkg) || path.Dir(f.pkg) == "lamd/pod" {
-			tested[f.pkg] = tested[f.pkg] || f.test
+		if under(f.pkg, "lamd") && !strings.HasSuffix(f.pkg, "test") {
+			tested[f.pkg] = tested[f.pkg] || f.test && slices.ContainsFunc(f.ast.Decls, isTest)
 		}
 	}
 	for part, has := range tested {
@@ -183,6 +229,12 @@ func TestPartsAreTestedAlone(t *testing.T) {
 			t.Errorf("%s has no test", part)
 		}
 	}
+}
+
+// isTest reports whether d declares a test, as opposed to a helper or TestMain.
+func isTest(d ast.Decl) bool {
+	fn, ok := d.(*ast.FuncDecl)
+	return ok && strings.HasPrefix(fn.Name.Name, "Test") && fn.Name.Name != "TestMain"
 }
 
 // TestDependenciesStayInTheirPackage keeps the large dependencies replaceable.

@@ -16,7 +16,8 @@ func oneWayBack() []string {
 		"SYS_CHDIR", "SYS_FCNTL", "SYS_MLOCK", "SYS_MMAP", "SYS_MPROTECT", "SYS_PERSONALITY", "SYS_PRLIMIT64", "SYS_RSEQ",
 		"SYS_RT_SIGQUEUEINFO", "SYS_RT_TGSIGQUEUEINFO", "SYS_SCHED_SETAFFINITY", "SYS_SCHED_SETATTR", "SYS_SETITIMER",
 		"SYS_SET_MEMPOLICY", "SYS_SET_ROBUST_LIST", "SYS_SET_TID_ADDRESS", "SYS_SHMAT", "SYS_TIMER_CREATE", "SYS_TIMER_SETTIME",
-		"SYS_UMASK",
+		"SYS_UMASK", "SYS_BRK", "SYS_FLOCK", "SYS_IOPRIO_SET", "SYS_MEMBARRIER", "SYS_MLOCK2", "SYS_MLOCKALL", "SYS_RT_SIGACTION",
+		"SYS_SIGALTSTACK", "SYS_TIMER_DELETE",
 	}
 }
 
@@ -24,15 +25,16 @@ func oneWayBack() []string {
 // nor in migrate.
 func TestOneWayBack(t *testing.T) {
 	ex := except(map[string]string{
-		"pause/undofds.go SYS_FCNTL":     "close-on-exec of descriptors that stay",
-		"process/owners.go SYS_FCNTL":    "another kind of state by the same call: who gets a file's signals",
-		"process/terminals.go SYS_FCNTL": "only reads close-on-exec",
+		"pause/undofds.go SYS_FCNTL":      "close-on-exec of descriptors that stay",
+		"process/owners.go SYS_FCNTL":     "another kind of state by the same call: who gets a file's signals",
+		"process/terminals.go SYS_FCNTL":  "only reads close-on-exec",
+		"pause/ended.go SYS_RT_SIGACTION": "keeps ended children for a moment, and is undone; puts nothing back",
 	})
 	defer ex.check(t)
 	found := map[string]string{} // by call, its file
 	for _, f := range source(t) {
-		if f.test || !underAny(f.pkg, []string{"process", "pause", "migrate"}) {
-			continue
+		if f.test || f.path == "process/look.go" || !underAny(f.pkg, []string{"process", "pause", "migrate"}) {
+			continue // a look reads by the calls that also set
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			sel, ok := n.(*ast.SelectorExpr)
