@@ -5,7 +5,8 @@
 // # Glossary
 //
 // One word stands for one notion, in code, messages and pages. Names that are
-// stored or sent keep their old spelling where that differs (JSON tags, paths).
+// stored or sent keep their old spelling where that differs: "open" in the log is the
+// tentative epoch, and "fence" in the paths and requests of daemons is a barrier of PMI.
 //
 // Who and where:
 //
@@ -14,7 +15,8 @@
 //   - job, rank: an MPI program and its processes, numbered from 0.
 //   - pod: what holds ranks of one job on one node, and moves as a whole. Its supervisor
 //     traces them.
-//   - leader: the node whose scheduler conducts checkpoints and recoveries.
+//   - leader: the node whose scheduler conducts checkpoints and recoveries (others say
+//     coordinator).
 //
 // The way forward:
 //
@@ -46,6 +48,8 @@
 //     incarnation of a rank ever computes.
 //   - fence: the proof that a lost node cannot compute any more, because its pod was
 //     killed or its lease has run out.
+//   - lease: the time for which a pod may let its ranks compute. The leader renews it.
+//   - note: a line for the user about what a recovery did not put back.
 //   - to drain: to move all ranks off a node that lives.
 //   - view: the agreed, numbered list of members.
 package job

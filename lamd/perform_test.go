@@ -34,7 +34,7 @@ func TestNodePerforms(t *testing.T) {
 		"kill of none":      {nodeapi.Ask{Kind: nodeapi.Kill, Body: nodeapi.KillRequest{Job: 7, UpTo: 1}}, ""},
 		"copy of no image":  {nodeapi.Ask{Kind: nodeapi.Copy, Body: nodeapi.CopyRequest{Job: 7, Epoch: 3}}, apierror.Internal},
 		"seal of no images": {nodeapi.Ask{Kind: nodeapi.Seal, Body: nodeapi.SealRequest{}}, apierror.Internal},
-		"fences of none":    {nodeapi.Ask{Kind: nodeapi.Barriers, Pod: job.PodID{Job: 7}}, apierror.NoSuch},
+		"barriers of none":  {nodeapi.Ask{Kind: nodeapi.Barriers, Pod: job.PodID{Job: 7}}, apierror.NoSuch},
 		"unknown":           {nodeapi.Ask{Kind: "dance"}, apierror.Malformed},
 	} {
 		t.Run(name, func(t *testing.T) {

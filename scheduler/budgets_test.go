@@ -221,7 +221,7 @@ func TestJobsOfALostNodeStayTogether(t *testing.T) {
 	}
 }
 
-// TestAbandonedRounds leave nothing but a used number and the reason.
+// TestAbandonedCheckpoints leave nothing but a used number and the reason.
 func TestAbandonedCheckpoints(t *testing.T) {
 	p := newPlay(t)
 	p.run(nil)

@@ -1,7 +1,7 @@
 // Package podapi is the versioned protocol between lamd and a pod supervisor
 // (`lamd pod`): HTTP/1.1 with JSON bodies over the supervisor's unix socket
-// PODDIR/pod.sock. lamd proxies the same paths for the coordinator of the job,
-// which is the raft leader and may sit on another node:
+// PODDIR/pod.sock. lamd proxies the same paths for the raft leader, which
+// conducts the job and may sit on another node:
 //
 //	leader --TCP--> lamd /v1/pods/JOB.POD/...  --unix--> supervisor /v1/...
 //
@@ -29,7 +29,7 @@ const Version = 1
 const Socket = "pod.sock"
 
 // Header identifies the sender's right to command. Term is the raft term of
-// the coordinator; Attempt numbers its checkpoints and recoveries.
+// the leader; Attempt numbers its checkpoints and recoveries.
 type Header struct {
 	Term        uint64          `json:"term"`
 	Job         job.ID          `json:"job"`
@@ -57,7 +57,7 @@ type PodSpec struct {
 	LamdSocket string `json:"lamd_socket,omitempty"`
 }
 
-// Op is a step that the coordinator asks of every pod of a job, in parallel,
+// Op is a step that the leader asks of every pod of a job, in parallel,
 // with a barrier between one op and the next.
 type Op string
 
@@ -237,7 +237,7 @@ type Silence struct {
 const (
 	PathPhase    = "/v1/phase"
 	PathLease    = "/v1/lease"
-	PathBarrier  = "/v1/fence"   // at lamd, not at the supervisor
+	PathBarrier  = "/v1/fence"   // at lamd, not at the supervisor. "Fence" is PMIx's word; it is no fencing
 	PathBarriers = "/v1/fences"  // GET: []Barrier, every barrier at which this pod ever arrived, oldest first
 	PathSilence  = "/v1/silence" // GET: Silence, after some seconds of asking if there is any
 	PathStatus   = "/v1/status"

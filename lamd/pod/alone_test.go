@@ -52,7 +52,7 @@ func TestRanksAlone(t *testing.T) {
 				}
 				h.pods[0].wait(runLimit)
 				h.header.Attempt++
-				if err := h.round(h.epoch + 1); err == nil {
+				if err := h.tryCheckpoint(h.epoch + 1); err == nil {
 					t.Fatal("an epoch was taken to which nobody wants to return: a rank was killed before")
 				}
 				h.lose(0)

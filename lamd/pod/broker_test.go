@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// broker completes fences as the leader does.
+// broker completes barriers as the leader does.
 type broker struct {
 	h    *harness
 	path string

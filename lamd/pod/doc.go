@@ -29,7 +29,7 @@
 // neither the supervisor nor another part (internal/policy): what it needs of them
 // is given to it, and its tests build it alone.
 //
-//	phase     which op of the coordinator may run now, and for how long
+//	phase     which op of the leader may run now, and for how long
 //	engine    checkpoint, rollback and rebuilding of the ranks
 //	launch    pod-init and the ranks: start, signals, how they ended
 //	stdio     what the ranks write and read

@@ -31,7 +31,7 @@ func TestFullDisk(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(images, "others"), make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 			t.Fatalf("the disk is not full: %v", err)
 		}
-		if err := h.round(1); apierror.CodeOf(err) != apierror.NoSpace {
+		if err := h.tryCheckpoint(1); apierror.CodeOf(err) != apierror.NoSpace {
 			t.Errorf("%q: %v", apierror.CodeOf(err), err)
 		}
 		h.pods[0].kill()
@@ -53,9 +53,9 @@ func TestDiskComesBack(t *testing.T) {
 		}
 		defer func() { _ = unix.Unmount(images, unix.MNT_DETACH) }()
 		h.startAll()
-		round := func(e job.Epoch) error {
+		try := func(e job.Epoch) error {
 			h.header.Attempt++
-			err := h.round(e)
+			err := h.tryCheckpoint(e)
 			if err == nil {
 				return nil
 			}
@@ -69,25 +69,25 @@ func TestDiskComesBack(t *testing.T) {
 		if err := os.WriteFile(others, make([]byte, 62<<20), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := round(1); apierror.CodeOf(err) != apierror.NoSpace || !strings.Contains(err.Error(), images+" is too full") {
+		if err := try(1); apierror.CodeOf(err) != apierror.NoSpace || !strings.Contains(err.Error(), images+" is too full") {
 			t.Errorf("2 of 64 MB are free: %v", err)
 		}
 		if err := os.Remove(others); err != nil {
 			t.Fatal(err)
 		}
-		if err := round(2); err != nil {
+		if err := try(2); err != nil {
 			t.Errorf("there is room again: %v", err)
 		}
 		if err := unix.Mount("", images, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := round(3); err == nil || !strings.Contains(err.Error(), images+" is read-only") {
+		if err := try(3); err == nil || !strings.Contains(err.Error(), images+" is read-only") {
 			t.Errorf("a read-only disk: %v", err)
 		}
 		if err := unix.Mount("", images, "", unix.MS_REMOUNT, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := round(4); err != nil {
+		if err := try(4); err != nil {
 			t.Errorf("it can be written again: %v", err)
 		}
 		h.pods[0].kill()

@@ -28,7 +28,7 @@ import (
 	"github.com/lampause/lampause/lamd/pod/record"
 )
 
-// harness is the least that pods need of lamd: links, and a broker of fences.
+// harness is the least that pods need of lamd: links, and a broker of barriers.
 type harness struct {
 	t         *testing.T
 	dir       string

@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Do implements phase.Work: one op of the coordinator on engine, output, input
+// Do implements phase.Work: one op of the leader on engine, output, input
 // and PMI together.
 func (s *supervisor) Do(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	start := time.Now()

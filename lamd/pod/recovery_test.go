@@ -67,13 +67,13 @@ func (h *harness) all() []*testPod {
 	return out
 }
 
-// checkpoint carries out one round; it repeats refused ones for a while.
+// checkpoint takes one; it repeats refused attempts for a while.
 func (h *harness) checkpoint(e job.Epoch) {
 	h.t.Helper()
 	deadline := time.Now().Add(20 * time.Second)
 	for {
 		h.header.Attempt++
-		err := h.round(e)
+		err := h.tryCheckpoint(e)
 		if err == nil {
 			return
 		}
@@ -92,7 +92,7 @@ func (h *harness) checkpoint(e job.Epoch) {
 	}
 }
 
-func (h *harness) round(e job.Epoch) error {
+func (h *harness) tryCheckpoint(e job.Epoch) error {
 	var replies map[job.PodIndex]podapi.PhaseReply
 	ops := []podapi.Op{podapi.OpPrepare, podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv}
 	if !h.asks {

@@ -111,7 +111,7 @@ func TestMPIAbort(t *testing.T) {
 		if err != nil || got.Exit == nil || got.Exit.Code != 7 || got.Rank != 1 {
 			t.Fatalf("abort event %+v, %v", got, err)
 		}
-		// What the coordinator then does: end the other ranks.
+		// What the leader then does: end the other ranks.
 		x := podapi.Signal{Header: h.header, Signal: int(unix.SIGKILL)}
 		if err := h.pods[0].call(ctx, http.MethodPost, podapi.PathSignal, x, nil); err != nil {
 			t.Fatal(err)

@@ -30,7 +30,7 @@ func TestRanksThatTakePart(t *testing.T) {
 			p.wantEvent(record.TakesPart)
 		}
 		h.header.Attempt++
-		if err := h.round(1); err == nil || !strings.Contains(err.Error(), "a program wants to be asked before") {
+		if err := h.tryCheckpoint(1); err == nil || !strings.Contains(err.Error(), "a program wants to be asked before") {
 			t.Errorf("a checkpoint that nobody was asked for: %v", err)
 		}
 		if _, err := h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: podapi.OpAbandon, Epoch: 1} }); err != nil {

@@ -49,7 +49,7 @@ var bothOps = map[podapi.Op][]string{ //nolint:gochecknoglobals // a table
 
 var stall = []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume} //nolint:gochecknoglobals // a table
 
-// TestRound plays one from end to end: what is asked, in which order, and what
+// TestCheckpoint plays one from end to end: what is asked, in which order, and what
 // comes of it.
 func TestCheckpoint(t *testing.T) {
 	s := newStepped(t, 1, nil)
@@ -149,7 +149,7 @@ func TestSlowDisk(t *testing.T) {
 	}
 }
 
-// TestRoundThatFails is abandoned; whoever waits for it hears, unless the cause
+// TestCheckpointThatFails is abandoned; whoever waits for it hears, unless the cause
 // may pass.
 func TestCheckpointThatFails(t *testing.T) {
 	for _, kind := range []apierror.Code{apierror.Unavailable, apierror.Refused, apierror.NotNow, apierror.Impossible} {

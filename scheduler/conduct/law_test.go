@@ -10,7 +10,7 @@ import (
 
 // law is what the world remembers in order to notice what may never happen.
 type law struct {
-	rounds    map[job.Epoch]turn                           // in which an epoch number was frozen
+	epochs    map[job.Epoch]turn                           // in which an epoch number was frozen
 	ops       map[turn]map[podapi.Op]map[job.PodIndex]bool // done so far
 	committed map[job.Epoch]bool                           // ever
 	claims    map[string]turn                              // to put files back
@@ -18,7 +18,7 @@ type law struct {
 }
 
 func newLaw() law {
-	return law{rounds: map[job.Epoch]turn{}, ops: map[turn]map[podapi.Op]map[job.PodIndex]bool{}, committed: map[job.Epoch]bool{}, claims: map[string]turn{}, live: map[*scope]bool{}}
+	return law{epochs: map[job.Epoch]turn{}, ops: map[turn]map[podapi.Op]map[job.PodIndex]bool{}, committed: map[job.Epoch]bool{}, claims: map[string]turn{}, live: map[*scope]bool{}}
 }
 
 // did notes that a pod has done an op.
@@ -38,10 +38,10 @@ func (l *law) did(r turn, op podapi.Op, p job.PodIndex) {
 func (w *world) before(p *wpod, q podapi.PhaseRequest, r turn) {
 	j := w.st.Jobs[p.spec.Job]
 	if q.Op == podapi.OpFreeze {
-		if was, used := w.law.rounds[q.Epoch]; used && was != r {
+		if was, used := w.law.epochs[q.Epoch]; used && was != r {
 			w.fail("epoch %d is taken in checkpoint %v and again in %v", q.Epoch, was, r)
 		}
-		w.law.rounds[q.Epoch] = r
+		w.law.epochs[q.Epoch] = r
 	}
 	if q.Op == podapi.OpCommit && !w.law.committed[q.Epoch] {
 		w.fail("pod %d told that epoch %d is committed", p.spec.Placement.Pod, q.Epoch)

@@ -28,7 +28,7 @@ func fine() Done { return Done{Reply: &podapi.PhaseReply{Marks: json.RawMessage(
 // phase is what a supervisor does with an op: the contract of podapi as the
 // real one keeps it.
 //
-//	running (-> prepared) -> frozen -> sent -> captured -> pending (running again) -> written -> running
+//	running (-> prepared) -> frozen -> sent -> captured -> unwritten (running again) -> written -> running
 //	stopped -> rebuilt -> running; empty -> rebuilt; files go back before "rebuilt"
 func (w *world) phase(p *wpod, q podapi.PhaseRequest) Done {
 	r := turn{q.Incarnation, q.Attempt}
@@ -126,7 +126,7 @@ func (w *world) op(p *wpod, q podapi.PhaseRequest, r turn) Done {
 func (w *world) followOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 	need := map[podapi.Op]string{
 		podapi.OpCaptureSend: "frozen", podapi.OpCaptureRecv: "sent", podapi.OpResume: "captured",
-		podapi.OpWrite: "pending", podapi.OpCommit: "written", podapi.OpRollback: "stopped", podapi.OpRelease: "rebuilt",
+		podapi.OpWrite: "unwritten", podapi.OpCommit: "written", podapi.OpRollback: "stopped", podapi.OpRelease: "rebuilt",
 	}[q.Op]
 	if r != p.turn || p.state != need || q.Epoch != p.epoch {
 		return conflict(string(q.Op) + " out of order: " + p.state)
@@ -138,7 +138,7 @@ func (w *world) followOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 		p.taken[q.Epoch] = wimage{term: q.Term, attempt: q.Attempt, progress: p.progress, passed: p.passed, waits: p.waits}
 		p.state = "captured"
 	case podapi.OpResume:
-		p.state, p.since = "pending", w.now
+		p.state, p.since = "unwritten", w.now
 		if p.asks && w.chance(w.lazy) {
 			w.emit(p, "objects", nil)
 		}
@@ -202,7 +202,7 @@ func (w *world) goBack(p *wpod, q podapi.PhaseRequest) Done {
 		return conflict("no image to go back to")
 	}
 	p.taken = map[job.Epoch]wimage{q.Epoch: im}
-	if r := w.law.rounds[q.Epoch]; im.attempt != r.attempt {
+	if r := w.law.epochs[q.Epoch]; im.attempt != r.attempt {
 		w.fail("pod %d returns to an image of epoch %d of another checkpoint", p.spec.Placement.Pod, q.Epoch)
 	}
 	p.state, p.whole, p.progress = "rebuilt", q.Epoch, im.progress // a suspension outlives it

@@ -54,7 +54,7 @@ func (c *conductor) saveFirst() {
 }
 
 // run begins to lead a job whose ranks compute. adopted says that an earlier
-// leader led it before: its open checkpoint is abandoned, and its newest commit
+// leader led it before: its tentative epoch is abandoned, and its newest commit
 // is published again.
 func (c *conductor) run(adopted bool, was mode) {
 	c.suspend.known, c.suspend.sending = !adopted && !(was == recovering && c.suspend.ever), false

@@ -112,11 +112,11 @@ type wpod struct {
 	progress time.Duration // computed
 	since    time.Duration // counted so far
 
-	turn   turn // the open checkpoint
+	turn   turn // the checkpoint under way
 	toggle turn // of the newest suspend or continue
 	void   turn // this and earlier ones are void
 	done   map[podapi.Op]bool
-	epoch  job.Epoch            // of the open checkpoint
+	epoch  job.Epoch            // of the checkpoint under way
 	taken  map[job.Epoch]wimage // backing: of the checkpoint under way, and of the epoch to go back to
 	seen   job.Epoch            // newest epoch seen committed
 	whole  job.Epoch            // came back to it
@@ -134,7 +134,7 @@ type wpod struct {
 
 // runs reports whether the state lets the ranks run.
 func (p *wpod) runs() bool {
-	return !p.dead && !p.suspend && (p.state == "running" || p.state == "prepared" || p.state == "pending" || p.state == "written")
+	return !p.dead && !p.suspend && (p.state == "running" || p.state == "prepared" || p.state == "unwritten" || p.state == "written")
 }
 
 // wleader is a leader on a node, from its election until it knows better.

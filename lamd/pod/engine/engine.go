@@ -67,7 +67,7 @@ type Engine struct {
 	images  *image.JobDir
 	room    chan struct{} // capacity 1: WantRoom was called
 
-	epoch   job.Epoch   // of the open checkpoint
+	epoch   job.Epoch   // of the checkpoint under way
 	rebuilt *rebuilding // between Restore and Release
 }
 

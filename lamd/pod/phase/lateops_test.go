@@ -61,7 +61,7 @@ func TestAbandonOvertakesFreeze(t *testing.T) {
 
 // Attempts that fail anywhere, whose ops come late, twice or not at all: when
 // everything has come and the deadlines are over the ranks run, and the next
-// attempt succeeds. The coordinator keeps its own order: no attempt begins before
+// attempt succeeds. The leader keeps its own order: no attempt begins before
 // the one before was committed or its abandoning answered.
 func TestOpsInAnyOrder(t *testing.T) {
 	ops := []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit}

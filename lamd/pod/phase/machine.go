@@ -25,7 +25,7 @@ type Work interface {
 	Renamed(h podapi.Header)
 }
 
-// Machine serialises the coordinator's ops, applies their deadlines, and
+// Machine serialises the leader's ops, applies their deadlines, and
 // answers repetitions. Safe for concurrent use.
 type Machine struct {
 	work Work
@@ -170,8 +170,8 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 		}
 		return reply, false, v.refusal
 	}
-	open := p.state.Epoch
-	// The op is the pod's own from here on: a coordinator that goes away does
+	epoch := p.state.Epoch
+	// The op is the pod's own from here on: a leader that goes away does
 	// not leave it half done, its deadline does.
 	opCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	run := &running{q: q, cancel: cancel, done: make(chan struct{})}
@@ -180,7 +180,7 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 	defer cancel(nil)
 
 	if v.preempt {
-		if err = p.giveUp(opCtx, open); err != nil { // the attempt is void now, so a repetition gets further
+		if err = p.giveUp(opCtx, epoch); err != nil { // the attempt is void now, so a repetition gets further
 			err = apierror.New(apierror.Unavailable, "%w", err)
 		}
 	}
@@ -243,9 +243,9 @@ func failure(err error) error {
 	return apierror.New(code, "%w", err)
 }
 
-// giveUp voids the open attempt, durably, before the ranks go on.
+// giveUp voids the current attempt, durably, before the ranks go on.
 // Precondition: the caller has the turn.
-func (p *Machine) giveUp(ctx context.Context, open job.Epoch) error {
+func (p *Machine) giveUp(ctx context.Context, epoch job.Epoch) error {
 	p.mu.Lock()
 	p.state = p.state.voided()
 	void := p.state.Void
@@ -255,8 +255,8 @@ func (p *Machine) giveUp(ctx context.Context, open job.Epoch) error {
 		// if this supervisor dies, and then its ranks are lost with it.
 		p.log.Error().Err(err).Msg("void record not written")
 	}
-	if err := p.work.GiveUp(context.WithoutCancel(ctx), open); err != nil {
-		return fmt.Errorf("give up epoch %d: %w", open, err)
+	if err := p.work.GiveUp(context.WithoutCancel(ctx), epoch); err != nil {
+		return fmt.Errorf("give up epoch %d: %w", epoch, err)
 	}
 	return nil
 }
@@ -292,7 +292,7 @@ func (p *Machine) Watch(ctx context.Context) error {
 	}
 }
 
-// expire gives the open attempt up if its deadline has passed. An op under way
+// expire gives the current attempt up if its deadline has passed. An op under way
 // has the same deadline and ends first.
 func (p *Machine) expire(ctx context.Context) {
 	select {
@@ -302,13 +302,13 @@ func (p *Machine) expire(ctx context.Context) {
 	}
 	defer func() { p.turn <- struct{}{} }()
 	p.mu.Lock()
-	due, open := p.state.expired(p.now()), p.state.Epoch
+	due, epoch := p.state.expired(p.now()), p.state.Epoch
 	p.mu.Unlock()
 	if !due {
 		return
 	}
-	p.log.Warn().Uint64("epoch", uint64(open)).Msg("no word from the coordinator within the deadline; the ranks go on")
-	if err := p.giveUp(ctx, open); err != nil {
+	p.log.Warn().Uint64("epoch", uint64(epoch)).Msg("no word from the leader within the deadline; the ranks go on")
+	if err := p.giveUp(ctx, epoch); err != nil {
 		p.log.Error().Err(err).Msg("pod did not go on")
 	}
 }

@@ -101,7 +101,7 @@ func wantSaid(t *testing.T, w *fakeWork, want string) {
 	}
 }
 
-func TestRoundInOrder(t *testing.T) {
+func TestCheckpointInOrder(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	for _, op := range []podapi.Op{podapi.OpCaptureSend, podapi.OpResume, podapi.OpWrite, podapi.OpCommit, podapi.OpRelease, podapi.OpRollback, podapi.OpRestore} {
 		wantCode(t, p, apierror.Refused, request(op, 1, 1))
@@ -121,7 +121,7 @@ func TestRoundInOrder(t *testing.T) {
 }
 
 // TestPrepared: a pod whose programs were asked goes on with the freeze of the same attempt. Any
-// other end of it is told to them, also when the coordinator falls silent.
+// other end of it is told to them, also when the leader falls silent.
 func TestPrepared(t *testing.T) {
 	p, w := newTestPhases(t, false)
 	wantCode(t, p, carried, request(podapi.OpPrepare, 1, 1), request(podapi.OpPrepare, 1, 1), request(podapi.OpFreeze, 1, 1), request(podapi.OpAbandon, 1, 1))
@@ -181,8 +181,8 @@ func TestFailedFreezeAndCapture(t *testing.T) {
 	wantSaid(t, w, "freeze 1, freeze 1, capture-send 1, abandon 1")
 }
 
-// A pod whose coordinator falls silent goes on by itself and voids the attempt,
-// durably; the coordinator's next op is refused.
+// A pod whose leader falls silent goes on by itself and voids the attempt,
+// durably; the leader's next op is refused.
 func TestDeadline(t *testing.T) {
 	var void []byte
 	synctest.Test(t, func(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// stage is where a pod is in an attempt of the coordinator: the position of the steps that
+// stage is where a pod is in an attempt of the leader: the position of the steps that
 // were answered, and what pause does not hear of. The engine may be further, as an op can
 // fail in another part of the supervisor.
 type stage struct {
@@ -23,7 +23,7 @@ const (
 	broken            // a rollback or restore failed half-way: only a new recovery or the end of the pod follows
 )
 
-// idle is the stage of a pod in which no attempt is open.
+// idle is the stage of a pod in which no attempt is under way.
 func idle() stage { return stage{Position: pause.Position{Phase: pause.Running}} }
 
 // without is the stage of a pod that has no ranks which could go on.
@@ -60,7 +60,7 @@ func (s stage) recovering() bool { return s.Phase == pause.Stopped || s.Phase ==
 func (s stage) rebuildable() bool { return s.ranks != whole || s.Phase == pause.RolledBack }
 
 // permits reports whether a step may be done. pause would also write and commit while the
-// ranks stand still, for `lam proc`. A coordinator may not: its stall has a deadline.
+// ranks stand still, for `lam proc`. A leader may not: its stall has a deadline.
 func (s stage) permits(op podapi.Op) bool {
 	if (op == podapi.OpWrite || op == podapi.OpCommit) && s.Phase != pause.Running {
 		return false
@@ -86,7 +86,7 @@ func (s stage) after(op podapi.Op) stage {
 
 // failed is the stage after an op that did not succeed. A failed prepare, freeze
 // or stop left the ranks as they were. A failed capture stays frozen until the
-// coordinator abandons the attempt or the deadline does.
+// leader abandons the attempt or the deadline does.
 func (s stage) failed(op podapi.Op) stage {
 	switch op {
 	case podapi.OpPrepare, podapi.OpFreeze:

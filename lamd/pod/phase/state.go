@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// attempt identifies an attempt of the coordinator. Attempts are ordered by
+// attempt identifies an attempt of the leader. Attempts are ordered by
 // incarnation, then number.
 type attempt struct {
 	Incarnation job.Incarnation `json:"incarnation"`
@@ -21,7 +21,7 @@ func (a attempt) before(o attempt) bool {
 	return a.Incarnation < o.Incarnation || a.Incarnation == o.Incarnation && a.Number < o.Number
 }
 
-// State is the pure core of the coordinator's ops: which op may run now,
+// State is the pure core of the leader's ops: which op may run now,
 // which is answered from memory, which is refused. It is a value; it knows no
 // clock and no engine.
 type State struct {
@@ -29,12 +29,12 @@ type State struct {
 	Term     uint64
 	Attempt  attempt
 	Stage    stage
-	Epoch    job.Epoch // of the open attempt
+	Epoch    job.Epoch // of the current attempt
 	Seen     job.Epoch // newest committed epoch that this pod knows
 	Void     attempt   // this attempt and all before it are void
 	Switch   attempt   // of the newest suspend or continue: an older one comes late
 	Deadline time.Duration
-	Replies  map[podapi.Op]podapi.PhaseReply // of the open attempt
+	Replies  map[podapi.Op]podapi.PhaseReply // of the current attempt
 }
 
 // Restored reports whether the pod has ranks that are whole: not while it waits for
@@ -46,7 +46,7 @@ type verdict struct {
 	run     bool               // carry it out
 	cached  *podapi.PhaseReply // answer this instead
 	refusal *apierror.Error    // or refuse it
-	preempt bool               // first give up what the older attempt left open
+	preempt bool               // first give up what the older attempt left unfinished
 	rename  bool               // the request starts a new incarnation
 }
 
@@ -91,7 +91,7 @@ func (p State) admit(q podapi.PhaseRequest) verdict {
 // permit judges an op of an attempt that may command. Whether a step may follow the one
 // before is asked of pause.
 func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
-	at, open := p.Stage, r == p.Attempt
+	at, current := p.Stage, r == p.Attempt
 	ok, preempt := false, false
 	switch q.Op {
 	case podapi.OpPrepare, podapi.OpFreeze:
@@ -99,22 +99,22 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 		if ok && q.Epoch <= p.Seen {
 			return refuse(apierror.Refused, "epoch %d is not above the committed %d", q.Epoch, p.Seen)
 		}
-		asked := q.Op == podapi.OpFreeze && at.prepared && open && q.Epoch == p.Epoch
+		asked := q.Op == podapi.OpFreeze && at.prepared && current && q.Epoch == p.Epoch
 		preempt = at != idle() && !asked
 	case podapi.OpStop:
 		ok, preempt = at.ranks != unbuilt, at.stalled() || at.Image == pause.Unwritten
 	case podapi.OpFiles:
-		ok = at.rebuildable() || at.Phase == pause.Stopped && open
+		ok = at.rebuildable() || at.Phase == pause.Stopped && current
 	case podapi.OpRestore:
 		ok = at.rebuildable()
-	case podapi.OpAbandon: // if it has overtaken its own freeze, an older attempt may be open here
-		ok, preempt = !at.recovering(), at != idle() && !open
+	case podapi.OpAbandon: // if it has overtaken its own freeze, an older attempt may be under way here
+		ok, preempt = !at.recovering(), at != idle() && !current
 	case podapi.OpSuspend, podapi.OpContinue:
 		ok = true
 	case podapi.OpRollback: // the epoch to go back to is named here for the first time
-		ok = open && at.permits(q.Op)
+		ok = current && at.permits(q.Op)
 	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit, podapi.OpRelease:
-		ok = open && q.Epoch == p.Epoch && at.permits(q.Op)
+		ok = current && q.Epoch == p.Epoch && at.permits(q.Op)
 	default:
 		return refuse(apierror.Malformed, "unknown op %q", q.Op)
 	}
@@ -169,7 +169,7 @@ func (p State) expired(now time.Duration) bool {
 	return p.Stage.stalled() && now >= p.Deadline
 }
 
-// voided is the state after the pod gave up the open attempt.
+// voided is the state after the pod gave up the current attempt.
 func (p State) voided() State {
 	p.Void, p.Stage, p.Replies = p.Attempt, idle(), nil
 	return p

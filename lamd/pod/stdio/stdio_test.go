@@ -331,7 +331,7 @@ func TestStdinSafe(t *testing.T) {
 	s.resume()
 	first := epoch()
 	give(t, s, 4, "45", false)
-	want("an open checkpoint", 6, 4, false)
+	want("a checkpoint under way", 6, 4, false)
 	s.abandon()
 	want("an abandoned checkpoint", 6, 6, false)
 	commit(first)
