@@ -1,7 +1,9 @@
 // Package membership tells which nodes of the cluster live: hashicorp/memberlist
 // gossip underneath, and above it a table of our own that weighs all evidence
-// about a node before a verdict leaves the package. Gossip only suggests; the
-// reader of Events proposes the death to the log.
+// about a node before a verdict leaves the package. That verdict is only a
+// suggestion: lamd/member passes it on as a conduct.Evidence, the leader proposes
+// the death (scheduler/conduct, guard.go), and the node is dead when the log has
+// the command DeclareDead (scheduler, step_nodes.go).
 //
 // # Mechanism
 //

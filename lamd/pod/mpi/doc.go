@@ -7,5 +7,6 @@
 //	foreign.go  whether a rank uses a library that is not served here
 //
 // All of it is about MPICH, whose ranks the pods start. Another MPI starts its ranks by
-// its own launcher, which runs inside the job (internal/remote).
+// its own launcher, which runs inside the job (internal/remote). lamd/pod/DESIGN.md lists
+// what a new library needs.
 package mpi
