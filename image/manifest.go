@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lampause/lampause/job"
@@ -38,6 +39,7 @@ type Manifest struct {
 	Objects      []Object            `json:"objects"`
 	Places       []Place             `json:"places,omitempty"` // directories before what is in them
 	SysV         *SysV               `json:"sysv,omitempty"`
+	Queues       []Queue             `json:"queues,omitzero"` // nil: they were not looked at
 	Stdio        []StdioCount        `json:"stdio"`
 	PMI          []byte              `json:"pmi,omitempty"` // opaque state of the PMI server
 	Host         Host                `json:"host"`
@@ -201,6 +203,11 @@ func (m *Manifest) Validate() error {
 			}
 		}
 	}
+	for _, q := range m.Queues {
+		if q.MaxBytes < 1 || strings.Contains(q.Name, "/") {
+			return fmt.Errorf("%w: message queue %q", ErrCorrupt, q.Name)
+		}
+	}
 	for _, p := range m.Places {
 		if p.Object < 0 || p.Object > len(m.Objects) {
 			return fmt.Errorf("%w: %s: no object %d", ErrCorrupt, p.Path, p.Object)
@@ -260,6 +267,8 @@ func (m *Manifest) validateDescription(d *Description) error {
 		return missing("pipe")
 	case d.Kind == FDPty && d.Pty == nil:
 		return missing("pseudo-terminal")
+	case d.Kind == FDQueue && (d.Queue < 1 || d.Queue > len(m.Queues)):
+		return missing("queue")
 	case d.Kind == FDEventfd && d.Event == nil:
 		return missing("count")
 	case d.Kind == FDTimerfd && d.Timer == nil:

@@ -199,6 +199,7 @@ const (
 	FDMemfd    FDKind = "memfd"
 	FDPidfd    FDKind = "pidfd"
 	FDInotify  FDKind = "inotify"
+	FDQueue    FDKind = "posix-queue"
 	FDUnixPair FDKind = "unix-pair"
 	FDUnix     FDKind = "unix" // unix sockets with names, listeners, unconnected ones
 	FDUDP      FDKind = "udp"
@@ -225,6 +226,7 @@ type Description struct {
 	Path     string      `json:"path,omitempty"`
 	File     *FileState  `json:"file,omitempty"`
 	Object   int         `json:"object,omitempty"` // memfd, deleted file: index into Manifest.Objects
+	Queue    int         `json:"queue,omitempty"`  // 1-based index into Manifest.Queues
 	Pipe     *PipeEnd    `json:"pipe,omitempty"`
 	Event    *EventState `json:"event,omitempty"`
 	Epoll    []EpollItem `json:"epoll,omitempty"`

@@ -159,6 +159,9 @@ func (b *builder) run(ctx context.Context) (err error) {
 		return err
 	}
 	b.descs = b.newDescriptions()
+	if err := b.buildQueues(ctx); err != nil {
+		return err
+	}
 	if err := b.buildDescriptions(ctx); err != nil {
 		return err
 	}

@@ -24,6 +24,14 @@ func (b *builder) withSeed(ctx context.Context, fn func(f *proc.Frozen) error) (
 	return fn(f)
 }
 
+// buildQueues makes the POSIX message queues, in the IPC namespace of the first seed.
+func (b *builder) buildQueues(ctx context.Context) error {
+	if len(b.m.Queues) == 0 {
+		return nil
+	}
+	return b.withSeed(ctx, func(f *proc.Frozen) error { return b.descs.RestoreQueues(ctx, f, b.m.Queues) })
+}
+
 // buildSysV makes the System V objects, with numbers, keys and contents, before
 // there is any process. The first seed makes them, as they belong in its IPC
 // namespace.

@@ -78,6 +78,7 @@ type fileTable struct {
 	outer     map[int]uint64                 // by pid, when there are such: the device of another one that does
 	groups    map[int]int                    // by pid, when there are such: the process group, as we see it
 	nameless  map[fileKey]bool               // deleted files that are open for writing
+	queues    queueDir
 	set       *stream.Set
 	passed    []int    // descriptors in flight through sockets, now also ours
 	netlinks  []uint64 // inodes of netlink sockets that are obstacles
@@ -110,6 +111,9 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 				return nil, fmt.Errorf("rank %d descriptor %d: %w", p.rank, num, err)
 			}
 		}
+	}
+	if t.queues, err = findQueues(procs); err != nil {
+		return nil, fmt.Errorf("POSIX message queues: %w", err)
 	}
 	if err := t.findPtys(ctx, procs, obs); err != nil {
 		return nil, fmt.Errorf("pseudo-terminals: %w", err)
@@ -171,6 +175,9 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	id, why := identify(o, t.externals, t.set)
 	if o.terminal != (fileKey{}) && id.kind != image.FDExternal { // nobody outside has to do with it
 		id.kind, id.dev, id.ino, why = image.FDPty, o.terminal.dev, o.terminal.ino, ""
+	}
+	if id.kind == image.FDFile && t.queues.has(o) {
+		id.kind = image.FDQueue
 	}
 	if why == "" {
 		o.locks, why = parseLocks(o.info.Locks)

@@ -93,6 +93,10 @@ func (p *Pod) captureObjects(ctx context.Context, snap *snapshot, t *fileTable) 
 	if err := p.captureSysV(ctx, snap, add); err != nil {
 		return err
 	}
+	var err error
+	if snap.queues, err = t.captureQueues(); err != nil {
+		return err
+	}
 	if err := p.capturePlaces(snap, t, func(key fileKey, o image.Object) int {
 		if o.Kind == "" {
 			return byKey[key]

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // A restart opens files by their paths. What it would not find there is named
@@ -61,7 +62,7 @@ func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
 		why = cmp.Or(missing(t.cfg.tree(o.p), d.Path, &o.stat), forbidden(o))
 	}
 	if (d.File.Deleted || why != "") && isQueue(o) {
-		why = "POSIX message queues are not supported"
+		why = "POSIX message queues outside of an IPC namespace of its own are not supported"
 	}
 	if why != "" {
 		obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
@@ -83,9 +84,8 @@ func forbidden(o *openFile) string {
 
 // isQueue reports whether an open file is a POSIX message queue.
 func isQueue(o *openFile) bool {
-	const mqueue = 0x19800202 // the magic number of its file system
 	var fs unix.Statfs_t
-	return unix.Statfs(o.path(), &fs) == nil && fs.Type == mqueue
+	return unix.Statfs(o.path(), &fs) == nil && fs.Type == kernel.QueueMagic
 }
 
 // checkDirs finds working directories that a restart could not enter.

@@ -92,6 +92,9 @@ func (p *Pod) files(ctx context.Context, snap *snapshot, jobs []*undo, lost *los
 	plan := planFiles(snap, jobs, p.inventory.files, p.back)
 	defer func() { err = errors.Join(err, plan.close()) }()
 	plan.noteSince()
+	if err := p.undoQueues(ctx, snap, plan.ours); err != nil {
+		return nil, err
+	}
 	plan.open(lost)
 	plan.control(ctx, jobs, lost)
 	each(jobs, lost, func(j *undo) error { return j.descriptors(ctx, plan) })

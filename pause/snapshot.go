@@ -31,6 +31,7 @@ type snapshot struct {
 	paired  bool           // record was completed by pair
 	clock   image.Clock
 	sysv    *image.SysV   // nil: not ours to look at
+	queues  []image.Queue // likewise
 	whole   bool          // everything was captured, and is kept
 	reader  *image.Reader // of the image, when memory is kept there
 
@@ -210,7 +211,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 	for _, o := range s.objects {
 		m.Objects = append(m.Objects, o.Object)
 	}
-	m.SysV, m.Places = s.sysv, s.places
+	m.SysV, m.Queues, m.Places = s.sysv, s.queues, s.places
 	for _, c := range s.procs {
 		im := c.image
 		if im.Exe, im.Maps, err = files.identifyFiles(c); err != nil {
@@ -228,7 +229,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 // has not run since.
 func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
 	m := r.Manifest()
-	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, record: rec, clock: m.Clock, whole: true, reader: r}
+	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, record: rec, clock: m.Clock, whole: true, reader: r}
 	pids, err := g.innerPIDs()
 	if err != nil {
 		return nil, err

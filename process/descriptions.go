@@ -39,8 +39,10 @@ type Descriptions struct {
 	// Note is told what is not as it was.
 	Note func(text string)
 
-	fds  []int // 0: none
-	lent []bool
+	fds    []int // 0: none
+	lent   []bool
+	held   []int // other descriptors of ours, which Close closes
+	queues []int // of them, by index of Manifest.Queues
 	// standIn are terminals that a process has to open as /dev/tty: see OpenControl.
 	standIn map[int]bool
 }
@@ -75,7 +77,10 @@ func (x *Descriptions) Close() error {
 			errs = append(errs, unix.Close(fd-1))
 		}
 	}
-	x.fds, x.lent = nil, nil
+	for _, fd := range x.held {
+		errs = append(errs, unix.Close(fd))
+	}
+	x.fds, x.lent, x.held = nil, nil, nil
 	return errors.Join(errs...)
 }
 
@@ -130,6 +135,8 @@ func (x *Descriptions) Make(id int) error {
 		fd, err = unix.Signalfd(-1, &set, unix.SFD_CLOEXEC)
 	case image.FDPidfd:
 		fd, err = x.openPidfd(d)
+	case image.FDQueue:
+		fd, err = openQueue(self(x.queues[d.Queue-1]), d.Flags&(unix.O_ACCMODE|unix.O_PATH))
 	case image.FDNetlink:
 		fd, err = message.MakeNetlink(x.Sys, d.Netlink)
 	default:

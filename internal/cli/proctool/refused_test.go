@@ -117,10 +117,6 @@ func TestUnreachable(t *testing.T) {
 			`$e = syscall(291, 0); $v = pack("LQ", 1, 7); syscall(233, $e, 1, 2, $v) && die "$!"; syscall(3, 2);`,
 			"registration of descriptor 2, which is closed, and no captured process has its file",
 		},
-		"queue": {
-			`$n = "lam-test-$$\0"; $fd = syscall(240, $n, 0102, 0600, 0); die "$!" if $fd < 0; syscall(241, $n);`,
-			"POSIX message queues are not supported",
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -190,7 +190,8 @@ func TestRefusedThings(t *testing.T) {
 			"landlock ruleset": "[landlock-ruleset]", "bpf map": "bpf-map", "generic netlink": "netlink sockets of protocol 16",
 			"/dev/fuse": "/dev/fuse", "/dev/net/tun": "/dev/net/tun", "packet mode of a pipe": "pipes in packet mode",
 		}},
-		{"owners", map[string]string{"mq_open": "POSIX message queues", "descriptor of a namespace": "(net:["}},
+		{"queues", map[string]string{"mq_notify": "queue /notifies: a notification (mq_notify)"}},
+		{"owners", map[string]string{"descriptor of a namespace": "(net:["}},
 		{"owners", map[string]string{"F_SETLEASE": "F_SETLEASE"}},
 		{"owners", map[string]string{"F_NOTIFY": "F_NOTIFY"}},
 		{"options", map[string]string{"begun datagram": "not sent yet"}},

@@ -39,6 +39,9 @@ func completeNamespaces(c initConf) error {
 	if err := unix.Mount("shm", "/dev/shm", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {
 		return fmt.Errorf("mount /dev/shm: %w", err)
 	}
+	if err := kernel.HoldQueues(); err != nil {
+		return err
+	}
 	// Pseudo-terminals of its own have the same numbers wherever the pod is rebuilt.
 	// Source: devpts, Documentation/filesystems in the kernel.
 	err := unix.Mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")

@@ -1,0 +1,72 @@
+package kernel
+
+import (
+	"errors"
+	"fmt"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// QueueMagic is the type of the file system of POSIX message queues in statfs(2).
+const QueueMagic = 0x19800202
+
+// HoldQueues mounts the POSIX message queues of the caller's IPC namespace outside of
+// any file tree, and keeps a descriptor of the mount for the life of the process. Only a
+// mount can list queues, and only the init of a namespace has the right to make one.
+//
+// Expected errors: EPERM without CAP_SYS_ADMIN. A kernel without queues is no error.
+func HoldQueues() error {
+	fs, err := unix.Fsopen("mqueue", unix.FSOPEN_CLOEXEC)
+	if errors.Is(err, unix.ENODEV) {
+		return nil
+	}
+	if err == nil {
+		if err = unix.FsconfigCreate(fs); err == nil {
+			_, err = unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, 0)
+		}
+		err = errors.Join(err, unix.Close(fs))
+	}
+	if err != nil {
+		return fmt.Errorf("mount POSIX message queues: %w", err)
+	}
+	return nil
+}
+
+// QueueAttr is struct mq_attr of mq_getattr(3).
+type QueueAttr struct {
+	Flags, MaxMessages, MaxBytes, Messages int64
+	_                                      [4]int64
+}
+
+// GetQueueAttr returns the attributes of the queue fd.
+func GetQueueAttr(fd int) (a QueueAttr, err error) {
+	if _, _, errno := unix.Syscall(unix.SYS_MQ_GETSETATTR, uintptr(fd), 0, uintptr(unsafe.Pointer(&a))); errno != 0 {
+		return a, &Error{Op: "mq_getattr", Errno: errno}
+	}
+	return a, nil
+}
+
+// ReceiveQueued takes the first message of the queue fd into buf.
+//
+// Expected errors: EAGAIN (it is empty, and fd has O_NONBLOCK).
+func ReceiveQueued(fd int, buf []byte) (n int, priority uint32, err error) {
+	r, _, errno := unix.Syscall6(unix.SYS_MQ_TIMEDRECEIVE, uintptr(fd),
+		uintptr(unsafe.Pointer(unsafe.SliceData(buf))), uintptr(len(buf)), uintptr(unsafe.Pointer(&priority)), 0, 0)
+	if errno != 0 {
+		return 0, 0, &Error{Op: "mq_receive", Errno: errno}
+	}
+	return int(r), priority, nil
+}
+
+// SendQueued adds a message to the queue fd.
+//
+// Expected errors: EAGAIN (it is full, and fd has O_NONBLOCK).
+func SendQueued(fd int, text []byte, priority uint32) error {
+	_, _, errno := unix.Syscall6(unix.SYS_MQ_TIMEDSEND, uintptr(fd),
+		uintptr(unsafe.Pointer(unsafe.SliceData(text))), uintptr(len(text)), uintptr(priority), 0, 0)
+	if errno != 0 {
+		return &Error{Op: "mq_send", Errno: errno}
+	}
+	return nil
+}
