@@ -38,6 +38,7 @@ type Manifest struct {
 	Descriptions []Description       `json:"descriptions"`
 	Objects      []Object            `json:"objects"`
 	Places       []Place             `json:"places,omitempty"` // directories before what is in them
+	Deleted      []DeletedEntry      `json:"deleted,omitempty"`
 	SysV         *SysV               `json:"sysv,omitempty"`
 	Queues       []Queue             `json:"queues,omitzero"` // nil: they were not looked at
 	Stdio        []StdioCount        `json:"stdio"`
@@ -218,7 +219,7 @@ func (m *Manifest) Validate() error {
 			return fmt.Errorf("%w: object %d: negative size", ErrCorrupt, i+1)
 		}
 	}
-	return nil
+	return m.validateDeleted()
 }
 
 func (m *Manifest) validateProcess(p *Process) error {
@@ -269,6 +270,8 @@ func (m *Manifest) validateDescription(d *Description) error {
 		return missing("pseudo-terminal")
 	case d.Kind == FDQueue && (d.Queue < 1 || d.Queue > len(m.Queues)):
 		return missing("queue")
+	case d.Kind == FDDeleted && (d.Entry < 1 || d.Entry > len(m.Deleted)):
+		return missing("entry")
 	case d.Kind == FDEventfd && d.Event == nil:
 		return missing("count")
 	case d.Kind == FDTimerfd && d.Timer == nil:

@@ -13,6 +13,7 @@ type Process struct {
 	Exe        MappedFile   `json:"exe"`
 	ExeObject  int          `json:"exe_object,omitempty"` // index into Manifest.Objects: the program had been deleted
 	Cwd        string       `json:"cwd"`
+	CwdEntry   int          `json:"cwd_entry,omitempty"` // 1-based index into Manifest.Deleted: Cwd had been deleted
 	Umask      uint32       `json:"umask"`
 	Comm       string       `json:"comm"`
 	Dumpable   int          `json:"dumpable"`
@@ -200,6 +201,7 @@ const (
 	FDPidfd    FDKind = "pidfd"
 	FDInotify  FDKind = "inotify"
 	FDQueue    FDKind = "posix-queue"
+	FDDeleted  FDKind = "deleted" // directory, link or device
 	FDUnixPair FDKind = "unix-pair"
 	FDUnix     FDKind = "unix" // unix sockets with names, listeners, unconnected ones
 	FDUDP      FDKind = "udp"
@@ -227,6 +229,7 @@ type Description struct {
 	File     *FileState  `json:"file,omitempty"`
 	Object   int         `json:"object,omitempty"` // memfd, deleted file: index into Manifest.Objects
 	Queue    int         `json:"queue,omitempty"`  // 1-based index into Manifest.Queues
+	Entry    int         `json:"entry,omitempty"`  // 1-based index into Manifest.Deleted
 	Pipe     *PipeEnd    `json:"pipe,omitempty"`
 	Event    *EventState `json:"event,omitempty"`
 	Epoll    []EpollItem `json:"epoll,omitempty"`

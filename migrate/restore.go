@@ -159,7 +159,7 @@ func (b *builder) run(ctx context.Context) (err error) {
 		return err
 	}
 	b.descs = b.newDescriptions()
-	if err := b.buildQueues(ctx); err != nil {
+	if err := errors.Join(b.buildQueues(ctx), b.descs.RestoreDeleted(b.root, b.m.Deleted, nil)); err != nil {
 		return err
 	}
 	if err := b.buildDescriptions(ctx); err != nil {

@@ -13,6 +13,7 @@ func (b *builder) state(ctx context.Context, p *rebuilt) error {
 	for _, step := range []func() error{
 		func() error { return b.lockMemory(ctx, p) },
 		func() error { return b.zombies(ctx, p) },
+		func() error { return b.descs.EnterDeleted(ctx, p.f, p.img) },
 		func() error { return b.descriptors(ctx, p) },
 		func() error { return b.descs.Register(ctx, p.f, p.img, b.registrars) },
 		func() error { return b.locks(ctx, p) },

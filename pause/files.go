@@ -179,6 +179,9 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	if id.kind == image.FDFile && t.queues.has(o) {
 		id.kind = image.FDQueue
 	}
+	if (id.kind == image.FDFile || id.kind == image.FDDevice) && isDeletedEntry(o.link, &o.stat) {
+		id.kind = image.FDDeleted
+	}
 	if why == "" {
 		o.locks, why = parseLocks(o.info.Locks)
 	}

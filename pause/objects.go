@@ -97,6 +97,9 @@ func (p *Pod) captureObjects(ctx context.Context, snap *snapshot, t *fileTable) 
 	if snap.queues, err = t.captureQueues(); err != nil {
 		return err
 	}
+	if err := p.captureDeleted(snap, t); err != nil {
+		return err
+	}
 	if err := p.capturePlaces(snap, t, func(key fileKey, o image.Object) int {
 		if o.Kind == "" {
 			return byKey[key]

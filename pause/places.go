@@ -52,6 +52,9 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 			}
 		}
 	}
+	for i := range snap.deleted {
+		use(filepath.Dir(snap.deleted[i].Path))
+	}
 	for _, dir := range p.cfg.Own {
 		use(dir)
 	}

@@ -51,8 +51,8 @@ func missing(root, path string, st *unix.Stat_t) string {
 // checkPlace finds files that a restart could not open again and whose contents
 // the image does not have.
 func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
-	if d.Kind == image.FDDevice && strings.HasSuffix(o.link, deleted) || d.Kind == image.FDFile && d.File.Deleted && o.stat.Mode&unix.S_IFMT != unix.S_IFREG {
-		obs.add(o.p, "descriptor %d (%s): a device, directory or link that was deleted is not supported", o.num, o.link)
+	if d.Kind == image.FDDevice && strings.HasSuffix(o.link, deleted) {
+		obs.add(o.p, "descriptor %d (%s): a device that has lost this name and kept another is not supported", o.num, o.link)
 	}
 	if d.Kind != image.FDFile || shmPath(d.Path) {
 		return
@@ -100,7 +100,7 @@ func (p *Pod) checkDirs(procs []*tracee, obs *obstacles) error {
 		if err := unix.Stat(link, &st); err != nil {
 			return &os.PathError{Op: "stat", Path: link, Err: err}
 		}
-		if why := missing(p.cfg.tree(q), dir, &st); why != "" {
+		if why := missing(p.cfg.tree(q), dir, &st); why != "" && !isDeletedEntry(dir, &st) {
 			obs.add(q, "working directory %s: %s", dir, why)
 		}
 	}

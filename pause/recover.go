@@ -95,6 +95,10 @@ func (p *Pod) files(ctx context.Context, snap *snapshot, jobs []*undo, lost *los
 	if err := p.undoQueues(ctx, snap, plan.ours); err != nil {
 		return nil, err
 	}
+	if err := plan.ours.RestoreDeleted(snap.root(p.group), snap.deleted, p.group.pids()); err != nil {
+		return nil, err
+	}
+	each(jobs, lost, func(j *undo) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
 	plan.open(lost)
 	plan.control(ctx, jobs, lost)
 	each(jobs, lost, func(j *undo) error { return j.descriptors(ctx, plan) })

@@ -27,6 +27,7 @@ type snapshot struct {
 	descs   []image.Description
 	objects []*object
 	places  []image.Place
+	deleted []image.DeletedEntry
 	record  *stream.Record // nil without TCP
 	paired  bool           // record was completed by pair
 	clock   image.Clock
@@ -211,7 +212,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 	for _, o := range s.objects {
 		m.Objects = append(m.Objects, o.Object)
 	}
-	m.SysV, m.Queues, m.Places = s.sysv, s.queues, s.places
+	m.SysV, m.Queues, m.Places, m.Deleted = s.sysv, s.queues, s.places, s.deleted
 	for _, c := range s.procs {
 		im := c.image
 		if im.Exe, im.Maps, err = files.identifyFiles(c); err != nil {
@@ -229,7 +230,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 // has not run since.
 func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
 	m := r.Manifest()
-	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, record: rec, clock: m.Clock, whole: true, reader: r}
+	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, record: rec, clock: m.Clock, whole: true, reader: r}
 	pids, err := g.innerPIDs()
 	if err != nil {
 		return nil, err

@@ -182,7 +182,7 @@ func attributes(have, want *image.Process) []change {
 	if want.Umask != have.Umask {
 		list = append(list, ask(0, "umask", unix.SYS_UMASK, num(want.Umask)))
 	}
-	if want.Cwd != have.Cwd {
+	if want.Cwd != have.Cwd && want.CwdEntry == 0 { // else see EnterDeleted
 		list = append(list, ask(0, "working directory "+want.Cwd, unix.SYS_CHDIR, text(want.Cwd)))
 	}
 	list = append(list, numbers(0, have.Attributes, want.Attributes, processAttributes())...)

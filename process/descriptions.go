@@ -39,10 +39,11 @@ type Descriptions struct {
 	// Note is told what is not as it was.
 	Note func(text string)
 
-	fds    []int // 0: none
-	lent   []bool
-	held   []int // other descriptors of ours, which Close closes
-	queues []int // of them, by index of Manifest.Queues
+	fds     []int // 0: none
+	lent    []bool
+	held    []int // other descriptors of ours, which Close closes
+	queues  []int // of them, by index of Manifest.Queues
+	entries []int // of them, by index of Manifest.Deleted
 	// standIn are terminals that a process has to open as /dev/tty: see OpenControl.
 	standIn map[int]bool
 }
@@ -137,6 +138,8 @@ func (x *Descriptions) Make(id int) error {
 		fd, err = x.openPidfd(d)
 	case image.FDQueue:
 		fd, err = openQueue(self(x.queues[d.Queue-1]), d.Flags&(unix.O_ACCMODE|unix.O_PATH))
+	case image.FDDeleted:
+		fd, err = x.openDeleted(d)
 	case image.FDNetlink:
 		fd, err = message.MakeNetlink(x.Sys, d.Netlink)
 	default:

@@ -108,7 +108,6 @@ while True:
 func TestUnreachable(t *testing.T) {
 	for name, c := range map[string]struct{ program, why string }{
 		"second name": {`open(F, ">", "a"); mkdir("d"); link("a", "d/b"); unlink("a");`, "a restart would not find it by this name"},
-		"directory":   {`mkdir("d"); chdir("d"); rmdir("../d");`, "working directory"},
 		"time": { // unshare(CLONE_NEWTIME), with CLONE_NEWUSER where that is needed
 			`syscall(272, 0x80) && syscall(272, 0x10000080) && die "$!";`,
 			"a time namespace of its own is not supported",

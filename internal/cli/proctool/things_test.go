@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -148,6 +148,7 @@ func alone() map[string][]string {
 		},
 		"advice":    {"mseal", "MAP_DROPPABLE"},
 		"children":  {"ended child", "child that is waited for later", "group of an ended child", "SEM_UNDO", "SEM_UNDO that SETVAL clears later"},
+		"deleted":   {"deleted directory that outlives the one above", "deleted directory below one that is replaced later"},
 		"terminals": {"terminal of a session that is closed later"},
 		"owners":    {"O_PATH", "O_TMPFILE", "mode of a file", "epoll of a child's descriptor"},
 	}
@@ -198,7 +199,8 @@ func TestRefusedThings(t *testing.T) {
 		{"netlink", map[string]string{"unread netlink message": "messages that were not read"}},
 		{"children", map[string]string{"SEM_UNDO of two processes": "(SEM_UNDO) with process"}},
 		{"sockets", map[string]string{"file in the place of a name": "a file that is no socket", "udp address that the host does not have": "198.51.100.254"}},
-		{"owners", map[string]string{"deleted directory": "directory or link that was deleted", "deleted device": "null (deleted)"}},
+		{"deleted", map[string]string{"deleted directory in a protected one": "shut/in (deleted)): a restart could not make it again"}},
+		{"deleted", map[string]string{"watch of a deleted directory": "the file of watch 1"}},
 		{"children", map[string]string{"working directory in /proc of an ended child": "working directory /proc/"}},
 		{"children", map[string]string{"unmapped vdso": "has unmapped the kernel's"}},
 		{"children", map[string]string{"seccomp filter of one thread": "a thread of the program has a seccomp filter"}},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -50,7 +51,7 @@ func DescribeUnix(sys *kernel.Sys, fd int, info *kernel.UnixInfo, root, cwd stri
 	if err == nil && st.Mode&unix.S_IFMT != unix.S_IFSOCK {
 		return u, fmt.Sprintf("a file that is no socket has its name now, %s", u.Name), nil
 	}
-	if u.Deleted = true; u.NameDir != "" && !accepted(u) {
+	if u.Deleted = true; u.NameDir != "" && (!accepted(u) || strings.HasSuffix(cwd, " (deleted)")) {
 		return u, fmt.Sprintf("the file of its name, %s, is not in the working directory", u.Name), nil
 	}
 	return u, "", nil

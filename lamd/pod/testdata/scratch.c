@@ -1,10 +1,13 @@
 /*
  * Ranks that work with files which they close again: each step appends a line to a
  * log in $TMPDIR and in /dev/shm, makes a directory, which must not be there yet, and
- * calls itself by the name of a socket. After argv[1] steps every rank prints how many
+ * calls itself by the name of a socket, and counts in a message queue. They work in a
+ * deleted directory. After argv[1] steps every rank prints how many
  * lines it has, and the last one.
  */
+#include <fcntl.h>
 #include <mpi.h>
+#include <mqueue.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,6 +59,27 @@ static int call(int listener, char say)
 	return failed || read(in, &heard, 1) != 1 || heard != say || close(in) || close(out);
 }
 
+/* counts takes the number of this step from the queue of a rank, and leaves the next. */
+static int counts(int rank, int step)
+{
+	struct mq_attr size = { .mq_maxmsg = 1, .mq_msgsize = sizeof step };
+	char name[20];
+	int had = 0, next = step + 1;
+	mqd_t q;
+
+	snprintf(name, sizeof name, "/steps%d", rank);
+	q = mq_open(name, O_RDWR | O_CREAT | O_NONBLOCK, 0600, &size);
+	mq_receive(q, (char *)&had, sizeof had, NULL);
+	return had != step || mq_send(q, (char *)&next, sizeof next, 0) || mq_close(q);
+}
+
+static int in_deleted(void)
+{
+	struct stat st;
+
+	return !stat(".", &st) && st.st_nlink == 0;
+}
+
 int main(int argc, char **argv)
 {
 	char log[200], shm[200], dir[200];
@@ -66,9 +90,13 @@ int main(int argc, char **argv)
 	snprintf(log, sizeof log, "%s/log%d", getenv("TMPDIR"), rank);
 	snprintf(shm, sizeof shm, "/dev/shm/log%d", rank);
 	door_fd = listens(rank);
+	snprintf(dir, sizeof dir, "%s/gone%d", getenv("TMPDIR"), rank);
+	if (mkdir(dir, 0700) || chdir(dir) || rmdir(dir))
+		return 5;
 	for (int s = 0; s < steps; s++) {
 		snprintf(dir, sizeof dir, "%s/%d.%d", getenv("TMPDIR"), rank, s);
-		if (append(log, s) || append(shm, s) || mkdir(dir, 0700) || call(door_fd, (char)s)) {
+		if (append(log, s) || append(shm, s) || mkdir(dir, 0700) || call(door_fd, (char)s) ||
+		    counts(rank, s) || !in_deleted()) {
 			perror(dir);
 			return 3;
 		}

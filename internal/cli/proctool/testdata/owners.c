@@ -13,7 +13,6 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/sysmacros.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
 
@@ -214,8 +213,6 @@ int main(int argc, char **argv) {
     {"O_PATH of a link", FN(first ? !symlink("nowhere", "link") && (symbolic = open("link", O_PATH | O_NOFOLLOW)) >= 0 : !close(symbolic)), FN(S_ISLNK(stat_of(symbolic).st_mode) == first)},
     {"read-only file that is open for writing", FN(first ? (sole = open("read-only", O_WRONLY | O_CREAT, 0444)) >= 0 : !close(sole)),
      FN(first ? pwrite(sole, "x", 1, 0) == 1 && !(mode_of(sole) & 0222) : mode_of(sole) < 0)},
-    {"deleted directory", FN(!mkdir("empty", 0700) && open("empty", O_RDONLY) >= 0 && !rmdir("empty")), FN(1), ALONE},
-    {"deleted device", FN(!mknod("null", S_IFCHR | 0600, makedev(1, 3)) && open("null", O_RDONLY) >= 0 && !unlink("null")), FN(1), ALONE},
     {"F_SETLEASE", FN(({ close(open("lease", O_CREAT | O_WRONLY, 0600)); !fcntl(open("lease", O_RDONLY), F_SETLEASE, F_RDLCK); })), FN(1), ALONE},
     {"F_NOTIFY", FN(!fcntl(dir, F_NOTIFY, first ? DN_CREATE | DN_MULTISHOT : 0)),
      FN(({ static volatile int got; void f(int n) { (void)n; got = 1; } got = 0; signal(SIGIO, f); close(open("many/new", O_CREAT | O_WRONLY, 0600)); unlink("many/new"); pause_ms(20); got == first; })), ALONE},
