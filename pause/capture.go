@@ -50,6 +50,19 @@ func (o *obstacles) add(p *tracee, format string, a ...any) {
 	o.retry = false
 }
 
+// unsupported makes an obstacle of an error that says that p cannot be worked on, and
+// returns any other.
+func (o *obstacles) unsupported(p *tracee, err error) error {
+	if !errors.Is(err, proc.ErrUnsupported) {
+		return err
+	}
+	if why := proc.Unsupported(""); errors.As(err, &why) {
+		err = why
+	}
+	o.add(p, "%v", err)
+	return nil
+}
+
 // err returns the refusal, or nil without obstacles.
 func (o *obstacles) err() error {
 	if len(o.list) == 0 {

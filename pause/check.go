@@ -26,6 +26,7 @@ func (p *Pod) checkBack(ctx context.Context, snap *snapshot, lost *losses) error
 	}
 	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) == 0 {
 		checkMapped(snap, lost)
+		checkUnmapped(snap, lost)
 	}
 	if len(lost.ranks) == 0 {
 		err = p.endAllAgain(ctx, snap, lost)
@@ -47,7 +48,7 @@ func (p *Pod) checkProcesses(ctx context.Context, snap *snapshot, lost *losses) 
 	for _, c := range snap.procs {
 		q := p.group.procs[c.pid]
 		if q == nil || q.frozen == nil {
-			lost.add(c.rank, fmt.Errorf("process %d has ended: %w", c.pid, kernel.ErrGone))
+			lost.add(c.rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.pid, kernel.ErrGone))
 			continue
 		}
 		wg.Go(func() {

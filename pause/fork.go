@@ -30,7 +30,9 @@ func (g *group) askReapers(ctx context.Context) error {
 		flag := b.Alloc(8)
 		pid := b.Call(unix.SYS_GETPID)
 		b.Call(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, flag)
-		if err := b.Run(ctx); err != nil {
+		if err := b.Run(ctx); errors.Is(err, proc.ErrUnsupported) {
+			return nil // its capture names the reason
+		} else if err != nil {
 			return fmt.Errorf("look for reapers: %w", err)
 		}
 		raw, err := b.Read(flag, 4)

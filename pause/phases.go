@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
@@ -45,7 +44,7 @@ func (p *Pod) look(ctx context.Context, obs *obstacles) (_ *inventory, err error
 	r := &inventory{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, r.close())
+			err = errors.Join(err, p.hidden(err), r.close())
 		}
 	}()
 	procs := p.group.list()
@@ -182,7 +181,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 			local := &obstacles{retry: true}
 			// All of it on the tracer's thread: a change of threads costs more than
 			// what it would save.
-			err := q.tracer.Do(func() error { return p.captureOne(ctx, q, c, len(procs), local) })
+			err := local.unsupported(q, q.tracer.Do(func() error { return p.captureOne(ctx, q, c, len(procs), local) }))
 			mu.Lock()
 			defer mu.Unlock()
 			obs.join(local)
@@ -417,11 +416,8 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 		if _, _, err := captureMaps(q, c, p.inventory.files, unfit); err != nil {
 			return nil, err
 		}
-		if err := captureProcess(ctx, q, c); err != nil {
-			if !errors.Is(err, proc.ErrUnsupported) {
-				return nil, err
-			}
-			unfit.add(q, "%v", err)
+		if err := unfit.unsupported(q, captureProcess(ctx, q, c)); err != nil {
+			return nil, err
 		}
 	}
 	slices.Sort(unfit.list)

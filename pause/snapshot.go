@@ -239,7 +239,7 @@ func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapsh
 		im := m.Processes[i]
 		c := &captured{image: im, pid: pids[im.PID], rank: rankOf(m, im.PID)}
 		if c.pid == 0 {
-			return nil, fmt.Errorf("adopt: process %d of the image is not there any more: %w", im.PID, ErrLost)
+			return nil, fmt.Errorf("process %d of the image is not there any more", im.PID)
 		}
 		pr, err := r.Process(im.PID)
 		if err != nil {

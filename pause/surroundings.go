@@ -45,6 +45,18 @@ func checkSurroundings(procs []*tracee, obs *obstacles) error {
 	return nil
 }
 
+// hidden names the processes that are the cause when a look was not permitted: the files
+// in /proc of a process that may not dump core belong to root. Source: proc_pid(5).
+func (p *Pod) hidden(err error) error {
+	obs := &obstacles{}
+	for _, q := range p.group.list() {
+		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(fmt.Sprintf("/proc/%d/fd", q.pid), unix.R_OK), unix.EACCES) {
+			obs.add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, or a program that its user may not read)")
+		}
+	}
+	return obs.err()
+}
+
 // parentSurroundings are those that the first process began with, nil when nobody can
 // tell: its parent may have ended, or be somebody else's.
 func parentSurroundings(pid int) (*surroundings, error) {

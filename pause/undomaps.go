@@ -1,14 +1,12 @@
 package pause
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
 
@@ -57,19 +55,11 @@ func (u *undo) object(id int) (fd int, segment *int, err error) {
 		})
 		return u.holdObject(fd, err)
 	}
-	for _, q := range u.live.procs {
-		maps, err := proc.Maps(q.pid)
-		if err != nil {
-			return -1, nil, err
-		}
-		for _, m := range maps {
-			if (fileKey{m.Dev, m.Ino}) == o.key && m.Shared {
-				fd, err := unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", q.pid, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
-				return u.holdObject(fd, err)
-			}
-		}
+	pids := make([]int, len(u.live.procs))
+	for i, q := range u.live.procs {
+		pids[i] = q.pid
 	}
-	return -1, nil, errors.New("shared memory was unmapped since the epoch")
+	return u.holdObject(openMapped(pids, o.key))
 }
 
 // openNamed opens the file of an object that has a name.

@@ -137,6 +137,24 @@ func diffMaps(saved []image.Mapping, live []proc.Map) ([]mapStep, error) {
 	return joined(steps), nil
 }
 
+// Unmapped returns the mappings of want that Layout would have to make in process pid,
+// as a whole or in part.
+//
+// Expected errors: those of reading /proc; a mapping of the kernel has moved.
+func Unmapped(pid int, want *image.Process) (list []image.Mapping, err error) {
+	live, err := proc.Maps(pid)
+	if err != nil {
+		return nil, err
+	}
+	steps, err := diffMaps(want.Maps, live)
+	for _, s := range steps {
+		if s.op == opMap {
+			list = append(list, *s.to)
+		}
+	}
+	return list, err
+}
+
 // joined merges steps that do the same to adjacent ranges.
 func joined(steps []mapStep) []mapStep {
 	var out []mapStep

@@ -20,6 +20,15 @@ const userCS = 0x33
 // ErrUnsupported marks a process that cannot be worked on; the text says why.
 var ErrUnsupported = errors.New("process not supported")
 
+// Unsupported is ErrUnsupported with a reason that needs no context.
+type Unsupported string
+
+// Error implements error.
+func (u Unsupported) Error() string { return string(u) }
+
+// Unwrap returns ErrUnsupported.
+func (Unsupported) Unwrap() error { return ErrUnsupported }
+
 // Freeze stops every thread of process pid and returns it. On an error the
 // process runs on as it did.
 //

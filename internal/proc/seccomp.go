@@ -51,7 +51,7 @@ func startedWith(init, st *Status) bool {
 // Expected errors: ErrUnsupported.
 func (f *Frozen) CheckThread(st *Status) error {
 	if f.filters != nil && *f.filters != [2]int{st.Seccomp, st.Filters} {
-		return errorf(f.PID, "inject: a thread of the program has a seccomp filter: %w", ErrUnsupported)
+		return errorf(f.PID, "inject: %w", Unsupported("a thread of the program has a seccomp filter"))
 	}
 	return nil
 }

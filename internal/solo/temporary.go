@@ -16,7 +16,7 @@ import (
 func temporary(pid int) ([]string, error) {
 	dirs := []string{"/tmp", "/var/tmp", "/dev/shm"}
 	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.ESRCH) {
 		err = nil // whoever looks at the process tells
 	}
 	for v := range strings.SplitSeq(string(env), "\x00") {

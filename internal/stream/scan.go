@@ -192,6 +192,9 @@ func (e *end) tcpProtocol() (int, error) {
 	if err != nil || domain != unix.AF_INET && domain != unix.AF_INET6 {
 		return 0, err
 	}
+	if typ, err := e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || typ != unix.SOCK_STREAM {
+		return 0, err // a raw socket may have the protocol of TCP, too
+	}
 	e.tcp.Family = domain
 	return e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_PROTOCOL)
 }

@@ -18,6 +18,7 @@ if ($what eq "again") { $memory = "new"; rest() }
 if ($what =~ s/^daemon: //) { if (fork) { wait; await("over"); exit } exit if fork }
 elsif ($what =~ s/^child: //) { if (fork) { wait; exit } }
 if ($what =~ s/^mapped: //) { open(NONE, "+>", undef); truncate(NONE, 4096); syscall(9, 0, 4096, 1, 2, fileno(NONE), 0) == -1 and die "$!" }
+if ($what =~ s/^shared: //) { $at = syscall(9, 0, 4096, 3, 0x21, -1, 0) }
 END { open(OVER, ">", "over") if $memory eq "new" }
 open(LOG, ">", "log"); print "step 1 ok\n"; await("change", "gate");
 unless (-e "gate") { syswrite(LOG, "new"); $memory = "new"; eval $what; die $@ if $@ }
@@ -35,6 +36,7 @@ func TestDoneForGood(t *testing.T) {
 		"session of one of two trees": {`daemon: setsid() > 0 or die "$!"`, "has begun a session"},
 		"no_new_privs":                {`syscall(157, 38, 1, 0, 0, 0)`, "cannot get them back (no_new_privs true, was false)"},
 		"mapped file without a name":  {`mapped: close(NONE)`, "which has no name and is mapped"},
+		"shared memory":               {`shared: syscall(11, $at, 4096)`, "has unmapped the shared memory"},
 		"hard limit":                  {lower, "hard limit"},
 	}
 	if os.Geteuid() == 0 {
@@ -66,7 +68,7 @@ func TestDoneForGood(t *testing.T) {
 			if c.why == "" {
 				wantCode, wantEnd = 0, "\nold 0\n"
 			}
-			if code != wantCode || !strings.Contains(out, c.why) {
+			if code != wantCode || !strings.Contains(out, c.why) || strings.Contains(out, "lost") {
 				t.Errorf("exit code %d: %s", code, out)
 			}
 			w.open()

@@ -107,7 +107,8 @@ while True:
 // program is killed, which goes on.
 func TestUnreachable(t *testing.T) {
 	for name, c := range map[string]struct{ program, why string }{
-		"second name": {`open(F, ">", "a"); mkdir("d"); link("a", "d/b"); unlink("a");`, "a restart would not find it by this name"},
+		"not dumpable": {`syscall(157, 4, 0) && die "$!";`, "it is not dumpable"},
+		"second name":  {`open(F, ">", "a"); mkdir("d"); link("a", "d/b"); unlink("a");`, "a restart would not find it by this name"},
 		"time": { // unshare(CLONE_NEWTIME), with CLONE_NEWUSER where that is needed
 			`syscall(272, 0x80) && syscall(272, 0x10000080) && die "$!";`,
 			"a time namespace of its own is not supported",
@@ -118,6 +119,9 @@ func TestUnreachable(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "not dumpable" && os.Geteuid() == 0 {
+				t.Skip("root may look into every process")
+			}
 			w := newWorld(t)
 			w.file = true
 			l := w.start("run", "perl", "-e", c.program+` $| = 1; print "step 1 ok\n"; until (-e $ARGV[0]) { select(undef, undef, undef, 0.01) } print "fine\n"`,

@@ -1,0 +1,69 @@
+package pause
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process"
+)
+
+// checkUnmapped finds shared memory without a name that a process has to map again, and that
+// no descriptor and no mapping of the processes leads to any more.
+func checkUnmapped(snap *snapshot, lost *losses) {
+	nameless := func(v image.Mapping) bool {
+		return v.Object != 0 && !slices.Contains([]image.ObjectKind{image.ObjectSysV, image.ObjectMapped, image.ObjectShm}, snap.objects[v.Object-1].Kind)
+	}
+	for _, c := range snap.procs {
+		if !slices.ContainsFunc(c.image.Maps, nameless) {
+			continue
+		}
+		list, err := process.Unmapped(c.pid, &c.image)
+		for _, v := range list {
+			if err == nil && nameless(v) {
+				err = snap.reaches(v)
+			}
+		}
+		if err != nil {
+			lost.add(c.rank, fmt.Errorf("process %d: %w", c.pid, err))
+		}
+	}
+}
+
+// reaches reports why the memory of v cannot be opened.
+func (s *snapshot) reaches(v image.Mapping) error {
+	key := s.objects[v.Object-1].key
+	if s.openNow()[key] {
+		return nil
+	}
+	pids := make([]int, len(s.procs))
+	for i, c := range s.procs {
+		pids[i] = c.pid
+	}
+	fd, err := openMapped(pids, key)
+	if err != nil {
+		return fmt.Errorf("it has unmapped the shared memory at %x since the checkpoint: %w", v.Start, err)
+	}
+	return unix.Close(fd)
+}
+
+// openMapped opens shared memory by a mapping that one of the processes has of it.
+// Source: proc_pid_map_files(5).
+func openMapped(pids []int, key fileKey) (int, error) {
+	for _, pid := range pids {
+		maps, err := proc.Maps(pid)
+		if err != nil {
+			return -1, err
+		}
+		for _, m := range maps {
+			if (fileKey{m.Dev, m.Ino}) == key && m.Shared {
+				return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
+			}
+		}
+	}
+	return -1, errors.New("no process has it any more")
+}
