@@ -113,8 +113,9 @@ type Thread struct {
 	RseqAddr   uint64           `json:"rseq_addr"`
 	RseqLen    uint32           `json:"rseq_len"`
 	RseqSig    uint32           `json:"rseq_sig"`
-	Rights     *Rights          `json:"rights,omitempty"` // nil in older images
-	Affinity   []uint64         `json:"affinity"`         // cpu bits
+	Rights     *Rights          `json:"rights,omitempty"`  // nil in older images
+	Filters    []SeccompFilter  `json:"filters,omitempty"` // the program's own, oldest first
+	Affinity   []uint64         `json:"affinity"`          // cpu bits
 	Nice       int              `json:"nice"`
 	Policy     int              `json:"policy"`
 	Priority   int              `json:"priority"`

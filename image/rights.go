@@ -15,3 +15,9 @@ type Rights struct {
 	Secure      uint32    `json:"securebits"`
 	NoNewPrivs  bool      `json:"no_new_privs,omitempty"`
 }
+
+// SeccompFilter is a filter of seccomp(2).
+type SeccompFilter struct {
+	Program []byte `json:"program"`       // struct sock_filter, one after the other
+	Log     bool   `json:"log,omitempty"` // SECCOMP_FILTER_FLAG_LOG
+}

@@ -30,6 +30,9 @@ func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 		if err := CheckFree(ctx, f); err != nil { // before the rights, which Landlock makes a user give up, too
 			return err
 		}
+		if err := checkFilters(f, want); err != nil {
+			return err
+		}
 		if err := checkRights(ctx, f, want); err != nil {
 			return err
 		}

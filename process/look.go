@@ -54,7 +54,7 @@ func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error
 			}
 		}
 		if keep {
-			return errors.Join(checkTimers(im), more.check(ctx, f, im.Owners))
+			return errors.Join(checkTimers(im), checkSharedFilters(im), more.check(ctx, f, im.Owners))
 		}
 		return nil
 	})
@@ -251,7 +251,7 @@ func askThread(b *proc.Batch) (at uint64) {
 func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 	sys := f.Tracer().Sys()
 	stat, err := proc.ReadThreadStat(th.TID)
-	var errs [6]error
+	var errs [7]error
 	t.Policy, t.Priority, errs[0] = sys.SchedParam(th.TID)
 	t.Affinity, errs[1] = sys.Affinity(th.TID)
 	t.RobustHead, t.RobustLen, errs[2] = sys.GetRobustList(th.TID)
@@ -259,6 +259,7 @@ func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 	t.Pending, errs[4] = f.Pending(th, false)
 	rs, rseqErr := f.Rseq(th)
 	errs[5] = rseqErr
+	t.Filters, errs[6] = f.Filters(th)
 	if err := errors.Join(append(errs[:], err)...); err != nil {
 		return t, err
 	}

@@ -103,7 +103,7 @@ func differences(have, want *image.Process) []change {
 		}
 	}
 	for _, kind := range []func(have, want *image.Process) []change{
-		actions, attributes, owners, intervalTimers, posixTimers, queuePending, resourceLimits, rights,
+		actions, attributes, owners, intervalTimers, posixTimers, queuePending, resourceLimits, filters, rights,
 	} {
 		list = append(list, kind(have, want)...)
 	}

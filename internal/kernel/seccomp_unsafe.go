@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"bytes"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -35,4 +36,23 @@ func WithoutIoUring() error {
 		return wrap("seccomp", 0, errno)
 	}
 	return nil
+}
+
+// SeccompFilter returns the program of a filter of a stopped thread, and whether the kernel
+// logs what it forbids. The oldest filter has index 0.
+//
+// Expected errors: *Error with EACCES (the caller lacks CAP_SYS_ADMIN, or has filters itself).
+// Source: ptrace(2); kernel/seccomp.c, get_nth_filter.
+func (s *Sys) SeccompFilter(tid, index int) (program []byte, logs bool, err error) {
+	buf := make([]byte, unix.BPF_MAXINSNS*unix.SizeofSockFilter)
+	about := struct{ index, flags uint64 }{index: uint64(index)} //nolint:gosec // not negative
+	err = s.do("ptrace get seccomp filter", tid, func() error {
+		n, _, errno := unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SECCOMP_GET_FILTER, uintptr(tid), uintptr(index), uintptr(unsafe.Pointer(&buf[0])), 0, 0)
+		if errno != 0 {
+			return errno
+		}
+		program = bytes.Clone(buf[:n*unix.SizeofSockFilter])
+		return ptracePtr(unix.PTRACE_SECCOMP_GET_METADATA, tid, unsafe.Sizeof(about), unsafe.Pointer(&about))
+	})
+	return program, about.flags&unix.SECCOMP_FILTER_FLAG_LOG != 0, err
 }

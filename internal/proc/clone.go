@@ -108,7 +108,7 @@ func (f *Frozen) CloneProcess(ctx context.Context, a CloneArgs) (child *Frozen, 
 		}
 		child = &Frozen{
 			PID: pid, Threads: []*Thread{th}, t: f.t, sys: f.sys,
-			stub: f.stub, gadget: f.gadget, avoid: f.avoid,
+			stub: f.stub, gadget: f.gadget, avoid: f.avoid, options: f.options,
 		}
 		return nil
 	})
@@ -140,7 +140,7 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 		return 0, err
 	}
 	const events = unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTRACE_O_TRACECLONE
-	if err := f.sys.SetOptions(th.TID, events); err != nil {
+	if err := f.setOptions(th.TID, events); err != nil {
 		return 0, err
 	}
 	born := 0
@@ -151,7 +151,7 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 			return err
 		})
 	})
-	err = errors.Join(err, twice(func() error { return f.sys.SetOptions(th.TID, 0) }))
+	err = errors.Join(err, twice(func() error { return f.setOptions(th.TID, 0) }))
 	if err == nil {
 		err = f.readResults([]*Call{call})
 	}
@@ -183,7 +183,7 @@ func (f *Frozen) adopt(tid int) (*Thread, error) {
 		return nil, err
 	}
 	th.running = false
-	return th, twice(func() error { return f.sys.SetOptions(tid, 0) })
+	return th, twice(func() error { return f.setOptions(tid, 0) })
 }
 
 // Exec has the process execute another program and stops it at the first
@@ -216,7 +216,7 @@ func (f *Frozen) exec(ctx context.Context, path string, argv, env []string) erro
 	if err := f.writeBatch(b.data, b.calls); err != nil {
 		return err
 	}
-	if err := f.sys.SetOptions(th.TID, unix.PTRACE_O_TRACEEXEC); err != nil {
+	if err := f.setOptions(th.TID, unix.PTRACE_O_TRACEEXEC); err != nil {
 		return err
 	}
 	done := false
@@ -228,7 +228,7 @@ func (f *Frozen) exec(ctx context.Context, path string, argv, env []string) erro
 		}
 		return done, nil
 	})
-	err = errors.Join(err, twice(func() error { return f.sys.SetOptions(th.TID, 0) }))
+	err = errors.Join(err, twice(func() error { return f.setOptions(th.TID, 0) }))
 	if err != nil {
 		return err
 	}

@@ -131,7 +131,7 @@ func (f *Frozen) detours(ctx context.Context) (err error) {
 			continue // nothing to wait for, or the kernel knows until when
 		}
 		l, ok := limitOf(r.Rax, argValues(&r))
-		if !ok {
+		if !ok || l.option != 0 && filtered(th) { // its filter may forbid the poll
 			continue
 		}
 		if page == 0 {

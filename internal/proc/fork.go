@@ -129,11 +129,11 @@ func (f *Frozen) forkFrom(ctx context.Context, b *Batch, options int, flags uint
 	if err := f.writeBatch(b.data, calls); err != nil {
 		return nil, err
 	}
-	if err := f.sys.SetOptions(b.th.TID, options); err != nil {
+	if err := f.setOptions(b.th.TID, options); err != nil {
 		return nil, err
 	}
 	born, err := f.runFork(ctx, b.th, args, len(calls))
-	err = errors.Join(err, twice(func() error { return f.sys.SetOptions(b.th.TID, options&exitOnKill) }))
+	err = errors.Join(err, twice(func() error { return f.setOptions(b.th.TID, options&exitOnKill) }))
 	if err == nil {
 		err = f.readResults(calls)
 	}
@@ -156,7 +156,7 @@ func (f *Frozen) forkFrom(ctx context.Context, b *Batch, options int, flags uint
 		})
 	}
 	if err == nil && options&exitOnKill != 0 {
-		err = twice(func() error { return f.sys.SetOptions(born, exitOnKill) })
+		err = twice(func() error { return f.setOptions(born, exitOnKill) })
 	}
 	if err != nil {
 		return nil, errors.Join(err, child.Kill(), twice(func() error { return f.reapHelpers(ctx) }))
@@ -172,7 +172,7 @@ func (f *Frozen) newborn(pid int) *Frozen {
 		running: true, rseqDone: true, // registrations are not inherited where memory is shared
 	}
 	th.Regs.Rax = 0
-	return &Frozen{PID: pid, Threads: []*Thread{th}, t: f.t, sys: f.sys, stub: f.stub, gadget: f.gadget}
+	return &Frozen{PID: pid, Threads: []*Thread{th}, t: f.t, sys: f.sys, stub: f.stub, gadget: f.gadget, options: f.options}
 }
 
 // runFork has th carry out n records and clone3 with arguments at args, and

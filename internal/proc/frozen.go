@@ -60,6 +60,7 @@ type Frozen struct {
 	StopBy unix.Signal
 
 	filters *[2]int // seccomp mode and number of filters of the first thread, once they were found harmless
+	options int     // of ptrace(2), for all threads: SuspendFilters sets one
 
 	t      *Tracer
 	sys    *kernel.Sys

@@ -1,57 +1,178 @@
 package proc
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
 )
 
-// ownFilters reports whether a process has seccomp filters that the init of its pid
-// namespace did not give it. Filters are inherited and never taken away, so those of init
+// Seccomp filters are inherited and never taken away. So those of the init of a pid namespace
 // stand for the place where a program runs, and whatever is started there has them as well.
-// One thread of init starts everything, and may have more of them than the others
-// (journal/witness).
+// The filters on top of those are the program's own. They may answer an injected call by
+// killing it, so they are suspended for as long as it is frozen. Only a tracer with
+// CAP_SYS_ADMIN and without filters may do that, or read them.
+// Source: seccomp(2); ptrace(2), PTRACE_O_SUSPEND_SECCOMP.
+
+// ownFilters reports whether a thread has filters of its own.
+//
+// Expected errors: as of givenFilters.
+func ownFilters(st *Status) (bool, error) {
+	n, err := givenFilters(st)
+	return n != st.Filters, err
+}
+
+// givenFilters returns how many of the filters of a thread came from init, -1 when nobody
+// can tell.
 //
 // Expected errors: those of reading the status of its ancestors.
-func ownFilters(st *Status) (bool, error) {
+func givenFilters(st *Status) (int, error) {
 	if st.Seccomp == 0 {
-		return false, nil
+		return st.Filters, nil
 	}
-	for at := st; ; {
-		if at.Inner() == 1 {
-			return !startedWith(at, st), nil
-		}
+	at := st
+	for at.Inner() != 1 {
 		if at.PPid == 0 {
-			return true, nil // its init is not to be seen from here
+			return -1, nil // its init is not to be seen from here
 		}
-		parent, err := ReadStatus(at.PPid)
-		if err != nil {
-			return false, fmt.Errorf("parent: %w", err)
+		var err error
+		if at, err = ReadStatus(at.PPid); err != nil {
+			return -1, fmt.Errorf("parent: %w", err)
 		}
-		at = parent
 	}
+	return startedWith(at, st), nil
 }
 
-// startedWith reports whether a thread of init has the filters of a process. The one that
-// starts processes is usually the first.
-func startedWith(init, st *Status) bool {
+// startedWith is givenFilters for the status of init. One thread of init starts everything.
+// That is usually the first, or else the one with the most filters (journal/witness).
+func startedWith(init, st *Status) int {
 	same := func(t *Status) bool { return t.Seccomp == st.Seccomp && t.Filters == st.Filters }
 	if same(init) {
-		return true
+		return st.Filters
 	}
+	most := init.Filters
 	tids, _ := Tasks(init.Tgid) //nolint:errcheck // it ends, and so does the process
-	return slices.ContainsFunc(tids, func(tid int) bool {
+	for _, tid := range tids {
 		t, err := ReadStatus(tid)
-		return err == nil && same(t)
-	})
+		if err != nil {
+			continue // it has ended
+		}
+		if same(t) {
+			return st.Filters
+		}
+		most = max(most, t.Filters)
+	}
+	if most >= st.Filters { // also in strict mode, and where the kernel does not count
+		return -1
+	}
+	return most
 }
 
-// CheckThread refuses a thread with the status st that has other seccomp filters than the
-// first one: they might answer an injected call by killing it. Call it between Batch and Run.
+// CheckThread suspends the filters of a thread with the status st, if it has other ones than
+// the first thread. Call it between Batch and Run.
 //
-// Expected errors: ErrUnsupported.
+// Expected errors: as of SuspendFilters.
 func (f *Frozen) CheckThread(st *Status) error {
 	if f.filters != nil && *f.filters != [2]int{st.Seccomp, st.Filters} {
-		return errorf(f.PID, "inject: %w", Unsupported("a thread of the program has a seccomp filter"))
+		return f.SuspendFilters()
 	}
 	return nil
 }
+
+// SuspendFilters lets injected calls pass all seccomp filters until the process is thawed.
+//
+// Expected errors: Unsupported.
+func (f *Frozen) SuspendFilters() error {
+	return f.t.Do(func() (err error) {
+		if f.options != 0 {
+			return nil
+		}
+		for _, th := range f.Threads {
+			if err = f.sys.SetOptions(th.TID, unix.PTRACE_O_SUSPEND_SECCOMP); err == nil {
+				_, err = f.readFilters(th)
+			}
+			if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) {
+				err = Unsupported("the program has a seccomp filter, which only root may read, and only from outside of any filter")
+			}
+			if err != nil {
+				return errorf(f.PID, "inject: %w", err)
+			}
+		}
+		f.options = unix.PTRACE_O_SUSPEND_SECCOMP
+		return nil
+	})
+}
+
+// Filters returns the filters of the program's own that thread th has, oldest first. Call it
+// after CheckThread.
+//
+// Expected errors: Unsupported.
+func (f *Frozen) Filters(th *Thread) (list []image.SeccompFilter, err error) {
+	if f.options == 0 {
+		return nil, nil
+	}
+	err = f.t.Do(func() error {
+		list, err = f.readFilters(th)
+		return err
+	})
+	return list, err
+}
+
+func (f *Frozen) readFilters(th *Thread) (list []image.SeccompFilter, err error) {
+	st, err := ReadStatus(th.TID)
+	if err != nil {
+		return nil, err
+	}
+	given, err := givenFilters(st)
+	if err != nil {
+		return nil, err
+	}
+	if given < 0 {
+		return nil, Unsupported("the program is in the strict mode of seccomp, or nobody can tell which filters are its own")
+	}
+	for i := given; i < st.Filters; i++ {
+		program, logs, err := f.sys.SeccompFilter(th.TID, i)
+		if err == nil {
+			err = checkFilter(program)
+		}
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, image.SeccompFilter{Program: program, Log: logs})
+	}
+	return list, nil
+}
+
+// checkFilter refuses a filter that may ask another process, which a restart would not find.
+// It also refuses one that looks where a call comes from: an interrupted wait goes on in a
+// page of ours (detour.go).
+func checkFilter(program []byte) error {
+	const instructionPointer = 8 // offset in struct seccomp_data
+	for insn := range slices.Chunk(program, unix.SizeofSockFilter) {
+		code, k := binary.LittleEndian.Uint16(insn), binary.LittleEndian.Uint32(insn[4:])
+		switch {
+		case code == unix.BPF_RET|unix.BPF_A, code == unix.BPF_RET|unix.BPF_K && k&unix.SECCOMP_RET_ACTION_FULL == unix.SECCOMP_RET_USER_NOTIF:
+			return Unsupported("a seccomp filter that may ask another process (SECCOMP_RET_USER_NOTIF) is not supported")
+		case code == unix.BPF_LD|unix.BPF_W|unix.BPF_ABS && k&^4 == instructionPointer:
+			return Unsupported("a seccomp filter that looks at the instruction pointer is not supported")
+		}
+	}
+	return nil
+}
+
+// filtered reports whether thread th may have filters of its own.
+func filtered(th *Thread) bool {
+	st, err := ReadStatus(th.TID)
+	if err != nil {
+		return true
+	}
+	own, err := ownFilters(st)
+	return own || err != nil
+}
+
+// setOptions sets options of ptrace(2) beside those that all threads of f have.
+func (f *Frozen) setOptions(tid, options int) error { return f.sys.SetOptions(tid, options|f.options) }

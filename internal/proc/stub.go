@@ -90,7 +90,9 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	if own, err := ownFilters(st); err != nil {
 		return errorf(f.PID, "inject: %w", err)
 	} else if own {
-		return errorf(f.PID, "inject: %w", Unsupported("the program has a seccomp filter"))
+		if err := f.SuspendFilters(); err != nil {
+			return err
+		}
 	}
 	f.filters = &[2]int{st.Seccomp, st.Filters}
 	for _, t := range f.Threads {

@@ -22,7 +22,7 @@ func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
 	if _, err := proc.FDs(pid); errors.Is(err, fs.ErrNotExist) {
 		return nil, &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("process %d: %w", pid, unix.ESRCH)}
 	} else if err != nil {
-		return nil, &apierror.Exit{Code: job.ExitPermission, Err: err}
+		return nil, &apierror.Exit{Code: job.ExitPermission, Err: fmt.Errorf("%w (it is another user's, or not dumpable)", err)}
 	}
 	externals, err := extra.of(pid)
 	if err != nil {

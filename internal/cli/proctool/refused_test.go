@@ -107,7 +107,7 @@ while True:
 // program is killed, which goes on.
 func TestUnreachable(t *testing.T) {
 	for name, c := range map[string]struct{ program, why string }{
-		"not dumpable": {`syscall(157, 4, 0) && die "$!";`, "it is not dumpable"},
+		"not dumpable": {`if (fork) { wait; exit } syscall(157, 4, 0) && die "$!";`, "it is not dumpable"},
 		"second name":  {`open(F, ">", "a"); mkdir("d"); link("a", "d/b"); unlink("a");`, "a restart would not find it by this name"},
 		"time": { // unshare(CLONE_NEWTIME), with CLONE_NEWUSER where that is needed
 			`syscall(272, 0x80) && syscall(272, 0x10000080) && die "$!";`,

@@ -14,7 +14,7 @@ import (
 
 // way is what a program of testdata/things.h goes through between putting its
 // things into their first state and checking them. An error is the refusal or
-// the failure of a command.
+// the failure of a command. Without a life, the program was ended.
 type way func(w *world, l *life) (*life, error)
 
 func ways() map[string]way {
@@ -69,7 +69,7 @@ func things(t *testing.T, name string, disturb way, args ...string) (map[string]
 	l := w.start(append([]string{"run", build(t, name)}, args...)...)
 	w.until("step 1 ")
 	l, err := disturb(w, l)
-	if err != nil {
+	if err != nil || l == nil {
 		return nil, err
 	}
 	w.order("keep")
@@ -203,10 +203,8 @@ func TestRefusedThings(t *testing.T) {
 		{"deleted", map[string]string{"watch of a deleted directory": "the file of watch 1"}},
 		{"children", map[string]string{"working directory in /proc of an ended child": "working directory /proc/"}},
 		{"children", map[string]string{"unmapped vdso": "has unmapped the kernel's"}},
-		{"children", map[string]string{"seccomp filter of one thread": "a thread of the program has a seccomp filter"}},
 		{"advice", map[string]string{"userfaultfd": "[userfaultfd]"}},
 		{"advice", map[string]string{"memfd_secret": "/secretmem"}},
-		{"attributes", map[string]string{"seccomp filter": "seccomp"}},
 		{"advice", map[string]string{"io_setup": "io_setup"}},
 		{"attributes", map[string]string{"timer of some thread's clock": "CLOCK_THREAD_CPUTIME_ID"}},
 		{"attributes", map[string]string{"ignored SIGTRAP": "SIGTRAP is ignored"}},

@@ -2,8 +2,6 @@
 #include "things.h"
 #include <asm/ldt.h>
 #include <errno.h>
-#include <linux/filter.h>
-#include <linux/seccomp.h>
 #include <sched.h>
 #include <signal.h>
 #include <sys/io.h>
@@ -133,8 +131,6 @@ static int ldt(int first) { // a segment of its own
   return !syscall(SYS_modify_ldt, 0x11, &d, sizeof d);
 }
 
-static struct sock_filter all = BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
-static struct sock_fprog allow = {1, &all};
 
 static int may_use_port(void) {
   int status;
@@ -220,7 +216,6 @@ int main(int argc, char **argv) {
     {"pending SIGTRAP", FN(({ sigset_t s; sigemptyset(&s); sigaddset(&s, SIGTRAP); sigprocmask(SIG_BLOCK, &s, 0); if (first) raise(SIGTRAP); else sigtimedwait(&s, 0, &(struct timespec){0, 0}); 1; })),
      FN(({ sigset_t s; sigpending(&s); sigismember(&s, SIGTRAP) == first; })), ALONE},
     {"ignored SIGTRAP", FN(signal(SIGTRAP, first ? SIG_IGN : SIG_DFL) != SIG_ERR), FN(1), ALONE},
-    {"seccomp filter", FN(!prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) && !prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &allow)), FN(1), ALONE},
     {"umask", FN(({ umask(first ? 027 : 077); 1; })), FN(({ int v = umask(0); umask(v); v == (first ? 027 : 077); })), ONCE},
     {"setrlimit", FN(({ struct rlimit l = {first ? 50 : 40, 90}; !setrlimit(RLIMIT_CORE, &l); })), FN(({ struct rlimit l; getrlimit(RLIMIT_CORE, &l); l.rlim_cur == (first ? 50 : 40); })), ONCE},
   };

@@ -2,8 +2,6 @@
 // clone(2).
 #include "things.h"
 #include <errno.h>
-#include <linux/filter.h>
-#include <linux/seccomp.h>
 #include <sched.h>
 #include <signal.h>
 #include <sys/mman.h>
@@ -178,14 +176,6 @@ static int without_vdso(void) {
   for (;;) pause();
 }
 
-// filtered is a thread that dies of prctl(2), and the program with it.
-static void *filtered(void *arg) {
-  struct sock_filter f[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0), BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_prctl, 0, 1),
-                            BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS), BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
-  *(volatile int *)arg = prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &(struct sock_fprog){4, f}) ? -1 : 1;
-  return lone(arg);
-}
-
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGUSR1, SIG_IGN);
@@ -226,7 +216,6 @@ int main(int argc, char **argv) {
        if (!(kids[nkids++] = fork())) { need(!chdir(p)); raise(SIGSTOP), idle(0); }
        waitpid(kids[nkids - 1], 0, WUNTRACED) > 0 && waitpid(pid, 0, 0) == pid; })), FN(1), ALONE},
     {"unmapped vdso", FN(without_vdso()), FN(1), ALONE},
-    {"seccomp filter of one thread", FN(({ static volatile int done; pthread_t t; need(!pthread_create(&t, NULL, filtered, (void *)&done)); while (!done) pause_ms(1); done > 0; })), FN(1), ALONE},
     {"unshare CLONE_FILES of a thread", FN(!first || begin(&own_files)), FN(differs(&own_files, 2)), ALONE},
     {"unshare CLONE_FS of a thread", FN(!first || begin(&own_fs)), FN(differs(&own_fs, 3)), ALONE},
     {"ended first thread of a child", FN(!first || behead()), FN(state(headless) == 'Z' && tasks(headless) == 2), ALONE},
