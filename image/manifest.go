@@ -280,7 +280,7 @@ func (m *Manifest) validateDescription(d *Description) error {
 		return missing("connection")
 	case (d.Kind == FDUnixPair || d.Kind == FDUnix) && d.Unix == nil:
 		return missing("peer")
-	case d.Kind == FDUDP && d.UDP == nil, d.Kind == FDNetlink && d.Netlink == nil:
+	case d.Kind == FDUDP && d.UDP == nil, d.Kind == FDNetlink && d.Netlink == nil, d.Kind == FDRaw && d.Raw == nil:
 		return missing("address")
 	case d.Unix != nil && (d.Unix.Peer < 0 || d.Unix.Peer > len(m.Descriptions)):
 		return missing("peer")

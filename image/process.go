@@ -207,6 +207,7 @@ const (
 	FDUnix     FDKind = "unix" // unix sockets with names, listeners, unconnected ones
 	FDUDP      FDKind = "udp"
 	FDNetlink  FDKind = "netlink"
+	FDRaw      FDKind = "raw" // raw and packet sockets
 	FDTCP      FDKind = "tcp"
 	FDListener FDKind = "tcp-listener"
 	FDTTY      FDKind = "tty"
@@ -243,6 +244,7 @@ type Description struct {
 	TCP      *TCPEnd     `json:"tcp,omitempty"`
 	UDP      *UDPEnd     `json:"udp,omitempty"`
 	Netlink  *NetlinkEnd `json:"netlink,omitempty"`
+	Raw      *RawEnd     `json:"raw,omitempty"`
 	External string      `json:"external,omitempty"` // "stdin" "stdout" "stderr" "pmi"
 	Link     string      `json:"link,omitempty"`     // of an external one, as /proc/PID/fd had it
 	Locks    []FileLock  `json:"locks,omitempty"`    // of kinds ofd and flock

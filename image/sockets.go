@@ -1,5 +1,7 @@
 package image
 
+import "net/netip"
+
 // UnixNamed is what a unix socket has beside the queue of a socketpair: names,
 // a listener's queue, descriptors on their way. Names are those of sun_path: a
 // path without the closing zero, or an abstract name, which begins with a zero.
@@ -40,6 +42,7 @@ type UDPEnd struct {
 	Family int        `json:"family"`           // AF_INET, AF_INET6
 	Local  string     `json:"local,omitempty"`  // empty: not bound
 	Remote string     `json:"remote,omitempty"` // empty: not connected
+	Away   bool       `json:"away,omitempty"`   // the host did not have Local
 	Queue  []Datagram `json:"queue,omitempty"`  // unread
 	ShutR  bool       `json:"shut_r,omitempty"`
 	ShutW  bool       `json:"shut_w,omitempty"`
@@ -61,4 +64,24 @@ type NetlinkEnd struct {
 	PeerPort   uint32 `json:"peer_port,omitempty"`   // 0: the kernel
 	PeerGroups uint32 `json:"peer_groups,omitempty"` // nl_groups of connect(2)
 	SocketOptions
+}
+
+// RawEnd is a raw or packet socket that has nothing to read. Source: raw(7), packet(7).
+type RawEnd struct {
+	Family   int `json:"family"`   // AF_INET, AF_INET6, AF_PACKET
+	Type     int `json:"type"`     // SOCK_RAW; of packet sockets also SOCK_DGRAM, SOCK_PACKET
+	Protocol int `json:"protocol"` // IPPROTO_*, ETH_P_*, in the order of the host
+
+	Local  netip.Addr     `json:"local,omitzero"`   // of raw sockets
+	Remote netip.AddrPort `json:"remote,omitzero"`  // likewise; the port is as connect(2) got it
+	Device string         `json:"device,omitempty"` // of packet sockets; empty: all
+	Groups []PacketGroup  `json:"groups,omitempty"` // likewise
+	SocketOptions
+}
+
+// PacketGroup is one call of PACKET_ADD_MEMBERSHIP.
+type PacketGroup struct {
+	Device  string `json:"device"`
+	Type    int    `json:"type"` // PACKET_MR_*
+	Address []byte `json:"address,omitempty"`
 }

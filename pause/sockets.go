@@ -17,7 +17,7 @@ import (
 // unsupportedSocket is the obstacle of sockets that nothing here knows.
 const unsupportedSocket = "this kind of socket is not supported"
 
-// identifyOther admits unix, UDP and netlink sockets.
+// identifyOther admits unix, UDP, netlink, raw and packet sockets.
 func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kernel.UnixInfo, why string, err error) {
 	fd, err := t.dup(o)
 	if err != nil {
@@ -41,6 +41,9 @@ func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kern
 		id.kind = image.FDNetlink
 		o.netlink, why, err = message.DescribeNetlink(t.sys, fd)
 		return id, nil, why, err
+	case message.IsRaw(domain, typ):
+		id.kind = image.FDRaw
+		return id, nil, "", nil
 	case domain != unix.AF_UNIX:
 		return id, nil, unsupportedSocket, nil
 	}
@@ -78,6 +81,8 @@ func (t *fileTable) captureSockets(obs *obstacles) error {
 			err = t.captureUnix(d, o, waiting, obs)
 		case d.Kind == image.FDUDP:
 			err = t.captureUDP(d, o, obs)
+		case d.Kind == image.FDRaw:
+			err = t.captureRaw(d, o, obs)
 		}
 		if err != nil {
 			return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.rank, o.num, o.link, err)
@@ -93,6 +98,23 @@ func (t *fileTable) captureUDP(d *description, o *openFile, obs *obstacles) erro
 			obs.addRetry(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 		}
 		d.UDP = u
+		return err
+	})
+}
+
+// captureRaw describes a raw or packet socket. Its packets could only be put back by sending
+// them, and others would hear that.
+func (t *fileTable) captureRaw(d *description, o *openFile, obs *obstacles) error {
+	return t.withDup(d, func(fd int) error {
+		if ready, err := t.sys.Poll(fd, unix.POLLIN, 0); err != nil || ready&(unix.POLLIN|unix.POLLERR) != 0 {
+			obs.addRetry(o.p, "descriptor %d (%s): a raw or packet socket has packets or errors that were not read", o.num, o.link)
+			return err
+		}
+		r, why, err := message.DescribeRaw(t.sys, fd, o.stat.Ino)
+		if why != "" {
+			obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+		}
+		d.Raw = r
 		return err
 	})
 }

@@ -18,7 +18,7 @@ import (
 // Descriptions are the open file descriptions of an image on their way back. We
 // have a descriptor of each: a duplicate of one that lives, or of one that is made
 // anew. [Descriptions.Reset] gives either its state; who has them installs them in
-// the processes. Other sockets than netlink are made elsewhere.
+// the processes. Other sockets than netlink, raw and packet ones are made elsewhere.
 // Ids count from 1, as in images.
 type Descriptions struct {
 	Sys   *kernel.Sys
@@ -142,6 +142,8 @@ func (x *Descriptions) Make(id int) error {
 		fd, err = x.openDeleted(d)
 	case image.FDNetlink:
 		fd, err = message.MakeNetlink(x.Sys, d.Netlink)
+	case image.FDRaw:
+		fd, err = message.MakeRaw(x.Sys, d.Raw)
 	default:
 		err = errClosed
 	}

@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "raw"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -197,8 +197,9 @@ func TestRefusedThings(t *testing.T) {
 		{"owners", map[string]string{"F_NOTIFY": "F_NOTIFY"}},
 		{"options", map[string]string{"begun datagram": "not sent yet"}},
 		{"netlink", map[string]string{"unread netlink message": "messages that were not read"}},
+		{"raw", map[string]string{"unread packet": "packets or errors that were not read", "PACKET_RX_RING": "PACKET_RX_RING", "PACKET_FANOUT": "PACKET_FANOUT"}},
 		{"children", map[string]string{"SEM_UNDO of two processes": "(SEM_UNDO) with process"}},
-		{"sockets", map[string]string{"file in the place of a name": "a file that is no socket", "udp address that the host does not have": "198.51.100.254"}},
+		{"sockets", map[string]string{"file in the place of a name": "a file that is no socket"}},
 		{"deleted", map[string]string{"deleted directory in a protected one": "shut/in (deleted)): a restart could not make it again"}},
 		{"deleted", map[string]string{"watch of a deleted directory": "the file of watch 1"}},
 		{"children", map[string]string{"working directory in /proc of an ended child": "working directory /proc/"}},

@@ -36,8 +36,8 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	if u.SocketOptions, why, err = options(sys, fd, u.Family).Read(); err != nil || why != "" {
 		return u, why, err
 	}
-	if gone, err := addressGone(sys, u); err != nil || gone {
-		return u, fmt.Sprintf("it is bound to %s, which this host does not have", u.Local), err
+	if u.Away, err = addressGone(sys, u); err != nil {
+		return nil, "", err
 	}
 	if held, err := HoldsBack(sys, fd); err != nil || held {
 		return u, "a datagram was begun and not sent yet (MSG_MORE, UDP_CORK)", err
@@ -45,6 +45,9 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	q, err := Peek(sys, fd, unix.SOCK_DGRAM, false)
 	if err != nil {
 		return nil, "", err
+	}
+	if u.Away && (u.Remote != "" || len(q.Messages) > 0) { // no route leads from there, or there
+		return u, fmt.Sprintf("it is bound to %s, which this host does not have, and is connected or has unread datagrams", u.Local), nil
 	}
 	for i, m := range q.Messages {
 		from, err := kernel.AddrPort(q.From[i])
@@ -266,6 +269,11 @@ func (x *UDP) bind(k *udpSocket) error {
 	}
 	if reuse != 0 {
 		if err := x.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); err != nil {
+			return err
+		}
+	}
+	if k.want.Away { // finish takes it back
+		if err := x.sys.SetSockInt(k.fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1); err != nil {
 			return err
 		}
 	}

@@ -41,6 +41,9 @@ func (s Socket) groups() (list, why string, err error) {
 	}
 	var out []string
 	for _, g := range all {
+		if s.onlyIPv6() && g.addr.Is4() {
+			continue
+		}
 		index, err := s.Sys.InterfaceIndex(s.FD, g.device)
 		if err != nil {
 			return "", "", err

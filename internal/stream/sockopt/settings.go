@@ -33,7 +33,7 @@ func interfaces() []option {
 
 // readSettings returns nil when there are none.
 func (s Socket) readSettings() (m map[string]string, why string, err error) {
-	if s.Kind&(inet|Netlink) == 0 {
+	if s.Kind == Unix {
 		return nil, "", nil
 	}
 	m = map[string]string{}
@@ -43,7 +43,10 @@ func (s Socket) readSettings() (m map[string]string, why string, err error) {
 	if m[filter], why, err = s.filter(); err != nil || why != "" {
 		return nil, why, err
 	}
-	if s.Kind == UDP {
+	if err := s.readBytes(m); err != nil {
+		return nil, "", err
+	}
+	if s.Kind&(UDP|Raw) != 0 {
 		if m[groups], why, err = s.groups(); err != nil {
 			return nil, "", fmt.Errorf("option %s: %w", groups, err)
 		}
@@ -86,7 +89,7 @@ func (s Socket) filter() (program, why string, err error) {
 
 // writeDevice binds the socket to its interface.
 func (s Socket) writeDevice(want map[string]string) error {
-	if s.Kind&inet == 0 {
+	if s.Kind&(inet|Raw|Packet) == 0 {
 		return nil
 	}
 	have, err := s.Sys.SockString(s.FD, unix.SOL_SOCKET, unix.SO_BINDTODEVICE)
@@ -101,7 +104,7 @@ func (s Socket) writeDevice(want map[string]string) error {
 
 // writeSettings sets all settings but the device; nil resets them.
 func (s Socket) writeSettings(want map[string]string) error {
-	if s.Kind&(Listen|UDP|Netlink) == 0 {
+	if s.Kind&(Conn|Unix) != 0 {
 		return nil
 	}
 	program, _, err := s.filter()
@@ -117,8 +120,8 @@ func (s Socket) writeSettings(want map[string]string) error {
 			return fmt.Errorf("option %s: %w", filter, err)
 		}
 	}
-	if s.Kind != UDP {
-		return nil
+	if err := s.writeBytes(want); err != nil || s.Kind&(UDP|Raw) == 0 {
+		return err
 	}
 	if err := s.join(want[groups]); err != nil {
 		return fmt.Errorf("option %s: %w", groups, err)
@@ -134,7 +137,7 @@ func (s Socket) writeSettings(want map[string]string) error {
 // named reads an option that is the number of an interface as its name, empty for
 // none.
 func (s Socket) named(o *option) (string, error) {
-	if !o.applies(s.Kind, s.Family) {
+	if !o.applies(s.Kind, s.Family) || s.onlyIPv6() && !o.v6 {
 		return "", nil
 	}
 	n, err := s.Sys.SockInt(s.FD, o.level, o.opt)

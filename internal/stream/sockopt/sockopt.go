@@ -15,7 +15,7 @@ type Socket struct {
 	Sys    *kernel.Sys
 	FD     int
 	Kind   Kind
-	Family int // AF_INET, AF_INET6, AF_UNIX, AF_NETLINK
+	Family int // AF_INET, AF_INET6, AF_UNIX, AF_NETLINK, AF_PACKET
 }
 
 // Read returns the options, without those that this kernel does not know. why is not

@@ -17,6 +17,8 @@ const (
 	UDP
 	Unix
 	Netlink
+	Raw    // has the options of UDP sockets too, but for those of UDP itself
+	Packet // has those of SOL_SOCKET among them
 
 	tcp  = Conn | Listen
 	inet = tcp | UDP
@@ -55,7 +57,7 @@ const maxSeg = "user_maxseg" // TCP_MAXSEG of listeners
 // SO_PRIORITY, and SO_TIMESTAMPING the variant with 64-bit times.
 // Source: socket(7), ip(7), ipv6(7), tcp(7), udp(7), unix(7), netlink(7), include/uapi/linux.
 var options = sync.OnceValue(func() []option {
-	return slices.Concat(socketOptions(), ipOptions(), ipv6Options(), transportOptions(), netlinkOptions())
+	return slices.Concat(socketOptions(), ipOptions(), ipv6Options(), transportOptions(), netlinkOptions(), rawOptions())
 })
 
 func socketOptions() []option {
@@ -187,5 +189,8 @@ func others() []option {
 }
 
 func (o *option) applies(kind Kind, family int) bool {
+	if kind == Raw && o.level != unix.IPPROTO_UDP || kind == Packet && o.level == unix.SOL_SOCKET {
+		kind |= UDP
+	}
 	return o.on&kind != 0 && (!o.v6 || family == unix.AF_INET6)
 }

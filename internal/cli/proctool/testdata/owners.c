@@ -225,8 +225,6 @@ int main(int argc, char **argv) {
     {"descriptor of a namespace", OPEN(open("/proc/self/ns/net", O_RDONLY))},
     {"descriptor of /proc/self", OPEN(open("/proc/self", O_RDONLY | O_DIRECTORY))},
     {"generic netlink", OPEN(socket(AF_NETLINK, SOCK_RAW, 16))},
-    {"raw socket", OPEN(socket(AF_INET, SOCK_RAW, 1))},
-    {"packet socket", OPEN(socket(AF_PACKET, SOCK_RAW, 0))},
     {"ping socket", OPEN(socket(AF_INET, SOCK_DGRAM, 1))},
     {"alg socket", OPEN(socket(AF_ALG, SOCK_SEQPACKET, 0))},
     {"vsock socket", OPEN(socket(AF_VSOCK, SOCK_STREAM, 0))},

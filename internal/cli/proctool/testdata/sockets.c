@@ -157,6 +157,22 @@ static int epoll_waits(int *pair) {
   return pass(pair[1], &ep, 1) && epoll_wait(ep, &e, 1, 0) == 1 && e.data.u64 == 77 && !close(ep);
 }
 
+static const struct sockaddr_in far = {AF_INET, 0, {0xfe6433c6}, {0}}; // 198.51.100.254
+static int away;
+
+static int bound_away(void) {
+  int fd = socket(AF_INET, SOCK_DGRAM, 0);
+  return setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &(int){1}, sizeof(int)) || bind(fd, (void *)&far, sizeof far) ||
+         setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &(int){0}, sizeof(int)) ? -1 : fd;
+}
+
+static int is_away(int fd) {
+  struct sockaddr_in a;
+  int any;
+  return !getsockname(fd, (void *)&a, &(socklen_t){sizeof a}) && a.sin_addr.s_addr == far.sin_addr.s_addr &&
+         !getsockopt(fd, IPPROTO_IP, IP_FREEBIND, &any, &(socklen_t){sizeof any}) && !any;
+}
+
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGPIPE, SIG_IGN);
@@ -180,8 +196,7 @@ int main(int argc, char **argv) {
     {"epoll set on its way through a socket", FN(!first || send_epoll(pair)), FN(epoll_waits(pair))},
     {"end of a stream behind full buffers", FN(first ? flood(&ended, 0) : all_arrive(&ended)), FN(!first || !ended.looked++ || all_arrive(&ended))},
     {"full buffer of a fixed size", FN(first ? flood(&fixed, 1) : all_arrive(&fixed)), FN(!first || !fixed.looked++ || all_arrive(&fixed))},
-    {"udp address that the host does not have", FN(({ struct sockaddr_in a = {AF_INET, 0, {htonl(0xc63364fe)}, {0}}; int fd = socket(AF_INET, SOCK_DGRAM, 0); // 198.51.100.254
-       !setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &(int){1}, sizeof(int)) && !bind(fd, (void *)&a, sizeof a) && !setsockopt(fd, IPPROTO_IP, IP_FREEBIND, &(int){0}, sizeof(int)); })), FN(1), ALONE},
+    {"udp address that the host does not have", FN(first ? (away = bound_away()) > 0 : !close(away)), FN(is_away(away) == first)},
     {"file in the place of a name", FN(server(SOCK_DGRAM, path("/f")) > 0 && !unlink("f") && !mkfifo("f", 0600)), FN(1), ALONE},
   };
   return try_things(things, sizeof things / sizeof *things, argv + 1);

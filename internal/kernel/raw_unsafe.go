@@ -1,0 +1,95 @@
+package kernel
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// RawSocket makes a socket of any protocol, close-on-exec.
+//
+// Expected errors: *Error with EPERM (raw and packet sockets need CAP_NET_RAW).
+func (s *Sys) RawSocket(family, typ, protocol int) (fd int, err error) {
+	fd = -1
+	err = s.do("socket", 0, func() (err error) {
+		fd, err = unix.Socket(family, typ|unix.SOCK_CLOEXEC, protocol)
+		return err
+	})
+	return fd, err
+}
+
+// SockBytes reads an option of at most limit bytes.
+//
+// Expected errors: *Error with ENOPROTOOPT, EOPNOTSUPP.
+func (s *Sys) SockBytes(fd, level, opt, limit int) ([]byte, error) {
+	b, size := make([]byte, limit), uint32(limit) //nolint:gosec // small
+	err := s.do("getsockopt", 0, func() error {
+		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), uintptr(opt),
+			uintptr(unsafe.Pointer(&b[0])), uintptr(unsafe.Pointer(&size)), 0)
+		if errno != 0 {
+			size = 0
+			return errno
+		}
+		return nil
+	})
+	return b[:size], err
+}
+
+// RawName returns the address of a raw socket, or that of its peer. SockName would take that
+// of protocol 115 for one of L2TP.
+//
+// Expected errors: *Error with ENOTCONN.
+func (s *Sys) RawName(fd int, peer bool) (a netip.AddrPort, err error) {
+	nr, op := uintptr(unix.SYS_GETSOCKNAME), "getsockname"
+	if peer {
+		nr, op = unix.SYS_GETPEERNAME, "getpeername"
+	}
+	err = s.do(op, 0, func() error {
+		var sa [unix.SizeofSockaddrInet6]byte
+		size := uint32(len(sa))
+		if _, _, errno := unix.Syscall(nr, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size))); errno != 0 {
+			return errno
+		}
+		addr := netip.AddrFrom4([4]byte(sa[4:]))
+		if size == unix.SizeofSockaddrInet6 {
+			addr = netip.AddrFrom16([16]byte(sa[8:]))
+		}
+		a = netip.AddrPortFrom(addr, binary.BigEndian.Uint16(sa[2:]))
+		return nil
+	})
+	return a, err
+}
+
+// BindByName binds a socket of the type SOCK_PACKET, which takes the name of an interface.
+//
+// Expected errors: *Error with ENODEV. Source: packet(7).
+func (s *Sys) BindByName(fd int, device string) error {
+	var sa [unsafe.Sizeof(unix.RawSockaddr{})]byte
+	binary.NativeEndian.PutUint16(sa[:], unix.AF_PACKET)
+	copy(sa[2:], device)
+	return s.do("bind", 0, func() error {
+		if _, _, errno := unix.Syscall(unix.SYS_BIND, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(len(sa))); errno != 0 {
+			return errno
+		}
+		return nil
+	})
+}
+
+// DropPackets discards the packets that wait in a socket. It ends although more keep coming.
+func (s *Sys) DropPackets(fd int) error {
+	const most = 1 << 16 // more than fit into a buffer of 32 MB
+	return s.do("recv", 0, func() error {
+		for range most {
+			_, _, errno := unix.Syscall6(unix.SYS_RECVFROM, uintptr(fd), 0, 0, unix.MSG_DONTWAIT, 0, 0)
+			if errno == unix.EAGAIN {
+				break
+			}
+			if errno != 0 && errno != unix.ENETDOWN { // told once, of an interface that is down
+				return errno
+			}
+		}
+		return nil
+	})
+}
