@@ -14,6 +14,7 @@ type Process struct {
 	ExeObject  int          `json:"exe_object,omitempty"` // index into Manifest.Objects: the program had been deleted
 	Cwd        string       `json:"cwd"`
 	CwdEntry   int          `json:"cwd_entry,omitempty"` // 1-based index into Manifest.Deleted: Cwd had been deleted
+	Root       string       `json:"root,omitempty"`      // of chroot(2); empty: that of the pod, where all paths of an image begin
 	Umask      uint32       `json:"umask"`
 	Comm       string       `json:"comm"`
 	Dumpable   int          `json:"dumpable"`

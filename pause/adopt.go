@@ -125,7 +125,7 @@ func (s *snapshot) isObject(c *captured, path string, d *image.Description) bool
 	case image.ObjectDeleted:
 		return st.Nlink == 0
 	case image.ObjectMapped, image.ObjectShm:
-		return leads(fmt.Sprintf("/proc/%d/root", c.pid), o.Name, &st)
+		return leads(proc.Root(c.pid), o.Name, &st)
 	}
 	return false
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"sort"
-	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -147,7 +146,7 @@ func noteBirths(pid int, maps []image.Mapping) error {
 		}
 		if f.Path != last.Path || f.Ino != last.Ino {
 			last = f
-			birth, err := image.Birth("/proc/" + strconv.Itoa(pid) + "/root" + f.Path)
+			birth, err := image.Birth(proc.Root(pid) + f.Path)
 			if err != nil && !errors.Is(err, unix.ENOENT) { // gone: writing the image reports it
 				return fmt.Errorf("mapped file %s: %w", f.Path, err)
 			}

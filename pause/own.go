@@ -32,20 +32,28 @@ func isBelow(path string, dirs []string) bool {
 // root, and for these: directories before what is in them.
 func (p *Pod) walkOwn(root string, fn func(path string, st *unix.Stat_t)) error {
 	for _, dir := range p.cfg.Own {
-		err := filepath.WalkDir(root+dir, func(at string, _ fs.DirEntry, err error) error {
-			var st unix.Stat_t
-			if err == nil {
-				err = unix.Lstat(at, &st)
-			}
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil // somebody outside tidies up
-			}
-			if err == nil {
-				fn(at[len(root):], &st)
-			}
+		if err := walk(root, dir, fn); err != nil {
 			return err
-		})
-		if err != nil {
+		}
+	}
+	return nil
+}
+
+// walk calls fn for path and all below it. filepath.WalkDir would take the ".." of a root away.
+func walk(root, path string, fn func(path string, st *unix.Stat_t)) error {
+	var st unix.Stat_t
+	var below []fs.DirEntry
+	err := unix.Lstat(root+path, &st)
+	if err == nil {
+		if fn(path, &st); st.Mode&unix.S_IFMT == unix.S_IFDIR {
+			below, err = os.ReadDir(root + path)
+		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // else somebody outside tidies up
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	for _, e := range below {
+		if err := walk(root, filepath.Join(path, e.Name()), fn); err != nil {
 			return err
 		}
 	}

@@ -205,6 +205,9 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		return errors.Join(err, snap.waitCopies())
 	}
 	snap.describe(p.group, p.inventory.files)
+	if err := p.checkRoots(snap); err != nil {
+		return errors.Join(err, snap.waitCopies())
+	}
 	if p.inventory.set != nil {
 		r.Marks = p.inventory.set.Marks()
 	}

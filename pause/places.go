@@ -46,6 +46,7 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 	}
 	for _, c := range snap.procs {
 		use(c.image.Cwd)
+		use(c.image.Root)
 		for i := range c.image.Maps {
 			if v := &c.image.Maps[i]; v.File != nil && v.Shared && strings.HasPrefix(v.File.Path, "/") {
 				use(v.File.Path)

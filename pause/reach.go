@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 )
 
 // A restart opens files by their paths. What it would not find there is named
@@ -23,7 +24,7 @@ func (c *Config) tree(p *tracee) string {
 	if c.Root != "" {
 		return c.Root
 	}
-	return "/proc/" + strconv.Itoa(p.pid) + "/root"
+	return proc.Root(p.pid)
 }
 
 // missing says why path does not lead to the file with status st in the tree

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
 
@@ -118,7 +118,7 @@ func keepFiles(t *fileTable, root string, add func(fileKey, image.Object) int) e
 func (s *snapshot) root(g *group) string {
 	for _, c := range s.procs {
 		if g.procs[c.pid] != nil {
-			return "/proc/" + strconv.Itoa(c.pid) + "/root"
+			return proc.Root(c.pid)
 		}
 	}
 	return ""

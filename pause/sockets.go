@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
@@ -121,13 +122,12 @@ func (t *fileTable) captureRaw(d *description, o *openFile, obs *obstacles) erro
 
 // captureUnix describes one unix socket and copies what it has not read.
 func (t *fileTable) captureUnix(d *description, o *openFile, waiting map[uint64]bool, obs *obstacles) error {
-	proc := "/proc/" + strconv.Itoa(o.p.pid)
-	cwd, err := os.Readlink(proc + "/cwd")
+	cwd, err := os.Readlink("/proc/" + strconv.Itoa(o.p.pid) + "/cwd")
 	if err != nil {
 		return err
 	}
 	return t.withDup(d, func(fd int) error {
-		u, why, err := message.DescribeUnix(t.sys, fd, d.unix, proc+"/root", cwd)
+		u, why, err := message.DescribeUnix(t.sys, fd, d.unix, proc.Root(o.p.pid), cwd)
 		if err != nil {
 			return err
 		}

@@ -14,13 +14,13 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// checkSurroundings finds processes with namespaces or a root directory of their own:
+// checkSurroundings finds processes with namespaces or a file tree of their own:
 // a program that is restarted is in those of the restart, and an image has one time
 // for all. Source: namespaces(7), time_namespaces(7), chroot(2).
 func checkSurroundings(procs []*tracee, obs *obstacles) error {
 	var first *surroundings
 	for _, q := range procs {
-		is, err := surroundingsOf(q.pid)
+		is, err := surroundingsOf(q.pid, proc.Root(q.pid))
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func parentSurroundings(pid int) (*surroundings, error) {
 	if err != nil || st.PPid == 0 {
 		return nil, err
 	}
-	from, err := surroundingsOf(st.PPid)
+	from, err := surroundingsOf(st.PPid, fmt.Sprintf("/proc/%d/root", st.PPid))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return nil, nil //nolint:nilnil // as it says
 	}
@@ -77,7 +77,8 @@ type surroundings struct{ own, children place }
 // place maps the names of namespaces and of the root directory to their identities.
 type place map[string]string
 
-func surroundingsOf(pid int) (*surroundings, error) {
+// surroundingsOf takes root for the root directory of process pid.
+func surroundingsOf(pid int, root string) (*surroundings, error) {
 	dir := "/proc/" + strconv.Itoa(pid)
 	s := &surroundings{place{}, place{}}
 	for _, name := range []string{"mnt", "net", "uts", "ipc", "user", "cgroup", "pid", timeNamespace} {
@@ -100,8 +101,8 @@ func surroundingsOf(pid int) (*surroundings, error) {
 		}
 	}
 	var st unix.Stat_t
-	if err := unix.Stat(dir+"/root", &st); err != nil {
-		return nil, fmt.Errorf("%s/root: %w", dir, err)
+	if err := unix.Stat(root, &st); err != nil {
+		return nil, fmt.Errorf("%s: %w", root, err)
 	}
 	s.own[rootDirectory] = fmt.Sprintf("%d:%d", st.Dev, st.Ino)
 	s.children[rootDirectory] = s.own[rootDirectory]

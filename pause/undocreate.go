@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -24,7 +25,7 @@ func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 //
 // Expected errors: errReplaced, those of image.OpenPath.
 func openAgain(pid int, f *image.FileState, flags int) (int, error) {
-	fd, err := image.OpenPath("/proc/"+strconv.Itoa(pid)+"/root", f.Path, flags|unix.O_NOCTTY, 0)
+	fd, err := image.OpenPath(proc.Root(pid), f.Path, flags|unix.O_NOCTTY, 0)
 	if err != nil {
 		return -1, err
 	}
@@ -70,7 +71,7 @@ func (pl *filePlan) openAgain(id, flags int) (int, error) {
 	if d.want.File != nil && !anew {
 		return openAgain(d.holder.c.pid, d.want.File, flags)
 	}
-	fd, err := image.OpenPath("/proc/"+strconv.Itoa(d.holder.c.pid)+"/root", d.want.Path, flags, 0)
+	fd, err := image.OpenPath(proc.Root(d.holder.c.pid), d.want.Path, flags, 0)
 	if err != nil || !anew {
 		return fd, err
 	}
@@ -87,12 +88,12 @@ func (pl *filePlan) madeAnew(want *image.Description, h holder, o *openFile) boo
 		return false
 	}
 	var now unix.Stat_t
-	return unix.Lstat("/proc/"+strconv.Itoa(h.c.pid)+"/root"+want.Path, &now) == nil && (now.Ino != o.stat.Ino || now.Dev != o.stat.Dev)
+	return unix.Lstat(proc.Root(h.c.pid)+want.Path, &now) == nil && (now.Ino != o.stat.Ino || now.Dev != o.stat.Dev)
 }
 
 // find finds a file by its path in the tree of those who had description id.
 func (pl *filePlan) find(id int, path string) (int, error) {
-	return image.OpenPath("/proc/"+strconv.Itoa(pl.descs[id-1].holder.c.pid)+"/root", path, unix.O_PATH|unix.O_NOFOLLOW, 0)
+	return image.OpenPath(proc.Root(pl.descs[id-1].holder.c.pid), path, unix.O_PATH|unix.O_NOFOLLOW, 0)
 }
 
 // openObjectOf opens a memfd or deleted file again that somebody still has, or
@@ -141,7 +142,7 @@ func (pl *filePlan) makeObject(d *planned, o *object) (int, error) {
 	if pl.snap.maps(d.want.Object) {
 		return -1, errors.New("it was closed since the epoch, while it is mapped")
 	}
-	return process.MakeObject("/proc/"+strconv.Itoa(d.holder.c.pid)+"/root", &o.Object)
+	return process.MakeObject(proc.Root(d.holder.c.pid), &o.Object)
 }
 
 // maps reports whether a process of the epoch had the object mapped.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
@@ -104,7 +104,7 @@ func (pl *filePlan) keeps(want *image.Description, h holder, o *openFile) bool {
 	x := pl.snap.objects[want.Object-1]
 	switch x.Kind {
 	case image.ObjectMapped:
-		return leads("/proc/"+strconv.Itoa(h.c.pid)+"/root", want.Path, &o.stat)
+		return leads(proc.Root(h.c.pid), want.Path, &o.stat)
 	case image.ObjectMemfd:
 		fd, err := unix.Open(o.path(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {

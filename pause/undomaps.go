@@ -2,11 +2,11 @@ package pause
 
 import (
 	"fmt"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
 
@@ -17,7 +17,7 @@ func (u *undo) backing() process.Backing {
 
 // sameFile refuses a file that took the name or the number of one of the epoch.
 func (u *undo) sameFile(f *image.MappedFile) error {
-	path := "/proc/" + strconv.Itoa(u.p.pid) + "/root" + f.Path
+	path := proc.Root(u.p.pid) + f.Path
 	var st unix.Stat_t
 	err := unix.Stat(path, &st)
 	birth := ""
@@ -71,7 +71,7 @@ func (u *undo) openNamed(id int, o *object) (int, error) {
 			}
 		}
 	}
-	return image.OpenPath("/proc/"+strconv.Itoa(u.p.pid)+"/root", o.Name, unix.O_RDWR, 0)
+	return image.OpenPath(proc.Root(u.p.pid), o.Name, unix.O_RDWR, 0)
 }
 
 // holdObject keeps fd until the mappings are made.

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
@@ -110,7 +110,7 @@ func (pl *filePlan) openSockets() (err error) {
 	}
 	sys, root := pl.live.sys, ""
 	if len(pl.live.procs) > 0 {
-		root = "/proc/" + strconv.Itoa(pl.live.procs[0].pid) + "/root"
+		root = proc.Root(pl.live.procs[0].pid)
 	}
 	pl.unix = message.NewUnix(sys, root, pl.snap.descs, mine)
 	if pl.udp, err = message.NewUDP(sys, pl.snap.descs); err != nil {

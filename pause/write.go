@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
 
@@ -168,7 +168,7 @@ type identified struct {
 // get identifies the file at path of process pid; when the process is gone, in
 // our own tree, which is the same one.
 func (x *identities) get(pid int, path string) (image.MappedFile, error) {
-	f, err := x.below("/proc/"+strconv.Itoa(pid)+"/root", path)
+	f, err := x.below(proc.Root(pid), path)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return x.below("", path)
 	}

@@ -183,7 +183,11 @@ func attributes(have, want *image.Process) []change {
 		list = append(list, ask(0, "umask", unix.SYS_UMASK, num(want.Umask)))
 	}
 	if want.Cwd != have.Cwd && want.CwdEntry == 0 { // else see EnterDeleted
-		list = append(list, ask(0, "working directory "+want.Cwd, unix.SYS_CHDIR, text(want.Cwd)))
+		dir, _ := inside(have.Root, want.Cwd) // CheckBack has seen to that
+		list = append(list, ask(0, "working directory "+want.Cwd, unix.SYS_CHDIR, text(dir)))
+	}
+	if want.Root != "" && have.Root == "" { // after the working directory, which may be outside
+		list = append(list, ask(0, "root directory "+want.Root, unix.SYS_CHROOT, text(want.Root)))
 	}
 	list = append(list, numbers(0, have.Attributes, want.Attributes, processAttributes())...)
 	list = append(list, lockFuture(have, want)...)

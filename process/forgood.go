@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 		if err := readProcess(f, have); err != nil {
 			return err
 		}
-		if err := sameBirth(have, want); err != nil {
+		if err := cmp.Or(sameBirth(have, want), checkRoot(f.PID, have, want)); err != nil {
 			return err
 		}
 		if err := CheckFree(ctx, f); err != nil { // before the rights, which Landlock makes a user give up, too

@@ -354,6 +354,10 @@ func (m *mapper) openObjects(ctx context.Context, steps []mapStep) error {
 // it maps it shared and that is permitted.
 func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
 	const atFDCWD = ^uint64(99)
+	root, err := proc.OwnRoot(m.f.PID)
+	if err != nil {
+		return err
+	}
 	calls := map[source]*proc.Call{}
 	b := m.f.Batch(m.f.Leader())
 	for i := range steps {
@@ -368,14 +372,15 @@ func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
 		if key.write {
 			flags = unix.O_RDWR | unix.O_CLOEXEC
 		}
-		calls[key] = b.Call(unix.SYS_OPENAT, atFDCWD, b.String(key.path), flags, 0)
+		name, _ := inside(root, key.path) // CheckBack has seen to that
+		calls[key] = b.Call(unix.SYS_OPENAT, atFDCWD, b.String(name), flags, 0)
 	}
 	if err := b.RunAll(ctx); err != nil {
 		return err
 	}
 	for key, c := range calls {
 		if e := proc.Errno(c.Ret); key.write && (e == unix.EACCES || e == unix.EROFS || e == unix.ETXTBSY) {
-			c = b.Call(unix.SYS_OPENAT, atFDCWD, b.String(key.path), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+			c = b.Call(unix.SYS_OPENAT, atFDCWD, c.Args[1], unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			if err := b.RunAll(ctx); err != nil {
 				return err
 			}

@@ -93,6 +93,9 @@ func readProcess(f *proc.Frozen, im *image.Process) error {
 	if im.Cwd, err = os.Readlink(dir + "/cwd"); err != nil {
 		return fmt.Errorf("cwd: %w", err)
 	}
+	if im.Root, err = proc.OwnRoot(f.PID); err != nil {
+		return fmt.Errorf("root directory: %w", err)
+	}
 	auxv, err := os.ReadFile(filepath.Join(dir, "auxv"))
 	if err != nil {
 		return fmt.Errorf("auxv: %w", err)

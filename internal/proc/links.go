@@ -3,7 +3,6 @@ package proc
 import (
 	"encoding/binary"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -68,7 +67,7 @@ func namesByInode(dir string, dev uint64) map[uint64]string {
 
 // rename gives shared mappings of files that have another name that one.
 func rename(pid int, maps []Map) {
-	links := Links{Root: "/proc/" + strconv.Itoa(pid) + "/root"}
+	links := Links{Root: Root(pid)}
 	for i := range maps {
 		m := &maps[i]
 		if !m.Gone || !m.Shared || !strings.HasPrefix(m.Path, "/") || m.Path == "/dev/zero" || strings.HasPrefix(m.Path, "/memfd:") || strings.HasPrefix(m.Path, "/SYSV") {

@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "raw"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "raw", "jail"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -218,7 +218,6 @@ func TestRefusedThings(t *testing.T) {
 		{"attributes", map[string]string{"PR_SET_MDWE": "PR_SET_MDWE"}},
 		{"attributes", map[string]string{"PR_SET_SYSCALL_USER_DISPATCH": "PR_SET_SYSCALL_USER_DISPATCH"}},
 		{"children", map[string]string{"exit signal of a child": "instead of SIGCHLD"}},
-		{"children", map[string]string{"chroot": "a root directory of its own"}},
 		{"children", map[string]string{"unshare CLONE_NEWNS": "a mnt namespace of its own"}},
 		{"children", map[string]string{"unshare CLONE_NEWNET": "a net namespace of its own"}},
 		{"children", map[string]string{"ended first thread of a child": "main thread has ended"}},

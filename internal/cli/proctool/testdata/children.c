@@ -226,7 +226,6 @@ int main(int argc, char **argv) {
     {"unshare CLONE_NEWIPC", FN(!first || !unshare(CLONE_NEWIPC)), FN(own_namespace("ipc")), ALONE},
     {"unshare CLONE_NEWCGROUP", FN(!first || !unshare(CLONE_NEWCGROUP)), FN(own_namespace("cgroup")), ALONE},
     {"unshare CLONE_NEWPID", FN(!first || (!unshare(CLONE_NEWPID) && born() > 0)), FN(own_namespace("pid_for_children")), ALONE},
-    {"chroot", FN(!first || (!mkdir("root", 0755) && !chroot("root"))), FN(access("/bin", F_OK) != 0), ALONE},
   };
   try_things(things, sizeof things / sizeof *things, argv + 1);
   while (nkids) kill(kids[--nkids], SIGKILL);

@@ -1,0 +1,43 @@
+package pause
+
+import (
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+)
+
+// checkRoots finds the root directories of chroot(2) that a restart would not find, and what
+// cannot be kept beside one. The name of a unix socket does not tell below which root it
+// was given. For terminals and System V objects, a process opens /dev/tty and /proc itself.
+func (p *Pod) checkRoots(snap *snapshot) error {
+	obs := &obstacles{}
+	path := func(name []byte) bool { return len(name) > 0 && name[0] != 0 }
+	for _, c := range snap.procs {
+		root, q := c.image.Root, p.group.procs[c.pid]
+		if root == "" {
+			continue
+		}
+		var st unix.Stat_t
+		if err := unix.Stat(fmt.Sprintf("/proc/%d/root", c.pid), &st); err != nil {
+			return fmt.Errorf("root directory %s: %w", root, err)
+		}
+		if why := missing(p.cfg.tree(q), root, &st); why != "" {
+			obs.add(q, "root directory %s: %s", root, why)
+		}
+		for what, has := range map[string]bool{
+			"unix sockets with paths": slices.ContainsFunc(snap.descs, func(d image.Description) bool {
+				return d.Unix != nil && (path(d.Unix.Name) || path(d.Unix.Remote))
+			}),
+			"pseudo-terminals": slices.ContainsFunc(snap.descs, func(d image.Description) bool { return d.Kind == image.FDPty }),
+			"System V objects": snap.sysv != nil && len(snap.sysv.Segments)+len(snap.sysv.Semaphores)+len(snap.sysv.Queues) > 0,
+		} {
+			if has {
+				obs.add(q, "a root directory of its own is not supported in a program that has %s", what)
+			}
+		}
+	}
+	return obs.err()
+}
