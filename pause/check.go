@@ -27,6 +27,7 @@ func (p *Pod) checkBack(ctx context.Context, snap *snapshot, lost *losses) error
 	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) == 0 {
 		checkMapped(snap, lost)
 		checkUnmapped(snap, lost)
+		checkPidfds(snap, lost)
 	}
 	if len(lost.ranks) == 0 {
 		err = p.endAllAgain(ctx, snap, lost)

@@ -2,6 +2,7 @@ package pause
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/lampause/lampause/image"
@@ -39,6 +40,30 @@ func samePidfd(want *image.Description, o *openFile) bool {
 	}
 	st, err := proc.ReadStatus(o.info.PID)
 	return err == nil && st.Inner() == want.PID // else it is opened anew, which reports the error
+}
+
+// checkPidfds finds pidfds of processes that had ended at the epoch, and that are closed by now:
+// nobody can open one again.
+func checkPidfds(snap *snapshot, lost *losses) {
+	for id := 1; id <= len(snap.descs); id++ {
+		if d := &snap.descs[id-1]; d.Kind != image.FDPidfd || d.PID != 0 {
+			continue
+		}
+		var closed *captured
+		open := false
+		for _, c := range snap.procs {
+			for _, fd := range c.image.FDs {
+				if fd.Desc == id {
+					info, err := proc.ReadFDInfo(c.pid, fd.Num)
+					closed, open = c, open || err == nil && info.PID < 0
+				}
+			}
+		}
+		if closed != nil && !open {
+			lost.add(closed.rank, fmt.Errorf("process %d has closed a pidfd since the checkpoint whose process had ended before", closed.pid))
+			return
+		}
+	}
 }
 
 // pidOf finds the process of a pidfd that was closed since the epoch.

@@ -19,6 +19,7 @@ if ($what =~ s/^daemon: //) { if (fork) { wait; await("over"); exit } exit if fo
 elsif ($what =~ s/^child: //) { if (fork) { wait; exit } }
 if ($what =~ s/^mapped: //) { open(NONE, "+>", undef); truncate(NONE, 4096); syscall(9, 0, 4096, 1, 2, fileno(NONE), 0) == -1 and die "$!" }
 if ($what =~ s/^shared: //) { $at = syscall(9, 0, 4096, 3, 0x21, -1, 0) }
+if ($what =~ s/^pidfd: //) { $kid = fork || _exit(0); $fd = syscall(434, $kid, 0); wait }
 END { open(OVER, ">", "over") if $memory eq "new" }
 open(LOG, ">", "log"); print "step 1 ok\n"; await("change", "gate");
 unless (-e "gate") { syswrite(LOG, "new"); $memory = "new"; eval $what; die $@ if $@ }
@@ -37,6 +38,7 @@ func TestDoneForGood(t *testing.T) {
 		"no_new_privs":                {`syscall(157, 38, 1, 0, 0, 0)`, "cannot get them back (no_new_privs true, was false)"},
 		"mapped file without a name":  {`mapped: close(NONE)`, "which has no name and is mapped"},
 		"shared memory":               {`shared: syscall(11, $at, 4096)`, "has unmapped the shared memory"},
+		"pidfd":                       {`pidfd: POSIX::close($fd)`, "has closed a pidfd"},
 		"hard limit":                  {lower, "hard limit"},
 	}
 	if os.Geteuid() == 0 {
