@@ -26,9 +26,9 @@ var ErrNotifies = errors.New("a notification (mq_notify) is not supported")
 //
 // Expected errors: those of reading /proc.
 func QueueDir(pid int) (string, error) {
-	dir := "/proc/" + strconv.Itoa(pid)
+	first := proc.Root(pid) + "/proc/1"
 	var spaces [3]string
-	for i, who := range []string{"/proc/self", dir, dir + "/root/proc/1"} {
+	for i, who := range []string{"/proc/self", "/proc/" + strconv.Itoa(pid), first} {
 		var err error
 		spaces[i], err = os.Readlink(who + "/ns/ipc")
 		if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES) { // no such namespaces, or another user's init
@@ -40,7 +40,7 @@ func QueueDir(pid int) (string, error) {
 	}
 	const early = 64 // init mounts them before it opens much else
 	for fd := 3; fd < early && spaces[2] == spaces[1]; fd++ {
-		at := dir + "/root/proc/1/fd/" + strconv.Itoa(fd)
+		at := first + "/fd/" + strconv.Itoa(fd)
 		link, err := os.Readlink(at)
 		var fs unix.Statfs_t
 		if link == "/" {

@@ -29,15 +29,16 @@ func TestJail(t *testing.T) {
 	compare(t, said, nil)
 }
 
-// TestJailOfFirst: the files of a program are found although its first process is locked in.
+// TestJailOfFirst: the files and message queues of a program are found although its first process is locked in.
 func TestJailOfFirst(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("chroot(2) needs root")
 	}
 	w := newWorld(t)
 	w.file = true
-	l := w.start("run", "perl", "-e", `$| = 1; chroot(".") or die "$!"; print "step 1 ok\n";
-		until (-e "/gate") { select(undef, undef, undef, 0.01) } print -e "/proc" ? "free\n" : "fine\n"`)
+	l := w.start("run", "perl", "-e", `$| = 1; chroot(".") or die "$!";
+		$q = "q"; syscall(3, syscall(240, $q, 0102, 0600, 0)); print "step 1 ok\n";
+		until (-e "/gate") { select(undef, undef, undef, 0.01) } print -e "/proc" ? "free\n" : syscall(241, $q) ? "no queue\n" : "fine\n"`)
 	w.until("step 1 ")
 	w.lam(&Checkpoint{}, "checkpoint", "--kill", "--pid", pidArg(l), "--out", "ckpt")
 	l.wantEnd(128 + int(unix.SIGKILL))
