@@ -54,7 +54,7 @@ func (c *contact) keep(ctx context.Context) bool {
 			return false
 		case c.word.Limit == 0 && began.Sub(c.heard) > c.limit && !told:
 			told = true
-			c.note("--no-quorum abort has no effect: no daemon has promised that the job stands still without mpirun")
+			c.note("--no-quorum abort has no effect: no daemon has confirmed that it stops the job when mpirun is out of reach")
 		}
 		select {
 		case <-ctx.Done():

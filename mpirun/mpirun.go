@@ -135,7 +135,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 // submit runs a job to its end.
 func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 	if p.Begun != nil && o.style.files != [3]string{} { // whoever restarts the job would empty them
-		return p.complain(fail(job.ExitUsage, "--output-filename, --outfile-pattern, --errfile-pattern: not where the program may go on in another run; write \"> FILE\", and -l for the ranks"))
+		return p.complain(fail(job.ExitUsage, "--output-filename, --outfile-pattern, --errfile-pattern: a restart in a later run of the batch job would empty these files; write \"> FILE\", and -l for the ranks"))
 	}
 	if id := p.Earlier.Job; id != 0 {
 		s := &session{p: p, client: p.client(), id: id, style: o.style, quiet: o.quiet, limit: o.timeout, ckpt: ckptSignal(spec.CkptSignal)}
@@ -211,7 +211,7 @@ func (p Process) untilTwice(ctx context.Context, do func(context.Context) error)
 			}
 			if ends++; ends == 2 {
 				time.AfterFunc(lastWait, func() {
-					cancel(fail(128+int(syscall.SIGINT), "given up; should the job have been started all the same, `lam jobs` lists it"))
+					cancel(fail(128+int(syscall.SIGINT), "gave up waiting for the cluster; if the job was started anyway, `lam jobs` lists it"))
 				})
 			}
 		}

@@ -238,7 +238,7 @@ func timeLimit(v string) (time.Duration, error) {
 
 func export(o *options, v string) error {
 	if key, _, _ := strings.Cut(v, "="); key == "" {
-		return fmt.Errorf("%q: no name of a variable", v)
+		return fmt.Errorf("%q: not a variable name", v)
 	}
 	o.exports = append(o.exports, v)
 	return nil
@@ -246,7 +246,7 @@ func export(o *options, v string) error {
 
 func ownExport(o *options, v string) error {
 	if key, _, _ := strings.Cut(v, "="); key == "" {
-		return fmt.Errorf("%q: no name of a variable", v)
+		return fmt.Errorf("%q: not a variable name", v)
 	}
 	o.own = append(o.own, v)
 	return nil
@@ -258,7 +258,7 @@ func stdinOption(o *options, v string) (err error) {
 		o.noStdin = true
 		return nil
 	case "all":
-		return fmt.Errorf("%q: one rank or none can read the standard input; name a file to the program where all shall read the same", v)
+		return fmt.Errorf("%q: one rank or none can read the standard input; if all need the same input, give the program a file", v)
 	}
 	o.noStdin = false
 	o.stdinRank, err = number(v, "a rank", 0, job.MaxRanks-1)

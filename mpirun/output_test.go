@@ -106,7 +106,7 @@ func TestShorterOutputReplacesWhatWasPrinted(t *testing.T) {
 	if r.out.String() != "a\nb\nc\nb" {
 		t.Errorf("%q", r.out.String())
 	}
-	if want := []string{"rank 0: rolled back; the last 3 bytes printed are no part of the output now"}; !slices.Equal(r.notices, want) {
+	if want := []string{"rank 0: rolled back; the last 3 bytes printed are no longer part of the output"}; !slices.Equal(r.notices, want) {
 		t.Errorf("%q", r.notices)
 	}
 }

@@ -126,7 +126,7 @@ func (e *exposure) stranded(why string) string {
 		return ""
 	}
 	e.stuck = why
-	return fmt.Sprintf("job %v: a node of it is taken out of use (`lam nodes` says which, and when), and %s", e.id, why)
+	return fmt.Sprintf("job %v: one of its nodes is being drained (`lam nodes` says which, and when), and %s", e.id, why)
 }
 
 // pace returns what there is to say of longer times between checkpoints, "" for nothing

@@ -47,7 +47,7 @@ func TestExposureText(t *testing.T) {
 // Ranks that cannot leave a node in time are told once, also when they could for a while.
 func TestStrandedAreTold(t *testing.T) {
 	e := exposure{id: 3}
-	const told = "job 3: a node of it is taken out of use (`lam nodes` says which, and when), and "
+	const told = "job 3: one of its nodes is being drained (`lam nodes` says which, and when), and "
 	for i, c := range [][2]string{{"", ""}, {"rank 0 cannot go elsewhere", told + "rank 0 cannot go elsewhere"}, {"", ""}, {"rank 0 cannot go elsewhere", ""}, {"rank 1 cannot", told + "rank 1 cannot"}} {
 		if got := e.stranded(c[0]); got != c[1] {
 			t.Errorf("%d: %q, want %q", i, got, c[1])

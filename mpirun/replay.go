@@ -172,7 +172,7 @@ func (r *replay) diverge(name control.Stream, s *stream, at int, rest []byte) ([
 	}
 	switch {
 	case seen && len(rest) == 0:
-		r.notice(fmt.Sprintf("%s: rolled back; the last %d bytes printed are no part of the output now", describe(name), dropped-len(fresh)))
+		r.notice(fmt.Sprintf("%s: rolled back; the last %d bytes printed are no longer part of the output", describe(name), dropped-len(fresh)))
 	case seen:
 		r.notice(fmt.Sprintf("%s: rolled back; %d bytes differ from those printed and follow again", describe(name), dropped))
 	}

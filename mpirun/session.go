@@ -19,7 +19,7 @@ import (
 // What ends a session without ending its job.
 var (
 	errDetached = errors.New("detached")
-	errGivenUp  = errors.New("given up: it was to be ended, and nobody answered in time")
+	errGivenUp  = errors.New("gave up: no daemon confirmed in time that the job has ended")
 )
 
 // errUnread says that the output was given up because its reader does not read.
@@ -245,7 +245,7 @@ func (s *session) read(ctx context.Context, out *replay) error {
 		writing = out.finish()
 	}
 	if err == nil && out.missing {
-		err = errors.New("bytes are missing, as said above")
+		err = errors.New("bytes are missing (see above)")
 	}
 	return errors.Join(writing, err)
 }
@@ -293,7 +293,7 @@ func (f *flow) watch(ctx context.Context, jobEnded <-chan struct{}, cancel conte
 		busy, last := f.busy, f.last
 		f.mu.Unlock()
 		if !busy && time.Since(last) > drainLimit && time.Since(ended) > drainLimit {
-			cancel(errors.New("the rest of it does not come"))
+			cancel(errors.New("the rest did not arrive in time"))
 			return
 		}
 	}
@@ -304,14 +304,14 @@ func (s *session) result(waitErr, readErr error, ended control.Ended) (code int,
 	switch {
 	case errors.Is(waitErr, errDetached):
 		if s.noQuorum > 0 && !s.left {
-			return 129, []string{fmt.Sprintf("hung up; nobody answered, so job %v ends in %v (--no-quorum abort)", s.id, s.noQuorum)}
+			return 129, []string{fmt.Sprintf("hung up; no daemon answered, so job %v ends in %v (--no-quorum abort)", s.id, s.noQuorum)}
 		}
 		return 129, []string{fmt.Sprintf("hung up; job %v goes on: lam attach %v", s.id, s.id)}
 	case errors.Is(waitErr, errNoQuorum):
 		code, text := s.forsaken()
 		return code, []string{text}
 	case errors.Is(waitErr, errGivenUp):
-		return 128 + int(syscall.SIGINT), []string{fmt.Sprintf("nobody said in time that job %v has ended; it may still run: lam kill %v", s.id, s.id)}
+		return 128 + int(syscall.SIGINT), []string{fmt.Sprintf("no daemon confirmed in time that job %v has ended; it may still run: lam kill %v", s.id, s.id)}
 	case waitErr != nil:
 		err := fmt.Errorf("job %v: %w; it may still run: lam job %v", s.id, waitErr, s.id)
 		return apierror.ExitCode(err), []string{err.Error()}

@@ -253,7 +253,7 @@ func (w *warden) order(ctx context.Context, what string, do func() error) {
 		case <-ctx.Done():
 			return
 		case <-limit:
-			w.note(fmt.Sprintf("%s of job %v takes long", what, w.id))
+			w.note(fmt.Sprintf("the request to %s job %v has no answer yet", what, w.id))
 			return
 		}
 	}

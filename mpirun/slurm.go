@@ -30,7 +30,7 @@ func (p Process) toSrun(args []string, spec job.Spec) error {
 		line = append(line, "--lam-spares="+strconv.Itoa(spec.Spares))
 	}
 	if err := p.Become(slices.Concat(line, []string{"mpirun"}, args)...); err != nil {
-		return fail(job.ExitConfig, "a cluster on the nodes of this job takes lam beside %s: %w", p.Name, err)
+		return fail(job.ExitConfig, "cannot boot a cluster on the nodes of this job: lam must be in the directory of %s: %w", p.Name, err)
 	}
 	return nil
 }

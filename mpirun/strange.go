@@ -66,7 +66,7 @@ func lowLimits(nodes []control.Node, spec *job.Spec) []string {
 	}
 	var out []string
 	for _, what := range slices.Sorted(maps.Keys(where)) {
-		out = append(out, fmt.Sprintf("ranks get less than you have here on %s: at most %s. The cluster has the limits of who booted it", job.NodeList(where[what]), what))
+		out = append(out, fmt.Sprintf("resource limits on %s are lower than in this shell: at most %s. Ranks cannot exceed the limits with which the cluster was booted", job.NodeList(where[what]), what))
 	}
 	return out
 }
@@ -77,12 +77,12 @@ func promotion(nodes []control.Node, spec *job.Spec) string {
 	case !spec.Promote:
 	case !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Network == "tap" }):
 		spec.Promote = false
-		return "--promote has no effect: the kernel carries the messages of this cluster already"
+		return "--promote has no effect: this cluster already uses the kernel's network, without a switch in user space"
 	case spec.OnFailure == job.OnFailureAbort:
 		spec.Promote = false
 		return "--promote has no effect: it needs a job that is recovered after a failure (--on-failure, 3 nodes)"
 	case spec.CkptInterval == 0:
-		return "--promote waits for the second `lam checkpoint`, as there are no others"
+		return "--promote waits for the second `lam checkpoint`, as periodic checkpoints are off"
 	}
 	return ""
 }

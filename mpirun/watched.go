@@ -26,7 +26,7 @@ type Watched struct {
 }
 
 // errInput says that what a job has read could not be given again.
-var errInput = errors.New("the program has not got all of its standard input yet")
+var errInput = errors.New("the program has not received all of its standard input yet")
 
 // Hold stops the printing of output until release is called, and returns how much of it was
 // printed: a line that has no end yet was not. With drop the rest is never printed, nor how

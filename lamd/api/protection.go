@@ -121,10 +121,10 @@ func notesText(j *scheduler.Job) []string {
 		head string
 	}{
 		{"", "a recovery did not put everything back"}, // kinds of another release
-		{job.NoteDirectory, "the result may be wrong, as a recovery went back and files did not"},
+		{job.NoteDirectory, "the result may be wrong, as a recovery rolled the ranks back but not their files"},
 		{job.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},
 		{job.NoteDoubt, "whether a recovery put these files back is not known"},
-		{job.NoteCallback, "callbacks of the program did not do what they should, after a checkpoint or a recovery"},
+		{job.NoteCallback, "callbacks of the program failed after a checkpoint or a recovery"},
 		{job.NoteAttribute, "a recovery did not put these attributes back, which does not change results"},
 	} {
 		var lines []string

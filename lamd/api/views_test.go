@@ -185,7 +185,7 @@ func TestEndedView(t *testing.T) {
 		"directory not put back": {
 			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: job.Notes(job.NoteDirectory, "the files of /run did not go back with the job (n1: lost)")},
 			control.Ended{Notes: []string{
-				"job 7 (cg): the result may be wrong, as a recovery went back and files did not:",
+				"job 7 (cg): the result may be wrong, as a recovery rolled the ranks back but not their files:",
 				"  the files of /run did not go back with the job (n1: lost)",
 			}},
 		},

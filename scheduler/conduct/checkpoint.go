@@ -208,7 +208,7 @@ func (c *conductor) write(r *checkpoint) {
 	r.wrote, r.left = c.l.now, len(c.j.Pods)
 	c.step(r, podapi.OpWrite, c.l.cfg.WriteMax, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if rep.Written == nil {
-			c.failCheckpoint(r, fmt.Sprintf("write: %s: no word of what was written", c.podText(p)), false)
+			c.failCheckpoint(r, fmt.Sprintf("write: %s: the reply does not list what was written", c.podText(p)), false)
 			return
 		}
 		im := &imageCopies{pod: p, written: *rep.Written, bytes: rep.Bytes, holders: []job.NodeID{c.j.Pods[p].Node}}
