@@ -2,7 +2,8 @@
 // and what runs and times them: the eight NAS programs in C and MPI (bench/nas), a
 // program of chosen memory and change and one that times messages (bench/mpi), a
 // Cluster, the own launchers of MPICH and Open MPI (Library), and statistics. Suite
-// holds the runtime against its bars (./run bench); the packages below are lam bench.
+// compares the runtime with its performance targets (./run bench); the packages below are
+// lam bench.
 //
 // Everything runs through the same commands that users type; the package
 // reaches into no part of the runtime. It refuses to measure with more ranks

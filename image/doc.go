@@ -37,16 +37,16 @@
 //   - a node that receives an epoch links what it has, by name, size and
 //     SHA-256, and is sent the rest, be it all of it.
 //
-// Only the caller says which pages are unchanged (pause tracks writes). The first
-// epoch, and one whose base cannot be read, is written whole. Where links are
-// refused, everything is written and sent.
-// Chains of differences, the usual way, would need an order of deletion, a merge
-// that reads and writes all again, and every member of the chain at a restore.
+// The caller alone knows which pages are unchanged (pause tracks writes). The first
+// epoch, and one whose base cannot be read, is written whole. Where links are refused,
+// everything is written and sent. Chains of differences, the usual way, would need an
+// order of deletion, a merge that reads and writes all again, and every member of the
+// chain at a restore.
 //
 // The price: a file that is damaged on a disk is damaged for all epochs on that
 // node that link it. The checks of each epoch find and name it before anything is
-// restored. Other nodes have inodes of their own, from which SetAside and Receive
-// heal the image. After SetAside a file is read and checked before it is linked.
+// restored. Other nodes have inodes of their own, from which SetAside and Receive heal
+// the image. After SetAside a file is read and checked before it is linked.
 //
 // # Checks
 //
@@ -72,6 +72,6 @@
 // use, also by several processes: all changes are atomic renames.
 //
 // The package knows nothing of how state is captured (pause) or rebuilt
-// (migrate), and decides nothing: which epoch is committed or deleted is said
-// by the scheduler's log.
+// (migrate), and decides nothing: the scheduler's log says which epoch is committed or
+// deleted.
 package image

@@ -4,8 +4,9 @@
 // A journal is a set of states, not a log of operations: a thousand renames of one name
 // are one record, nobody needs to know whether a change succeeded, and playing it back
 // twice does what once does. The nodes of a job that share a file system share its
-// journal: each record is made by one atomic call, and whoever comes second finds it.
+// journal: each record is made by one atomic call, and a node that comes later finds it
+// there.
 //
-// The package knows neither processes nor the network. Who sees the changes of a job, and
-// has them made through a Journal, is journal/witness.
+// The package knows neither processes nor the network. Package journal/witness intercepts
+// the changes of a job, and makes them through a Journal.
 package journal

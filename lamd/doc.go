@@ -1,5 +1,5 @@
-// Package lamd is the node daemon. It wires its parts together, which never see it or
-// each other, with membership and the scheduler.
+// Package lamd is the node daemon. It connects its parts with each other, with membership
+// and with the scheduler. No part imports this package or another part.
 //
 //	api      serves lam and mpirun
 //	images   the images that this node holds
@@ -11,7 +11,7 @@
 //
 // What daemons say to each other is in nodeapi.
 //
-// What runs where. Every daemon runs membership, a raft member or a mere follower of
-// one, an HTTP server on the node's address (other daemons), one on a unix socket (lam
-// and mpirun), and all parts.
+// Every daemon runs membership, a raft member or a mere follower of one, an HTTP server
+// on the node's address (other daemons), one on a unix socket (lam and mpirun), and all
+// parts.
 package lamd

@@ -19,7 +19,7 @@
 //	schedule  when the next checkpoint begins; pure (schedule.go)
 //	Carry     the loop over all of these (carry.go)
 //
-// What starts, checkpoints and restarts the program is given as an [Engine].
+// The caller provides an [Engine], which starts, checkpoints and restarts the program.
 //
 // # Goroutines
 //

@@ -1,6 +1,5 @@
-// Package logind keeps what a user starts from ending with his session. Where
-// logind.conf(5) says KillUserProcesses=yes, a session's processes are killed when he logs
-// out, daemons too.
+// Package logind keeps daemons alive after their user logs out. Where logind.conf(5) says
+// KillUserProcesses=yes, a session's processes are killed at its end, daemons too.
 package logind
 
 import (

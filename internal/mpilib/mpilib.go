@@ -1,6 +1,7 @@
 // Package mpilib tells which MPI a program was built with, as far as it matters:
-// pods serve MPICH, and Open MPI finds no launcher there. Its MPI_Init then makes
-// every process a job of its own, rank 0 of 1, and nothing fails.
+// pods start the ranks of MPICH themselves, while Open MPI needs its own launcher
+// (Launcher). Without that, its MPI_Init makes every process a job of its own, rank 0 of
+// 1, and reports no error.
 //
 // File asks the program's file before it is started; InitFlag finds the place in
 // a running process that tells whether MPI_Init was called, for programs that a

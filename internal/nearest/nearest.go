@@ -1,4 +1,4 @@
-// Package nearest finds what somebody meant who mistyped a word.
+// Package nearest suggests the known word that is closest to a mistyped one.
 package nearest
 
 import "strings"

@@ -12,8 +12,7 @@
 // itself. What may be large (arguments, environment) travels in a memory file.
 // Both ends are the same program, so the protocol has no version.
 //
-// Making the namespaces, and completing them (mounts, capabilities), is the
-// users' part. A Client is safe for concurrent use. Serve is one goroutine on
-// one locked thread, because tracing and the wanted number belong to a thread,
-// and readers of the socket and of the alarm.
+// The callers make the namespaces and set them up (mounts, capabilities). A Client is
+// safe for concurrent use. Serve is one goroutine on one locked thread, because tracing
+// and the wanted number belong to a thread, and readers of the socket and of the alarm.
 package pid1

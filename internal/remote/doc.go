@@ -15,7 +15,7 @@
 // them with their connections, and nothing here knows of it. So there are no timeouts
 // and no keepalive: a host that does not answer is being replaced.
 //
-// Only the hosts of the job are served. They are told by their addresses: replies go
-// to the hardware address that the job's address book has for one (lamd/nodelink), so
-// nobody else completes a connection under it.
+// Only the hosts of the job are served. Their addresses identify them: replies go to the
+// hardware address that the job's address book has for one (lamd/nodelink), so nobody
+// else completes a connection under it.
 package remote

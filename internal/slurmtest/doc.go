@@ -6,13 +6,13 @@
 // far as a job can tell: it has a host name, pids, System V IPC, /tmp and
 // /dev/shm that no other node has, and all of them are new when it is switched
 // on again. Only Cluster.Dir is shared, and what lies outside of /tmp. Whatever
-// runs on a node ends in one blow when it is switched off, when the test ends,
-// and also when the test's process is killed.
+// runs on a node ends at once when it is switched off, when the test ends, and also when
+// the test's process is killed.
 //
 // All share one network, and nothing of Slurm runs as root: as root the tests start it,
 // and the jobs, as another user, else as their own.
 //
 // StartSite boots as many nodes as wanted, set up as sites do it: each has a network and
-// control groups of its own, and slurmd runs as root there. Tests share it as stories, which
-// are told side by side.
+// control groups of its own, and slurmd runs as root there. Tests share one such site,
+// and their scenarios (stories) run in parallel.
 package slurmtest

@@ -1,6 +1,5 @@
-// Package statefile keeps small files that a later life of a program reads: they
-// are replaced as a whole, so that a crash leaves the old or the new one, and
-// locked by name.
+// Package statefile keeps small files that a program reads after its restart: they are
+// replaced as a whole, so that a crash leaves the old or the new one, and locked by name.
 package statefile
 
 import (

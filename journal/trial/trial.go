@@ -1,6 +1,7 @@
 // Package trial finds out whether files go back on a file system: processes on several hosts
-// change few names of a new directory at once, and one host puts all as it was. Every host has
-// to see the same then. Run leads, a Host does on each host what it is asked.
+// change a few names in a new directory at the same time, and one host rolls the
+// directory back. Every host must then see the same files. Run drives the trial, and a
+// Host carries out its steps on each host.
 package trial
 
 import (

@@ -15,13 +15,15 @@
 // the Go runtime stands still then.
 //
 // A worker makes a call only for a process with the rights that it has, too: the capabilities
-// that init has and its processes have not are put aside meanwhile. Who has become another
-// user, sees another file tree or is confined by Landlock makes its calls itself, once the
-// journal has noted what they may change. Between the two another process may come in.
+// that init has and its processes have not are put aside meanwhile. A process that has
+// changed its user, sees another file tree or is confined by Landlock makes its calls
+// itself, once the journal has noted what they may change. Another process may change the
+// file between the note and the call.
 //
 // What programs can notice: a call that waits for a worker is interrupted by a signal whose
 // handler lacks SA_RESTART, and open(2) then fails with EINTR, as it can on a slow device (4 of
 // 100 signals in a loop of nothing but opens), and so may a write that is announced; such a
-// descriptor is not the lowest that is free; nobody can have another listener (EBUSY); and a
-// call takes some 50 us more. Programs of 32 bits are not seen.
+// descriptor is not the lowest that is free; the program cannot install a seccomp
+// listener of its own (EBUSY); and a call takes some 50 us more. 32-bit programs are not
+// seen.
 package witness

@@ -3,5 +3,6 @@
 // that leads, where an API answers them: from the replicated state, by commands for
 // the log, by verbs for the conductor, and with what the pods of a job write.
 //
-// The kernel identifies the caller; from there on the context of the request does.
+// The Proxy gets the caller's identity from the kernel, and passes it on in the context
+// of the request.
 package api

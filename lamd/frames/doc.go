@@ -17,9 +17,9 @@
 // The link is made by the supervisor, which owns the pod's network namespace. Its
 // Keeper starts the switch, a process of its own, and holds a copy of the link's file:
 // when the switch ends or hangs there is another one in milliseconds, and TCP in the
-// pods sends again what was on its way. When switches do not last the supervisor ends,
-// and its pod is lost and rebuilt elsewhere: it never hangs in silence. Nor does a job
-// whose hosts cannot reach each other at the port: it ends, and mpirun names them.
+// pods sends again what was on its way. If switches keep failing, the supervisor ends,
+// and its pod is rebuilt elsewhere instead of hanging. A job whose hosts cannot reach
+// each other at the port ends, and mpirun names these hosts.
 //
 // A carrier is one TCP connection per pair of pods. Both its ends are made by the
 // daemons, whose Exchange has the node's port and its identity, and handed to the
@@ -38,8 +38,8 @@
 // The daemons prove with certificates who they are, and what follows on the same
 // connection is not encrypted: nobody but root on the hosts or on the way between them
 // can read it or put anything into it, as with every other MPI. Encryption would cost
-// 1 s of processor time per GB, which the ranks need. On a network whose lines others
-// can tap this is not for secrets.
+// 1 s of processor time per GB, which the ranks need. Do not send secrets this way over a
+// network that others can tap.
 //
 // # Direct connections
 //

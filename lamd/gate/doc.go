@@ -6,16 +6,17 @@
 //	                door (port 1) <- packets --'  |
 //	                  `======== TCP ==============' (one copy each way)
 //
-// The pods' own network comes first: what has an address of that is not reached.
+// The pods' own network takes precedence: an outside host with an address in its range
+// cannot be reached.
 //
 // # Who does what
 //
 // A gate is a process in the network of the host, with the rights of the job's owner and
-// no others: it reaches what he would reach from there, firewalls that go by user
-// included. It is started before its pod, whose supervisor leaves the host's network, and
-// gets from it the packets of a link that leads nowhere else, and listening sockets: a
-// socket stays in the network in which it was made. So nothing on the host is changed, no
-// routes, no packet filter, no forwarding, and nothing can be left there.
+// no others: it reaches what the owner would reach from there, and firewall rules for
+// that user apply. It is started before its pod, whose supervisor leaves the host's
+// network, and gets from it the packets of a link that leads nowhere else, and listening
+// sockets: a socket stays in the network in which it was made. So nothing on the host is
+// changed, no routes, no packet filter, no forwarding, and nothing can be left there.
 //
 // The nodes of a local cluster have a network of their own. They reach that of the machine
 // through one gate that they share, and their pods have gates on the nodes, as on hosts.
@@ -24,10 +25,11 @@
 // # TCP
 //
 // The first packet of a connection waits until the host has connected, so that connect(2)
-// tells a rank what it would tell there. Then the packets get other addresses, and go back
-// into the pod, to its door: the pod's kernel is at both ends of the connection, and no
-// part of TCP is done here. What arrives at the door goes on over the host's connection,
-// and back. An end or a reset of one connection is one of the other.
+// gives a rank the same result as on the host. Then the packets get other addresses, and
+// go back into the pod, to its door: the pod's kernel is at both ends of the connection,
+// and no part of TCP is done here. What arrives at the door goes on over the host's
+// connection, and back. When one of the two connections is closed or reset, so is the
+// other.
 //
 // # Names
 //

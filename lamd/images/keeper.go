@@ -1,11 +1,11 @@
 // Package images keeps the images of pods that a node holds. Other nodes and the
 // leader ask for them over the node API: to take one from another node (copy.go), to
 // read one again, to seal an epoch that the log committed, to drop what is not needed
-// any more (serve.go). What a node missed is swept (sweep.go). What is in a directory that
-// all nodes see is a matter of processes of the job's owner (shared.go, owner.go).
+// any more (serve.go). What a node missed is swept (sweep.go). Shared directories are
+// read and written by processes that run as the job's owner (shared.go, owner.go).
 //
-// What the stores of all nodes hold together is what a job can be restarted from
-// (Stores, assemble.go).
+// A job is restarted from the images in the stores of all nodes together (Stores,
+// assemble.go).
 package images
 
 import (

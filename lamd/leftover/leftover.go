@@ -1,7 +1,7 @@
 // Package leftover knows what jobs leave in their owners' directories: the journals by which
 // their files go back. A job that ends removes them, but not on a node that its pods have
 // left, and not when it can be restarted. So every node notes beside the images of a job
-// where there may be some, and whoever drops those images removes these, too.
+// where it may have journals, and these are removed together with the images.
 package leftover
 
 import (

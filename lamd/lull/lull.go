@@ -1,9 +1,9 @@
 // Package lull lets a daemon rest while its cluster has no job.
 //
-// What a daemon costs then is the number of times that it wakes: the work of each is next
-// to nothing. So the loops that look several times a second whether something is amiss wait
-// here, and wake together, with the one request that the node sends its leader all the same.
-// Nothing that is safe depends on it: in a lull a lost node is found a second later.
+// An idle daemon costs processor time mainly by waking up, as it has next to no work. So
+// the loops that look several times a second whether something is amiss wait here, and
+// wake together, with the one request that the node sends its leader all the same.
+// Safety does not depend on it: in a lull a lost node is only found a second later.
 package lull
 
 import (

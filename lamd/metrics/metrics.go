@@ -1,6 +1,6 @@
-// Package metrics tells Prometheus how a node is and, while the node leads, how the
-// cluster and its jobs are. Everything is read from what the daemon knows anyway, when
-// somebody asks: between two scrapes nothing runs, and what has ended is in none.
+// Package metrics gives Prometheus the state of a node and, while the node leads, that of
+// the cluster and its jobs. Everything is read from what the daemon knows anyway, at each
+// scrape: nothing runs in between, and what has ended is not reported.
 //
 // Only the leader speaks of the cluster, so that sums over all nodes are right. The metrics
 // are listed in docs/metrics.md.

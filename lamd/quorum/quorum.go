@@ -1,5 +1,5 @@
 // Package quorum knows who leads the cluster, and what it lacks when nobody does.
-// Raft tells its members; other nodes ask around.
+// Members of raft learn that from raft; other nodes ask their peers.
 package quorum
 
 import (

@@ -3,7 +3,8 @@
 // all behind it. What is the same for all nodes is in the message once (load.go). A
 // node that does not take the message is passed over (link.go).
 //
-// Few nodes are asked directly, all at once; Wide tells what is worth a tree.
+// Few nodes are asked directly, all at once; Wide reports whether there are enough for a
+// tree.
 package relay
 
 import (

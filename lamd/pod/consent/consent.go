@@ -1,6 +1,6 @@
 // Package consent asks the programs of a pod that take part in their checkpoints
-// (process/wishes): before one, while all ranks run, and when it is over, or the ranks are
-// back at one. Where there are no such programs it does nothing.
+// (process/wishes): it calls them before a checkpoint, while all ranks still run, after
+// it, and after a recovery. Where there are no such programs it does nothing.
 package consent
 
 import (

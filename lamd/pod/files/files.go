@@ -1,6 +1,5 @@
-// Package files decides when the files of a job are kept, put back and let go of, in one
-// pod. How, is the business of package journal; who sees their changes, of its witness in
-// pod-init.
+// Package files decides when the files of a job are saved, put back and released, in one
+// pod. Package journal does the work, and its witness in pod-init intercepts the changes.
 package files
 
 import (

@@ -1,5 +1,6 @@
-// Package lease keeps a pod's right to compute: at most one incarnation of a
-// rank computes, and a node that was cut off cannot be told to stop.
+// Package lease limits how long a pod may compute without hearing from the leader. At
+// most one incarnation of a rank may compute, and a node that was cut off cannot be told
+// to stop, so it must stop by itself.
 //
 // The supervisor gives every renewal to a Keeper, and Keeper.Run tells it what
 // to do: stop the ranks when the lease has run out, let them go on when it was

@@ -1,4 +1,4 @@
-// Package record is what a supervisor tells of its ranks: Events to lamd, which
+// Package record holds what a supervisor reports about its ranks: Events to lamd, which
 // follows them, and Exits in a file, which outlives the supervisor.
 package record
 
