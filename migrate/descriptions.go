@@ -35,12 +35,7 @@ func (b *builder) closeObjects() {
 // would be told of.
 func (b *builder) watchFiles() error {
 	b.closeObjects()
-	for i := range b.m.Descriptions {
-		if err := b.descs.Watch(i + 1); err != nil {
-			return fmt.Errorf("inotify: %w", err)
-		}
-	}
-	return nil
+	return b.descs.Watch()
 }
 
 // newDescriptions prepares the descriptions of the image. Files that buildPlaces
@@ -53,72 +48,38 @@ func (b *builder) newDescriptions() *process.Descriptions {
 			f.Stamp, d.File = nil, &f
 		}
 	}
+	procs := make([]*image.Process, len(b.m.Processes))
+	for i := range procs {
+		procs[i] = &b.m.Processes[i]
+	}
 	return &process.Descriptions{
-		Sys: b.cfg.Sys, Want: want, Files: b.cfg.Files, Undone: b.cfg.Undone, Open: b.openDescription, Object: b.openObject,
+		Sys: b.cfg.Sys, Want: want, Procs: procs, Root: b.root, Files: b.cfg.Files, Undone: b.cfg.Undone, Open: b.openDescription, Object: b.openObject,
 		Find: func(_ int, path string) (int, error) { return b.openPath(path, unix.O_PATH|unix.O_NOFOLLOW, 0) },
 		PID:  b.pidOf, Note: func(text string) { b.noteFile("%s", text) },
 	}
 }
 
-// buildDescriptions makes every open file description that a process has.
+// buildDescriptions gets or makes every open file description, but for those that stand for
+// processes.
 func (b *builder) buildDescriptions(ctx context.Context) error {
-	used := b.usedDescriptions()
-	for id := range b.m.Descriptions {
-		d, id := &b.m.Descriptions[id], id+1
-		if !used[id] || b.descs.FD(id) >= 0 || isLate(d) || isMessage(d.Kind) {
-			continue // those of processes are made once there are processes
+	for i := range b.m.Descriptions {
+		d := &b.m.Descriptions[i]
+		if !slices.Contains([]image.FDKind{image.FDTCP, image.FDListener, image.FDTTY, image.FDExternal}, d.Kind) {
+			continue
 		}
-		if err := b.buildOne(ctx, id, d); err != nil {
+		if b.cfg.Sources == nil {
+			return fmt.Errorf("%w: descriptor %s %q comes from outside and nobody gives it", image.ErrMismatch, d.Kind, d.External)
+		}
+		fd, err := b.cfg.Sources.Descriptor(ctx, i+1, d)
+		if err != nil {
 			return fmt.Errorf("descriptor %s %s: %w", d.Kind, d.Path, err)
 		}
+		b.descs.Lend(i+1, fd)
 	}
-	if err := b.buildSockets(); err != nil {
+	if err := b.descs.MakeAll(isLate); err != nil {
 		return err
 	}
-	for id := range b.m.Descriptions {
-		if err := b.descs.Reset(id + 1); err != nil {
-			d := &b.m.Descriptions[id]
-			return fmt.Errorf("descriptor %s %s: %w", d.Kind, d.Path, err)
-		}
-	}
-	return nil
-}
-
-// usedDescriptions returns those that a process has, or that are in flight to
-// one.
-func (b *builder) usedDescriptions() map[int]bool {
-	used := map[int]bool{}
-	for i := range b.m.Processes {
-		for _, fd := range b.m.Processes[i].FDs {
-			used[fd.Desc] = true
-		}
-	}
-	for i := range b.m.Descriptions {
-		if u := b.m.Descriptions[i].Unix; u != nil {
-			for _, p := range u.Passed {
-				for _, id := range p.Descs {
-					used[id] = true
-				}
-			}
-		}
-	}
-	return used
-}
-
-func (b *builder) buildOne(ctx context.Context, id int, d *image.Description) error {
-	switch d.Kind {
-	case image.FDTCP, image.FDListener, image.FDTTY, image.FDExternal:
-	default:
-		return b.descs.Make(id)
-	}
-	if b.cfg.Sources == nil {
-		return fmt.Errorf("%w: %q comes from outside and nobody gives it", image.ErrMismatch, d.External)
-	}
-	fd, err := b.cfg.Sources.Descriptor(ctx, id, d)
-	if err == nil {
-		b.descs.Lend(id, fd)
-	}
-	return err
+	return b.descs.ResetAll(ctx)
 }
 
 // openDescription opens the file of a description by its path.

@@ -15,15 +15,16 @@
 // kernel keeps of a process is set by injected system calls: signal handlers,
 // thread ids, timers, limits, and the rest.
 //
-// Open file descriptions (files, pipes, sockets, ...) are made by the calling
-// process and given to those of the image (SCM_RIGHTS), so that a
+// Open file descriptions (files, pipes, sockets, ...) are made in the calling
+// process, by package process as for a rollback, and given to those of the image (SCM_RIGHTS), so that a
 // description that several processes share is one again. Descriptions that
 // belong to the world outside of the image (stdio, PMI, TCP) come from the
 // caller through Sources.
 //
 // Order, per seed: check -> skeleton -> per process: exec, layout, fill (other
-// goroutines) -> per process: protections, mm, descriptors, epoll sets,
-// attributes, threads, signals, registers -> all frozen -> Release.
+// goroutines) -> per process: protections, mm. Then for all: descriptors, locks,
+// epoll sets -> per process: attributes, threads, signals, registers -> a second
+// look at descriptors -> all frozen -> Release.
 //
 // # Undo
 //

@@ -7,24 +7,33 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/proc"
 )
 
-// descriptors gives the process its descriptors, in place of those of the seed.
-func (b *builder) descriptors(ctx context.Context, p *rebuilt) error {
-	if err := p.f.CloseOthers(ctx, nil); err != nil {
+// descriptors gives the processes their descriptors, in place of those of the seeds,
+// and their locks.
+func (b *builder) descriptors(ctx context.Context) error {
+	frozen := map[*image.Process]*proc.Frozen{}
+	for _, p := range b.out.procs {
+		frozen[p.img] = p.f
+		if err := b.openLate(ctx, p); err != nil {
+			return fmt.Errorf("process %d: %w", p.img.PID, err)
+		}
+	}
+	if err := b.descs.Install(ctx, frozen); err != nil {
 		return err
 	}
-	if err := b.openLate(ctx, p, p.img.FDs); err != nil {
-		return err
+	return b.descs.Attach(ctx)
+}
+
+// verify looks at the descriptors a second time. What differs is told: after a restart there
+// is no other way to try.
+func (b *builder) verify(ctx context.Context) error {
+	left, err := b.descs.Verify(ctx)
+	for _, l := range left {
+		b.noteFile("%s", l.What)
 	}
-	items := make([]stream.Item, len(p.img.FDs))
-	b.late.Lock()
-	for i, fd := range p.img.FDs {
-		items[i] = stream.Item{FD: fd.Num, CloExec: fd.CloExec, Socket: b.descs.FD(fd.Desc)}
-	}
-	b.late.Unlock()
-	return stream.Install(ctx, p.f, items)
+	return err
 }
 
 // ofProcess reports whether a description is a file of /proc that stands for a
@@ -39,10 +48,8 @@ func isLate(d *image.Description) bool { return ofProcess(d) || d.Kind == image.
 
 // openLate opens those of the descriptors of p that were left out because there
 // was no process yet.
-func (b *builder) openLate(ctx context.Context, p *rebuilt, list []image.FD) error {
-	b.late.Lock()
-	defer b.late.Unlock()
-	for _, fd := range list {
+func (b *builder) openLate(ctx context.Context, p *rebuilt) error {
+	for _, fd := range p.img.FDs {
 		d := b.m.Description(fd.Desc)
 		if b.descs.FD(fd.Desc) >= 0 || !isLate(d) {
 			continue

@@ -103,14 +103,13 @@ type builder struct {
 	out  *Restored
 	root string // the pod's file tree, seen from here
 
-	places     []*image.Place // what was missing, as it was made
-	sysv       image.SysV     // what was made of Manifest.SysV
-	objects    []*os.File     // by index of Manifest.Objects
-	descs      *process.Descriptions
-	registrars map[int]*image.Process // of epoll sets
-	vdso       []byte                 // of the image's kernel, when it is another than this one's
-	readOnly   map[int]bool           // objects that are executed
-	late       sync.Mutex             // guards descs once processes are built: files of /proc come last
+	places   []*image.Place // what was missing, as it was made
+	sysv     image.SysV     // what was made of Manifest.SysV
+	objects  []*os.File     // by index of Manifest.Objects
+	descs    *process.Descriptions
+	vdso     []byte       // of the image's kernel, when it is another than this one's
+	readOnly map[int]bool // objects that are executed
+	late     sync.Mutex   // guards descs while sessions get their terminals
 
 	mu sync.Mutex // guards out.Times, out.Bytes, out.Notes, out.procs
 }
@@ -165,7 +164,7 @@ func (b *builder) run(ctx context.Context) (err error) {
 	if err := b.buildDescriptions(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(b.finishPlaces(), b.lockDescriptions()); err != nil {
+	if err := b.finishPlaces(); err != nil {
 		return err
 	}
 	defer func() {
@@ -181,11 +180,6 @@ func (b *builder) run(ctx context.Context) (err error) {
 	if err := b.buildSysV(ctx); err != nil {
 		return err
 	}
-	var procs []*image.Process
-	for i := range b.m.Processes {
-		procs = append(procs, &b.m.Processes[i])
-	}
-	b.registrars = b.descs.Registrars(procs)
 	groups := b.groups()
 	g, gctx := errgroup.WithContext(ctx)
 	for i, members := range groups {
@@ -199,12 +193,13 @@ func (b *builder) run(ctx context.Context) (err error) {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	for _, p := range procs {
-		if err := b.descs.RegisterClosed(p, b.registrars); err != nil {
-			return fmt.Errorf("process %d: %w", p.PID, err)
-		}
+	if err := b.state(ctx); err != nil {
+		return err
 	}
-	return errors.Join(b.finishSysV(ctx), b.watchFiles())
+	if err := errors.Join(b.finishSysV(ctx), b.watchFiles()); err != nil {
+		return err
+	}
+	return b.verify(ctx)
 }
 
 // check is everything that can be known before anything is started.
@@ -255,7 +250,7 @@ func (b *builder) groups() [][]*image.Process {
 	return groups
 }
 
-// buildGroup builds the processes that come from one seed.
+// buildGroup builds the processes that come from one seed, with their memory.
 func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, seedPID int, members []*image.Process) (err error) {
 	seed, err := t.Freeze(ctx, seedPID)
 	if err != nil {
@@ -279,17 +274,7 @@ func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, seedPID int, m
 	start = time.Now()
 	err = errors.Join(err, fills.Wait())
 	b.timed("fill", start)
-	if err != nil {
-		return err
-	}
-	start = time.Now()
-	defer b.timed("state", start)
-	for _, p := range procs {
-		if err := b.state(ctx, p); err != nil {
-			return fmt.Errorf("process %d: %w", p.img.PID, err)
-		}
-	}
-	return nil
+	return err
 }
 
 // add notes a process for Kill and Release.

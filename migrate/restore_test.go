@@ -127,6 +127,9 @@ func restore(t *testing.T, dir string, out *os.File) (*nsinit.Namespace, *migrat
 	if err != nil {
 		t.Fatal(err)
 	}
+	if notes := strings.Join(r.Notes, "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
+		t.Errorf("the restart was not whole: %s", notes)
+	}
 	t.Logf("restored %d bytes: %v %v", r.Bytes, r.Times, r.Notes)
 	return n, r
 }

@@ -2,30 +2,53 @@ package migrate
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/process"
 )
 
-// state gives a process, whose memory is there, everything else that the kernel
-// keeps of it. Notes name what the restart has no right to set.
-func (b *builder) state(ctx context.Context, p *rebuilt) error {
-	for _, step := range []func() error{
-		func() error { return b.lockMemory(ctx, p) },
-		func() error { return b.zombies(ctx, p) },
-		func() error { return b.descs.EnterDeleted(ctx, p.f, p.img) },
-		func() error { return b.descriptors(ctx, p) },
-		func() error { return b.descs.Register(ctx, p.f, p.img, b.registrars) },
-		func() error { return b.locks(ctx, p) },
-		func() error { return process.RestoreSemUndo(ctx, p.f, b.m.SysV, p.img) },
-		func() error { return b.kept(ctx, p) },
-		func() error { return process.PermitReaders(ctx, p.f, p.img) },
-	} {
-		if err := step(); err != nil {
-			return err
-		}
+// state gives the processes, whose memory is there, everything else that the kernel
+// keeps of them. Notes name what the restart has no right to set.
+func (b *builder) state(ctx context.Context) error {
+	defer b.timed("state", time.Now())
+	enter := func(ctx context.Context, p *rebuilt) error { return b.descs.EnterDeleted(ctx, p.f, p.img) }
+	if err := b.each(ctx, b.lockMemory, b.zombies, enter); err != nil {
+		return err
 	}
-	return nil
+	if err := b.descriptors(ctx); err != nil {
+		return err
+	}
+	return b.each(ctx,
+		func(ctx context.Context, p *rebuilt) error { return process.RestoreSemUndo(ctx, p.f, b.m.SysV, p.img) },
+		b.kept,
+		func(ctx context.Context, p *rebuilt) error { return process.PermitReaders(ctx, p.f, p.img) },
+	)
+}
+
+// each takes every process through steps: parents before their children, and those of
+// different seeds at the same time.
+func (b *builder) each(ctx context.Context, steps ...func(context.Context, *rebuilt) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for _, t := range b.out.tracers {
+		g.Go(func() error {
+			for _, p := range b.out.procs {
+				if p.f.Tracer() != t {
+					continue
+				}
+				for _, step := range steps {
+					if err := step(ctx, p); err != nil {
+						return fmt.Errorf("process %d: %w", p.img.PID, err)
+					}
+				}
+			}
+			return nil
+		})
+	}
+	return g.Wait()
 }
 
 // kept puts threads, signals, timers, limits and the like back.

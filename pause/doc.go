@@ -34,10 +34,12 @@
 //
 // stop -> end threads born since -> flush signals -> brk and mappings ->
 // pages -> descriptors -> signal handlers and timers -> threads that ended
-// since -> per-thread state -> pending signals -> unmap the stub -> registers.
+// since -> per-thread state -> pending signals -> unmap the stub -> registers ->
+// a second look at descriptors.
 // Until the first change a failure leaves the rank as it was; from then on a
 // failure makes it a lost rank, named in Report.LostRanks, to be restored from
-// its image. Rollback never leaves a rank running: Release does that.
+// its image. Ranks share descriptions: a failure before those are back loses
+// all of them. Rollback never leaves a rank running: Release does that.
 //
 // # Refusals
 //

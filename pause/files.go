@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/process"
 )
 
 // openFile is one descriptor of a frozen process.
@@ -63,6 +64,7 @@ type fileTable struct {
 	cfg    *Config
 	sys    *kernel.Sys
 	files  []*openFile
+	byNum  map[[2]int]*openFile // by pid and number
 	descs  []*description
 	byID   map[identity][]*description // in the order of kcmp(2)
 	pidfds map[int]int
@@ -87,7 +89,7 @@ type fileTable struct {
 // scanFiles lists the descriptors of procs and finds out which of them share
 // a description. It holds pidfds: close it.
 func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []External, set *stream.Set, obs *obstacles) (_ *fileTable, err error) {
-	t := &fileTable{cfg: cfg, sys: cfg.Sys, byID: map[identity][]*description{}, pidfds: map[int]int{}, procs: procs, externals: slices.Clone(externals), set: set}
+	t := &fileTable{cfg: cfg, sys: cfg.Sys, byNum: map[[2]int]*openFile{}, byID: map[identity][]*description{}, pidfds: map[int]int{}, procs: procs, externals: slices.Clone(externals), set: set}
 	defer func() {
 		if err != nil {
 			t.close()
@@ -166,7 +168,7 @@ func (t *fileTable) look(o *openFile) (err error) {
 	if o.info, err = proc.ReadFDInfo(o.p.pid, o.num); err != nil {
 		return err
 	}
-	t.files = append(t.files, o)
+	t.files, t.byNum[[2]int{o.p.pid, o.num}] = append(t.files, o), o
 	return nil
 }
 
@@ -209,7 +211,7 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	o.desc = len(t.descs) + 1
 	d := &description{id: id, num: o.desc, holders: []*openFile{o}, unix: pair}
 	d.Kind, d.Flags = id.kind, o.info.Flags&^unix.O_CLOEXEC
-	d.Locks = imageLocks(o.locks, o.num, false)
+	d.Locks = process.ImageLocks(o.locks, o.num, false)
 	d.External, d.Netlink = "", o.netlink
 	if id.kind == image.FDExternal {
 		d.External = id.name
@@ -239,12 +241,7 @@ func (t *fileTable) place(id identity, o *openFile) (at int, same bool, err erro
 
 // find returns the open file num of process pid, or nil.
 func (t *fileTable) find(pid, num int) *openFile {
-	for _, o := range t.files {
-		if o.p.pid == pid && o.num == num {
-			return o
-		}
-	}
-	return nil
+	return t.byNum[[2]int{pid, num}]
 }
 
 // identify classifies a descriptor, or says why it cannot be captured.

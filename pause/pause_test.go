@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -223,6 +224,9 @@ func rollback(t testing.TB, pod *Pod, e job.Epoch, gen uint64) *Report {
 	r, err := pod.Rollback(ctx, e, gen)
 	if err != nil {
 		t.Fatalf("rollback: %v", err)
+	}
+	if notes := strings.Join(r.Notes, "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
+		t.Errorf("the rollback was not whole: %s", notes)
 	}
 	if _, err := pod.Release(ctx); err != nil {
 		t.Fatalf("release: %v", err)

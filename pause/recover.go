@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
@@ -63,17 +62,10 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	if backErr != nil {
 		return errors.Join(backErr, waitAll(jobs))
 	}
-	begin = time.Now()
-	if r.Notes, err = p.files(ctx, snap, jobs, lost); err != nil {
+	if err := p.settle(ctx, snap, jobs, lost, r); err != nil {
 		return errors.Join(err, waitAll(jobs))
 	}
-	r.TimesMS["descriptors"] = ms(time.Since(begin))
-	begin = time.Now()
-	each(jobs, lost, func(j *undo) error { return j.finish(ctx) })
 	_ = waitAll(jobs) // of lost ranks, whose memory nobody needs: its copy is about to go
-	p.groups(ctx, jobs, lost)
-	foreground(ctx, snap, jobs, lost)
-	r.TimesMS["finish"] = ms(time.Since(begin))
 	if p.back != nil {
 		snap.follow(p.back.Record())
 	}
@@ -86,54 +78,63 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	return lost.err()
 }
 
-// files puts descriptors, System V objects and contents back. notes are what is
-// not as it was.
-func (p *Pod) files(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses) (notes []string, err error) {
+// settle puts everything back that comes after the mappings. Ranks share descriptions, so
+// all are lost when one is before those are back.
+func (p *Pod) settle(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses, r *Report) (err error) {
+	if len(lost.ranks) > 0 {
+		lost.all(snap, errors.New("it does not go back without the others"))
+		return nil
+	}
+	begin := time.Now()
 	plan := planFiles(snap, jobs, p.inventory.files, p.back)
-	defer func() { err = errors.Join(err, plan.close()) }()
+	defer func() {
+		r.Notes, err = plan.notes, errors.Join(err, plan.ours.Close())
+	}()
 	plan.noteSince()
-	if err := p.undoQueues(ctx, snap, plan.ours); err != nil {
-		return nil, err
+	if err := p.files(ctx, plan, jobs, lost); err != nil {
+		lost.all(snap, err)
+		return nil
 	}
-	if err := plan.ours.RestoreDeleted(snap.root(p.group), snap.deleted, p.group.pids()); err != nil {
-		return nil, err
-	}
-	each(jobs, lost, func(j *undo) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
-	plan.open(lost)
-	plan.control(ctx, jobs, lost)
-	each(jobs, lost, func(j *undo) error { return j.descriptors(ctx, plan) })
-	if err := plan.reset(ctx, lost); err != nil {
-		return nil, err
-	}
-	plan.locks(ctx, jobs, lost)
-	procs := make([]*image.Process, 0, len(jobs))
-	for _, j := range jobs {
-		if !lost.has(j.c.rank) {
-			procs = append(procs, &j.c.image)
-		}
-	}
-	who := plan.ours.Registrars(procs)
-	plan.lendStreams()
-	each(jobs, lost, func(j *undo) error {
-		if err := plan.ours.Register(ctx, j.p.frozen, &j.c.image, who); err != nil {
-			return err
-		}
-		return plan.ours.RegisterClosed(&j.c.image, who)
-	})
-	if err := p.undoSysV(ctx, snap); err != nil {
-		return nil, err
-	}
-	each(jobs, lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, snap.sysv, &j.c.image) })
-	moved, err := p.undoObjects(ctx, plan, jobs, lost)
-	if err == nil && len(lost.ranks) == 0 {
-		if err := p.finishNames(plan); err != nil {
+	r.TimesMS["descriptors"] = ms(time.Since(begin))
+	begin = time.Now()
+	each(jobs, lost, func(j *undo) error { return j.finish(ctx) })
+	p.groups(ctx, jobs, lost)
+	foreground(ctx, snap, jobs, lost)
+	if len(lost.ranks) == 0 {
+		if err := plan.verify(ctx); err != nil {
 			lost.all(snap, err)
 		}
 	}
-	if err == nil {
-		plan.watch(lost) // which would be told of all that was done to files
+	r.TimesMS["finish"] = ms(time.Since(begin))
+	return nil
+}
+
+// files puts descriptors, System V objects and contents back.
+func (p *Pod) files(ctx context.Context, plan *filePlan, jobs []*undo, lost *losses) error {
+	snap := plan.snap
+	if err := p.undoQueues(ctx, snap, plan.ours); err != nil {
+		return err
 	}
-	return append(plan.notes, moved...), err
+	if err := plan.ours.RestoreDeleted(snap.root(p.group), snap.deleted, p.group.pids()); err != nil {
+		return err
+	}
+	each(jobs, lost, func(j *undo) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
+	if err := plan.descriptors(ctx, jobs); err != nil {
+		return err
+	}
+	if err := p.undoSysV(ctx, snap); err != nil {
+		return err
+	}
+	each(jobs, lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, snap.sysv, &j.c.image) })
+	moved, err := p.undoObjects(ctx, plan, jobs, lost)
+	plan.notes = append(plan.notes, moved...)
+	if err == nil && len(lost.ranks) == 0 {
+		err = p.finishNames(plan)
+	}
+	if err != nil {
+		return err
+	}
+	return plan.ours.Watch() // last: it would be told of all that was done to files
 }
 
 // losses collects the ranks that could not be put back.

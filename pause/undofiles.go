@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// filePlan says how the open file descriptions of an epoch come back: a live
-// description that is put back to its state, or a new one.
+// filePlan says which live open file descriptions can become those of an epoch.
+// Package process makes the others, and does the rest.
 type filePlan struct {
 	snap  *snapshot
 	live  *fileTable
@@ -27,10 +27,7 @@ type filePlan struct {
 	ours  *process.Descriptions
 	descs []planned    // of snap.descs
 	made  map[int]bool // objects that were made anew, with their contents
-	unix  *message.Unix
-	udp   *message.UDP
-	torn  bool     // sockets could not be made
-	notes []string // what is not as it was
+	notes []string     // what is not as it was
 }
 
 // planned is one description of the epoch.
@@ -61,10 +58,15 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 	pl := &filePlan{snap: snap, live: live, back: back, files: cfg.Files, other: cfg.Undone, descs: make([]planned, len(snap.descs)), made: map[int]bool{}}
 	pl.ours = &process.Descriptions{
 		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, Open: pl.openAgain, Object: pl.openObjectOf, PID: pl.pidOf, Find: pl.find,
-		Note: func(text string) { pl.note("%s", text) },
+		Note: func(text string) { pl.note("%s", text) }, Bound: live.bound(), MakeWay: pl.makeWay,
 	}
 	holders := make([][]holder, len(snap.descs))
+	var first holder // stands in for those that are only in flight
 	for _, j := range jobs {
+		if first.c == nil {
+			first.c, pl.ours.Root = j.c, proc.Root(j.c.pid)
+		}
+		pl.ours.Procs = append(pl.ours.Procs, &j.c.image)
 		for _, fd := range j.c.image.FDs {
 			holders[fd.Desc-1] = append(holders[fd.Desc-1], holder{j.c, fd.Num})
 		}
@@ -72,7 +74,7 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 	used := map[*description]bool{}
 	for i := range pl.descs {
 		d := &pl.descs[i]
-		d.Descriptions, d.id, d.want = pl.ours, i+1, &snap.descs[i]
+		d.Descriptions, d.id, d.want, d.holder = pl.ours, i+1, &snap.descs[i], first
 		for _, h := range holders[i] {
 			d.holder = h
 			o := live.find(h.c.pid, h.num)
@@ -90,7 +92,6 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 	pl.splitPipes()
 	pl.splitPtys()
 	pl.splitSockets()
-	pl.holdPassed(jobs)
 	return pl
 }
 
@@ -195,75 +196,57 @@ func (pl *filePlan) splitPipes() {
 	}
 }
 
-// open gets a descriptor of ours for every description that needs one. When
-// there is no way to get one, the rank that had it is lost. Live ones come first:
-// what is gone may be a second description of the same file.
-func (pl *filePlan) open(lost *losses) {
-	for _, live := range []bool{true, false} {
-		for i := range pl.descs {
-			d := &pl.descs[i]
-			if d.fd() >= 0 || (d.live != nil) != live || d.want.TCP != nil || d.holder.c == nil || lost.has(d.holder.c.rank) {
-				continue
+// keep gives package process the descriptions that stay, and the TCP sockets.
+func (pl *filePlan) keep() error {
+	for i := range pl.descs {
+		switch d := &pl.descs[i]; {
+		case d.want.TCP != nil && pl.back != nil:
+			if fd, ok := pl.back.Socket(d.want.TCP.Cookie); ok {
+				pl.ours.Lend(d.id, fd)
 			}
-			if err := pl.openOne(d); err != nil {
-				lost.add(d.holder.c.rank, d.named(err))
+		case d.live != nil:
+			o := d.live.holders[0]
+			fd, err := pl.live.dup(o)
+			if err != nil {
+				return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.rank, o.num, o.link, err)
 			}
+			pl.ours.Keep(d.id, fd)
 		}
-	}
-	pl.loseSockets(lost, pl.openSockets())
-}
-
-func (pl *filePlan) openOne(d *planned) error {
-	switch {
-	case d.live != nil:
-		fd, err := pl.live.dup(d.live.holders[0])
-		if err != nil {
-			return err
-		}
-		pl.ours.Keep(d.id, fd)
-	case !isMessage(d.want.Kind):
-		return pl.ours.Make(d.id)
 	}
 	return nil
 }
 
-// lendStreams adds the TCP sockets to our descriptors.
-func (pl *filePlan) lendStreams() {
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		if d.want.TCP == nil || pl.back == nil {
-			continue
-		}
-		if fd, ok := pl.back.Socket(d.want.TCP.Cookie); ok {
-			pl.ours.Lend(d.id, fd)
-		}
+// descriptors puts the descriptions and the descriptors of all processes back.
+func (pl *filePlan) descriptors(ctx context.Context, jobs []*undo) error {
+	frozen := map[*image.Process]*proc.Frozen{}
+	for _, j := range jobs {
+		frozen[&j.c.image] = j.p.frozen
 	}
-}
-
-// named adds the descriptor to an error.
-func (d *planned) named(err error) error {
-	return fmt.Errorf("descriptor %d (%s %s%s): %w", d.holder.num, d.want.Kind, d.want.Path, d.want.External, err)
-}
-
-// close gives our descriptors back.
-func (pl *filePlan) close() error {
-	return errors.Join(pl.ours.Close(), pl.closeSockets())
-}
-
-// reset puts the state of every live description back.
-func (pl *filePlan) reset(ctx context.Context, lost *losses) error {
-	for i := range pl.descs {
-		if err := ctx.Err(); err != nil {
+	for _, step := range []func() error{
+		pl.keep,
+		func() error { return pl.ours.MakeAll(nil) },
+		func() error { return pl.control(ctx, jobs) },
+		func() error { return pl.ours.Install(ctx, frozen) },
+		func() error { return pl.ours.ResetAll(ctx) },
+		func() error { return pl.ours.Attach(ctx) },
+	} {
+		if err := step(); err != nil {
 			return err
 		}
-		d := &pl.descs[i]
-		if d.fd() < 0 || lost.has(d.holder.c.rank) {
-			continue
-		}
-		if err := pl.ours.Reset(d.id); err != nil {
-			lost.add(d.holder.c.rank, d.named(err))
+	}
+	return nil
+}
+
+// verify looks at the descriptors a second time. What still differs is an error, as a
+// restart may be able to put it back, unless processes outside may be the cause.
+func (pl *filePlan) verify(ctx context.Context) error {
+	left, err := pl.ours.Verify(ctx)
+	for _, l := range left {
+		if l.Shared {
+			pl.note("%s", l.What)
+		} else {
+			err = errors.Join(err, errors.New(l.What))
 		}
 	}
-	pl.loseSockets(lost, pl.fillSockets())
-	return nil
+	return err
 }

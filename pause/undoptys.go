@@ -65,15 +65,13 @@ func (c *captured) keepsTerminal() error {
 
 // control gives sessions the terminals back that controlled them. Only who leads one
 // can get it one; a process that gave its own up since is lost.
-func (pl *filePlan) control(ctx context.Context, jobs []*undo, lost *losses) {
+func (pl *filePlan) control(ctx context.Context, jobs []*undo) error {
 	for _, j := range jobs {
-		if lost.has(j.c.rank) {
-			continue
-		}
 		if err := pl.controlOne(ctx, j); err != nil {
-			lost.add(j.c.rank, fmt.Errorf("process %d: terminal: %w", j.c.image.PID, err))
+			return fmt.Errorf("process %d: terminal: %w", j.c.image.PID, err)
 		}
 	}
+	return nil
 }
 
 func (pl *filePlan) controlOne(ctx context.Context, j *undo) error {

@@ -1,14 +1,12 @@
 package pause
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
@@ -94,65 +92,20 @@ func (pl *filePlan) unixPeer(d *planned) *planned {
 	return nil
 }
 
-// isMessage reports whether descriptions of kind k are made by package message.
-func isMessage(k image.FDKind) bool {
-	return k == image.FDUnix || k == image.FDUnixPair || k == image.FDUDP
-}
-
-// openSockets makes the unix and UDP sockets that do not live, and empties
-// those that do.
-func (pl *filePlan) openSockets() (err error) {
-	mine := map[message.Bound]bool{}
-	for _, l := range pl.live.descs {
+// bound returns the names of the unix sockets.
+func (t *fileTable) bound() map[message.Bound]bool {
+	names := map[message.Bound]bool{}
+	for _, l := range t.descs {
 		if l.unix != nil && len(l.unix.Name) > 0 {
-			mine[message.Bound{Name: string(l.unix.Name), Ino: l.unix.FileIno}] = true
+			names[message.Bound{Name: string(l.unix.Name), Ino: l.unix.FileIno}] = true
 		}
 	}
-	sys, root := pl.live.sys, ""
-	if len(pl.live.procs) > 0 {
-		root = proc.Root(pl.live.procs[0].pid)
-	}
-	pl.unix = message.NewUnix(sys, root, pl.snap.descs, mine)
-	if pl.udp, err = message.NewUDP(sys, pl.snap.descs); err != nil {
-		return err
-	}
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		switch {
-		case d.fd() < 0 || d.live == nil:
-		case d.want.Unix != nil:
-			pl.unix.Keep(i+1, d.fd())
-		case d.want.UDP != nil:
-			pl.udp.Keep(i+1, d.fd())
-		}
-	}
-	if err := pl.makeWay(); err != nil {
-		return err
-	}
-	err = errors.Join(pl.unix.Make(), pl.udp.Make())
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		switch {
-		case d.fd() >= 0:
-		case d.want.Unix != nil:
-			pl.keepSocket(d, pl.unix.Socket(i+1).FD)
-		case d.want.UDP != nil:
-			pl.keepSocket(d, pl.udp.FD(i+1))
-		}
-	}
-	return err
-}
-
-// keepSocket takes a socket over that was made, also after a failure.
-func (pl *filePlan) keepSocket(d *planned, fd int) {
-	if fd >= 0 {
-		pl.ours.Keep(d.id, fd)
-	}
+	return names
 }
 
 // makeWay lets sockets that are about to be closed share their addresses with
 // those that take their place.
-func (pl *filePlan) makeWay() error {
+func (pl *filePlan) makeWay(udp *message.UDP) error {
 	stays := map[*description]bool{}
 	for i := range pl.descs {
 		stays[pl.descs[i].live] = true
@@ -162,65 +115,11 @@ func (pl *filePlan) makeWay() error {
 			continue
 		}
 		err := pl.live.withDup(l, func(fd int) error {
-			return pl.udp.Yield(l.id.name, fd)
+			return udp.Yield(l.id.name, fd)
 		})
 		if err != nil {
 			return fmt.Errorf("make way: %w", err)
 		}
 	}
 	return nil
-}
-
-// closeSockets closes the temporary sockets.
-func (pl *filePlan) closeSockets() error {
-	if pl.unix == nil {
-		return nil
-	}
-	return pl.unix.Close()
-}
-
-// loseSockets makes every rank with a unix or UDP socket a lost one when err is
-// not nil: it is not known whose messages are missing.
-func (pl *filePlan) loseSockets(lost *losses, err error) {
-	if err == nil {
-		return
-	}
-	pl.torn = true
-	for i := range pl.descs {
-		if d := &pl.descs[i]; isMessage(d.want.Kind) && d.holder.c != nil && !lost.has(d.holder.c.rank) {
-			lost.add(d.holder.c.rank, err)
-		}
-	}
-}
-
-// fillSockets sends the messages again that were not read.
-func (pl *filePlan) fillSockets() error {
-	if pl.torn {
-		return nil
-	}
-	err := pl.unix.Fill(func(desc int) (int, error) {
-		if desc < 1 || desc > len(pl.descs) || pl.descs[desc-1].fd() < 0 {
-			return -1, fmt.Errorf("%w: no description %d", image.ErrCorrupt, desc)
-		}
-		return pl.descs[desc-1].fd(), nil
-	})
-	return errors.Join(err, pl.udp.Fill())
-}
-
-// holdPassed gives descriptions that were only in flight a process, by whose
-// paths their files are opened.
-func (pl *filePlan) holdPassed(jobs []*undo) {
-	for i := range pl.descs {
-		u := pl.descs[i].want.Unix
-		if u == nil || len(jobs) == 0 {
-			continue
-		}
-		for _, p := range u.Passed {
-			for _, id := range p.Descs {
-				if d := &pl.descs[id-1]; d.holder.c == nil {
-					d.holder = holder{c: jobs[0].c, num: -1}
-				}
-			}
-		}
-	}
 }

@@ -146,17 +146,4 @@ func (p *Pod) checkWatches(snap *snapshot, obs *obstacles) error {
 	return nil
 }
 
-// watch gives the inotify instances their watches.
-func (pl *filePlan) watch(lost *losses) {
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		if d.want.Kind != image.FDInotify || d.fd() < 0 || lost.has(d.holder.c.rank) {
-			continue
-		}
-		if err := pl.ours.Watch(d.id); err != nil {
-			lost.add(d.holder.c.rank, d.named(err))
-		}
-	}
-}
-
 var errHidden = errors.New("the kernel does not tell whether a watch is to end after one event: that takes Linux 5.19")

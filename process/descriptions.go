@@ -1,11 +1,14 @@
 package process
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -15,14 +18,15 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Descriptions are the open file descriptions of an image on their way back. We
-// have a descriptor of each: a duplicate of one that lives, or of one that is made
-// anew. [Descriptions.Reset] gives either its state; who has them installs them in
-// the processes. Other sockets than netlink, raw and packet ones are made elsewhere.
-// Ids count from 1, as in images.
+// Descriptions are the open file descriptions of an image on their way back, and the
+// descriptors that processes have of them. We have a descriptor of each: a duplicate of
+// one that lives (Keep), one from outside (Lend), or one that is made anew. The package
+// comment has the order of the steps. Ids count from 1, as in images.
 type Descriptions struct {
 	Sys   *kernel.Sys
 	Want  []image.Description
+	Procs []*image.Process // all that have them
+	Root  string           // their file tree, as we reach it
 	Files job.FilePolicy
 	// Undone says which files were put back before, by somebody else. Nil: none.
 	Undone func(path string) bool
@@ -38,6 +42,14 @@ type Descriptions struct {
 	PID func(d *image.Description) (pid int, err error)
 	// Note is told what is not as it was.
 	Note func(text string)
+	// Bound are the names of the unix sockets that the processes have now: their files
+	// may be replaced.
+	Bound map[message.Bound]bool
+	// MakeWay has live UDP sockets that do not stay yield their addresses. Nil: there are none.
+	MakeWay func(udp *message.UDP) error
+
+	tables  []*table // since Install
+	sockets *sockets // between MakeAll and ResetAll
 
 	fds     []int // 0: none
 	lent    []bool
@@ -72,7 +84,7 @@ func (x *Descriptions) Lend(id, fd int) {
 
 // Close closes our descriptors.
 func (x *Descriptions) Close() error {
-	var errs []error
+	errs := []error{x.closeSockets()}
 	for i, fd := range x.fds {
 		if fd > 0 && !x.lent[i] {
 			errs = append(errs, unix.Close(fd-1))
@@ -95,6 +107,54 @@ func (x *Descriptions) keep(id, fd int, err error) error {
 
 // errClosed says that nobody has a description any more that cannot be made anew.
 var errClosed = errors.New("it was closed since the epoch and cannot be made again")
+
+// MakeAll makes every description that we have no descriptor of, but for those that the
+// caller makes later (nil: none). Keep and Lend come before: what is gone may be a second
+// description of a file that lives.
+//
+// Expected errors: those of Make; of message.Unix.Make and message.UDP.Make.
+func (x *Descriptions) MakeAll(later func(d *image.Description) bool) error {
+	for i := range x.Want {
+		d := &x.Want[i]
+		if x.FD(i+1) >= 0 || d.Unix != nil || d.UDP != nil || later != nil && later(d) {
+			continue
+		}
+		if err := x.Make(i + 1); err != nil {
+			return x.named(i+1, err)
+		}
+	}
+	return x.makeSockets()
+}
+
+// ResetAll puts the state of every description back, after MakeAll. Messages in sockets
+// come last: they may carry any other description.
+//
+// Expected errors: those of Reset; of message.Unix.Fill and message.UDP.Fill.
+func (x *Descriptions) ResetAll(ctx context.Context) error {
+	for i := range x.Want {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := x.Reset(i + 1); err != nil {
+			return x.named(i+1, err)
+		}
+	}
+	return x.fillSockets()
+}
+
+// name says which description id is, for people.
+func (x *Descriptions) name(id int) string {
+	d := &x.Want[id-1]
+	what := strings.TrimSpace(fmt.Sprintf("%s %s%s", d.Kind, d.Path, d.External))
+	for _, p := range x.Procs {
+		if i := slices.IndexFunc(p.FDs, func(fd image.FD) bool { return fd.Desc == id }); i >= 0 {
+			return fmt.Sprintf("descriptor %d (%s) of process %d", p.FDs[i].Num, what, p.PID)
+		}
+	}
+	return fmt.Sprintf("descriptor in flight (%s)", what)
+}
+
+func (x *Descriptions) named(id int, err error) error { return fmt.Errorf("%s: %w", x.name(id), err) }
 
 // Make makes description id anew, and with it the others of the same pipe or
 // pseudo-terminal. Their state is put back by Reset.

@@ -1,6 +1,7 @@
 // Package process knows what the kernel keeps of a process beside the contents of its
 // memory and its connections: threads, signals, timers (posixtimers.go, timers.go), limits,
-// rights, attributes and mappings; and how descriptions, locks and shared objects are made.
+// rights, attributes and mappings; descriptors, descriptions and locks; and how shared objects
+// are made.
 //
 // [Look] reads that state from a frozen process. [Restore] compares what is there
 // with what an image has, and changes what differs. A process that goes back in
@@ -25,8 +26,24 @@
 // off before timers run and queued after, so that none is lost. Limits come behind
 // what they would bind, and rights last, as the rest may need what is given up.
 //
+// # Descriptors
+//
+// Processes share open file descriptions, so [Descriptions] puts them back for all at once.
+// The caller hands over those that stay or come from outside (Keep, Lend); a pod that is
+// built anew has none that stay. Then:
+//
+//	MakeAll   makes the others (descriptions.go, sockets.go, terminals.go)
+//	Install   looks at each table, plans what to close, flag and install, and does so (table.go)
+//	ResetAll  offsets, flags, contents, messages (reset.go); before or after Install
+//	Attach    locks and the entries of epoll sets (locks.go, epoll.go)
+//	Watch     watches of inotify, when nothing touches files any more
+//	Verify    the second look, when all else is back, too (verify.go)
+//
+// A new kind of description has a case in Make and in Reset, and one in verify.go for
+// what can be compared without changing it.
+//
 // # What it does not do
 //
-// It knows nothing of epochs. Which descriptors stay and which are made anew is decided by
-// pause and migrate, and no second look checks them.
+// It knows nothing of epochs. Which live description can become one of the epoch is decided by
+// pause, from its inventory; how a path or an object is opened, by pause and migrate.
 package process

@@ -13,10 +13,10 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Registrars says for every epoll set which of the processes registers: the first
+// registrars says for every epoll set which of the processes registers: the first
 // that has it and, if there is one, all that it watches. A set that is only on its way
 // through a socket falls to the first process.
-func (x *Descriptions) Registrars(procs []*image.Process) map[int]*image.Process {
+func (x *Descriptions) registrars(procs []*image.Process) map[int]*image.Process {
 	out := map[int]*image.Process{}
 	for id := range x.Want {
 		if x.Want[id].Kind != image.FDEpoll {
@@ -47,10 +47,10 @@ func (x *Descriptions) inFlight(id int) bool {
 	})
 }
 
-// Register makes the registrations of the epoll sets that p registers for those of
-// the epoch, in the frozen process f, but for those of RegisterClosed. Edge-triggered
+// register makes the registrations of the epoll sets that p registers for those of
+// the epoch, in the frozen process f, but for those of registerClosed. Edge-triggered
 // ones are armed again: a wake-up too many is harmless, one too few is not.
-func (x *Descriptions) Register(ctx context.Context, f *proc.Frozen, p *image.Process, who map[int]*image.Process) error {
+func (x *Descriptions) register(ctx context.Context, f *proc.Frozen, p *image.Process, who map[int]*image.Process) error {
 	at := byNumber(p)
 	b := f.Batch(f.Leader())
 	done := map[int]bool{}
@@ -107,12 +107,12 @@ func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
 	}
 }
 
-// RegisterClosed makes the registrations of the epoll sets that p registers whose
+// registerClosed makes the registrations of the epoll sets that p registers whose
 // descriptors it has closed or never had: a registration lasts as long as anybody
 // has the file. All descriptions must be there.
 //
 // Expected errors: image.ErrMismatch when we have no descriptor of the file.
-func (x *Descriptions) RegisterClosed(p *image.Process, who map[int]*image.Process) error {
+func (x *Descriptions) registerClosed(p *image.Process, who map[int]*image.Process) error {
 	at := byNumber(p)
 	for id, by := range who {
 		if by != p {

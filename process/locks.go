@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
+	"maps"
 	"math"
 	"slices"
 
@@ -56,30 +58,158 @@ func gaps(locks []image.FileLock) []image.FileLock {
 	return append(out, image.FileLock{Start: at})
 }
 
-// LockPass is a part of putting locks back: what others may want is given up
-// by all before anybody takes anything.
-type LockPass int
+// lockPass is a part of putting locks back: what others may want is given up
+// by all before anybody takes anything. So a range that is locked then and now is
+// never free in between.
+type lockPass int
 
 const (
-	LockRelease LockPass = iota // what the epoch did not have
-	LockWeaken                  // locks for reading, as far as they are free
-	LockTake                    // all
+	lockRelease lockPass = iota // what the epoch did not have
+	lockWeaken                  // locks for reading, as far as they are free
+	lockTake                    // all
 )
 
-// LockPasses are all passes, in order. For a process that is built anew, and has
-// no locks, the last one is enough.
-func LockPasses() []LockPass { return []LockPass{LockRelease, LockWeaken, LockTake} }
+// ImageLocks turns the locks of descriptor num into those of an image: of the
+// process, or of the description.
+func ImageLocks(locks []proc.Lock, num int, ofProcess bool) []image.FileLock {
+	var out []image.FileLock
+	for i := range locks {
+		l := &locks[i]
+		if ofProcess != (l.Kind == proc.LockPOSIX) {
+			continue
+		}
+		v := image.FileLock{Kind: string(l.Kind), Write: l.Write, Start: l.Start, Length: l.Len()}
+		if ofProcess {
+			v.FD = num
+		}
+		out = append(out, v)
+	}
+	return out
+}
 
-// LockFiles does one pass for the POSIX locks of a process, which want has by
-// descriptor; an empty list takes them off. Locks of a file that is the same as at
-// the epoch are never given up in between.
-//
-// Expected errors: EAGAIN (somebody else has one); those of proc.Batch.Run.
-func LockFiles(ctx context.Context, f *proc.Frozen, want map[int][]image.FileLock, pass LockPass) error {
+// LocksOf yields the locks that p had on files with a name, its own and those of its
+// descriptions, each with its descriptor: others may have taken them since.
+func LocksOf(p *image.Process, descs []image.Description) iter.Seq2[image.FD, proc.Lock] {
+	own := map[int][]image.FileLock{}
+	for _, l := range p.Locks {
+		own[l.FD] = append(own[l.FD], l)
+	}
+	return func(yield func(image.FD, proc.Lock) bool) {
+		for _, fd := range p.FDs {
+			d := &descs[fd.Desc-1]
+			if d.File == nil || d.File.Deleted {
+				continue
+			}
+			for _, l := range slices.Concat(own[fd.Num], d.Locks) {
+				if !yield(fd, proc.Lock{Kind: proc.LockKind(l.Kind), Write: l.Write, Start: l.Start, End: l.End()}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// sameLocks reports whether two lists have the same locks, by whichever descriptors.
+func sameLocks(a, b []image.FileLock) bool {
+	set := func(list []image.FileLock) map[image.FileLock]bool {
+		out := map[image.FileLock]bool{}
+		for _, l := range list {
+			l.FD = 0
+			out[l] = true
+		}
+		return out
+	}
+	return len(a)+len(b) == 0 || maps.Equal(set(a), set(b))
+}
+
+// fileLocks are the POSIX locks that a process must have on a file, and no others. fd is
+// one of its descriptors of that file.
+type fileLocks struct {
+	fd   int
+	want []image.FileLock
+}
+
+// lockedFile tells the files of descriptions apart: POSIX locks belong to a process and a file.
+type lockedFile struct {
+	object, desc int
+	dev, ino     uint64
+	path         string
+}
+
+func fileOf(descs []image.Description, id int) lockedFile {
+	switch d := &descs[id-1]; {
+	case d.Object != 0:
+		return lockedFile{object: d.Object}
+	case d.File != nil:
+		return lockedFile{dev: d.File.Dev, ino: d.File.Ino}
+	case d.Path != "":
+		return lockedFile{path: d.Path}
+	}
+	return lockedFile{desc: id}
+}
+
+// planLocks returns the files whose POSIX locks differ, or with closing all that have any:
+// a process loses its locks of a file when it closes any descriptor of it.
+func planLocks(have []descriptor, want *image.Process, descs []image.Description, closing bool) []fileLocks {
+	var files []fileLocks
+	index, now := map[lockedFile]int{}, map[int][]image.FileLock{}
+	file := func(num, id int) int {
+		key := fileOf(descs, id)
+		if _, ok := index[key]; !ok {
+			index[key], files = len(files), append(files, fileLocks{fd: num})
+		}
+		return index[key]
+	}
+	at := byNumber(want)
+	for _, l := range want.Locks {
+		i := file(l.FD, at[l.FD])
+		files[i].want = append(files[i].want, l)
+	}
+	for _, d := range have {
+		if locks := ImageLocks(d.locks, d.Num, true); d.Desc != 0 && len(locks) > 0 {
+			i := file(d.Num, d.Desc)
+			now[files[i].fd] = append(now[files[i].fd], locks...)
+		}
+	}
+	return slices.DeleteFunc(files, func(f fileLocks) bool { return !closing && sameLocks(now[f.fd], f.want) })
+}
+
+// lock puts the locks of all processes and descriptions back, by the look of Install.
+func (x *Descriptions) lock(ctx context.Context) error {
+	had := make([][]image.FileLock, len(x.Want)+1)
+	for _, t := range x.tables {
+		for _, d := range t.have {
+			had[d.Desc] = ImageLocks(d.locks, d.Num, false)
+		}
+	}
+	var differ []int
+	for i := range x.Want {
+		if x.FD(i+1) >= 0 && x.Want[i].TCP == nil && !sameLocks(had[i+1], x.Want[i].Locks) {
+			differ = append(differ, i+1)
+		}
+	}
+	for _, pass := range []lockPass{lockRelease, lockWeaken, lockTake} {
+		if err := x.each(func(t *table) error { return lockFiles(ctx, t.f, t.plan.locks, pass) }); err != nil {
+			return err
+		}
+		for _, id := range differ {
+			if err := lockDescription(x.FD(id), had[id], x.Want[id-1].Locks, pass); err != nil {
+				return x.named(id, err)
+			}
+		}
+	}
+	return x.handOver(ctx, slices.DeleteFunc(differ, func(id int) bool { return slices.ContainsFunc(had[id], isFlock) }))
+}
+
+// lockFiles does one pass for the POSIX locks of a process.
+func lockFiles(ctx context.Context, f *proc.Frozen, files []fileLocks, pass lockPass) error {
 	b := f.Batch(f.Leader())
 	var calls []*proc.Call
-	for num, locks := range want {
-		for _, l := range changes(locks, pass) {
+	for _, file := range files {
+		for num, l := range changes(file.want, pass) {
+			if pass == lockRelease {
+				num = file.fd
+			}
 			calls = append(calls, b.Call(unix.SYS_FCNTL, uint64(num), unix.F_SETLK, b.Bytes(flock(uint16(l.Type), l.Start, l.Len))))
 		}
 	}
@@ -87,91 +217,92 @@ func LockFiles(ctx context.Context, f *proc.Frozen, want map[int][]image.FileLoc
 		return err
 	}
 	for _, c := range calls {
-		if err := c.Err(); err != nil && !(pass == LockWeaken && errors.Is(err, unix.EAGAIN)) {
+		if err := c.Err(); err != nil && !(pass == lockWeaken && errors.Is(err, unix.EAGAIN)) {
 			return fmt.Errorf("lock of descriptor %d: %w", c.Args[0], err)
 		}
 	}
 	return nil
 }
 
-// changes returns what one pass does to the locks of a file.
-func changes(want []image.FileLock, pass LockPass) []unix.Flock_t {
+// changes yields what one pass does to the locks of a file, with the descriptors of those
+// that it takes.
+func changes(want []image.FileLock, pass lockPass) iter.Seq2[int, unix.Flock_t] {
 	set := want
-	if pass == LockRelease {
+	if pass == lockRelease {
 		set = gaps(want)
 	}
-	var out []unix.Flock_t
-	for i := range set {
-		l := unix.Flock_t{Type: unix.F_UNLCK, Start: set[i].Start, Len: set[i].Length}
-		if pass != LockRelease {
-			l.Type = lockType(&set[i])
-		}
-		if pass != LockWeaken || !set[i].Write {
-			out = append(out, l)
+	return func(yield func(int, unix.Flock_t) bool) {
+		for i := range set {
+			l := unix.Flock_t{Type: unix.F_UNLCK, Start: set[i].Start, Len: set[i].Length}
+			if pass != lockRelease {
+				l.Type = lockType(&set[i])
+			}
+			if (pass != lockWeaken || !set[i].Write) && !yield(set[i].FD, l) {
+				return
+			}
 		}
 	}
-	return out
 }
 
-// Lock does one pass for the locks of description id. had are the kinds that it has
-// now.
-//
-// Expected errors: EAGAIN (somebody else has one).
-func (x *Descriptions) Lock(id int, pass LockPass, had map[proc.LockKind]bool) error {
-	fd := x.FD(id)
-	var ofd, whole []image.FileLock
-	for _, l := range x.Want[id-1].Locks {
-		if l.Kind == string(proc.LockFlock) {
-			whole = append(whole, l)
-		} else {
-			ofd = append(ofd, l)
-		}
-	}
-	if len(whole) > 0 || had[proc.LockFlock] {
+func isFlock(l image.FileLock) bool { return l.Kind == string(proc.LockFlock) }
+
+func isOFD(l image.FileLock) bool { return l.Kind == string(proc.LockOFD) }
+
+// only returns the locks of one kind.
+func only(locks []image.FileLock, kind func(image.FileLock) bool) []image.FileLock {
+	return slices.DeleteFunc(slices.Clone(locks), func(l image.FileLock) bool { return !kind(l) })
+}
+
+// lockDescription does one pass for the locks of the description of our descriptor fd.
+func lockDescription(fd int, had, want []image.FileLock, pass lockPass) error {
+	if whole := only(want, isFlock); !sameLocks(only(had, isFlock), whole) {
 		if err := flockPass(fd, whole, pass); err != nil {
 			return err
 		}
 	}
-	if len(ofd) == 0 && !had[proc.LockOFD] {
+	ofd := only(want, isOFD)
+	if sameLocks(only(had, isOFD), ofd) {
 		return nil
 	}
 	for _, l := range changes(ofd, pass) {
 		err := unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &l)
-		if err != nil && !(pass == LockWeaken && errors.Is(err, unix.EAGAIN)) {
+		if err != nil && !(pass == lockWeaken && errors.Is(err, unix.EAGAIN)) {
 			return fmt.Errorf("lock: %w", err)
 		}
 	}
 	return nil
 }
 
-// OwnLocks has process p take the locks of flock(2) over that Lock took for the descriptions
-// which p is the first of all to have. The kernel lists a lock with whoever took it, and not at
-// all in a pid namespace that does not have that process.
-//
-// Expected errors: EAGAIN (somebody else was faster); those of proc.Batch.Run.
-func (x *Descriptions) OwnLocks(ctx context.Context, f *proc.Frozen, p *image.Process, all []image.Process) error {
-	b := f.Batch(f.Leader())
-	for _, fd := range p.FDs {
-		for _, l := range x.Want[fd.Desc-1].Locks {
-			has := func(q image.Process) bool {
-				return slices.ContainsFunc(q.FDs, func(o image.FD) bool { return o.Desc == fd.Desc })
+// handOver has the locks of flock(2) that we took for some descriptions taken again by the first
+// process that has each. The kernel lists a lock with whoever took it, and not at all in a pid
+// namespace that does not have that process.
+func (x *Descriptions) handOver(ctx context.Context, ids []int) error {
+	ours := map[int][]image.FileLock{}
+	for _, id := range ids {
+		ours[id] = only(x.Want[id-1].Locks, isFlock)
+	}
+	for _, t := range x.tables {
+		b := t.f.Batch(t.f.Leader())
+		for _, fd := range t.want.FDs {
+			for _, l := range ours[fd.Desc] {
+				how := uint64(unix.LOCK_SH)
+				if l.Write {
+					how = unix.LOCK_EX
+				}
+				b.Call(unix.SYS_FLOCK, uint64(fd.Num), unix.LOCK_UN)
+				b.Call(unix.SYS_FLOCK, uint64(fd.Num), how|unix.LOCK_NB)
 			}
-			if l.Kind != string(proc.LockFlock) || all[slices.IndexFunc(all, has)].PID != p.PID {
-				continue
-			}
-			how := uint64(unix.LOCK_SH)
-			if l.Write {
-				how = unix.LOCK_EX
-			}
-			b.Call(unix.SYS_FLOCK, uint64(fd.Num), unix.LOCK_UN)
-			b.Call(unix.SYS_FLOCK, uint64(fd.Num), how|unix.LOCK_NB)
+			delete(ours, fd.Desc)
+		}
+		if err := b.Run(ctx); err != nil {
+			return fmt.Errorf("process %d: %w", t.want.PID, err)
 		}
 	}
-	return b.Run(ctx)
+	return nil
 }
 
-// flockPass is the same for flock(2), which knows whole files only.
-func flockPass(fd int, want []image.FileLock, pass LockPass) error {
+// flockPass does one pass for flock(2), which knows whole files only.
+func flockPass(fd int, want []image.FileLock, pass lockPass) error {
 	how := unix.LOCK_UN
 	if len(want) > 0 {
 		how = unix.LOCK_SH | unix.LOCK_NB
@@ -180,12 +311,12 @@ func flockPass(fd int, want []image.FileLock, pass LockPass) error {
 		}
 	}
 	switch {
-	case (pass == LockRelease) != (how == unix.LOCK_UN),
-		pass == LockWeaken && how&unix.LOCK_EX != 0:
+	case (pass == lockRelease) != (how == unix.LOCK_UN),
+		pass == lockWeaken && how&unix.LOCK_EX != 0:
 		return nil
 	}
 	err := unix.Flock(fd, how)
-	if err != nil && !(pass == LockWeaken && errors.Is(err, unix.EWOULDBLOCK)) {
+	if err != nil && !(pass == lockWeaken && errors.Is(err, unix.EWOULDBLOCK)) {
 		return fmt.Errorf("flock: %w", err)
 	}
 	return nil

@@ -14,6 +14,9 @@ import (
 
 var errShort = errors.New("short transfer")
 
+// settable are the flags that F_SETFL changes.
+const settable = unix.O_APPEND | unix.O_NONBLOCK | unix.O_DIRECT | unix.O_NOATIME | unix.O_ASYNC
+
 // Reset puts the state of description id back: offset, length, contents, flags.
 // Ends of a pipe share their contents; Reset is called for each.
 //
@@ -24,7 +27,6 @@ func (x *Descriptions) Reset(id int) error {
 	if fd < 0 || w.Kind == image.FDExternal || w.TCP != nil || w.Flags&unix.O_PATH != 0 {
 		return nil
 	}
-	const settable = unix.O_APPEND | unix.O_NONBLOCK | unix.O_DIRECT | unix.O_NOATIME | unix.O_ASYNC
 	have, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 	if err != nil {
 		return err

@@ -18,7 +18,13 @@ import (
 type Left struct {
 	What  string // names it, with the reason where that is known
 	Speed bool   // it tells how soon the program is done, not what it does
+	// Shared says that processes outside may have changed it, as they move the offset of a
+	// file that they write to by the same description.
+	Shared bool
 }
+
+// errUnsettled is the reason of a difference that only a second look has shown.
+var errUnsettled = errors.New("it does not stay as it was set")
 
 // Restore makes the state of a frozen process that of want. Its memory and
 // descriptors must be in place, and its pid and what else it is born with must be
@@ -79,9 +85,9 @@ func settle(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, w
 			for _, c := range list {
 				why := failed[c.what]
 				if why == nil {
-					why = errors.New("it does not stay as it was set")
+					why = errUnsettled
 				}
-				left = append(left, Left{fmt.Sprintf("%s: %v", c.what, why), c.speed})
+				left = append(left, Left{What: fmt.Sprintf("%s: %v", c.what, why), Speed: c.speed})
 			}
 			return left, nil
 		}

@@ -10,13 +10,22 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// Watch gives description id, an inotify instance that was made anew, its watches,
-// each under its old number. Call it when nothing else touches files any more: the
-// program would be told. Other kinds of descriptions are left alone.
+// Watch gives the inotify instances, which were made anew, their watches, each under
+// its old number. Call it when nothing else touches files any more: the program would
+// be told.
 //
 // Expected errors: image.ErrMismatch (files of two watches are one now, or a number
 // cannot be reached); those of Find and of inotify_add_watch(2).
-func (x *Descriptions) Watch(id int) error {
+func (x *Descriptions) Watch() error {
+	for i := range x.Want {
+		if err := x.watchAll(i + 1); err != nil {
+			return x.named(i+1, err)
+		}
+	}
+	return nil
+}
+
+func (x *Descriptions) watchAll(id int) error {
 	d, fd := &x.Want[id-1], x.FD(id)
 	if fd < 0 || d.Kind != image.FDInotify {
 		return nil

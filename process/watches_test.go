@@ -58,7 +58,7 @@ func TestWatch(t *testing.T) {
 			if err := x.Make(1); err != nil {
 				t.Fatal(err)
 			}
-			if err := x.Watch(1); err != nil {
+			if err := x.Watch(); err != nil {
 				t.Fatal(err)
 			}
 			text, err := os.ReadFile("/proc/self/fdinfo/" + strconv.Itoa(x.FD(1)))

@@ -25,7 +25,7 @@ func oneWayBack() []string {
 // nor in migrate.
 func TestOneWayBack(t *testing.T) {
 	ex := except(map[string]string{
-		"pause/undofds.go SYS_FCNTL":      "close-on-exec of descriptors that stay",
+		"process/table.go SYS_FCNTL":      "another kind of state by the same call: close-on-exec",
 		"process/owners.go SYS_FCNTL":     "another kind of state by the same call: who gets a file's signals",
 		"process/terminals.go SYS_FCNTL":  "only reads close-on-exec",
 		"pause/ended.go SYS_RT_SIGACTION": "keeps ended children for a moment, and is undone; puts nothing back",

@@ -28,7 +28,7 @@
 //
 //	live, err := streams.Scan(ctx, procs)             // op stop; nil for a new pod
 //	back, err := streams.Restore(ctx, rec, live, gen) // op rollback, restore
-//	items := back.Plan(pid, slots)                    // what a process lacks
+//	fd, ok := back.Socket(cookie)                     // for a process that lacks it
 //	err = Install(ctx, frozen, items)                 // often nothing
 //	rec = back.Record()                               // identities as they are now
 //	err = back.Release(ctx)                           // op release, after the barrier

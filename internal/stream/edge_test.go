@@ -306,7 +306,7 @@ func TestReset(t *testing.T) {
 	must(t, err)
 	r, err := st.Restore(ctx, rec, live, 2)
 	must(t, err)
-	items, err := r.Plan(os.Getpid(), slices.DeleteFunc(slices.Clone(rec.Slots), func(k Slot) bool {
+	items, err := r.lacking(os.Getpid(), slices.DeleteFunc(slices.Clone(rec.Slots), func(k Slot) bool {
 		return k.FD != a && k.FD != b && k.FD != l // our own duplicates: we are the process that is looked at
 	}))
 	must(t, err)

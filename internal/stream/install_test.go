@@ -30,6 +30,23 @@ func disown(rec *Record) *Record {
 	return out
 }
 
+// lacking returns what must be installed in a process so that its descriptors are those
+// of want: those that, at the inventory, did not stand for the socket that was put back.
+func (r *Restored) lacking(pid int, want []Slot) ([]Item, error) {
+	var items []Item
+	for _, w := range want {
+		k := r.byOld[w.Cookie]
+		if k == nil {
+			return nil, fmt.Errorf("stream: descriptor %d: no socket %d in the record", w.FD, w.Cookie)
+		}
+		if have, ok := r.live.At(pid, w.FD); ok && !k.fresh && have == k.cookie {
+			continue
+		}
+		items = append(items, Item{FD: w.FD, CloExec: w.CloExec, Socket: k.fd})
+	}
+	return items, nil
+}
+
 // TestInstallInLiveProcesses replaces every socket of both frozen processes,
 // listeners included, again and again.
 func TestInstallInLiveProcesses(t *testing.T) {
@@ -197,7 +214,7 @@ func TestInstallFailures(t *testing.T) {
 		p.rec = disown(p.rec)
 		p.back, err = p.s.Restore(testCtx(t), p.rec, live, uint64(n))
 		must(t, err)
-		items, err := p.back.Plan(p.pid(), p.rec.Slots)
+		items, err := p.back.lacking(p.pid(), p.rec.Slots)
 		must(t, err)
 		for i := range items {
 			items[i].Epoll = p.soul.epolls[items[i].FD]

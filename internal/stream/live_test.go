@@ -117,7 +117,7 @@ func (p *party) restore(gen uint64, fresh bool) {
 	}
 	p.back, err = p.s.Restore(ctx, rec, p.live, gen)
 	must(t, err)
-	items, err := p.back.Plan(p.pid(), rec.Slots)
+	items, err := p.back.lacking(p.pid(), rec.Slots)
 	must(t, err)
 	for i := range items {
 		items[i].Epoll = p.soul.epolls[items[i].FD]

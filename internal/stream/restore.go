@@ -235,27 +235,6 @@ func (r *Restored) Socket(cookie uint64) (fd int, ok bool) {
 	return k.fd, true
 }
 
-// Plan returns what must be installed in a process so that its descriptors are
-// those of want, whose PID and Rank are ignored: the descriptors that, at the
-// inventory, did not stand for the socket that was put back.
-//
-// Expected errors: one that names the descriptor when the record has no such
-// socket.
-func (r *Restored) Plan(pid int, want []Slot) ([]Item, error) {
-	var items []Item
-	for _, w := range want {
-		k := r.byOld[w.Cookie]
-		if k == nil {
-			return nil, fmt.Errorf("stream: descriptor %d: no socket %d in the record", w.FD, w.Cookie)
-		}
-		if have, ok := r.live.At(pid, w.FD); ok && !k.fresh && have == k.cookie {
-			continue
-		}
-		items = append(items, Item{FD: w.FD, CloExec: w.CloExec, Socket: k.fd})
-	}
-	return items, nil
-}
-
 // Record returns the record with the sockets' present identities, for the next
 // recovery to the same epoch.
 func (r *Restored) Record() *Record {

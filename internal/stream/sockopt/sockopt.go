@@ -36,6 +36,18 @@ func (s Socket) Read() (o image.SocketOptions, why string, err error) {
 	return o, why, err
 }
 
+// Numbers returns the options of Read that are set to exactly what they were: not the sizes of
+// buffers, which a host may limit, nor times, which it rounds to its ticks.
+func (s Socket) Numbers() (map[string]int, error) {
+	list, now := options(), map[string]int{}
+	for i := range list {
+		if err := s.read(&list[i], now); err != nil {
+			return nil, err
+		}
+	}
+	return now, nil
+}
+
 func (s Socket) read(o *option, to map[string]int) error {
 	if !o.applies(s.Kind, s.Family) {
 		return nil

@@ -176,7 +176,7 @@ static int is_away(int fd) {
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGPIPE, SIG_IGN);
-  static int fresh[2], old[3], now, udp, pair[2];
+  static int fresh[2], old[3], now, udp, listener, pair[2];
   static struct flooded ended, fixed;
   static struct served zeros, full, gone;
   struct thing things[] = {
@@ -193,6 +193,8 @@ int main(int argc, char **argv) {
     {"connections of listeners that share a port", FN(share_port(first)), FN(!first || all_carry())},
     {"shutdown of udp for writing", FN(({ struct sockaddr_in a = {0}; !first || (inet(SOCK_DGRAM, &a, 0) > 0 && !shutdown(udp = dial(SOCK_DGRAM, &a), SHUT_WR)); })),
      FN(write(udp, "x", 1) < 0 && errno == EPIPE)},
+    {"close-on-exec of a TCP socket", FN((!first || (listener = inet(SOCK_STREAM, &(struct sockaddr_in){0}, 0)) > 0) && !fcntl(listener, F_SETFD, first)),
+     FN(fcntl(listener, F_GETFD) == first)},
     {"epoll set on its way through a socket", FN(!first || send_epoll(pair)), FN(epoll_waits(pair))},
     {"end of a stream behind full buffers", FN(first ? flood(&ended, 0) : all_arrive(&ended)), FN(!first || !ended.looked++ || all_arrive(&ended))},
     {"full buffer of a fixed size", FN(first ? flood(&fixed, 1) : all_arrive(&fixed)), FN(!first || !fixed.looked++ || all_arrive(&fixed))},

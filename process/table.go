@@ -1,0 +1,229 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/stream"
+)
+
+// table is the descriptor table of one process on its way back.
+type table struct {
+	f    *proc.Frozen
+	want *image.Process
+	have []descriptor // at the last look
+	plan tablePlan    // from that to want
+}
+
+// descriptor is an entry of a live table. Desc is 0 unless it has the very description
+// that the image has under its number.
+type descriptor struct {
+	image.FD
+	info  *proc.FDInfo
+	locks []proc.Lock
+}
+
+// tablePlan is what turns a live table into that of an image. A descriptor that it does
+// not name stays as it is.
+type tablePlan struct {
+	// unregister are entries of epoll sets whose descriptors go. Closing does not
+	// remove them while anybody else has the file.
+	unregister []epollEntry
+	close      []int
+	install    []image.FD // replaces what has the number
+	flag       []image.FD // only close-on-exec differs
+	locks      []fileLocks
+}
+
+// epollEntry is descriptor fd in the epoll set that is descriptor set.
+type epollEntry struct{ set, fd int }
+
+// planTable compares a live table with that of process want, whose descriptions are
+// descs. have ascends by number. It is pure.
+func planTable(have []descriptor, want *image.Process, descs []image.Description) tablePlan {
+	var p tablePlan
+	wanted, stays := byNumber(want), make(map[int]image.FD, len(have))
+	for _, d := range have {
+		if d.Desc != 0 {
+			stays[d.Num] = d.FD
+		} else if wanted[d.Num] == 0 {
+			p.close = append(p.close, d.Num)
+		}
+	}
+	for _, d := range have {
+		for _, e := range d.info.Epoll {
+			if _, goes := slices.BinarySearch(p.close, e.FD); goes {
+				p.unregister = append(p.unregister, epollEntry{d.Num, e.FD})
+			}
+		}
+	}
+	for _, fd := range want.FDs {
+		if now, ok := stays[fd.Num]; !ok {
+			p.install = append(p.install, fd)
+		} else if now != fd {
+			p.flag = append(p.flag, fd)
+		}
+	}
+	p.locks = planLocks(have, want, descs, len(p.close)+len(p.install) > 0)
+	return p
+}
+
+// look reads the table of t and plans its way back. Each descriptor is compared with
+// ours of the description that it should have, so one comparison tells what it shares.
+func (x *Descriptions) look(ctx context.Context, t *table) error {
+	nums, err := proc.FDs(t.f.PID)
+	if err != nil {
+		return err
+	}
+	wanted := byNumber(t.want)
+	t.have = make([]descriptor, len(nums))
+	for i, num := range nums {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if t.have[i], err = x.lookAt(ctx, t.f, num, wanted[num]); err != nil {
+			return fmt.Errorf("descriptor %d: %w", num, err)
+		}
+	}
+	t.plan = planTable(t.have, t.want, x.Want)
+	return nil
+}
+
+// lookAt reads descriptor num of f, which should have description id.
+func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, num, id int) (descriptor, error) {
+	d, err := readDescriptor(f.PID, num)
+	ours := x.FD(id)
+	if err != nil || ours < 0 {
+		return d, err
+	}
+	order, err := x.Sys.Kcmp(f.PID, os.Getpid(), kernel.KcmpFile, uintptr(num), uintptr(ours))
+	if err != nil || order != 0 {
+		return d, err
+	}
+	if d.Desc = id; !d.CloExec {
+		return d, nil
+	}
+	flags, err := unix.FcntlInt(uintptr(ours), unix.F_GETFL, 0)
+	if err == nil && flags&unix.O_CLOEXEC != 0 { // /proc then says so of every descriptor
+		d.CloExec, err = ClosesOnExec(ctx, f, num)
+	}
+	return d, err
+}
+
+// readDescriptor reads what /proc tells of a descriptor.
+func readDescriptor(pid, num int) (d descriptor, err error) {
+	if d.info, err = proc.ReadFDInfo(pid, num); err != nil {
+		return d, err
+	}
+	d.Num, d.CloExec = num, d.info.Flags&unix.O_CLOEXEC != 0
+	for _, line := range d.info.Locks {
+		l, err := proc.ParseLock(line)
+		if err != nil {
+			return d, fmt.Errorf("lock %q: %w", line, err)
+		}
+		if !l.Blocked {
+			d.locks = append(d.locks, l)
+		}
+	}
+	return d, nil
+}
+
+// Install gives every process of Procs the descriptors that it had, and closes its others.
+// frozen has the processes as they are; one that it lacks is left out from here on.
+// Every description must be there.
+//
+// Expected errors: those of proc.Batch.Run and stream.Install. The tables are then partly
+// changed; the call can be repeated.
+func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*proc.Frozen) error {
+	x.tables = nil
+	for _, p := range x.Procs {
+		if f := frozen[p]; f != nil {
+			x.tables = append(x.tables, &table{f: f, want: p})
+		}
+	}
+	// All are looked at first: processes share epoll sets, which the plans change.
+	if err := x.each(func(t *table) error { return x.look(ctx, t) }); err != nil {
+		return err
+	}
+	return x.each(func(t *table) error { return x.install(ctx, t) })
+}
+
+// each runs fn for all tables at the same time.
+func (x *Descriptions) each(fn func(t *table) error) error {
+	var g errgroup.Group
+	for _, t := range x.tables {
+		g.Go(func() error {
+			if err := fn(t); err != nil {
+				return fmt.Errorf("process %d: %w", t.want.PID, err)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// install carries the plan of t out, but for its locks.
+func (x *Descriptions) install(ctx context.Context, t *table) error {
+	b := t.f.Batch(t.f.Leader())
+	for _, e := range t.plan.unregister { // ENOENT: the entry is of another file that had the number
+		b.Call(unix.SYS_EPOLL_CTL, uint64(e.set), unix.EPOLL_CTL_DEL, uint64(e.fd), 0)
+	}
+	var needed []*proc.Call
+	for _, num := range t.plan.close {
+		needed = append(needed, b.Call(unix.SYS_CLOSE, uint64(num)))
+	}
+	for _, fd := range t.plan.flag {
+		flag := uint64(0)
+		if fd.CloExec {
+			flag = unix.FD_CLOEXEC
+		}
+		needed = append(needed, b.Call(unix.SYS_FCNTL, uint64(fd.Num), unix.F_SETFD, flag))
+	}
+	err := b.RunAll(ctx)
+	for _, c := range needed {
+		if err == nil {
+			err = c.Err()
+		}
+	}
+	if err != nil {
+		return err
+	}
+	items := make([]stream.Item, len(t.plan.install))
+	for i, fd := range t.plan.install {
+		items[i] = stream.Item{FD: fd.Num, CloExec: fd.CloExec, Socket: x.FD(fd.Desc)}
+	}
+	return stream.Install(ctx, t.f, items)
+}
+
+// Attach puts back what goes by the descriptors that Install gave: locks, and the entries
+// of epoll sets.
+//
+// Expected errors: EAGAIN (somebody else has a lock); image.ErrMismatch; those of
+// proc.Batch.Run.
+func (x *Descriptions) Attach(ctx context.Context) error {
+	if err := x.lock(ctx); errors.Is(err, unix.EAGAIN) {
+		return fmt.Errorf("somebody else took a lock: %w", err)
+	} else if err != nil {
+		return err
+	}
+	procs := make([]*image.Process, len(x.tables))
+	for i, t := range x.tables {
+		procs[i] = t.want
+	}
+	who := x.registrars(procs)
+	return x.each(func(t *table) error {
+		if err := x.register(ctx, t.f, t.want, who); err != nil {
+			return err
+		}
+		return x.registerClosed(t.want, who)
+	})
+}
