@@ -76,11 +76,18 @@ func checkMapped(snap *snapshot, lost *losses) {
 				continue
 			}
 			o := snap.objects[id-1]
-			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted || leadsTo(c.pid, fd.Num) == o.key || !snap.maps(id) {
+			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted {
+				continue
+			}
+			if now, err := leadsTo(c.pid, fd.Num); err == nil && now == o.key || !snap.maps(id) { // openNow meets an error again
 				continue
 			}
 			if open == nil {
-				open = snap.openNow()
+				var err error
+				if open, err = snap.openNow(); err != nil {
+					lost.add(c.rank, err)
+					return
+				}
 			}
 			if !open[o.key] {
 				lost.add(c.rank, fmt.Errorf("process %d has closed %s since the checkpoint, which has no name and is mapped", c.pid, o.label()))
@@ -91,24 +98,30 @@ func checkMapped(snap *snapshot, lost *losses) {
 }
 
 // openNow returns the files that the processes of an epoch have open now.
-func (s *snapshot) openNow() map[fileKey]bool {
+func (s *snapshot) openNow() (map[fileKey]bool, error) {
 	open := map[fileKey]bool{}
 	for _, c := range s.procs {
-		fds, _ := proc.FDs(c.pid) // none after an error, which refuses
-		for _, fd := range fds {
-			open[leadsTo(c.pid, fd)] = true
+		fds, err := proc.FDs(c.pid)
+		for i := 0; err == nil && i < len(fds); i++ {
+			var file fileKey
+			file, err = leadsTo(c.pid, fds[i])
+			open[file] = true
+		}
+		if err != nil {
+			return nil, fmt.Errorf("process %d: its descriptors cannot be read: %w", c.pid, err)
 		}
 	}
-	return open
+	return open, nil
 }
 
-// leadsTo returns the file of a descriptor, and the zero key when that cannot be found out.
-func leadsTo(pid, fd int) fileKey {
-	var st unix.Stat_t
-	if unix.Stat(fmt.Sprintf("/proc/%d/fd/%d", pid, fd), &st) != nil {
-		return fileKey{}
+// leadsTo returns the file of a descriptor. The file server is not asked: a file that it has lost
+// is no reason to fail.
+func leadsTo(pid, fd int) (fileKey, error) {
+	var st unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, fmt.Sprintf("/proc/%d/fd/%d", pid, fd), unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
+		return fileKey{}, fmt.Errorf("descriptor %d: %w", fd, err)
 	}
-	return fileKey{st.Dev, st.Ino}
+	return fileKey{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}, nil
 }
 
 // endAllAgain makes the zombies of the epoch anew that were reaped since: whether that is

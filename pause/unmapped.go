@@ -37,8 +37,8 @@ func checkUnmapped(snap *snapshot, lost *losses) {
 // reaches reports why the memory of v cannot be opened.
 func (s *snapshot) reaches(v image.Mapping) error {
 	key := s.objects[v.Object-1].key
-	if s.openNow()[key] {
-		return nil
+	if open, err := s.openNow(); err != nil || open[key] {
+		return err
 	}
 	pids := make([]int, len(s.procs))
 	for i, c := range s.procs {

@@ -1,0 +1,24 @@
+package pause
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/image"
+)
+
+// TestMappedAndNotListed: when the descriptors of a process cannot be listed, that is the reason
+// of the refusal, and not that it has closed a file.
+func TestMappedAndNotListed(t *testing.T) {
+	const nobody = 1 << 23 // above every limit of pids
+	snap := &snapshot{
+		descs:   []image.Description{{Kind: image.FDMemfd, Object: 1}},
+		objects: []*object{{Object: image.Object{Kind: image.ObjectMemfd}, key: fileKey{1, 1}}},
+		procs:   []*captured{{pid: nobody, image: image.Process{FDs: []image.FD{{Num: 3, Desc: 1}}, Maps: []image.Mapping{{Object: 1}}}}},
+	}
+	lost := &losses{}
+	checkMapped(snap, lost)
+	if err := lost.err(); err == nil || strings.Contains(err.Error(), "has closed") || !strings.Contains(err.Error(), "descriptors cannot be read") {
+		t.Error(err)
+	}
+}
