@@ -245,6 +245,11 @@ func (m *Manifest) validateProcess(p *Process) error {
 		}
 		end = v.End
 	}
+	for _, l := range p.Locks {
+		if _, ok := slices.BinarySearchFunc(p.FDs, l.FD, func(f FD, num int) int { return f.Num - num }); !ok {
+			return fmt.Errorf("%w: lock of descriptor %d, which is not open", ErrCorrupt, l.FD)
+		}
+	}
 	last := -1
 	for _, f := range p.FDs {
 		if f.Num <= last || f.Desc < 1 || f.Desc > len(m.Descriptions) {

@@ -57,6 +57,7 @@ type identity struct {
 	name string // external name, cookie of a TCP socket, address of a UDP socket
 	// Ways in which a UDP socket is shut: none can be opened again.
 	shutR, shutW bool
+	family       int // of a UDP socket
 }
 
 // fileTable is the inventory of descriptors of all processes of a pod.

@@ -35,7 +35,7 @@ func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kern
 	case err != nil || err2 != nil:
 		return id, nil, "", errors.Join(err, err2)
 	case protocol == unix.IPPROTO_UDP && typ == unix.SOCK_DGRAM && (domain == unix.AF_INET || domain == unix.AF_INET6):
-		id.kind = image.FDUDP
+		id.kind, id.family = image.FDUDP, domain
 		id.name, id.shutR, id.shutW, err = message.UDPName(t.sys, fd)
 		return id, nil, "", err
 	case domain == unix.AF_NETLINK:

@@ -103,7 +103,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 	w, sys := d.want, pl.live.sys
 	for i := range pl.descs {
 		if x := &pl.descs[i]; x.want.Object == w.Object && x.fd() >= 0 {
-			return sys.Reopen(x.fd(), w.Flags&unix.O_ACCMODE)
+			return sys.Reopen(x.fd(), w.Flags&process.FixedFlags)
 		}
 	}
 	o := pl.snap.objects[w.Object-1]
@@ -126,7 +126,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 			}
 		}
 	}
-	return sys.Reopen(fd, w.Flags&(unix.O_ACCMODE|unix.O_APPEND|unix.O_DSYNC|unix.O_SYNC))
+	return sys.Reopen(fd, w.Flags&(process.FixedFlags|unix.O_APPEND))
 }
 
 // makeObject returns the file that has the name of an object, if that is the

@@ -124,25 +124,30 @@ func sameDescription(want *image.Description, l *description, t *fileTable) bool
 	if want.Kind != l.Kind {
 		return want.Kind == image.FDExternal && t.hasEnded(l, want.Link)
 	}
+	if want.Kind == image.FDExternal {
+		return want.External == l.External
+	}
+	if (want.Flags^l.Flags)&process.FixedFlags != 0 {
+		return false
+	}
 	o := l.holders[0]
 	switch want.Kind {
-	case image.FDExternal:
-		return want.External == l.External
 	case image.FDFile, image.FDMemfd:
 		same, err := want.File.IsAt(o.path())
-		return err == nil && same && want.Flags&unix.O_ACCMODE == l.id.mode&unix.O_ACCMODE // else it is opened anew, which reports the error
+		return err == nil && same // else it is opened anew, which reports the error
 	case image.FDDevice, image.FDTTY:
-		return want.Path == o.link && want.Flags&unix.O_ACCMODE == l.id.mode
-	case image.FDPipe:
-		return want.Pipe.Write == (l.id.mode == unix.O_WRONLY)
+		return want.Path == o.link
+	case image.FDPipe: // splitPipes has the rest
+		return true
 	case image.FDPty:
 		return samePty(want, l)
 	case image.FDFifo: // its name may have gone since
-		return strings.TrimSuffix(want.Path, deleted) == strings.TrimSuffix(o.link, deleted) && want.Flags&unix.O_ACCMODE == l.id.mode
+		return strings.TrimSuffix(want.Path, deleted) == strings.TrimSuffix(o.link, deleted)
 	case image.FDUnix, image.FDUnixPair:
 		return l.unix != nil
 	case image.FDUDP:
-		return want.UDP.Local == l.id.name && (want.UDP.ShutR || !l.id.shutR) && (want.UDP.ShutW || !l.id.shutW) && !t.holdsBack(l)
+		return want.UDP.Family == l.id.family && want.UDP.Local == l.id.name &&
+			(want.UDP.ShutR || !l.id.shutR) && (want.UDP.ShutW || !l.id.shutW) && !t.holdsBack(l)
 	case image.FDNetlink:
 		return sameNetlink(want.Netlink, l.Netlink)
 	case image.FDEventfd:

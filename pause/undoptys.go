@@ -15,8 +15,7 @@ import (
 // samePty reports whether the live end l can become what want was.
 func samePty(want *image.Description, l *description) bool {
 	o := l.holders[0]
-	return want.Pty.Master == o.master && want.Pty.HungUp == o.hungUp && want.Pty.Control == (o.stat.Rdev == unix.Mkdev(5, 0)) &&
-		want.Flags&unix.O_ACCMODE == l.id.mode&unix.O_ACCMODE
+	return want.Pty.Master == o.master && want.Pty.HungUp == o.hungUp && want.Pty.Control == (o.stat.Rdev == unix.Mkdev(5, 0))
 }
 
 // splitPtys gives up ends of pseudo-terminals that belong to another master than that

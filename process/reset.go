@@ -14,6 +14,10 @@ import (
 
 var errShort = errors.New("short transfer")
 
+// FixedFlags are those that a description keeps from its opening on: one that has others
+// cannot be reset.
+const FixedFlags = unix.O_ACCMODE | unix.O_PATH | unix.O_SYNC // which contains O_DSYNC
+
 // settable are the flags that F_SETFL changes.
 const settable = unix.O_APPEND | unix.O_NONBLOCK | unix.O_DIRECT | unix.O_NOATIME | unix.O_ASYNC
 

@@ -155,7 +155,7 @@ func hasLink(fd int, want string) (bool, error) {
 
 // descriptionLeft compares what /proc tells of description id with want. have is by id. It is pure.
 func descriptionLeft(have []descriptor, id int, want *image.Description) (list []Left) {
-	compared := settable | unix.O_ACCMODE | unix.O_PATH | unix.O_SYNC
+	compared := settable | FixedFlags
 	if want.Path != "" && want.Pty == nil { // open(2) takes O_ASYNC for any file, to no effect, and then nothing changes it
 		compared &^= unix.O_ASYNC
 	}

@@ -193,6 +193,8 @@ int main(int argc, char **argv) {
     {"connections of listeners that share a port", FN(share_port(first)), FN(!first || all_carry())},
     {"shutdown of udp for writing", FN(({ struct sockaddr_in a = {0}; !first || (inet(SOCK_DGRAM, &a, 0) > 0 && !shutdown(udp = dial(SOCK_DGRAM, &a), SHUT_WR)); })),
      FN(write(udp, "x", 1) < 0 && errno == EPIPE)},
+    {"family of a udp socket without an address", FN(({ int fd = socket(first ? AF_INET6 : AF_INET, SOCK_DGRAM, 0); dup2(fd, 200) == 200 && !close(fd); })),
+     FN(({ int is = 0; getsockopt(200, SOL_SOCKET, SO_DOMAIN, &is, &(socklen_t){sizeof is}); is == (first ? AF_INET6 : AF_INET); }))},
     {"close-on-exec of a TCP socket", FN((!first || (listener = inet(SOCK_STREAM, &(struct sockaddr_in){0}, 0)) > 0) && !fcntl(listener, F_SETFD, first)),
      FN(fcntl(listener, F_GETFD) == first)},
     {"epoll set on its way through a socket", FN(!first || send_epoll(pair)), FN(epoll_waits(pair))},
