@@ -27,6 +27,14 @@ func (l *FileLock) End() int64 {
 	return l.Start + l.Length - 1
 }
 
+// Lease is a lease for reading (F_SETLEASE), with how its file was.
+type Lease struct {
+	FD      int    `json:"fd"`
+	Path    string `json:"path"`
+	Size    int64  `json:"size"`
+	MtimeNS int64  `json:"mtime_ns"`
+}
+
 // FileStamp is how a file that is open for writing looked at the epoch, so that
 // it can be told later whether it was overwritten.
 type FileStamp struct {

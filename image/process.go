@@ -36,6 +36,7 @@ type Process struct {
 	Terminal   uint64       `json:"terminal,omitempty"`   // PtyEnd.ID of the program's own pseudo-terminal that controls it
 	Locks      []FileLock   `json:"locks,omitempty"`      // of kind posix
 	Owners     []FileOwner  `json:"owners,omitempty"`     // ascending by FD
+	Leases     []Lease      `json:"leases,omitempty"`
 	SemUndo    []SemUndo    `json:"sem_undo,omitempty"`
 	Stopped    int          `json:"stopped,omitempty"` // the signal that had stopped it
 	Exited     *int         `json:"exited,omitempty"`  // wait status: the process had ended before the epoch
@@ -214,6 +215,8 @@ const (
 	FDTTY      FDKind = "tty"
 	FDPty      FDKind = "pty"      // either end of a pseudo-terminal of the program's own
 	FDExternal FDKind = "external" // given by the supervisor (stdio, PMI): named, not stored
+
+	FDNamespace FDKind = "namespace" // one that the program is in; Path is its kind
 )
 
 // FD is one descriptor. Descriptors with the same Desc share one open file

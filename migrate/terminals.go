@@ -16,7 +16,7 @@ func (b *builder) control(ctx context.Context, p *rebuilt) error {
 	}
 	b.late.Lock()
 	defer b.late.Unlock()
-	fd := b.descs.Terminal(p.img.Terminal)
+	fd := b.descs.Controlling(p.img.Terminal)
 	if fd < 0 {
 		return fmt.Errorf("%w: nobody has it open", image.ErrCorrupt)
 	}

@@ -131,6 +131,9 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 			return nil, fmt.Errorf("rank %d descriptor %d: %w", o.p.rank, o.num, err)
 		}
 	}
+	for _, d := range t.descs { // before we open any file
+		checkLease(d, obs)
+	}
 	t.noteNameless()
 	return t, nil
 }
@@ -184,6 +187,9 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	}
 	if (id.kind == image.FDFile || id.kind == image.FDDevice) && isDeletedEntry(o.link, &o.stat) {
 		id.kind = image.FDDeleted
+	}
+	if id.kind == image.FDFile && ownNamespace(o) != "" {
+		id.kind = image.FDNamespace
 	}
 	if why == "" {
 		o.locks, why = parseLocks(o.info.Locks)
@@ -359,6 +365,8 @@ func (t *fileTable) capture(ctx context.Context, obs *obstacles) error {
 			err = t.captureFile(d, o)
 		case image.FDDevice, image.FDTTY:
 			d.Path = o.link
+		case image.FDNamespace:
+			d.Path = ownNamespace(o)
 		case image.FDExternal:
 			d.Link = o.link
 			err = t.captureTerminal(d, o)

@@ -20,10 +20,7 @@ func parseLocks(lines []string) (locks []proc.Lock, why string) {
 		if err != nil {
 			return nil, fmt.Sprintf("file lock %q is not understood: %v", line, err)
 		}
-		if l.Kind == proc.LockLease {
-			return nil, "file leases (F_SETLEASE) are not supported"
-		}
-		if !l.Blocked {
+		if !l.Blocked && l.Kind != proc.LockLease { // see leases.go
 			locks = append(locks, l)
 		}
 	}

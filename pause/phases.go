@@ -159,7 +159,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		local := &obstacles{retry: true}
 		begin := time.Now()
 		err := p.inventory.files.capture(ctx, local)
-		if err == nil && p.cfg.Files != job.FilesSave {
+		if err == nil && len(local.list) == 0 && p.cfg.Files != job.FilesSave {
 			p.inventory.files.stamp(&p.stamps)
 		}
 		mu.Lock()

@@ -66,7 +66,6 @@ func (t *fileTable) findPtys(ctx context.Context, procs []*tracee, obs *obstacle
 			return err
 		}
 	}
-	t.checkControlled(procs, obs)
 	return nil
 }
 
@@ -176,20 +175,6 @@ func (t *fileTable) findControl(o *openFile, device uint64, obs *obstacles) {
 	}
 }
 
-// checkControlled finds sessions that would lose their terminal: it lasts as long as
-// somebody has it open.
-func (t *fileTable) checkControlled(procs []*tracee, obs *obstacles) {
-	open := map[fileKey]bool{}
-	for _, o := range t.files {
-		open[o.terminal] = open[o.terminal] || !o.master
-	}
-	for _, q := range procs {
-		if key := t.control[q.pid]; key != (fileKey{}) && !open[key] {
-			obs.add(q, "its terminal is open in no captured process")
-		}
-	}
-}
-
 // describeFronts notes which groups the terminals of sessions belong to, by the
 // numbers that the processes know.
 func (s *snapshot) describeFronts(t *fileTable) {
@@ -228,7 +213,11 @@ func (t *fileTable) capturePty(d *description, o *openFile, obs *obstacles) erro
 		d.Terminal, err = pty.Describe(t.sys, master, terminal, d.Pty)
 		if errors.Is(err, pty.ErrBusy) {
 			obs.addRetry(o.p, "descriptor %d (%s): %v", o.num, o.link, pty.ErrBusy)
-			err = nil
+			return nil
+		}
+		// The way back opens and closes the terminal of a session: that must be permitted, and no news.
+		if err == nil && terminal < 0 && p.session != 0 && (!d.Pty.Ended || d.Pty.Locked) {
+			obs.add(o.p, "descriptor %d (%s): a session has its terminal, which is locked, was never opened, or is open outside only", o.num, o.link)
 		}
 		return err
 	})

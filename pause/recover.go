@@ -46,6 +46,9 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 		return err
 	}
 	p.inventory = inv
+	if err := inv.files.endLeases(snap); err != nil {
+		return err
+	}
 	var wg sync.WaitGroup
 	var backErr error
 	begin := time.Now()

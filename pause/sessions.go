@@ -96,15 +96,16 @@ func setGroup(ctx context.Context, j *undo, group int) error {
 }
 
 // checkProcFiles finds files of /proc that stand for processes outside: there
-// will be none of that number after a restart.
+// will be none of that number after a restart, but for init.
 func (t *fileTable) checkProcFiles(procs []*tracee, obs *obstacles) error {
 	var inner map[string]bool
+	hasInit := false // the processes have a pid namespace of their own
 	for _, o := range t.files {
 		rest, ok := strings.CutPrefix(o.link, "/proc/")
 		if !ok || o.stat.Mode&unix.S_IFMT != unix.S_IFREG && o.stat.Mode&unix.S_IFMT != unix.S_IFDIR {
 			continue
 		}
-		pid, _, _ := strings.Cut(rest, "/")
+		pid, below, _ := strings.Cut(rest, "/")
 		if _, err := strconv.Atoi(pid); err != nil {
 			continue
 		}
@@ -115,10 +116,11 @@ func (t *fileTable) checkProcFiles(procs []*tracee, obs *obstacles) error {
 				if err != nil {
 					return err
 				}
-				inner[strconv.Itoa(st.Inner())] = true
+				inner[strconv.Itoa(st.Inner())], hasInit = true, len(st.NSPid) > 1
 			}
 		}
-		if !inner[pid] {
+		ofInit := hasInit && pid == "1" && !strings.Contains(below, "/") && o.stat.Mode&0o006 == 0o004 // what every init shows to all
+		if !inner[pid] && !ofInit {
 			obs.add(o.p, "descriptor %d (%s): a file of a process that is not captured", o.num, o.link)
 		}
 	}

@@ -160,6 +160,7 @@ func (s *snapshot) describe(g *group, t *fileTable) {
 			c.image.PPID = inner[q.parent]
 		}
 		c.image.FDs, c.image.Locks, c.image.Terminal = nil, t.processLocks(c.pid), ptyID(t.control[c.pid])
+		c.image.Leases = t.leases(c.pid)
 		for _, o := range t.files {
 			if o.p.pid == c.pid {
 				c.image.FDs = append(c.image.FDs, image.FD{

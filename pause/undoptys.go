@@ -94,7 +94,7 @@ func (pl *filePlan) controlOne(ctx context.Context, j *undo) error {
 	case stat.TTY == 0 && stat.Session != j.p.pid:
 		return errLostTerminal
 	case stat.TTY == 0:
-		if err := process.Control(ctx, j.p.frozen, pl.ours.Terminal(want)); err != nil {
+		if err := process.Control(ctx, j.p.frozen, pl.ours.Controlling(want)); err != nil {
 			return err
 		}
 	}

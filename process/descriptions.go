@@ -200,6 +200,8 @@ func (x *Descriptions) Make(id int) error {
 		fd, err = openQueue(self(x.queues[d.Queue-1]), d.Flags&(unix.O_ACCMODE|unix.O_PATH))
 	case image.FDDeleted:
 		fd, err = x.openDeleted(d)
+	case image.FDNamespace:
+		fd, err = x.openNamespace(id)
 	case image.FDNetlink:
 		fd, err = message.MakeNetlink(x.Sys, d.Netlink)
 	case image.FDRaw:

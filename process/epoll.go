@@ -98,7 +98,8 @@ func (x *Descriptions) register(ctx context.Context, f *proc.Frozen, p *image.Pr
 func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
 	const fioAsync = 0x5452
 	for _, o := range p.Owners {
-		if desc := at[o.FD]; o.Signal == 0 || desc == 0 || x.Want[desc-1].Flags&unix.O_ASYNC == 0 {
+		if desc := at[o.FD]; o.Signal == 0 || desc == 0 || x.Want[desc-1].Flags&unix.O_ASYNC == 0 ||
+			x.Want[desc-1].Kind == image.FDFile { // a file has the flag by its lease, which names the descriptor
 			continue
 		}
 		for _, on := range []uint64{0, 1} {

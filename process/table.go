@@ -130,7 +130,7 @@ func readDescriptor(pid, num int) (d descriptor, err error) {
 		if err != nil {
 			return d, fmt.Errorf("lock %q: %w", line, err)
 		}
-		if !l.Blocked {
+		if !l.Blocked && l.Kind != proc.LockLease {
 			d.locks = append(d.locks, l)
 		}
 	}
@@ -204,7 +204,7 @@ func (x *Descriptions) install(ctx context.Context, t *table) error {
 	return stream.Install(ctx, t.f, items)
 }
 
-// Attach puts back what goes by the descriptors that Install gave: locks, and the entries
+// Attach puts back what goes by the descriptors that Install gave: locks, leases, and the entries
 // of epoll sets.
 //
 // Expected errors: EAGAIN (somebody else has a lock); image.ErrMismatch; those of
@@ -224,6 +224,6 @@ func (x *Descriptions) Attach(ctx context.Context) error {
 		if err := x.register(ctx, t.f, t.want, who); err != nil {
 			return err
 		}
-		return x.registerClosed(t.want, who)
+		return errors.Join(x.registerClosed(t.want, who), x.takeLeases(ctx, t.f, t.want))
 	})
 }

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,6 +83,12 @@ func (x *Descriptions) ptyEnd(terminal uint64, master bool) int {
 
 // Terminal returns our descriptor of a terminal, -1 without.
 func (x *Descriptions) Terminal(terminal uint64) int { return x.FD(x.ptyEnd(terminal, false)) }
+
+// Controlling returns our descriptor by which a session gets a terminal, -1 without: the
+// master will do when nobody has the terminal itself open.
+func (x *Descriptions) Controlling(terminal uint64) int {
+	return x.FD(cmp.Or(x.ptyEnd(terminal, false), x.ptyEnd(terminal, true)))
+}
 
 // resetPty puts a pseudo-terminal back. Its master does so for both ends.
 func (x *Descriptions) resetPty(w *image.Description, fd int) error {

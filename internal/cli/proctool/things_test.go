@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "raw", "jail"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "leases", "raw", "jail"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -192,8 +192,12 @@ func TestRefusedThings(t *testing.T) {
 			"/dev/fuse": "/dev/fuse", "/dev/net/tun": "/dev/net/tun", "packet mode of a pipe": "pipes in packet mode",
 		}},
 		{"queues", map[string]string{"mq_notify": "queue /notifies: a notification (mq_notify)"}},
-		{"owners", map[string]string{"descriptor of a namespace": "(net:["}},
-		{"owners", map[string]string{"F_SETLEASE": "F_SETLEASE"}},
+		{"owners", map[string]string{"descriptor of a time namespace": "(time:["}},
+		{"owners", map[string]string{"file of a thread of init": "a process that is not captured"}},
+		{"leases", map[string]string{
+			"lease for writing": "writer): a lease", "lease that is being broken": "broken): a lease", "lease of two descriptors": "two): a lease",
+		}},
+		{"terminals", map[string]string{"locked terminal of a session": "which is locked"}},
 		{"owners", map[string]string{"F_NOTIFY": "F_NOTIFY"}},
 		{"options", map[string]string{"begun datagram": "not sent yet"}},
 		{"netlink", map[string]string{"unread netlink message": "messages that were not read"}},

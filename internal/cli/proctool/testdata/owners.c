@@ -138,6 +138,14 @@ static int shows(int fd, volatile char *m, char own) {
 }
 
 #define FLAG(fd, flag) FN(!fcntl(fd, F_SETFL, first ? fcntl(fd, F_GETFL) | flag : fcntl(fd, F_GETFL) & ~flag)), FN(!!(fcntl(fd, F_GETFL) & flag) == first)
+
+static int space, of_init;
+
+static int is_file(int fd, const char *path) {
+  struct stat is, want;
+  return !fstat(fd, &is) && !stat(path, &want) && is.st_dev == want.st_dev && is.st_ino == want.st_ino;
+}
+
 #define OPEN(call) FN(!first || (call) >= 0), FN(1), ALONE
 
 int main(int argc, char **argv) {
@@ -217,7 +225,6 @@ int main(int argc, char **argv) {
     {"O_PATH of a link", FN(first ? !symlink("nowhere", "link") && (symbolic = open("link", O_PATH | O_NOFOLLOW)) >= 0 : !close(symbolic)), FN(S_ISLNK(stat_of(symbolic).st_mode) == first)},
     {"read-only file that is open for writing", FN(first ? (sole = open("read-only", O_WRONLY | O_CREAT, 0444)) >= 0 : !close(sole)),
      FN(first ? pwrite(sole, "x", 1, 0) == 1 && !(mode_of(sole) & 0222) : mode_of(sole) < 0)},
-    {"F_SETLEASE", FN(({ close(open("lease", O_CREAT | O_WRONLY, 0600)); !fcntl(open("lease", O_RDONLY), F_SETLEASE, F_RDLCK); })), FN(1), ALONE},
     {"F_NOTIFY", FN(!fcntl(dir, F_NOTIFY, first ? DN_CREATE | DN_MULTISHOT : 0)),
      FN(({ static volatile int got; void f(int n) { (void)n; got = 1; } got = 0; signal(SIGIO, f); close(open("many/new", O_CREAT | O_WRONLY, 0600)); unlink("many/new"); pause_ms(20); got == first; })), ALONE},
     {"packet mode of a pipe", FN(({ int d[2]; !pipe2(d, O_DIRECT); })), FN(1), ALONE},
@@ -226,7 +233,10 @@ int main(int argc, char **argv) {
     {"io_uring", OPEN(({ char v[256] = {0}; syscall(425, 4, v); }))},
     {"perf_event_open", OPEN(({ char v[128] = {1, 0, 0, 0, 112}; syscall(SYS_perf_event_open, v, 0, -1, -1, 0); }))},
     {"landlock ruleset", OPEN(({ uint64_t v = 1; syscall(444, &v, 8, 0); }))},
-    {"descriptor of a namespace", OPEN(open("/proc/self/ns/net", O_RDONLY))},
+    {"descriptor of a namespace", FN(first ? (space = open("/proc/self/ns/ipc", O_RDONLY)) >= 0 : !close(space)), FN(is_file(space, "/proc/self/ns/ipc") == first)},
+    {"descriptor of a time namespace", OPEN(open("/proc/self/ns/time", O_RDONLY))},
+    {"file of init", FN(first ? (of_init = open("/proc/1/status", O_RDONLY)) >= 0 : !close(of_init)), FN(is_file(of_init, "/proc/1/status") == first)},
+    {"file of a thread of init", OPEN(open("/proc/1/task/1/status", O_RDONLY))},
     {"descriptor of /proc/self", OPEN(open("/proc/self", O_RDONLY | O_DIRECTORY))},
     {"generic netlink", OPEN(socket(AF_NETLINK, SOCK_RAW, 16))},
     {"ping socket", OPEN(socket(AF_INET, SOCK_DGRAM, 1))},

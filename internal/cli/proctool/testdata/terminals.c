@@ -58,12 +58,12 @@ static int set_local(int fd, int flags) {
 }
 
 // A session that does as it is told.
-enum { GET = 1, LEAVE, HAS, JOB_FIRST, SELF_FIRST, OPEN, CLOSE, IS_OPEN, FORK };
+enum { GET = 1, LEAVE, HAS, JOB_FIRST, SELF_FIRST, OPEN, CLOSE, IS_OPEN, FORK, GET_ONLY, LEAVE_CLOSED };
 
 static struct session {
   struct pair pair;
   char name[32];
-  volatile int order, answer;
+  volatile int order, answer, closed;
   pid_t leader, job;
 } *sessions;
 
@@ -71,7 +71,9 @@ static int does(struct session *s, int order) {
   static int tty = -1;
   switch (order) {
     case GET: return open(s->name, O_RDWR) >= 0;
+    case GET_ONLY: return !close(open(s->name, O_RDWR)) && !close(s->pair.terminal);
     case LEAVE: return !ioctl(s->pair.terminal, TIOCNOTTY);
+    case LEAVE_CLOSED: return !ioctl(tty = open("/dev/tty", O_RDWR), TIOCNOTTY) && !close(tty);
     case HAS: return !close(open("/dev/tty", O_RDWR));
     case JOB_FIRST: return !tcsetpgrp(s->pair.terminal, s->job);
     case SELF_FIRST: return !tcsetpgrp(s->pair.terminal, getpid());
@@ -109,7 +111,8 @@ static int begin(int i) { // a session without a terminal
     signal(SIGHUP, SIG_IGN), signal(SIGTTOU, SIG_IGN);
     pid_t job = fork();
     if (!job)
-      for (;;) pause();
+      for (close(s->pair.terminal), s->closed = 1;;) pause();
+    while (!s->closed) pause_ms(1);
     setpgid(job, job);
     s->job = job, s->leader = getpid();
     for (;; pause_ms(1))
@@ -151,10 +154,13 @@ int main(int argc, char **argv) {
     {"TIOCSPGRP", FN((!first || (begin(2) && tell(2, GET))) && tell(2, first ? JOB_FIRST : SELF_FIRST)),
      FN(number(sessions[2].pair.master, TIOCGPGRP) == (first ? sessions[2].job : sessions[2].leader))},
     {"terminal of a session that is closed later", FN(first ? begin(4) && tell(4, GET) && tell(4, FORK) : !close(sessions[4].pair.master)), FN(tell(4, HAS) == first), ALONE},
+    {"terminal of a session that nobody has open", FN(first ? begin(5) && tell(5, GET_ONLY) && !close(sessions[5].pair.terminal) : tell(5, LEAVE_CLOSED)),
+     FN(events(sessions[5].pair.master) & POLLHUP && tell(5, HAS) == first && (!first || number(sessions[5].pair.master, TIOCGPGRP) == sessions[5].leader))},
+    {"locked terminal of a session", FN(begin(6) && tell(6, GET_ONLY) && !close(sessions[6].pair.terminal) && give(sessions[6].pair.master, TIOCSPTLCK, 1)), FN(1), ALONE},
     {"/dev/tty", FN(first ? begin(3) && tell(3, GET) && tell(3, OPEN) : tell(3, CLOSE)), FN(tell(3, IS_OPEN) == first)},
   };
   try_things(things, sizeof things / sizeof *things, argv + 1);
-  for (int i = 0; i < 5; i++)
+  for (int i = 0; i < 7; i++)
     if (sessions[i].leader) kill(sessions[i].job, SIGKILL), kill(sessions[i].leader, SIGKILL);
   return 0;
 }

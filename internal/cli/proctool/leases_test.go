@@ -1,0 +1,26 @@
+package proctool
+
+import (
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestLeaseMissesChange: a restart names a file that was written while nobody held its lease.
+func TestLeaseMissesChange(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.file = true
+	l := w.start("run", build(t, "leases"))
+	w.until("step 1 ")
+	w.lam(&Checkpoint{}, "checkpoint", "--kill", "--pid", pidArg(l), "--out", "ckpt")
+	l.wantEnd(128 + int(unix.SIGKILL))
+	w.write("stays", []byte("news"))
+	l = w.start("restart", "ckpt")
+	w.order("keep")
+	l.wantEnd(0)
+	if said := l.errs.String() + w.text(); !strings.Contains(said, "/stays changed since") || strings.Count(said, "has a lease") != 1 {
+		t.Errorf("%q", said)
+	}
+}

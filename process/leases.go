@@ -1,0 +1,40 @@
+package process
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+)
+
+// takeLeases has process p take the leases for reading that it had and has not. A lease tells
+// of every change of its file, but only while it is held: a change since the epoch is noted.
+// It comes before Restore, as a lease sets who gets its signal. Source: fcntl(2), F_SETLEASE.
+//
+// Expected errors: EAGAIN (somebody has the file open for writing); those of proc.Batch.Run.
+func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.Process) error {
+	for _, l := range p.Leases {
+		b := f.Batch(f.Leader())
+		has := b.Call(unix.SYS_FCNTL, uint64(l.FD), unix.F_GETLEASE) //nolint:gosec // a descriptor
+		err := b.Run(ctx)
+		if err == nil && has.Ret != unix.F_RDLCK {
+			b.Call(unix.SYS_FCNTL, uint64(l.FD), unix.F_SETLEASE, unix.F_RDLCK) //nolint:gosec // likewise
+			err = b.Run(ctx)
+		}
+		var now os.FileInfo
+		if err == nil {
+			now, err = os.Stat(fmt.Sprintf("/proc/%d/fd/%d", f.PID, l.FD))
+		}
+		if err != nil {
+			return fmt.Errorf("lease of %s: %w", l.Path, err)
+		}
+		if now.Size() != l.Size || now.ModTime().UnixNano() != l.MtimeNS {
+			x.Note(l.Path + " changed since the epoch, and the program, which has a lease on it, is not told")
+		}
+	}
+	return nil
+}
