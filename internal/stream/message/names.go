@@ -30,8 +30,10 @@ func (x *Unix) bind(k *UnixSocket) error {
 		return nil
 	case w.Name[0] == 0:
 		return x.taken(x.sys.UnixBind(k.FD, w.Name))
+	case w.Aside:
+		return x.bindAside(k)
 	case w.Deleted:
-		return x.bindDeleted(k)
+		return x.where(w.Name, w.NameDir, func() error { return x.bindAndDelete(k) })
 	}
 	return x.where(w.Name, w.NameDir, func() error {
 		if err := x.bindPath(k); err != nil {
@@ -48,30 +50,28 @@ func (x *Unix) bindPath(k *UnixSocket) error {
 	return x.taken(x.sys.UnixBind(k.FD, k.Want.Name))
 }
 
-// bindDeleted binds a socket to a path that did not lead to it any more, and removes the
+// bindAndDelete binds a socket to a path that did not lead to it any more, and removes the
 // file again, with the directories that had to be made for it. The file stays open, so
 // that others can still connect to the socket, also when another one gets the path.
-func (x *Unix) bindDeleted(k *UnixSocket) error {
+func (x *Unix) bindAndDelete(k *UnixSocket) (err error) {
 	path := string(k.Want.Name)
-	return x.where(k.Want.Name, k.Want.NameDir, func() (err error) {
-		made, err := makeDirs(filepath.Dir(path))
-		defer func() {
-			for _, dir := range slices.Backward(made) {
-				err = errors.Join(err, unix.Rmdir(dir))
-			}
-		}()
-		if err != nil {
-			return err
+	made, err := makeDirs(filepath.Dir(path))
+	defer func() {
+		for _, dir := range slices.Backward(made) {
+			err = errors.Join(err, unix.Rmdir(dir))
 		}
-		if err := x.bindPath(k); err != nil {
-			return err
-		}
-		fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		if err == nil {
-			x.files[k] = fd
-		}
-		return errors.Join(err, unix.Unlink(path))
-	})
+	}()
+	if err != nil {
+		return err
+	}
+	if err := x.bindPath(k); err != nil {
+		return err
+	}
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err == nil {
+		x.files[k] = fd
+	}
+	return errors.Join(err, unix.Unlink(path))
 }
 
 // makeDirs makes dir and those above it that are missing, and returns what it made, from

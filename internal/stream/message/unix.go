@@ -35,26 +35,36 @@ func DescribeUnix(sys *kernel.Sys, fd int, info *kernel.UnixInfo, root, cwd stri
 	if u.SocketOptions, why, err = options(sys, fd, unix.AF_UNIX).Read(); err != nil || why != "" {
 		return u, why, err
 	}
-	if len(u.Name) == 0 || u.Name[0] == 0 {
-		return u, "", nil
+	if len(u.Name) > 0 && u.Name[0] != 0 {
+		why, err = describeFile(fd, u, info, root, cwd)
 	}
+	return u, why, err
+}
+
+// describeFile notes where the file of a socket's name is, or that it is gone.
+func describeFile(fd int, u *image.UnixEnd, info *kernel.UnixInfo, root, cwd string) (why string, err error) {
 	path := string(u.Name)
 	if !filepath.IsAbs(path) {
 		u.NameDir, path = cwd, filepath.Join(cwd, path)
 	}
 	var st unix.Stat_t
 	err = unix.Lstat(root+path, &st)
-	if err == nil && st.Mode&unix.S_IFMT == unix.S_IFSOCK && uint32(st.Ino) == info.FileIno { //nolint:gosec // what the kernel tells of it
+	switch isSocket := st.Mode&unix.S_IFMT == unix.S_IFSOCK; {
+	case err == nil && isSocket && uint32(st.Ino) == info.FileIno: //nolint:gosec // what the kernel tells of it
 		u.Mode = st.Mode & 0o7777
-		return u, "", nil
+		return "", nil
+	case err == nil && !isSocket:
+		why = fmt.Sprintf("a file that is no socket has its name now, %s", u.Name)
+	case u.NameDir != "" && (!accepted(u) || strings.HasSuffix(cwd, " (deleted)")):
+		why = fmt.Sprintf("the file of its name, %s, is not in the working directory", u.Name)
+	default:
+		u.Deleted = true
+		return "", nil
 	}
-	if err == nil && st.Mode&unix.S_IFMT != unix.S_IFSOCK {
-		return u, fmt.Sprintf("a file that is no socket has its name now, %s", u.Name), nil
+	if found, err := locate(fd, u, root); found || err != nil {
+		return "", err
 	}
-	if u.Deleted = true; u.NameDir != "" && (!accepted(u) || strings.HasSuffix(cwd, " (deleted)")) {
-		return u, fmt.Sprintf("the file of its name, %s, is not in the working directory", u.Name), nil
-	}
-	return u, "", nil
+	return why, nil
 }
 
 // accepted reports whether u came out of a listener's queue: such a socket has

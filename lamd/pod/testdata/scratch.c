@@ -49,6 +49,15 @@ static int listens(int rank)
 	return fd;
 }
 
+/* binds_near gives a socket a relative name in $TMPDIR, which the rank then leaves. */
+static int binds_near(int rank)
+{
+	struct sockaddr_un near = { AF_UNIX };
+
+	snprintf(near.sun_path, sizeof near.sun_path, "near%d", rank);
+	return chdir(getenv("TMPDIR")) || bind(socket(AF_UNIX, SOCK_DGRAM, 0), (struct sockaddr *)&near, sizeof near);
+}
+
 static int call(int listener, char say)
 {
 	char heard = 0;
@@ -91,7 +100,7 @@ int main(int argc, char **argv)
 	snprintf(shm, sizeof shm, "/dev/shm/log%d", rank);
 	door_fd = listens(rank);
 	snprintf(dir, sizeof dir, "%s/gone%d", getenv("TMPDIR"), rank);
-	if (mkdir(dir, 0700) || chdir(dir) || rmdir(dir))
+	if (binds_near(rank) || mkdir(dir, 0700) || chdir(dir) || rmdir(dir))
 		return 5;
 	for (int s = 0; s < steps; s++) {
 		snprintf(dir, sizeof dir, "%s/%d.%d", getenv("TMPDIR"), rank, s);

@@ -68,6 +68,14 @@ static int served(const struct served *s, int first) {
   return unread(s->server) && read(s->server, &c, 1) == 1 && write(s->client, "u", 1) == 1 && unread(s->server);
 }
 
+static struct name relative(const char *name) {
+  struct name x = {{AF_UNIX, ""}, sizeof x.a};
+  strcpy(x.a.sun_path, name);
+  return x;
+}
+
+static int serve_in(const char *dir, struct served *s) { return !chdir(dir) && serve(s, 1, relative("s")) && !chdir(".."); }
+
 static int named(int fd, struct name x) {
   struct name is = {{0}, sizeof is.a};
   return !getsockname(fd, (void *)&is.a, &is.n) && !strcmp(is.a.sun_path, x.a.sun_path);
@@ -178,7 +186,7 @@ int main(int argc, char **argv) {
   signal(SIGPIPE, SIG_IGN);
   static int fresh[2], old[3], now, udp, listener, pair[2];
   static struct flooded ended, fixed;
-  static struct served zeros, full, gone;
+  static struct served zeros, full, gone, covered, lost, left;
   struct thing things[] = {
     {"unix socket that is not connected", FN(!first || ((fresh[0] = socket(AF_UNIX, SOCK_STREAM, 0)) > 0 && (fresh[1] = socket(AF_UNIX, SOCK_SEQPACKET, 0)) > 0)),
      FN(send(fresh[0], "x", 1, 0) < 0 && errno == ENOTCONN && send(fresh[1], "x", 1, 0) < 0 && errno == ENOTCONN)},
@@ -201,7 +209,13 @@ int main(int argc, char **argv) {
     {"end of a stream behind full buffers", FN(first ? flood(&ended, 0) : all_arrive(&ended)), FN(!first || !ended.looked++ || all_arrive(&ended))},
     {"full buffer of a fixed size", FN(first ? flood(&fixed, 1) : all_arrive(&fixed)), FN(!first || !fixed.looked++ || all_arrive(&fixed))},
     {"udp address that the host does not have", FN(first ? (away = bound_away()) > 0 : !close(away)), FN(is_away(away) == first)},
-    {"file in the place of a name", FN(server(SOCK_DGRAM, path("/f")) > 0 && !unlink("f") && !mkfifo("f", 0600)), FN(1), ALONE},
+    {"name under another file", FN(!geteuid() && serve(&covered, first, path("/c")) && (!first || (!unlink("c") && !mkfifo("c", 0600)))),
+     FN(served(&covered, first) && named(covered.server, path("/c")) && ({ struct stat st; !stat("c", &st) && S_ISFIFO(st.st_mode); }))},
+    {"relative name that was deleted", FN(!geteuid() && serve(&lost, first, relative("lost")) && (!first || !unlink("lost"))),
+     FN(served(&lost, first) && named(lost.server, relative("lost")) && access("lost", F_OK))},
+    {"relative name in another directory", FN(!geteuid() && (first ? !mkdir("e", 0700) && serve_in("e", &left) : serve(&left, 0, path("")) && !close(left.server))),
+     FN(!first || (served(&left, 1) && named(left.server, relative("s")) && access("s", F_OK) && !close(client(SOCK_DGRAM, path("/e/s")))))},
+    {"file in the place of a name", FN(geteuid() && server(SOCK_DGRAM, path("/f")) > 0 && !unlink("f") && !mkfifo("f", 0600)), FN(1), ALONE},
   };
   return try_things(things, sizeof things / sizeof *things, argv + 1);
 }
