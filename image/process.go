@@ -1,5 +1,7 @@
 package image
 
+import "slices"
+
 // This file holds the vocabulary of a process image: what pause/ captures and
 // migrate/ rebuilds. All of it is data; numbers are the kernel's own (signal
 // numbers, PROT_*, MAP_*, O_*), addresses are of the process.
@@ -80,6 +82,12 @@ type Mapping struct {
 	Object     int         `json:",omitempty"` // 1-based index into Manifest.Objects: shared anonymous memory, memfd, deleted files
 	Grows      bool        // MAP_GROWSDOWN
 	Advice     []string    `json:",omitempty"` // VmFlags that matter: hg nh dd wf dc lo nr sl ...
+}
+
+// SharesFile reports whether the process has a shared mapping of one of some files, whose
+// contents are not in the image. To make that again, the file is opened for writing.
+func (p *Process) SharesFile(some func(path string) bool) bool {
+	return slices.ContainsFunc(p.Maps, func(m Mapping) bool { return m.Kind == MapSharedFile && m.Object == 0 && some(m.File.Path) })
 }
 
 // MapKind tells mappings apart by how they come back.

@@ -22,6 +22,7 @@ type Pod struct {
 	group     *group                // the processes
 	tentative *snapshot             // of state.Tentative
 	committed *snapshot             // of state.Committed
+	loaded    loaded                // between Load and Rollback
 	inventory *inventory            // of the stall under way
 	back      *stream.Restored      // the sockets, between Rollback and Release
 	reports   map[podapi.Op]*Report // last answer of each op

@@ -15,9 +15,13 @@ import (
 
 // rollback puts all processes back to the committed epoch.
 func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
-	snap := p.committed
+	snap, ahead := p.committed, p.loaded
+	p.loaded = loaded{}
 	if snap == nil || !snap.whole {
 		return ErrUnknownEpoch
+	}
+	if ahead.snap != snap {
+		ahead = loaded{}
 	}
 	if err := p.endRecovery(); err != nil { // of a recovery that failed half-way
 		return err
@@ -58,8 +62,11 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 			inv.set = nil // Restored closes it
 		})
 	}
-	jobs := p.rollbackJobs(snap)
-	each(jobs, lost, func(j *undo) error { return j.layout(ctx) })
+	jobs := p.rollbackJobs(snap, inv.files)
+	each(jobs, lost, func(j *undo) error {
+		j.loaded = ahead.ranges[j.c.pid]
+		return j.layout(ctx)
+	})
 	wg.Wait()
 	r.TimesMS["layout"] = ms(time.Since(begin))
 	if backErr != nil {
@@ -180,11 +187,11 @@ func (l *losses) err() error {
 }
 
 // rollbackJobs matches the processes of the snapshot with the live ones.
-func (p *Pod) rollbackJobs(snap *snapshot) []*undo {
+func (p *Pod) rollbackJobs(snap *snapshot, live *fileTable) []*undo {
 	var jobs []*undo
 	for _, c := range snap.procs {
 		jobs = append(jobs, &undo{
-			p: p.group.procs[c.pid], c: c, snap: snap, live: p.inventory.files, workers: p.workers(len(snap.procs)), times: map[string]float64{},
+			p: p.group.procs[c.pid], c: c, snap: snap, live: live, workers: p.workers(len(snap.procs)), times: map[string]float64{},
 		})
 	}
 	return jobs

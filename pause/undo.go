@@ -27,6 +27,10 @@ type undo struct {
 	bytes   int64
 	notes   []string // what is not as it was
 
+	ahead   bool           // for Load: no file is opened or written, and live is nil
+	loaded  []kernel.Range // what Load has written
+	written []kernel.Range // what this one writes
+
 	filling *errgroup.Group // memory that is being written
 	pagesMS float64         // how long that took; of the group's goroutine
 }
@@ -88,8 +92,13 @@ func (u *undo) memory(ctx context.Context) error {
 		return err
 	}
 	u.times["scan"] = ms(time.Since(begin))
-	within := u.changed(live)
-	u.bytes = total(within)
+	within := subtract(u.changed(live), intersect(u.loaded, live.present))
+	if u.ahead {
+		within = intersect(within, withoutFile(&u.c.image))
+	}
+	if u.written, u.bytes = within, total(within); len(within) == 0 {
+		return nil
+	}
 	u.filling = &errgroup.Group{}
 	u.filling.Go(func() error {
 		begin := time.Now()

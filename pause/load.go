@@ -1,0 +1,72 @@
+package pause
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process"
+)
+
+// loaded is the memory that is back at an epoch ahead of the rollback to it.
+type loaded struct {
+	snap   *snapshot
+	ranges map[int][]kernel.Range // by pid
+}
+
+// Load puts the anonymous memory of stopped ranks back to the epoch, which is most of the
+// work of a Rollback and needs no file. A recovery calls it while it waits for the fence. Only
+// Rollback may follow; it does whatever Load has left, also after an error. covered says which
+// files are about to go back: nobody may open those for writing meanwhile.
+//
+// Expected errors: ErrOrder; those of Rollback, which will meet them again if they last.
+func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path string) bool) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state.Phase != Stopped {
+		return fmt.Errorf("pause: load in phase %s: %w", p.state.Phase, ErrOrder)
+	}
+	snap := p.committed
+	p.loaded = loaded{}
+	// A process that was born since may share memory with its parent, and write to it when it ends.
+	if snap == nil || !snap.whole || snap.epoch != epoch || len(p.group.list()) != len(snap.procs) {
+		return nil
+	}
+	lost := &losses{}
+	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) > 0 {
+		return lost.err()
+	}
+	jobs := p.rollbackJobs(snap, nil)
+	each(jobs, lost, func(j *undo) error {
+		if j.c.image.SharesFile(covered) {
+			return nil
+		}
+		j.ahead = true
+		return errors.Join(j.layout(ctx), j.waitPages())
+	})
+	p.loaded = loaded{snap: snap, ranges: map[int][]kernel.Range{}}
+	for _, j := range jobs {
+		if !lost.has(j.c.rank) {
+			p.loaded.ranges[j.c.pid] = j.written
+		}
+	}
+	return lost.err()
+}
+
+// errAhead refuses a mapping that only the rollback can make again.
+var errAhead = errors.New("shared memory is mapped again when the files are back")
+
+// withoutFile lists the private mappings of p that have no file. The pages of the others may be
+// beyond the end of their file as it is now, or be dropped when that is cut.
+func withoutFile(p *image.Process) []kernel.Range {
+	var out []kernel.Range
+	for i := range p.Maps {
+		if m := &p.Maps[i]; process.IsPrivate(m) && m.File == nil && m.Gone == nil && m.Object == 0 {
+			out = append(out, kernel.Range{Start: m.Start, End: m.End})
+		}
+	}
+	return out
+}
