@@ -24,7 +24,8 @@
 // Order, per seed: check -> skeleton -> per process: exec, layout, fill (other
 // goroutines) -> per process: protections, mm. Then for all: descriptors, locks,
 // epoll sets -> per process: attributes, threads, signals, registers -> a second
-// look at descriptors -> all frozen -> Release.
+// look at descriptors -> all frozen -> Release. With Config.Ahead the
+// descriptions are made after the fill, when the files are back.
 //
 // # Undo
 //

@@ -23,8 +23,7 @@ import (
 // image: kinds FDExternal, FDTCP, FDListener and FDTTY.
 type Sources interface {
 	// Descriptor returns a descriptor in the caller's process for description
-	// id of the image; it is called once per description, before any process
-	// is built. The descriptor stays the Sources', and must stay open until
+	// id of the image; it is called once per description. The descriptor stays the Sources', and must stay open until
 	// Restore returns.
 	Descriptor(ctx context.Context, id int, d *image.Description) (fd int, err error)
 }
@@ -46,6 +45,8 @@ type Config struct {
 	// Verified says that the image was just read whole and found intact. It is not read twice
 	// then; each page is still checked as it is stored.
 	Verified bool
+	// Ahead is set while the files are not as at the epoch yet.
+	Ahead *Ahead
 }
 
 // Restored are the rebuilt processes of a pod, all frozen.
@@ -83,13 +84,17 @@ type rebuilt struct {
 //
 // Expected errors: those of image.Reader.Verify, image.ErrMismatch (files,
 // host), *kernel.Error (EEXIST: a pid is taken; EPERM: the seed lacks the
-// capability), kernel.ErrGone, those of Sources and of ctx.
+// capability), kernel.ErrGone, ErrAhead, those of Sources and of ctx.
 func Restore(ctx context.Context, cfg Config, r *image.Reader) (*Restored, error) {
 	if cfg.Workers < 1 {
 		cfg.Workers = 4
 	}
 	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}}
-	if err := b.run(ctx); err != nil {
+	run := b.run
+	if cfg.Ahead != nil {
+		run = b.runAhead
+	}
+	if err := run(ctx); err != nil {
 		return nil, fmt.Errorf("migrate: job %d epoch %d pod %d: %w", b.m.Job, b.m.Epoch, b.m.Pod, err)
 	}
 	return b.out, nil
@@ -102,6 +107,8 @@ type builder struct {
 	m    *image.Manifest
 	out  *Restored
 	root string // the pod's file tree, seen from here
+
+	ahead bool // the files are not back yet
 
 	places   []*image.Place // what was missing, as it was made
 	sysv     image.SysV     // what was made of Manifest.SysV
@@ -142,12 +149,14 @@ func (b *builder) noteFile(format string, args ...any) {
 }
 
 func (b *builder) run(ctx context.Context) (err error) {
-	if err := b.check(ctx); err != nil {
+	stamps, err := b.check(ctx)
+	if err != nil {
 		return err
 	}
 	defer b.closeDescriptions()
 	defer func() {
 		if err != nil {
+			err = errors.Join(err, b.undoSysV(ctx), b.out.Kill())
 			b.removePlaces()
 		}
 	}()
@@ -157,6 +166,23 @@ func (b *builder) run(ctx context.Context) (err error) {
 	if err := b.buildObjects(ctx); err != nil {
 		return err
 	}
+	steps := []func(context.Context) error{b.describe, b.buildProcesses}
+	if b.ahead {
+		steps = []func(context.Context) error{b.buildProcesses, func(ctx context.Context) error { return b.awaitFiles(ctx, stamps) }, b.describe}
+	}
+	for _, step := range append(steps, b.state) {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(b.finishSysV(ctx), b.watchFiles()); err != nil {
+		return err
+	}
+	return b.verify(ctx)
+}
+
+// describe makes the open file descriptions, which no process has yet.
+func (b *builder) describe(ctx context.Context) error {
 	b.descs = b.newDescriptions()
 	if err := errors.Join(b.buildQueues(ctx), b.descs.RestoreDeleted(b.root, b.m.Deleted, nil)); err != nil {
 		return err
@@ -164,19 +190,11 @@ func (b *builder) run(ctx context.Context) (err error) {
 	if err := b.buildDescriptions(ctx); err != nil {
 		return err
 	}
-	if err := b.finishPlaces(); err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, b.out.Kill())
-		}
-	}()
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, b.undoSysV(ctx))
-		}
-	}()
+	return b.finishPlaces()
+}
+
+// buildProcesses builds the process tree, with its memory.
+func (b *builder) buildProcesses(ctx context.Context) error {
 	if err := b.buildSysV(ctx); err != nil {
 		return err
 	}
@@ -190,42 +208,42 @@ func (b *builder) run(ctx context.Context) (err error) {
 		b.out.tracers = append(b.out.tracers, t)
 		g.Go(func() error { return b.buildGroup(gctx, t, b.cfg.Seeds[i], members) })
 	}
-	if err := g.Wait(); err != nil {
-		return err
-	}
-	if err := b.state(ctx); err != nil {
-		return err
-	}
-	if err := errors.Join(b.finishSysV(ctx), b.watchFiles()); err != nil {
-		return err
-	}
-	return b.verify(ctx)
+	return g.Wait()
 }
 
-// check is everything that can be known before anything is started.
-func (b *builder) check(ctx context.Context) error {
+// check is everything that can be known before anything is started. The stamps are for
+// processes that are built ahead.
+func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error) {
 	defer b.timed("verify", time.Now())
 	if len(b.cfg.Seeds) == 0 {
-		return errors.New("no seed")
+		return nil, errors.New("no seed")
 	}
 	if b.cfg.Owner != nil {
 		if err := b.m.Host.Fits(*b.cfg.Owner); err != nil {
-			return err
+			return nil, err
 		}
 		if b.m.Host.VDSO != b.cfg.Owner.VDSO {
 			b.vdso = b.m.Host.VDSOCode
 		}
 	}
 	b.root = fmt.Sprintf("/proc/%d/root", b.cfg.Seeds[0])
+	if b.ahead { // first: what changes while it is compared has another stamp afterwards
+		if stamps, err = b.stamps(); err != nil {
+			return nil, err
+		}
+	}
 	if err := b.m.CheckFiles(b.root); err != nil {
-		return err
+		return nil, err
 	}
 	if !b.cfg.Verified {
 		if err := b.r.Verify(ctx, b.cfg.Workers); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return b.awaitLocks(ctx)
+	if b.ahead {
+		return stamps, nil
+	}
+	return nil, b.awaitLocks(ctx)
 }
 
 // groups deals the process trees out to the seeds. In a group, parents come

@@ -2,11 +2,15 @@ package proc
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Status is what /proc/PID/status tells; masks have bit n-1 for signal n.
@@ -264,6 +268,21 @@ func Ending(pid int) bool {
 		s, err := ReadThreadStat(tid)
 		return err == nil && s.Flags&exiting == 0
 	})
+}
+
+// AwaitReaped waits until a process that was killed has been waited for by its parent, so that
+// its number is free. The kernel tells nobody else of that.
+//
+// Expected errors: ctx.Err().
+func AwaitReaped(ctx context.Context, pid int) error {
+	for !errors.Is(unix.Kill(pid, 0), unix.ESRCH) {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Millisecond):
+		}
+	}
+	return nil
 }
 
 // ParseStat parses the text of /proc/PID/stat. The command name is in

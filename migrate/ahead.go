@@ -1,0 +1,120 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+)
+
+// Ahead lets Restore begin while files are not as at the epoch yet. It builds the processes
+// with their memory, which is most of its work, and only then waits for the files. It fails
+// with ErrAhead if one that they have mapped changes meanwhile.
+type Ahead struct {
+	// Await returns when the files are back. It is called once at most, before Config.Sources.
+	Await func(context.Context) error
+	// Private is a directory that only the pod has. Before Await nothing else is written.
+	Private string
+	// Covered reports whether a file is about to go back. Nobody may open such a file for
+	// writing meanwhile.
+	Covered func(path string) bool
+}
+
+// suits reports whether the processes of m can be built without a write to a file of others, and
+// without descriptors: a session gets its terminal before its members are born.
+func (a *Ahead) suits(m *image.Manifest) bool {
+	own := func(path string) bool { return job.Within(path, []string{a.Private}) }
+	for i := range m.Objects {
+		o := &m.Objects[i]
+		if o.Kind != image.ObjectAnon && o.Kind != image.ObjectMemfd && o.Kind != image.ObjectSysV && !own(o.Name) {
+			return false
+		}
+	}
+	for i := range m.Processes {
+		if p := &m.Processes[i]; p.Terminal != 0 || p.SharesFile(a.Covered) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(m.Places, func(at image.Place) bool { return !own(at.Path) })
+}
+
+// ErrAhead wraps what has failed before the files were back, or because they have changed
+// since. Nothing is left of the attempt, and one without Config.Ahead may succeed.
+var ErrAhead = errors.New("not possible before the files are back")
+
+// runAhead is run with Config.Ahead.
+func (b *builder) runAhead(ctx context.Context) error {
+	if !b.cfg.Ahead.suits(b.m) {
+		return fmt.Errorf("%w: the processes need a terminal, or files of others to write to", ErrAhead)
+	}
+	b.ahead = true
+	err := b.run(ctx)
+	if err == nil || !b.ahead {
+		return err
+	}
+	for _, p := range b.out.procs { // the next attempt needs their numbers
+		if gone := proc.AwaitReaped(ctx, p.f.PID); gone != nil {
+			return errors.Join(err, gone)
+		}
+	}
+	return fmt.Errorf("%w: %w", ErrAhead, err)
+}
+
+// awaitFiles is where processes that were built ahead wait. before are the stamps of their files
+// from before they were mapped.
+func (b *builder) awaitFiles(ctx context.Context, before map[string]stamp) error {
+	if err := b.cfg.Ahead.Await(ctx); err != nil {
+		return err
+	}
+	now, err := b.stamps()
+	if err != nil {
+		return err
+	}
+	if !maps.Equal(before, now) {
+		return errors.New("a mapped file has changed")
+	}
+	b.ahead = false // to begin again would not help any more
+	return b.awaitLocks(ctx)
+}
+
+// stamp changes with a file, or when another one takes its name.
+type stamp struct {
+	dev, ino uint64
+	size     int64
+	changed  unix.Timespec
+}
+
+// stamps returns those of the programs and of the mapped files that are not in the image.
+func (b *builder) stamps() (map[string]stamp, error) {
+	all := map[string]stamp{}
+	for i := range b.m.Processes {
+		p := &b.m.Processes[i]
+		if p.Exited == nil && p.ExeObject == 0 {
+			all[p.Exe.Path] = stamp{}
+		}
+		for k := range p.Maps {
+			if m := &p.Maps[k]; m.File != nil && m.Object == 0 {
+				all[m.File.Path] = stamp{}
+			}
+		}
+	}
+	for path := range all {
+		fd, err := b.openPath(path, unix.O_RDONLY|unix.O_NONBLOCK, 0) // NFS asks its server at an open, not at every stat
+		var st unix.Stat_t
+		if err == nil {
+			err = errors.Join(unix.Fstat(fd, &st), unix.Close(fd))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		all[path] = stamp{st.Dev, st.Ino, st.Size, st.Ctim}
+	}
+	return all, nil
+}
