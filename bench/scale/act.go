@@ -41,7 +41,7 @@ func askOf(act conduct.Action) ask {
 		switch a.Request.Op {
 		case podapi.OpWrite:
 			q.direct, q.reply.Written = true, written(a)
-		case podapi.OpCommit, podapi.OpAbandon:
+		case podapi.OpCommit, podapi.OpAbandon, podapi.OpLoad:
 			q.work = least
 		}
 		return q

@@ -77,11 +77,12 @@ const (
 )
 
 // Recovery ops, in order. OpStop goes to survivors; OpFiles to all pods, if files go
-// back with the job; OpRestore to pods built with PodSpec.Restore; OpRollback to
+// back with the job, and OpLoad before it while the fence is waited for; OpRestore to pods built with PodSpec.Restore; OpRollback to
 // survivors; both kinds answer when their ranks are whole and frozen with sockets built;
 // then OpRelease to all. Between OpStop and OpRelease a pod never resumes by itself.
 const (
 	OpStop     Op = "stop"     // freeze, whatever the ranks do
+	OpLoad     Op = "load"     // begin with the memory of Epoch, which needs no file; answered at once, and may be left out
 	OpFiles    Op = "files"    // the job's files as at Epoch; nobody else changes them until all pods have answered
 	OpRollback Op = "rollback" // memory, files and every connection back to Epoch, in place
 	OpRestore  Op = "restore"  // rebuild every rank of the pod from the image of Epoch

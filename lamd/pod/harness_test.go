@@ -43,6 +43,7 @@ type harness struct {
 	epoch     job.Epoch // newest committed
 	suspended bool      // the job is: recoveries leave it so
 	asks      bool      // programs are asked before a checkpoint
+	meanwhile func()    // called in a recovery when the pods load; nil: they load in every second one
 }
 
 // testPod is a running supervisor.

@@ -54,6 +54,8 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 		err = s.GiveUp(ctx, q.Epoch)
 	case podapi.OpStop:
 		r, err = s.stop(ctx)
+	case podapi.OpLoad:
+		s.engine.Load(q.Epoch, s.procs.Launched)
 	case podapi.OpFiles:
 		if err = s.procs.Launched(ctx); err == nil { // the witness is there with pod-init
 			r.Notes, err = s.files.Back(ctx, q.Epoch, q.Claim)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -147,8 +148,8 @@ func (h *harness) recover(node int, lost ...job.PodIndex) {
 	h.release(h.putBack(node, lost...))
 }
 
-// putBack is recover up to the release of the pods, which it returns.
-func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
+// load is recover up to where files would go back.
+func (h *harness) load(node int, lost ...job.PodIndex) (all, rebuilt []*testPod) {
 	h.t.Helper()
 	h.header.Incarnation++
 	h.header.Attempt = 1
@@ -157,7 +158,7 @@ func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
 		isLost[p] = true
 		h.book[p].MAC = testMAC(h.dir, h.header.Incarnation, int(p))
 	}
-	var survivors, rebuilt []*testPod
+	var survivors []*testPod
 	for _, p := range h.all() {
 		if !isLost[p.index] {
 			survivors = append(survivors, p)
@@ -171,10 +172,25 @@ func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
 		h.copyImages(p, node)
 		rebuilt = append(rebuilt, h.start(p, node, true))
 	}
-	all := append(survivors, rebuilt...)
+	all = append(survivors, rebuilt...)
+	if h.meanwhile != nil || h.header.Incarnation%2 == 0 {
+		if _, err := h.each(all, func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: podapi.OpLoad, Epoch: h.epoch} }); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	return all, rebuilt
+}
+
+// putBack is recover up to the release of the pods, which it returns.
+func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
+	h.t.Helper()
+	all, rebuilt := h.load(node, lost...)
+	if h.meanwhile != nil {
+		h.meanwhile()
+	}
 	_, err := h.each(all, func(p *testPod) podapi.PhaseRequest {
 		q := podapi.PhaseRequest{Op: podapi.OpRollback, Epoch: h.epoch, Lost: lost, Book: h.book, Placement: h.layout}
-		if isLost[p.index] {
+		if slices.Contains(lost, p.index) {
 			q.Op = podapi.OpRestore
 		}
 		return q

@@ -17,17 +17,33 @@ import (
 type filesStep struct {
 	still   bool          // the survivors are
 	unbuilt int           // lost pods without a supervisor
+	loading int           // pods that have not answered OpLoad yet
 	since   time.Duration // when only the fence was missing, 0 = not yet
 	asked   bool
 	ask     phase // how
 	done    bool  // also when no files go back
 }
 
+// load has pods put their memory back while the fence is waited for. One that does not is only
+// slower afterwards, so failures are left to the ops that follow.
+func (c *conductor) load(pods ...job.PodIndex) {
+	f := &c.rec.files
+	if f.done || f.asked || c.fenced() {
+		return
+	}
+	ph := c.recoveryPhase(podapi.OpLoad, nil)
+	ph.limit, ph.again = c.l.cfg.Lease, false
+	for _, p := range pods {
+		f.loading++
+		c.call(ph, p, func(Done) { f.loading-- })
+	}
+}
+
 // filesOn has the pods put the files back as soon as that may be.
 func (c *conductor) filesOn() {
 	r := c.rec
 	f := &r.files
-	if f.asked || !f.still || f.unbuilt > 0 {
+	if f.asked || !f.still || f.unbuilt > 0 || f.loading > 0 {
 		return
 	}
 	if f.since == 0 {

@@ -49,7 +49,7 @@ func (w *world) phase(p *wpod, q podapi.PhaseRequest) Done {
 	if w.chance(w.lazy / 4) {
 		return Done{Failure: &apierror.Error{Code: apierror.NotNow, Text: "not now"}}
 	}
-	recovery := q.Op == podapi.OpStop || q.Op == podapi.OpFiles || q.Op == podapi.OpRollback || q.Op == podapi.OpRestore || q.Op == podapi.OpRelease
+	recovery := q.Op == podapi.OpStop || q.Op == podapi.OpLoad || q.Op == podapi.OpFiles || q.Op == podapi.OpRollback || q.Op == podapi.OpRestore || q.Op == podapi.OpRelease
 	if q.Op == podapi.OpRestore && p.node.barren || recovery && w.chance(w.lazy/8) {
 		return Done{Failure: &apierror.Error{Code: apierror.Impossible, Text: "something is broken"}}
 	}
@@ -116,7 +116,7 @@ func (w *world) op(p *wpod, q podapi.PhaseRequest, r turn) Done {
 		p.state, p.void = "running", r
 		delete(p.taken, q.Epoch)
 		return fine()
-	case podapi.OpStop, podapi.OpFiles, podapi.OpRestore:
+	case podapi.OpStop, podapi.OpLoad, podapi.OpFiles, podapi.OpRestore:
 		return w.backOp(p, q, r)
 	}
 	return w.followOp(p, q, r)
@@ -176,14 +176,14 @@ func (w *world) backOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 		p.state = "stopped"
 		return fine()
 	}
-	if q.Op == podapi.OpFiles && p.state == "stopped" && r == p.turn {
+	if (q.Op == podapi.OpLoad || q.Op == podapi.OpFiles) && p.state == "stopped" && r == p.turn {
 		return fine()
 	}
 	if p.state != "empty" && p.state != "rebuilt" {
 		return conflict("cannot restore: " + p.state)
 	}
 	p.begin(q, r)
-	if q.Op == podapi.OpFiles {
+	if q.Op == podapi.OpLoad || q.Op == podapi.OpFiles {
 		return fine()
 	}
 	return w.goBack(p, q)

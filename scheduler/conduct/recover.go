@@ -18,7 +18,7 @@ import (
 //	            -> restore                                 /
 //
 // If files go back with the job, they do so before any rollback or restore, which open
-// them (files.go).
+// them. Meanwhile pods load their memory (files.go).
 //
 // Pods never resume by themselves in between. After any failure the leader proposes
 // a new recovery with all losses so far, in a new incarnation. A new leader does the
@@ -132,6 +132,8 @@ func (c *conductor) stopSurvivors(stopped func()) {
 		r.files.still = c.mode == recovering
 		if r.files.still && r.files.done {
 			c.rollback()
+		} else if r.files.still {
+			c.load(c.survivors()...)
 		}
 	})
 }
@@ -175,10 +177,15 @@ func (c *conductor) killPod(o scheduler.OldPod, done func(Done)) *call {
 // are restored.
 func (c *conductor) stage(lp scheduler.LostPod) {
 	r := c.rec
+	im := c.j.Find(r.r.Epoch).Images[lp.Pod]
+	held := slices.Contains(im.Holders, lp.To)
 	left := 2
 	ready := func() {
 		if left--; left == 0 {
 			r.ready = append(r.ready, lp.Pod)
+			if !held {
+				c.load(lp.Pod)
+			}
 			c.restoreReady()
 		}
 	}
@@ -189,9 +196,13 @@ func (c *conductor) stage(lp scheduler.LostPod) {
 			return
 		}
 		r.killed[here] = true
-		c.build(lp.Pod, ready)
+		c.build(lp.Pod, func() {
+			if held { // while the image is checked: no rank runs before that, and a load checks what it reads
+				c.load(lp.Pod)
+			}
+			ready()
+		})
 	})
-	im := c.j.Find(r.r.Epoch).Images[lp.Pod]
 	c.copyTo(c.scope, r.r.Epoch, lp.Pod, im.Holders, lp.To, im.Written, true, func(d Done) {
 		if d.Failure != nil && d.Failure.Code == apierror.NoCopy {
 			c.noImage(lp.Pod, d)
@@ -203,7 +214,7 @@ func (c *conductor) stage(lp scheduler.LostPod) {
 			return
 		}
 		r.ms["stage"] = max(r.ms["stage"], ms(c.l.now-r.begun))
-		if !slices.Contains(im.Holders, lp.To) {
+		if !held {
 			c.replicated(r.r.Epoch, lp.Pod, c.where(lp.Pod))
 		}
 		ready()

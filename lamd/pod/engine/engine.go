@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"sync/atomic"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -67,8 +68,9 @@ type Engine struct {
 	images  *image.JobDir
 	room    chan struct{} // capacity 1: WantRoom was called
 
-	epoch   job.Epoch   // of the checkpoint under way
-	rebuilt *rebuilding // between Restore and Release
+	epoch   job.Epoch               // of the checkpoint under way
+	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
+	rebuilt *rebuilding             // between Restore and Release
 }
 
 // private is the directory that every pod has of its own, with $TMPDIR of the ranks.
@@ -249,6 +251,9 @@ func (e *Engine) Stop(ctx context.Context) (podapi.PhaseReply, error) {
 	if e.rebuilt != nil { // restored, not yet released: frozen already
 		return podapi.PhaseReply{}, errors.New("the pod was rebuilt for another attempt and is to be replaced")
 	}
+	if err := e.loading.Swap(nil).drop(); err != nil {
+		return podapi.PhaseReply{}, err
+	}
 	if err := e.setRanks(e.cfg.Ranks()); err != nil {
 		return podapi.PhaseReply{}, err
 	}
@@ -262,6 +267,7 @@ func (e *Engine) Stop(ctx context.Context) (podapi.PhaseReply, error) {
 // Rollback sets stopped ranks back to the newest commit; reply: LostRanks that
 // could not be put back, with an error.
 func (e *Engine) Rollback(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	e.loading.Swap(nil).wait(ctx)
 	return outcome(e.pod.Rollback(ctx, q.Epoch, uint64(q.Incarnation)))
 }
 
@@ -283,9 +289,9 @@ func (e *Engine) Release(ctx context.Context, stopped bool) (podapi.PhaseReply, 
 
 // Close lets go of every process, frozen copies included, so that the pod can end.
 func (e *Engine) Close() error {
-	var err error
+	err := e.loading.Swap(nil).drop()
 	if e.rebuilt != nil {
-		err = e.rebuilt.undo()
+		err = errors.Join(err, e.rebuilt.undo())
 		e.rebuilt = nil
 	}
 	return errors.Join(err, e.pod.Close())
@@ -295,7 +301,7 @@ func (e *Engine) Close() error {
 const maxSeeds = 4
 
 // Restore rebuilds ranks from the image of an epoch, and returns them with their new
-// process numbers. accept gets extra of Write before anything is built.
+// process numbers. accept gets extra of Write before the ranks get their descriptors.
 func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func(extra []byte) error) (podapi.PhaseReply, []Rank, error) {
 	var reply podapi.PhaseReply
 	if e.rebuilt != nil { // of an attempt that failed elsewhere
@@ -304,9 +310,9 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 		}
 		e.rebuilt = nil
 	}
-	b := &rebuilding{engine: e, ranks: e.cfg.Ranks()}
-	if err := b.build(ctx, q, accept); err != nil {
-		return reply, nil, errors.Join(err, b.undo())
+	b, err := e.rebuild(ctx, order{q, accept})
+	if err != nil {
+		return reply, nil, err
 	}
 	e.rebuilt = b
 	reply.TimesMS = map[string]float64{}
@@ -316,5 +322,5 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 			reply.TimesMS[name] = float64(d.Microseconds()) / 1000
 		}
 	}
-	return reply, b.ranks, nil
+	return reply, b.from.ranks, nil
 }

@@ -15,47 +15,66 @@ import (
 	"github.com/lampause/lampause/migrate"
 )
 
-// rebuilding is a pod between restore and release.
+// order is a request to restore, with what takes the supervisor's part of the image.
+type order struct {
+	podapi.PhaseRequest
+	accept func(extra []byte) error
+}
+
+// rebuilding is a pod between load or restore and release.
 type rebuilding struct {
 	engine *Engine
-	ranks  []Rank
+	order  *order        // nil until it has come
+	orders <-chan order  // where it comes from then
 	image  *image.Reader // until pause has it, at the end of build
-	socks  *stream.Restored
+	from   sources
 	procs  *migrate.Restored
 	seeds  []pid1.Process
 	notes  []job.Note // beside those of procs
 }
 
-// build makes sockets, then processes. Nothing runs and nothing is sent when
-// it returns.
-func (b *rebuilding) build(ctx context.Context, q podapi.PhaseRequest, accept func(extra []byte) error) error {
+// connect waits for the order, and makes what the processes get from outside of the image.
+func (b *rebuilding) connect(ctx context.Context) (err error) {
+	if b.order == nil {
+		select {
+		case o := <-b.orders:
+			b.order = &o
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	e, m := b.engine, b.image.Manifest()
+	if err := b.order.accept(m.PMI); err != nil {
+		return err
+	}
+	b.from = sources{ranks: e.cfg.Ranks(), manifest: m}
+	b.from.move(e.cfg.Processes.Moved)
+	b.from.socks, err = e.streams.Restore(ctx, stream.FromDescriptions(m.Descriptions), nil, uint64(b.order.Incarnation))
+	return err
+}
+
+// build makes sockets and processes. Nothing runs and nothing is sent when it returns.
+func (b *rebuilding) build(ctx context.Context, epoch job.Epoch) error {
 	e := b.engine
-	r, err := e.images.Open(q.Epoch, e.cfg.Pod.Placement.Pod)
+	r, err := e.images.Open(epoch, e.cfg.Pod.Placement.Pod)
 	if err != nil {
 		return err
 	}
 	b.image = r
-	m := r.Manifest()
-	if err := accept(m.PMI); err != nil {
-		return err
+	anyRank := len(r.Manifest().Ranks) > 0 // else all had ended
+	if b.order != nil || !anyRank {
+		err = b.connect(ctx)
 	}
-	host, err := image.LocalHost()
+	if err == nil && anyRank {
+		err = b.buildProcesses(ctx, r)
+	}
 	if err != nil {
 		return err
 	}
-	rec := stream.FromDescriptions(m.Descriptions)
-	if b.socks, err = e.streams.Restore(ctx, rec, nil, uint64(q.Incarnation)); err != nil {
+	if err := e.setRanks(b.from.ranks); err != nil {
 		return err
 	}
-	if len(m.Ranks) > 0 { // else all had ended
-		if err := b.buildProcesses(ctx, r, &host); err != nil {
-			return err
-		}
-	}
-	if err := e.setRanks(b.ranks); err != nil {
-		return err
-	}
-	if err := e.pod.Adopt(ctx, r, b.socks.Record()); err != nil {
+	if err := e.pod.Adopt(ctx, r, b.from.socks.Record()); err != nil {
 		return err
 	}
 	b.image = nil // pause's now
@@ -64,8 +83,12 @@ func (b *rebuilding) build(ctx context.Context, q podapi.PhaseRequest, accept fu
 
 // buildProcesses builds the processes of the image, from seeds, and notes the
 // ranks' new numbers.
-func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader, host *image.Host) error {
+func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error {
 	e, m := b.engine, r.Manifest()
+	host, err := image.LocalHost()
+	if err != nil {
+		return err
+	}
 	note, err := e.cfg.Processes.SetClocks(ctx, pid1.Clocks{MonotonicNS: m.Clock.MonotonicNS, BoottimeNS: m.Clock.BoottimeNS})
 	if err != nil {
 		return err
@@ -77,12 +100,13 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader, host *
 		}
 		b.seeds = append(b.seeds, s)
 	}
-	from := &sources{ranks: b.ranks, manifest: m, socks: b.socks}
-	from.move(e.cfg.Processes.Moved)
 	cfg := migrate.Config{
-		Log: e.cfg.Log, Sources: from,
+		Log: e.cfg.Log, Sources: &b.from,
 		Verified: true, // by the daemon, while the recovery waited for the fence
-		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Owner: host, AwaitLocks: job.LocksOutlive,
+		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Owner: &host, AwaitLocks: job.LocksOutlive,
+	}
+	if b.order == nil {
+		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
 	}
 	for _, s := range b.seeds {
 		cfg.Seeds = append(cfg.Seeds, s.Outer)
@@ -92,9 +116,9 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader, host *
 	}
 	b.notes = job.Notes(job.NoteAttribute, note)
 	pids := b.procs.PIDs()
-	for i := range b.ranks {
-		if inner, ok := m.Ranks[b.ranks[i].Rank]; ok {
-			b.ranks[i].Inner, b.ranks[i].PID = inner, pids[inner]
+	for i := range b.from.ranks {
+		if inner, ok := m.Ranks[b.from.ranks[i].Rank]; ok {
+			b.from.ranks[i].Inner, b.from.ranks[i].PID = inner, pids[inner]
 		}
 	}
 	return nil
@@ -117,10 +141,10 @@ func (b *rebuilding) endSeeds() error {
 // release lets connections, then processes go on; stopped leaves the processes
 // stopped.
 func (b *rebuilding) release(ctx context.Context, stopped bool) error {
-	if err := b.socks.Release(ctx); err != nil {
+	if err := b.from.socks.Release(ctx); err != nil {
 		return err
 	}
-	if err := b.socks.Close(); err != nil {
+	if err := b.from.socks.Close(); err != nil {
 		return err
 	}
 	if b.procs == nil {
@@ -136,8 +160,8 @@ func (b *rebuilding) undo() error {
 	if b.procs != nil {
 		errs = append(errs, b.procs.Kill())
 	}
-	if b.socks != nil {
-		errs = append(errs, b.socks.Close())
+	if b.from.socks != nil {
+		errs = append(errs, b.from.socks.Close())
 	}
 	if b.image != nil {
 		errs = append(errs, b.image.Close())

@@ -299,6 +299,21 @@ func TestFiles(t *testing.T) {
 	wantSaid(t, w, "files 4, files 4, restore 4, release 4")
 }
 
+// A load has its place before the rollback or restore. One that comes late would change the
+// memory of ranks that are whole, or run.
+func TestLoadComesFirst(t *testing.T) {
+	p, w := newTestPhases(t, false)
+	wantCode(t, p, apierror.Refused, request(podapi.OpLoad, 4, 1))
+	wantCode(t, p, carried, request(podapi.OpStop, 4, 2), request(podapi.OpLoad, 4, 2), request(podapi.OpStop, 4, 3), request(podapi.OpRollback, 4, 3))
+	wantCode(t, p, apierror.Refused, request(podapi.OpLoad, 4, 3))
+	wantSaid(t, w, "stop 4, load 4, stop 4, rollback 4")
+
+	p, w = newTestPhases(t, true)
+	wantCode(t, p, carried, request(podapi.OpLoad, 4, 1), request(podapi.OpFiles, 4, 2), request(podapi.OpRestore, 4, 2))
+	wantCode(t, p, apierror.Refused, request(podapi.OpLoad, 4, 2))
+	wantSaid(t, w, "load 4, files 4, restore 4")
+}
+
 // The next recovery does not wait for files that an earlier one puts back.
 func TestStopInterruptsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -103,6 +103,8 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 		preempt = at != idle() && !asked
 	case podapi.OpStop:
 		ok, preempt = at.ranks != unbuilt, at.stalled() || at.Image == pause.Unwritten
+	case podapi.OpLoad:
+		ok = at.ranks == unbuilt || current && at.permits(podapi.OpRollback)
 	case podapi.OpFiles:
 		ok = at.rebuildable() || at.Phase == pause.Stopped && current
 	case podapi.OpRestore:

@@ -1,0 +1,108 @@
+package engine
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/migrate"
+	"github.com/lampause/lampause/pause"
+)
+
+// loading is the work that Load began. It goes on while the pod answers other ops.
+type loading struct {
+	epoch  job.Epoch
+	cancel context.CancelFunc
+	orders chan order    // capacity 1: Restore has come
+	done   chan struct{} // closed at the end, after built and err are set
+	built  *rebuilding   // nil unless the ranks of an empty pod were built
+	err    error         // of a Restore that need not be tried again
+}
+
+// Load begins to put memory back to an epoch, and returns at once. It changes no file of the
+// job, so it need not wait for the fence. Rollback and Restore do the rest, or all if it has
+// failed. launched returns when processes can be started in the pod.
+func (e *Engine) Load(epoch job.Epoch, launched func(context.Context) error) {
+	if e.loading.Load() != nil || e.rebuilt != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &loading{epoch: epoch, cancel: cancel, orders: make(chan order, 1), done: make(chan struct{})}
+	survivor := e.pod.State().Phase == pause.Stopped
+	e.loading.Store(l)
+	go func() { // ends with wait or drop
+		defer close(l.done)
+		err := launched(ctx)
+		if err == nil && survivor {
+			err = e.pod.Load(ctx, epoch, e.cfg.Pod.Spec.Covers)
+		} else if err == nil {
+			err = l.build(ctx, e)
+		}
+		if err != nil {
+			e.cfg.Log.Info().Err(err).Uint64("epoch", uint64(epoch)).Msg("memory goes back after the files")
+		}
+	}()
+}
+
+// build builds the ranks of an empty pod, and waits for the order half-way. It returns an error
+// when the pod is empty again, and Restore may begin anew.
+func (l *loading) build(ctx context.Context, e *Engine) error {
+	b := &rebuilding{engine: e, orders: l.orders}
+	why := b.build(ctx, l.epoch)
+	if why == nil {
+		l.built = b
+		return nil
+	}
+	seeds := b.seeds
+	err := b.undo()
+	for _, s := range seeds { // the next ones need their numbers
+		err = errors.Join(err, proc.AwaitReaped(ctx, s.Outer))
+	}
+	if err != nil || b.order != nil && !errors.Is(why, migrate.ErrAhead) {
+		l.err = errors.Join(why, err)
+		return nil
+	}
+	return why
+}
+
+// wait returns at the end of the work, which it gives up when ctx ends. l may be nil.
+func (l *loading) wait(ctx context.Context) {
+	if l == nil {
+		return
+	}
+	defer l.cancel()
+	defer context.AfterFunc(ctx, l.cancel)()
+	<-l.done
+}
+
+// drop gives the work up, and ends the processes that it has built. l may be nil.
+func (l *loading) drop() error {
+	if l == nil {
+		return nil
+	}
+	l.cancel()
+	if <-l.done; l.built == nil {
+		return nil
+	}
+	return l.built.undo()
+}
+
+// rebuild builds the ranks as ordered, going on from where Load is.
+func (e *Engine) rebuild(ctx context.Context, o order) (*rebuilding, error) {
+	l := e.loading.Swap(nil)
+	if l != nil && l.epoch == o.Epoch {
+		l.orders <- o
+		if l.wait(ctx); l.built != nil || l.err != nil {
+			return l.built, l.err
+		}
+	}
+	if err := l.drop(); err != nil {
+		return nil, err
+	}
+	b := &rebuilding{engine: e, order: &o}
+	if err := b.build(ctx, o.Epoch); err != nil {
+		return nil, errors.Join(err, b.undo())
+	}
+	return b, nil
+}
