@@ -27,6 +27,9 @@ func TestIdle(t *testing.T) {
 			t.Errorf("a job is being stored, in term %d of 1", term)
 		}
 	}
+	if w.tell(Suspect{Node: life("n2", 1), Source: "probe"}); w.l.Idle(w.now) {
+		t.Error("a node is under suspicion")
+	}
 	s := newStepped(t, 1, nil)
 	s.log(scheduler.Command{DeclareDead: &scheduler.DeclareDead{Nodes: []scheduler.NodeRef{life("n2", 1)}}})
 	if s.tell(Committed{State: s.st}); s.l.Idle(s.now) {

@@ -188,7 +188,8 @@ func (l *Leader) Renew(now time.Duration, node scheduler.NodeRef) bool {
 const calm = time.Second
 
 // Idle reports whether a change of the leader disturbs no job: each runs, and is not being
-// stored now or in a moment.
+// stored now or in a moment. No node is under suspicion either: another leader would not know how
+// old its lease is, and wait longer.
 func (l *Leader) Idle(now time.Duration) bool {
 	for _, c := range l.jobs {
 		stored := c.j.Shared != nil && c.j.Shared.Storing != 0 && c.j.Shared.Term == l.term
@@ -196,7 +197,7 @@ func (l *Leader) Idle(now time.Duration) bool {
 			return false
 		}
 	}
-	return l.st != nil
+	return l.st != nil && len(l.Suspects()) == 0
 }
 
 // Suspects returns the nodes that are under suspicion, for display, in the
