@@ -207,6 +207,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 	d.sched, err = scheduler.New(scheduler.Config{
 		ID: d.cfg.Node, Dir: d.cfg.raftDir(), Tmp: filepath.Join(d.cfg.RuntimeDir, "raft"), Stream: samePort{listener, d.cfg.port(scheduler.Port)}, Log: d.log, Since: d.cfg.since,
 		Rest:    d.lull.Rest,
+		Late:    d.member.Late,
 		Lead:    func(ctx context.Context, term uint64) { d.lead.Run(ctx, term) },
 		Idle:    func(ctx context.Context) bool { return d.lead.Idle(ctx) },
 		Silence: func(ctx context.Context, n job.NodeID) (time.Duration, error) { return quorum.Silence(ctx, d.peers, n) },
@@ -215,7 +216,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 		return fmt.Errorf("lamd: %w", errors.Join(err, listener.Close()))
 	}
 	d.lead = lead.New(lead.Config{
-		Scheduler: d.sched, News: d.news.after, Peers: d.peers, Relay: d.relay, Doubts: d.member.Doubts, Silent: d.member.Silent, Answers: d.member.Answers, Fence: d.cfg.Fence, Lull: &d.lull,
+		Scheduler: d.sched, News: d.news.after, Peers: d.peers, Relay: d.relay, Doubts: d.member.Doubts, Late: d.member.Late, Silent: d.member.Silent, Answers: d.member.Answers, Fence: d.cfg.Fence, Lull: &d.lull,
 		Stuck: d.sched.Mark, Log: component(d.log, "conductor"), May: func(id job.ID) bool { return d.stores.May(id) },
 		Conduct: conduct.Config{Pair: stream.Match, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin},
 	})

@@ -173,6 +173,7 @@ type cluster struct {
 	members map[job.NodeID]*member
 	lead    func(ctx context.Context, m *member, term uint64) // may be nil
 	idle    atomic.Bool                                       // the leader may hand over
+	late    sync.Map                                          // leaders that some voter found late, by name
 	since   Position                                          // Config.Since of the next one
 }
 
@@ -203,6 +204,7 @@ func (c *cluster) start(i int, voters []Peer) *member {
 			<-ctx.Done()
 		},
 		Silence: m.silence(c.net),
+		Late:    func(n NodeRef) { c.late.Store(n.Node, true) },
 		Idle:    func(context.Context) bool { return c.idle.Load() },
 	})
 	if err != nil {

@@ -64,6 +64,10 @@ type Config struct {
 	// the time-outs below.
 	Silence func(ctx context.Context, node job.NodeID) (time.Duration, error)
 
+	// Late is told of a leader whose heartbeat is overdue, long before another one is elected. It
+	// must not wait. May be nil.
+	Late func(NodeRef)
+
 	// Rest waits for a second or so while the cluster has no job, and reports whether it
 	// did; nil: it never does. A lost leader and a disk that hangs are found that much later.
 	Rest func(ctx context.Context) bool

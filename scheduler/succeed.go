@@ -63,12 +63,25 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 			s.contacts.wake() // this process did not run, or nobody did: that is no silence of the leader
 			continue
 		}
+		s.tellLate()
 		if time.Since(stood) < s.cfg.Election || s.Silence() < quietMax || s.Stuck() || s.since.Load() != nil {
 			continue
 		}
 		if s.myTurn() && s.missed(ctx) && s.stand(ctx) {
 			stood = time.Now()
 		}
+	}
+}
+
+// tellLate names a leader whose heartbeat is overdue. Its successor then finds it dead at once,
+// and need not begin to look.
+func (s *Scheduler) tellLate() {
+	if s.cfg.Late == nil || s.Silence() < quietSame {
+		return
+	}
+	_, leader := s.raft.LeaderWithID()
+	if n, known := s.State().Nodes[job.NodeID(leader)]; known && n.State == Alive {
+		s.cfg.Late(NodeRef{Node: n.ID, Boot: n.Boot})
 	}
 }
 

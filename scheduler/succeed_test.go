@@ -46,6 +46,7 @@ func TestLostLeaderIsReplacedInTime(t *testing.T) {
 				if _, err := old.Former(term + 1); !errors.Is(err, ErrEarlier) {
 					t.Errorf("speaks of terms that are to come: %v", err)
 				}
+				c.late.Clear()
 				c.net.setCut(old.addr, true)
 				lost := time.Now()
 				for next := false; !next; {
@@ -56,6 +57,9 @@ func TestLostLeaderIsReplacedInTime(t *testing.T) {
 						t.Fatalf("%d voters: nobody leads a lease after the loss of %s", n, old.id)
 					}
 					time.Sleep(10 * time.Millisecond)
+				}
+				if _, told := c.late.Load(old.id); !told {
+					t.Errorf("%d voters: nobody had %s examined before its successor came", n, old.id)
 				}
 				c.net.setCut(old.addr, false)
 				time.Sleep(3 * time.Second)

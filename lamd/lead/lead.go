@@ -55,6 +55,7 @@ type Config struct {
 	Peers     Peers
 	Relay     Relay                                  // nil: every pod is asked by a request of its own
 	Doubts    func(*scheduler.State) []conduct.Event // what speaks against nodes when a term begins
+	Late      func(scheduler.NodeRef)                // told of nodes with pods that have missed a request for leases
 	Silent    func(scheduler.NodeRef)                // told of nodes with pods that ask for no lease any more
 	Answers   func(scheduler.NodeRef)                // told of nodes with a verdict against them that ask for leases
 	Fence     []string                               // command that is given a dead node's name, and ends with 0 once the node is certainly off; may be empty
@@ -96,7 +97,7 @@ func (l *Lead) Run(ctx context.Context, number uint64) {
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watcher.Go(func() { t.roll.watch(ctx, l.cfg.Lull, l.cfg.Scheduler.State, l.cfg.Silent) })
+	watcher.Go(func() { t.roll.watch(ctx, l.cfg.Lull, l.cfg.Scheduler.State, l.cfg.Late, l.cfg.Silent) })
 	watcher.Go(func() { l.fence(ctx, t.event) })
 	watcher.Go(func() { l.learnFormer(ctx, t) })
 	watcher.Go(func() { l.endForsaken(ctx, t.contacts) })

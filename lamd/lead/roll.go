@@ -14,6 +14,13 @@ import (
 // leader has it examined: three renewals in a row did not come.
 const silenceMax = 4 * nodeapi.LeaseRenew
 
+// A node is probed when one renewal is late. When more than lateMost are, the leader itself was
+// slow, and probes would make that worse.
+const (
+	lateAfter = nodeapi.LeaseRenew * 5 / 4
+	lateMost  = 2
+)
+
 // roll remembers when each life of a node last asked for its leases, on behalf
 // of a leader. It is safe for concurrent use.
 type roll struct {
@@ -36,12 +43,37 @@ func (r *roll) hear(ref scheduler.NodeRef, pods bool, now time.Time) {
 	r.heard[ref] = now
 }
 
-// silent returns the nodes with pods that have been silent for too long. Nodes that
-// never asked this leader are left out, as they may not know it yet. Boots that are
+// silent returns the nodes with pods that are late, and those that have been silent for too long.
+// Nodes that never asked this leader are left out, as they may not know it yet. Boots that are
 // over are forgotten.
-func (r *roll) silent(st *scheduler.State, now time.Time) []scheduler.NodeRef {
+func (r *roll) silent(st *scheduler.State, now time.Time) (late, gone []scheduler.NodeRef) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	var busy map[scheduler.NodeRef]bool // mostly nobody is late
+	for ref, at := range r.heard {
+		since := now.Sub(at)
+		if since <= lateAfter {
+			continue
+		}
+		if busy == nil {
+			busy = withPods(st)
+		}
+		switch {
+		case !st.IsAlive(ref):
+			delete(r.heard, ref)
+		case busy[ref] && since > silenceMax:
+			gone = append(gone, ref)
+		case busy[ref]:
+			late = append(late, ref)
+		}
+	}
+	if len(late) > lateMost {
+		late = nil
+	}
+	return late, gone
+}
+
+func withPods(st *scheduler.State) map[scheduler.NodeRef]bool {
 	busy := map[scheduler.NodeRef]bool{}
 	for _, j := range st.Jobs {
 		if j.State.Final() {
@@ -51,23 +83,14 @@ func (r *roll) silent(st *scheduler.State, now time.Time) []scheduler.NodeRef {
 			busy[scheduler.NodeRef{Node: p.Node, Boot: p.Boot}] = true
 		}
 	}
-	var out []scheduler.NodeRef
-	for ref, at := range r.heard {
-		switch {
-		case !st.IsAlive(ref):
-			delete(r.heard, ref)
-		case busy[ref] && now.Sub(at) > silenceMax:
-			out = append(out, ref)
-		}
-	}
-	return out
+	return busy
 }
 
-// watch tells silent of nodes with pods that ask for no lease any more, until ctx
-// ends. That finds a death sooner than gossip does; what the ranks may do is up to
+// watch tells of nodes with pods that are late with their request for leases, or ask for none any
+// more, until ctx ends. That finds a death sooner than gossip does; what the ranks may do is up to
 // the lease alone.
-func (r *roll) watch(ctx context.Context, rest *lull.Lull, state func() *scheduler.State, silent func(scheduler.NodeRef)) {
-	tick := time.NewTicker(nodeapi.LeaseRenew)
+func (r *roll) watch(ctx context.Context, rest *lull.Lull, state func() *scheduler.State, late, silent func(scheduler.NodeRef)) {
+	tick := time.NewTicker(nodeapi.LeaseRenew / 2)
 	defer tick.Stop()
 	for {
 		rest.Outlast(ctx)
@@ -75,9 +98,13 @@ func (r *roll) watch(ctx context.Context, rest *lull.Lull, state func() *schedul
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			for _, ref := range r.silent(state(), time.Now()) {
-				silent(ref)
-			}
+		}
+		overdue, gone := r.silent(state(), time.Now())
+		for _, ref := range overdue {
+			late(ref)
+		}
+		for _, ref := range gone {
+			silent(ref)
 		}
 	}
 }

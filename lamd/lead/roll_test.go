@@ -24,18 +24,39 @@ func TestSilentNodes(t *testing.T) {
 	for _, ref := range []scheduler.NodeRef{n2, n10, old} {
 		r.hear(ref, true, start)
 	}
-	if got := r.silent(st, start.Add(silenceMax)); got != nil {
+	if late, _ := r.silent(st, start.Add(lateAfter)); late != nil {
+		t.Errorf("late too soon: %v", late)
+	}
+	if late, _ := r.silent(st, start.Add(lateAfter+1)); !slices.Equal(late, []scheduler.NodeRef{n2}) {
+		t.Errorf("late %v, want n2", late)
+	}
+	if _, got := r.silent(st, start.Add(silenceMax)); got != nil {
 		t.Errorf("too soon: %v", got)
 	}
-	if got := r.silent(st, start.Add(silenceMax+1)); !slices.Equal(got, []scheduler.NodeRef{n2}) {
+	if _, got := r.silent(st, start.Add(silenceMax+1)); !slices.Equal(got, []scheduler.NodeRef{n2}) {
 		t.Errorf("silent %v, want n2 alone: n10 has no pods, the first life of n2 is over", got)
 	}
 	r.hear(n2, true, start.Add(silenceMax))
-	if got := r.silent(st, start.Add(silenceMax+1)); got != nil {
+	if _, got := r.silent(st, start.Add(silenceMax+1)); got != nil {
 		t.Errorf("heard again: %v", got)
 	}
 	r.hear(n2, false, start.Add(silenceMax))
-	if got := r.silent(st, start.Add(3*silenceMax)); got != nil {
+	if _, got := r.silent(st, start.Add(3*silenceMax)); got != nil {
 		t.Errorf("its pod is not built yet: %v", got)
+	}
+}
+
+// TestManyLateNodes: a leader that was held up probes nobody for it.
+func TestManyLateNodes(t *testing.T) {
+	st := &scheduler.State{Nodes: map[job.NodeID]scheduler.Node{}, Jobs: map[job.ID]*scheduler.Job{7: {ID: 7, State: job.Running}}}
+	var r roll
+	start := time.Unix(1000, 0)
+	for i, n := range []job.NodeID{"n1", "n2", "n3"} {
+		st.Nodes[n] = scheduler.Node{ID: n, State: scheduler.Alive, Boot: 1}
+		st.Jobs[7].Pods = append(st.Jobs[7].Pods, scheduler.Pod{Node: n, Boot: 1})
+		r.hear(scheduler.NodeRef{Node: n, Boot: 1}, true, start)
+		if late, _ := r.silent(st, start.Add(lateAfter+1)); len(late) != []int{1, 2, 0}[i] {
+			t.Errorf("of %d late nodes %v are probed", i+1, late)
+		}
 	}
 }

@@ -43,6 +43,13 @@ func (m *Member) accuse(node job.NodeID, err error) {
 // Answers has membership examine a node anew that it holds dead, and that speaks.
 func (m *Member) Answers(ref scheduler.NodeRef) { m.gossip.Reconsider(ref.Node, ref.Boot) }
 
+// Late has membership probe a node that has missed one request for leases, or as the leader one
+// heartbeat. That counts no more than a ping of gossip without an answer, which may come much
+// later: others have to agree.
+func (m *Member) Late(ref scheduler.NodeRef) {
+	m.gossip.Report(membership.Evidence{Node: ref.Node, Boot: ref.Boot, Source: membership.SourceProbe, Detail: "it is late"})
+}
+
 // Silent has membership examine a node whose pods ask the leader for no lease.
 func (m *Member) Silent(ref scheduler.NodeRef) {
 	m.gossip.Report(membership.Evidence{Node: ref.Node, Boot: ref.Boot, Source: membership.SourcePod, Detail: "its pods ask for no lease"})
