@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/local"
 )
 
 func (s *Suite) eventsAfter(ctx context.Context, after uint64, name string) ([]control.Event, error) {
@@ -131,10 +133,11 @@ func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) (ms float64, 
 	if err != nil {
 		return 0, false, err
 	}
-	off := time.Now()
-	if err := s.cluster.Fail(ctx, lost); err != nil {
+	c, err := local.Fail(ctx, paths.Dirs{Runtime: s.cluster.runtime(), State: s.cluster.state()}, lost)
+	if err != nil {
 		return 0, false, err
 	}
+	n, _ := c.Find(lost) // on busy cores it takes 50 to 100 ms until the order has come so far
 	if err := s.cluster.AwaitRecovery(ctx, id, after); err != nil {
 		return 0, false, fmt.Errorf("%s was lost: %w", lost, err)
 	}
@@ -142,7 +145,7 @@ func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) (ms float64, 
 	if err != nil || len(done) == 0 {
 		return 0, false, errors.Join(err, errors.New("no event tells when the recovery was done"))
 	}
-	return done[0].Time.Sub(off).Seconds() * 1000, led, s.cluster.Revive(ctx, lost)
+	return done[0].Time.Sub(n.OffAt).Seconds() * 1000, led, s.cluster.Revive(ctx, lost)
 }
 
 // victim chooses a node with a rank. In every second round that is the leader if it has one,

@@ -96,6 +96,7 @@ type Node struct {
 	Session   uint64     `json:"session"`
 	InitPID   int        `json:"init_pid"`
 	DaemonPID int        `json:"daemon_pid"`
+	OffAt     time.Time  `json:"off_at,omitzero"` // when its cable was last pulled
 }
 
 // Find returns the node of that name.

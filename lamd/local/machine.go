@@ -268,6 +268,7 @@ func (m *machine) powerOff() error {
 	}
 	// Before the node is ready its InitPID is 0, and nothing in it uses the network.
 	networks, err := namespacesBelow(m.h.snapshot().Nodes[m.index].InitPID)
+	m.h.update(m.index, func(n *Node) { n.OffAt = time.Now() })
 	linkErr := errors.Join(err, unplug(networks))
 	if err := m.init.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return errors.Join(linkErr, fmt.Errorf("kill node-init: %w", err))
