@@ -53,7 +53,7 @@ func identify(f *os.File, path string) (MappedFile, error) {
 	if err != nil {
 		return MappedFile{}, err
 	}
-	m := MappedFile{Path: path, Size: st.Size()}
+	m := MappedFile{Path: path, Size: st.Size(), Written: st.ModTime().UnixNano()}
 	if sys, ok := st.Sys().(*syscall.Stat_t); ok {
 		m.Dev, m.Ino = sys.Dev, sys.Ino
 	}

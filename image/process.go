@@ -66,6 +66,7 @@ type MappedFile struct {
 	Ino     uint64 `json:"ino"`
 	Size    int64  `json:"size"`
 	Birth   string `json:"birth,omitempty"`    // distinguishes it from earlier and later files with its inode number: see Birth
+	Written int64  `json:"written,omitempty"`  // st_mtime in ns; a copy on another machine may have another
 	BuildID string `json:"build_id,omitempty"` // hex, of ELF files
 	SHA256  string `json:"sha256,omitempty"`   // hex, of small files without a build-id
 }

@@ -86,9 +86,9 @@ func (b *builder) awaitFiles(ctx context.Context, before map[string]stamp) error
 
 // stamp changes with a file, or when another one takes its name.
 type stamp struct {
-	dev, ino uint64
-	size     int64
-	changed  unix.Timespec
+	dev, ino         uint64
+	size             int64
+	changed, written unix.Timespec
 }
 
 // stamps returns those of the programs and of the mapped files that are not in the image.
@@ -114,7 +114,19 @@ func (b *builder) stamps() (map[string]stamp, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		all[path] = stamp{st.Dev, st.Ino, st.Size, st.Ctim}
+		all[path] = stamp{st.Dev, st.Ino, st.Size, st.Ctim, st.Mtim}
 	}
 	return all, nil
+}
+
+// checkPrograms refuses a program that was written since the epoch and is about to go back:
+// nobody can write a file that is being executed.
+func (b *builder) checkPrograms(now map[string]stamp) error {
+	for i := range b.m.Processes {
+		exe := &b.m.Processes[i].Exe
+		if s, ok := now[exe.Path]; ok && b.cfg.Ahead.Covered(exe.Path) && s.written.Nano() != exe.Written {
+			return fmt.Errorf("%s was written since the epoch", exe.Path)
+		}
+	}
+	return nil
 }

@@ -28,9 +28,10 @@ func TestAhead(t *testing.T) {
 	out := output(t)
 	dir := captured(t, out, "step 4 ", args...)
 	n := namespace(t)
+	covered := false
 	try := func(meanwhile func() error) (*migrate.Restored, error) {
 		return tryRestoreWith(t, n, migrate.Config{Ahead: &migrate.Ahead{
-			Private: "/dev/shm", Covered: func(string) bool { return false },
+			Private: "/dev/shm", Covered: func(path string) bool { return covered && path == exe },
 			Await: func(context.Context) error {
 				if kids, err := proc.Children(n.PID()); len(kids) != 2 {
 					t.Errorf("seed and program should be there: %v, %v", kids, err)
@@ -48,6 +49,11 @@ func TestAhead(t *testing.T) {
 			t.Fatalf("%s: status %#x, %v", name, uint32(ws), err)
 		}
 	}
+	covered = true // and it is not the file of the epoch any more
+	if _, err := try(func() error { t.Error("a program runs that has to be written"); return nil }); !errors.Is(err, migrate.ErrAhead) {
+		t.Fatal(err)
+	}
+	covered = false
 	r, err := try(func() error { return nil })
 	if err != nil {
 		t.Fatal(err)

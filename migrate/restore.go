@@ -228,7 +228,10 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 	}
 	b.root = fmt.Sprintf("/proc/%d/root", b.cfg.Seeds[0])
 	if b.ahead { // first: what changes while it is compared has another stamp afterwards
-		if stamps, err = b.stamps(); err != nil {
+		if stamps, err = b.stamps(); err == nil {
+			err = b.checkPrograms(stamps)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
@@ -39,6 +40,13 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) > 0 {
 		return lost.err()
 	}
+	for _, c := range snap.procs {
+		// Shared memory that one has to map again may be left only in what another has to unmap.
+		list, err := process.Unmapped(c.pid, &c.image)
+		if err != nil || slices.ContainsFunc(list, func(m image.Mapping) bool { return m.Object != 0 }) {
+			return err
+		}
+	}
 	jobs := p.rollbackJobs(snap, nil)
 	each(jobs, lost, func(j *undo) error {
 		if j.c.image.SharesFile(covered) {
@@ -55,9 +63,6 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	}
 	return lost.err()
 }
-
-// errAhead refuses a mapping that only the rollback can make again.
-var errAhead = errors.New("shared memory is mapped again when the files are back")
 
 // withoutFile lists the private mappings of p that have no file. The pages of the others may be
 // beyond the end of their file as it is now, or be dropped when that is cut.

@@ -27,7 +27,7 @@ type undo struct {
 	bytes   int64
 	notes   []string // what is not as it was
 
-	ahead   bool           // for Load: no file is opened or written, and live is nil
+	ahead   bool           // for Load: only anonymous pages are written, and live is nil
 	loaded  []kernel.Range // what Load has written
 	written []kernel.Range // what this one writes
 

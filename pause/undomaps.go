@@ -36,9 +36,6 @@ func (u *undo) sameFile(f *image.MappedFile) error {
 // object finds shared memory of the epoch that the process has unmapped since: by a
 // descriptor or a mapping that a process of the pod still has.
 func (u *undo) object(id int) (fd int, segment *int, err error) {
-	if u.ahead {
-		return -1, nil, errAhead
-	}
 	o := u.snap.objects[id-1]
 	if o.Kind == image.ObjectSysV {
 		n := int(o.key.ino)

@@ -43,6 +43,7 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	var stood time.Time
+	var late bool // the leader was, at the last look
 	for {
 		if s.cfg.Rest(ctx) {
 			continue // nobody is in a hurry, and who sleeps keeps no turn: raft's own time-outs will do
@@ -63,7 +64,10 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 			s.contacts.wake() // this process did not run, or nobody did: that is no silence of the leader
 			continue
 		}
-		s.tellLate()
+		was := late
+		if late = s.Silence() >= quietSame; late && !was && s.votes() { // others hear no heartbeats
+			s.tellLate()
+		}
 		if time.Since(stood) < s.cfg.Election || s.Silence() < quietMax || s.Stuck() || s.since.Load() != nil {
 			continue
 		}
@@ -76,7 +80,7 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 // tellLate names a leader whose heartbeat is overdue. Its successor then finds it dead at once,
 // and need not begin to look.
 func (s *Scheduler) tellLate() {
-	if s.cfg.Late == nil || s.Silence() < quietSame {
+	if s.cfg.Late == nil {
 		return
 	}
 	_, leader := s.raft.LeaderWithID()

@@ -3,6 +3,8 @@ package engine
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"time"
 
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -14,10 +16,28 @@ import (
 type loading struct {
 	epoch  job.Epoch
 	cancel context.CancelFunc
-	orders chan order    // capacity 1: Restore has come
-	done   chan struct{} // closed at the end, after built and err are set
-	built  *rebuilding   // nil unless the ranks of an empty pod were built
-	err    error         // of a Restore that need not be tried again
+	until  atomic.Pointer[time.Time] // deadline of the op that waits for it; nil before
+	orders chan order                // capacity 1: Restore has come
+	done   chan struct{}             // closed at the end, after built and err are set
+	built  *rebuilding               // nil unless the ranks of an empty pod were built
+	err    error                     // of a Restore that need not be tried again
+}
+
+// callMax is how long one call in a rank may take while no op waits for a load.
+const callMax = time.Minute
+
+// loadContext gives calls in ranks their deadline, which is all that they heed.
+type loadContext struct {
+	context.Context //nolint:containedctx // it is one
+	l               *loading
+}
+
+// Deadline implements context.Context.
+func (c loadContext) Deadline() (time.Time, bool) {
+	if at := c.l.until.Load(); at != nil {
+		return *at, true
+	}
+	return time.Now().Add(callMax), true
 }
 
 // Load begins to put memory back to an epoch, and returns at once. It changes no file of the
@@ -31,6 +51,7 @@ func (e *Engine) Load(epoch job.Epoch, launched func(context.Context) error) {
 	l := &loading{epoch: epoch, cancel: cancel, orders: make(chan order, 1), done: make(chan struct{})}
 	survivor := e.pod.State().Phase == pause.Stopped
 	e.loading.Store(l)
+	ctx = loadContext{ctx, l}
 	go func() { // ends with wait or drop
 		defer close(l.done)
 		err := launched(ctx)
@@ -70,6 +91,9 @@ func (l *loading) build(ctx context.Context, e *Engine) error {
 func (l *loading) wait(ctx context.Context) {
 	if l == nil {
 		return
+	}
+	if at, ok := ctx.Deadline(); ok {
+		l.until.Store(&at)
 	}
 	defer l.cancel()
 	defer context.AfterFunc(ctx, l.cancel)()
