@@ -115,9 +115,10 @@ func checkAbove(root string, e *image.DeletedEntry) error {
 	if err := errors.Join(unix.Fstat(dir, &st), unix.Fstatfs(dir, &fs)); err != nil {
 		return err
 	}
-	ofKernel := []int64{unix.PROC_SUPER_MAGIC, unix.SYSFS_MAGIC, unix.CGROUP_SUPER_MAGIC, unix.CGROUP2_SUPER_MAGIC, unix.DEBUGFS_MAGIC, unix.TRACEFS_MAGIC}
-	if st.Dev != e.Dev || slices.Contains(ofKernel, fs.Type) {
-		return errors.New("its file system is the kernel's, or is not mounted there")
+	// A file server forgets what is deleted, also while it is open, and so could not make it again.
+	local := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
+	if st.Dev != e.Dev || !slices.Contains(local, fs.Type) {
+		return errors.New("its file system is not a local one, or is not mounted there")
 	}
 	return unix.Faccessat2(dir, "", unix.W_OK|unix.X_OK, unix.AT_EACCESS|unix.AT_EMPTY_PATH)
 }

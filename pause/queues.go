@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
 
@@ -26,6 +27,14 @@ func findQueues(procs []*tracee) (q queueDir, err error) {
 	}
 	if q.path, err = process.QueueDir(procs[0].pid); err != nil || q.path == "" {
 		return q, err
+	}
+	// A part of a program shares the queues with the rest, which is not frozen.
+	first, err := proc.ReadStatus(procs[0].pid)
+	if err != nil {
+		return queueDir{}, err
+	}
+	if parent, err := proc.ReadStatus(first.PPid); err != nil || parent.Inner() != 1 {
+		return queueDir{}, err
 	}
 	var st unix.Stat_t
 	err = unix.Stat(q.path, &st)

@@ -3,6 +3,7 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -15,22 +16,22 @@ const QueueMagic = 0x19800202
 // any file tree, and keeps a descriptor of the mount for the life of the process. Only a
 // mount can list queues, and only the init of a namespace has the right to make one.
 //
-// Expected errors: EPERM without CAP_SYS_ADMIN. A kernel without queues is no error.
+// A kernel without queues is no error, nor a sandbox that forbids the calls: programs shall
+// run there, and a checkpoint refuses the queues that they have open.
+//
+// Expected errors: ENOMEM, EMFILE.
 func HoldQueues() error {
 	fs, err := unix.Fsopen("mqueue", unix.FSOPEN_CLOEXEC)
-	if errors.Is(err, unix.ENODEV) {
-		return nil
-	}
 	if err == nil {
 		if err = unix.FsconfigCreate(fs); err == nil {
 			_, err = unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, 0)
 		}
 		err = errors.Join(err, unix.Close(fs))
 	}
-	if err != nil {
-		return fmt.Errorf("mount POSIX message queues: %w", err)
+	if err == nil || slices.ContainsFunc([]error{unix.ENODEV, unix.ENOSYS, unix.EPERM, unix.EACCES}, func(no error) bool { return errors.Is(err, no) }) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("mount POSIX message queues: %w", err)
 }
 
 // QueueAttr is struct mq_attr of mq_getattr(3).

@@ -4,8 +4,11 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lampause/lampause/internal/proc"
 )
 
 // TestNameOfAnotherProgram: a rollback leaves the socket alone that another program has put
@@ -64,4 +67,29 @@ func TestProtectedSince(t *testing.T) {
 	if text, err := os.ReadFile(result); err != nil || string(text) != "new" {
 		t.Errorf("the result is %q now (%v)", text, err)
 	}
+}
+
+// TestQueuesOfTheRest: the rollback of a child leaves the message queues alone, which it shares
+// with processes that run on.
+func TestQueuesOfTheRest(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.write("p.pl", []byte(`$| = 1; $q = "later"; sub await { select(undef, undef, undef, 0.01) until -e $_[0] }
+		unless (fork) { print "step 1 \n"; await("end"); exit }
+		await("make"); syscall(240, $q, 0102, 0600, 0) >= 0 or die "$!"; print "step 2 \n"; wait; exit(syscall(241, $q) ? 1 : 0)`))
+	l := w.start("run", "perl", "p.pl")
+	w.until("step 1 ")
+	kids, err := proc.Children(l.pid)
+	if err != nil || len(kids) != 1 {
+		t.Fatalf("children %v: %v", kids, err)
+	}
+	child := strconv.Itoa(kids[0])
+	w.lam(&Checkpoint{}, "checkpoint", "--pid", child, "--out", "ckpt")
+	w.write("make", nil)
+	w.until("step 2 ")
+	if out, code := w.tryLam("rollback", "--pid", child, "ckpt"); code != 0 {
+		t.Errorf("exit code %d: %s", code, out)
+	}
+	w.write("end", nil)
+	l.wantEnd(0)
 }
