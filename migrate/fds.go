@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process"
 )
 
 // descriptors gives the processes their descriptors, in place of those of the seeds,
@@ -69,6 +71,9 @@ func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.
 		}
 		defer func() { err = errors.Join(err, p.f.Reap(ctx, gone)) }()
 	}
+	if err := b.makeThreadOf(ctx, d); err != nil {
+		return err
+	}
 	for i := range b.m.Descriptions { // programs compare inodes to see whether pidfds are of one process
 		if i+1 != id && (d.Ended == 0 || b.m.Descriptions[i].Ended != d.Ended) {
 			continue
@@ -78,6 +83,21 @@ func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.
 		}
 		if err := b.descs.Reset(i + 1); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// makeThreadOf makes the thread of the image that a file of /proc stands for, if any. The other
+// threads come after the descriptors.
+func (b *builder) makeThreadOf(ctx context.Context, d *image.Description) error {
+	var pid, tid int
+	if n, _ := fmt.Sscanf(d.Path, "/proc/%d/task/%d", &pid, &tid); n < 2 {
+		return nil
+	}
+	for _, p := range b.out.procs {
+		if p.img.PID == pid && slices.ContainsFunc(p.img.Threads, func(t image.Thread) bool { return t.TID == tid }) {
+			return process.MakeThread(ctx, p.f, tid)
 		}
 	}
 	return nil

@@ -59,7 +59,7 @@ func takesNames(u *image.UnixEnd) bool { return u.Listen || u.Type == unix.SOCK_
 // stays reports whether the live socket of d can become what it was.
 func (pl *filePlan) stays(d, peer *planned) bool {
 	want, live := d.want.Unix, d.live.unix
-	if want.Type != live.Type || string(want.Name) != string(live.Name) || live.Shutdown != 0 || want.ShutR || want.ShutW || want.Gone {
+	if want.Type != live.Type || want.Listen != live.Listens || string(want.Name) != string(live.Name) || live.Shutdown != 0 || want.ShutR || want.ShutW || want.Gone {
 		return false
 	}
 	if len(want.Name) > 0 && want.Name[0] != 0 && !want.Deleted {

@@ -47,6 +47,18 @@ func EndThreads(ctx context.Context, f *proc.Frozen, want *image.Process) error 
 	return nil
 }
 
+// MakeThread gives the process the thread with an id ahead of Restore, unless it has it: a file
+// of /proc that stands for a thread cannot be opened before.
+//
+// Expected errors: those of proc.Frozen.CloneThread.
+func MakeThread(ctx context.Context, f *proc.Frozen, tid int) error {
+	live, err := byInnerID(f)
+	if err == nil && live[tid] == nil {
+		_, err = f.CloneThread(ctx, proc.CloneArgs{SetTID: []int{tid}})
+	}
+	return err
+}
+
 // makeThreads gives the process the threads that it lacks, and returns those of
 // want by their ids; 0 is the first one. now is want with the ids that the
 // threads really have.

@@ -16,6 +16,7 @@ type UnixInfo struct {
 	Type     int    // SOCK_STREAM, SOCK_DGRAM, SOCK_SEQPACKET
 	PeerIno  uint64 // inode of the other end; 0 when that is closed or there is none
 	Shutdown int    // bit 0: no more receiving, bit 1: no more sending
+	Listens  bool   // listen(2) was called
 	Named    bool   // bound to a name
 
 	Peered  bool     // it has another end, which may be closed or not accepted yet
@@ -105,7 +106,8 @@ func parseUnixDiag(b []byte) (info UnixInfo, err error) {
 	if len(b) < 16+unixDiagHeaderLen {
 		return info, fmt.Errorf("answer of %d bytes", len(b))
 	}
-	info.Type = int(b[17])
+	const listen = 10 // TCP_LISTEN
+	info.Type, info.Listens = int(b[17]), b[18] == listen
 	for b = b[16+unixDiagHeaderLen:]; len(b) >= 4; {
 		size, kind := int(le.Uint16(b)), le.Uint16(b[2:])
 		if size < 4 || size > len(b) {

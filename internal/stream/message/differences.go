@@ -32,9 +32,11 @@ func Differences(sys *kernel.Sys, fd int, want *image.Description) (list []strin
 	case want.Unix != nil:
 		s, set = options(sys, fd, unix.AF_UNIX), want.Unix.SocketOptions
 		number("type", unix.SO_TYPE, want.Unix.Type)
-		if want.Unix.Listen { // one that began to listen since stays so: its program may call listen(2) again
-			number("listening", unix.SO_ACCEPTCONN, 1)
+		listens := 0
+		if want.Unix.Listen {
+			listens = 1
 		}
+		number("listening", unix.SO_ACCEPTCONN, listens)
 	case want.UDP != nil:
 		s, set = options(sys, fd, want.UDP.Family), want.UDP.SocketOptions
 		name, _, _, failed := UDPName(sys, fd)

@@ -148,6 +148,23 @@ static int is_file(int fd, const char *path) {
 
 #define OPEN(call) FN(!first || (call) >= 0), FN(1), ALONE
 
+static void *show_self(void *to) {
+  int fd = open("/proc/thread-self/stat", O_RDONLY);
+  dup2(fd, (long)to), close(fd);
+  for (;;) pause();
+}
+
+// open_of_thread starts a thread, and has its file of /proc under the number to.
+static int open_of_thread(long to) {
+  pthread_t t;
+  sigset_t all, was;
+  sigfillset(&all), pthread_sigmask(SIG_SETMASK, &all, &was);
+  int failed = pthread_create(&t, NULL, show_self, (void *)to);
+  pthread_sigmask(SIG_SETMASK, &was, NULL);
+  while (!failed && fcntl(to, F_GETFD) < 0) usleep(1000);
+  return !failed;
+}
+
 int main(int argc, char **argv) {
   (void)argc;
   signal(SIGIO, SIG_IGN);
@@ -189,6 +206,7 @@ int main(int argc, char **argv) {
     {"O_SYNC of a deleted file", FN(({ char n[32]; sprintf(n, "/proc/self/fd/%d", del); int fd = open(n, O_RDWR | O_SYNC); (first ? dup2(fd, 201) == 201 : !close(201)) && !close(fd); })),
      FN(first ? (fcntl(201, F_GETFL) & O_SYNC) == O_SYNC : 1)},
     {"file that was opened with O_ASYNC", FN(({ int fd = open("file", O_RDONLY | O_ASYNC); (first ? dup2(fd, 202) == 202 : !close(202)) && !close(fd); })), FN((fcntl(202, F_GETFL) >= 0) == first)},
+    {"file of a thread", FN(!first || open_of_thread(203)), FN(pread(203, &(char){0}, 1, 0) == 1)},
     {"FD_CLOEXEC", FN(!fcntl(q[1], F_SETFD, first)), FN(fcntl(q[1], F_GETFD) == first)},
     {"F_SETPIPE_SZ", FN(fcntl(q[1], F_SETPIPE_SZ, first ? 8192 : 16384) > 0), FN(fcntl(q[1], F_GETPIPE_SZ) == (first ? 8192 : 16384))},
     {"F_SET_RW_HINT", FN(({ uint64_t v = first ? 2 : 4; !fcntl(del, 1036, &v); })), FN(({ uint64_t v = 0; fcntl(del, 1035, &v); v == (first ? 2 : 4); }))},

@@ -203,6 +203,9 @@ int main(int argc, char **argv) {
      FN(write(udp, "x", 1) < 0 && errno == EPIPE)},
     {"family of a udp socket without an address", FN(({ int fd = socket(first ? AF_INET6 : AF_INET, SOCK_DGRAM, 0); dup2(fd, 200) == 200 && !close(fd); })),
      FN(({ int is = 0; getsockopt(200, SOL_SOCKET, SO_DOMAIN, &is, &(socklen_t){sizeof is}); is == (first ? AF_INET6 : AF_INET); }))},
+    {"socket that listens later", FN(({ int fd = first ? socket(AF_UNIX, SOCK_STREAM, 0) : -1;
+       first ? !bind(fd, (void *)&(struct sockaddr_un){AF_UNIX, "later"}, sizeof(struct sockaddr_un)) && dup2(fd, 201) == 201 && !close(fd) : !listen(201, 1); })),
+     FN(({ int is = -1; getsockopt(201, SOL_SOCKET, SO_ACCEPTCONN, &is, &(socklen_t){sizeof is}); is == !first; }))},
     {"close-on-exec of a TCP socket", FN((!first || (listener = inet(SOCK_STREAM, &(struct sockaddr_in){0}, 0)) > 0) && !fcntl(listener, F_SETFD, first)),
      FN(fcntl(listener, F_GETFD) == first)},
     {"epoll set on its way through a socket", FN(!first || send_epoll(pair)), FN(epoll_waits(pair))},
