@@ -25,8 +25,8 @@ const (
 // flows are the simulated applications among Kernels, which need nas/flow.c.
 const flows = "lu bt sp"
 
-// Ballast is the name of the program with a chosen amount of memory and of
-// change (bench/mpi/ballast.c).
+// Ballast is the name of the program with a chosen memory size and dirty rate
+// (bench/mpi/ballast.c).
 const Ballast = "ballast"
 
 // Trips is the name of the program that measures how long messages take between two

@@ -108,7 +108,7 @@ func (c *Cluster) Halt(ctx context.Context) error {
 	return err
 }
 
-// Fail takes a node's power away.
+// Fail powers a node off.
 //
 // Expected errors: what lam fail said.
 func (c *Cluster) Fail(ctx context.Context, n job.NodeID) error {
@@ -154,8 +154,8 @@ type Run struct {
 }
 
 // Start runs `lam run ARGS`. each, unless nil, gets every line of stdout as it
-// comes, without its end. The job is listed with name and a few letters, by which
-// Run.Job finds it: -v tells the number, but belongs to Open MPI when that starts the ranks.
+// comes, without the newline. The job is listed with name and a few letters, by which
+// Run.Job finds it: -v prints the number, but belongs to Open MPI when that starts the ranks.
 //
 // Expected errors: those of starting a process.
 func (c *Cluster) Start(ctx context.Context, name string, each func(line string), args ...string) (*Run, error) {
@@ -204,7 +204,7 @@ func start(cmd *exec.Cmd, each func(string)) (*Run, error) {
 // Expected errors: the context's; the launcher ended before there was a job.
 func (r *Run) Job(ctx context.Context) (job.ID, error) {
 	for {
-		var over bool // before the question, or a short job could come and go behind it
+		var over bool // read before the query, or a short job could start and end unseen
 		select {
 		case <-r.ended:
 			over = true

@@ -48,7 +48,7 @@ func ThisMachine() Machine {
 // quietLoad is the load average above which others disturb a measurement.
 const quietLoad = 0.5
 
-// Busy tells whether others were using the machine.
+// Busy reports whether others were using the machine.
 func (m Machine) Busy() bool { return m.Load > quietLoad }
 
 // String describes the machine in a line of a report.

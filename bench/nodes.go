@@ -35,7 +35,7 @@ type Cost struct {
 const (
 	fewNodes, moreNodes, mostNodes = 4, 16, local.MaxNodes
 
-	settle = 5 * time.Second // for gossip to have told everything
+	settle = 5 * time.Second // for gossip to converge
 	watch  = 10 * time.Second
 	napMS  = 20
 )
@@ -135,7 +135,7 @@ const nonVoter = "nonvoter"
 
 func raftRoles() []string { return []string{nonVoter, "voter", "leader"} }
 
-// usage is what the threads of a process have had of the processors until a time.
+// usage is the processor use of the threads of a process up to a point in time.
 type usage struct {
 	at   time.Time
 	time time.Duration
@@ -196,7 +196,7 @@ func (l *rows) sizes(all []Size) {
 	}
 }
 
-// grown adds a time, and how many times that of the smallest cluster it is.
+// grown adds a time, and its ratio to that of the smallest cluster.
 func (l *rows) grown(name string, now, least Sample, nodes, few int) {
 	l.add("  "+name, "ms", now, "")
 	if nodes != few {

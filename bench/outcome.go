@@ -25,7 +25,7 @@ func (o Outcome) Seconds() (float64, bool) {
 	return 0, false
 }
 
-// seconds reads the line in which a program tells its time: "# time 1.5 s" of ours,
+// seconds reads the line in which a program reports its time: "# time 1.5 s" of ours,
 // "Time in seconds = 1.5" of NASA's.
 func seconds(line string) (float64, bool) {
 	text := strings.Join(strings.Fields(line), " ")
@@ -37,7 +37,7 @@ func seconds(line string) (float64, bool) {
 	return v, ok && err == nil
 }
 
-// Verified tells whether a NAS program, ours or NASA's, found its result to be the
+// Verified reports whether a NAS program, ours or NASA's, found its result to be the
 // published one. NASA's end with 0 either way.
 func (o Outcome) Verified() bool {
 	for line := range strings.Lines(o.Stdout) {

@@ -56,8 +56,8 @@ func (s *Suite) overhead(ctx context.Context) error {
 	return nil
 }
 
-// costMS is the time that each checkpoint takes from ranks, which are held up for a share of
-// the time with one in every interval, and for the usual share without.
+// costMS is the time that each checkpoint takes from the ranks. share is the fraction of time they are held
+// up with one checkpoint per interval, usual the fraction without checkpoints.
 func costMS(share, usual float64, interval time.Duration) float64 {
 	return (1 - (1-share)/(1-usual)) * interval.Seconds() * 1000
 }

@@ -24,7 +24,7 @@ type Library struct {
 	compiler func(context.Context) (string, error)
 	launcher func(context.Context) (string, error)
 
-	// Words for the launcher: here starts n ranks on this machine, as it does by itself;
+	// Arguments for the launcher: here starts n ranks on this machine, as it does by itself;
 	// nodes one on each plain node, which are entered with the script enter; hosts perNode
 	// on each of some real hosts.
 	here  func(n string) []string
@@ -148,13 +148,13 @@ func (l Library) OnPlainNodes(ctx context.Context, n int, words ...string) (Outc
 // plainMTU is the MTU of a local cluster's links.
 const plainMTU = 65520
 
-// finalizeLimit is how long a program may take to end after it has told its time.
+// finalizeLimit is how long a program may take to end after it has printed its time.
 const finalizeLimit = 2 * time.Second
 
 // untilTold runs a command that starts a program under its library's own launcher.
 //
 // MPI_Finalize of MPICH over UCX's TCP may hang there: a rank waits for one that does
-// not listen any more. The program has told its time by then, so the run is ended after
+// not listen any more. The program has printed its time by then, so the run is ended after
 // finalizeLimit and counts as a success.
 func untilTold(ctx context.Context, make func(context.Context) *exec.Cmd) (Outcome, error) {
 	run, cancel := context.WithCancel(ctx)

@@ -137,7 +137,7 @@ func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) (ms float64, 
 	if err != nil {
 		return 0, false, err
 	}
-	n, _ := c.Find(lost) // on busy cores it takes 50 to 100 ms until the order has come so far
+	n, _ := c.Find(lost) // on busy cores it takes 50 to 100 ms until the order gets this far
 	if err := s.cluster.AwaitRecovery(ctx, id, after); err != nil {
 		return 0, false, fmt.Errorf("%s was lost: %w", lost, err)
 	}

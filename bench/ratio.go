@@ -19,7 +19,7 @@ type Comparison struct {
 	What string  `json:"what"`
 	Unit string  `json:"unit"`
 	Near bool    `json:"near"` // all ranks on one node
-	Ways []Timed `json:"ways"` // lampause, the one that it is judged by, others
+	Ways []Timed `json:"ways"` // lampause, its baseline, others
 }
 
 // Timed is what a program measured in one way to run it.
@@ -112,7 +112,7 @@ func (s *Suite) compare(ctx context.Context, ways []way, program string) ([]Comp
 	return out, nil
 }
 
-// measured is a figure that a program tells.
+// measured is a figure that a program reports.
 type measured struct {
 	what, unit string
 	value      float64

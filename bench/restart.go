@@ -23,8 +23,8 @@ func PauseMS(bill map[string]float64) float64 {
 // retryAfter is the pause before a refused checkpoint is tried again.
 const retryAfter = 250 * time.Millisecond
 
-// Checkpoint takes a checkpoint. It tries repeatedly while the job runs, since that may not
-// be ready for one right after its start.
+// Checkpoint takes a checkpoint. It tries repeatedly while the job runs, since the job may not be ready for
+// one right after its start.
 //
 // Expected errors: *apierror.Error; the context's.
 func (c *Cluster) Checkpoint(ctx context.Context, id job.ID) (control.Checkpointed, error) {
@@ -63,7 +63,7 @@ type RestartTimes struct {
 
 // MeasureRestart vacates a job that has committed an epoch, reboots the
 // cluster and restarts the job from its images alone. r is the job's run,
-// which ends by that. The restarted job is left running.
+// which ends as a result. The restarted job is left running.
 //
 // Expected errors: those of the commands; the job did not come back.
 func (c *Cluster) MeasureRestart(ctx context.Context, id job.ID, r *Run) (RestartTimes, error) {

@@ -59,7 +59,7 @@ func (l *rows) judge(name, unit string, s Sample, bar float64, text, note string
 	l.list = append(l.list, Row{Name: name, Unit: unit, Sample: s, Bar: text, Verdict: verdict, Note: note})
 }
 
-// Rows are the lines of a report on r, parts below what they are parts of.
+// Rows are the lines of a report on r, with each part listed below its total.
 func (r Result) Rows() []Row {
 	var l rows
 	if x := r.Launch; x != nil {
@@ -126,7 +126,7 @@ func (r Result) recoveryRows(l *rows) {
 	}
 }
 
-// silences adds how long the ranks do not compute after a power-off, as far as that came up.
+// silences adds how long the ranks do not compute after a power-off, for the cases that occurred.
 func (l *rows) silences(indent string, r *Recovery) {
 	if r.SilentMS.N > 0 {
 		l.judge(indent+"from power-off until ranks run again", "ms", r.SilentMS, silentBar, "<= 1300", "")

@@ -84,7 +84,7 @@ func (s Sample) Margin() float64 {
 	return t.Quantile(0.975) * stat.StdErr(stat.StdDev(s.Values, nil), float64(s.N))
 }
 
-// Mean is the mean of the values, of which there are some.
+// Mean is the mean of the values, which must not be empty.
 func (s Sample) Mean() float64 { return stat.Mean(s.Values, nil) }
 
 // Chance is how likely noise alone sets the means of two samples as far apart as they are:

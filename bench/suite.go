@@ -190,7 +190,7 @@ func (s *Suite) path(program string) string { return filepath.Join(s.dir, progra
 // not what is measured.
 const digestEvery = "500"
 
-// ballastArgs are the words of the ballast program with mb megabytes in all.
+// ballastArgs are the arguments of the ballast program with mb megabytes in all.
 func (s *Suite) ballastArgs(dirtyKB float64, steps int) []string {
 	args := []string{s.path(Ballast), strconv.Itoa(max(1, s.MB/s.Ranks)), strconv.FormatFloat(dirtyKB, 'g', -1, 64), strconv.Itoa(steps)}
 	if s.nap > 0 {

@@ -12,7 +12,7 @@ type way struct {
 }
 
 // near are the ways to run the ranks of a program on one node, with the transports that
-// the library chooses by itself: lampause's, and the one that it is judged by.
+// the library chooses by itself: lampause's, and its baseline.
 func (s *Suite) near(l Library) []way {
 	return []way{
 		{name: "lampause", run: func(ctx context.Context, n int, words ...string) (Outcome, error) {
@@ -24,8 +24,8 @@ func (s *Suite) near(l Library) []way {
 	}
 }
 
-// far are the ways to run every rank on a node of its own, over TCP: lampause's, the one
-// that it is judged by, and others.
+// far are the ways to run every rank on a node of its own, over TCP: lampause's, its baseline, and
+// others.
 func (s *Suite) far(l Library) []way {
 	ways := []way{
 		{name: "lampause", run: func(ctx context.Context, n int, words ...string) (Outcome, error) {
@@ -41,7 +41,7 @@ func (s *Suite) far(l Library) []way {
 	return ways
 }
 
-// lamArgs are the words of `lam run`.
+// lamArgs are the arguments of `lam run`.
 func lamArgs(n, perNode int, interval string, words ...string) []string {
 	return append([]string{"-n", strconv.Itoa(n), "-ppn", strconv.Itoa(perNode), "-q", "--ckpt-interval", interval, "--on-failure", "pause"}, words...)
 }

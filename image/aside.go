@@ -8,10 +8,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// SetAside takes the image of a pod that turned out to be damaged out of the
-// way, so that Receive can bring an intact one. The damaged one stays until the
-// next is set aside, or the epoch is removed, for people to look at. A missing image
-// is no error.
+// SetAside renames the damaged image of a pod, so that Receive can fetch an intact one. The damaged image stays
+// for inspection until the next one is set aside or the epoch is removed. A missing image is no error.
 //
 // Expected errors: those of the file system.
 func (d *JobDir) SetAside(epoch job.Epoch, pod job.PodIndex) error {

@@ -118,8 +118,8 @@ func manifestSum(b []byte) (sum [sha256.Size]byte) {
 	return sum
 }
 
-// decodeManifest checks and parses a stored manifest. Blobs of the result
-// share memory with b. Nothing is allocated by numbers that b does not cover.
+// decodeManifest checks and parses a stored manifest. Blobs of the result share memory with b. All
+// allocations are bounded by the size of b.
 //
 // Expected errors: ErrCorrupt, ErrIncomplete, ErrVersion.
 func decodeManifest(b []byte) (*Manifest, error) {

@@ -26,7 +26,7 @@ type Commit struct {
 	Version   int                     `json:"version"`
 	Job       job.ID                  `json:"job"`
 	Epoch     job.Epoch               `json:"epoch"`
-	RaftIndex uint64                  `json:"raft_index"` // of the log, when it said so
+	RaftIndex uint64                  `json:"raft_index"` // index of the log when it reported the commit
 	SetDigest string                  `json:"set_digest"` // SetDigest(Pods)
 	Pods      map[job.PodIndex]string `json:"pods"`       // Written.Digest by pod, all pods of the job
 	Record    json.RawMessage         `json:"record"`     // the job record, opaque here
@@ -41,9 +41,9 @@ func SetDigest(pods map[job.PodIndex]string) string {
 	return listDigest(files)
 }
 
-// MarkCommitted makes the COMMITTED record of c.Epoch, durably. It must be
-// stored here at least in part. Repeating it is harmless; a newer record of the same
-// images, by its RaftIndex, replaces the one that is there.
+// MarkCommitted makes the COMMITTED record of c.Epoch, durably. The epoch must be stored here at
+// least in part. Repeating it is harmless; a newer record of the same images, by its RaftIndex,
+// replaces the one that is there.
 //
 // Expected errors: ErrCorrupt when c contradicts itself or the record that is
 // there, fs.ErrNotExist without images, those of the file system.

@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// CopyTo makes another directory of images, such as one on shared storage, have the image of
-// pod at epoch, whose files are want. What images of other epochs there have of it is linked.
+// CopyTo copies the image of pod at epoch, whose files are want, to another directory of images,
+// such as one on shared storage. Files that images of other epochs already have there are linked.
 // It returns how many bytes were copied. The epoch may be removed here meanwhile.
 //
 // Expected errors: fs.ErrNotExist, ErrCorrupt, also when another image of that pod and epoch
@@ -35,7 +35,7 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 	if err != nil {
 		return 0, fmt.Errorf("copy image: %w", err)
 	}
-	// The manifest comes first; what is there already is not missing after it.
+	// The manifest comes first; after it, files that are already there no longer count as missing.
 	for left := r.Missing(); len(left) > 0; left = r.Missing() {
 		if err := r.File(ctx, left[0], files[left[0]]); err != nil {
 			return copied, errors.Join(err, r.Abort())

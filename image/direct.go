@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Images are large, and seldom read. In the page cache each of their pages is taken from
-// what the ranks might use, cleared, filled, and given back an epoch later; a virtual machine
-// may have to ask its host for it first. All that happens on the cores of the ranks. With
-// O_DIRECT the disk takes the bytes from memory that is there already.
+// Images are large and seldom read. In the page cache each of their pages is taken from memory that
+// the ranks might use, cleared, filled, and freed an epoch later; a virtual machine may first have
+// to get it from its host. All of that runs on the ranks' cores. With O_DIRECT the disk reads the
+// bytes from memory that already exists.
 
 // directFile is a file that is read or written past the page cache, as long as the file
 // system and the alignment of the memory allow it.
@@ -36,8 +36,8 @@ func (f *directFile) direct(on bool) {
 	f.on = on && err == nil
 }
 
-// refused reports whether err is the kernel's no to a direct transfer, as for the last bytes
-// of a file. The call is to be repeated then: the file is buffered from now on.
+// refused reports whether err means that the kernel refused a direct transfer, as it does for the
+// last bytes of a file. The caller then repeats the call: the file is buffered from now on.
 func (f *directFile) refused(err error) bool {
 	if !f.on || !errors.Is(err, unix.EINVAL) {
 		return false
@@ -88,6 +88,6 @@ func Send(w io.Writer, file *os.File) error {
 	}
 	f := directFile{File: file}
 	f.direct(true)
-	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{&f}, buf) // not their own ways to copy
+	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{&f}, buf) // hides ReadFrom and WriteTo
 	return errors.Join(err, unix.Munmap(buf))
 }

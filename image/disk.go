@@ -36,9 +36,8 @@ func (s stepper) before(op string) error {
 	return s(op)
 }
 
-// openBeneath opens path beneath dir without following symbolic links. What is only read
-// has to be a file or a directory: the owner of a job can put a FIFO there, at which
-// root's daemon would wait for ever.
+// openBeneath opens path beneath dir without following symbolic links. A path opened read-only must be a file
+// or a directory: the owner of a job could put a FIFO there, on which root's daemon would block for ever.
 func openBeneath(dir *os.File, path string, flags int, mode uint32) (*os.File, error) {
 	reads := flags&unix.O_ACCMODE == unix.O_RDONLY
 	if reads {
@@ -56,7 +55,7 @@ func openBeneath(dir *os.File, path string, flags int, mode uint32) (*os.File, e
 	return os.NewFile(uintptr(fd), filepath.Join(dir.Name(), path)), nil
 }
 
-// plain refuses what is neither a file nor a directory, and has reads wait as usual.
+// plain refuses what is neither a file nor a directory, and makes reads blocking again.
 func plain(fd int) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
@@ -68,7 +67,7 @@ func plain(fd int) error {
 	return unix.SetNonblock(fd, false)
 }
 
-// openFrom is openBeneath for descriptors, and for everything. Source: openat2(2).
+// openFrom is openBeneath for descriptors, and for any kind of file. Source: openat2(2).
 func openFrom(dir int, path string, flags int, mode uint32) (int, error) {
 	how := unix.OpenHow{
 		Flags:   uint64(flags | unix.O_CLOEXEC), //nolint:gosec // flags are not negative
@@ -124,7 +123,7 @@ func giveToOwner(dir, f *os.File) error {
 	return f.Chown(int(st.Uid), int(st.Gid))
 }
 
-// belongsTo returns the mode of name in dir, which is user uid's or root's.
+// belongsTo returns the mode of name in dir, which must belong to user uid or to root.
 func belongsTo(dir *os.File, name string, uid int) (mode uint32, err error) {
 	path := filepath.Join(dir.Name(), name)
 	var st unix.Stat_t

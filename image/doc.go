@@ -16,9 +16,9 @@
 // from a peer; every file is opened beneath its directory with openat2
 // (RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS).
 //
-// A directory on shared storage (lam checkpoint --to) has the layout of STATE/jobs/JOB. A job
-// that is restarted from there gets another number, so the one in an image is that under
-// which it was written, and nobody compares it with that of the directory.
+// A directory on shared storage (lam checkpoint --to) has the layout of STATE/jobs/JOB. A job that
+// is restarted from there gets another number, so an image carries the number under which it was
+// written, which is not compared with the directory's.
 //
 // # Epochs that share files
 //
@@ -27,7 +27,7 @@
 // hard links in the directory of the epoch. So
 //
 //   - every epoch is whole by itself: it is opened, checked, sent and restored
-//     without a look at any other one;
+//     without reading any other epoch;
 //   - removing an epoch takes nothing from the others: the file system counts
 //     the links, and a crash cannot make the count wrong;
 //   - nothing has to be merged. When the shared files of an epoch would hold
@@ -35,7 +35,7 @@
 //     process, the pages of the least used files are written again. So the files
 //     of an epoch are at most about twice as large as a whole image;
 //   - a node that receives an epoch links what it has, by name, size and
-//     SHA-256, and is sent the rest, be it all of it.
+//     SHA-256, and is sent the rest, which may be everything.
 //
 // The caller alone knows which pages are unchanged (pause tracks writes). The first
 // epoch, and one whose base cannot be read, is written whole. Where links are refused,

@@ -27,7 +27,7 @@ func (l *FileLock) End() int64 {
 	return l.Start + l.Length - 1
 }
 
-// Lease is a lease for reading (F_SETLEASE), with how its file was.
+// Lease is a lease for reading (F_SETLEASE), with the state of its file.
 type Lease struct {
 	FD      int    `json:"fd"`
 	Path    string `json:"path"`
@@ -35,8 +35,8 @@ type Lease struct {
 	MtimeNS int64  `json:"mtime_ns"`
 }
 
-// FileStamp is how a file that is open for writing looked at the epoch, so that
-// it can be told later whether it was overwritten.
+// FileStamp is the state at the epoch of a file that is open for writing, to detect later whether
+// it was overwritten.
 type FileStamp struct {
 	MtimeNS int64  `json:"mtime_ns"`
 	CtimeNS int64  `json:"ctime_ns"`
@@ -45,8 +45,8 @@ type FileStamp struct {
 	Append  bool   `json:"append,omitempty"` // every descriptor for writing had O_APPEND
 }
 
-// Files up to wholeFile bytes are summed whole. Of longer ones both ends and
-// samples in between are: some 400 KB, whatever the length.
+// Files up to wholeFile bytes are hashed whole. For longer files, both ends and samples in between
+// are hashed: about 400 KB, whatever the length.
 const (
 	wholeFile   = 4 << 20
 	sampleEnds  = 64 << 10
@@ -57,9 +57,8 @@ const (
 // errNotCached: the contents would have to be fetched from a disk.
 var errNotCached = errors.New("contents are not in memory")
 
-// SumFile returns XXH3 of the first size bytes of the file, or of samples of
-// them when they are many. With cached it gives up when not all of that is in
-// memory: a stall must not wait for a disk.
+// SumFile returns XXH3 of the first size bytes of the file, or of samples of them when size is large. With
+// cached it gives up when not all of that is in memory: a stall must not wait for a disk.
 //
 // Expected errors: those of preadv2(2).
 func SumFile(fd int, size int64, cached bool) (uint64, error) {
@@ -112,9 +111,9 @@ func readSome(fd int, p []byte, at int64, cached bool) (int, error) {
 	return unix.Pread(fd, p, at)
 }
 
-// Overwritten tells people what happened to the file behind fd since the epoch, ""
-// when it is as it was or was only appended to. If its size and times are unchanged,
-// so is the file; otherwise the contents decide.
+// Overwritten describes for the user what happened to the file behind fd since the epoch, "" when
+// it is as it was or was only appended to. If its size and times are unchanged, so is the file;
+// otherwise the contents decide.
 //
 // Expected errors: those of reading the file.
 func (f *FileState) Overwritten(fd int) (string, error) {
@@ -151,8 +150,8 @@ type PtyEnd struct {
 
 	// Of the master.
 	Number    int      `json:"number,omitempty"`    // of /dev/pts/N
-	Front     int      `json:"front,omitempty"`     // the process group in the foreground; 0: one that nobody is in
-	Mode      uint32   `json:"mode,omitempty"`      // of that file: permissions; 0 in images of before it was kept
+	Front     int      `json:"front,omitempty"`     // the foreground process group; 0: an empty group
+	Mode      uint32   `json:"mode,omitempty"`      // permissions of that file; 0 in older images
 	UID       uint32   `json:"uid,omitempty"`       // likewise: owner
 	GID       uint32   `json:"gid,omitempty"`       // likewise
 	Locked    bool     `json:"locked,omitempty"`    // nobody may open the terminal
@@ -165,8 +164,7 @@ type PtyEnd struct {
 	Stopped   string   `json:"stopped,omitempty"`   // output: by StoppedKey or StoppedCall
 }
 
-// Front returns the process group that a pseudo-terminal of the image belonged to, 0
-// when nobody was in it.
+// Front returns the foreground process group of a pseudo-terminal of the image, 0 if the group was empty.
 func Front(list []Description, terminal uint64) int {
 	for i := range list {
 		if p := list[i].Pty; p != nil && p.Master && p.ID == terminal {

@@ -68,8 +68,8 @@ import (
 //	64  8  zero
 //	72  8  XXH3 of bytes 0..71, seeded with the header's XXH3
 //
-// A page of no run was not captured: in an anonymous mapping it is untouched,
-// in a private file mapping it is the file's.
+// A page that is in no run was not captured: in an anonymous mapping it is untouched, in a private
+// file mapping it is the file's.
 const (
 	pageSize     = 4096
 	headerSize   = 4096

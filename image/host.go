@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Host is what a machine must offer so that an image can go on there.
+// Host is what a machine must offer so that an image can be restarted there.
 type Host struct {
 	Kernel   string   `json:"kernel"`  // release, for people
 	Machine  string   `json:"machine"` // "x86_64"
@@ -91,9 +91,8 @@ func (h Host) Offers() *job.Machine {
 	return &job.Machine{Arch: h.Machine, PageSize: h.PageSize, VDSO: h.VDSO != "" || len(h.VDSOCode) > 0, CPU: h.CPU}
 }
 
-// Fits reports what keeps an image made on host h from going on at host here,
-// run by here's user. Machines are compared as job.Machine does it, which also serves
-// to compare nodes before there is an image.
+// Fits reports what prevents an image made on host h from being restarted on host here, by here's
+// user. Machines are compared by job.Machine, which also compares nodes before there is an image.
 //
 // Expected errors: ErrMismatch, naming what differs.
 func (h Host) Fits(here Host) error {

@@ -57,7 +57,7 @@ func (d *JobDir) BelongsTo(uid int) error {
 	return err
 }
 
-// Owner returns whose the directory is: what is written in it can be forged, this not.
+// Owner returns the owner of the directory, which, unlike its contents, cannot be forged.
 //
 // Expected errors: those of stat(2).
 func (d *JobDir) Owner() (uid, gid uint32, err error) {
@@ -68,7 +68,7 @@ func (d *JobDir) Owner() (uid, gid uint32, err error) {
 	return st.Uid, st.Gid, nil
 }
 
-// Close releases the directory. Writers and Readers made by it live on.
+// Close releases the directory. Writers and Readers made by it remain usable.
 func (d *JobDir) Close() error { return d.dir.Close() }
 
 // EpochInfo is what is stored here of an epoch.
@@ -241,8 +241,8 @@ const goneSuffix = ".gone"
 
 func goneName(e job.Epoch) string { return "." + epochName(e) + goneSuffix }
 
-// makeRoom deletes the images of an epoch whose number cannot be noted, as the disk is
-// full. The directory stays, and stands for the note.
+// makeRoom deletes the images of an epoch whose number cannot be noted, as the disk is full. The
+// directory stays, and serves as the record of the number.
 func (d *JobDir) makeRoom(epoch job.Epoch) error {
 	gone := goneName(epoch)
 	empty := func() error {

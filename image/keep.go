@@ -15,9 +15,8 @@ type Span struct {
 	Start, End uint64
 }
 
-// Base offers the image that r reads to be shared: PageWriter.Keep takes pages
-// over from it. It must be of the same pod at an earlier epoch, and stay open
-// until Commit or Abort. Call it before the first Process or Object.
+// Base makes the image that r reads the base from which PageWriter.Keep reuses pages. It must be of the same
+// pod at an earlier epoch, and stay open until Commit or Abort. Call it before the first Process or Object.
 //
 // Expected errors: ErrMismatch.
 func (w *Writer) Base(r *Reader) error {
@@ -44,9 +43,8 @@ func (w *Writer) baseOf(part partID) *PageReader {
 	return p
 }
 
-// Keep takes over the pages in spans, which must be unchanged since the base:
-// their files are linked, not written. spans ascend and do not overlap. Call it
-// once, before Write.
+// Keep reuses the pages in spans, which must be unchanged since the base: their files are linked,
+// not written. spans ascend and do not overlap. Call it once, before Write.
 //
 // It returns the spans, ascending, that the caller has to write all the same. These
 // are pages that the base does not have, and pages of base files that are not worth
@@ -147,8 +145,7 @@ func (w *Writer) share(f *pageFile) error {
 	return nil
 }
 
-// linkBeneath gives file name of directory from the same name in to. It must be
-// the file that is open as f.
+// linkBeneath links name from directory from into directory to. It must be the file that is open as f.
 func linkBeneath(from, to *os.File, name string, f *os.File, step stepper) error {
 	if err := step.before("link " + name); err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Version of the format that this package writes, and the only one it reads. A
-// new one must read this, too: programs outlive an upgrade, and a test restarts
-// images of the release before (internal/cli/proctool).
+// Version of the format that this package writes, and the only one it reads. A newer version must
+// still read this one: programs outlive an upgrade, and a test restarts images of the release
+// before (internal/cli/proctool).
 const Version = 2
 
 // ManifestName is the file name of the manifest in a pod directory.
@@ -64,7 +64,7 @@ type Clock struct {
 	Wall        time.Time `json:"wall"` // for people only; nothing decides by it
 }
 
-// ObjectKind tells stored memory objects apart by how they come back.
+// ObjectKind tells stored memory objects apart by how they are restored.
 type ObjectKind string
 
 // The kinds of objects.
@@ -79,8 +79,8 @@ const (
 	ObjectSpare   ObjectKind = "spare" // file of a temporary directory, for a machine that does not have it
 )
 
-// Object is memory or file contents that are not one process' alone. Its bytes
-// are in the page file ObjectFile(index+1, epoch), addresses being offsets.
+// Object is memory or file contents that do not belong to a single process. Its bytes are in the
+// page file ObjectFile(index+1, epoch), addresses being offsets.
 type Object struct {
 	Kind  ObjectKind `json:"kind"`
 	Name  string     `json:"name,omitempty"` // memfd name, or path (also of deleted files)
@@ -113,7 +113,7 @@ type Place struct {
 	Mode   uint32 `json:"mode"` // st_mode: type and permissions
 	UID    uint32 `json:"uid"`
 	GID    uint32 `json:"gid"`
-	Object int    `json:"object,omitempty"` // contents of a file; 0: they were too many
+	Object int    `json:"object,omitempty"` // contents of a file; 0: too large to keep
 	Link   string `json:"link,omitempty"`   // where a symbolic link leads to
 }
 
@@ -164,9 +164,8 @@ func (m *Manifest) Description(id int) *Description {
 	return &m.Descriptions[id-1]
 }
 
-// Validate reports the first inner contradiction of m: an index that points
-// nowhere, a process twice, a rank without a process. A manifest that passes
-// can be walked without further bounds checks.
+// Validate reports the first inconsistency of m: an index that points nowhere, a process twice, a
+// rank without a process. A manifest that passes can be walked without further bounds checks.
 //
 // Expected errors: ErrCorrupt, ErrIncomplete or ErrVersion, naming the part.
 func (m *Manifest) Validate() error {

@@ -17,10 +17,9 @@ import (
 // their contents, in bytes; of larger ones only size counts.
 const maxHashedFile = 64 << 20
 
-// IdentifyFile describes the file at path so that a restart can tell whether
-// it is the same: build-id for ELF files that have one, else SHA-256 up to
-// 64 MB. It reads the file; callers in a hurry cache by (device, inode, size,
-// modification time).
+// IdentifyFile describes the file at path so that a restart can tell whether it is the same:
+// build-id for ELF files that have one, else SHA-256 up to 64 MB. It reads the file; callers that
+// need speed cache by (device, inode, size, modification time).
 //
 // Expected errors: those of opening and reading path.
 func IdentifyFile(path string) (MappedFile, error) {

@@ -28,9 +28,9 @@ type pageFile struct {
 	zstd    *zstd.Decoder // nil unless needed
 }
 
-// openPageFile checks header and trailer of f, which must be the file of part,
-// size bytes long and with a trailer of XXH3 sum, and takes f over. Of a file
-// of an earlier epoch the incarnation may be lower, and the job may have had another number.
+// openPageFile checks header and trailer of f, which must be the file of part, size bytes long and
+// with a trailer of XXH3 sum, and takes ownership of f. For a file of an earlier epoch the
+// incarnation may be lower, and the job may have had another number.
 func openPageFile(f *os.File, part partID, size int64, sum uint64, earlier bool) (*pageFile, error) {
 	p := &pageFile{part: part, f: f, size: size, tailSum: sum}
 	if err := p.load(earlier); err != nil {
@@ -167,8 +167,8 @@ func (p *pageFile) verify(ctx context.Context, workers int) error {
 	})
 }
 
-// eachRun calls fn for all runs from workers goroutines, each with a buffer for
-// a run of its own, until the first error.
+// eachRun calls fn for all runs from workers goroutines, each with its own buffer for one run,
+// until the first error.
 func eachRun(ctx context.Context, workers int, runs []Run, fn func(r *Run, buf []byte) error) error {
 	var next atomic.Int64
 	g, ctx := errgroup.WithContext(ctx)

@@ -8,9 +8,9 @@ import (
 	"slices"
 )
 
-// PageReader reads the memory of one process or object at one epoch, which may
-// be spread over several page files. It is safe for concurrent use. Nothing it
-// returns is unchecked: each page is compared with its XXH3 when it is read.
+// PageReader reads the memory of one process or object at one epoch, which may be spread over
+// several page files. It is safe for concurrent use. Everything it returns is checked: each page is
+// compared with its XXH3 when it is read.
 type PageReader struct {
 	files  []*pageFile // of the epoch itself first, then its segments
 	runs   []Run       // in the order of the index
@@ -149,7 +149,7 @@ func (p *PageReader) Overlapping(start, end uint64) []Run {
 	return out
 }
 
-// ReadAt fills dst with the memory at addr; pages of no run read as zero.
+// ReadAt fills dst with the memory at addr; pages that are in no run read as zero.
 //
 // Expected errors: as ReadRun.
 func (p *PageReader) ReadAt(addr uint64, dst []byte) error {

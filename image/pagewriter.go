@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Options tells how an image is written.
+// Options controls how an image is written.
 type Options struct {
 	// Compression of page runs; default none.
 	Compression Compression
@@ -26,7 +26,7 @@ type Options struct {
 	// Modest leaves room on the disk for others: writing fails with ENOSPC before the
 	// disk is full.
 	Modest bool
-	// Memory is what a modest writer heeds where files are in memory; nil for nothing.
+	// Memory is the limit that a modest writer respects on an in-memory file system; nil for none.
 	Memory Memory
 }
 
@@ -107,8 +107,8 @@ func (p *PageWriter) Write(addr uint64, data []byte) error {
 	return p.err
 }
 
-// span returns the length of the pages at the start of data that are all zero
-// or all not, and which; at most MaxRunBytes when not.
+// span returns the length of the leading pages of data that are all zero or all non-zero, and which
+// of the two; at most MaxRunBytes if they are non-zero.
 func span(data []byte) (n int, zero bool) {
 	zero = isZero(data[:pageSize])
 	for n = pageSize; n < len(data) && (zero || n < MaxRunBytes); n += pageSize {
@@ -267,15 +267,15 @@ func advance(bufs [][]byte, n int) [][]byte {
 // Settle waits until all that was given to Write is written and hashed: the
 // memory is the caller's again, also after an error.
 //
-// Expected errors: as of Write.
+// Expected errors: as Write.
 func (p *PageWriter) Settle() error {
 	p.flushHashed()
 	p.hasher.settle()
 	return p.err
 }
 
-// Close writes index and trailer, syncs the file and tells its digest to the
-// Writer. After it returns, the memory given to Write is the caller's again.
+// Close writes index and trailer, syncs the file and reports its digest to the Writer. After it
+// returns, the memory given to Write is the caller's again.
 //
 // Expected errors: the first of Write, or those of writing and syncing.
 func (p *PageWriter) Close() error {

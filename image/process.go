@@ -34,7 +34,7 @@ type Process struct {
 	Seccomp    int          `json:"seccomp"`
 	NoNewPriv  bool         `json:"no_new_privs"`
 	Zombies    []Zombie     `json:"zombies,omitempty"`
-	Foreground bool         `json:"foreground,omitempty"` // of the group that its terminal belonged to
+	Foreground bool         `json:"foreground,omitempty"` // in the foreground group of its terminal
 	Terminal   uint64       `json:"terminal,omitempty"`   // PtyEnd.ID of the program's own pseudo-terminal that controls it
 	Locks      []FileLock   `json:"locks,omitempty"`      // of kind posix
 	Owners     []FileOwner  `json:"owners,omitempty"`     // ascending by FD
@@ -71,7 +71,7 @@ type MappedFile struct {
 	SHA256  string `json:"sha256,omitempty"`   // hex, of small files without a build-id
 }
 
-// Mapping is one line of /proc/PID/maps plus what smaps tells of it.
+// Mapping is one line of /proc/PID/maps plus its details from smaps.
 type Mapping struct {
 	Start, End uint64
 	Prot       uint32 // PROT_*
@@ -85,13 +85,13 @@ type Mapping struct {
 	Advice     []string    `json:",omitempty"` // VmFlags that matter: hg nh dd wf dc lo nr sl ...
 }
 
-// SharesFile reports whether the process has a shared mapping of one of some files, whose
-// contents are not in the image. To make that again, the file is opened for writing.
+// SharesFile reports whether the process has a shared mapping of a file that some selects and whose
+// contents are not in the image. Restoring such a mapping opens the file for writing.
 func (p *Process) SharesFile(some func(path string) bool) bool {
 	return slices.ContainsFunc(p.Maps, func(m Mapping) bool { return m.Kind == MapSharedFile && m.Object == 0 && some(m.File.Path) })
 }
 
-// MapKind tells mappings apart by how they come back.
+// MapKind distinguishes mappings by how they are restored.
 type MapKind string
 
 // The kinds of mappings. Everything else is an obstacle, named at checkpoint.
@@ -133,7 +133,7 @@ type Thread struct {
 	PDeathSig  int              `json:"pdeathsig"`
 	Scheduler  []uint64         `json:"scheduler,omitempty"`  // struct sched_attr, its first version; nil in older images
 	MemPolicy  []uint64         `json:"mempolicy,omitempty"`  // mode of set_mempolicy(2), then bits of nodes
-	Attributes map[string]int64 `json:"attributes,omitempty"` // as of Process
+	Attributes map[string]int64 `json:"attributes,omitempty"` // as in Process
 	LeftNS     int64            `json:"left_ns,omitempty"`    // how long the call at rip may still wait; 0: as its arguments say
 }
 
@@ -182,12 +182,12 @@ type PosixTimer struct {
 type Zombie struct {
 	PID    int `json:"pid"`
 	Status int `json:"status"`
-	// Group is set where it is not the parent's; with Leads it is its session, too.
+	// Group is set if it differs from the parent's; with Leads it is also the session.
 	Group int  `json:"group,omitempty"`
 	Leads bool `json:"leads,omitempty"`
 }
 
-// FileOwner is who gets a signal when I/O on a file is possible, as the process sees
+// FileOwner is the receiver of the signal sent when I/O on a file is possible, as the process sees
 // it. Source: fcntl(2), F_SETOWN_EX and F_SETSIG.
 type FileOwner struct {
 	FD     int `json:"fd"`
@@ -196,7 +196,7 @@ type FileOwner struct {
 	Signal int `json:"signal,omitempty"` // 0: SIGIO
 }
 
-// FDKind tells descriptors apart by how they come back.
+// FDKind distinguishes descriptors by how they are restored.
 type FDKind string
 
 // The kinds of descriptors. Everything else is an obstacle.
@@ -308,7 +308,7 @@ type Watch struct {
 	Path string `json:"path"`
 	Desc int    `json:"desc,omitempty"` // a description of the same file: it may have lost its path
 
-	// How the file was, so that a change which no event told can be told.
+	// The state of the file, to detect a change that no event reported.
 	Size    int64 `json:"size"`
 	MtimeNS int64 `json:"mtime_ns"`
 }
@@ -357,7 +357,7 @@ type TCPEnd struct {
 	MaxWindow  uint32 `json:"max_window"`          // largest window that the peer ever offered, bytes
 	PeerGone   bool   `json:"peer_gone,omitempty"` // no process holds the other end
 	Pending    bool   `json:"pending,omitempty"`   // the other end waits in a listener's queue; only in images of a process tree
-	Reset      bool   `json:"reset,omitempty"`     // the peer's reset was received and not told yet; likewise
+	Reset      bool   `json:"reset,omitempty"`     // the peer's reset was received and not reported yet; likewise
 	Congestion string `json:"congestion,omitempty"`
 	SocketOptions
 }

@@ -33,7 +33,7 @@ func OpenAt(path string) (*Reader, error) {
 	return newReader(dir, nil)
 }
 
-// newReader takes dir over. want, if given, is what the image must be; its Job and
+// newReader takes ownership of dir. want, if given, is what the image must be; its Job and
 // Incarnation 0 stand for any.
 func newReader(dir *os.File, want *Identity) (*Reader, error) {
 	r := &Reader{dir: dir, parts: map[string]*PageReader{}}
@@ -113,11 +113,10 @@ func readBeneath(dir *os.File, name string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// BelongsTo reports whether the image is user uid's or root's, as its writer decides
-// what its processes do. It checks every file, and the directories up to that of the
-// job.
+// BelongsTo reports whether the image belongs to user uid or to root, which matters because its writer controls
+// what its processes do. It checks every file, and the directories up to that of the job.
 //
-// Expected errors: ErrMismatch, naming what is another's; those of stat(2).
+// Expected errors: ErrMismatch, naming the file that has another owner; those of stat(2).
 func (r *Reader) BelongsTo(uid int) error {
 	names := []string{".", "..", "../..", ManifestName}
 	for name := range r.manifest.Files {
@@ -128,7 +127,7 @@ func (r *Reader) BelongsTo(uid int) error {
 		if err != nil {
 			return err
 		}
-		if i < 2 && mode&0o022 != 0 { // the job's is made by its user, these are not
+		if i < 2 && mode&0o022 != 0 { // the user creates the job's directory, but not these two
 			return fmt.Errorf("%w: others may write to %s", ErrMismatch, filepath.Join(r.dir.Name(), name))
 		}
 	}

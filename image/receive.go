@@ -18,12 +18,10 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Receiver stores the image of a pod that another node wrote. The manifest comes
-// first; it must have the announced SHA-256. Page files that an image of another
-// epoch here shares with it are linked then. The others may arrive in parallel
-// and in any order. Each must have the announced size, and its pages the XXH3 in its
-// index, which the manifest vouches for. Nothing is to be seen under the image's
-// name before Commit.
+// Receiver stores the image of a pod that another node wrote. The manifest comes first; it must have the
+// announced SHA-256. Page files that an image of another epoch here shares with it are linked then. The others
+// may arrive in parallel and in any order. Each must have the announced size, and its pages the XXH3 in its
+// index, which the manifest vouches for. Nothing is visible under the image's name before Commit.
 type Receiver struct {
 	want    job.Written
 	step    stepper
@@ -33,8 +31,8 @@ type Receiver struct {
 	name    string
 	tmp     string
 	others  []*os.File // images of the pod at other epochs, the nearest first
-	careful bool       // what is shared is read first: an image was damaged here
-	modest  bool       // as of Options
+	careful bool       // verify files before sharing them: an image was damaged here
+	modest  bool       // as in Options
 	memory  Memory     // likewise
 	direct  bool       // likewise
 
@@ -44,8 +42,8 @@ type Receiver struct {
 	done     bool
 }
 
-// Receive begins to take the image of pod at epoch, whose files are want.
-// Unlike Create it takes epochs of any age: lost replicas are made again.
+// Receive starts receiving the image of pod at epoch, whose files are want. Unlike Create it takes
+// epochs of any age: lost replicas are made again.
 //
 // Expected errors: ErrExists when the very same image is here already,
 // ErrCorrupt for a list that contradicts itself, those of the file system.
@@ -69,16 +67,14 @@ func (d *JobDir) Receive(epoch job.Epoch, pod job.PodIndex, want job.Written) (*
 	return r, nil
 }
 
-// Modest has the image leave room on the disk for others, as Options.Modest does with
+// Modest makes the receiver leave room on the disk for others, as Options.Modest does with
 // Options.Memory. It is called before File.
 func (r *Receiver) Modest(m Memory) { r.modest, r.memory = true, m }
 
-// Direct has the image written past the page cache, as Options.Direct does. It is called
-// before File.
+// Direct makes the receiver write past the page cache, as Options.Direct does. It is called before File.
 func (r *Receiver) Direct() { r.direct = true }
 
-// checkList checks that want names only files of this package's making and
-// has the digest that it says.
+// checkList checks that want lists only file names that this package creates, and matches its own digest.
 func checkList(want job.Written) error {
 	if _, ok := want.Files[ManifestName]; !ok || len(want.Files) > maxFiles {
 		return fmt.Errorf("%w: list of %d files, no manifest", ErrCorrupt, len(want.Files))
@@ -261,11 +257,11 @@ func (p *pageFile) match(ctx context.Context, sums []uint64) error {
 	return nil
 }
 
-// roomBytes is how much is taken before it is made sure anew that there is room for the rest.
+// roomBytes is how much is received between checks that there is room for the rest.
 const roomBytes = 4 << 20
 
-// take writes exactly size bytes of src to f and shows them to see in pieces of
-// travelBytes, the last one being shorter.
+// take writes exactly size bytes of src to f and passes them to see in pieces of travelBytes, the
+// last one being shorter.
 func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader, see func([]byte)) error {
 	buf, err := aligned(int(min(travelBytes, size+1)))
 	if err != nil {
@@ -279,7 +275,7 @@ func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if r.modest && n%roomBytes == 0 { // others are written meanwhile
+		if r.modest && n%roomBytes == 0 { // other files are written meanwhile
 			if err := room(f, size-n, r.memory); err != nil {
 				return err
 			}
@@ -322,7 +318,7 @@ func (r *Receiver) sync(f *os.File, name string) error {
 }
 
 // Commit gives the image its name, durably, once all files arrived and the
-// manifest turned out to be of the right job, epoch and pod.
+// manifest turned out to be of the right epoch and pod.
 //
 // Expected errors: ErrIncomplete, ErrCorrupt, those of the file system.
 func (r *Receiver) Commit() (job.Written, error) {
@@ -349,7 +345,7 @@ func (r *Receiver) Commit() (job.Written, error) {
 	if out.Digest != r.want.Digest {
 		return job.Written{}, fmt.Errorf("receive: %w: digests of manifest and list differ", ErrCorrupt)
 	}
-	err = syncDir(r.dir, r.step) // links may be the last that was made
+	err = syncDir(r.dir, r.step) // links may have been made since the last sync
 	if err == nil {
 		err = publish(r.parent, r.tmp, r.name, r.step)
 	}

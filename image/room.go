@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// DiskError says what is wrong with the disk of a directory of images, and what helps. It
-// stands for the steps that met it, which tell a user nothing.
+// DiskError says what is wrong with the disk of a directory of images, and what helps. It replaces
+// the chain of failed steps, which means nothing to a user.
 type DiskError struct {
 	Dir string
 	err error
@@ -32,7 +32,7 @@ func (e *DiskError) Error() string {
 	return fmt.Sprintf("the disk with %s has errors: no checkpoint can be stored there", e.Dir)
 }
 
-// Unwrap returns the error that was met.
+// Unwrap returns the error that caused it.
 func (e *DiskError) Unwrap() error { return e.err }
 
 // Explain returns a *DiskError for an err that a full or failing disk caused, and any other
@@ -54,8 +54,8 @@ func (d *JobDir) Explain(err error) error {
 // bytes, on a disk of size bytes.
 func lowWater(size uint64) uint64 { return min(size/20, 1<<30) }
 
-// Memory tells how much memory can still be had before somebody is killed for it, and of how
-// much in all, in bytes. A batch job has less of it than its machine.
+// Memory reports how much memory is left before a process is killed for lack of it, and the total,
+// in bytes. A batch job has less than its machine.
 type Memory func() (left, size int64, err error)
 
 // errMemory says that a file system in memory has no room, as memory is short.
@@ -64,11 +64,11 @@ var errMemory = fmt.Errorf("too little memory is left: %w", unix.ENOSPC)
 // bound is one limit of what fits on a file system, in bytes.
 type bound struct {
 	free, size uint64
-	full       error // what to say when that is too little
+	full       error // the error when free is too small
 }
 
-// bounds lists what limits the files beside f. A file system in memory has no more room than
-// that, however large it calls itself; one without a size has none.
+// bounds lists the limits on the file system of f. An in-memory file system has no more room than
+// the free memory, whatever size it reports; a file system without a size has no limit of its own.
 //
 // Expected errors: those of fstatfs(2) and of memory.
 func bounds(f *os.File, memory Memory) ([]bound, error) {
@@ -108,8 +108,8 @@ func room(f *os.File, more int64, memory Memory) error {
 
 // Space is what a node has for images, in bytes.
 type Space struct {
-	Free uint64 // that they may still take: the rest is left to others
-	Size uint64 // of the disk, or of the memory where they are in that; 0: without a limit
+	Free uint64 // what images may still take: the rest is left to others
+	Size uint64 // of the disk, or of memory if images are stored there; 0: no limit
 }
 
 // Space returns what images may still take in the store.

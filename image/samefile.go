@@ -65,10 +65,9 @@ func (d *Description) OpenFlags() int {
 	return flags | unix.O_CLOEXEC | unix.O_NOCTTY
 }
 
-// OpenPath opens path, as /proc/PID/fd told it of a file that was open, in the
-// file tree root ("" is ours). There are no symbolic links in such a path, so
-// one that was put there since is not followed. The caller closes the
-// descriptor, which is close-on-exec.
+// OpenPath opens path, as /proc/PID/fd showed it for an open file, in the file tree root ("" is
+// ours). There are no symbolic links in such a path, so one that was put there since is not
+// followed. The caller closes the descriptor, which is close-on-exec.
 //
 // Expected errors: those of openat2(2); ELOOP for a link.
 func OpenPath(root, path string, flags int, mode uint32) (int, error) {

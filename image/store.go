@@ -22,7 +22,7 @@ type Store struct {
 // Expected errors: those of the file system.
 func OpenStore(state string) (*Store, error) {
 	path := filepath.Join(state, "jobs")
-	if err := os.MkdirAll(path, 0o711); err != nil { // owners of jobs have to get to what is theirs
+	if err := os.MkdirAll(path, 0o711); err != nil { // job owners must be able to reach their directories
 		return nil, fmt.Errorf("image store: %w", err)
 	}
 	f, err := os.Open(path)

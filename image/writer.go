@@ -13,10 +13,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Writer writes the image of one pod at one epoch. It is safe for concurrent
-// use. Until Commit returns nil nothing is to be seen under the image's name,
-// and a crash leaves only a temporary directory, which the next writer of the
-// same image or JobDir.Remove takes away.
+// Writer writes the image of one pod at one epoch. It is safe for concurrent use. Until Commit
+// returns nil nothing is visible under the image's name, and a crash leaves only a temporary
+// directory, which the next writer of the same image or JobDir.Remove takes away.
 type Writer struct {
 	id     Identity
 	opts   Options
@@ -51,7 +50,7 @@ func CreateAt(path string, id Identity, o Options) (*Writer, error) {
 	return w, nil
 }
 
-// newWriter begins image name in parent, which it takes over unless it fails.
+// newWriter begins image name in parent, and takes ownership of parent unless it fails.
 func newWriter(parent *os.File, name string, id Identity, o Options, step stepper) (*Writer, error) {
 	if err := unix.Faccessat(int(parent.Fd()), name, unix.F_OK, unix.AT_SYMLINK_NOFOLLOW); err == nil {
 		return nil, ErrExists
@@ -103,7 +102,7 @@ func (w *Writer) part(part partID) (*PageWriter, error) {
 	return p, nil
 }
 
-// finished is called by a PageWriter when that is closed.
+// finished is called by a PageWriter when it is closed.
 func (w *Writer) finished(p *PageWriter, f job.File, tail uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

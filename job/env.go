@@ -9,14 +9,14 @@ import (
 // TransportsKey is the variable that names the ways by which ranks of MPICH talk (UCX).
 const TransportsKey = "UCX_TLS"
 
-// defaultTransports are what ranks get that ask for nothing else: shared memory within
-// a node, where a rank reads long messages from the other's memory (cma), and TCP.
+// defaultTransports are used by ranks that ask for no others: shared memory within a node, where a rank reads
+// long messages from its peer's memory (cma), and TCP.
 const defaultTransports = "posix,cma,tcp,self"
 
-// FixedEnv are settings of a rank that the program's environment cannot change: the
-// pod's link; no graphics probing (ten connects to X servers in MPI_Init); no
-// keepalive, which would end connections while a lost rank is being replaced; and an
-// address of each rank for the PMI server, which knows by that when MPI_Init is over.
+// FixedEnv returns the settings of a rank that the program's environment cannot override: the pod's link; no
+// graphics probing (ten connects to X servers in MPI_Init); no keepalive, which would end connections while a
+// lost rank is being replaced; and an address from every rank for the PMI server, which uses them to detect
+// the end of MPI_Init.
 func FixedEnv() map[string]string {
 	return map[string]string{
 		"UCX_NET_DEVICES":  "eth0",
@@ -27,8 +27,8 @@ func FixedEnv() map[string]string {
 	}
 }
 
-// Transports returns the value of TransportsKey for ranks whose program's environment
-// has the value own, "" for none: its own if a checkpoint can take it, else the default.
+// Transports returns the value of TransportsKey for the ranks. own is the value in the program's environment,
+// "" for none. It is kept if it can be checkpointed; otherwise the default is used.
 func Transports(own string) string {
 	if own == "" || CheckTransports(own) != nil {
 		return defaultTransports
@@ -36,10 +36,9 @@ func Transports(own string) string {
 	return own
 }
 
-// CheckTransports says why ranks could not be checkpointed with a value of
-// TransportsKey. Memory of the node and TCP can be put back; devices keep state that
-// nobody can read. Aliases such as "sm" and "all", and lists of what to leave out, may
-// stand for a device on one node and not on the next.
+// CheckTransports says why ranks could not be checkpointed with a value of TransportsKey. The node's memory
+// and TCP can be restored, but devices keep state that cannot be read. Aliases such as "sm" and "all", and
+// exclusion lists, may select a device on one node and not on the next.
 //
 // Expected errors: one that names the transport and those that can be used.
 func CheckTransports(value string) error {

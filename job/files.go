@@ -31,11 +31,10 @@ func FilePolicies() []string {
 	return []string{string(FilesUndo), string(FilesTruncate), string(FilesSeek), string(FilesVerify), string(FilesSave)}
 }
 
-// Undoes reports whether files go back with the job.
+// Undoes reports whether files are rolled back with the job.
 func (s *Spec) Undoes() bool { return s.Files == string(FilesUndo) && len(s.FilesDirs) > 0 }
 
-// Covers reports whether the file at path goes back with the job. path is absolute and
-// has no links.
+// Covers reports whether the file at path is rolled back with the job. path is absolute and has no links.
 func (s *Spec) Covers(path string) bool { return s.Undoes() && Within(path, s.FilesDirs) }
 
 // Within reports whether path is one of dirs, or below one.
@@ -45,9 +44,9 @@ func Within(path string, dirs []string) bool {
 	})
 }
 
-// SharedDir says what makes a directory one that others use, too: what they write there
-// must not go back with a job that did not ask for it. "" when nothing does. dir and home,
-// the user's, are without links; home may be empty.
+// SharedDir returns why dir counts as used by others too, "" when it does not. What others write there must
+// not be rolled back with a job that did not ask for it. dir and home, the user's home directory, have no
+// links; home may be empty.
 func SharedDir(dir, home string) string {
 	switch {
 	case dir == "/":
@@ -62,7 +61,7 @@ func SharedDir(dir, home string) string {
 	return ""
 }
 
-// validateFiles checks what says which files go back. The key becomes part of a name.
+// validateFiles checks the fields that select the files to roll back. The key becomes part of a name.
 func (s *Spec) validateFiles() error {
 	for _, dir := range s.FilesDirs {
 		if !filepath.IsAbs(dir) || filepath.Clean(dir) != dir {

@@ -6,12 +6,11 @@ import (
 	"strconv"
 )
 
-// NodeID is the stable name of a node ("n1"). It does not change when the
-// node starts anew; Boot does.
+// NodeID is the stable name of a node ("n1"). It does not change when the node reboots; Boot does.
 type NodeID string
 
-// Boot numbers the lives of a node. It rises only when the node really started
-// anew or when the log declared it dead.
+// Boot numbers the lives of a node. It rises only when the node really restarted or when the log declared it
+// dead.
 type Boot uint64
 
 // ID names a job. IDs are given by the scheduler and never used again.

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Machine is what programs come to depend on in a host: one that chose its code by
-// a feature of the CPU can go on only where there is that feature.
+// Machine describes the properties of a host that programs come to depend on: a program that chose its code
+// path by a CPU feature can continue only on a host with that feature.
 type Machine struct {
 	Arch     string   `json:"arch"` // "x86_64"
 	PageSize int      `json:"page_size"`
@@ -26,8 +26,8 @@ type Machine struct {
 	Limits Limits `json:"limits,omitempty"`
 }
 
-// Lacks says what keeps a program that ran on had from going on at m, "" when
-// nothing does. A nil machine is not known, and keeps no program away.
+// Lacks says what prevents a program that ran on machine had from continuing on m, "" when nothing does. A
+// nil machine is unknown, and never prevents it.
 func (m *Machine) Lacks(had *Machine) string {
 	switch {
 	case m == nil || had == nil:

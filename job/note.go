@@ -2,7 +2,7 @@ package job
 
 import "encoding/json"
 
-// NoteKind says what a Note is about. Programs go by it, never by the text.
+// NoteKind says what a Note is about. Programs rely on the kind, never on the text.
 type NoteKind string
 
 // The kinds, worst first.
@@ -42,8 +42,8 @@ type Note struct {
 	Text string   `json:"text"` // one line for people
 }
 
-// UnmarshalJSON also reads a bare text, as older logs and supervisors have it. Its kind
-// is not known.
+// UnmarshalJSON also accepts a bare string, as written by older logs and supervisors. The kind of such a note
+// is unknown.
 func (n *Note) UnmarshalJSON(b []byte) error {
 	*n = Note{}
 	if len(b) > 0 && b[0] == '"' {
@@ -53,7 +53,7 @@ func (n *Note) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*fields)(n))
 }
 
-// Notes makes a note of one kind of every text that is not empty.
+// Notes turns every non-empty text into a note of the given kind.
 func Notes(kind NoteKind, texts ...string) []Note {
 	var out []Note
 	for _, text := range texts {

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Shared reports whether a holder of images is no node but a shared directory, one that all
-// nodes see: its ID is the absolute path.
+// Shared reports whether a holder of images is a shared directory, one that all nodes see, rather than a
+// node. Its ID is then the absolute path.
 func (n NodeID) Shared() bool { return strings.HasPrefix(string(n), "/") }
 
-// SharedMax bounds how long a shared directory may take for an image of so many bytes: at
-// less than 10 MB/s a node it is of no use.
+// SharedMax bounds how long a shared directory may take for an image of the given size. A directory slower
+// than 10 MB/s per node is of no use.
 func SharedMax(bytes int64) time.Duration {
 	return 2*time.Minute + time.Duration(bytes/10e6)*time.Second
 }

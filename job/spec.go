@@ -147,8 +147,8 @@ func (s *Spec) Processes() int {
 	return s.Ranks
 }
 
-// Member is what people call a rank of the job: a host where a launcher of its own has
-// the ranks.
+// Member returns the word for a rank of the job in messages: a host, if the job's own launcher starts the
+// ranks.
 func (s *Spec) Member() string {
 	if s.Launcher != "" {
 		return "host"

@@ -9,10 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// Arguments, variables and directories are bytes to Linux, but encoding/json
-// silently replaces all that is not UTF-8. Such bytes therefore travel as binary
-// followed by base64. No argument of a program can begin with the zero byte that
-// marks them (execve(2)).
+// Arguments, variables and directories are bytes to Linux, but encoding/json silently replaces invalid UTF-8.
+// Such strings are therefore sent as the prefix binary followed by base64. The prefix is a zero byte, with
+// which no argument of a program can begin (execve(2)).
 const binary = "\x00"
 
 func toText(s string) string {

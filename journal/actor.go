@@ -15,9 +15,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Actor stands for a process of a job: it changes files at random, through a journal of its
-// own, and gets into the way of others that do. Names are few. It is for tests, and for who
-// wants to know whether files go back on some file system.
+// Actor simulates a process of a job: it changes files at random, through its own Journal. It uses
+// few names, so that concurrent actors collide. It serves tests, and checks of whether rollback
+// works on a given file system.
 type Actor struct {
 	j    *Journal
 	dir  string
@@ -27,8 +27,8 @@ type Actor struct {
 	had  map[job.Epoch]int // how many were open at an epoch
 }
 
-// NewActor returns an actor in a directory that j covers. Those of one seed and number do the
-// same. Its files grow to some hundred of j's blocks, which should be small. Close it before the journal.
+// NewActor returns an actor in a directory that j covers. Actors with the same seed and number make the same
+// changes. The files grow to a few hundred of j's blocks, which should be small. Close it before the journal.
 func NewActor(j *Journal, dir string, seed, number uint64) *Actor {
 	return &Actor{j: j, dir: dir, rnd: rand.New(rand.NewPCG(seed, number)), had: map[job.Epoch]int{}} //nolint:gosec // nothing is secret
 }
@@ -42,14 +42,13 @@ func (a *Actor) Act(steps int) {
 	}
 }
 
-// Begin is that of the journal.
+// Begin calls Journal.Begin.
 func (a *Actor) Begin(ctx context.Context, e job.Epoch) (notes []string, err error) {
 	a.had[e] = len(a.open)
 	return a.j.Begin(ctx, e, 0, a.how)
 }
 
-// Back is that of the journal. Files that were opened since the epoch are closed, as the
-// engine does.
+// Back calls Journal.Back. Files that were opened since the epoch are closed, as the engine does.
 func (a *Actor) Back(ctx context.Context, e job.Epoch, claim string) (notes []string, err error) {
 	notes, err = a.j.Back(ctx, e, claim)
 	return notes, errors.Join(err, a.close(a.had[e]))
@@ -78,7 +77,7 @@ func (a *Actor) name() string {
 
 func (a *Actor) dirName() string { return []string{"d", "e", "d/e", "n", "e/d"}[a.rnd.IntN(5)] }
 
-// step makes one change. That it fails is no error: the names are few, and others are here.
+// step makes one change. Failures are expected: there are few names, and other actors use them too.
 func (a *Actor) step() {
 	n, m := a.at(a.name()), a.at(a.name())
 	switch a.rnd.IntN(20) {
@@ -121,7 +120,7 @@ func (a *Actor) write(at At, flags int) {
 	a.mayKeep(f, Writer{File: fdPath(fd), Append: flags&unix.O_APPEND != 0, Update: flags&unix.O_RDWR != 0})
 }
 
-// update changes a file in place, and announces that. Now and then it stops to.
+// update changes a file in place and announces the writes. Now and then it stops announcing.
 func (a *Actor) update(at At) {
 	fd, announce, err := a.j.OpenAnnounced(at, unix.O_RDWR|unix.O_CREAT, 0o644)
 	if err != nil {
@@ -138,7 +137,7 @@ func (a *Actor) update(at At) {
 	a.mayKeep(f, Writer{File: fdPath(fd), Update: true, Announced: announce})
 }
 
-// patch writes somewhere, or cuts there: most files get too large to be copied whole.
+// patch writes or truncates at a random offset, so most files get too large to be copied whole.
 func (a *Actor) patch(f *os.File) {
 	defer a.lock(f)()
 	block := a.j.cfg.Block
@@ -178,8 +177,8 @@ func (a *Actor) put(f *os.File, format string) {
 	_, _ = fmt.Fprintf(f, format, a.rnd.IntN(1000))
 }
 
-// lock locks a file for a write, as programs do that share one over NFS: without that they lose
-// there what others write, whatever we do.
+// lock locks a file for a write, like programs that share a file over NFS: without the lock they
+// lose each other's writes there, whatever the journal does.
 func (a *Actor) lock(f *os.File) (unlock func()) {
 	if a.j.acquire(f, time.Second) != nil {
 		return func() {}

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Files that programs would miss if they were only moved away are really removed: a process
-// may be in a directory, or ask whether the file that it has locked has still a name. What
-// the journal knows of them is enough to make them anew.
+// Some files are really removed, because programs would notice if they were only moved away: a
+// process may be in a directory, or check that a file it has locked still has a name. The journal's
+// records are enough to recreate them.
 
 // canBeMade reports whether a removed file need not be kept itself: lock files are empty.
 func (e *epoch) canBeMade(f file) bool {
@@ -20,8 +20,8 @@ func (e *epoch) canBeMade(f file) bool {
 	return err == nil && a.size == 0
 }
 
-// standIn puts an empty file in the place of one that was removed, so that nobody looks for
-// it under other names. The way back does without.
+// standIn puts an empty placeholder for a removed file into the journal, so that playback does not
+// search for the file under other names. Playback also works without it.
 func (e *epoch) standIn(id fileID) {
 	_ = e.v.j.disk.mknod(e.dir.fd, record(files, id), unix.S_IFREG|0o600)
 }
@@ -36,7 +36,7 @@ func isRemoved(dir int, path string) bool {
 	return vanished(err) || err == nil && st.Nlink == 0
 }
 
-// adoptAll adopts what stands in for removed files, and what a playback that died has made.
+// adoptAll adopts the placeholders of removed files, and the files that a killed playback created.
 func (p *player) adoptAll() error {
 	all, err := list(p.e.dir.fd, files)
 	if err != nil {
@@ -57,8 +57,8 @@ func (p *player) adoptAll() error {
 	return nil
 }
 
-// adopt has a file that stands in the journal for one of the epoch take over its records, in
-// all journals. Whoever begins anew finds by the name in files that this is not done.
+// adopt transfers the records of a file of the epoch, in all journals, to its replacement in the
+// journal. A restarted playback can tell from the name in files that the transfer is unfinished.
 func (p *player) adopt(id, now fileID) error {
 	if err := p.takeOver(id, now); err != nil {
 		return err
@@ -94,7 +94,7 @@ func (p *player) takeOver(id, now fileID) error {
 	return nil
 }
 
-// now returns the ID of what stands for a file of the epoch.
+// now returns the current ID of a file of the epoch, which may have been recreated.
 func (p *player) now(id fileID) fileID {
 	for {
 		next, ok := p.again[id]
@@ -105,9 +105,9 @@ func (p *player) now(id fileID) fileID {
 	}
 }
 
-// make makes a file anew that is gone: a directory, or one whose contents are known.
+// make recreates a file that is gone: a directory, or a file whose contents are known.
 //
-// Expected errors: ENOENT when nobody knows how it was.
+// Expected errors: ENOENT when its former state is unknown.
 func (p *player) make(id fileID) (fileID, error) {
 	a, mode := p.inodes[id], uint32(0)
 	switch {
@@ -138,7 +138,7 @@ func (p *player) make(id fileID) (fileID, error) {
 	return f.id, nil
 }
 
-// replaced keeps what was loaded up to date.
+// replaced updates the loaded records after a file was recreated.
 func (p *player) replaced(id, now fileID) {
 	p.again[id] = now
 	p.inodes[now], p.lacks[now] = p.inodes[id], p.lacks[id]
@@ -153,7 +153,7 @@ func (p *player) replaced(id, now fileID) {
 	delete(p.inodes, id)
 }
 
-// missGone counts what directories lack that are gone themselves.
+// missGone counts as missing the entries of directories that are themselves gone.
 func (p *player) missGone() {
 	for id, in := range p.names {
 		if p.seen[id] {
@@ -167,8 +167,8 @@ func (p *player) missGone() {
 	}
 }
 
-// makeTops makes covered directories anew that somebody else removed. One that was made
-// since stands for the one of the epoch.
+// makeTops recreates covered directories that were removed from outside the job. A directory
+// created there since then takes the place of the epoch's.
 func (p *player) makeTops() error {
 	for id, top := range p.tops {
 		if p.seen[id] || !p.e.v.covers(top) {

@@ -11,9 +11,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Of a large file only the blocks that change are kept, as long as all its changes are announced.
-// Whoever is about to make others has all of it copied, as it is then: the blocks that were kept
-// until then go on top of that copy.
+// As long as all changes to a large file are announced, only the changed blocks are kept. Before an
+// unannounced change the whole file is copied in its current state; playback writes the blocks kept
+// until then on top of that copy.
 
 // ToEnd is the length of a change that reaches to the end of the file.
 const ToEnd = math.MaxInt64
@@ -21,13 +21,14 @@ const ToEnd = math.MaxInt64
 // longestWrite is what one call writes at most; write(2).
 const longestWrite = 2 << 30
 
-// parts is what this node knows of the blocks of a file, so that most writes ask nobody.
+// parts is what this node knows of the blocks of a file, so that most writes need no look-up.
 type parts struct {
 	size int64            // of the file at the epoch; 0 when nothing has to be kept
 	kept map[int64]uint64 // a bit for each block
 }
 
-// lacks returns the blocks from the first one that is not kept, of those that some bytes are in.
+// lacks returns the blocks [i, end) that hold n bytes at offset at, without the leading blocks that
+// are already kept.
 func (p *parts) lacks(block, at, n int64) (i, end int64) {
 	if n <= 0 || at < 0 || at >= p.size {
 		return 0, 0
@@ -39,8 +40,8 @@ func (p *parts) lacks(block, at, n int64) (i, end int64) {
 	return i, end
 }
 
-// NoteWrite keeps what was at the epoch in n bytes of the file behind a descriptor, before the
-// program changes them, or cuts them off.
+// NoteWrite saves the epoch's contents of n bytes of the file behind a descriptor, before the
+// program overwrites or truncates them.
 //
 // Expected errors: ErrOutside, and those of a look-up.
 func (j *Journal) NoteWrite(fd int, at, n int64) error {
@@ -58,8 +59,7 @@ func (j *Journal) NoteWrite(fd int, at, n int64) error {
 	return err
 }
 
-// NoteUnannounced keeps all of the file behind a descriptor whose changes were announced so
-// far, and will not be.
+// NoteUnannounced saves the whole file behind a descriptor whose changes will no longer be announced.
 //
 // Expected errors: as NoteWrite.
 func (j *Journal) NoteUnannounced(fd int) error {
@@ -82,9 +82,9 @@ func (j *Journal) volumeOf(fd int) (*volume, fileID, error) {
 	return j.volumes[i], id, nil
 }
 
-// isKept tells, without a lock or a question to a server, whether some bytes of a file may be
-// changed. It misses an epoch that only other nodes began, to which the job never returns; the
-// one before has the blocks.
+// isKept reports, without a file lock or a request to a server, whether a byte range of a file may
+// be changed. It misses an epoch that only other nodes began, but the job never returns to such an
+// epoch, and the previous one has the blocks.
 func (v *volume) isKept(id fileID, at, n int64) bool {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()
@@ -104,15 +104,15 @@ func (v *volume) isKept(id fileID, at, n int64) bool {
 	return i == end
 }
 
-// onOpen has something kept of an open file, if it is one of the epoch: also when it has lost
-// its name, or was moved outside.
+// onOpen calls keep for an open file if it is a file of the epoch, even if it has lost its name or
+// was moved outside.
 func (v *volume) onOpen(fd int, id fileID, keep func(e *epoch, s *spot) error) error {
 	p, err := pathOf(fd)
 	if err != nil {
 		return err
 	}
 	s := &spot{dir: folder{fd: fd, id: id, path: p}, v: v}
-	var asked *epoch // to note the file; another one may begin at any time
+	var asked *epoch // epoch in which we tried to note the file; a new one may begin at any time
 	for {
 		var without *epoch
 		err := v.change(func(e *epoch) error {
@@ -145,7 +145,7 @@ func (v *volume) onOpen(fd int, id fileID, keep func(e *epoch, s *spot) error) e
 	})
 }
 
-// know begins to remember which blocks of a file are kept. Programs with very many files ask again.
+// know starts caching which blocks of a file are kept. With very many files the cache is cleared.
 func (e *epoch) know(id fileID, size int64) {
 	if len(e.parts) >= 1<<16 {
 		clear(e.parts)
@@ -167,8 +167,8 @@ func (e *epoch) keepAll(s *spot) error {
 	return err
 }
 
-// keepPart keeps some of the blocks that bytes of an open file are in, and reports whether all
-// are kept now.
+// keepPart saves some of the blocks that hold a byte range of an open file, and reports whether all
+// of them are kept now.
 //
 // Expected errors: as keepContents.
 func (e *epoch) keepPart(s *spot, at, n int64) (done bool, err error) {
@@ -220,8 +220,8 @@ func (e *epoch) meet(s *spot) error {
 	return nil
 }
 
-// keepAnnounced is keepContents for a file whose changes will be announced. One that has samples
-// and no blocks has another writer, whose changes are not.
+// keepAnnounced is keepContents for a file whose changes will be announced. A file with samples and
+// no blocks has another writer, whose changes are not announced.
 func (e *epoch) keepAnnounced(s *spot, f file) error {
 	if !f.is(unix.S_IFREG) || !e.mustCopy(f.id) || e.has(record(blocks, f.id)) {
 		return nil
@@ -232,8 +232,8 @@ func (e *epoch) keepAnnounced(s *spot, f file) error {
 	return e.keepInBlocks(s, f)
 }
 
-// needsBlocks reports whether the file system cannot share blocks between files. Else it is of
-// no use to announce writes.
+// needsBlocks reports whether the file system cannot share blocks between files. If it can,
+// announcing writes gains nothing.
 func (v *volume) needsBlocks() bool {
 	if !v.clones && !v.cloneless {
 		tmp := "trash/" + rand.Text()
@@ -249,9 +249,9 @@ func (v *volume) needsBlocks() bool {
 	return v.cloneless || !v.clones
 }
 
-// Suspect looks for files that are kept in blocks, and can be written unannounced all the same:
-// nobody sees that a descriptor is sent through a socket. Back names them. All processes of the
-// node stand still; writers is called only when there are blocks.
+// Suspect looks for files that are kept in blocks but can still be written unannounced, because a
+// descriptor can be sent through a socket unnoticed. Back reports them. All processes of the node
+// must be frozen; writers is called only when there are blocks.
 func (j *Journal) Suspect(writers func() []Writer) {
 	defer j.standStill()()
 	for _, v := range j.volumes {
@@ -259,7 +259,7 @@ func (j *Journal) Suspect(writers func() []Writer) {
 	}
 }
 
-// suspect does that in the newest epoch before one.
+// suspect is Suspect for the newest epoch that is older than before.
 func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
 	all, _ := v.epochs()
 	if all = slices.DeleteFunc(all, func(n job.Epoch) bool { return n >= before }); len(all) == 0 {
@@ -271,7 +271,7 @@ func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
 	}
 	e, err := v.open(n)
 	if err != nil {
-		return // nor can it be played
+		return // then it cannot be played back either
 	}
 	defer e.close()
 	for _, w := range writers() {

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// file has a call made that is about the file that a name leads to. before notes what else
-// the call changes.
+// file makes a call that acts on the file that a name leads to. before notes anything else that the
+// call changes.
 func (j *Journal) file(at At, follow bool, before func(e *epoch, s *spot, f file) error, call func(at At) error) error {
 	for {
 		s, err := j.target(at, follow)
@@ -108,8 +108,8 @@ func (j *Journal) Link(from, to At, flags int) error {
 	return j.pair(from, to, func(_ *epoch, a, b *spot) error { return call(a.at(), b.at()) }, call)
 }
 
-// linkOpen gives a name to a file that a descriptor or a symbolic link leads to. It may
-// have none yet (O_TMPFILE).
+// linkOpen gives a name to the file that a descriptor or a symbolic link leads to. The file may
+// have no name yet (O_TMPFILE).
 func (j *Journal) linkOpen(from, to At, flags int) error {
 	fd, err := from.Dir, error(nil)
 	if from.Name != "" || flags&unix.AT_EMPTY_PATH == 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// played ends the name of a link beside that of a claim, once its work is done.
+// played is the suffix of the link that is created beside a claim's link once its playback is done.
 const played = ".played"
 
 // back plays the journals of a volume back, unless another node has the claim.
@@ -35,19 +35,19 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 	}
 	defer func() { _ = mark.Close() }()
 	if !v.has(to) {
-		if err := v.resume(ctx, mark); err != nil { // in the former life
+		if err := v.resume(ctx, mark); err != nil { // a playback from the job's former life
 			return nil, err
 		}
 		return v.stay(to)
 	}
 	if notes, err = v.playTo(ctx, mark, to); err == nil {
-		_ = unix.Symlinkat("-", v.place.fd, v.claim+played) // without it a node gives way after its next change
+		_ = unix.Symlinkat("-", v.place.fd, v.claim+played) // without it a node frees room only after its next change
 	}
 	return notes, err
 }
 
-// stay forgets what is noted of a former life, in which the job had other numbers of epochs
-// here than where it lived since.
+// stay drops the journals of a former life of the job, whose epoch numbers differ from those it has
+// used elsewhere since then.
 func (v *volume) stay(to job.Epoch) (notes []string, err error) {
 	for _, r := range v.roots {
 		notes = append(notes, fmt.Sprintf("files in %s stay as they are: nobody noted how they were at epoch %d", r.path, to))
@@ -55,8 +55,8 @@ func (v *volume) stay(to job.Epoch) (notes []string, err error) {
 	return notes, v.drop(func(job.Epoch) bool { return true })
 }
 
-// playTo plays one epoch after the other, from the newest. Until it has succeeded, mark says
-// that somebody has to.
+// playTo plays the epochs back one by one, newest first. Until it succeeds, mark records that the
+// playback is unfinished.
 func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch) (notes []string, err error) {
 	if err := v.j.disk.truncate(mark, int64(to)); err != nil { //nolint:gosec // far from the limit
 		return nil, err
@@ -89,7 +89,7 @@ func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch) (notes
 	return notes, v.j.disk.truncate(mark, 0)
 }
 
-// play puts everything as it was at one epoch, from how it is at the next one.
+// play restores the state of one epoch, starting from the state of the next.
 func (v *volume) play(ctx context.Context, n job.Epoch, keep bool) ([]string, error) {
 	e, err := v.open(n)
 	if err != nil {
@@ -103,7 +103,7 @@ func (v *volume) play(ctx context.Context, n job.Epoch, keep bool) ([]string, er
 	if !keep {
 		return p.notes, e.discard(n)
 	}
-	// What is noted stays true.
+	// The records remain valid.
 	for _, sub := range []string{files, copying} {
 		if err := v.discard(e.dir.fd, sub); err != nil {
 			return p.notes, err
@@ -115,9 +115,8 @@ func (v *volume) play(ctx context.Context, n job.Epoch, keep bool) ([]string, er
 	return p.notes, nil
 }
 
-// player plays the journal of an epoch back. Every step leads nearer to how things were, and
-// does nothing when it was done before: whoever dies in the middle is followed by one who
-// begins anew.
+// player plays the journal of an epoch back. Every step moves closer to the epoch's state and is
+// idempotent, so a playback that is killed midway can be restarted from the beginning.
 type player struct {
 	ctx   context.Context
 	e     *epoch
@@ -129,9 +128,9 @@ type player struct {
 	tops   map[fileID]string
 	seen   map[fileID]bool   // directories that were cleared
 	lacks  map[fileID]int    // names that lack their file
-	ready  map[fileID]bool   // files that are as they were
+	ready  map[fileID]bool   // files that are already restored
 	again  map[fileID]fileID // files that are gone, and what was made in their place
-	whole  bool              // what has no record is new
+	whole  bool              // no record is missing: a file without one is new
 }
 
 func (p *player) run() error {
@@ -225,12 +224,12 @@ func (p *player) records(dir string, each func(name, text string) error) error {
 	return nil
 }
 
-// eachTop begins with the directories that have no record above them.
+// eachTop calls do for each directory whose parent has no record.
 func (p *player) eachTop(do func(d folder) error) error {
 	for _, id := range slices.SortedFunc(maps.Keys(p.tops), func(a, b fileID) int { return strings.Compare(p.tops[a], p.tops[b]) }) {
 		d, err := openFolder(unix.AT_FDCWD, p.tops[id])
 		if err == unix.ENOENT || err == unix.ENOTDIR {
-			continue // moved: it is met elsewhere
+			continue // moved: it will be found elsewhere
 		}
 		if err != nil {
 			if err = p.spare(err, "%s stays as it is", p.tops[id]); err != nil {
@@ -249,7 +248,7 @@ func (p *player) eachTop(do func(d folder) error) error {
 	return nil
 }
 
-// clear takes what is at wrong names away, into the journal.
+// clear moves files that are at wrong names into the journal.
 func (p *player) clear(d folder) error {
 	if p.seen[d.id] {
 		return nil
@@ -316,7 +315,7 @@ func (p *player) clearName(d folder, name string, want fileID) error {
 	return p.takeAway(d, name, f)
 }
 
-// leaveNewer leaves what replaced a file that is gone, but for what it holds of the epoch.
+// leaveNewer leaves in place what replaced a file that is gone, but takes files of the epoch out of it.
 func (p *player) leaveNewer(d folder, name string, f file, err error) error {
 	if err != nil {
 		return err
@@ -342,7 +341,7 @@ func (p *player) takeAway(d folder, name string, f file) error {
 	return p.disk.moveDir(d.fd, name, f, p.e.dir.fd, kept)
 }
 
-// within does something in a directory.
+// within calls do in a subdirectory.
 func (p *player) within(d folder, name string, do func(folder) error) error {
 	sub, err := openFolder(d.fd, name)
 	if err != nil {
@@ -352,14 +351,13 @@ func (p *player) within(d folder, name string, do func(folder) error) error {
 	return do(sub)
 }
 
-// loosen lets us change a directory that its owner may not change. It gets its mode back
-// when it is filled.
+// loosen makes a directory writable for its owner. The mode is restored when the directory is filled.
 func (p *player) loosen(d folder) error {
 	if unix.Faccessat(d.fd, ".", unix.R_OK|unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil {
 		return nil
 	}
 	if _, ok := p.inodes[d.id]; !ok && !below(d.path, p.e.v.place.path) {
-		return nil // the next step says what is wrong
+		return nil // the next step reports the error
 	}
 	err := p.disk.do("chmod", func() error { return unix.Chmod(fdPath(d.fd), 0o700) })
 	if err == unix.EPERM {
@@ -368,8 +366,8 @@ func (p *player) loosen(d folder) error {
 	return err
 }
 
-// clearMoved goes through the directories that were taken away, until none is left: what
-// they hold of the epoch is needed elsewhere.
+// clearMoved goes through the directories that were taken away, until none is left: the files of
+// the epoch in them are needed elsewhere.
 func (p *player) clearMoved() error {
 	for again := true; again; {
 		again = false

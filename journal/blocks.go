@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fewBlocks are copied in one go. A file that has no more is copied whole.
+// fewBlocks is how many blocks are copied in one go. A file with no more blocks is copied whole.
 const fewBlocks = 64
 
-// store is the record of a file's blocks, a sparse file. Each block has its place in it, and a
-// mark that is set once it is there: a block of marks, a byte each, comes before as many blocks.
+// store is the record of a file's blocks, a sparse file. Each block has a fixed offset in it, and a one-byte
+// mark that is set once the block is stored. Each block of marks precedes the blocks it describes.
 type store struct {
 	*os.File
 	block int64 // bytes
@@ -25,20 +25,20 @@ type store struct {
 const (
 	unchanged = iota
 	copied
-	zeros // the block held nothing else, and takes no room
+	zeros // the block was all zeros, and takes no room
 )
 
 func (s store) mark(i int64) int64 { return i/s.block*(s.block+1)*s.block + i%s.block }
 
 func (s store) data(i int64) int64 { return (i + i/s.block + 1) * s.block }
 
-// marks reads those from block i on, up to the end of their block or to block end.
+// marks reads the marks from block i up to block end, or to the end of their block of marks.
 func (s store) marks(i, end int64) ([]byte, error) {
 	b := make([]byte, min(end-i, s.block-i%s.block))
 	return b, readPadded(s.File, b, s.mark(i))
 }
 
-// readPadded reads zeros behind the end of a file.
+// readPadded fills b, with zeros past the end of the file.
 func readPadded(f *os.File, b []byte, at int64) error {
 	n, err := f.ReadAt(b, at)
 	clear(b[n:])
@@ -48,8 +48,8 @@ func readPadded(f *os.File, b []byte, at int64) error {
 	return err
 }
 
-// keepInBlocks says that the blocks of a file will be kept, each before its first change. Its
-// samples tell on the way back of changes that nobody announced.
+// keepInBlocks records that a file will be kept block by block, each before its first change. At
+// rollback, samples of the file reveal unannounced changes.
 func (e *epoch) keepInBlocks(s *spot, f file) error {
 	rec := record(blocks, f.id)
 	if e.has(rec) || e.shares(s, f) {
@@ -69,11 +69,11 @@ func (e *epoch) keepInBlocks(s *spot, f file) error {
 	return e.sample(s, f)
 }
 
-// copyBlocks keeps those of some blocks that nobody has, on any node. It returns where it
-// stopped, so that others need not wait long.
+// copyBlocks saves the blocks in [i, end) that no node has saved yet. It may stop early, so that
+// others need not wait long, and returns where it stopped.
 func (e *epoch) copyBlocks(s *spot, id fileID, i, end int64) (next int64, err error) {
 	d := e.v.j.disk
-	f, err := d.openToRead(in(e.dir.fd, record(blocks, id))) // anew: so a file server is asked
+	f, err := d.openToRead(in(e.dir.fd, record(blocks, id))) // reopened, so that a file server is asked
 	if err != nil {
 		return i, err
 	}
@@ -113,7 +113,7 @@ func (e *epoch) fillStore(to store, from *os.File, id fileID, i int64, marks []b
 			e.v.added.add(to.block, 0)
 		}
 	}
-	// Once there is a copy of all, changes come unannounced: what was read may be one.
+	// Once a full copy exists, changes are unannounced, so what was read may already be changed.
 	if e.has(record(contents, id)) {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (e *epoch) fillStore(to store, from *os.File, id fileID, i int64, marks []b
 	return errors.Join(e.v.j.disk.write(to.File, marks, to.mark(i)), e.v.send(to.File))
 }
 
-// send has a file server know what was written: a lost node takes with it what it did not send.
+// send flushes a file to the file server: unsent data would be lost with the node.
 func (v *volume) send(f *os.File) error {
 	if !v.remote {
 		return nil
@@ -131,8 +131,8 @@ func (v *volume) send(f *os.File) error {
 	return v.j.disk.do("sync", f.Sync)
 }
 
-// readAnew reads a block as the file server has it. To forget all of the file, as
-// forgetContents does, would have the program read it again after every block.
+// readAnew reads a block from the file server. Dropping the cache of the whole file, as
+// forgetContents does, would make the program reread it after every block.
 func (v *volume) readAnew(f *os.File, b []byte, at int64) error {
 	if !v.remote {
 		return readPadded(f, b, at)
@@ -178,8 +178,8 @@ func (e *epoch) hasAll(id fileID) bool {
 	return true
 }
 
-// dropBlocks gives up the blocks of a file, as some of them would make one that never was. So
-// would a copy that was made after them.
+// dropBlocks discards the kept blocks of a file: a partial set would restore a state that never
+// existed. The same goes for a full copy that was made after them.
 func (e *epoch) dropBlocks(id fileID) {
 	delete(e.parts, id)
 	if e.hasBlocks(id) {
@@ -221,7 +221,7 @@ func (p *player) restoreBlocks(d folder, name string, id fileID, a attributes) e
 	return p.e.v.send(f)
 }
 
-// putBlocks returns where the last block ends that was not kept.
+// putBlocks writes the kept blocks back, and returns the end of the last block that was not kept.
 func (p *player) putBlocks(to *os.File, old store, size int64) (gap int64, err error) {
 	was, is := make([]byte, old.block), make([]byte, old.block)
 	for i := int64(0); i*old.block < size; {
@@ -243,7 +243,7 @@ func (p *player) putBlocks(to *os.File, old store, size int64) (gap int64, err e
 	return gap, nil
 }
 
-// putBlock writes a block that differs, so that a disk has little to do. was and is have its length.
+// putBlock writes a block only if it differs, to save disk I/O. was and is are buffers of its length.
 func (p *player) putBlock(to *os.File, old store, i int64, mark byte, was, is []byte) (err error) {
 	switch clear(was); mark {
 	case copied:

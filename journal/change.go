@@ -6,9 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refused makes a call whose names lead nowhere, for its error: which one a program gets
-// depends on the order in which the kernel looks. look is asked again when nobody can
-// change anything.
+// refused makes a call whose names do not resolve, to get its error, which depends on the order of
+// the kernel's checks. look is repeated under the lock, when nothing can change.
 func (j *Journal) refused(err error, look, call func() error) error {
 	if errors.Is(err, ErrOutside) {
 		return err
@@ -26,8 +25,8 @@ func (j *Journal) refused(err error, look, call func() error) error {
 	})
 }
 
-// at has a call made that is about a name. The last part of it is not followed. before notes
-// what is there, or makes the change in a better way and returns true.
+// at makes a call that acts on a name, without following its last component. before notes what is
+// there, or makes the change itself in a better way and returns true.
 func (j *Journal) at(at At, before func(e *epoch, s *spot) bool, call func(dir int, name string) error) error {
 	for {
 		s, err := j.spot(at)
@@ -54,7 +53,7 @@ func (j *Journal) at(at At, before func(e *epoch, s *spot) bool, call func(dir i
 	}
 }
 
-// change closes the spot.
+// change runs do as a change on the spot's volume, and closes the spot.
 func (s *spot) change(do func(e *epoch, s *spot) error) error {
 	defer s.close()
 	if s.v == nil {
@@ -84,9 +83,9 @@ func (j *Journal) Unlink(at At, flags int) error {
 		func(dir int, name string) error { return unix.Unlinkat(dir, name, flags) })
 }
 
-// takeAway gives a file of the epoch that loses its last name one in the journal. It does
-// nothing and returns false when the call does no harm, or fails. Who watches the directory
-// is told of a removal: a rename would be another event.
+// takeAway gives a file of the epoch a name in the journal when it loses its last name. It does
+// nothing and returns false when the call is harmless or fails. Watchers of the directory must see
+// a removal: a rename would be a different event.
 func (e *epoch) takeAway(s *spot, flags int) bool {
 	f, ok := e.ofEpoch(s)
 	if !ok || f.is(unix.S_IFDIR) || flags&unix.AT_REMOVEDIR != 0 || s.call != s.name || !e.isLast(f) {
@@ -101,7 +100,7 @@ func (e *epoch) takeAway(s *spot, flags int) bool {
 	}
 	d, kept := e.v.j.disk, record(files, f.id)
 	e.v.added.add(f.takes(), 1)
-	// An NFS client would give a file that is open a silly name instead of none.
+	// An NFS client would silly-rename an open file instead of removing its name.
 	if !(e.v.remote && f.last()) && e.v.withRoom(func() error { return d.link(s.dir.fd, s.name, e.dir.fd, kept) }) == nil {
 		if unix.Unlinkat(s.dir.fd, s.name, 0) == nil {
 			return true
@@ -116,8 +115,7 @@ func (e *epoch) takeAway(s *spot, flags int) bool {
 	return err == nil
 }
 
-// ofEpoch returns what a name leads to, and whether that file is one of the epoch. The
-// name is noted.
+// ofEpoch returns what a name leads to, and whether that file is one of the epoch. The name has been noted.
 func (e *epoch) ofEpoch(s *spot) (file, bool) {
 	if e == nil {
 		return file{id: nothing}, false
@@ -154,9 +152,8 @@ func (j *Journal) Rename(from, to At, flags uint) error {
 	}, call)
 }
 
-// replace renames a file over one of the epoch that loses its last name, and keeps that.
-// The name leads to one of the two at every moment. done is false when a plain rename does
-// no harm, or fails.
+// replace renames a file over a file of the epoch that thereby loses its last name, and keeps the old file. The
+// name always leads to one of the two. done is false when a plain rename is harmless or fails.
 func (e *epoch) replace(a, b *spot) (done bool, err error) {
 	old, ok := e.ofEpoch(b)
 	if !ok || old.is(unix.S_IFDIR) || !e.isLast(old) {
@@ -201,8 +198,8 @@ func (e *epoch) replace(a, b *spot) (done bool, err error) {
 	return true, nil
 }
 
-// pair has a change made at two names. One of them may be outside: what a job moves over
-// the border comes back, too. call is for names that lead nowhere.
+// pair makes a change that involves two names. One may be outside the covered directories: files
+// that a job moves in or out are rolled back too. call is for names that do not resolve.
 func (j *Journal) pair(from, to At, do func(e *epoch, a, b *spot) error, call func(a, b At) error) error {
 	for {
 		a, b, err := j.spots(from, to)
@@ -236,7 +233,7 @@ func (j *Journal) spots(from, to At) (a, b *spot, err error) {
 	return a, b, nil
 }
 
-// both closes the spots.
+// both runs do as a change at two spots, and closes them.
 func (j *Journal) both(a, b *spot, do func(e *epoch, a, b *spot) error) error {
 	defer a.close()
 	defer b.close()

@@ -58,7 +58,7 @@ func (c *copyFirst) Error() string { return "to be copied first: " + c.path }
 // keepContents keeps what was in a file at the epoch, before that is changed. What was
 // added since does not matter.
 //
-// Expected errors: *copyFirst, after which the call begins anew.
+// Expected errors: *copyFirst, after which the call is retried.
 func (e *epoch) keepContents(s *spot, f file, most int64) error {
 	if !f.is(unix.S_IFREG) || !e.mustCopy(f.id) {
 		return nil
@@ -86,7 +86,7 @@ func (e *epoch) keepContents(s *spot, f file, most int64) error {
 			err = e.v.withRoom(func() error { return e.copyAside(c, false) })
 		}
 	}
-	if err == errHeld { // somebody copies it: who waits for him must not keep others waiting
+	if err == errHeld { // a copy is under way: wait for it outside the lock, not to block others
 		return c
 	}
 	_ = from.Close()
@@ -119,7 +119,7 @@ func (d disk) openToRead(name string) (*os.File, error) {
 
 // clone keeps contents by sharing their blocks, where the file system can.
 //
-// Expected errors: errHeld, when somebody copies them.
+// Expected errors: errHeld, when a copy is under way.
 func (e *epoch) clone(c *copyFirst) error {
 	if e.v.cloneless {
 		return unix.EOPNOTSUPP
@@ -129,7 +129,7 @@ func (e *epoch) clone(c *copyFirst) error {
 	return err
 }
 
-// copyAside copies contents. Who comes second waits, or gets errHeld.
+// copyAside copies a file's contents into the journal. A second caller waits, or gets errHeld.
 func (e *epoch) copyAside(c *copyFirst, wait bool) error {
 	return e.build(c, wait, func(to *os.File) error {
 		if err := e.v.affords(c.used); err != nil {
@@ -139,7 +139,7 @@ func (e *epoch) copyAside(c *copyFirst, wait bool) error {
 	})
 }
 
-// copyLate copies what was to be copied first, outside of the lock, and closes the epoch.
+// copyLate makes the copy that a copyFirst asked for, outside the lock, and closes the epoch.
 func (e *epoch) copyLate(c *copyFirst) {
 	err := e.v.withRoom(func() error { return e.copyAside(c, true) })
 	_ = c.from.Close()
@@ -158,7 +158,7 @@ func (e *epoch) build(c *copyFirst, wait bool, fill func(to *os.File) error) err
 		return err
 	}
 	defer func() { _ = to.Close() }()
-	err = to.Truncate(0) // somebody may have died over it
+	err = to.Truncate(0) // a process may have died while writing it
 	if err == nil {
 		err = fill(to)
 	}
@@ -183,12 +183,12 @@ func (e *epoch) build(c *copyFirst, wait bool, fill func(to *os.File) error) err
 	return errors.Join(err, e.v.j.disk.unlink(e.dir.fd, tmp))
 }
 
-// draft opens an unfinished copy for us alone: who comes second waits, or gets errHeld. It
-// returns nil when the copy was finished meanwhile.
+// draft opens an unfinished copy exclusively: a second caller waits, or gets errHeld. It returns
+// nil if the copy was finished meanwhile.
 func (e *epoch) draft(id fileID, wait bool) (*os.File, string, error) {
 	tmp := record(copying, id)
 	lockless := e.v.lockless.Load()
-	if lockless { // nobody can wait: each makes its own
+	if lockless { // no lock to wait on: each process makes its own copy
 		tmp += "." + rand.Text()
 	}
 	for {

@@ -9,7 +9,7 @@ import (
 
 // disk makes the journal's own changes to the file system.
 type disk struct {
-	before func(op string) error // for tests: an error stands for the end of this process
+	before func(op string) error // for tests: an error simulates the death of this process
 }
 
 func (d disk) do(op string, call func() error) error {
@@ -25,7 +25,7 @@ func (d disk) do(op string, call func() error) error {
 	}
 }
 
-// mkdir makes a directory for us alone, whatever the umask. One that exists is fine.
+// mkdir makes a directory for us alone, whatever the umask. An existing directory is no error.
 func (d disk) mkdir(dir int, name string) error {
 	err := d.do("mkdir", func() error { return unix.Mkdirat(dir, name, 0o700) })
 	if err == unix.EEXIST {
@@ -112,11 +112,10 @@ func list(dir int, name string) ([]string, error) {
 	return f.Readdirnames(-1)
 }
 
-// vanished reports whether somebody has removed a file, or on another node the directory that it
-// was in.
+// vanished reports whether err means that a file was removed, or that another node removed its directory.
 func vanished(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) }
 
-// removeAll removes a file, or a directory with all that is in it. What is gone is fine.
+// removeAll removes a file, or a directory with all that is in it. A missing file is no error.
 func (d disk) removeAll(dir int, name string) error {
 	err := d.unlink(dir, name)
 	if err == nil || vanished(err) {
@@ -132,7 +131,7 @@ func (d disk) removeAll(dir int, name string) error {
 		}
 		names, err = list(dir, name)
 	}
-	if vanished(err) { // also while it is read: another node removes it, too
+	if vanished(err) { // even during the listing: another node is removing it too
 		return nil
 	}
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// watch looks at the room every second, as most writes are not announced.
+// watch checks the free room every second, because most writes are not announced.
 func (j *Journal) watch(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -29,7 +29,7 @@ func (j *Journal) watch(ctx context.Context) {
 		case <-tick.C:
 		}
 		if !j.mu.TryRLock() {
-			continue // all stand still
+			continue // the job is frozen
 		}
 		for _, v := range j.volumes {
 			if !j.found && v.isInUse() {
@@ -51,8 +51,8 @@ func (v *volume) isInUse() bool {
 	return v.inUse.Load()
 }
 
-// ease gives room back before programs meet a full disk, or the end of a quota, that they would
-// not have met alone. What is needed least goes first.
+// ease frees room before programs hit a full disk or a quota that they would not have hit without
+// the journals. What is needed least goes first.
 func (v *volume) ease() {
 	v.easing.Lock()
 	defer v.easing.Unlock()
@@ -74,7 +74,7 @@ func (v *volume) ease() {
 		if r = v.room(); r.short(taken) {
 			freed, err := v.free(r, taken)
 			if err != nil {
-				return // until the next look
+				return // until the next check
 			}
 			if freed {
 				continue
@@ -84,8 +84,7 @@ func (v *volume) ease() {
 	}
 }
 
-// warnOfUnseen says once that the journals do not give way to a quota, when they begin to matter
-// for one.
+// warnOfUnseen warns once that the journals cannot respect a quota, when they grow large enough to matter.
 func (v *volume) warnOfUnseen(added amount, r room) {
 	const much = 100 << 20
 	if !v.remote || r.unseen == nil || v.unseenBytes >= much {
@@ -99,12 +98,12 @@ func (v *volume) warnOfUnseen(added amount, r room) {
 	}
 }
 
-// free gives up something: what nobody needs; else large files of the newest epochs; at last
-// all. People are told of these.
+// free gives up something: first what is no longer needed, else large files of the newest epochs,
+// and as a last resort everything. The user is told of the last two.
 //
 // Expected errors: errHeld; ErrPlaying, as files may be in a journal and nowhere else then.
 func (v *volume) free(r room, taken amount) (freed bool, err error) {
-	if all, _ := v.epochs(); len(all) == 0 { // the place may be being removed: it gets no new lock
+	if all, _ := v.epochs(); len(all) == 0 { // the place may be under removal: create no new lock there
 		return v.makeRoom(), nil
 	}
 	if v.isPlaying() { // before the wait for its lock
@@ -120,8 +119,8 @@ func (v *volume) free(r room, taken amount) (freed bool, err error) {
 	return freed, err
 }
 
-// isPlaying is asked before each step that gives up something: who puts files back waits only
-// some seconds for the lock, and in another process he calls no Flush here.
+// isPlaying is checked before each step that gives something up: a playback waits only a few
+// seconds for the lock, and one in another process does not call Flush here.
 func (v *volume) isPlaying() bool {
 	mark, err := fresh(v.place.fd, playing)
 	return err != nil || mark.Size > 0
@@ -136,14 +135,14 @@ type held struct {
 }
 
 // giveUp gives up kept files, the largest first, until there are bytes to spare. It returns false
-// when there was none.
+// if it freed nothing.
 func (v *volume) giveUp(r room, taken amount) (freed bool) {
 	if r.spare(taken) >= 0 {
 		return false
 	}
 	var all []held
 	epochs, _ := v.epochs()
-	for _, n := range slices.Backward(epochs) { // of equal ones the newest: an older copy does without it
+	for _, n := range slices.Backward(epochs) { // among equals the newest first: an older copy does not need it
 		e, err := v.open(n)
 		if err != nil {
 			continue
@@ -172,8 +171,8 @@ func (v *volume) giveUp(r room, taken amount) (freed bool) {
 	return freed
 }
 
-// voidPrefix begins the name that the newest journal gets when it is given up. A node that is
-// late with that epoch must not make it anew: it would lack what the others have noted.
+// voidPrefix starts the name that the newest journal gets when it is given up. A node that begins
+// that epoch late must not recreate it: the other nodes' records would be missing.
 const voidPrefix = "void-"
 
 var errVoid = errors.New("there is no room for it")
@@ -205,9 +204,9 @@ func (e *epoch) giveUpAll(r room) bool {
 	for _, kind := range kinds() {
 		_ = v.discard(e.dir.fd, kind) // or with the next epoch
 	}
-	if v.retire(e.lock) != nil { // that takes a file
+	if v.retire(e.lock) != nil { // retiring needs room for a new file
 		v.makeRoom()
-		_ = v.retire(e.lock) // or others name each change that they cannot note
+		_ = v.retire(e.lock) // else others report each change that they cannot note
 	}
 	return true
 }
@@ -227,7 +226,7 @@ func (v *volume) lostByOthers() (lines []string) {
 	v.forget()
 	if e, _ := v.newest(); e != nil {
 		p := &player{e: e}
-		_ = p.records(losses, func(_, text string) error { lines = append(lines, text); return nil }) // the way back names them, too
+		_ = p.records(losses, func(_, text string) error { lines = append(lines, text); return nil }) // a rollback reports them too
 	}
 	return lines
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// epoch is the journal of an epoch: how names and files were then, from before their first
-// change. DESIGN.md explains the records.
+// epoch is the journal of an epoch: the state of names and files at that time, saved before their
+// first change. DESIGN.md explains the records.
 type epoch struct {
 	v     *volume
 	dir   folder
-	lock  *os.File // that of the volume, while changes are noted here
+	lock  *os.File // the volume's lock, while changes are noted here
 	users int
 	held  bool // a node that seems to be lost has the lock
 
@@ -50,7 +50,7 @@ func kinds() []string {
 	return []string{names, inodes, xattrs, made, tops, contents, blocks, files, losses, copying, samples, again}
 }
 
-// make makes the journal of an epoch, which is whole for everybody who sees it.
+// make creates the journal of an epoch. It becomes visible only when it is complete.
 func (v *volume) make(n job.Epoch) (err error) {
 	d, tmp := v.j.disk, "making-"+rand.Text()
 	defer func() {
@@ -79,12 +79,12 @@ func (v *volume) open(n job.Epoch) (*epoch, error) {
 	if e.dir, err = openFolder(v.place.fd, epochName(n)); err != nil {
 		return nil, err
 	}
-	if v.remote { // this node may remember directories that were replaced, and that there was no such record
+	if v.remote { // this node may have cached replaced directories, or the absence of a record
 		for _, sub := range append([]string{""}, kinds()...) {
 			_, _ = fresh(e.dir.fd, sub)
 		}
 	}
-	for _, sub := range []string{files, copying, samples, blocks} { // one who played it may have been killed between, or knew fewer kinds
+	for _, sub := range []string{files, copying, samples, blocks} { // a player may have been killed midway, or knew fewer kinds
 		if err := v.j.disk.mkdir(e.dir.fd, sub); err != nil {
 			e.close()
 			return nil, err
@@ -93,7 +93,7 @@ func (v *volume) open(n job.Epoch) (*epoch, error) {
 	return e, nil
 }
 
-// close lets go of the journal. Who still copies something into it closes it later.
+// close releases the journal. If a copy into it is under way, the copier closes it later.
 func (e *epoch) close() {
 	if e.users--; e.users > 0 {
 		return
@@ -109,8 +109,8 @@ func record(kind string, id fileID) string { return kind + "/" + string(id) }
 
 func nameRecord(dir fileID, name string) string { return names + "/" + string(dir) + "/" + veil(name) }
 
-// veil spells a name so that find -name '*.dat' does not meet the record of a file, at the
-// same length, as that has a limit. Done twice it gives the name.
+// veil encodes a name so that find -name '*.dat' does not match the file's record. It preserves the
+// length, which is limited, and is its own inverse.
 func veil(name string) string {
 	b := []byte(name)
 	for i, c := range b {
@@ -133,7 +133,7 @@ func (e *epoch) has(rec string) bool {
 	}
 	var st unix.Stat_t
 	err := unix.Fstatat(e.dir.fd, rec, &st, unix.AT_SYMLINK_NOFOLLOW)
-	if err != nil && e.v.remote { // this node may remember from before that there was none
+	if err != nil && e.v.remote { // this node may have cached the record's absence
 		_, _ = fresh(e.dir.fd, path.Dir(rec))
 		err = unix.Fstatat(e.dir.fd, rec, &st, unix.AT_SYMLINK_NOFOLLOW)
 	}
@@ -144,7 +144,7 @@ func (e *epoch) has(rec string) bool {
 	return true
 }
 
-// remember bounds what a program with millions of files costs.
+// remember caches that a record exists. The cache is bounded, for programs with millions of files.
 func (e *epoch) remember(rec string) {
 	if len(e.noted) >= 1<<17 {
 		clear(e.noted)
@@ -163,8 +163,8 @@ func (e *epoch) note(rec, text string) error {
 	return nil
 }
 
-// isFresh reports whether a directory was made after the epoch: nothing in it has to be
-// noted. One that was there and got into the way of the job since has a record.
+// isFresh reports whether a directory was made after the epoch: nothing in it has to be noted. An
+// older directory that the job has touched since then has a record.
 func (e *epoch) isFresh(d folder) (bool, error) {
 	if f, ok := e.fresh[d.id]; ok {
 		return f, nil
@@ -189,8 +189,8 @@ func (e *epoch) isFresh(d folder) (bool, error) {
 	return fresh, nil
 }
 
-// touch notes what a name leads to, and how that file is. After it, a file that has a
-// record is one of the epoch, and one without is newer.
+// touch notes what a name leads to, and that file's attributes. Afterwards a file with a record is
+// a file of the epoch, and a file without one is newer.
 func (e *epoch) touch(d folder, name string) error {
 	rec := nameRecord(d.id, name)
 	if e.has(rec) {
@@ -224,8 +224,7 @@ func (e *epoch) touch(d folder, name string) error {
 	return e.note(rec, string(f.id))
 }
 
-// touchUnnamed notes how an open file is, unless it is in a journal: then it has no other
-// name.
+// touchUnnamed notes the attributes of an open file, unless its only names are in journals.
 func (e *epoch) touchUnnamed(d folder, _ string) error {
 	f, err := look(d.fd, "")
 	if err != nil || int(f.st.Nlink) <= e.v.holds(f.id) {
@@ -246,9 +245,9 @@ func (v *volume) holds(id fileID) int {
 	return n
 }
 
-// isLast reports whether a file is gone for this epoch with one more name. A name that it
-// has in an older journal does not help: that may be dropped. Nor does another one on a file
-// system of the network: it may be a silly one.
+// isLast reports whether removing one more name would lose a file for this epoch. A name in an
+// older journal does not count, as that journal may be dropped. Nor does a second name on a network
+// file system: it may be an NFS silly name.
 func (e *epoch) isLast(f file) bool {
 	if f.last() {
 		return true
@@ -256,8 +255,8 @@ func (e *epoch) isLast(f file) bool {
 	return !e.has(record(files, f.id)) && (e.v.remote || int(f.st.Nlink)-e.v.holds(f.id) <= 1)
 }
 
-// reach notes the way to a directory, so that it is found again, and makes room for the
-// names in it.
+// reach notes the path to a directory, so that playback finds it, and creates the directory for the
+// records of its names.
 func (e *epoch) reach(d folder) error {
 	rec := record(names, d.id)
 	if e.has(rec) {
@@ -292,7 +291,7 @@ func (e *epoch) reachUp(d folder) error {
 	return e.note(record(tops, d.id), d.path)
 }
 
-// noteFile notes how a file is, apart from what is in it.
+// noteFile notes the attributes of a file, not its contents.
 func (e *epoch) noteFile(d folder, name string, f file) error {
 	rec := record(inodes, f.id)
 	if e.has(rec) {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileID tells the files of a file system apart. An inode number does not: it is used
-// again. So it is the handle under which a file server knows the file.
+// fileID identifies a file within a file system. Inode numbers are reused, so it is the handle by
+// which a file server knows the file.
 type fileID string
 
 // nothing is the ID of what a free name leads to.
@@ -34,7 +34,7 @@ func (f file) is(kind uint16) bool { return f.id != nothing && f.st.Mode&unix.S_
 // takes returns how many bytes of the disk the file takes.
 func (f file) takes() int64 { return int64(f.st.Blocks) * 512 } //nolint:gosec // far from the limit
 
-// last reports whether the file is gone with one more name.
+// last reports whether the file has no other name than this one.
 func (f file) last() bool { return f.is(unix.S_IFDIR) || f.st.Nlink <= 1 }
 
 // look returns what a name in a directory leads to, or what a descriptor with an empty
@@ -58,7 +58,7 @@ func identify(dir int, name string) (fileID, int, error) {
 	switch err {
 	case nil:
 		return handleID(h.Bytes()), mount, nil
-	case unix.ENOENT, unix.ESTALE: // went this moment, or on another node
+	case unix.ENOENT, unix.ESTALE: // removed just now, or on another node
 		return nothing, 0, nil
 	case unix.EOPNOTSUPP, unix.ENOSYS, unix.EPERM: // some layered file systems, some containers
 		var st unix.Statx_t
@@ -73,9 +73,9 @@ var errOverlay = errors.New("this overlay file system takes a file for another o
 
 var errFUSE = errors.New("this file system (FUSE, such as sshfs or virtiofs) may take a file for another one after a while")
 
-// tellsApart refuses a file system on which a file of the epoch would not be known again: the
-// handles of FUSE change when the kernel forgets a file, and without handles a file of a lower
-// layer gets another time of birth at its first change.
+// tellsApart refuses a file system on which a file of the epoch could not be recognised later: FUSE
+// handles change when the kernel forgets a file, and on an overlay without handles a file of a
+// lower layer gets a new birth time at its first change.
 func tellsApart(d folder) error {
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(d.fd, &fs); err != nil {
@@ -93,23 +93,23 @@ func tellsApart(d folder) error {
 	return nil
 }
 
-// fresh asks the server how a file is. What a node knows of the names in a directory is
-// asked anew after it, too.
+// fresh gets a file's attributes from the server. For a directory it also makes the node revalidate
+// the names that it has cached.
 func fresh(dir int, name string) (unix.Statx_t, error) {
 	var st unix.Statx_t
 	err := unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &st)
 	return st, err
 }
 
-// askAgain has an NFS client ask its server what a name leads to. That the directory is fresh is
-// not enough: when a file is opened again through /proc, Linux 6.12 takes the name by which it
-// knew the file for right, though another node has given it to another file. The client always
-// asks before it makes a name, and to make one for a directory always fails.
+// askAgain makes an NFS client ask its server what a name leads to. Refreshing the directory is not
+// enough: when a file is reopened through /proc, Linux 6.12 trusts the cached name, even if another
+// node has given that name to another file. The client always asks before it creates a link, and
+// linking a directory always fails.
 func askAgain(dir int, name string) {
 	_ = unix.Linkat(dir, path.Dir(name)+"/.", dir, name, 0)
 }
 
-// handleID spells a handle, short enough for a name.
+// handleID encodes a handle, short enough for a file name.
 func handleID(b []byte) fileID {
 	if len(b) > 24 {
 		sum := sha256.Sum256(b)
@@ -173,8 +173,8 @@ func below(p, dir string) bool {
 	return p == dir || dir != "" && strings.HasPrefix(p, dir) && (dir == "/" || p[len(dir)] == '/')
 }
 
-// spot is a name in a directory: where a call makes its change. An open file whose name was
-// removed may have others, which nobody knows: its spot has no name, and the file as dir.
+// spot is a name in a directory: where a call makes its change. An open file whose name was removed
+// may have other, unknown names: its spot has no name, and the file as dir.
 type spot struct {
 	dir  folder
 	name string
@@ -184,7 +184,7 @@ type spot struct {
 
 func (s *spot) path() string { return path.Join(s.dir.path, s.name) }
 
-// in leads to a file for the calls that take no directory. Without a name it is the one
+// in returns a path to a file, for calls that take no directory. With an empty name it is the file
 // behind the descriptor.
 func in(dir int, name string) string {
 	if dir == unix.AT_FDCWD {
@@ -238,7 +238,7 @@ func (j *Journal) spotOf(fd int) (*spot, error) {
 			p, moves = now, moves+1
 		}
 		if !strings.HasPrefix(p, "/") || p == "/" || want.st.Nlink == 0 || !j.concerns(p) {
-			return nil, ErrOutside // its directory may be closed to us
+			return nil, ErrOutside // we may have no access to its directory
 		}
 		s, err := j.spot(At{Dir: unix.AT_FDCWD, Name: p})
 		if vanished(err) || err == unix.ENOTDIR { // its directory is gone, too
@@ -259,7 +259,7 @@ func (j *Journal) spotOf(fd int) (*spot, error) {
 	if moves > 1 || want.is(unix.S_IFDIR) {
 		return nil, ErrOutside
 	}
-	return j.unnamed(fd, p, want) // another node has moved it, and this one may never learn where
+	return j.unnamed(fd, p, want) // another node moved it, and this node may never learn where
 }
 
 // unnamed makes a spot for a file that was opened by a name that does not lead to it any more.

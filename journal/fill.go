@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// find looks for files of the epoch that no record leads to: they have a name that nobody
-// touched. Only then all directories are read.
+// find looks for files of the epoch that no record leads to, because they have an untouched name.
+// All directories are read only if there are such files.
 func (p *player) find() error {
 	missing := map[fileID]bool{}
 	for id, a := range p.inodes {
@@ -45,8 +45,8 @@ func (p *player) find() error {
 	return p.searchOlder(missing)
 }
 
-// searchOlder finds files that were open and had no name at the epoch. The journal that has them
-// counts on this one for what was changed since.
+// searchOlder finds files that were open and had no name at the epoch. The older journal that holds
+// them relies on this one to undo later changes.
 func (p *player) searchOlder(missing map[fileID]bool) error {
 	all, err := p.e.v.epochs()
 	if err != nil {
@@ -108,7 +108,7 @@ func (p *player) search(d folder, missing map[fileID]bool) error {
 	return nil
 }
 
-// found deals with a file of the epoch at a name that nobody touched.
+// found handles a file of the epoch that was found under an untouched name.
 func (p *player) found(d folder, name string, id fileID) error {
 	if p.lacks[id] == 0 {
 		p.ready[id] = true
@@ -118,7 +118,7 @@ func (p *player) found(d folder, name string, id fileID) error {
 	return p.spare(p.disk.link(d.fd, name, p.e.dir.fd, record(files, id)), "%s/%s gets no other name", d.path, name)
 }
 
-// fill puts files where they were, and makes them as they were.
+// fill puts files back under their names and restores them.
 func (p *player) fill(d folder) error {
 	for _, name := range slices.Sorted(maps.Keys(p.names[d.id])) {
 		if err := p.ctx.Err(); err != nil {
@@ -176,7 +176,7 @@ func (p *player) note(format string, args ...any) {
 	p.notes = append(p.notes, fmt.Sprintf(format, args...))
 }
 
-// put gives a file its name back. One that is gone is made anew, with another ID.
+// put gives a file its name back. A file that is gone is recreated, with a new ID.
 func (p *player) put(d folder, name string, id fileID) (fileID, error) {
 	f, err := look(p.e.dir.fd, record(files, id))
 	if err == nil && f.id == nothing {
@@ -194,7 +194,7 @@ func (p *player) put(d folder, name string, id fileID) (fileID, error) {
 	return id, p.disk.moveDir(p.e.dir.fd, record(files, id), f, d.fd, name)
 }
 
-// restore makes a file as it was, but for its names.
+// restore restores everything about a file except its names.
 func (p *player) restore(d folder, name string, id fileID) error {
 	a, known := p.inodes[id]
 	if !known { // the disk had no room for the record
@@ -335,8 +335,8 @@ func (p *player) restoreCopy(d folder, name string, id fileID, a attributes) err
 	})
 }
 
-// removeNew removes what is newer than the epoch at once, for its room on the disk. What is
-// older was taken out of it before.
+// removeNew removes files newer than the epoch right away, to free disk space. Older files have
+// already been taken out of new directories.
 func (p *player) removeNew() error {
 	all, err := list(p.e.dir.fd, files)
 	if err != nil {

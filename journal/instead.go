@@ -6,10 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// putInstead keeps a file that is about to be emptied as it is, and puts an empty one in its
-// place, which programs cannot tell from it: a copy of a large file would take long. It
-// returns false when that cannot be done, and has changed nothing. Nobody knows whether a
-// program on another node has the file open.
+// putInstead keeps a file that is about to be emptied, and replaces it with an empty file that programs cannot
+// tell from it, because copying a large file would take long. If that is not possible it changes nothing and
+// returns false. Whether a program on another node has the file open cannot be known.
 func (e *epoch) putInstead(s *spot, f file) bool {
 	const special = unix.STATX_ATTR_COMPRESSED | unix.STATX_ATTR_IMMUTABLE | unix.STATX_ATTR_APPEND |
 		unix.STATX_ATTR_NODUMP | unix.STATX_ATTR_ENCRYPTED | unix.STATX_ATTR_VERITY
@@ -38,7 +37,7 @@ func (e *epoch) putInstead(s *spot, f file) bool {
 		return false
 	}
 	e.v.added.add(f.takes(), 1)
-	// Emptying a file does not change its directory. Only an owner can hide that it did.
+	// Truncation leaves the directory's mtime alone. Only the owner can set it back.
 	_ = unix.UtimesNanoAt(unix.AT_FDCWD, fdPath(s.dir.fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
 	return true
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// ErrOutside says that a call concerns no file that goes back with the job: nothing was
-// done or noted, and the caller lets the program's own call go on.
+// ErrOutside means that a call concerns no file that is rolled back with the job: nothing was done
+// or noted, and the caller lets the program's own call proceed.
 var ErrOutside = errors.New("no file of the job's directories")
 
-// Config says what goes back.
+// Config selects the files that are rolled back.
 type Config struct {
-	Dirs []string // directories, absolute; all below them goes back
+	Dirs []string // absolute paths; everything below them is rolled back
 	Key  string   // names the job's journals, the same on all nodes and after a restart; letters and digits
 
 	// Largest is the size in bytes up to which a file is copied before it is changed in
@@ -27,8 +27,8 @@ type Config struct {
 	// between files. 0: 1 GiB.
 	Largest int64
 
-	// Block is how many bytes of a large file are kept together when a change of one of them
-	// is announced; the same for all who use the journals. 0: 64 KiB.
+	// Block is how many bytes of a large file are kept together when a change of one of them is
+	// announced; the same for all users of the journals. 0: 64 KiB.
 	Block int64 `json:",omitempty"`
 }
 
@@ -37,20 +37,20 @@ func (c Config) filled() Config {
 	return c
 }
 
-// Journal is the way back of the files below some directories. Safe for concurrent use.
+// Journal rolls back the files below some directories. Safe for concurrent use.
 //
-// The calls that change files (Open, Rename, ...) do what the system call of that name
-// does, on the calling thread, with its rights and umask, and note before it how things
-// were. Their errors are those of the system call, as a unix.Errno, or ErrOutside.
+// The calls that change files (Open, Rename, ...) do what the system call of that name does, on the
+// calling thread, with its rights and umask, and note the previous state first. Their errors are
+// those of the system call, as a unix.Errno, or ErrOutside.
 type Journal struct {
 	cfg     Config
 	disk    disk
 	volumes []*volume
 	quick   int64   // how many bytes are copied while everybody else waits
-	found   bool    // of Find
-	last    *answer // of Back
+	found   bool    // opened by Find
+	last    *answer // result of the last Back
 
-	// Calls hold it for reading, what needs all processes to stand still for writing.
+	// Calls hold mu for reading; operations that need all processes frozen hold it for writing.
 	mu       sync.RWMutex
 	stands   atomic.Int32   // how many hold it for writing, or wait for that
 	patience time.Duration  // for a lock that another node has
@@ -95,13 +95,13 @@ func open(j *Journal) (*Journal, error) {
 	return j, nil
 }
 
-// Begin keeps from now on how files are at this moment, the epoch's. All processes of the
-// job stand still, on all nodes; each node calls it, with what its own processes write.
-// When the disk is short of room, epochs before the oldest are given up: the job returns to
-// none of them. 0: nobody knows, and all are kept.
+// Begin starts the journal of an epoch, which preserves the files' state at this moment. All
+// processes of the job must be frozen, on all nodes; each node calls Begin with the files that its
+// own processes write. When the disk is short of room, epochs before oldest are given up: the job
+// will not return to them. If oldest is 0 it is unknown, and all epochs are kept.
 //
-// Notes name files that are too large to be kept now, and those that could not be kept
-// since the last call, a line for people each.
+// Notes name files that are too large to be kept now, and those that could not be kept since the
+// last call, one line each, for the user.
 func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []Writer) (notes []string, err error) {
 	defer j.standStill()()
 	for _, v := range j.volumes {
@@ -123,9 +123,9 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 	return append(notes, more...), err
 }
 
-// Drop forgets the epochs before one: nobody will return to them. On a disk that is nearly full
-// it forgets those before the oldest of Begin as well, as what the job writes itself must not
-// fail for them. Changes go on meanwhile.
+// Drop removes the epochs older than before: the job will not return to them. On a nearly full disk
+// it also removes those before the oldest given to Begin, so that they do not make the job's own
+// writes fail. Changes may go on meanwhile.
 func (j *Journal) Drop(before job.Epoch) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
@@ -141,19 +141,18 @@ func (j *Journal) Drop(before job.Epoch) error {
 	return errors.Join(errs...)
 }
 
-// Back puts all files as they were at an epoch, and begins that epoch anew. Every node of
-// the job calls it with the same claim, which no earlier call had: on each file system one
-// of them does the work, and the others return at once. All processes of the job stand
-// still, have done so since Flush, and lost nodes cannot write any more, until all calls have
-// returned.
+// Back restores all files to their state at an epoch, and begins that epoch again. Every node of
+// the job calls it with the same claim, which no earlier call used: on each file system one node
+// does the work, and the others return at once. From Flush until all calls have returned, all
+// processes of the job must be frozen, and lost nodes must be unable to write.
 //
-// The same claim again gets the same answer, as the first one may have been lost.
+// A repeated claim gets the same answer, because the first answer may have been lost.
 //
 // Directories whose file system has no journal of the epoch stay as they are, and a note names
 // them.
 //
 // Expected errors: ErrUnknownEpoch, when none has one; those of the file system, after which
-// another call, with a new claim, begins anew and is right.
+// another call, with a new claim, starts over and gives the right result.
 func (j *Journal) Back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
 	defer j.standStill()()
 	if j.last == nil || claim != j.last.claim {
@@ -192,9 +191,8 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 // ErrUnknownEpoch says that there is no journal of the epoch to return to.
 var ErrUnknownEpoch = errors.New("no journal of that epoch")
 
-// End removes all journals of the job: its files are final. Every node may call it. When
-// somebody was killed while he put files back, they are put back first: some are in a
-// journal and nowhere else.
+// End removes all journals of the job: its files are final. Every node may call it. If a playback
+// was killed, End completes it first, because some files then exist only in a journal.
 //
 // Expected errors: ErrPlaying; those of the file system, after which the journals are there.
 func (j *Journal) End() error {
@@ -208,7 +206,7 @@ func (j *Journal) End() error {
 	return errors.Join(errs...)
 }
 
-// Close lets go of the place; the journals stay.
+// Close releases the directory of the journals; the journals stay.
 func (j *Journal) Close() error {
 	j.stop()
 	j.watching.Wait()

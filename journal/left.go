@@ -12,8 +12,8 @@ import (
 // They stay when the journals are removed.
 const left = "left"
 
-// oneFile lists the errors that say nothing of other files. EINVAL is a group that the user
-// namespace does not know, EROFS a file that is mounted by itself.
+// oneFile lists the errors that concern a single file. EINVAL comes from a group that the user
+// namespace does not know, EROFS from a file that is a mount of its own.
 func oneFile() []unix.Errno {
 	return []unix.Errno{unix.EPERM, unix.EACCES, unix.EINVAL, unix.EROFS, unix.EBUSY, unix.ETXTBSY, unix.EXDEV}
 }
@@ -30,7 +30,7 @@ func (p *player) spare(err error, format string, args ...any) error {
 }
 
 // named returns the files that had a name or were a top at the epoch, as far as there are records.
-// Others that have a record were open without a name: they have kept another one, or are new.
+// Other files with a record were open without a name: they have kept another one, or are new.
 func (p *player) named() map[fileID]bool {
 	all := map[fileID]bool{}
 	for id := range p.tops {
@@ -44,7 +44,7 @@ func (p *player) named() map[fileID]bool {
 	return all
 }
 
-// takeLeft tries again what could not be put back before.
+// takeLeft retries the files that an earlier playback could not put back.
 func (p *player) takeLeft() error {
 	all, err := list(p.e.v.place.fd, left)
 	if err == unix.ENOENT {
@@ -59,8 +59,8 @@ func (p *player) takeLeft() error {
 	return err
 }
 
-// leave removes what is left of the names that files had in the journal: programs see how
-// many there are. A file of the epoch without another name is one that could not be put back.
+// leave removes the names that files still have in the journal, because programs see the link
+// count. A file of the epoch that has no other name could not be put back.
 func (p *player) leave() error {
 	all, err := list(p.e.dir.fd, files)
 	if err != nil {
@@ -98,7 +98,7 @@ func (p *player) strand(kept string, f file) error {
 	return p.disk.moveDir(p.e.dir.fd, kept, f, p.e.v.place.fd, to)
 }
 
-// removeOthers removes the journals, but not what is left.
+// removeOthers removes the journals, but not the directory left.
 func (v *volume) removeOthers() error {
 	all, err := list(v.place.fd, "")
 	errs := []error{err}

@@ -15,11 +15,11 @@ import (
 // errMoved says that a name leads elsewhere than it did when the call looked.
 var errMoved = errors.New("the name leads elsewhere now")
 
-// change makes one change at a time, on all nodes that share the volume: between what is
-// noted and what is changed nobody comes in. do gets nil when no epoch has begun.
+// change makes one change at a time across all nodes that share the volume, so nothing comes
+// between the record and the change. do gets nil when no epoch has begun.
 //
-// A large copy is made outside of the lock, and do begins anew after it. When much was kept, the
-// program goes on only once it has the room that it may count on.
+// A large copy is made outside the lock, and do is then retried. When much was kept, the program
+// continues only once it has the free room that it may count on.
 func (v *volume) change(do func(e *epoch) error, spots ...*spot) error {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()
@@ -31,7 +31,7 @@ func (v *volume) change(do func(e *epoch) error, spots ...*spot) error {
 	return err
 }
 
-// apart is change for who holds the journal already.
+// apart is change for a caller that already holds Journal.mu.
 func (v *volume) apart(do func(e *epoch) error, spots ...*spot) error {
 	for {
 		e, err := v.locked(do, spots)
@@ -73,7 +73,7 @@ func (v *volume) current() *epoch {
 		if vanished(err) { // a journal was given up between the list and its opening
 			e, err = v.newest()
 		}
-		if err != nil { // somebody removed the journals: no reason for a program to fail
+		if err != nil { // the journals were removed: no reason for a program to fail
 			v.tell(fmt.Sprintf("%s: files do not go back until the next checkpoint: %v", v.place.path, err))
 			v.e, v.known, v.lock = nil, true, nil
 			return nil
@@ -94,15 +94,15 @@ func (v *volume) current() *epoch {
 	}
 }
 
-// lock is a file beside the journals. Who notes a change has it locked. At a new epoch, and
-// after a way back, another one takes its place, and it is retired: it has a length, as a file
-// server keeps the names of files that are open.
+// lock is a file beside the journals, locked while a change is noted. At a new epoch and after a
+// rollback a new file replaces it. The old file is marked as retired by a non-zero length, because
+// a file server keeps the names of open files.
 const lock = "lock"
 
 func (v *volume) openLock() (*os.File, error) { return v.openFile(lock) }
 
-// openFile opens a file beside the journals, or makes it. Another node may have put another one
-// in its place, which this node would not see for some time.
+// openFile opens or creates a file beside the journals. Another node may have replaced the file,
+// which this node would otherwise not see for some time.
 func (v *volume) openFile(name string) (*os.File, error) {
 	if v.remote {
 		_, _ = fresh(v.place.fd, "")
@@ -143,7 +143,7 @@ func (v *volume) takeLock(ctx context.Context) (*os.File, error) {
 	}
 }
 
-// retire has everybody look which epoch is the newest.
+// retire replaces the lock file, which makes all processes check which epoch is the newest.
 func (v *volume) retire(old *os.File) error {
 	d, tmp := v.j.disk, lock+"-"+rand.Text()
 	f, err := d.create(v.place.fd, tmp, 0)
@@ -159,7 +159,7 @@ func (v *volume) retire(old *os.File) error {
 	return err
 }
 
-// refresh looks where the directory of a spot is now.
+// refresh updates the path of a spot's directory.
 func (s *spot) refresh(v *volume) error {
 	p, err := pathOf(s.dir.fd)
 	if err != nil {
@@ -171,7 +171,7 @@ func (s *spot) refresh(v *volume) error {
 	}
 	if v.remote {
 		if _, err := fresh(s.dir.fd, ""); err == unix.ESTALE {
-			return err // another node removed it, and the program would be told the same
+			return err // another node removed it; the program would get the same error
 		}
 		if s.name == "" {
 			askAgain(unix.AT_FDCWD, p) // before it is opened again
@@ -187,8 +187,8 @@ func (s *spot) refresh(v *volume) error {
 	return nil
 }
 
-// findWay makes sure that a directory is where this node takes it to be. Another one may have
-// moved it: then the node knows that now, and the call looks anew.
+// findWay checks that a directory is where this node believes it is. If another node has moved it,
+// the check updates this node's view, and the call is retried.
 //
 // Expected errors: errMoved, once for each directory.
 func (v *volume) findWay(d folder) error {

@@ -10,7 +10,7 @@ import (
 // Change is what a program is about to do by itself.
 type Change int
 
-// The changes. Whoever is in doubt notes the one that is further down.
+// The kinds of change. If in doubt, note the one further down the list.
 const (
 	Attributes Change = iota // mode, owner, times, extended attributes; what is added at a file's end
 	Naming                   // make a name that is free, or move a file away from it
@@ -18,10 +18,10 @@ const (
 	Removal                  // take a name from a file, or put another file there
 )
 
-// Note notes how a name and its file are, for a change that the caller is going to make
-// itself, or lets the program make: bind(2) makes a name, too. Symbolic links are followed
-// for what changes a file, and not for what changes names. Between the two another
-// process may come in, so a call that has a method here is better made through that.
+// Note records the state of a name and its file, for a change that the caller makes itself or lets
+// the program make: bind(2) creates a name, too. Symbolic links are followed for changes to a file,
+// but not for changes to names. Another process may come between the record and the change, so
+// prefer the call's own method where Journal has one.
 //
 // Expected errors: ErrOutside, and those of a look-up.
 func (j *Journal) Note(at At, c Change) error {
@@ -40,7 +40,7 @@ func (j *Journal) Note(at At, c Change) error {
 	return s.change(func(e *epoch, s *spot) error { return e.noteChange(s, c) })
 }
 
-// NoteFile notes how the file behind a descriptor is, for a call on the descriptor that the
+// NoteFile records the state of the file behind a descriptor, for a call on the descriptor that the
 // program makes itself: ftruncate, fallocate, fchmod, fchown, futimens, fsetxattr.
 func (j *Journal) NoteFile(fd int, c Change) error {
 	for {
@@ -94,8 +94,8 @@ func (e *epoch) noteChange(s *spot, c Change) error {
 	return nil
 }
 
-// noteFormer keeps the contents of an open file in the newest epoch that has a record of it.
-// It has lost its last name, or was moved outside, and a way back brings it again.
+// noteFormer keeps the contents of an open file in the newest epoch that has a record of it. The
+// file has lost its last name or was moved outside, and a rollback brings it back.
 func (v *volume) noteFormer(s *spot) {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()

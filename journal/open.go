@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Open is openat(2). The descriptor is close-on-exec, which its flags do not tell.
+// Open is openat(2). The descriptor is close-on-exec, but its flags do not show that.
 //
 // It returns ErrOutside for everything that is not a regular file, and for calls that
 // change nothing.
@@ -15,16 +15,16 @@ func (j *Journal) Open(at At, flags int, mode uint32) (int, error) {
 	return j.open(at, flags, mode, new(bool))
 }
 
-// OpenAnnounced is Open for who can announce what is done through the descriptor, so that a
-// large file is not copied. When announce is true he has to: every change goes to NoteWrite
-// before it is made, until he calls NoteUnannounced.
+// OpenAnnounced is Open for a caller that can announce changes made through the descriptor, so that
+// a large file need not be copied. If announce is true, the caller must pass every change to
+// NoteWrite before it is made, until it calls NoteUnannounced.
 func (j *Journal) OpenAnnounced(at At, flags int, mode uint32) (fd int, announce bool, err error) {
 	announce = true
 	fd, err = j.open(at, flags, mode, &announce)
 	return fd, announce, err
 }
 
-// open clears announce where that is of no use.
+// open clears announce where announcing gains nothing.
 func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, error) {
 	if flags&(unix.O_PATH|unix.O_DIRECTORY) != 0 || flags&(unix.O_ACCMODE|unix.O_CREAT|unix.O_TRUNC) == 0 {
 		return -1, ErrOutside
@@ -136,8 +136,8 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 	return openFile(s.dir.fd, s.call, flags, mode)
 }
 
-// mayOpen returns the error of a call that will fail. Who watches the file is told when it
-// is opened and closed, so that is done only when it must not be replaced for nothing.
+// mayOpen returns the error that an open would fail with. Watchers of the file see every open and
+// close, so it really opens the file only if the file would otherwise be replaced in vain.
 func (s *spot) mayOpen(flags int, replaced bool) error {
 	if replaced {
 		fd, err := openFile(s.dir.fd, s.call, flags&^(unix.O_CREAT|unix.O_TRUNC), 0)

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A job may share its directories with other jobs, and with people. What it did not make
-// itself is not taken away with what it made.
+// A job may share its directories with other jobs and with users. A rollback removes only what the
+// job itself created.
 
 // freeName is a free name for which a record was made.
 type freeName struct {
@@ -21,8 +21,8 @@ type freeName struct {
 	name string
 }
 
-// takeBack removes the records of free names when the call has failed: what somebody else
-// makes there is none of the job's.
+// takeBack removes the records of free names when the call has failed: a file that others create
+// there later is not the job's.
 func (e *epoch) takeBack(err error) {
 	var c *copyFirst
 	if err != nil && !errors.Is(err, ErrOutside) && !errors.As(err, &c) && !e.v.lockless.Load() {
@@ -55,7 +55,7 @@ func (e *epoch) touchNew(d folder, name string) error {
 	return e.noteFree(rec, d, name)
 }
 
-// noteFree makes the record of a free name. One that another node made is not taken back.
+// noteFree makes the record of a free name. takeBack leaves a record that another node made.
 func (e *epoch) noteFree(rec string, d folder, name string) error {
 	err := e.v.j.disk.symlink(string(nothing), e.dir.fd, rec)
 	if err == nil {
@@ -122,8 +122,8 @@ func (p *player) eachNew(d folder, do func(name string, f file, known bool) erro
 	return nil
 }
 
-// goRound leaves what is of others at its name, and takes what is of the job out of it. When
-// the job needs the name, it gets another one.
+// goRound leaves a file or directory of others under its name, and takes the job's files out of it.
+// If the job needs the name, the file or directory is renamed.
 func (p *player) goRound(d folder, name string, f file, want fileID, err error) error {
 	if err != nil {
 		return err
@@ -163,10 +163,10 @@ func (p *player) weed(d folder) error {
 	})
 }
 
-// root begins the names of links in a place: to the directories that it covers.
+// root is the prefix of the links from a place to the directories that it covers.
 const root = "root-"
 
-// share says which directories are covered, and finds out who else covers them.
+// share publishes which directories are covered, and finds other jobs that cover them.
 func (v *volume) share() error {
 	for _, r := range v.roots {
 		if err := v.j.disk.symlink(r.path, v.place.fd, root+string(r.id)); err != nil && err != unix.EEXIST {

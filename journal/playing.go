@@ -13,13 +13,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// playing is a file beside the journals. Its length is the epoch to which files are on their
-// way back, 0 when they are not. Who puts them back has it locked for writing, and who removes
-// the journals for reading.
+// playing is a file beside the journals. Its length is the epoch to which files are being rolled
+// back, or 0. A playback holds a write lock on it, and a removal of the journals a read lock.
 const playing = "playing"
 
-// ErrPlaying says that somebody puts the files back at this moment, so that the journals
-// cannot be removed.
+// ErrPlaying means that a playback is under way, so the journals cannot be removed.
 var ErrPlaying = errors.New("files are being put back at this moment")
 
 var errFinal = errors.New("the journals are being removed")
@@ -37,7 +35,7 @@ func (v *volume) markPlaying(ctx context.Context) (*os.File, error) {
 	if lockFile(f, unix.F_RDLCK) == nil {
 		return nil, errors.Join(errFinal, f.Close())
 	}
-	// A lost node may hold the lock for some time, and puts nothing back any more.
+	// A lost node may hold the lock for some time, though its playback has ended.
 	if wait(ctx, func() bool { return !busy() }); !busy() {
 		return f, nil
 	}
@@ -48,8 +46,8 @@ func (v *volume) markPlaying(ctx context.Context) (*os.File, error) {
 	return v.replaceMark(st.Size)
 }
 
-// replaceMark puts another file in the place of the one that a lost node has locked. There is
-// one that tells the epoch at every moment.
+// replaceMark replaces the file that a lost node has locked. At every moment there is a file that
+// gives the epoch.
 func (v *volume) replaceMark(size int64) (*os.File, error) {
 	d, tmp := v.j.disk, playing+"-"+rand.Text()
 	f, err := d.create(v.place.fd, tmp, 0)
@@ -66,9 +64,9 @@ func (v *volume) replaceMark(size int64) (*os.File, error) {
 	return f, nil
 }
 
-// Finish ends what a Back began that failed, or was killed, for who goes on with the files as
-// they are: some are in a journal and nowhere else. It does nothing when there was none. All
-// processes of the job stand still.
+// Finish completes a Back that failed or was killed, for a caller that continues with the files as
+// they are: some exist only in a journal. It does nothing if there was no such Back. All processes
+// of the job must be frozen.
 //
 // Expected errors: ErrPlaying; those of the file system.
 func (j *Journal) Finish() error {
@@ -103,7 +101,7 @@ func (v *volume) remove() error {
 	if err != nil {
 		return err
 	}
-	_ = v.drop(func(job.Epoch) bool { return true }) // at once: nobody returns to half a journal
+	_ = v.drop(func(job.Epoch) bool { return true }) // atomically: no rollback may use half a journal
 	_ = mark.Close()                                 // a file server keeps what is open
 	_ = v.count.Close()
 	if kept, err := list(v.place.fd, left); err == nil && len(kept) > 0 {
@@ -112,8 +110,7 @@ func (v *volume) remove() error {
 	return v.j.disk.removeAll(parent.fd, path.Base(v.place.path))
 }
 
-// finish ends what somebody began who was killed over it, and keeps others from beginning
-// until the file is closed.
+// finish completes a playback that was killed, and blocks new playbacks until the file is closed.
 func (v *volume) finish() (*os.File, error) {
 	for {
 		f, err := v.openFile(playing)
@@ -129,7 +126,7 @@ func (v *volume) finish() (*os.File, error) {
 			_ = f.Close()
 			continue
 		}
-		if err == nil && st.Size > 0 && alone != nil { // no locks: nobody can tell whether he lives
+		if err == nil && st.Size > 0 && alone != nil { // no locks: the player may still be alive
 			return nil, errors.Join(ErrPlaying, f.Close())
 		}
 		if err == nil {
@@ -143,7 +140,7 @@ func (v *volume) finish() (*os.File, error) {
 	}
 }
 
-// resume ends the way back of which mark tells.
+// resume completes the playback that mark records.
 func (v *volume) resume(ctx context.Context, mark *os.File) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(mark.Fd()), &st); err != nil || st.Size == 0 {
@@ -156,7 +153,7 @@ func (v *volume) resume(ctx context.Context, mark *os.File) error {
 	return nil
 }
 
-// isOver says that files are on no way back any more: the job went on with them.
+// isOver records that no playback is outstanding: the job has continued with the files.
 func (v *volume) isOver() error {
 	mark, err := v.openFile(playing)
 	if err != nil {

@@ -21,8 +21,8 @@ func Removed(path string) string {
 	return filepath.Join(dir, filepath.Base(in))
 }
 
-// Remove does what End does, for who has no Journal open: no program that c is of runs any
-// more, on whatever node. It makes nothing, and what is gone is fine.
+// Remove is End for a caller without an open Journal. No program that c belongs to may still run,
+// on any node. Remove creates nothing, and missing journals are no error.
 //
 // Expected errors: as End.
 func Remove(c Config) error {
@@ -57,8 +57,8 @@ func (c Config) places() (all []string) {
 // stored is a link beside the journals, to a directory from which any cluster can restart the job.
 const stored = "stored"
 
-// Keep says that the job can be restarted from a directory, in any cluster. So the end of one of
-// its lives is no reason to remove the journals: Needed tells. It makes no journals.
+// Keep records that the job can be restarted from a directory, in any cluster, so its journals must
+// outlive the current run; Needed reports that. Keep creates no journals.
 //
 // Expected errors: those of the file system.
 func Keep(c Config, dir string) error {
@@ -72,7 +72,7 @@ func Keep(c Config, dir string) error {
 	return errors.Join(errs...)
 }
 
-// Unkeep takes Keep back: the directory has nothing from which the job could be restarted.
+// Unkeep undoes Keep: the directory has nothing from which the job could be restarted.
 //
 // Expected errors: those of the file system.
 func Unkeep(c Config, dir string) error {
@@ -86,8 +86,8 @@ func Unkeep(c Config, dir string) error {
 	return errors.Join(errs...)
 }
 
-// Needed reports whether the journals are kept for a directory, and whether somebody has them
-// open, as every job that runs has: on a file system without locks that is not seen.
+// Needed reports whether the journals are kept for a directory, and whether a process has them
+// open, as every running job does. The latter cannot be seen on a file system without locks.
 //
 // Expected errors: those of the file system; then they may be needed.
 func Needed(c Config) (kept, open bool, err error) {
@@ -112,7 +112,7 @@ func Needed(c Config) (kept, open bool, err error) {
 
 func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) }
 
-// findRoots opens the covered directories. One that is on its way back may have no name now.
+// findRoots opens the covered directories. During a playback a directory may have no name.
 func (v *volume) findRoots() {
 	for _, dir := range v.j.cfg.Dirs {
 		r, err := openFolder(unix.AT_FDCWD, dir)

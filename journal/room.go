@@ -10,12 +10,12 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// whole is a file in a journal that lacks no record. Removing it needs no room on a disk.
+// whole is a file whose presence says that a journal lacks no record. Removing it needs no disk space.
 const whole = "whole"
 
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// withRoom repeats what the disk has no room for, while something can be given up for it.
+// withRoom retries do after a full disk, as long as room can be freed.
 func (v *volume) withRoom(do func() error) error {
 	for {
 		err := do()
@@ -25,9 +25,9 @@ func (v *volume) withRoom(do func() error) error {
 	}
 }
 
-// makeRoom gives up what nobody needs: what was discarded, then epochs before the oldest to
-// which the job may return: they are discarded, as half a journal would do harm, and removed
-// at the next call. It returns false when there is none.
+// makeRoom frees what is no longer needed: first discarded files, then epochs before the oldest to
+// which the job may return. Such an epoch is only discarded, because half a journal would do harm,
+// and the next call removes it. makeRoom returns false if there is nothing to free.
 func (v *volume) makeRoom() bool {
 	gone, _ := list(v.place.fd, "trash")
 	freed := false
@@ -47,8 +47,8 @@ func (v *volume) nearlyFull() bool {
 	return r.Bytes.Free < r.Bytes.All/10
 }
 
-// lose remembers for people what does not go back. The disk may have no room for that, so
-// this node tells it, too.
+// lose records for the user that a file will not be rolled back. The disk may have no room for the
+// record, so this node also reports the loss itself.
 func (e *epoch) lose(id fileID, file string, why error) {
 	var errno unix.Errno
 	if errors.As(why, &errno) {
@@ -60,7 +60,7 @@ func (e *epoch) lose(id fileID, file string, why error) {
 	e.warn(id, text) // there may be room for the record only now
 }
 
-// warn has a file named now, and on every way back. No more of it is kept.
+// warn reports a file now and at every rollback. Nothing more of the file is kept.
 func (e *epoch) warn(id fileID, text string) {
 	e.v.tell(text)
 	e.noteLoss(id, text)
@@ -71,8 +71,8 @@ func (e *epoch) noteLoss(id fileID, text string) {
 	_ = e.note(record(losses, id), text[:min(len(text), 1000)])
 }
 
-// discard takes the journal of epoch n away when it is played. What it could not put back is
-// wrong for the epoch before, too, unless that has all of the file: so that one takes the records.
+// discard removes the journal of epoch n after its playback. A file that it could not restore is also wrong for
+// the previous epoch, which therefore takes over the loss record unless it has the whole file.
 func (e *epoch) discard(n job.Epoch) error {
 	v := e.v
 	all, err := v.epochs()
@@ -85,8 +85,8 @@ func (e *epoch) discard(n job.Epoch) error {
 	return v.discard(v.place.fd, epochName(n))
 }
 
-// passLosses moves the records, which needs less room than new ones. Where there is not even
-// that, playback goes on: it has named the file this time.
+// passLosses moves the loss records, which needs less room than creating new ones. If even that
+// room is lacking, playback continues: it has reported the file this time.
 func (e *epoch) passLosses(to job.Epoch) error {
 	ids, err := list(e.dir.fd, losses)
 	if err != nil || len(ids) == 0 {
@@ -109,7 +109,7 @@ func (e *epoch) passLosses(to job.Epoch) error {
 	return nil
 }
 
-// tell keeps a line for people until the next epoch. A full disk may give reason for many.
+// tell keeps a line for the user until the next epoch. A full disk may cause many.
 func (v *volume) tell(text string) {
 	const most = 1000
 	switch n := len(v.losses); {
@@ -120,8 +120,8 @@ func (v *volume) tell(text string) {
 	}
 }
 
-// loseName gives up a name. From then on nobody can tell by a missing record that a file is
-// new: playback removes nothing that it does not know.
+// loseName gives up a name. From then on a missing record does not prove that a file is new:
+// playback removes nothing that it does not know.
 func (e *epoch) loseName(s *spot, why error) {
 	e.lose(s.dir.id, s.path(), why)
 	e.distrust()
@@ -133,8 +133,8 @@ func (e *epoch) distrust() {
 	}
 }
 
-// gone is a directory beside the journals: links with the IDs of files that were given up
-// themselves, not just a copy of what was in them. What has their names now is all there is.
+// gone is a directory beside the journals, with a link for the ID of each file that was itself
+// given up, not just a copy of its contents. Whatever has such a file's name now is all there is.
 const gone = "gone"
 
 func (e *epoch) loseFile(id fileID, file string, why error) {
@@ -144,7 +144,7 @@ func (e *epoch) loseFile(id fileID, file string, why error) {
 	}
 }
 
-// isGone reports whether a file was given up and cannot be made anew.
+// isGone reports whether a file was given up and cannot be recreated.
 func (p *player) isGone(id fileID) (bool, error) {
 	for _, in := range []struct {
 		dir  int

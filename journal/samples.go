@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A file that is too large to be copied at an epoch, and that a program only seems to add to,
-// may still be written over: a header that is patched, a table that is written anew. No call
-// announces that, so samples of the file tell it on the way back.
+// A file that is too large to be copied at an epoch, and that a program seems only to append to,
+// may still be overwritten: a header is patched, or a table rewritten. No call announces that, so a
+// rollback detects it by samples of the file.
 const (
 	sampleCount = 16
 	sampleSize  = 4096
 )
 
-// sample notes how parts of a file are, without a wait for a slow disk in the middle of it.
+// sample records checksums of parts of a file. For the middle parts it does not wait for a slow disk.
 func (e *epoch) sample(s *spot, f file) error {
 	a, err := e.attributes(f.id)
 	if err == nil {
@@ -53,10 +53,10 @@ func samplesOf(f *os.File, size int64, flags int) string {
 	return strings.Join(sums, " ")
 }
 
-// compare says when a file of which there are samples was written over.
+// compare adds a note if the samples of a file show that it was overwritten.
 func (p *player) compare(d folder, name string, id fileID, a attributes) error {
 	if isSilly(name) || below(d.path, p.e.v.place.path) {
-		return nil // it had no name at the epoch: the journal that gives it one has the say
+		return nil // it had no name at the epoch: the journal that gives it one decides
 	}
 	text, err := readLink(p.e.dir.fd, record(samples, id))
 	if err == unix.ENOENT {

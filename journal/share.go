@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// counter is a file beside the journals. Its length rises with every epoch, so that no number
-// is given twice to who asks Next. Everybody who has the journals open has a lock of it.
+// counter is a file beside the journals. Its length grows with every epoch, so that Next never
+// returns a used number. Every process that has the journals open holds a lock on it.
 const counter = "counter"
 
 func (v *volume) openCounter() (err error) {
@@ -23,7 +23,7 @@ func (v *volume) openCounter() (err error) {
 	return err
 }
 
-// counted returns how far the counter is.
+// counted returns the value of the counter.
 func (v *volume) counted() int64 {
 	var st unix.Stat_t
 	if unix.Fstat(int(v.count.Fd()), &st) != nil {
@@ -37,7 +37,7 @@ func (v *volume) raise(n job.Epoch) error {
 	return v.j.disk.truncate(v.count, to)
 }
 
-// Find is Open for who comes to journals that another process keeps: it makes none.
+// Find is Open for journals that another process keeps: it creates none.
 //
 // Expected errors: as Open; fs.ErrNotExist when there are none.
 func Find(cfg Config) (*Journal, error) { return open(&Journal{cfg: cfg, found: true}) }
@@ -64,8 +64,8 @@ func (j *Journal) Has(e job.Epoch) bool {
 	return !slices.ContainsFunc(j.volumes, func(v *volume) bool { return !v.has(e) })
 }
 
-// Next returns a number above those of all epochs that ever began, for who has no numbers
-// of his own.
+// Next returns a number above those of all epochs that ever began, for a caller that does not
+// number epochs itself.
 func (j *Journal) Next() (job.Epoch, error) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
@@ -121,7 +121,7 @@ func (j *Journal) Prune(exists func(image string) bool) error {
 	return j.Drop(first)
 }
 
-// Forget drops all epochs: somebody changes files who notes nothing.
+// Forget drops all epochs, for when files are changed without being noted.
 func (j *Journal) Forget(ctx context.Context) error {
 	defer j.standStill()()
 	var errs []error

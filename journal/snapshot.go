@@ -45,7 +45,7 @@ func Snapshot(dir string) (map[string]string, error) {
 }
 
 func (v *volume) describe(p string) (string, error) {
-	st, err := fresh(unix.AT_FDCWD, p) // what is in a directory is asked anew after it, too
+	st, err := fresh(unix.AT_FDCWD, p) // this also revalidates a directory's entries
 	if err != nil {
 		return "", err
 	}
@@ -54,7 +54,7 @@ func (v *volume) describe(p string) (string, error) {
 		st.Mtime = unix.StatxTimestamp{} // data in a pipe is no change of the file
 	}
 	if kind == unix.S_IFDIR || st.Size == 0 {
-		st.Ino = 0 // may have been made anew: see again.go
+		st.Ino = 0 // may have been recreated: see again.go
 	}
 	if v.remote { // silly names come and go at their own times
 		if st.Nlink = 0; kind == unix.S_IFDIR {
@@ -82,7 +82,7 @@ func (v *volume) describe(p string) (string, error) {
 	return what, nil
 }
 
-// hash tells contents apart, and where they are, but reads no holes.
+// hash returns a digest of a file's data and its offsets, without reading holes.
 func (v *volume) hash(file string, size int64) (string, error) {
 	f, err := disk{}.openToRead(file)
 	if err != nil {
@@ -106,7 +106,7 @@ func (v *volume) hash(file string, size int64) (string, error) {
 	return fmt.Sprintf("%x", sum.Sum(nil))[:12], err
 }
 
-// Differences tells what changed from one snapshot to another, a text for each name.
+// Differences lists what changed from one snapshot to another, a text for each name.
 func Differences(was, is map[string]string) []string {
 	var out []string
 	all := maps.Clone(was)

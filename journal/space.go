@@ -12,14 +12,14 @@ import (
 	"github.com/lampause/lampause/journal/quota"
 )
 
-// Journals leave to programs a reserve, and as much as they take themselves: what a job has
-// removed it is likely to write again, faster than anybody looks.
+// Journals leave programs a reserve, plus as much room as the journals take: a job is likely to
+// rewrite what it has removed, faster than the free room is checked.
 const (
 	reserve    = 1 << 30 // bytes, or a twentieth of a small disk or quota
-	aheadBytes = 4 << 30 // to write more than this takes long enough to be seen
+	aheadBytes = 4 << 30 // writing more than this takes long enough to be noticed
 	aheadFiles = 1 << 16
 
-	notable  = 1 << 20 // smaller files are not worth to be given up one by one
+	notable  = 1 << 20 // smaller files are not worth giving up one by one
 	fewFiles = 256     // journals that have no more are quickly measured
 )
 
@@ -31,11 +31,11 @@ func (a amount) plus(b amount) amount { return amount{a.bytes + b.bytes, a.files
 // room is what programs may still put on a volume.
 type room struct {
 	quota.Room
-	byQuota bool  // which is tighter than the disk
+	byQuota bool  // the quota is tighter than the disk
 	unseen  error // why a quota would not be known
 }
 
-// why is for people.
+// why explains the shortage to the user.
 func (r room) why() string {
 	if r.byQuota {
 		return "the quota was nearly used up"
@@ -43,14 +43,13 @@ func (r room) why() string {
 	return "the disk was nearly full"
 }
 
-// beyond returns what is free after programs have got as much as the journals take. Less than
-// nothing is the end of all journals.
+// beyond returns what is free after programs have used as much as the journals take. If it is
+// negative, all journals are given up.
 func (r room) beyond(taken amount) amount {
 	return amount{r.Bytes.Free - min(taken.bytes, aheadBytes), r.Files.Free - min(taken.files, aheadFiles)}
 }
 
-// spare returns how many bytes are free after that and the reserve. Less than none is the end
-// of large files.
+// spare returns the bytes of beyond, less the reserve. If it is negative, large files are given up.
 func (r room) spare(taken amount) int64 {
 	return r.beyond(taken).bytes - min(reserve, r.Bytes.All/20)
 }
@@ -137,8 +136,8 @@ type measured struct {
 	added amount // by this node since
 }
 
-// holds reports whether programs have enough room now if they had then, and there is no more to
-// give up. It takes all that was used up since to be in the journals.
+// holds reports whether the measurement is still valid: programs have enough room now if they had then, and
+// there is nothing more to give up. It assumes that all room used since then went to the journals.
 func (m *measured) holds(now room) bool {
 	if m == nil || m.added.bytes >= notable && m.taken.files <= fewFiles { // other nodes may have added as much
 		return false
@@ -153,8 +152,8 @@ func (m *measured) holds(now room) bool {
 	return (grown.bytes == 0 || 2*grown.bytes < gap.bytes) && (grown.files == 0 || 2*grown.files < gap.files)
 }
 
-// measure returns what the journals take, with what was discarded of them. It gives up when
-// everybody is to stand still.
+// measure returns the room that the journals take, including their discarded parts. It gives up
+// when an operation needs the job frozen.
 func (v *volume) measure() (taken amount, ok bool) {
 	epochs, err := v.epochs()
 	taken = v.takes("trash")

@@ -53,8 +53,8 @@ func copySparse(to, from *os.File, size int64) error {
 	}, func(int64, int64) error { return nil })
 }
 
-// copyDiffering copies the first bytes of a file over another one. It writes only what
-// differs, so that a disk has little to do.
+// copyDiffering copies the first bytes of a file over another one. It writes only what differs, to
+// save disk I/O.
 func copyDiffering(to, from *os.File, size int64) error {
 	a, b := make([]byte, 1<<18), make([]byte, 1<<18)
 	return extents(from, size, func(at, end int64) error {

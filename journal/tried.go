@@ -12,16 +12,16 @@ import (
 	"github.com/lampause/lampause/journal/quota"
 )
 
-// tried is a file in a directory below which files go back, as somebody found out from several
-// hosts. It is there, and not in anybody's settings, because all hosts and users find it there.
-// Its first word is the kind of the file system: what is copied elsewhere proves nothing.
+// tried is a file that marks a directory below which rollback was tested successfully from several
+// hosts. It is kept there, not in a user's settings, so that all hosts and users find it. Its first
+// word is the type of the file system, because a copy elsewhere proves nothing.
 const tried = ".lampause.tried"
 
-// SetTried remembers of the file system below a directory that files go back on it when
-// several hosts change them. by is a line for people who find the file, "" to forget it.
+// SetTried records that rollback works below a directory when several hosts change its files. by is
+// a line for people who find the file; "" removes the record.
 //
-// Expected errors: EPERM when somebody else remembered it in a directory where only he may
-// remove that.
+// Expected errors: EPERM when another user made the record, in a directory where only its owner may
+// remove it.
 func SetTried(dir, by string) error {
 	d, err := openFolder(unix.AT_FDCWD, dir)
 	if err != nil {
@@ -64,8 +64,8 @@ func saysTried(dir, kind string) bool {
 	return err == nil && strings.HasPrefix(string(text), kind+" ")
 }
 
-// untried returns a warning for each covered directory on a file system of the network of
-// which nobody knows whether files go back.
+// untried returns a warning for each covered directory on a network file system where rollback has
+// not been tested.
 func (v *volume) untried() (warnings []string) {
 	if !v.remote {
 		return nil

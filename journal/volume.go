@@ -37,7 +37,7 @@ type volume struct {
 	roots []folder // the covered directories, where they were at first
 	place folder   // the journals
 
-	// On a file system of the network a node sees late what others did.
+	// On a network file system a node sees the changes of other nodes late.
 	remote bool
 
 	lockless atomic.Bool // the file system has no locks
@@ -54,11 +54,11 @@ type volume struct {
 	losses []string   // since the last epoch, for people
 
 	cloneless bool // the file system cannot share blocks between files
-	clones    bool // it was seen to
+	clones    bool // it was seen to share blocks
 
 	quota limits
 	inUse atomic.Bool // programs run, as far as this process has seen
-	claim string      // the name of that of the last Back, until Flush; guarded by Journal.mu
+	claim string      // link name of the last Back's claim, until Flush; guarded by Journal.mu
 	added tally
 
 	easing      sync.Mutex // guards below; taken before mu
@@ -105,7 +105,7 @@ func (j *Journal) cover() error {
 			return fmt.Errorf("journal: %s: %w", v.roots[0].path, err)
 		}
 		v.shared = append(v.shared, v.untried()...)
-		f, err := look(v.place.fd, "") // its owner is who the file server takes us for
+		f, err := look(v.place.fd, "") // its owner is the user that the file server maps us to
 		if err != nil {
 			return fmt.Errorf("journal: %s: %w", v.place.path, err)
 		}
@@ -114,8 +114,8 @@ func (j *Journal) cover() error {
 	return nil
 }
 
-// settle finds the place that another node made, or makes it: beside the first directory,
-// so that programs can remove that, or in it.
+// settle finds the place that another node made, or makes it: beside the first directory, so that
+// programs can remove the directory, or else inside it.
 func (v *volume) settle() error {
 	name := PlacePrefix + v.j.cfg.Key
 	beside, err := openFolder(v.roots[0].fd, "..")
@@ -240,7 +240,7 @@ func (v *volume) begin(ctx context.Context, n job.Epoch) error {
 		old := v.place
 		if err := v.settle(); err != nil { // somebody removed it
 			v.place.close()
-			v.place = old // tells what is not the program's own
+			v.place = old // still identifies files that are not the program's own
 			return err
 		}
 		old.close()
@@ -292,7 +292,7 @@ func (v *volume) start(ctx context.Context, n job.Epoch) error {
 
 // forgetVoid discards what is left of journals that were given up before epoch n.
 //
-// Expected errors: errVoid, when that of n was.
+// Expected errors: errVoid, when the journal of n was given up.
 func (v *volume) forgetVoid(n job.Epoch) error {
 	names, err := list(v.place.fd, "")
 	if slices.Contains(names, voidName(n)) {
@@ -308,7 +308,7 @@ func (v *volume) forgetVoid(n job.Epoch) error {
 
 var errLate = errors.New("a later epoch has begun")
 
-// forget closes the journal of the newest epoch. The next change looks which one that is.
+// forget closes the journal of the newest epoch. The next change checks which epoch is the newest.
 func (v *volume) forget() {
 	if v.e != nil {
 		v.e.close()
@@ -323,7 +323,7 @@ func (v *volume) newest() (*epoch, error) {
 	if v.known {
 		return v.e, nil
 	}
-	lock, err := v.openLock() // before the look
+	lock, err := v.openLock() // before the epochs are listed
 	if err != nil {
 		return nil, err
 	}

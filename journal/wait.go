@@ -14,7 +14,7 @@ import (
 // keep the locks of a lost node for minutes, or for ever.
 var errHeld = errors.New("another node holds the lock")
 
-// standStill waits until no call is going on, and lets none begin before its result is called.
+// standStill waits until no call is in progress, and blocks new calls until goOn is called.
 func (j *Journal) standStill() (goOn func()) {
 	j.stands.Add(1)
 	j.mu.Lock()
@@ -24,10 +24,10 @@ func (j *Journal) standStill() (goOn func()) {
 	}
 }
 
-// acquire locks a file for its open file description. It waits less while everybody does.
+// acquire locks a file for its open file description. The timeout is shorter while the job is frozen.
 //
-// Locks are not fair, so a busy node may have it again and again. Each lock has a length of its
-// own, by which that is told from a lost node: only the time of one lock counts.
+// Locks are not fair, so a busy node may win the lock again and again. Each lock has its own
+// length, which distinguishes a busy node from a lost one: the timeout applies to a single lock.
 //
 // Expected errors: errHeld; those of a file system without locks.
 func (j *Journal) acquire(f *os.File, most time.Duration) error {
@@ -55,7 +55,7 @@ func (j *Journal) acquire(f *os.File, most time.Duration) error {
 	}
 }
 
-// acquireDraft locks an unfinished copy. Who makes it is not lost as long as it grows.
+// acquireDraft locks an unfinished copy. Its writer counts as alive as long as the copy grows.
 func (j *Journal) acquireDraft(f *os.File, wait bool) error {
 	if !wait {
 		return j.acquire(f, 0)
@@ -87,7 +87,7 @@ func (e *epoch) acquire() error {
 	return err
 }
 
-// wait gives others a few seconds.
+// wait polls done for a few seconds.
 func wait(ctx context.Context, done func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

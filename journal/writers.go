@@ -12,14 +12,14 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// All processes stand still while files are copied at an epoch.
+// The job is frozen while files are copied at an epoch, hence these limits.
 const (
 	largestAtEpoch = 4 << 20
 	allAtEpoch     = 32 << 20
 )
 
-// keepWriters notes the files that are open for writing at an epoch: nobody will announce
-// what is written to most of them. Of those that are only added to, the length is enough.
+// keepWriters notes the files that are open for writing at an epoch, because writes to most of them
+// will not be announced. For files that are only appended to, the length is enough.
 func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []string, err error) {
 	writers = slices.Clone(writers)
 	slices.SortStableFunc(writers, func(a, b Writer) int { // the ones that need a copy most come first
@@ -44,7 +44,7 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 			continue
 		}
 		note, err := j.keepWriter(w, &left)
-		for errors.Is(err, errMoved) { // this node knows better now
+		for errors.Is(err, errMoved) { // this node's view is up to date now
 			note, err = j.keepWriter(w, &left)
 		}
 		if err != nil {
@@ -107,9 +107,8 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 	return note, err
 }
 
-// send sends what this node has written to the files of a server, all at a time, and tells
-// which of them take too long: everybody stands still, and even a question for the length
-// of such a file would wait.
+// send flushes this node's writes to files on a server, all in parallel, and reports which files
+// take too long: the job is frozen, and even asking for the length of such a file would block.
 func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool) {
 	late = map[int]bool{}
 	sent := make(chan int, len(writers))
@@ -123,7 +122,7 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 				askAgain(unix.AT_FDCWD, name) // before it is opened again
 			}
 			if f, err := j.disk.openToRead(w.File); err == nil {
-				_ = j.disk.do("sync", f.Sync) // an error is the program's, which meets it at its next call
+				_ = j.disk.do("sync", f.Sync) // the program gets any error at its next call
 				_ = f.Close()
 			}
 			sent <- i
@@ -142,9 +141,9 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 	return late
 }
 
-// Flush has the file servers know all that this node wrote: what came there later would change
-// files that have gone back. All processes of the job stand still, and every node calls it
-// before any calls Back. Should they go on meanwhile, they need not wait for the servers.
+// Flush sends all of this node's writes to the file servers: data that arrived later would change files that
+// have been rolled back. All processes of the job must be frozen, and every node calls Flush before any calls
+// Back. If the processes resume meanwhile, they need not wait for the servers.
 //
 // Expected errors: that of ctx, when a server takes longer.
 func (j *Journal) Flush(ctx context.Context) error {
@@ -158,7 +157,7 @@ func (j *Journal) Flush(ctx context.Context) error {
 	return nil
 }
 
-// flush begins that once no call is going on; each channel is closed when a server knows all.
+// flush starts flushing once no call is in progress; each channel is closed when a server has all data.
 func (j *Journal) flush() (waits []chan struct{}) {
 	defer j.standStill()()
 	for _, v := range j.volumes {
@@ -169,24 +168,24 @@ func (j *Journal) flush() (waits []chan struct{}) {
 		}
 		done := make(chan struct{})
 		waits = append(waits, done)
-		fd := int(v.count.Fd()) // stays open for as long as wg has somebody
+		fd := int(v.count.Fd()) // stays open as long as wg has goroutines
 		j.wg.Go(func() {
 			defer close(done)
-			_ = j.disk.do("sync", func() error { return unix.Syncfs(fd) }) // what the server refuses does not come later
+			_ = j.disk.do("sync", func() error { return unix.Syncfs(fd) }) // refused data does not arrive later
 		})
 	}
 	return waits
 }
 
-// forgetContents has this node read a file from the server. What it remembers of one that
-// several nodes write at once may never have been there.
+// forgetContents drops this node's cache of a file. If several nodes write the file at once, the
+// cached contents may never have been on the server.
 func (v *volume) forgetContents(f *os.File) {
 	if v.remote {
 		_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 	}
 }
 
-// isRemote asks no server.
+// isRemote reports, without asking a server, whether a writer's file is on a remote volume.
 func (j *Journal) isRemote(w Writer) bool {
 	fd, err := unix.Open(w.File, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -197,11 +196,11 @@ func (j *Journal) isRemote(w Writer) bool {
 	return err == nil && slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.remote && v.mount == mount })
 }
 
-// noteAgain notes a file anew when all that was written to it was sent: what other nodes
-// noted before that is too old. Nothing has changed since, as all processes stand still. It
-// reports whether contents were kept, and have to be again.
+// noteAgain notes a file again after all writes to it were flushed, because earlier records of
+// other nodes are stale. Nothing has changed since then, as all processes are frozen. It reports
+// whether the contents had been kept, and so must be kept again.
 func (e *epoch) noteAgain(s *spot) (again bool) {
-	if f, err := look(s.dir.fd, s.name); err == nil && !e.hasBlocks(f.id) { // else the others gave the checkpoint up, and went on
+	if f, err := look(s.dir.fd, s.name); err == nil && !e.hasBlocks(f.id) { // else the others abandoned the checkpoint and ran on
 		again = e.has(record(contents, f.id))
 		sampled := e.has(record(samples, f.id))
 		for _, rec := range []string{record(inodes, f.id), record(contents, f.id), record(samples, f.id)} {
@@ -210,7 +209,7 @@ func (e *epoch) noteAgain(s *spot) (again bool) {
 		}
 		_ = e.noteFile(s.dir, s.name, f)
 		if sampled {
-			_ = e.sample(s, f) // it loses the file itself
+			_ = e.sample(s, f) // sample records a loss itself
 		}
 	}
 	return again

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readXattrs returns the extended attributes that programs set, access control lists among
-// them. Those of the system are kept by it.
+// readXattrs returns the extended attributes that programs set, access control lists among them.
+// The system maintains its own attributes.
 func readXattrs(file string) (map[string][]byte, error) {
 	n, err := unix.Listxattr(file, nil)
 	if n == 0 || err == unix.EOPNOTSUPP || err == unix.ENOENT {

@@ -15,9 +15,9 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// comeAnew has the leader make a place for a node that comes to a cluster without a log,
-// and gives it a boot that may join. The node may have had a vote: with an empty log it
-// could vote twice in a term, so it must not begin one before that vote is gone.
+// comeAnew asks the leader to make room for a node that joins a cluster without a log, and
+// gives the node a boot that may join. The node may have been a voter: with an empty log it
+// could vote twice in a term, so it must not start a log until its vote has been removed.
 //
 // Expected errors: those of the file system; a refusal of the leader; the context's.
 func comeAnew(ctx context.Context, cfg *Config, peers *nodeapi.Peers, log zerolog.Logger) error {
@@ -25,7 +25,7 @@ func comeAnew(ctx context.Context, cfg *Config, peers *nodeapi.Peers, log zerolo
 	if err != nil {
 		return err
 	}
-	if has { // perhaps since a moment ago: the daemon may have ended before it joined
+	if has { // possibly just created: the daemon may have ended before it joined
 		cfg.since, err = scheduler.Since(cfg.raftDir())
 		return err
 	}
@@ -59,7 +59,7 @@ func askAnew(ctx context.Context, peers *nodeapi.Peers, self job.NodeID) (seat s
 	return seat, err
 }
 
-// peersOf returns a caller of the other daemons, as known at boot.
+// peersOf returns a client for the other daemons, as known at boot.
 func peersOf(cfg Config) *nodeapi.Peers {
 	known := map[job.NodeID]netip.Addr{}
 	for _, p := range cfg.Peers {

@@ -35,10 +35,10 @@ type Config struct {
 	// all nodes; 0 = membership.DefaultPort.
 	Port int
 
-	TCP job.Speed // between the hosts, for people who ask
+	TCP job.Speed // speed between the hosts, for display
 
-	// Fence is a command that the leader gives the name of a node that was declared dead.
-	// It ends with 0 when the node is certainly off; then nobody waits for its leases.
+	// Fence is a command that the leader runs with the name of a node that was declared dead. It exits with 0
+	// when the node is certainly off; the leader then does not wait for the node's leases.
 	Fence []string
 
 	Orphan time.Duration // how long pods wait for a cluster that is out of reach; 0 = lease.Orphan
@@ -48,20 +48,20 @@ type Config struct {
 	// the first raft voters, unless Join is set.
 	Peers []Peer
 	Join  bool               // the cluster was there before this node
-	since scheduler.Position // an entry of its log that this node still lacks, when it came without one
+	since scheduler.Position // an entry of the cluster's log that this node still lacks, if it came without a log
 
-	// Identity proves to the others who this node is. A nil one is for a network that
-	// nobody else can reach, as that of a local cluster.
+	// Identity authenticates this node to the others. nil is for a network that outsiders
+	// cannot reach, such as that of a local cluster.
 	Identity *trust.Identity
 
-	Metrics netip.AddrPort // where a Prometheus server finds them, for everybody who reaches it; none by default
+	Metrics netip.AddrPort // address for Prometheus, open to anyone who can reach it; none by default
 
 	RuntimeDir string // sockets, pods: RUNTIME/NODE
 	StateDir   string // raft log, images: STATE/NODE
 	TmpDir     string // $TMPDIR of jobs are in there; "" = RuntimeDir/tmp
 	Exe        string // binary that supervisors are started from, default /proc/self/exe
 
-	resting func(on bool) // told when the daemon begins to rest for lack of jobs, and when it ends; may be nil
+	resting func(on bool) // called when the daemon starts or stops resting for lack of jobs; may be nil
 }
 
 // Peer is a node known at boot.
@@ -95,7 +95,7 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("port %d: want the first of four", c.Port)
 	case c.Metrics != netip.AddrPort{} && c.Metrics.Port() == 0:
 		return fmt.Errorf("metrics at %v: no port", c.Metrics)
-	case c.Metrics.IsValid() && nodeapi.PortUse(int(c.Metrics.Port())-c.port(0)) != "": // whoever is first would keep the other out
+	case c.Metrics.IsValid() && nodeapi.PortUse(int(c.Metrics.Port())-c.port(0)) != "": // only one of the two listeners could bind
 		return fmt.Errorf("metrics at %v: the daemon has port %d for %s", c.Metrics, c.Metrics.Port(), nodeapi.PortUse(int(c.Metrics.Port())-c.port(0)))
 	case c.port(0) != 0 && c.Network.settle() == NetworkVxlan:
 		return fmt.Errorf("port %d: packets of VXLAN have port %d", c.Port, nodelink.VxlanPort)
@@ -116,7 +116,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// port returns the port that daemons have instead of the usual one.
+// port returns the port that daemons use in place of the given default port.
 func (c *Config) port(usual int) int {
 	if c.Port == 0 {
 		return usual

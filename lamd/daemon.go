@@ -55,7 +55,7 @@ type Daemon struct {
 	log zerolog.Logger
 
 	peers  *nodeapi.Peers  // other daemons
-	leader *nodeapi.Leader // whichever of them leads
+	leader *nodeapi.Leader // the daemon that currently leads
 
 	sched *scheduler.Scheduler
 	news  *news
@@ -237,8 +237,8 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 	return nil
 }
 
-// samePort reaches all members at the port that the cluster has. The log has their addresses
-// with the usual one.
+// samePort dials all members at the cluster's port. The log has their addresses with the
+// default port.
 type samePort struct {
 	scheduler.Stream
 	port int
@@ -303,8 +303,8 @@ func (d *Daemon) serve(ctx context.Context) error {
 	return g.Wait()
 }
 
-// control returns what the node's unix socket answers. What the daemon does not answer itself,
-// the leader does.
+// control returns the handler of the node's unix socket. Requests that the daemon does not
+// answer itself go to the leader.
 func (d *Daemon) control(jobs http.Handler, sheet *metrics.Metrics) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+podapi.PathBarrier, d.node.RelayBarrier)

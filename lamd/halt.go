@@ -23,9 +23,9 @@ type halted struct{ control.Halt }
 
 func (halted) Error() string { return "the cluster was halted" }
 
-// halt ends the cluster: each daemon that is told so ends, with an exit status from
-// which whoever keeps it running knows that the node is over, pods and all. It needs no
-// leader, and nothing but the daemons: whoever booted the cluster may be gone.
+// halt ends the cluster: each daemon that gets the order exits, with a status that tells
+// the process that keeps it running that the node is finished, pods included. It needs only
+// the daemons, and no leader: the process that booted the cluster may be gone.
 type halt struct {
 	self  job.NodeID
 	peers *nodeapi.Peers
@@ -55,8 +55,8 @@ func mayEnd(r *http.Request) bool {
 	return ok && (c.UID == 0 || int(c.UID) == os.Getuid())
 }
 
-// serveLeave serves POST /v1/nodes/NODE/leave on the unix socket: another node leaves the
-// cluster and ends. It needs no leader in between, as that one may be the node.
+// serveLeave serves POST /v1/nodes/NODE/leave on the unix socket: another node leaves the cluster
+// and ends. The request bypasses the leader, because the leader may be the node that leaves.
 func (h *halt) serveLeave(w http.ResponseWriter, r *http.Request) {
 	node := job.NodeID(r.PathValue("node"))
 	var err error
@@ -88,10 +88,10 @@ func (h *halt) serveAll(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	others := slices.DeleteFunc(h.peers.Known(), func(n job.NodeID) bool { return n == h.self })
-	// Who is told has to know whether all are: one of them may be able to admit hosts.
+	// Each node must learn whether all nodes are reached: one of them may be able to admit hosts.
 	_, silent := h.each(r.Context(), nodeapi.ShortMax, others, http.MethodGet, nil)
 	order.Partly = len(silent) > 0
-	told, missed := h.each(r.Context(), haltMax, others, http.MethodPost, order) // who was silent may only be slow
+	told, missed := h.each(r.Context(), haltMax, others, http.MethodPost, order) // a silent node may only be slow
 	order.Partly = len(missed) > 0
 	nodeapi.WriteLast(w, control.Halted{Nodes: 1 + len(told), Missed: missed})
 	h.end(order)
@@ -115,11 +115,11 @@ func (h *halt) each(ctx context.Context, limit time.Duration, nodes []job.NodeID
 	return well, not
 }
 
-// serveReach serves GET /v1/node/halt: the node can be told.
+// serveReach serves GET /v1/node/halt: an answer shows that the node is reachable.
 func (h *halt) serveReach(w http.ResponseWriter, _ *http.Request) { nodeapi.WriteJSON(w, struct{}{}) }
 
 // serveOne serves POST /v1/node/halt: this node ends. When it answers, its ranks have
-// ended; whoever keeps the daemon running ends what is left.
+// ended; the process that keeps the daemon running ends what is left.
 func (h *halt) serveOne(w http.ResponseWriter, r *http.Request) {
 	var order control.Halt
 	if err := nodeapi.ReadJSON(r, &order); err != nil {

@@ -12,16 +12,16 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
-// Network is a kind of links for pods. The whole cluster uses one.
+// Network is a kind of link for pods. The whole cluster uses one.
 type Network string
 
 // The kinds.
 //
-// NetworkAuto is VXLAN, for all real hosts alike. A probe for macvlan would have to
-// find every pair of hosts on one switch that takes foreign hardware addresses, and
-// would be wrong as soon as a host joins that is elsewhere, or a port learns its limit;
-// VXLAN works wherever the hosts reach each other by UDP, for 1.5 us a message. Who
-// knows his switch can choose macvlan.
+// NetworkAuto is VXLAN, for all real hosts alike. A probe for macvlan would have to find
+// every pair of hosts on one switch that takes foreign hardware addresses, and would be
+// wrong as soon as a host joins that is elsewhere, or a port learns its limit; VXLAN works
+// wherever the hosts reach each other by UDP, for 1.5 us a message. An administrator who
+// knows the switch can choose macvlan.
 const (
 	NetworkAuto    Network = "auto"
 	NetworkMacvlan Network = "macvlan"
@@ -70,7 +70,7 @@ func (l linker) Attach(ctx context.Context, pid int, _ job.ID, self job.PodAddre
 	return nodelink.Name, links.Attach(ctx, nodelink.Link{NetnsPID: pid, MAC: mac})
 }
 
-// links returns what makes links of the chosen kind: the place for another one.
+// links returns what makes links of the chosen kind: a new kind is added here.
 func (l linker) links() (nodelink.PodLink, error) {
 	if l.network == NetworkVxlan {
 		return nodelink.NewVxlan(l.addr), nil

@@ -65,9 +65,9 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 	return 0
 }
 
-// narrow leaves a daemon that rests one thread for its goroutines. With more, the runtime wakes
-// another one for each message, in case that there is work for two: a third of what a quiet
-// daemon costs.
+// narrow limits a resting daemon to one thread for its goroutines. With more, the runtime
+// wakes a second thread for each message in case there is work for two, which is a third of
+// what a quiet daemon costs.
 func narrow(usual int) func(resting bool) {
 	return func(resting bool) {
 		if resting {
@@ -134,8 +134,8 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	return cfg, cfg.Validate()
 }
 
-// identify loads the node's identity. On a network that others can reach there is none
-// without: whoever speaks to a daemon commands it.
+// identify loads the node's identity. On a network that others can reach an identity is
+// required: anyone who can talk to a daemon controls it.
 //
 // Expected errors: apierror.Refused, with job.ExitConfig.
 func identify(path string, private bool) (*trust.Identity, error) {

@@ -30,8 +30,8 @@ func (n *news) after(index uint64) <-chan struct{} {
 	return n.changed
 }
 
-// follow passes on the scheduler's updates until ctx ends, to saw as well. Each ends a lull: it
-// may bring a job.
+// follow passes on the scheduler's updates until ctx ends, to saw as well. Each update ends
+// a lull: it may bring a job.
 func (n *news) follow(ctx context.Context, s *scheduler.Scheduler, rest *lull.Lull, saw func(*scheduler.State)) error {
 	w := s.Watch()
 	defer w.Close()

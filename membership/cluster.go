@@ -48,34 +48,34 @@ func New(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// Events delivers the changes, this node's own Alive first. A slow reader loses
-// nothing and delays nobody. The channel is closed when Run returns.
+// Events delivers the changes, starting with this node's own Alive. A slow reader loses no events and blocks
+// nothing. The channel is closed when Run returns.
 func (c *Cluster) Events() <-chan Event { return c.events }
 
 // Members lists all known members by name, dead ones and this node included. The
 // slice is shared: do not change it.
 func (c *Cluster) Members() []Member { return *c.list.Load() }
 
-// Report adds evidence about a member and returns at once; Events tells what
-// followed from it. Evidence about unknown members is ignored.
+// Report adds evidence about a member and returns at once; Events delivers the consequences. Evidence about
+// unknown members is ignored.
 func (c *Cluster) Report(e Evidence) {
 	c.log.Debug().Str("node", string(e.Node)).Uint64("boot", uint64(e.Boot)).
 		Str("source", string(e.Source)).Str("detail", e.Detail).Msg("evidence")
 	c.box.put(func(t *table) { t.report(c.now(), e) })
 }
 
-// Reconsider has a member that is held dead examined again, and returns at once. Events
-// tells that it is suspected, and then whether it is dead or alive. It is for those who
-// act on a verdict later, when the network may be another.
+// Reconsider has a member that is considered dead examined again, and returns at once. Events reports it as
+// suspected, and then as dead or alive. It is meant for callers that act on a verdict late, when the network
+// may have changed.
 func (c *Cluster) Reconsider(node job.NodeID, boot job.Boot) {
 	c.box.put(func(t *table) { t.reconsider(c.now(), node, boot) })
 }
 
-// Leave says good-bye to the others: they see Left instead of a death. Run then
-// returns nil.
+// Leave announces this node's departure, so that the others see Left instead of a death. Run then returns
+// nil.
 //
-// Expected errors: ctx's, when it ends first; one that says that Run does not
-// run; memberlist's when the good-bye could not be sent.
+// Expected errors: ctx's, when it ends first; one that says that Run is not running; memberlist's when the
+// announcement could not be sent.
 func (c *Cluster) Leave(ctx context.Context) error {
 	reply := make(chan error, 1)
 	select {

@@ -17,7 +17,7 @@ import (
 // DefaultPort is the gossip port, UDP and TCP.
 const DefaultPort = 7946
 
-// Config says who this node is and whom it looks for.
+// Config describes this node and how it finds the other members.
 type Config struct {
 	Node     job.NodeID // required
 	Boot     job.Boot   // >= 1
@@ -45,8 +45,8 @@ type Config struct {
 	// Transport replaces UDP and TCP (tests: package membership/memnet).
 	Transport memberlist.Transport
 
-	// Rest waits for a second or so while it is not urgent to find a lost member, and
-	// reports whether it did. It is called between probes that were answered; nil: never.
+	// Rest sleeps for about a second while detecting a lost member is not urgent, and reports whether it
+	// slept. It is called between probes that were answered; nil means never.
 	Rest func(context.Context) bool
 
 	Tuning Tuning // zero fields take the defaults of DefaultTuning
@@ -75,14 +75,13 @@ type Tuning struct {
 	// DialTimeout bounds each. Defaults 150 ms and 150 ms.
 	ProbeEvery  time.Duration
 	DialTimeout time.Duration
-	// ConfirmSpan: accused by the daemon (reset, timeout, pod), a member that
-	// our probes could not reach for this long is dead. Default 300 ms.
+	// ConfirmSpan: a member that the daemon accused (reset, timeout, pod) is dead when our probes could not
+	// reach it for this long. Default 300 ms.
 	ConfirmSpan time.Duration
 	// LocalAfter: without any other source, a member that our probes could not
 	// reach for this long is dead. Default 1500 ms.
 	LocalAfter time.Duration
-	// RestartGrace is what a lamd gets to come back while its host answers.
-	// Default 4 s.
+	// RestartGrace is the time that a lamd gets to come back while its host answers. Default 4 s.
 	RestartGrace time.Duration
 	// IsolationHold delays verdicts while most other members seem lost, from
 	// the first evidence. Default 2 s.
@@ -178,7 +177,7 @@ func (c *Config) normalise() error {
 		return fmt.Errorf("membership: secret key of %d bytes: not 16, 24 or 32", len(c.SecretKey))
 	}
 	m := c.meta()
-	m.Leaving = true // the longest that it gets
+	m.Leaving = true // gives the longest encoding
 	_, err := m.encode()
 	return err
 }
@@ -223,10 +222,9 @@ func (c *Config) gossipConfig() *memberlist.Config {
 	return mc
 }
 
-// Every member examines one that gossip holds dead, and tells it so. Among more than a few,
-// a member that is only slow then makes work for all, which makes more of them slow. So gossip
-// waits longer there. A node without power is found by the members' own probes all the same,
-// and a daemon that hangs gets RestartGrace anyway.
+// Every member probes a member that gossip considers dead, and tells it so. In a larger cluster, one slow
+// member thus makes work for all, which slows down more of them, so gossip waits longer there. The members'
+// own probes still detect a node without power, and a hanging daemon gets RestartGrace anyway.
 const (
 	few      = 16
 	patience = 3

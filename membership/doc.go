@@ -1,20 +1,16 @@
-// Package membership tells which nodes of the cluster live: hashicorp/memberlist
-// gossip underneath, and above it a table of our own that weighs all evidence
-// about a node before a verdict leaves the package. That verdict is only a
-// suggestion: lamd/member passes it on as a conduct.Evidence, the leader proposes
-// the death (scheduler/conduct, guard.go), and the node is dead when the log has
-// the command DeclareDead (scheduler, step_nodes.go).
+// Package membership detects which nodes of the cluster are alive. It uses hashicorp/memberlist for gossip,
+// and on top of that its own table, which weighs all evidence about a node before a verdict leaves the
+// package. The verdict is only a suggestion: lamd/member passes it on as a conduct.Evidence, the leader
+// proposes the death (scheduler/conduct, guard.go), and the node is dead when the log has the command
+// DeclareDead (scheduler, step_nodes.go).
 //
 // # Mechanism
 //
-// A member is named NODE#BOOT in the gossip, so a node that started anew is a
-// different member from the one that died. What is said about a member comes
-// from several sources of different speed (see Source): a newer boot of the
-// same node, an operator, connections that were reset or timed out as lamd
-// reports them, memberlist's verdict, failing dials. Any accusation makes the
-// Cluster probe the member itself: a gossip ping and a TCP dial of its gossip
-// port, every ProbeEvery. The dial tells three cases apart that all look silent
-// from afar:
+// A member is named NODE#BOOT in the gossip, so a rebooted node is a different member from the one that died.
+// Evidence about a member comes from several sources of different speed (see Source): a newer boot of the
+// same node, an operator, connections that lamd reports as reset or timed out, memberlist's verdict, failing
+// dials. Any accusation makes the Cluster probe the member itself, with a gossip ping and a TCP dial of its
+// gossip port every ProbeEvery. The dial distinguishes three cases that otherwise all look like silence:
 //
 //	unreachable  nothing answers         the node is lost: Dead when a second source agrees
 //	refused      kernel answers, no lamd lamd restarts: Dead only after RestartGrace
@@ -25,17 +21,17 @@
 // probes are enough for a verdict, without waiting for memberlist's suspicion
 // timeout. A member that is starved of CPU is safe: its kernel still accepts.
 //
-// An answer of any kind clears the accusation. A local stall (this process was
-// not scheduled) voids the failures counted meanwhile, and when most other
-// members seem lost at once, the fault is probably here and the verdicts wait
-// (IsolationHold). Verdicts of such a time are marked: who acts on them later has
-// them reached anew (Reconsider). Dead members are dialled again with growing
-// pauses, so that the sides of a healed partition find each other.
+// An answer of any kind clears the accusation. A local stall (this process was not scheduled) voids the
+// failures counted meanwhile. When most other members seem lost at once, the fault is probably local and the
+// verdicts wait (IsolationHold). Verdicts from such a period are marked, and a caller that acts on them later
+// has them checked again (Reconsider). Dead members are dialled again with growing pauses, so that the sides
+// of a healed partition find each other.
 //
 // # Rest
 //
-// The table gets ticks only while a member is in doubt, or has just died. Words are spread
-// at that pace; memberlist's own gossip is slower. Config.Rest slows its probes down.
+// The table gets ticks only while a member is in doubt, or has just died. Reports of unreachable members are
+// spread at the pace of these ticks; memberlist's own gossip is slower. Config.Rest slows down memberlist's
+// probes.
 //
 // # Goroutines
 //

@@ -10,8 +10,8 @@ import (
 // Kind is the state of a member as this node sees it, and the kind of an Event.
 type Kind string
 
-// The states of a member. Suspect members are being probed; Dead is a
-// suggestion to the agreed log; Left members said good-bye.
+// The states of a member. Suspect members are being probed; Dead is a suggestion to the agreed log; Left
+// members announced their departure.
 const (
 	Alive   Kind = "alive"
 	Suspect Kind = "suspect"
@@ -26,7 +26,7 @@ type Source string
 // need no second opinion; all others are accusations that the Cluster examines
 // with probes of its own.
 const (
-	SourceOperator Source = "operator" // a person said so
+	SourceOperator Source = "operator" // an operator declared it dead
 	SourceBoot     Source = "boot"     // the node came back with a newer boot
 	SourceReset    Source = "reset"    // a connection to it was reset or refused
 	SourcePod      Source = "pod"      // the pods on it vanished
@@ -46,9 +46,9 @@ type Member struct {
 	// dead members; zero for others. It has a monotonic reading: use time.Since.
 	Accused time.Time
 
-	// Alone is set for a dead member unless most others could be reached all the time since
-	// it was accused. Then perhaps it was the network, and the verdict has to be reached
-	// anew before somebody acts on it late: Cluster.Reconsider.
+	// Alone is set for a dead member unless most other members were reachable throughout since the accusation.
+	// The cause may then have been the network, so a caller that acts on the verdict late must have it checked
+	// again first: Cluster.Reconsider.
 	Alone bool
 }
 
@@ -71,9 +71,8 @@ type Event struct {
 	More bool
 }
 
-// Evidence is an accusation that the daemon brings: the fast sources. Boot 0
-// means the boot that is current when the evidence is weighed; evidence about
-// an older boot is ignored.
+// Evidence is an accusation from the daemon, which has the fast sources. Boot 0 means the boot that is
+// current when the evidence is weighed; evidence about an older boot is ignored.
 type Evidence struct {
 	Node   job.NodeID
 	Boot   job.Boot

@@ -18,12 +18,12 @@ import (
 // memberlist's node lock and must not block.
 type delegate struct {
 	c       *Cluster
-	rest    func() // holds memberlist's next probe back, as of Config.Rest
+	rest    func() // delays memberlist's next probe, see Config.Rest
 	leaving atomic.Bool
-	queue   memberlist.TransmitLimitedQueue // what we tell all others
+	queue   memberlist.TransmitLimitedQueue // our broadcasts to all other members
 }
 
-// newDelegate makes the delegate of c; it waits for nothing once ctx has ended.
+// newDelegate makes the delegate of c. The delegate no longer waits once ctx has ended.
 func newDelegate(ctx context.Context, c *Cluster) *delegate {
 	d := &delegate{c: c, rest: func() {}}
 	if c.cfg.Rest != nil {
@@ -34,7 +34,7 @@ func newDelegate(ctx context.Context, c *Cluster) *delegate {
 	return d
 }
 
-// word is what members tell each other: From cannot reach Node.
+// word is a report between members that From cannot reach Node.
 type word struct {
 	From job.NodeID `json:"f"`
 	Node job.NodeID `json:"n"`
@@ -92,8 +92,7 @@ func (d *delegate) LocalState(bool) []byte { return nil }
 // MergeRemoteState implements memberlist.Delegate.
 func (d *delegate) MergeRemoteState([]byte, bool) {}
 
-// NotifyAlive implements memberlist.AliveDelegate: members that cannot be
-// understood are not taken in.
+// NotifyAlive implements memberlist.AliveDelegate: it rejects members whose meta cannot be decoded.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	_, err := decodeMeta(n.Name, n.Meta)
 	return err
@@ -108,7 +107,7 @@ func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.seen(n) }
 func (d *delegate) seen(n *memberlist.Node) {
 	m, err := decodeMeta(n.Name, n.Meta)
 	if err != nil {
-		return // NotifyAlive said so already
+		return // NotifyAlive has reported it already
 	}
 	addr := nodeAddr(n)
 	d.c.box.put(func(t *table) { t.seen(d.c.now(), m, addr) })
@@ -126,9 +125,9 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 // AckPayload implements memberlist.PingDelegate.
 func (d *delegate) AckPayload() []byte { return nil }
 
-// NotifyPingComplete implements memberlist.PingDelegate: proof of life. It runs in the
-// goroutine that probes, without a lock. To wait here is the one way to change the pace of
-// probes, and it leaves the time-outs that memberlist derives from that as they are.
+// NotifyPingComplete implements memberlist.PingDelegate: proof of life. It runs in the probing goroutine,
+// without a lock. Sleeping here is the only way to change the pace of probes, and does not affect the
+// timeouts that memberlist derives from the probe interval.
 func (d *delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	node, boot, err := parseName(n.Name)
 	if err != nil {

@@ -30,7 +30,7 @@ type Meta struct {
 	HTTPPort int        `json:"h"` // of lamd's node API
 	Slots    int        `json:"c"` // ranks it takes, 0 = unknown
 	Version  string     `json:"v,omitempty"`
-	Leaving  bool       `json:"l,omitempty"` // set just before a good-bye
+	Leaving  bool       `json:"l,omitempty"` // set just before the node leaves
 }
 
 // encode returns the wire form.

@@ -10,15 +10,15 @@ import (
 // ObserveEvery is how often Observer.Tick has to be called.
 const ObserveEvery = tickEvery
 
-// Observer is the table of one member without gossip, network and clock, for simulations: it
-// hears of no other member's doubts, and whoever is accused answers no probe. Times count from
-// an arbitrary start and never decrease. Not safe for concurrent use.
+// Observer is the table of one member without gossip, network and clock, for simulations. It gets no reports
+// from other members, and accused members never answer a probe. Times count from an arbitrary start and never
+// decrease. Not safe for concurrent use.
 type Observer struct {
 	table  *table
 	probes []target // under way, the oldest first
 }
 
-// NewObserver returns member self, to which the first boots of all nodes are known as alive.
+// NewObserver returns the Observer of member self, which knows the first boot of every node as alive.
 func NewObserver(self job.NodeID, nodes []job.NodeID) *Observer {
 	t := newTable(self, DefaultTuning())
 	for _, n := range nodes {
@@ -28,7 +28,7 @@ func NewObserver(self job.NodeID, nodes []job.NodeID) *Observer {
 	return &Observer{table: t}
 }
 
-// Report is Cluster.Report. What follows from it comes with the next Tick.
+// Report is like Cluster.Report. The next Tick returns its consequences.
 func (o *Observer) Report(now time.Duration, e Evidence) { o.table.report(now, e) }
 
 // Tick lets time pass, and returns what has changed.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// runner drives the table: it owns what lives between Run's start and return.
+// runner drives the table. It owns the state that exists only while Run is running.
 type runner struct {
 	c     *Cluster
 	ml    *memberlist.Memberlist
@@ -27,14 +27,13 @@ type runner struct {
 // seedRetry is the pause between attempts to find the first member.
 const seedRetry = 250 * time.Millisecond
 
-// maxJoins bounds the exchanges of state at a time.
+// maxJoins bounds the concurrent exchanges of state.
 const maxJoins = 8
 
-// leaveTimeout bounds each half of a good-bye: the changed meta, and the word.
+// leaveTimeout bounds each of the two steps of leaving: the changed meta, and the leave message.
 const leaveTimeout = 2 * time.Second
 
-// loop is the only goroutine that touches the table. It ends with ctx or after
-// a good-bye.
+// loop is the only goroutine that touches the table. It ends with ctx or after Leave.
 func (r *runner) loop(ctx context.Context) error {
 	tick := time.NewTimer(tickEvery)
 	defer tick.Stop()
@@ -75,16 +74,15 @@ func (r *runner) loop(ctx context.Context) error {
 	}
 }
 
-// fanOut is to how many members spread speaks.
+// fanOut is the number of members that spread pings.
 const fanOut = 3
 
-// spread is a round of gossip out of turn: a ping takes along whatever waits to be told,
-// and so does its answer.
+// spread performs an extra round of gossip: queued broadcasts are piggybacked on each ping and on its answer.
 func (r *runner) spread() {
 	living := r.table.living()
 	for _, i := range rand.Perm(len(living))[:min(fanOut, len(living))] {
 		r.group.Go(func() error {
-			_ = ping(r.ml, living[i]) // others are told, too
+			_ = ping(r.ml, living[i]) // on failure, other members still get the news
 			return nil
 		})
 	}
@@ -148,9 +146,8 @@ func (r *runner) probe(ctx context.Context, g target) {
 	r.c.box.put(func(t *table) { t.probed(r.c.now(), g, outcome) })
 }
 
-// join exchanges state with a seed until one answers, then with the members
-// that the table names: dead ones that may be back, and living ones that do not
-// know that they are held dead.
+// join exchanges state with a seed until one answers, then with the members that the table names: dead ones
+// that may be back, and living ones that do not know that they are considered dead.
 func (r *runner) join(ctx context.Context) error {
 	retry := time.NewTimer(0)
 	defer retry.Stop()
@@ -169,10 +166,10 @@ func (r *runner) join(ctx context.Context) error {
 	}
 }
 
-// joinSeeds exchanges state with the seeds, some at once, and reports whether no further
-// attempt is needed: one answered, or there is nobody to ask. Of any two nodes the later
-// one to start must find the earlier one, so all are asked but those that an answer has
-// named: each exchange carries all members, and all with all would be cubic.
+// joinSeeds exchanges state with the seeds, several at a time, and reports whether no further attempt is
+// needed: a seed answered, or there is none to ask. Of any two nodes, the one that starts later must find the
+// other, so every seed is asked unless an answer has already named it. Each exchange carries all members, so
+// all-to-all exchanges would have cubic cost.
 func (r *runner) joinSeeds() bool {
 	if r.c.cfg.Seeds == nil {
 		return true
@@ -199,7 +196,7 @@ func (r *runner) joinSeeds() bool {
 			} else {
 				answered.Add(int32(n))
 			}
-			return nil // a seed that is down is no fault
+			return nil // a seed that is down is not an error
 		})
 	}
 	_ = g.Wait() // the functions return nil
@@ -213,8 +210,8 @@ func (r *runner) knows(addr string) bool {
 	})
 }
 
-// goodbye tells the others that we leave on purpose. memberlist does not tell
-// its users whether a member left or died, so the meta says it first.
+// goodbye tells the other members that this node leaves on purpose. memberlist does not tell its users
+// whether a member left or died, so the meta announces it first.
 func (r *runner) goodbye() error {
 	r.d.leaving.Store(true)
 	if err := r.ml.UpdateNode(leaveTimeout); err != nil {

@@ -18,17 +18,17 @@ type table struct {
 
 	lastTick time.Duration
 	stallEnd time.Duration // end of the newest stall, here or of the network: probes sent before prove nothing
-	alone    time.Duration // when most others were out of reach, or held dead, the last time
+	alone    time.Duration // the last time when most others were unreachable or considered dead
 	dueSince time.Duration // when the oldest waiting verdict became due; 0 = none waits
 
 	out wishes
 }
 
-// wishes is what the table wants done.
+// wishes are the actions that the table asks for.
 type wishes struct {
 	events []Event
 	probes []target // members to be probed now
-	rejoin []target // members held dead, to exchange state with now
+	rejoin []target // members considered dead, to exchange state with now
 	words  []word   // to be spread
 }
 
@@ -50,9 +50,9 @@ type peer struct {
 	doubt    bool          // accused, being examined
 	doubtAt  time.Duration // first evidence
 	accuser  Source        // first source other than gossip and probe, else the first
-	gossip   bool          // memberlist holds it dead
-	operator bool          // a person holds it dead; only a newer boot refutes
-	again    bool          // was held dead before this doubt; see reconsider
+	gossip   bool          // memberlist considers it dead
+	operator bool          // an operator declared it dead; only a newer boot refutes that
+	again    bool          // was considered dead before this doubt; see reconsider
 
 	fails     int           // probes in a row without an answer, since doubtAt
 	firstFail time.Duration // when the first of them failed
@@ -64,7 +64,7 @@ type peer struct {
 	seconds  map[job.NodeID]time.Duration // others that cannot reach it either, and when they said so
 	nextTell time.Duration                // when to tell the others again that we cannot
 
-	rejoinAt    time.Duration // next exchange of state with a member held dead
+	rejoinAt    time.Duration // next exchange of state with a member considered dead
 	rejoinPause time.Duration
 }
 
@@ -80,25 +80,23 @@ const (
 	reachUnknown // this process was too slow to tell
 )
 
-// rejoinLiving is the pause between two exchanges of state with a living member
-// that memberlist holds dead.
+// rejoinLiving is the pause between two exchanges of state with a living member that memberlist considers
+// dead.
 const rejoinLiving = time.Second
 
-// A member that cannot reach another says so every tellEvery, and is believed
-// for tellLasts.
+// A member that cannot reach another one reports this every tellEvery. A report is valid for tellLasts.
 const (
 	tellEvery = 400 * time.Millisecond
 	tellLasts = time.Second
-	passOn    = 3 // how many such words about one member are passed on
+	passOn    = 3 // how many such reports about one member are forwarded
 )
 
 func newTable(self job.NodeID, tun Tuning) *table {
 	return &table{tun: tun, self: self, peers: make(map[job.NodeID]*peer)}
 }
 
-// drain reaches the verdicts that are due and hands out what happened since the
-// last call. Inputs alone decide nothing: after a stall of this process the
-// caller passes all of them, then tick, and only then comes here.
+// drain reaches the verdicts that are due and returns what happened since the last call. Inputs alone decide
+// nothing: after a stall of this process the caller passes all inputs, then calls tick, and only then drain.
 func (t *table) drain(now time.Duration) wishes {
 	t.settle(now)
 	out := t.out
@@ -139,7 +137,7 @@ func (t *table) sorted() []*peer {
 	return rows
 }
 
-// living lists the other members against which nothing is known.
+// living lists the other members against which there is no evidence.
 func (t *table) living() []target {
 	var out []target
 	for n, p := range t.peers {
@@ -159,9 +157,8 @@ func (t *table) find(n job.NodeID, b job.Boot) *peer {
 	return p
 }
 
-// seen takes a member that gossip holds alive: a join, an update of its meta, or
-// a refutation. A newer boot proves the older one dead; an older one is a ghost
-// and is ignored.
+// seen handles a member that gossip considers alive: a join, an update of its meta, or a refutation. A newer
+// boot proves the older one dead; an older boot is stale and is ignored.
 func (t *table) seen(now time.Duration, m Meta, addr netip.AddrPort) {
 	p := t.peers[m.Node]
 	switch {
@@ -206,20 +203,20 @@ func (t *table) gone(now time.Duration, n job.NodeID, b job.Boot, leaving bool) 
 	t.accuse(now, p, SourceGossip)
 }
 
-// report takes evidence that the daemon brings.
+// report handles evidence from the daemon.
 func (t *table) report(now time.Duration, e Evidence) {
 	p := t.find(e.Node, e.Boot)
 	if p == nil || e.Node == t.self || p.state == Left {
 		return
 	}
 	if e.Source == SourceOperator {
-		p.operator = true // of a dead one, too: it does not come back in this boot
+		p.operator = true // even if it is dead already: this boot must not come back
 	}
 	t.accuse(now, p, e.Source)
 }
 
-// told takes another member's word that it cannot reach a third one. The first few
-// such words are passed on, so that they reach all.
+// told handles another member's report that it cannot reach a third one. The first few such reports are
+// forwarded, so that they reach all members.
 func (t *table) told(now time.Duration, w word) {
 	p, from := t.find(w.Node, w.Boot), t.peers[w.From]
 	switch {
@@ -238,7 +235,7 @@ func (t *table) told(now time.Duration, w word) {
 	p.seconds[w.From] = now
 }
 
-// reconsider takes the verdict on a member back and examines it anew.
+// reconsider withdraws the verdict on a member and examines the member again.
 func (t *table) reconsider(now time.Duration, n job.NodeID, b job.Boot) {
 	p := t.find(n, b)
 	if p == nil || p.state != Dead || p.operator {
@@ -249,7 +246,7 @@ func (t *table) reconsider(now time.Duration, n job.NodeID, b job.Boot) {
 	t.enter(now, p, Suspect, p.source)
 }
 
-// unreachable takes a ping or dial of memberlist's that failed: an accusation.
+// unreachable treats a failed ping or dial of memberlist as an accusation.
 func (t *table) unreachable(now time.Duration, n job.NodeID, b job.Boot) {
 	if p := t.find(n, b); p != nil && n != t.self && p.state != Dead && p.state != Left {
 		t.accuse(now, p, SourceProbe)
@@ -272,7 +269,7 @@ func (t *table) probed(now time.Duration, g target, r reach) {
 	}
 	p.probing = false
 	if r == reachAck {
-		if p.gossip && now >= p.rejoinAt { // it does not know that gossip holds it dead
+		if p.gossip && now >= p.rejoinAt { // it does not know that gossip considers it dead
 			t.out.rejoin = append(t.out.rejoin, g)
 			p.rejoinAt = now + rejoinLiving
 		}
@@ -302,8 +299,8 @@ func (t *table) probed(now time.Duration, g target, r reach) {
 	}
 }
 
-// due returns when tick has something to do next; false: not before another input. A table
-// that is left alone for longer than tickEvery does not take that for a stall.
+// due returns when tick next has work to do; ok is false if it has none before another input. The table then
+// does not mistake a gap longer than tickEvery for a stall.
 func (t *table) due(now time.Duration) (at time.Duration, ok bool) {
 	for _, p := range t.peers {
 		switch {
@@ -384,7 +381,7 @@ func (t *table) clear(now time.Duration, p *peer, s Source, newer bool) {
 	if p.doubt && p.fails > 0 && t.isolated() {
 		t.forgive(now)
 	}
-	p.doubt = p.gossip // keep probing until memberlist holds it alive, too
+	p.doubt = p.gossip // keep probing until memberlist considers it alive, too
 	p.doubtAt = now
 	p.fails, p.hostUp, p.seconds, p.nextTell = 0, false, nil, 0
 	p.nextProbe = now + t.tun.ProbeEvery

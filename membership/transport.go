@@ -12,10 +12,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// watched is the transport that memberlist uses: UDP and TCP, or an injected
-// one. memberlist dials a member when its pings get no answer, which is the first
-// sign of trouble, long before its own verdict; onFail is told of such a dial when
-// it begins, and of every dial of a named member that fails. Dials end with ctx.
+// watched is the transport that memberlist uses: UDP and TCP, or an injected one. memberlist dials a member
+// when its pings get no answer, which is the first sign of trouble, long before its own verdict. onFail is
+// called when such a dial begins, and whenever a dial of a named member fails. Dials end with ctx.
 type watched struct {
 	memberlist.NodeAwareTransport
 	ctx    context.Context //nolint:containedctx // memberlist's interface has no context
@@ -61,9 +60,9 @@ func newWatched(ctx context.Context, cfg *Config, logger *log.Logger, onFail fun
 	return w, nil
 }
 
-// tryTCP dials, and gives up when the kernel has no connection after limit. A deadline would
-// also end a dial that has succeeded, if this process waits for a core meanwhile. It would
-// then tell all others that it cannot reach a member, and their probes take the cores as well.
+// tryTCP dials, and gives up when the kernel has no connection after limit. A deadline would also fail a dial
+// that has succeeded while this process was waiting for a core. The process would then report the member as
+// unreachable to all others, whose probes would add to the load.
 func tryTCP(ctx context.Context, a memberlist.Address, limit time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -82,7 +81,7 @@ func tryTCP(ctx context.Context, a memberlist.Address, limit time.Duration) (net
 
 // connected reports whether a socket has a peer.
 func connected(c syscall.RawConn) (has bool) {
-	_ = c.Control(func(fd uintptr) { // one that is closed has none
+	_ = c.Control(func(fd uintptr) { // a closed socket has no peer
 		_, err := syscall.Getpeername(int(fd))
 		has = err == nil
 	})
@@ -120,8 +119,8 @@ func (w *watched) DialAddressTimeout(a memberlist.Address, timeout time.Duration
 	return conn, nil
 }
 
-// knock dials a member's gossip port and hangs up. The label saves the other
-// side a complaint in its log.
+// knock dials a member's gossip port and closes the connection. It sends the label so that the other side
+// logs no error.
 func (w *watched) knock(ctx context.Context, a memberlist.Address, limit time.Duration) reach {
 	conn, err := w.try(ctx, a, limit)
 	if err == nil {

@@ -2,11 +2,11 @@ package membership
 
 import "time"
 
-// backAfter is how long the others may take after an outage to be reached, once most are:
-// the kernel tries a neighbour that did not answer again after seconds only.
+// backAfter is how long the remaining members may take to become reachable after an outage, once most are:
+// the kernel waits seconds before it retries a neighbour that did not answer.
 const backAfter = 5 * time.Second
 
-// longAgo is the age from which a verdict says nothing of the network any more.
+// longAgo is the age after which a verdict says nothing about the state of the network.
 const longAgo = time.Minute
 
 // verdict says whether the evidence against p suffices, and which source
@@ -32,8 +32,7 @@ func (t *table) verdict(now time.Duration, p *peer, isolated, returning bool) (S
 	return SourceProbe, p.fails >= 3 && p.lastFail-p.firstFail >= t.tun.LocalAfter
 }
 
-// seconded reports whether enough others cannot reach p either: two, or the only
-// other one there is.
+// seconded reports whether enough other members cannot reach p either: two, or one if there is only one.
 func (t *table) seconded(now time.Duration, p *peer) bool {
 	witnesses, n := 0, 0
 	for name, w := range t.peers {
@@ -72,9 +71,8 @@ func (t *table) isolated() bool {
 	return others > 1 && 2*lost > others
 }
 
-// mostAway reports whether more than half of the other members are out of reach or held
-// dead. Unlike isolated it counts verdicts that were reached while it happened; those of
-// long ago do not count.
+// mostAway reports whether more than half of the other members are unreachable or considered dead. Unlike
+// isolated, it counts verdicts reached during the outage, but not those older than longAgo.
 func (t *table) mostAway(now time.Duration) bool {
 	others, away := 0, 0
 	for n, p := range t.peers {

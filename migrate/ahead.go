@@ -14,21 +14,21 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Ahead lets Restore begin while files are not as at the epoch yet. It builds the processes
-// with their memory, which is most of its work, and only then waits for the files. It fails
-// with ErrAhead if one that they have mapped changes meanwhile.
+// Ahead lets Restore begin before the files are restored to the epoch. Restore builds the processes
+// with their memory, which is most of its work, and only then waits for the files. It fails with
+// ErrAhead if a mapped file changes meanwhile.
 type Ahead struct {
-	// Await returns when the files are back. It is called once at most, before Config.Sources.
+	// Await returns when the files are restored. It is called once at most, before Config.Sources.
 	Await func(context.Context) error
-	// Private is a directory that only the pod has. Before Await nothing else is written.
+	// Private is a directory that only the pod uses. Before Await nothing else is written.
 	Private string
-	// Covered reports whether a file is about to go back. Nobody may open such a file for
-	// writing meanwhile.
+	// Covered reports whether a file is about to be restored. Such a file must not be opened for writing
+	// meanwhile.
 	Covered func(path string) bool
 }
 
-// suits reports whether the processes of m can be built without a write to a file of others, and
-// without descriptors: a session gets its terminal before its members are born.
+// suits reports whether the processes of m can be built without writing to a file outside the pod's private
+// directory, and without descriptors: a session gets its terminal before its members are forked.
 func (a *Ahead) suits(m *image.Manifest) bool {
 	own := func(path string) bool { return job.Within(path, []string{a.Private}) }
 	for i := range m.Objects {
@@ -45,8 +45,8 @@ func (a *Ahead) suits(m *image.Manifest) bool {
 	return !slices.ContainsFunc(m.Places, func(at image.Place) bool { return !own(at.Path) })
 }
 
-// ErrAhead wraps what has failed before the files were back, or because they have changed
-// since. Nothing is left of the attempt, and one without Config.Ahead may succeed.
+// ErrAhead wraps a failure that occurred before the files were restored, or because they changed
+// meanwhile. The attempt leaves nothing behind, and another without Config.Ahead may succeed.
 var ErrAhead = errors.New("not possible before the files are back")
 
 // runAhead is run with Config.Ahead.
@@ -67,8 +67,8 @@ func (b *builder) runAhead(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", ErrAhead, err)
 }
 
-// awaitFiles is where processes that were built ahead wait. before are the stamps of their files
-// from before they were mapped.
+// awaitFiles waits for the files after the processes were built ahead. before holds the stamps that the
+// files had before they were mapped.
 func (b *builder) awaitFiles(ctx context.Context, before map[string]stamp) error {
 	if err := b.cfg.Ahead.Await(ctx); err != nil {
 		return err
@@ -80,18 +80,18 @@ func (b *builder) awaitFiles(ctx context.Context, before map[string]stamp) error
 	if !maps.Equal(before, now) {
 		return errors.New("a mapped file has changed")
 	}
-	b.ahead = false // to begin again would not help any more
+	b.ahead = false // from here on, a retry without Ahead would not help
 	return b.awaitLocks(ctx)
 }
 
-// stamp changes with a file, or when another one takes its name.
+// stamp changes when a file changes or another file takes its name.
 type stamp struct {
 	dev, ino         uint64
 	size             int64
 	changed, written unix.Timespec
 }
 
-// stamps returns those of the programs and of the mapped files that are not in the image.
+// stamps returns the stamps of the programs and of the mapped files that are not in the image.
 func (b *builder) stamps() (map[string]stamp, error) {
 	all := map[string]stamp{}
 	for i := range b.m.Processes {
@@ -119,8 +119,8 @@ func (b *builder) stamps() (map[string]stamp, error) {
 	return all, nil
 }
 
-// checkPrograms refuses a program that was written since the epoch and is about to go back:
-// nobody can write a file that is being executed.
+// checkPrograms refuses a program that was written since the epoch and is about to be restored: a file
+// cannot be written while it is being executed.
 func (b *builder) checkPrograms(now map[string]stamp) error {
 	for i := range b.m.Processes {
 		exe := &b.m.Processes[i].Exe

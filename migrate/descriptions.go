@@ -31,15 +31,15 @@ func (b *builder) closeObjects() {
 	b.objects = nil
 }
 
-// watchFiles gives the inotify instances their watches, when all is done that a program
-// would be told of.
+// watchFiles adds the watches to the inotify instances, after all work that would generate events for
+// the program.
 func (b *builder) watchFiles() error {
 	b.closeObjects()
 	return b.descs.Watch()
 }
 
-// newDescriptions prepares the descriptions of the image. Files that buildPlaces
-// made have no stamp to compare: nobody has written to them.
+// newDescriptions prepares the descriptions of the image. Files that buildPlaces made have no stamp to
+// compare: nothing has written to them.
 func (b *builder) newDescriptions() *process.Descriptions {
 	want := slices.Clone(b.m.Descriptions)
 	for i := range want {
@@ -59,8 +59,7 @@ func (b *builder) newDescriptions() *process.Descriptions {
 	}
 }
 
-// buildDescriptions gets or makes every open file description, but for those that stand for
-// processes.
+// buildDescriptions gets or makes every open file description, except those that refer to processes.
 func (b *builder) buildDescriptions(ctx context.Context) error {
 	for i := range b.m.Descriptions {
 		d := &b.m.Descriptions[i]
@@ -96,7 +95,7 @@ func (b *builder) openDescription(id, flags int) (int, error) {
 	return fd, nil
 }
 
-// openObject opens what only the image has, as a description of its own.
+// openObject opens a file that exists only in the image, as a separate description.
 func (b *builder) openObject(id int) (int, error) {
 	d := b.m.Description(id)
 	// The kernel executes no file that is open for writing, but does not count the description
@@ -111,8 +110,8 @@ func (b *builder) openObject(id int) (int, error) {
 	return unix.Open(path, d.OpenFlags()&^unix.O_NOFOLLOW, 0) // the path is a link
 }
 
-// pidOf returns the process that a pidfd stands for. For one that had ended and
-// was waited for, that is the zombie that openOneLate makes.
+// pidOf returns the process that a pidfd refers to. For a process that had ended and was reaped, that
+// is the zombie that openOneLate makes.
 func (b *builder) pidOf(d *image.Description) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,25 +1,21 @@
-// Package migrate rebuilds the processes of a pod that is lost, from their
+// Package migrate rebuilds the processes of a lost pod from their
 // image, in the namespaces of a new pod: the same pids and thread ids, the
 // same memory at the same addresses, the same descriptors.
 //
 // # Mechanism
 //
-// The pod holds a seed: a program of a few bytes that only waits (SeedFile).
-// It is frozen with internal/proc and made to clone the skeleton of the
-// process tree: clone3 with the wanted pids, the first processes as children
-// of the seed's own parent (pod-init), the others of their parents. Each
-// skeleton executes the old program, so that /proc/PID/exe is right, and is
-// stopped at its first instruction; then everything the kernel mapped is
-// thrown away but the vdso, which is moved to its old place. The old mappings
-// are made, pages are stored from outside by several goroutines, and what the
-// kernel keeps of a process is set by injected system calls: signal handlers,
-// thread ids, timers, limits, and the rest.
+// The pod holds a seed: a program of a few bytes that only waits (SeedFile). It is frozen with internal/proc
+// and made to clone the skeleton of the process tree: clone3 with the wanted pids, the first processes as
+// children of the seed's own parent (pod-init), the others as children of their own parents. Each skeleton
+// executes the old program, so that /proc/PID/exe is right, and is stopped at its first instruction; then
+// everything the kernel mapped is unmapped except the vdso, which is moved to its old place. The old mappings
+// are made, pages are stored from outside by several goroutines, and the kernel's state of each process is
+// set by injected system calls: signal handlers, thread ids, timers, limits, and the rest.
 //
-// Open file descriptions (files, pipes, sockets, ...) are made in the calling
-// process, by package process as for a rollback, and given to those of the image (SCM_RIGHTS), so that a
-// description that several processes share is one again. Descriptions that
-// belong to the world outside of the image (stdio, PMI, TCP) come from the
-// caller through Sources.
+// Open file descriptions (files, pipes, sockets, ...) are made in the calling process, by package
+// process as for a rollback, and passed to the rebuilt processes (SCM_RIGHTS), so that a description
+// that several processes share is shared again. Descriptions that lead outside the image (stdio, PMI,
+// TCP) come from the caller through Sources.
 //
 // Order, per seed: check -> skeleton -> per process: exec, layout, fill (other
 // goroutines) -> per process: protections, mm. Then for all: descriptors, locks,
@@ -35,9 +31,8 @@
 //
 // # Goroutines and locks
 //
-// Each seed has one proc.Tracer; its goroutine and the page writers are owned
-// by Restore. A Restored is used by one goroutine at a time; Process is safe
-// from any.
+// Each seed has one proc.Tracer; its goroutine and the page writers are owned by Restore. A Restored is
+// used by one goroutine at a time; Process may be called from any goroutine.
 //
 // # What it does not do
 //

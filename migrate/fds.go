@@ -28,8 +28,8 @@ func (b *builder) descriptors(ctx context.Context) error {
 	return b.descs.Attach(ctx)
 }
 
-// verify looks at the descriptors a second time. What differs is told: after a restart there
-// is no other way to try.
+// verify checks the descriptors a second time. Differences only become notes, because after a restart
+// there is nothing else to try.
 func (b *builder) verify(ctx context.Context) error {
 	left, err := b.descs.Verify(ctx)
 	for _, l := range left {
@@ -38,8 +38,7 @@ func (b *builder) verify(ctx context.Context) error {
 	return err
 }
 
-// ofProcess reports whether a description is a file of /proc that stands for a
-// process.
+// ofProcess reports whether a description is a file of /proc that belongs to a process.
 func ofProcess(d *image.Description) bool {
 	rest, ok := strings.CutPrefix(d.Path, "/proc/")
 	return ok && d.Kind == image.FDFile && rest != "" && rest[0] >= '0' && rest[0] <= '9'
@@ -88,8 +87,8 @@ func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.
 	return nil
 }
 
-// makeThreadOf makes the thread of the image that a file of /proc stands for, if any. The other
-// threads come after the descriptors.
+// makeThreadOf makes the thread of the image that a file of /proc belongs to, if any. The other threads
+// come after the descriptors.
 func (b *builder) makeThreadOf(ctx context.Context, d *image.Description) error {
 	var pid, tid int
 	if n, _ := fmt.Sscanf(d.Path, "/proc/%d/task/%d", &pid, &tid); n < 2 {

@@ -35,9 +35,8 @@ func (b *builder) layout(ctx context.Context, p *rebuilt) error {
 	})
 }
 
-// executable returns the path by which the process executes its program. A
-// program file that had been deleted comes from the image; the kernel executes it
-// only while nobody has it open for writing.
+// executable returns the path by which the process executes its program. A program file that had been
+// deleted comes from the image; the kernel executes it only while it is not open for writing.
 func (b *builder) executable(ctx context.Context, p *rebuilt) (string, error) {
 	id := p.img.ExeObject
 	if id == 0 {

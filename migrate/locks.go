@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// awaitLocks gives whoever holds locks of the image Config.AwaitLocks to let go of them.
+// awaitLocks waits up to Config.AwaitLocks for other holders to release the file locks of the image.
 func (b *builder) awaitLocks(ctx context.Context) error {
 	const pause = 250 * time.Millisecond
 	begin := time.Now()
@@ -33,8 +33,8 @@ func (b *builder) awaitLocks(ctx context.Context) error {
 	}
 }
 
-// checkLocks refuses the restart when somebody holds a lock that a process of
-// the image had: before anything is made or changed.
+// checkLocks refuses the restart, before anything is created or changed, if another process holds a
+// lock that a process of the image had.
 func (b *builder) checkLocks() error {
 	for i := range b.m.Processes {
 		p := &b.m.Processes[i]

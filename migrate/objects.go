@@ -70,12 +70,11 @@ func (b *builder) puts() bool {
 	return b.cfg.Files != job.FilesSeek && b.cfg.Files != job.FilesVerify
 }
 
-// moveAway renames a journal that was not there at the epoch: its program
-// would take it for one of its own.
+// moveAway renames a journal that was not there at the epoch: its program would replay it as its own.
 func (b *builder) moveAway(name string) error {
 	path := filepath.Join(b.root, name)
 	if _, err := os.Lstat(path); err != nil || !b.puts() {
-		return nil //nolint:nilerr // there is nothing in the way
+		return nil //nolint:nilerr // nothing to move
 	}
 	if err := os.Rename(path, path+movedSuffix); err != nil {
 		return err

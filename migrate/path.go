@@ -25,8 +25,8 @@ func (b *builder) openPath(path string, flags int, mode uint32) (int, error) {
 	return fd, nil
 }
 
-// checkSame refuses a file that is provably another than the program had, and
-// not a copy of it: its length is not ours to change.
+// checkSame refuses a file that is provably neither the one that the program had nor a copy of it: we
+// must not change its length.
 func checkSame(fd int, f *image.FileState) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil || st.Dev != f.Dev {

@@ -11,9 +11,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// On another machine temporary directories are empty. What the processes had in
-// them is made before it is opened, and only where there is nothing: files of
-// the same machine are as their program left them.
+// On another machine the temporary directories are empty. What the processes had in them is recreated before
+// it is opened, and only if it is missing: on the same machine, files stay as their program left them.
 
 // buildPlaces makes the directories, FIFOs and empty files that are missing.
 func (b *builder) buildPlaces() error {
@@ -34,9 +33,8 @@ func (b *builder) buildPlaces() error {
 	return nil
 }
 
-// makePlace makes one when there is nothing of its name. Nobody else may enter
-// until finishPlaces. first is another name of the same file, which is there; "" for
-// none.
+// makePlace creates a place if nothing has its name. Other users have no access until finishPlaces.
+// first is another, existing name of the same file; "" for none.
 func (b *builder) makePlace(at *image.Place, first string) (made bool, err error) {
 	err = process.InPlace(b.openPath, at.Path, func(dir int, name string) error {
 		var st unix.Stat_t

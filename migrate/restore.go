@@ -19,48 +19,46 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// Sources gives the descriptions that belong to the world outside of the
-// image: kinds FDExternal, FDTCP, FDListener and FDTTY.
+// Sources supplies the descriptions that lead outside the image: kinds FDExternal, FDTCP, FDListener and FDTTY.
 type Sources interface {
-	// Descriptor returns a descriptor in the caller's process for description
-	// id of the image; it is called once per description. The descriptor stays the Sources', and must stay open until
-	// Restore returns.
+	// Descriptor returns a descriptor in the caller's process for description id of the image; it is called once
+	// per description. The Sources keeps ownership of the descriptor, which must stay open until Restore returns.
 	Descriptor(ctx context.Context, id int, d *image.Description) (fd int, err error)
 }
 
-// Config is how to restore.
+// Config configures Restore.
 type Config struct {
 	Sys     *kernel.Sys // nil for the plain kernel
 	Log     zerolog.Logger
-	Seeds   []int   // pids of running seeds, at least one: see SeedFile; root processes are dealt round them and built in parallel
+	Seeds   []int   // pids of running seeds, at least one: see SeedFile; root processes are spread over them and built in parallel
 	Sources Sources // nil: external descriptors are refused
 	Files   job.FilePolicy
-	Undone  func(path string) bool // files that somebody else has put back before; nil: none
+	Undone  func(path string) bool // files that the caller has already restored; nil: none
 	Workers int                    // goroutines that store pages, per process; default 4
-	// AwaitLocks is how long others may take to let go of file locks that the processes had.
+	// AwaitLocks is how long to wait for others to release file locks that the processes had.
 	AwaitLocks time.Duration
-	// Owner is checked against the image's host when it is set: who the
-	// processes belong to, on which machine. Nil trusts the caller's own check.
+	// Owner (if set) is checked against the image's host: which user the processes belong to, on which
+	// machine. Nil trusts the caller's own check.
 	Owner *image.Host
 	// Verified says that the image was just read whole and found intact. It is not read twice
 	// then; each page is still checked as it is stored.
 	Verified bool
-	// Ahead is set while the files are not as at the epoch yet.
+	// Ahead is set if the files are not yet restored to the epoch.
 	Ahead *Ahead
 }
 
 // Restored are the rebuilt processes of a pod, all frozen.
 type Restored struct {
-	// Times are the parts of Restore: verify, skeleton, layout, fill, state.
+	// Times holds the durations of the parts of Restore: verify, skeleton, layout, fill, state.
 	Times map[string]time.Duration
 	// Bytes is the memory that was stored in the processes.
 	Bytes int64
-	// Notes are things that are not as before and do not keep a program from
-	// going on, such as a scheduling priority that is no longer permitted.
+	// Notes lists differences from the checkpoint that do not keep the program from running, such as a
+	// scheduling priority that is no longer permitted.
 	Notes []string
 
-	// LeaveStopped, set before Release, leaves the processes stopped as by
-	// SIGSTOP: they execute nothing before somebody sends SIGCONT.
+	// LeaveStopped, set before Release, leaves the processes stopped as by SIGSTOP: they execute nothing
+	// until they get SIGCONT.
 	LeaveStopped bool
 
 	sysv    image.SysV // what Kill removes
@@ -114,7 +112,7 @@ type builder struct {
 	sysv     image.SysV     // what was made of Manifest.SysV
 	objects  []*os.File     // by index of Manifest.Objects
 	descs    *process.Descriptions
-	vdso     []byte       // of the image's kernel, when it is another than this one's
+	vdso     []byte       // of the image's kernel, if it differs from this kernel's
 	readOnly map[int]bool // objects that are executed
 	late     sync.Mutex   // guards descs while sessions get their terminals
 
@@ -128,7 +126,7 @@ func (b *builder) timed(name string, start time.Time) {
 	b.out.Times[name] += time.Since(start)
 }
 
-// note records what is not as before.
+// note records a difference from the checkpoint.
 func (b *builder) note(pid int, format string, args ...any) {
 	text := fmt.Sprintf("process %d: ", pid) + fmt.Sprintf(format, args...)
 	b.cfg.Log.Warn().Int("pid", pid).Msg(text)
@@ -137,7 +135,7 @@ func (b *builder) note(pid int, format string, args ...any) {
 	b.out.Notes = append(b.out.Notes, text)
 }
 
-// noteFile records what is not as before with a file.
+// noteFile records a difference from the checkpoint that concerns a file.
 func (b *builder) noteFile(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	b.cfg.Log.Warn().Msg(text)
@@ -211,8 +209,8 @@ func (b *builder) buildProcesses(ctx context.Context) error {
 	return g.Wait()
 }
 
-// check is everything that can be known before anything is started. The stamps are for
-// processes that are built ahead.
+// check runs all checks that are possible before anything is started. The stamps are for processes that
+// are built ahead.
 func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error) {
 	defer b.timed("verify", time.Now())
 	if len(b.cfg.Seeds) == 0 {
@@ -249,8 +247,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 	return nil, b.awaitLocks(ctx)
 }
 
-// groups deals the process trees out to the seeds. In a group, parents come
-// before their children.
+// groups distributes the process trees among the seeds. In a group, parents come before their children.
 func (b *builder) groups() [][]*image.Process {
 	groups := make([][]*image.Process, len(b.cfg.Seeds))
 	group := map[int]int{}
@@ -305,8 +302,8 @@ func (b *builder) add(p *rebuilt) {
 	b.out.procs = append(b.out.procs, p)
 }
 
-// Process returns the frozen process that has the given pid inside the pod, or
-// nil. It stays the Restored's: others may read and write it, not thaw it.
+// Process returns the frozen process that has the given pid inside the pod, or nil. The Restored keeps
+// ownership: callers may read and write the process, but not thaw it.
 func (r *Restored) Process(pid int) *proc.Frozen {
 	for _, p := range r.procs {
 		if p.img.PID == pid {
@@ -326,9 +323,8 @@ func (r *Restored) PIDs() map[int]int {
 	return out
 }
 
-// Release lets all processes go on, as far as it can. That a process was killed
-// before its turn, as by a parent that already runs, is no error: it could as
-// well have been killed right after.
+// Release resumes all processes, as far as it can. It is not an error if a process was killed before its
+// turn, for example by a parent that already runs: it might just as well have been killed right afterwards.
 func (r *Restored) Release(ctx context.Context) error {
 	if r.over {
 		return nil
@@ -347,7 +343,7 @@ func (r *Restored) Release(ctx context.Context) error {
 	return err
 }
 
-// Kill ends all processes instead.
+// Kill ends all processes instead of releasing them.
 //
 // Expected errors: those of kill(2).
 func (r *Restored) Kill() error {

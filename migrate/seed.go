@@ -10,19 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SeedPath is what the seed is executed as: its descriptor 0 is the file that
-// SeedFile returned.
+// SeedPath is the path by which the seed is executed: its descriptor 0 is the file that SeedFile returned.
 const SeedPath = "/proc/self/fd/0"
 
-// SeedFile returns a memory file with the program of a seed, from which processes
-// are cloned. The caller starts it, as a child of the process that shall be their
-// parent, in the pod's namespaces, with CAP_CHECKPOINT_RESTORE (for the pids) and
-// the file as descriptor 0; then it closes the file.
+// SeedFile returns a memory file with the program of a seed, from which processes are cloned. The
+// caller starts it, as a child of the process that is to be their parent, in the pod's namespaces, with
+// CAP_CHECKPOINT_RESTORE (for the pids) and the file as descriptor 0; then it closes the file.
 //
 // Expected errors: those of memfd_create(2).
 func SeedFile() (*os.File, error) {
 	fd, err := unix.MemfdCreate("lam-seed", unix.MFD_CLOEXEC|unix.MFD_EXEC)
-	if errors.Is(err, unix.EINVAL) { // MFD_EXEC is of Linux 6.3
+	if errors.Is(err, unix.EINVAL) { // MFD_EXEC needs Linux 6.3
 		fd, err = unix.MemfdCreate("lam-seed", unix.MFD_CLOEXEC)
 	}
 	if err != nil {

@@ -11,11 +11,10 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// A process belongs to a session by birth: it has that of its parent at the time
-// of the fork, or its own. The skeleton is therefore cloned in such an order, and
-// from such processes, that each is born into its session. A session leader that
-// is gone is replaced by a helper with its number, which ends once the others
-// exist. Source: credentials(7), setsid(2), setpgid(2).
+// A process cannot join a session: it inherits its parent's at the fork, or starts its own. The
+// skeleton is therefore cloned in such an order, and from such processes, that each inherits its
+// session. A session leader that is gone is replaced by a helper with its pid, which ends once the
+// others exist. Source: credentials(7), setsid(2), setpgid(2).
 
 // family is the skeleton of the processes that come from one seed.
 type family struct {
@@ -24,13 +23,12 @@ type family struct {
 	children map[int][]*image.Process
 	byPID    map[int]*rebuilt
 	out      []*rebuilt           // parents before their children
-	late     []*image.Process     // roots that are not born into the outer session
+	late     []*image.Process     // roots that do not inherit the outer session
 	helpers  map[int]*proc.Frozen // leaders of sessions that are gone
 }
 
-// outerSession returns the number that the session outside of the tree has in the
-// image: that of the first root process; 0 if the leader of that session is in
-// the image.
+// outerSession returns the number that the session outside of the tree has in the image: the session of
+// the first root process; 0 if the leader of that session is in the image.
 func (b *builder) outerSession() int {
 	for i := range b.m.Processes {
 		p := &b.m.Processes[i]
@@ -79,8 +77,8 @@ func (b *builder) skeleton(ctx context.Context, seed *proc.Frozen, members []*im
 	return k.out, k.terminals(ctx)
 }
 
-// grow clones img from a process of session, and then its descendants: first
-// those that were born before img began a session of its own.
+// grow clones img from a process of session, and then its descendants: first those that were forked
+// before img started a session of its own.
 func (k *family) grow(ctx context.Context, img *image.Process, from *proc.Frozen, args proc.CloneArgs, session int) error {
 	if img.SID != img.PID && img.SID != session {
 		return fmt.Errorf("process %d: %w: its session %d is not its parent's", img.PID, image.ErrMismatch, img.SID)
@@ -139,7 +137,7 @@ func (k *family) growLate(ctx context.Context, img *image.Process) error {
 	if lead.img.PPID == 0 {
 		return k.grow(ctx, img, lead.f, sibling, img.SID)
 	}
-	// A parent that ends at once, as that of every daemon did.
+	// An intermediate parent that exits at once, as when a daemon starts.
 	between, err := lead.f.CloneProcess(ctx, proc.CloneArgs{SetTID: []int{k.b.freePID()}})
 	if err != nil {
 		return fmt.Errorf("process %d: clone: %w", img.PID, err)
@@ -207,9 +205,8 @@ func (b *builder) freePID() int {
 	return pid
 }
 
-// processGroups puts every process in its group. A group is made by the process
-// that has its number, even if that ends up in another group; when nobody has the
-// number any more, by a helper.
+// processGroups puts every process in its group. A group is made by the process whose pid is its id,
+// even if that process ends up in another group, or by a helper if no process has that pid any more.
 func (k *family) processGroups(ctx context.Context) error {
 	members := map[int][]*rebuilt{}
 	for _, p := range k.out {
@@ -244,8 +241,8 @@ func (k *family) processGroups(ctx context.Context) error {
 	return nil
 }
 
-// groupOfNobody makes a group whose first process is gone, unless the group
-// exists: it may be that of processes outside.
+// groupOfNobody makes a group whose first process is gone, unless the group exists: it may belong to
+// outside processes.
 func (k *family) groupOfNobody(ctx context.Context, group int, list []*rebuilt) error {
 	first := list[0]
 	err := inject(ctx, first.f, unix.SYS_SETPGID, 0, uint64(group)) //nolint:gosec // a pid

@@ -11,8 +11,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// state gives the processes, whose memory is there, everything else that the kernel
-// keeps of them. Notes name what the restart has no right to set.
+// state restores the rest of the kernel's state of the processes, once their memory is in place. Notes
+// name what the restart has no right to set.
 func (b *builder) state(ctx context.Context) error {
 	defer b.timed("state", time.Now())
 	enter := func(ctx context.Context, p *rebuilt) error { return b.descs.EnterDeleted(ctx, p.f, p.img) }

@@ -56,8 +56,8 @@ func (b *builder) buildSysV(ctx context.Context) error {
 	})
 }
 
-// claimSysV makes sure that nobody has the numbers of the image's objects, and
-// notes those objects: whichever a failure leaves behind can then be removed.
+// claimSysV checks that the ids of the image's objects are free and records those objects, so that any
+// that a failure leaves behind can be removed.
 func (b *builder) claimSysV(ctx context.Context, f *proc.Frozen) error {
 	live, err := f.ReadSysV(ctx)
 	if err != nil {
@@ -110,8 +110,7 @@ func (b *builder) fillSegment(ctx context.Context, f *proc.Frozen, x *image.SysV
 	})
 }
 
-// finishSysV removes the segments that had been removed, now that they are
-// mapped.
+// finishSysV removes the segments that were marked for removal at the epoch, now that they are mapped.
 func (b *builder) finishSysV(ctx context.Context) error {
 	for i := range b.sysv.Segments {
 		s := &b.sysv.Segments[i]

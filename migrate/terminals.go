@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// control gives the session that p has just begun the terminal that it had, before
-// others are born into it: they get it from their parents only.
+// control gives the session that p has just started its controlling terminal, before other members are
+// forked: they can only inherit it from their parents.
 func (b *builder) control(ctx context.Context, p *rebuilt) error {
 	if p.img.Terminal == 0 {
 		return nil
@@ -26,8 +26,8 @@ func (b *builder) control(ctx context.Context, p *rebuilt) error {
 	return b.descs.OpenControl(ctx, p.f, p.img.Terminal)
 }
 
-// terminals has those processes give up the terminal of their session that had none,
-// and gives each terminal to the group that it belonged to.
+// terminals detaches the processes that had no controlling terminal from their session's terminal, and
+// restores the foreground group of each terminal.
 func (k *family) terminals(ctx context.Context) error {
 	for _, p := range k.out {
 		lead := k.byPID[p.img.SID]

@@ -7,7 +7,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// zombies makes the children of p that had ended and were not waited for.
+// zombies recreates the children of p that had ended and were not yet reaped.
 func (b *builder) zombies(ctx context.Context, p *rebuilt) error {
 	for _, z := range p.img.Zombies {
 		if err := p.f.CloneEnded(ctx, z); err != nil {

@@ -13,13 +13,13 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// fail is an error with the exit status that mpirun ends with.
+// fail returns an error that carries mpirun's exit status.
 func fail(exit int, format string, args ...any) error {
 	return apierror.New(apierror.Refused, format, args...).WithExit(exit)
 }
 
-// parse reads the flags in front of the program, and where a ":" follows, those
-// of the next one. set presets those that have a variable.
+// parse reads the flags in front of the program, and where a ":" follows, those of the next program. set
+// gives defaults for the flags that have an environment variable.
 //
 // Expected errors: *apierror.Error with job.ExitUsage; with job.ExitConfig for a preset.
 func parse(args []string, set *config.Settings) (options, error) {
@@ -117,7 +117,7 @@ func cutProgram(args []string) (first, rest []string, several bool) {
 	return args, nil, false
 }
 
-// unknownError is the refusal of a flag.
+// unknownError reports an unknown flag.
 type unknownError struct{ written, name, near string }
 
 // Error implements error.
@@ -128,8 +128,8 @@ func (e *unknownError) Error() string {
 	return fmt.Sprintf("unknown option %s: did you mean %s? mpirun --help lists the options", e.written, dashed(e.near))
 }
 
-// inFront rewords the refusal of a flag that is known, but holds for all
-// programs.
+// inFront rewords the error for a known flag that applies to the whole job but comes after the
+// first program.
 func inFront(err error, flags []option) error {
 	var no *unknownError
 	if errors.As(err, &no) && slices.ContainsFunc(flags, func(f option) bool { return slices.Contains(f.names, no.name) }) {
@@ -200,8 +200,8 @@ func parseFlag(o *options, flags []option, args []string) ([]string, error) {
 	return args, nil
 }
 
-// follow returns how many of the words behind a flag with n values are its own: one
-// where hydra takes "VAR=VALUE" for "VAR VALUE".
+// follow returns how many of the words after a flag with n values belong to it: just one where hydra accepts
+// "VAR=VALUE" for "VAR VALUE".
 func follow(name string, n int, words []string) int {
 	if (name == "env" || name == "genv") && len(words) > 0 && strings.Contains(words[0], "=") {
 		return 1
@@ -217,7 +217,7 @@ func dashed(name string) string {
 	return "--" + name
 }
 
-// unknown words the refusal of a flag, with the nearest known one.
+// unknown builds the error for an unknown flag, and suggests the nearest known one.
 func unknown(written, name string, flags []option) error {
 	var names []string
 	for _, f := range flags {

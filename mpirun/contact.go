@@ -24,29 +24,29 @@ type contact struct {
 	limit time.Duration
 	note  func(string)
 
-	heard time.Time // when the newest word came
+	heard time.Time // when the leader last answered
 	word  control.Word
 }
 
-// keep holds contact until ctx ends, or returns false when there was none for so long that no
-// rank can compute any more: the leader counts from when it gave out the newest word.
+// keep stays in contact with the leader until ctx ends. It returns false when contact was lost for so long
+// that no rank can compute any more: the leader counts from when it issued the latest control.Word.
 func (c *contact) keep(ctx context.Context) bool {
 	told := false
 	for last := time.Now(); ctx.Err() == nil; {
 		began := time.Now()
-		if began.Sub(last) > 2*(contactMax+contactEvery) { // this process was stopped, and may be heard again now
+		if began.Sub(last) > 2*(contactMax+contactEvery) { // this process was stopped, and may reach the leader again now
 			c.heard = began
 		}
 		last = began
 		call, cancel := context.WithTimeout(ctx, contactMax)
 		w, err := c.ask(call, c.word)
 		cancel()
-		pause := contactEvery / 10 // the ranks stand still until a new leader hears of us
+		pause := contactEvery / 10 // the ranks stay frozen until we reach a new leader
 		switch {
 		case err == nil:
 			pause = contactEvery
 			if w.Term != c.word.Term {
-				pause = 0 // a new leader believes only in a word of its own
+				pause = 0 // a new leader accepts only a Word that it issued itself
 			}
 			c.word, c.heard = w, time.Now()
 		case ctx.Err() != nil:
@@ -78,8 +78,8 @@ func (s *session) keepContact(ctx context.Context, cancel context.CancelCauseFun
 	}
 }
 
-// takeLeave says that this mpirun will not give the job up any more; false when no leader has
-// heard that.
+// takeLeave tells the leader that this mpirun will no longer give the job up. It returns false if no leader
+// received the message.
 func (s *session) takeLeave(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), contactMax)
 	defer cancel()
@@ -95,7 +95,7 @@ func (s *session) takeLeave(ctx context.Context) bool {
 	return false
 }
 
-// forsaken is how a job ends for an mpirun that has given it up.
+// forsaken returns the exit code and the message for a job that this mpirun has given up.
 func (s *session) forsaken() (code int, text string) {
 	text = fmt.Sprintf("no majority of the cluster for %v: job %v was given up (--no-quorum abort), and its ranks never run again", s.noQuorum, s.id)
 	if s.epoch.Load() == 0 {

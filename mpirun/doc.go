@@ -1,10 +1,10 @@
 // Package mpirun is the launcher client: it turns an MPI-style command line
-// into a job.Spec, submits it, and stands between the job and the terminal
+// into a job.Spec, submits it, and relays between the job and the terminal
 // until the job ends. `mpirun`, `lam run` and `lam attach` share it.
 //
 // The client holds nothing that the job needs: when it dies, the job goes on,
 // and `lam attach` continues where the output stopped. When the lamd that it
-// talks to dies, it goes on with another one.
+// talks to dies, the client switches to another lamd.
 //
 // Goroutines of a running session: one reads the job's output, one waits for
 // its end, one forwards stdin, one handles signals; Main returns when the

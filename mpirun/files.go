@@ -8,9 +8,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// files is the sink of --output-filename and such: a file per rank.
-// As a file can be cut, it ends up with exactly what the ranks wrote, however
-// often the job was rolled back. It is not safe for concurrent use.
+// files is the sink of --output-filename and similar options: one file per rank. As a file can be
+// truncated, it ends up with exactly what the ranks wrote, however often the job was rolled back.
+// It is not safe for concurrent use.
 type files struct {
 	name    string // a pattern for ofRank
 	reached func(rank job.Rank, offset int64)
@@ -24,8 +24,8 @@ func newFiles(name string, reached func(job.Rank, int64)) *files {
 	return &files{name: name, reached: reached, open: make(map[job.Rank]*os.File)}
 }
 
-// file opens the file of rank; one that starts at 0 is emptied, one that an
-// earlier client began is continued.
+// file opens the file of rank; it is truncated if offset is 0, and continued if an earlier client
+// began it.
 func (f *files) file(rank job.Rank, offset int64) (*os.File, error) {
 	if file := f.open[rank]; file != nil {
 		return file, nil
@@ -85,9 +85,9 @@ func (f *files) close() error {
 	return first
 }
 
-// lines is the sink of a stream when each rank has one file for both. That cannot be cut, as
-// the other stream is in it, too: whole lines are appended, and after a rollback those that
-// differ follow again. It is not safe for concurrent use.
+// lines is the sink of a stream when each rank has one file for both streams. That file cannot be truncated,
+// as it also holds the other stream: whole lines are appended, and after a rollback the lines that differ are
+// appended again. It is not safe for concurrent use.
 type lines struct {
 	open func(job.Rank) *mux
 	of   map[job.Rank]*mux

@@ -22,8 +22,8 @@ func servedMPI(path string, env []string) error {
 	return fail(job.ExitUsage, "program %s: built with %s", path, mpilib.Refusal("Open MPI ("+lib+")"))
 }
 
-// settable refuses options that give a variable of job.FixedEnv another value, or ranks
-// a transport that a checkpoint cannot take. Such values are replaced when they are only
+// settable refuses options that give a variable of job.FixedEnv another value, or give the ranks a transport
+// that cannot be checkpointed. Such values are replaced when they are only
 // inherited.
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
@@ -46,7 +46,7 @@ func settable(p program, environ []string) error {
 	return nil
 }
 
-// avoided says which inherited transports the ranks do without, "" for none.
+// avoided returns a message about inherited transports that the ranks will not use, "" for none.
 func avoided(spec *job.Spec) string {
 	value := getenv(spec.Env, job.TransportsKey)
 	if used := job.Transports(value); value != "" && value != used {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// habit is an option of hydra or of Open MPI's launcher that nothing here answers to.
+// habit is an option of hydra or of Open MPI's launcher that has no counterpart here.
 type habit struct {
 	names  string // without dashes
 	values int
-	idle   bool   // the job runs without it, and the user hears why
+	idle   bool   // the job runs without it, and the user is told why
 	why    string // with what to do instead
 }
 

@@ -9,8 +9,8 @@ import (
 )
 
 // inputLog keeps what was read of stdin and may be asked for again: what a rank read
-// after a checkpoint is lost with its node. It is a memfd and gives back the memory of
-// what is forgotten. It is not safe for concurrent use.
+// after a checkpoint is lost with its node. It is a memfd and frees the memory of discarded bytes. It is not
+// safe for concurrent use.
 type inputLog struct {
 	f    *os.File
 	base int64 // offset of the first byte that is kept; also its place in f
@@ -38,7 +38,7 @@ func (l *inputLog) append(data []byte) error {
 
 // piece returns the bytes from offset at on, stdinChunk of them at most.
 //
-// Expected errors: one that says that they are not kept any more.
+// Expected errors: an error if those bytes are no longer kept.
 func (l *inputLog) piece(at int64) ([]byte, error) {
 	if at < l.base || at > l.end {
 		return nil, fmt.Errorf("stdin: the job goes on at byte %d, and %d to %d are kept", at, l.base, l.end)
@@ -50,7 +50,7 @@ func (l *inputLog) piece(at int64) ([]byte, error) {
 	return b, nil
 }
 
-// forget gives up what is below offset to.
+// forget discards the bytes below offset to.
 func (l *inputLog) forget(to int64) error {
 	to = min(to, l.end)
 	if to <= l.base {

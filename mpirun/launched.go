@@ -11,9 +11,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// launched is a command line for a launcher that runs inside the job. It stays the
-// user's, but for what only lampause knows, and the hosts, which are the job's pods by
-// then.
+// launched is a command line for a launcher that runs inside the job. It is passed on as the user
+// wrote it, except for lampause's own options and for the hosts, which are the job's pods by then.
 type launched struct {
 	options // those of lampause
 	by      launcher
@@ -34,8 +33,7 @@ func parseLaunched(by launcher, args []string, set *config.Settings) (l launched
 	return l, err
 }
 
-// takePrograms takes programs with their options. first says that lampause's may be in
-// front of them.
+// takePrograms parses programs with their options. With first, lampause's options may precede them.
 func (l *launched) takePrograms(args []string, ours []option, first bool) (err error) {
 	for several := true; several; first = false {
 		var part []string
@@ -61,7 +59,7 @@ func (l *launched) takePrograms(args []string, ours []option, first bool) (err e
 	return nil
 }
 
-// takeFile takes from the programs in a file what the job needs. The launcher reads that
+// takeFile extracts what the job needs from a file of programs. The launcher reads that
 // file itself.
 func (l *launched) takeFile(ours []option) error {
 	args, err := readPrograms(l.configFile)
@@ -112,8 +110,8 @@ func isOurs(w flagWord, ours []option) bool {
 	return slices.ContainsFunc(ours, func(o option) bool { return slices.Contains(o.names, w.name) })
 }
 
-// note takes from an option of the launcher what decides which nodes the job needs, and
-// where the first program is.
+// note records the launcher options that determine which nodes the job needs and where the first
+// program is.
 func (l *launched) note(w flagWord) (err error) {
 	value := strings.Join(w.values, " ")
 	count := func() int {
@@ -185,8 +183,8 @@ func (l launched) spec(ctx context.Context, environ []string, dir string) (job.S
 }
 
 // alone makes a job of a program that is its own launcher: it runs on the first of as
-// many nodes as the ranks of spec would need, and reaches the others with ssh. spec was
-// made of o.
+// many nodes as the ranks of spec would need, and reaches the others with ssh. spec was built from
+// o.
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
 func alone(o options, spec job.Spec) (job.Spec, error) {
@@ -195,7 +193,7 @@ func alone(o options, spec job.Spec) (job.Spec, error) {
 	}
 	spec.Launcher, spec.Slots, spec.Ranks = job.LauncherNone, spec.Ranks, 1
 	if o.everywhere() {
-		spec.Slots = 0 // suit knows the nodes
+		spec.Slots = 0 // suit fills it in from the nodes
 	}
 	return spec, nil
 }

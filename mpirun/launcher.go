@@ -15,10 +15,10 @@ import (
 type launcher struct {
 	kind     string            // job.Launcher*
 	one, two string            // options with one value and with two; all others are single words
-	calls    map[string]string // what it calls options that have another name everywhere else
+	calls    map[string]string // its own names for options that all other launchers name differently
 }
 
-// launchers lists them. Source: orterun --help full, prterun --help, mpiexec.hydra
+// launchers lists the supported launchers. Source: orterun --help full, prterun --help, mpiexec.hydra
 // --help.
 func launchers() []launcher {
 	return []launcher{
@@ -108,10 +108,10 @@ func isFlag(args []string) bool {
 	return len(args) > 0 && strings.HasPrefix(args[0], "-") && args[0] != "-"
 }
 
-// launcherFor tells who starts the program of a command line: a word of
-// job.Spec.Launcher. It is what --launcher says, else what the program was built for.
-// The options in front of the program may be those of any launcher. One of them may name
-// the file that has the program.
+// launcherFor returns the launcher for the program of a command line, as a value of
+// job.Spec.Launcher. It is what --launcher says, else what the program was built for. The options
+// in front of the program may be those of any launcher. One of them may name the file that has the
+// program.
 func (p Process) launcherFor(ctx context.Context, args []string, preset string) string {
 	ours := table()
 	values := func(name string) int {
@@ -134,8 +134,8 @@ func (p Process) launcherFor(ctx context.Context, args []string, preset string) 
 		case "wdir", "wd":
 			dir = from(p.Dir, value)
 		case "configfile", "app":
-			if file == "" { // a file names no other
-				inside, _ := readPrograms(value) // who parses the command line tells
+			if file == "" { // such files do not nest
+				inside, _ := readPrograms(value) // the real parser reports the error
 				args, file = slices.Concat(args, inside), value
 			}
 		}
@@ -162,7 +162,7 @@ func (p Process) launcherFor(ctx context.Context, args []string, preset string) 
 	return ""
 }
 
-// Words of --launcher besides those of job.Spec.
+// Values of --launcher besides those of job.Spec.
 const (
 	launcherOption = "launcher"
 	launcherAuto   = "auto"

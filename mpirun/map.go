@@ -21,8 +21,8 @@ func (p Process) printMap(ctx context.Context, client *control.Client, id job.ID
 	return err
 }
 
-// mapText has the form that scripts know. What ranks are bound to is decided on their
-// nodes, and told by --report-bindings.
+// mapText uses the format that existing scripts parse. Bindings are decided on the nodes of the ranks, and
+// reported by --report-bindings.
 func mapText(d *control.JobDetail) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, " Data for JOB [%v,1] offset 0 Total slots allocated %d\n\n ========================   JOB MAP   ========================\n", d.Job.Job, d.Ranks)

@@ -37,9 +37,9 @@ type Process struct {
 
 	Become func(args ...string) error // replaces the process by lam with these arguments; nil: it cannot
 
-	Begun    func(*Watched) // nil: nobody asks; called when output is about to come
-	Earlier  Earlier        // goes on in the place of a new job
-	Ranks    int            // where the command line says nothing of their number; 0: one
+	Begun    func(*Watched) // called just before output starts; may be nil
+	Earlier  Earlier        // a restarted job to follow instead of submitting a new one
+	Ranks    int            // if the command line gives no number of ranks; 0: one
 	FilesKey string         // of the job's files, "": a new one
 }
 
@@ -134,7 +134,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 
 // submit runs a job to its end.
 func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
-	if p.Begun != nil && o.style.files != [3]string{} { // whoever restarts the job would empty them
+	if p.Begun != nil && o.style.files != [3]string{} { // a restart of the job would truncate the files
 		return p.complain(fail(job.ExitUsage, "--output-filename, --outfile-pattern, --errfile-pattern: a restart in a later run of the batch job would empty these files; write \"> FILE\", and -l for the ranks"))
 	}
 	if id := p.Earlier.Job; id != 0 {
@@ -190,9 +190,9 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 	return s.run(ctx)
 }
 
-// untilTwice calls do, which speaks to the cluster before there is a job. It returns
-// the signals that come meanwhile, for the job to get them. After a second SIGINT or
-// SIGTERM it gives up after lastWait, even if the cluster does not answer.
+// untilTwice calls do, which talks to the cluster before the job exists. It returns the signals that arrive
+// meanwhile, to be forwarded to the job. After a second SIGINT or SIGTERM it gives up after lastWait, even if
+// the cluster does not answer.
 //
 // Expected errors: those of do; *apierror.Error when it was given up.
 func (p Process) untilTwice(ctx context.Context, do func(context.Context) error) (early []os.Signal, err error) {
@@ -221,7 +221,7 @@ func (p Process) untilTwice(ctx context.Context, do func(context.Context) error)
 // enoughNodes is how many nodes it takes to agree on the loss of one.
 const enoughNodes = 3
 
-// suit sets what the user left open as the cluster allows. Fewer than three nodes
+// suit chooses defaults that fit the cluster for what the user did not specify. Fewer than three nodes
 // cannot agree on a loss, so a job there runs unprotected unless --on-failure says
 // otherwise. -oversubscribe becomes a number of ranks per node, and numbers for every
 // node or socket become numbers of ranks.
@@ -302,9 +302,8 @@ func perNode(perSocket int, nodes []control.Node) (int, error) {
 	return perSocket * max(sockets, 1), nil
 }
 
-// slotsOf counts the slots of the nodes that a job may have. A launcher uses them all when
-// nobody says how many processes there shall be, and has all nodes that are named: the
-// program may start more processes there.
+// slotsOf counts the slots of the nodes that a job may have. A launcher uses all slots if no number
+// of processes is given, and gets every named node: the program may start more processes there.
 func slotsOf(nodes []control.Node, spec *job.Spec) int {
 	total := 0
 	for _, n := range takenBy(nodes, spec) {
@@ -321,7 +320,7 @@ func slotsOf(nodes []control.Node, spec *job.Spec) int {
 type AttachOptions struct {
 	Label      bool   // begin every line with its rank
 	OutputFile string // as mpirun's --output-filename
-	FromStart  bool   // print the whole output, not only what nobody has read
+	FromStart  bool   // print the whole output, not only the unread part
 }
 
 // Attach takes over the output and the signals of a running job, where the

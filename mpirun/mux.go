@@ -13,10 +13,10 @@ import (
 
 // Limits of mux.
 const (
-	// heldBytes is how much of a line without an end is held back before the
-	// line is begun all the same; other ranks then wait for its end.
+	// heldBytes is how much of an unterminated line is buffered before it is written anyway; other ranks then
+	// wait for its end.
 	heldBytes = 64 << 10
-	// waitingBytes is how much another rank may gather while it waits; then the
+	// waitingBytes is how much another rank may buffer while it waits; then the
 	// long line is broken.
 	waitingBytes = 1 << 20
 	// partialAfter is when an unfinished line, such as a prompt, is shown on a
@@ -38,15 +38,14 @@ type mux struct {
 
 	mu      sync.Mutex
 	streams map[job.Rank]*held
-	open    *held     // whose unfinished line is the writer's last
+	open    *held     // the stream whose unfinished line was written last
 	since   time.Time // of the last byte of open
 	timer   *time.Timer
 	err     error
 	closed  bool
 }
 
-// held is what mux has of one stream and has not written: buf starts at
-// offset at.
+// held is the buffered, unwritten part of one stream: buf starts at offset at.
 type held struct {
 	rank  job.Rank
 	at    int64
@@ -54,7 +53,7 @@ type held struct {
 	begun bool // the line that buf continues was begun
 }
 
-// newMux writes to w. terminal says that somebody watches w. label and reached may be
+// newMux writes to w. terminal says that w is a terminal. label and reached may be
 // nil.
 func newMux(w io.Writer, label func(job.Rank) string, terminal bool, reached func(job.Rank, int64)) *mux {
 	if reached == nil {
@@ -100,7 +99,7 @@ func (m *mux) rewind(rank job.Rank, to int64) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.stream(rank, to)
-	if to >= h.at { // what follows was only held
+	if to >= h.at { // the rest was only buffered
 		h.buf = h.buf[:min(int64(len(h.buf)), to-h.at)]
 		return false, m.err
 	}
@@ -151,8 +150,8 @@ func (m *mux) close() error {
 	return m.err
 }
 
-// fresh makes sure that the next byte written by others to the same terminal
-// begins a line. It is for notices, and waits for no reader of a pipe.
+// fresh ensures that the next byte that other code writes to the same terminal starts a new line. It is used
+// for notices, and never blocks on the reader of a pipe.
 func (m *mux) fresh() {
 	if !m.terminal {
 		return
@@ -173,8 +172,8 @@ func (m *mux) ranks() []job.Rank {
 	return ranks
 }
 
-// drain writes the complete lines of the open stream, and once that has none,
-// those of all others.
+// drain writes the complete lines of the open stream, and once no line is open, those of all other
+// streams.
 func (m *mux) drain() {
 	if m.open != nil {
 		h := m.open

@@ -10,9 +10,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// program is one of the programs of a command line; most have but one.
+// program is one of the programs of a command line; most have only one.
 type program struct {
-	ranks   int      // 0: not said
+	ranks   int      // 0: not given
 	exports []string // KEY or KEY=value, in order
 	own     []string // the same, and not for the programs that follow
 	envNone bool
@@ -31,7 +31,7 @@ type options struct {
 	hostList     string
 	hostFile     string
 	style        style
-	idle         []string // what there is to say about options without effect
+	idle         []string // messages about options that have no effect
 	quiet        bool
 	verbose      bool
 	noStdin      bool
@@ -60,7 +60,7 @@ type options struct {
 	promote      bool
 }
 
-// everywhere reports whether there is a number of ranks for every node, and none for all.
+// everywhere reports whether a number of ranks per node was given, but no total.
 func (o *options) everywhere() bool { return o.ppn > 0 && o.ranks == 0 && len(o.more) == 0 }
 
 func defaults() options {
@@ -272,7 +272,7 @@ const (
 	minInterval   = 100 * time.Millisecond // keeps a mistyped unit from taking checkpoints all the time
 )
 
-// patience takes --no-quorum.
+// patience parses the value of --no-quorum.
 func patience(o *options, v string) error {
 	how, limit, timed := strings.Cut(v, ":")
 	switch {

@@ -16,20 +16,20 @@ type places struct {
 	oversubscr bool
 	mapBy      string
 	rankBy     string
-	bindTo     string   // a job.Part, "none", or "": not said
-	over       job.Part // that ranks are mapped to; "": not said
+	bindTo     string   // a job.Part, "none", or "": not given
+	over       job.Part // that ranks are mapped to; "": not given
 	filled     bool     // a socket gets all the ranks it can before the next
 	cores      int      // per rank
 	report     bool     // --report-bindings
 	showMap    bool     // --display-map
 }
 
-// unbound is the word of --bind-to for no binding.
+// unbound is the value of --bind-to for no binding.
 const unbound = "none"
 
-// binding returns what the nodes do with their ranks. Ranks that are mapped to a part
-// of a node are bound to it unless --bind-to says otherwise, as Open MPI does it;
-// without any such word nothing is bound, as hydra does it.
+// binding returns how the nodes bind their ranks. Ranks that are mapped to a part
+// of a node are bound to it unless --bind-to says otherwise, as in Open MPI; without any such option nothing
+// is bound, as in hydra.
 func (p *places) binding() job.Binding {
 	to := cmp.Or(p.bindTo, string(p.over))
 	if to == "" && p.cores > 0 {

@@ -18,7 +18,7 @@ import (
 // positions remembers, in a small file beneath the runtime directory, how much
 // of each stream has reached the reader, so that `lam attach` goes on there
 // after mpirun was killed. Where no file can be kept (the runtime directory is
-// another user's) nothing is remembered and a later attach starts anew.
+// another user's) nothing is remembered and a later attach starts from the beginning.
 //
 // Layout: for rank r and descriptor d, 8 bytes little endian at offset
 // 16*r + 8*(d-1): the number of bytes written. Missing bytes are 0.
@@ -31,8 +31,8 @@ type positions struct {
 }
 
 // openPositions opens or makes the file of a job. It never fails: the file is a
-// convenience. There is none in a runtime directory of another user, who could have
-// root follow links there.
+// convenience. No file is kept in another user's runtime directory: that user could make root follow symlinks
+// there.
 func openPositions(d paths.Dirs, id job.ID) *positions {
 	p := &positions{path: filepath.Join(d.Clients(), id.String()+".pos"), at: control.Cursor{}}
 	if owner, err := control.Owner(d.Runtime); err != nil || owner != os.Geteuid() {
@@ -71,7 +71,7 @@ func (p *positions) load() (control.Cursor, error) {
 // the positions in at, so that the next `lam attach` begins there. It is a
 // convenience, see openPositions.
 func Restarted(d paths.Dirs, id job.ID, at control.Cursor) {
-	openPositions(d, id).close(true) // that of its earlier life
+	openPositions(d, id).close(true) // the file from before the restart
 	p := openPositions(d, id)
 	p.start(at)
 	p.close(false)
@@ -100,14 +100,14 @@ func (p *positions) now() control.Cursor {
 	return maps.Clone(p.at)
 }
 
-// start says what an earlier client has printed.
+// start records what an earlier client has printed.
 func (p *positions) start(c control.Cursor) {
 	for s, offset := range c {
 		p.reached(s.FD)(s.Rank, offset)
 	}
 }
 
-// close closes the file. With forget, the job has ended and nobody will go on:
+// close closes the file. With forget, the job has ended and nobody will attach again:
 // the file is removed, and its directory when it was the last.
 func (p *positions) close(forget bool) {
 	if p.file == nil {

@@ -65,7 +65,7 @@ func (s *session) tellProtection(ctx context.Context) {
 	}
 }
 
-// silentText says that ranks do not reach each other, or stand still, or that this is over.
+// silentText reports that ranks cannot reach each other, or make no progress, or that this has ended.
 func silentText(id job.ID, was, silent string) string {
 	switch {
 	case silent == "" && strings.Contains(was, "stand still"):
@@ -76,7 +76,7 @@ func silentText(id job.ID, was, silent string) string {
 	return fmt.Sprintf("job %v may wait for ever: %s", id, silent)
 }
 
-// sharedText says where ranks take processors from each other, or that they do no more.
+// sharedText reports the nodes where ranks compete for processors, or that they no longer do.
 func sharedText(id job.ID, nodes string) string {
 	if nodes == "" {
 		return fmt.Sprintf("job %v: its ranks share no processors any more", id)
@@ -84,7 +84,7 @@ func sharedText(id job.ID, nodes string) string {
 	return fmt.Sprintf("job %v: there is no spare, so ranks share the processors of %s and run slower (--no-spare share)", id, nodes)
 }
 
-// yieldText says that ranks stand still for an urgent job, or do so no more.
+// yieldText reports that ranks are suspended for an urgent job, or that they no longer are.
 func yieldText(id job.ID, p control.Protection) string {
 	switch {
 	case p.YieldsTo != 0:
@@ -112,11 +112,11 @@ func (s *session) tellSmall(ctx context.Context, after time.Duration) {
 type exposure struct {
 	id    job.ID
 	told  map[string]bool     // reasons, without their numbers
-	unfit []job.Misfit        // that were told
-	hosts map[netip.Addr]bool // outside of the job, that were told
-	every time.Duration       // between checkpoints, that was told
-	stays map[string]bool     // directories outside of the job's, and notes on files, that were told
-	stuck string              // which ranks cannot leave drained nodes, as told last
+	unfit []job.Misfit        // already reported
+	hosts map[netip.Addr]bool // outside of the job, already reported
+	every time.Duration       // checkpoint interval, as last reported
+	stays map[string]bool     // directories outside of the job's, and notes on files, already reported
+	stuck string              // which ranks cannot leave drained nodes, as last reported
 }
 
 // stranded returns the warning that a node will be switched off with ranks on it, "" for
@@ -129,8 +129,8 @@ func (e *exposure) stranded(why string) string {
 	return fmt.Sprintf("job %v: one of its nodes is being drained (`lam nodes` says which, and when), and %s", e.id, why)
 }
 
-// pace returns what there is to say of longer times between checkpoints, "" for nothing
-// new: a node that dies costs more work then.
+// pace returns the warning that the checkpoint interval has grown, "" for nothing new: the loss of a node
+// then costs more work.
 func (e *exposure) pace(p job.Pace) string {
 	if p.Every <= usualInterval || p.Every < 2*e.every {
 		return ""

@@ -17,8 +17,7 @@ const windowBytes = 1 << 20
 // goroutine at a time.
 type sink interface {
 	// write takes the bytes of rank's stream at offset, which is where the last
-	// write of rank ended or rewind went to. data is the caller's again
-	// afterwards.
+	// write of rank ended or rewind went to. data is not retained.
 	write(rank job.Rank, offset int64, data []byte) error
 	// rewind forgets what was written from offset `to` on, the start of a line.
 	// It returns whether the reader has seen any of it.
@@ -36,7 +35,7 @@ type replay struct {
 	sinks   [3]sink // by descriptor, 1 and 2
 	streams map[control.Stream]*stream
 	notice  func(string)
-	late    bool // the reader came late: what it finds is where its output begins
+	late    bool // the reader attached late: its output starts at the first byte it gets
 	missing bool // bytes that should have been delivered never came
 }
 
@@ -114,9 +113,8 @@ func (r *replay) pass(name control.Stream, s *stream, fresh []byte, ended bool) 
 	return nil
 }
 
-// finish takes back what programs printed before a rollback and did not print again. It
-// is called when everything was read: before, a rank that was killed may yet return and
-// print it.
+// finish retracts what programs printed before a rollback and did not print again. It is called
+// after all output was read: until then, a killed rank may still be restarted and print it.
 func (r *replay) finish() error {
 	for name, s := range r.streams {
 		if !s.short {
@@ -157,8 +155,8 @@ func (r *replay) compare(name control.Stream, s *stream, data []byte) ([]byte, e
 	return r.diverge(name, s, int(s.next-start)+same, data[same:])
 }
 
-// diverge goes back to the start of the line in which window[at] differs from
-// what comes now, rest, and returns that line's beginning with rest.
+// diverge rewinds to the start of the line in which window[at] differs from the new output, rest. It returns
+// the beginning of that line followed by rest.
 func (r *replay) diverge(name control.Stream, s *stream, at int, rest []byte) ([]byte, error) {
 	from := bytes.LastIndexByte(s.window[:at], '\n') + 1
 	fresh := append(bytes.Clone(s.window[from:at]), rest...)

@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// What ends a session without ending its job.
+// Causes that end a session without ending its job.
 var (
 	errDetached = errors.New("detached")
 	errGivenUp  = errors.New("gave up: no daemon confirmed in time that the job has ended")
@@ -28,7 +28,7 @@ var errUnread = errors.New("nobody reads it")
 // drainLimit is how long the rest of the output is waited for once the job has ended.
 const drainLimit = 30 * time.Second
 
-// session stands between one job and the streams of this process.
+// session connects one job to the streams of this process.
 type session struct {
 	p      Process
 	client *control.Client
@@ -39,8 +39,8 @@ type session struct {
 	late   bool        // the job was there before this client
 	resume bool        // go on where an earlier client stopped
 	given  atomic.Bool // the job has all of stdin
-	passed atomic.Bool // the job goes on elsewhere: its end here is no news
-	early  []os.Signal // came before the job was there
+	passed atomic.Bool // the job goes on elsewhere: its end here is not reported
+	early  []os.Signal // arrived before the job existed
 	ckpt   os.Signal   // takes a checkpoint; nil: none does
 
 	limit    time.Duration // --timeout; 0: none
@@ -81,8 +81,8 @@ func (s *session) tell(text string) {
 	}
 }
 
-// patiently returns the result of do, which writes and may wait for a reader. Once
-// ctx has ended, do has lastWait left; after that patiently returns otherwise.
+// patiently returns the result of do, which writes and may block on a reader. Once ctx has ended, do gets
+// lastWait to finish; after that patiently returns the value otherwise.
 func patiently[T any](ctx context.Context, otherwise T, do func() T) T {
 	done := make(chan T, 1)
 	go func() { done <- do() }()
@@ -183,7 +183,7 @@ func (s *session) accompany(ctx context.Context, cancel context.CancelCauseFunc)
 	}()
 }
 
-// output builds the way from the job's frames to the reader. finish writes
+// output builds the pipeline from the job's frames to the reader. finish writes
 // what is held back and returns the first error of writing.
 func (s *session) output(pos *positions) (out *replay, finish func() error, err error) {
 	own := [3]io.Writer{1: s.p.Stdout, 2: s.p.Stderr}
@@ -299,7 +299,7 @@ func (f *flow) watch(ctx context.Context, jobEnded <-chan struct{}, cancel conte
 	}
 }
 
-// result returns the exit code, and what there is to say at the end.
+// result returns the exit code, and the final messages.
 func (s *session) result(waitErr, readErr error, ended control.Ended) (code int, lines []string) {
 	switch {
 	case errors.Is(waitErr, errDetached):

@@ -20,7 +20,7 @@ const exitTimeout = int(syscall.ETIMEDOUT)
 // grace is how long ranks have between TERM and KILL.
 const grace = 5 * time.Second
 
-// orders is what signals need of the control client.
+// orders is the part of the control client that signal handling needs.
 type orders interface {
 	Signal(ctx context.Context, id job.ID, n int) error
 	Do(ctx context.Context, id job.ID, v control.Verb) error
@@ -47,7 +47,7 @@ type warden struct {
 	note    func(string) // a line on stderr
 
 	ckpt   os.Signal     // takes a checkpoint, whatever it means otherwise; nil: none does
-	wanted chan struct{} // has room for one request: it covers all that come before it is taken up
+	wanted chan struct{} // capacity 1: requests that arrive before it is read are merged
 
 	broken <-chan struct{}
 
@@ -55,7 +55,7 @@ type warden struct {
 	stuck    func(time.Duration) bool // the output has had no reader for so long
 
 	limit   time.Duration // after which the job is ended, 0: never
-	expired *atomic.Bool  // is set then
+	expired *atomic.Bool  // set when limit expires
 
 	ending    bool
 	killing   bool
@@ -92,7 +92,7 @@ func (w *warden) run(ctx context.Context) {
 		case <-limit:
 			limit = nil
 			if w.over() {
-				continue // the rest of the output takes as long as its reader
+				continue // the rest of the output takes as long as its reader needs
 			}
 			w.expired.Store(true)
 			w.note(fmt.Sprintf("the time limit of %v (--timeout, MPIEXEC_TIMEOUT) is over", w.limit))
@@ -212,7 +212,7 @@ func (w *warden) late(ctx context.Context) {
 	kill := func() error { return w.to.Do(ctx, w.id, control.Kill) }
 	if w.killing {
 		go func() {
-			// The error of the first one was reported. Daemons that hang would be waited for for ever.
+			// The first kill's error was reported. Hung daemons would block this call for ever.
 			if errors.Is(kill(), control.ErrNoDaemon) {
 				w.giveUp()
 			}

@@ -16,9 +16,9 @@ func (p Process) allocated() bool {
 	return err == nil && n > 1
 }
 
-// toSrun leaves a command line to lam srun where that has to boot a cluster for it: in the script
-// of a job with several nodes that has none. It does not return then. In a step it would happen
-// once for each task, or within lam srun itself.
+// toSrun hands a command line over to lam srun if a cluster has to be booted for it: in the script of a
+// multi-node job that has no cluster. It does not return then. It does not do so in a step, where that would
+// happen once per task, or within lam srun itself.
 //
 // Expected errors: *apierror.Error when lam cannot be started.
 func (p Process) toSrun(args []string, spec job.Spec) error {

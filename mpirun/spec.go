@@ -47,8 +47,8 @@ func buildSpec(o options, environ []string, dir string) (job.Spec, error) {
 	return spec, nil
 }
 
-// oneEach counts the ranks of a job that names its hosts, but no number: one for every
-// slot, where a host that names none has one, as for hydra.
+// oneEach counts the ranks of a job that names hosts but no number of ranks: one per slot. A host without a
+// slot count has one slot, as in hydra.
 func oneEach(hosts []job.HostSlots) int {
 	n := 0
 	for i := range hosts {
@@ -99,7 +99,7 @@ func buildProgram(p program, environ []string, dir string) (job.Program, error) 
 	return job.Program{Ranks: max(p.ranks, 1), Argv: append([]string{path}, p.words[1:]...), Arg0: p.words[0], Env: env, Dir: dir}, nil
 }
 
-// from returns what path is to somebody in dir.
+// from resolves path relative to dir.
 func from(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path)
@@ -107,16 +107,16 @@ func from(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// environment is what the ranks get of environ.
+// environment returns the part of environ that the ranks get.
 func environment(o program, environ []string) []string {
 	var env []string
 	for _, kv := range environ {
 		key, _, _ := strings.Cut(kv, "=")
 		switch {
 		case key == "" || strings.HasPrefix(key, "PMI_") || strings.HasPrefix(key, "PMIX_"):
-			// of a launcher that we were started by
+			// set by a launcher that started us
 		case key == "TMPDIR" && !slices.Contains(o.envList, key):
-			// this machine's; the ranks have one of their own unless they are given one
+			// local to this machine; the ranks get their own unless one is passed explicitly
 		case o.envNone, o.envList != nil && !slices.Contains(o.envList, key):
 		default:
 			env = append(env, kv)

@@ -24,8 +24,8 @@ type stdinSender interface {
 	Stdin(ctx context.Context, id job.ID, offset int64, data []byte, eof bool) (control.StdinTaken, error)
 }
 
-// stdinProbe is how often a sender that has nothing to send asks whether the
-// job wants something again.
+// stdinProbe is how often a sender that has nothing to send asks whether the job needs input
+// resent.
 const stdinProbe = time.Second
 
 // pumpStdin sends in to the rank that reads the standard input until no recovery can
@@ -109,7 +109,7 @@ type stdinPump struct {
 }
 
 // flush sends until all is taken. It sends at least once, even nothing, as the answer
-// says from where on the job wants input: a rebuilt rank needs again what it read after
+// gives the offset from which the job wants input: a restarted rank needs again what it read after
 // its checkpoint.
 func (p *stdinPump) flush(ctx context.Context) error {
 	for {

@@ -21,13 +21,13 @@ func inherited(ctx context.Context) (*job.Inherited, error) {
 	all, err := limits.Own(ctx)
 	delete(all, "cpu")
 	delete(all, "as")
-	umask := syscall.Umask(0) // there is no way to ask only
+	umask := syscall.Umask(0) // the umask cannot be read without setting it
 	syscall.Umask(umask)
 	return &job.Inherited{Umask: uint32(umask), Limits: all}, err
 }
 
-// strange says in what the nodes differ from what a user expects who starts a program by
-// himself, before he relies on it.
+// strange warns, before the user relies on it, where the nodes differ from what a program started by hand
+// would get.
 func strange(nodes []control.Node, spec *job.Spec) []string {
 	return append(lowLimits(nodes, spec), idleLinks(takenBy(nodes, spec), spec)...)
 }
@@ -52,7 +52,7 @@ func spreads(taken []control.Node, spec *job.Spec) bool {
 	return n > taken[0].Slots || spec.PPN > 0 && n > spec.PPN || spec.MapBy == job.MapByNode && n > 1
 }
 
-// lowLimits names limits that ranks cannot have as the shell of mpirun has them.
+// lowLimits names the resource limits of mpirun's shell that the ranks cannot get.
 func lowLimits(nodes []control.Node, spec *job.Spec) []string {
 	if spec.Inherited == nil {
 		return nil
@@ -71,7 +71,7 @@ func lowLimits(nodes []control.Node, spec *job.Spec) []string {
 	return out
 }
 
-// promotion takes --promote back where it cannot work, and returns what the user has to know.
+// promotion turns --promote off where it cannot work, and returns what the user has to know.
 func promotion(nodes []control.Node, spec *job.Spec) string {
 	switch {
 	case !spec.Promote:

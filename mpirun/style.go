@@ -37,7 +37,7 @@ func ofRank(pattern string, r job.Rank) string {
 	return strings.NewReplacer("%r", fmt.Sprint(r), "%%", "%").Replace(pattern)
 }
 
-// checkPattern refuses what would not stay true in a pattern.
+// checkPattern refuses placeholders whose value would change when a node is replaced.
 func checkPattern(v string) error {
 	for _, code := range strings.Split(strings.ReplaceAll(v, "%%", ""), "%")[1:] {
 		if !strings.HasPrefix(code, "r") {
@@ -68,8 +68,8 @@ func (s style) label(fd int) func(job.Rank) string {
 	}
 }
 
-// open returns the way of descriptor fd to the reader, with what closes it; to is closed
-// when both descriptors are. Files are made when something comes: what they refuse ends the
+// open returns the sink for descriptor fd and a function that closes it; the files in to are closed
+// once both descriptors are. Files are created at the first output, and an error from them ends the
 // job.
 func (s style) open(fd int, own io.Writer, reached func(job.Rank, int64), to logs) (out sink, shown *mux, end func() error) {
 	name := s.files[fd]
@@ -124,7 +124,7 @@ func (f *oneFile) Write(b []byte) (n int, err error) {
 	return f.file.Write(b)
 }
 
-// close closes the file, which is there also when nothing was written.
+// close closes the file, which exists even if nothing was written.
 func (f *oneFile) close() error {
 	if _, err := f.Write(nil); err != nil {
 		return err

@@ -11,10 +11,10 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// cover says which files go back with a job: those below the working directories of its
+// cover says which files are rolled back with a job: those below the working directories of its
 // programs, and below what --files-dir names. Directories that others use, too, are
-// covered only when they are named: what they write would be taken back. left has a line
-// for each working directory that is not.
+// covered only when they are named: the others' writes would be undone. left has a line
+// for each working directory that is not covered.
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
 func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
@@ -58,7 +58,7 @@ func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
 	return left, nil
 }
 
-// real is path without links; as it is when it leads nowhere.
+// real returns path with symlinks resolved, or unchanged if it cannot be resolved.
 func real(path string) string {
 	if r, err := filepath.EvalSymlinks(path); err == nil {
 		return r
@@ -70,7 +70,7 @@ func real(path string) string {
 func outermost(dirs []string) []string {
 	slices.Sort(dirs)
 	var out []string
-	for _, d := range dirs { // what is above comes first
+	for _, d := range dirs { // parents come first
 		if !job.Within(d, out) {
 			out = append(out, d)
 		}

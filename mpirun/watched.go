@@ -10,8 +10,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Earlier is a job that was restarted. Its command line is parsed again, for what it says of
-// the output.
+// Earlier is a job that was restarted. Its command line is parsed again, for its output options.
 type Earlier struct {
 	Job     job.ID         // 0: there is none
 	Printed control.Cursor // how much of its output an earlier client has printed
@@ -29,10 +28,10 @@ type Watched struct {
 var errInput = errors.New("the program has not received all of its standard input yet")
 
 // Hold stops the printing of output until release is called, and returns how much of it was
-// printed: a line that has no end yet was not. With drop the rest is never printed, nor how
+// printed: an unterminated line does not count. With drop the rest is never printed, nor how
 // the job ends, as it goes on elsewhere. It may be called again.
 //
-// Expected errors: errInput: nobody could give a restarted job the rest.
+// Expected errors: errInput: a restarted job could not be given the rest of its input.
 func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err error) {
 	if w.s.stdin != nil && !w.s.given.Load() {
 		return nil, nil, errInput

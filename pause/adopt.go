@@ -14,9 +14,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// adoptFiles finds out which live files the epoch's files are now. Processes that
-// were only just built have all of them. Those that ran on may have others open
-// by now: then only objects are looked for.
+// adoptFiles matches the epoch's files with the live files. Processes that were just built have all of them
+// open. Processes that ran on may have other files open by now, so only objects are looked for then.
 func (s *snapshot) adoptFiles(built bool) error {
 	for _, c := range s.procs {
 		if err := s.adoptMaps(c, built); err != nil {
@@ -35,8 +34,7 @@ func (s *snapshot) adoptFiles(built bool) error {
 	return nil
 }
 
-// adoptFile looks at one descriptor. The process may run, and close it meanwhile,
-// so the file is held open.
+// adoptFile examines one descriptor. It holds the file open, because the process may be running and close it.
 func (s *snapshot) adoptFile(c *captured, num int, d *image.Description, built bool) error {
 	fd, err := unix.Open(fmt.Sprintf("/proc/%d/fd/%d", c.pid, num), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.ENOENT) && !built {
@@ -81,14 +79,14 @@ func (s *snapshot) adoptMaps(c *captured, built bool) error {
 	return noteBirths(c.pid, c.image.Maps)
 }
 
-// mapsObject reports whether m can be the mapping of o. A file with another name
-// was mapped since, and must not be written to.
+// mapsObject reports whether m can be the mapping of o. A file with another name was mapped after the
+// epoch and must not be written to.
 func mapsObject(m *proc.Map, o *object) bool {
 	now, why := process.Describe(m)
 	return why == "" && (now.Kind == image.MapObject || now.Gone != nil || m.Shared && m.Path == o.Name)
 }
 
-// nowIs notes that the file of d is the one at path from now on.
+// nowIs records the file at path as the file of d from now on.
 func (s *snapshot) nowIs(d *image.Description, path string) error {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {

@@ -9,19 +9,18 @@ import (
 // Backing says how the memory of an epoch is kept.
 type Backing string
 
-// The backings. Whatever is chosen, the image is the same.
+// The backings. The image is the same with all of them.
 const (
 	// BackingAuto decides for each process and checkpoint; see [decide].
 	BackingAuto Backing = "auto"
 	// BackingCopy copies changed memory while the ranks are frozen.
 	BackingCopy Backing = "copy"
-	// BackingFork copies it when they run again, from a frozen copy-on-write
-	// copy of the process, wherever that is possible.
+	// BackingFork copies it after the ranks resume, from a frozen copy-on-write copy of the process,
+	// wherever that is possible.
 	BackingFork Backing = "fork"
-	// BackingDisk copies nothing: the image is the copy, written from a frozen
-	// copy-on-write copy of the process. Where there can be none, the process
-	// itself stands still until the image is written (Report.Held), or the epoch is
-	// refused if there is Config.Hold.
+	// BackingDisk copies nothing: the image serves as the copy and is written from a frozen copy-on-write
+	// fork of the process. If no fork is possible, the process stays frozen until the image is written
+	// (Report.Held), or the epoch is refused if Config.Hold is set.
 	BackingDisk Backing = "disk"
 )
 
@@ -54,17 +53,17 @@ const (
 	// and the copy of 4 KB.
 	faultCost = 4 * time.Microsecond
 
-	// copyRateFirst and forkRateFirst are assumed until there are measurements:
-	// bytes a second that one process is copied with while others are too, and
-	// bytes of memory whose page tables a fork copies.
+	// copyRateFirst and forkRateFirst are assumed until there are measurements, both in bytes a second:
+	// the rate at which one process is copied while others are too, and the rate at which a fork covers
+	// memory when it copies page tables.
 	copyRateFirst = 4 << 30
 	forkRateFirst = 30 << 30
 
-	// rateBytes is how much must have been worked on for a measurement to count.
+	// rateBytes is the least size for which a measurement counts.
 	rateBytes = 8 << 20
 )
 
-// outlook is what the choice of a backing rests on.
+// outlook holds the inputs for the choice of a backing.
 type outlook struct {
 	changed  int64         // bytes that must be copied
 	present  int64         // bytes of the process' own memory
@@ -73,21 +72,20 @@ type outlook struct {
 	forkRate float64       // bytes of present memory a second, as measured last
 	after    time.Duration // what writes after the last fork cost the program
 	since    time.Duration // since the checkpoint before; 0 for none
-	reaper   bool          // orphans would come to its parent in the pod
+	reaper   bool          // an ancestor in the pod would reap its orphans
 }
 
-// choice is a backing and why, in words for people.
+// choice is a backing and the reason for it, worded for the user.
 type choice struct {
 	fork   bool
 	disk   bool // the fork is read by the image alone
 	reason string
 }
 
-// decide chooses the backing of one process. Copying is the better one when
-// little changed: it costs the program nothing afterwards. Beyond stallGoal the
-// fork is chosen, which stalls for the copy of the page tables only, unless
-// memory for both versions of every page is lacking, or the program was seen to
-// pay too much for its writes after a fork.
+// decide chooses the backing of one process. Copying is better when little changed, because it costs
+// the program nothing afterwards. Beyond stallGoal it chooses a fork, which stalls only for the copy of
+// the page tables, unless there is no memory for two versions of every page or writes after an earlier
+// fork cost the program too much.
 func decide(mode Backing, o outlook) choice {
 	seconds := func(bytes int64, rate float64) time.Duration {
 		return time.Duration(float64(bytes) / rate * float64(time.Second))
@@ -113,7 +111,7 @@ func decide(mode Backing, o outlook) choice {
 	return choice{fork: true, reason: fmt.Sprintf("%d MB changed, to copy them would stall for %.1f ms", mb, msec)}
 }
 
-// habits is what was learnt of a process in earlier checkpoints.
+// habits holds the measurements of a process from earlier checkpoints.
 type habits struct {
 	copyRate, forkRate float64 // 0 before the first measurement
 	after              time.Duration
@@ -132,7 +130,7 @@ func rate(old float64, bytes int64, took time.Duration) float64 {
 	return (old + now) / 2
 }
 
-// outlook completes what is known of this checkpoint with what was learnt before.
+// outlook combines the figures of this checkpoint with the earlier measurements.
 func (h *habits) outlook(changed, present, room int64, reaper bool) outlook {
 	o := outlook{
 		changed: changed, present: present, room: room, reaper: reaper,
@@ -150,7 +148,7 @@ func (h *habits) outlook(changed, present, room int64, reaper bool) outlook {
 	return o
 }
 
-// summary says in one line how the processes of a pod were kept.
+// summary describes in one line which backings the processes of a pod got.
 func summary(procs []*captured) string {
 	var most *captured
 	n := map[Backing]int{}
@@ -180,6 +178,6 @@ func (c choice) backing() Backing {
 	return BackingCopy
 }
 
-// errAdvice says that madvise(2) changed unnoticed what a fork inherits of a mapping.
-// The next checkpoint reads that anew.
+// errAdvice means that an unnoticed madvise(2) changed what a fork inherits of a mapping. The next
+// checkpoint reads the flags again.
 var errAdvice = errors.New("madvise(2) changed what a fork inherits")

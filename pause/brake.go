@@ -8,21 +8,21 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// brake keeps the ranks of a job from running out of memory while an image is written
-// from a frozen copy of them: each page that they write meanwhile exists twice. When
-// little is left they stand still until the image has caught up.
+// brake keeps the ranks of a job from running out of memory while an image is written from a frozen
+// copy of them: each page that they write meanwhile exists twice. When little memory is left, they are
+// paused until the image has caught up.
 type brake struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the ranks are not held any more
 }
 
-// How a brake looks, and what it leaves to everybody else at least.
+// How often a brake polls, and the least memory that it keeps free.
 const (
 	brakeEvery = 10 * time.Millisecond
 	brakeLeast = 64 << 20
 )
 
-// startBrake watches what available tells. hold is Config.Hold.
+// startBrake polls available in the background. hold is Config.Hold.
 func startBrake(hold func(context.Context, bool) error, available func() int64, log zerolog.Logger) *brake {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &brake{cancel: cancel, done: make(chan struct{})}
@@ -45,7 +45,7 @@ func startBrake(hold func(context.Context, bool) error, available func() int64, 
 			case <-ctx.Done():
 			}
 		}
-		for s.standing { // whatever it takes: nobody else lets them go
+		for s.standing { // retry until it works: nothing else resumes them
 			if err := hold(context.Background(), false); err == nil {
 				return
 			}
@@ -55,8 +55,7 @@ func startBrake(hold func(context.Context, bool) error, available func() int64, 
 	return b
 }
 
-// startBrake watches over the ranks from the end of the stall on, if the tentative
-// epoch is written from forked copies.
+// startBrake starts a brake at the end of the stall if the tentative epoch is written from forked copies.
 func (p *Pod) startBrake() {
 	if p.cfg.Hold == nil || !slices.ContainsFunc(p.tentative.contents(), isSource) {
 		return
@@ -65,7 +64,7 @@ func (p *Pod) startBrake() {
 	p.tentative.brake = startBrake(p.cfg.Hold, func() int64 { return p.group.available(pids...) }, p.cfg.Log)
 }
 
-// release ends the watch and lets the ranks go. b may be nil.
+// release stops the brake and resumes the ranks. b may be nil.
 func (b *brake) release() {
 	if b != nil {
 		b.cancel()
@@ -73,8 +72,8 @@ func (b *brake) release() {
 	}
 }
 
-// squeeze decides when ranks have to stand still: when three quarters of the memory
-// that was free at the beginning are used up, until half of it is free again.
+// squeeze decides when the ranks are paused: from when three quarters of the initially free memory are
+// used up until half of it is free again.
 type squeeze struct {
 	begin    int64
 	standing bool

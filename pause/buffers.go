@@ -51,8 +51,8 @@ func (g *group) dropSpares() {
 	g.releaseSpares()
 }
 
-// A program may grow at any time, and the kernel kills it if copies hold the memory that it
-// wants. So they leave it more than it can take until the next look.
+// A program may grow at any time, and the kernel kills it if our copies hold the memory that it needs.
+// So the copies leave more memory free than the program can fill before the next check.
 const (
 	headroom  = 256 << 20 // bytes
 	growth    = 4 << 30   // bytes a second that one process can fill
@@ -61,15 +61,15 @@ const (
 	lookNone  = 250 * time.Millisecond // without copies; a checkpoint may make some
 )
 
-// pressure reports whether copies that take inUse bytes leave too little to the ranks, and
-// when to look again if they stay. They leave a quarter of what they take, and headroom unless
+// pressure reports whether copies of inUse bytes leave too little memory to the ranks, and when to
+// check again if the copies are kept. They must leave a quarter of their size free, and headroom unless
 // they are too small to matter.
 func pressure(inUse, available int64, ranks int) (crowds bool, again time.Duration) {
 	lasts := time.Duration(float64(available) / float64(growth*max(2, ranks)) * float64(time.Second))
 	return available < max(inUse/4, min(2*inUse, headroom)), min(max(lasts, lookLeast), lookMost)
 }
 
-// crowds is pressure for the copies that there are.
+// crowds returns the result of pressure for the current copies.
 func (g *group) crowds() (_ bool, again time.Duration) {
 	pids := g.pids()
 	g.mu.Lock()
@@ -98,9 +98,9 @@ func (g *group) makeBuffer(size int) (*buffer, error) {
 	return b, nil
 }
 
-// makeSpare makes a buffer for size bytes and has the kernel provide its pages. That takes
-// seconds, in which Relieve cannot look, and most programs still grow when their first buffer is
-// made: so it gives up as soon as the finished buffer would crowd the ranks. g.mu is held.
+// makeSpare makes a buffer for size bytes and prefaults it. That takes seconds, during which Relieve
+// cannot run, and most programs are still growing when their first buffer is made. So it gives up as
+// soon as the finished buffer would leave the ranks too little memory. g.mu is held.
 func (g *group) makeSpare(ctx context.Context, size int, pids []int) (*buffer, error) {
 	b, err := g.makeBuffer(size)
 	if err != nil {
@@ -131,8 +131,8 @@ func (g *group) allowed() int64 {
 	return g.inUse + g.available()/2
 }
 
-// fixLimit keeps that for a stall, or no longer: new buffers take no memory before they
-// are filled, so all processes would find the same room.
+// fixLimit pins the result of allowed for a stall, or unpins it. New buffers take no memory before they
+// are filled, so all processes would otherwise count on the same free memory.
 func (g *group) fixLimit(on bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -142,9 +142,9 @@ func (g *group) fixLimit(on bool) {
 	}
 }
 
-// takeCopy returns an older copy of the memory of q, to be brought up to date,
-// or nil. The newest one is taken. Copies made before the process was forgotten
-// and found again do not count: their scans are of another tracker.
+// takeCopy returns an older copy of the memory of q, to be brought up to date, or nil. The newest one
+// is taken. Copies made before the process was forgotten and found again do not count: their scans come
+// from another tracker.
 func (g *group) takeCopy(q *tracee) *memory {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -169,7 +169,7 @@ func (g *group) hasCopy(q *tracee) bool {
 	return slices.ContainsFunc(g.spares, func(b *buffer) bool { return b.of != nil && b.of.of == q })
 }
 
-// giveCopy keeps a copy that is not needed any more.
+// giveCopy keeps a copy that is no longer needed, for reuse.
 func (g *group) giveCopy(m *memory) {
 	m.buf.of = m
 	g.give(m.buf)
@@ -244,7 +244,7 @@ func (g *group) prepare(ctx context.Context) error {
 	return nil
 }
 
-// ownMemory returns the bytes of a process that are not of files.
+// ownMemory returns the bytes of anonymous memory of a process.
 func ownMemory(pid int) (int, error) {
 	st, err := proc.ReadStatus(pid)
 	if err != nil {

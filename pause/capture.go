@@ -28,7 +28,7 @@ type captured struct {
 	copied int64              // bytes of pages that were copied
 	// forced are parts of private mappings that the process may not read.
 	forced []kernel.Range
-	// unkept is private memory that the program does not want to have kept.
+	// unkept is private memory that the program has excluded from checkpoints.
 	unkept []kernel.Range
 
 	choice   choice         // of the backing
@@ -41,7 +41,7 @@ type captured struct {
 // obstacles collects reasons why a process cannot be captured.
 type obstacles struct {
 	list  []string
-	retry bool // all of them may pass
+	retry bool // all of them may be transient
 }
 
 func (o *obstacles) add(p *tracee, format string, a ...any) {
@@ -49,8 +49,7 @@ func (o *obstacles) add(p *tracee, format string, a ...any) {
 	o.retry = false
 }
 
-// unsupported makes an obstacle of an error that says that p cannot be worked on, and
-// returns any other.
+// unsupported records err as an obstacle if it is proc.ErrUnsupported, and returns any other error.
 func (o *obstacles) unsupported(p *tracee, err error) error {
 	if !errors.Is(err, proc.ErrUnsupported) {
 		return err
@@ -105,8 +104,7 @@ func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (priv
 	return private, maps, errors.Join(checkVDSO(p, maps, obs), noteBirths(p.pid, c.image.Maps))
 }
 
-// checkVDSO finds a process that has unmapped pages which the kernel gives to every
-// program: a restart moves them all.
+// checkVDSO reports an obstacle if p has unmapped the vdso or vvar pages: a restart has to move them all.
 func checkVDSO(p *tracee, maps []proc.Map, obs *obstacles) error {
 	for _, name := range []string{"[vdso]", "[vvar]"} {
 		named := func(m proc.Map) bool { return m.Path == name }
@@ -134,9 +132,8 @@ func readable(f *proc.Frozen, r kernel.Range) kernel.Range {
 	return kernel.Range{Start: r.Start, End: r.Start + uint64(n)*pageSize}
 }
 
-// noteBirths notes when the mapped files were created, so that a file that gets
-// the name and number of an unmapped one later is not taken for it. Mappings of a
-// file follow one another.
+// noteBirths records when the mapped files were created, so that a later file with the name and inode
+// number of an unmapped one is not mistaken for it. The mappings of a file are consecutive.
 func noteBirths(pid int, maps []image.Mapping) error {
 	last := &image.MappedFile{}
 	for i := range maps {
@@ -164,10 +161,9 @@ type mapKey struct {
 	shared     bool
 }
 
-// maps reads the mappings with their VmFlags. Those walk the page tables, some
-// milliseconds per GB, and rarely change: they are asked for only when there is
-// a mapping that was not there before. Later madvise(2) calls on a known
-// mapping go unnoticed.
+// maps reads the mappings with their VmFlags. Reading the flags walks the page tables (some
+// milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
+// madvise(2) calls on a known mapping go unnoticed.
 func (q *tracee) maps() ([]proc.Map, error) {
 	list, err := q.frozen.Maps()
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// checkBack finds what keeps the pod from going back, before the first change; lost gets the
-// ranks that are the cause. Every error is a *Refusal, as the processes are as they were.
+// checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
+// them to lost. Every error is a *Refusal, because the processes are untouched.
 func (p *Pod) checkBack(ctx context.Context, snap *snapshot, lost *losses) error {
 	err := errors.Join(p.checkLocks(snap), p.checkFiles(snap))
 	if no := new(Refusal); err != nil && !errors.As(err, &no) {
@@ -42,8 +42,8 @@ func (p *Pod) checkBack(ctx context.Context, snap *snapshot, lost *losses) error
 	return errors.Join(lost.err(), no, err)
 }
 
-// checkProcesses finds the processes of the epoch that have ended, lost their terminal, or
-// done something else for good since.
+// checkProcesses finds the processes of the epoch that have ended, lost their terminal, or made another
+// irreversible change since then.
 func (p *Pod) checkProcesses(ctx context.Context, snap *snapshot, lost *losses) {
 	var wg sync.WaitGroup
 	for _, c := range snap.procs {
@@ -65,8 +65,8 @@ func (p *Pod) checkProcesses(ctx context.Context, snap *snapshot, lost *losses) 
 	wg.Wait()
 }
 
-// checkMapped finds files without a name that were open and mapped at the epoch, and that no
-// process has open any more: one that is made anew would not be the one that is mapped.
+// checkMapped finds nameless files that were open and mapped at the epoch and that no process has open
+// any more: a recreated file would not be the mapped one.
 func checkMapped(snap *snapshot, lost *losses) {
 	var open map[fileKey]bool // looked up when it is needed
 	for _, c := range snap.procs {
@@ -79,7 +79,7 @@ func checkMapped(snap *snapshot, lost *losses) {
 			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted {
 				continue
 			}
-			if now, err := leadsTo(c.pid, fd.Num); err == nil && now == o.key || !snap.maps(id) { // openNow meets an error again
+			if now, err := leadsTo(c.pid, fd.Num); err == nil && now == o.key || !snap.maps(id) { // openNow reports the error
 				continue
 			}
 			if open == nil {
@@ -114,8 +114,8 @@ func (s *snapshot) openNow() (map[fileKey]bool, error) {
 	return open, nil
 }
 
-// leadsTo returns the file of a descriptor. The file server is not asked: a file that it has lost
-// is no reason to fail.
+// leadsTo returns the file of a descriptor. It does not ask the file server, so it does not fail on a
+// file that the server has lost.
 func leadsTo(pid, fd int) (fileKey, error) {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, fmt.Sprintf("/proc/%d/fd/%d", pid, fd), unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
@@ -124,9 +124,9 @@ func leadsTo(pid, fd int) (fileKey, error) {
 	return fileKey{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}, nil
 }
 
-// endAllAgain makes the zombies of the epoch anew that were reaped since: whether that is
-// permitted shows only when it is tried. If a rank is lost by that, all are reaped again, and
-// the error is of that.
+// endAllAgain recreates the zombies of the epoch that have been reaped since; only trying shows whether
+// that is permitted. If it fails for a rank, the rank is lost and all new zombies are reaped again. The
+// returned error is from that reaping.
 func (p *Pod) endAllAgain(ctx context.Context, snap *snapshot, lost *losses) (err error) {
 	var undo []func(context.Context) error
 	for _, c := range snap.procs {

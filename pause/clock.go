@@ -11,9 +11,8 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// readClock reads the clocks of the processes, all of which have the same, in the
-// first of them. Ours may differ: a restarted program has a time namespace of its
-// own.
+// readClock reads the clocks in the first process; all processes have the same clocks. Ours may differ:
+// a restarted program has its own time namespace.
 func readClock(ctx context.Context, procs []*tracee) (image.Clock, error) {
 	c := image.Clock{Wall: time.Now()}
 	if len(procs) == 0 {

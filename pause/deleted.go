@@ -15,15 +15,14 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// isDeletedEntry reports whether a file, of which link is the name in /proc, is an
-// image.DeletedEntry.
+// isDeletedEntry reports whether the file whose name in /proc is link is an image.DeletedEntry.
 func isDeletedEntry(link string, st *unix.Stat_t) bool {
 	kind := st.Mode & unix.S_IFMT
 	return st.Nlink == 0 && strings.HasSuffix(link, deleted) && (kind == unix.S_IFDIR || kind == unix.S_IFLNK || kind == unix.S_IFCHR)
 }
 
-// captureDeleted describes the deleted entries that processes have open or work in, and
-// refuses those that a restart could not make.
+// captureDeleted describes the deleted entries that processes have open or use as working directory,
+// and refuses those that a restart could not recreate.
 func (p *Pod) captureDeleted(snap *snapshot, t *fileTable) error {
 	obs := &obstacles{}
 	add := func(q *tracee, what, path string) int {
@@ -79,7 +78,7 @@ func (s *snapshot) addDeleted(root, path string) (int, error) {
 	return len(s.deleted), nil
 }
 
-// describeDeleted describes the file behind fd, but for its parent; nil if it is no deleted entry.
+// describeDeleted describes the file behind fd, except for its parent; nil if it is not a deleted entry.
 func describeDeleted(fd int) (*image.DeletedEntry, error) {
 	var st unix.Stat_t
 	link, err := os.Readlink(self(fd))
@@ -103,7 +102,7 @@ func describeDeleted(fd int) (*image.DeletedEntry, error) {
 	return e, err
 }
 
-// checkAbove finds out whether e can be made where it was.
+// checkAbove checks that e can be recreated in its old directory.
 func checkAbove(root string, e *image.DeletedEntry) error {
 	dir, err := process.OpenAbove(root, e)
 	if err != nil {
@@ -115,7 +114,7 @@ func checkAbove(root string, e *image.DeletedEntry) error {
 	if err := errors.Join(unix.Fstat(dir, &st), unix.Fstatfs(dir, &fs)); err != nil {
 		return err
 	}
-	// A file server forgets what is deleted, also while it is open, and so could not make it again.
+	// A file server forgets a deleted entry even while it is open, so it could not be recreated there.
 	local := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
 	if st.Dev != e.Dev || !slices.Contains(local, fs.Type) {
 		return errors.New("its file system is not a local one, or is not mounted there")
@@ -123,8 +122,7 @@ func checkAbove(root string, e *image.DeletedEntry) error {
 	return unix.Faccessat2(dir, "", unix.W_OK|unix.X_OK, unix.AT_EACCESS|unix.AT_EMPTY_PATH)
 }
 
-// checkMaker finds out whether we have the rights to make e: with the owner that it has, and
-// a device at all.
+// checkMaker checks that we have the rights to recreate e: to give it its owner, and to make a device node.
 func checkMaker(e *image.DeletedEntry) error {
 	ids, err := os.ReadFile("/proc/self/uid_map")
 	st, serr := proc.ReadStatus(os.Getpid())

@@ -1,11 +1,11 @@
-// Package pause takes coordinated checkpoints of the ranks of one pod and puts
-// the same live processes back to one: the job pause. It works from the
-// outside, through internal/proc; the programs do not cooperate.
+// Package pause takes coordinated checkpoints of the ranks of one pod and rolls
+// the same live processes back to a checkpoint: the job pause. It works
+// from the outside, through internal/proc; the programs do not cooperate.
 //
 // # Phases
 //
-// A [Pod] offers the steps of podapi, each as one method. The coordinator
-// calls a step on every pod of the job before the next step on any:
+// A [Pod] offers the steps of podapi, each as one method. The leader calls a step on every pod of the
+// job before the next step on any:
 //
 //	checkpoint: Freeze -> CaptureSend -> CaptureRecv -> Resume -> Write -> Commit
 //	            Abandon at any point: the ranks run on, nothing is kept
@@ -14,42 +14,38 @@
 //	            Adopt (pods that migrate/ rebuilt), then as any other
 //	other:      Suspend -> Continue; Preflight; Prepare
 //
-// Only the time between Freeze and Resume stalls the ranks. [Position.After]
-// (order.go) says which step is legal when; step.go adds epochs and actions
-// (testdata/step). Both are pure. Repeating the last step is harmless and answers
-// the same.
+// Only the time between Freeze and Resume stalls the ranks. [Position.After] (order.go) says which step
+// is legal when; step.go adds epochs and actions (testdata/step). Both are pure. Repeating the last
+// step is harmless and returns the same result.
 //
 // # What is kept
 //
-// The state of an epoch is an image.Manifest and the contents of memory. The
-// copy in RAM serves two purposes: Write stores it in the background, and
-// Rollback copies back from it. Two generations exist at most: the committed
-// epoch, and the one in the making. An adopted pod has its image instead.
+// The state of an epoch is an image.Manifest and the contents of memory. The copy in RAM serves two
+// purposes: Write stores it in the background, and Rollback copies back from it. At most two
+// generations exist: the committed epoch and the tentative one. An adopted pod has its image instead.
 //
-// With BackingDisk, and where there is no room for one, there is no copy: Write reads
-// a forked, frozen copy-on-write copy of the process, or the process itself, which is
-// held until then. Afterwards the image is what a rollback reads.
+// With BackingDisk, or where there is no room for a copy, none is made: Write reads a frozen copy-on-write fork
+// of the process, or the process itself, which is held until then. Afterwards a rollback reads the image.
 //
 // # Order of a rollback
 //
-// stop -> end threads born since -> flush signals -> brk and mappings ->
-// pages -> descriptors -> signal handlers and timers -> threads that ended
-// since -> per-thread state -> pending signals -> unmap the stub -> registers ->
-// a second look at descriptors.
-// Until the first change a failure leaves the rank as it was; from then on a
-// failure makes it a lost rank, named in Report.LostRanks, to be restored from
-// its image. Ranks share descriptions: a failure before those are back loses
-// all of them. Rollback never leaves a rank running: Release does that.
+// stop -> end threads created since the epoch -> flush signals -> brk and mappings -> pages ->
+// descriptors -> signal handlers and timers -> threads that ended since -> per-thread state -> pending
+// signals -> unmap the stub -> registers -> a second look at descriptors.
+//
+// Until the first change a failure leaves the rank as it was; from then on a failure makes it a lost
+// rank, named in Report.LostRanks, to be restored from its image. Ranks share descriptions: a failure
+// before the descriptions are restored loses all of them. Rollback never leaves a rank running: Release
+// does that.
 //
 // # Refusals
 //
-// What cannot be captured is an obstacle with a name (*[Refusal]). A refused
-// checkpoint leaves the ranks running as they were.
+// State that cannot be captured is reported as a named obstacle (*[Refusal]). A refused checkpoint
+// leaves the ranks running as they were.
 //
 // # Goroutines and locks
 //
-// One tracer goroutine per process lives as long as the Pod knows the process.
-// Ranks are worked on in parallel, and each one's memory by several workers.
-// The methods of Pod may be called from any goroutine; a mutex makes steps run
-// one at a time, except Write, which may run beside later steps.
+// One tracer goroutine per process lives as long as the Pod knows the process. Ranks are worked on in
+// parallel, and each one's memory by several workers. The methods of Pod may be called from any goroutine; a
+// mutex makes steps run one at a time, except Write, which may run concurrently with later steps.
 package pause

@@ -14,8 +14,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// endAgain makes the zombies of the epoch anew that the process has reaped since.
-// forget reaps them, also after an error.
+// endAgain recreates the zombies of the epoch that the process has reaped since then. forget reaps them
+// again, and is valid after an error too.
 func (q *tracee) endAgain(ctx context.Context, ended []image.Zombie) (forget func(context.Context) error, err error) {
 	var made []int
 	forget = func(context.Context) error { return nil }
@@ -58,9 +58,8 @@ func (q *tracee) endAgain(ctx context.Context, ended []image.Zombie) (forget fun
 
 const sigChildBit = 1 << (unix.SIGCHLD - 1)
 
-// keepEnded makes children that end stay as zombies, which they do not while the
-// process ignores SIGCHLD. The action is changed only then, as the kernel may
-// drop a pending signal with it.
+// keepEnded makes exited children remain as zombies, which they do not while the process ignores SIGCHLD. It
+// changes the signal action only in that case, because the change may drop a pending signal.
 func (q *tracee) keepEnded(ctx context.Context) (restore func(context.Context) error, err error) {
 	const ignored, noWait = 1, 2 // SIG_IGN, SA_NOCLDWAIT
 	b := q.frozen.Batch(q.frozen.Leader())

@@ -4,8 +4,8 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// captureEpoll notes the registrations. They outlive the descriptors that they
-// were made with, as long as anybody has the file.
+// captureEpoll records the registrations of an epoll set. A registration outlives the descriptor that
+// it was made with as long as any process has the file open.
 func (t *fileTable) captureEpoll(d *description, obs *obstacles) error {
 	o := d.holders[0]
 	files, err := t.registered(o)
@@ -23,9 +23,8 @@ func (t *fileTable) captureEpoll(d *description, obs *obstacles) error {
 	return nil
 }
 
-// registered finds the files that the epoll set o watches, in the order of its
-// entries: under the number of the entry, or wherever they are; nil for one that no
-// process of the table has.
+// registered finds the files that the epoll set o watches, in the order of its entries, under the
+// entry's descriptor number or any other. An element is nil if no process of the table has the file.
 func (t *fileTable) registered(o *openFile) ([]*openFile, error) {
 	out := make([]*openFile, len(o.info.Epoll))
 	seen := map[int]int{}
@@ -60,8 +59,8 @@ func (t *fileTable) registered(o *openFile) ([]*openFile, error) {
 	return out, nil
 }
 
-// removable reports whether every entry of the epoll set o is of a descriptor that
-// its process has: no other could be removed.
+// removable reports whether every entry of the epoll set o belongs to a descriptor that its process
+// has: other entries cannot be removed.
 func (t *fileTable) removable(o *openFile) bool {
 	files, err := t.registered(o)
 	for i, e := range o.info.Epoll {

@@ -30,7 +30,7 @@ type openFile struct {
 	locks    []proc.Lock
 	netlink  *image.NetlinkEnd
 	terminal fileKey // of pseudo-terminals whose master the processes have
-	master   bool    // it is that
+	master   bool    // it is the master of that terminal
 	hungUp   bool    // it is a terminal whose master was closed
 }
 
@@ -47,15 +47,15 @@ type description struct {
 	unix    *kernel.UnixInfo // of unix sockets
 }
 
-// identity is what can be told of a description from outside. Descriptions of
-// equal identity may still be different ones: kcmp decides.
+// identity is what can be observed of a description from outside. Descriptions of equal identity may
+// still be different ones: kcmp decides.
 type identity struct {
 	kind image.FDKind
 	dev  uint64
 	ino  uint64
 	mode int    // access mode
 	name string // external name, cookie of a TCP socket, address of a UDP socket
-	// Ways in which a UDP socket is shut: none can be opened again.
+	// The directions in which a UDP socket is shut down; that cannot be undone.
 	shutR, shutW bool
 	family       int // of a UDP socket
 }
@@ -77,9 +77,9 @@ type fileTable struct {
 	sought    *sought
 	watched   map[proc.WatchedFile]watchedAt // nil: not looked for yet
 	ptys      map[fileKey]*ownPty            // terminals of which the processes have the master
-	control   map[int]fileKey                // by pid: the one of them that controls the process
-	outer     map[int]uint64                 // by pid, when there are such: the device of another one that does
-	groups    map[int]int                    // by pid, when there are such: the process group, as we see it
+	control   map[int]fileKey                // by pid: the controlling terminal, if it is in ptys
+	outer     map[int]uint64                 // by pid, if there are ptys: the device of any other controlling terminal
+	groups    map[int]int                    // by pid, if there are ptys: the process group, as we see it
 	nameless  map[fileKey]bool               // deleted files that are open for writing
 	queues    queueDir
 	set       *stream.Set
@@ -87,8 +87,8 @@ type fileTable struct {
 	netlinks  []uint64 // inodes of netlink sockets that are obstacles
 }
 
-// scanFiles lists the descriptors of procs and finds out which of them share
-// a description. It holds pidfds: close it.
+// scanFiles lists the descriptors of procs and finds out which of them share a description. The table
+// holds pidfds and must be closed.
 func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []External, set *stream.Set, obs *obstacles) (_ *fileTable, err error) {
 	t := &fileTable{cfg: cfg, sys: cfg.Sys, byNum: map[[2]int]*openFile{}, byID: map[identity][]*description{}, pidfds: map[int]int{}, procs: procs, externals: slices.Clone(externals), set: set}
 	defer func() {
@@ -148,7 +148,7 @@ func (t *fileTable) close() {
 	t.pidfds, t.passed = nil, nil
 }
 
-// look takes one descriptor into the table.
+// look adds one descriptor to the table.
 func (t *fileTable) look(o *openFile) (err error) {
 	if o.link, err = os.Readlink(o.path()); err != nil {
 		return err
@@ -179,7 +179,7 @@ func (t *fileTable) look(o *openFile) (err error) {
 // join finds the description of a descriptor.
 func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	id, why := identify(o, t.externals, t.set)
-	if o.terminal != (fileKey{}) && id.kind != image.FDExternal { // nobody outside has to do with it
+	if o.terminal != (fileKey{}) && id.kind != image.FDExternal { // no outside process uses it
 		id.kind, id.dev, id.ino, why = image.FDPty, o.terminal.dev, o.terminal.ino, ""
 	}
 	if id.kind == image.FDFile && t.queues.has(o) {
@@ -231,8 +231,8 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	return nil
 }
 
-// place finds the description of o among those of its identity, or where it
-// belongs: a program may open the same file thousands of times.
+// place finds the description of o among those with the same identity, or the index at which to insert
+// it. It is a binary search, because a program may open the same file thousands of times.
 func (t *fileTable) place(id identity, o *openFile) (at int, same bool, err error) {
 	at, same = slices.BinarySearchFunc(t.byID[id], o, func(d *description, o *openFile) int {
 		h := d.holders[0]
@@ -285,7 +285,7 @@ func identify(o *openFile, externals []External, set *stream.Set) (id identity, 
 	return id, ""
 }
 
-// identifyDevice admits the devices without state, and terminals.
+// identifyDevice accepts stateless devices and terminals.
 func identifyDevice(o *openFile, id identity) (identity, string) {
 	major, minor := unix.Major(o.stat.Rdev), unix.Minor(o.stat.Rdev)
 	switch {
@@ -397,7 +397,7 @@ func (t *fileTable) capture(ctx context.Context, obs *obstacles) error {
 	return nil
 }
 
-// deleted is what the kernel adds to the name of a file that has lost it.
+// deleted is the suffix that the kernel adds to the name of an unlinked file.
 const deleted = " (deleted)"
 
 func (t *fileTable) captureFile(d *description, o *openFile) error {
@@ -418,9 +418,8 @@ func (t *fileTable) captureFile(d *description, o *openFile) error {
 	return nil
 }
 
-// captureTimerfd notes what is left of the timer. One that runs out just now
-// shows neither time nor ticks, as if it were not set, until its interrupt came:
-// it is looked at again.
+// captureTimerfd records the time left. A timer that is just expiring shows neither time nor ticks
+// until its interrupt arrives, as if it were not set, so such a timer is read a second time.
 func captureTimerfd(d *description, o *openFile) (err error) {
 	i := o.info
 	if i.TimerValueNS == 0 && i.TimerTicks == 0 {
@@ -435,8 +434,8 @@ func captureTimerfd(d *description, o *openFile) (err error) {
 	return nil
 }
 
-// capturePipe reads the contents without taking them: tee(2) copies them into
-// a pipe of ours. Contents are stored with the first end that is met.
+// capturePipe reads the contents without consuming them: tee(2) copies them into a pipe of ours.
+// Contents are stored with the first end that is found.
 func (t *fileTable) capturePipe(d *description, o *openFile, seen map[uint64]bool, obs *obstacles) error {
 	d.Pipe = &image.PipeEnd{ID: o.stat.Ino, Write: d.id.mode == unix.O_WRONLY}
 	if d.Kind == image.FDFifo {

@@ -16,27 +16,27 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// watchFinder finds the paths of watched files. The kernel tells inode, device and
-// handle of each; it tells the same of files that we watch ourselves, whose paths we
-// know. So a path is never taken for that of another file.
+// watchFinder finds the paths of watched files. The kernel reports only inode, device and handle of
+// each. It reports the same for files that we watch ourselves by path, so a comparison never yields the
+// path of another file.
 type watchFinder struct {
 	sys   *kernel.Sys
 	root  string   // the tree of the processes, as we see it
-	names []string // paths in it that the processes have to do with
+	names []string // paths in it that are related to the processes
 	left  map[proc.WatchedFile]bool
 	found map[proc.WatchedFile]watchedAt
 	fresh []string // paths of what was found since they were searched
 }
 
-// watchedAt is where a file is.
+// watchedAt is the location of a watched file.
 type watchedAt struct {
 	path string // in the tree of the processes
 	desc int    // a description of it; 0: none, and link is no link
-	link string // leads there from here
+	link string // path by which we reach it
 	is   *unix.Stat_t
 }
 
-// look sees how the file is, once.
+// look stats the file, once.
 func (at *watchedAt) look() error {
 	if at.is != nil {
 		return nil
@@ -48,8 +48,8 @@ func (at *watchedAt) look() error {
 	return unix.Lstat(at.link, at.is)
 }
 
-// find looks where a look costs least first. open are files that the processes have,
-// missed those that an earlier search did not find.
+// find tries the cheapest methods first. open lists the files that the processes have open, missed the
+// files that an earlier search did not find.
 func (x *watchFinder) find(open []watchedAt, procs []*tracee, missed map[proc.WatchedFile]bool) error {
 	if err := errors.Join(x.try(open), x.tryPaths(x.names)); err != nil || len(x.left) == 0 {
 		return err
@@ -80,8 +80,8 @@ func (x *watchFinder) find(open []watchedAt, procs []*tracee, missed map[proc.Wa
 	return nil
 }
 
-// namesOf adds what a process has to do with: its working directory, what its
-// arguments name, and what it has mapped shared: not programs and libraries.
+// namesOf adds the paths related to a process: its working directory, the paths in its arguments, and
+// its shared mappings (which excludes programs and libraries).
 func (x *watchFinder) namesOf(pid int) {
 	dir := "/proc/" + strconv.Itoa(pid)
 	cwd, err := os.Readlink(dir + "/cwd")
@@ -112,7 +112,7 @@ func (x *watchFinder) namesOf(pid int) {
 	}
 }
 
-// real returns the path, without links, of what at leads to from here.
+// real resolves at, a path as we see it, to a path without symbolic links.
 func (x *watchFinder) real(at string) (string, bool) {
 	fd, err := unix.Open(at, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -176,7 +176,7 @@ func (x *watchFinder) try(list []watchedAt) (err error) {
 	return nil
 }
 
-// byHandle asks the kernel for the files that are left, which it answers to root only.
+// byHandle has the kernel open the remaining files by their handles, which only root may do.
 func (x *watchFinder) byHandle(pid int) []string {
 	mounts, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/mountinfo")
 	if err != nil || len(x.left) == 0 {
@@ -224,14 +224,14 @@ func (x *watchFinder) byHandle(pid int) []string {
 	return out
 }
 
-// Directories are searched while the processes stand still, for each watch once.
+// Limits of the directory search, which runs while the processes are frozen, once for each watch.
 const (
 	searchMost = 10000 // entries below watched directories, and as many elsewhere
 	searchStep = 200   // that are tried together
 )
 
-// search looks below watched directories, as many a program watches a whole tree, and
-// then in all others that have a name here and those in them.
+// search looks below watched directories first, because many programs watch a whole tree, and then in
+// and below all other directories in x.names.
 func (x *watchFinder) search() error {
 	near, far := &area{left: searchMost}, &area{left: searchMost, dirs: x.names}
 	seen := map[string]bool{}
@@ -280,8 +280,7 @@ type area struct {
 
 func (a *area) empty() bool { return len(a.dirs) == 0 || a.left <= 0 }
 
-// entries lists a directory, at most n of it; nothing for what is none, or not ours to
-// read.
+// entries lists at most n entries of a directory; none if dir is not a directory or we may not read it.
 func (x *watchFinder) entries(dir string, n int) []os.DirEntry {
 	fd, err := image.OpenPath(x.root, dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
 	if err != nil {

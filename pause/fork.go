@@ -17,9 +17,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// askReapers finds out which processes have an ancestor in the pod that reaps
-// orphans: it would become the parent of the copies that a fork makes. Whether a
-// process is a reaper itself, its fork finds out.
+// askReapers finds out which processes have an ancestor in the pod that reaps orphans: that ancestor would
+// become the parent of the forked copies. A process that is a reaper itself is detected when it is forked.
 func (g *group) askReapers(ctx context.Context) error {
 	procs := g.list()
 	if !slices.ContainsFunc(procs, func(q *tracee) bool { return q.parent != 0 }) {
@@ -53,8 +52,7 @@ func (g *group) askReapers(ctx context.Context) error {
 	return nil
 }
 
-// retain keeps the memory that a scan found: in a copy, or where it is when there is
-// no room for one.
+// retain keeps the memory that a scan found: in a copy, or in place if there is no room for a copy.
 func (p *Pod) retain(ctx context.Context, q *tracee, c *captured, s *scanned, procs int, obs *obstacles) error {
 	if p.cfg.Backing == BackingDisk {
 		p.leave(ctx, q, c, s, obs)
@@ -113,7 +111,7 @@ func (p *Pod) keep(ctx context.Context, q *tracee, c *captured, m *memory, wante
 	p.tentative.copies.Go(func() error { return q.copyNow(p.tentative.copyCtx, c, m, now, p.workers(procs)) })
 }
 
-// copyNow copies ranges of the frozen process, which m has.
+// copyNow copies ranges of the frozen process into m, which must contain them.
 func (q *tracee) copyNow(ctx context.Context, c *captured, m *memory, ranges []kernel.Range, workers int) error {
 	begin := time.Now()
 	forced, err := q.sharedPages(ranges)
@@ -129,10 +127,9 @@ func (q *tracee) copyNow(ctx context.Context, c *captured, m *memory, ranges []k
 	return nil
 }
 
-// fork makes a frozen copy of the process that c describes, without shared memory: the
-// program would see the copy in the number of attachments of a System V segment, and
-// could not seal a memfd. Nor has it what need not be kept, which the program then writes
-// to as if there were no copy.
+// fork makes a frozen copy of the process that c describes, without shared memory: the program would see the
+// copy in the number of attachments of a System V segment, and could not seal a memfd. The copy also lacks
+// memory that is excluded from checkpoints, so the program writes to that memory without copy-on-write faults.
 func (q *tracee) fork(ctx context.Context, c *captured) (*proc.Frozen, error) {
 	apart := subtract(c.unkept, c.apart) // the rest has such advice of its own
 	err := q.advise(ctx, apart, unix.MADV_DONTFORK)
@@ -162,8 +159,8 @@ func (q *tracee) fork(ctx context.Context, c *captured) (*proc.Frozen, error) {
 			return nil, errors.Join(fmt.Errorf("unmap shared memory of the copy: %w", err), child.Kill())
 		}
 	}
-	// When memory runs out, the kernel shall end the copy and not the program:
-	// only an epoch is lost then. If this fails, it chooses as it likes.
+	// If memory runs out, the kernel should kill the copy and not the program: then only an epoch is
+	// lost. If this write fails, the kernel picks the victim by itself.
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", child.PID), []byte("1000"), 0)
 	return child, nil
 }
@@ -188,7 +185,7 @@ func (g *group) room() int64 {
 	switch {
 	case g.cfg.Budget > 0:
 		return g.cfg.Budget - g.inUse
-	case g.cfg.Backing == BackingDisk: // nothing is copied beside
+	case g.cfg.Backing == BackingDisk: // no copy needs memory as well
 		return g.available(pids...) / 4 * 3
 	}
 	return g.available(pids...) / 2
@@ -199,25 +196,24 @@ func (s *snapshot) learn(g *group) {
 	for _, c := range s.procs {
 		if q := g.procs[c.pid]; q != nil && c.child == nil && c.copyTook > 0 {
 			q.habits.copyRate = rate(q.habits.copyRate, c.copied, c.copyTook)
-			q.habits.after /= 2 // a fork is tried again when that is forgotten
+			q.habits.after /= 2 // it decays, so that a fork is eventually tried again
 		}
 	}
 }
 
-// background is the copying that goes on when the ranks run again.
+// background is the copying that continues after the ranks resume.
 type background struct {
 	cancel context.CancelFunc
 	hurry  func()        // begin at once
 	done   chan struct{} // closed when nothing is copied any more and the children are gone
-	err    error         // valid then
+	err    error         // valid once done is closed
 }
 
-// copyLater starts to copy from the forked children, which end with it. It
-// outlives the step that calls it; finish waits for it, endForks gives it up.
+// copyLater starts to copy from the forked children, which are killed afterwards. The copying outlives
+// the calling step; finish waits for it, endForks cancels it.
 //
-// It begins when it is waited for, at the latest after graceOfPeers: while the
-// ranks of other pods are still being let go, it would take the cores from that
-// and make the stall of the job longer.
+// Copying begins when it is waited for, or after graceOfPeers at the latest. While other pods are still
+// resuming their ranks, it would compete with them for cores and lengthen the stall of the job.
 func (s *snapshot) copyLater(ctx context.Context, g *group) {
 	if s.later != nil {
 		return
@@ -249,16 +245,15 @@ func (s *snapshot) copyLater(ctx context.Context, g *group) {
 	}()
 }
 
-// graceOfPeers is how long other pods may need to let their ranks go.
+// graceOfPeers is how long other pods may need to resume their ranks.
 const graceOfPeers = 100 * time.Millisecond
 
-// backgroundCopies is how many processes are copied at a time while the ranks
-// run. The ranks want the cores, but pay with a copy for each page that they
-// write meanwhile.
+// backgroundCopies is how many processes are copied at a time while the ranks run. It is a trade-off:
+// the ranks need the cores, but pay a page copy for each page that they write meanwhile.
 const backgroundCopies = 2
 
-// copyChild copies from the child what was not copied in the stall, and ends the
-// child. q, which may be nil, learns what the fork cost the program.
+// copyChild copies from the child what was not copied in the stall, and ends the child. It records in
+// q, which may be nil, what the fork cost the program.
 func copyChild(ctx context.Context, q *tracee, c *captured) (err error) {
 	m := c.pages.(*memory) //nolint:forcetypeassert // only RAM copies have children
 	faults := minorFaults(c.pid)
@@ -302,7 +297,7 @@ func checkInherited(child *proc.Frozen, wanted []kernel.Range) error {
 	return nil
 }
 
-// finish waits until the copy is whole.
+// finish waits until the copy is complete.
 func (s *snapshot) finish(ctx context.Context) error {
 	if s.later == nil {
 		return nil
@@ -316,7 +311,7 @@ func (s *snapshot) finish(ctx context.Context) error {
 	}
 }
 
-// endForks gives up what is still being copied, and ends the children.
+// endForks cancels the copying that is still under way and kills the children.
 func (s *snapshot) endForks() {
 	if s.later != nil {
 		s.later.cancel()

@@ -27,11 +27,11 @@ type tracee struct {
 	frozen  *proc.Frozen // nil while it runs
 	tracker tracker
 	flags   map[mapKey][]string // VmFlags that were read before
-	// orphaned are private mappings of deleted files. Nobody else has what is in them:
-	// all of their pages count as the process' own.
+	// orphaned lists private mappings of deleted files. Their contents exist nowhere else, so all their
+	// pages count as the process's own.
 	orphaned []kernel.Range
 	kin      bool // it was forked by another process of the pod, or forked one
-	reaper   bool // orphans of it would come to the program; see askReapers
+	reaper   bool // the program would reap its orphans; see askReapers
 	habits   habits
 
 	// Set by the copying that goes on after a stall.
@@ -110,7 +110,7 @@ func (g *group) list() []*tracee {
 	return out
 }
 
-// pids returns our numbers of the processes that list has.
+// pids returns the pids, as we see them, of the processes that list returns.
 func (g *group) pids() []int {
 	var out []int
 	for _, q := range g.list() {
@@ -135,13 +135,13 @@ func (g *group) each(ctx context.Context, fn func(ctx context.Context, p *tracee
 	return errors.Join(errs...)
 }
 
-// stopLimit is how long all ranks may stand still because one process does not
-// stop: it waits for the child of a vfork(2), or an execve(2) reads a slow disk.
+// stopLimit is how long all ranks may stay frozen because one process does not stop: it waits for the
+// child of a vfork(2), or an execve(2) reads a slow disk.
 const stopLimit = 2 * time.Second
 
-// freeze stops all ranks with their descendants. On an error all of them run on.
-// gone lists ranks that have ended; they are not an error. When it takes longer
-// than limit, unless that is 0, it can be tried again.
+// freeze stops all ranks with their descendants. On an error all of them run on. gone lists ranks that
+// have ended; they are not an error. If it takes longer than limit (0: no limit), it fails with a
+// refusal that can be retried.
 func (g *group) freeze(ctx context.Context, limit time.Duration) (gone []job.Rank, err error) {
 	lost := make([]bool, len(g.ranks))
 	within, cancel := ctx, context.CancelFunc(func() {})
@@ -183,8 +183,7 @@ func (g *group) freeze(ctx context.Context, limit time.Duration) (gone []job.Ran
 	return gone, nil
 }
 
-// freezeTree stops pid and then its children, which cannot become more once
-// their parent is stopped.
+// freezeTree stops pid and then its children; a stopped parent cannot fork more.
 func (g *group) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) error {
 	p := g.process(rank, pid, parent)
 	p.kin = parent != 0
@@ -212,7 +211,7 @@ func (g *group) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) 
 	return nil
 }
 
-// process returns the process pid, new if it was not known.
+// process returns the tracee for pid, creating it if needed.
 func (g *group) process(rank job.Rank, pid, parent int) *tracee {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -240,21 +239,20 @@ func (g *group) forget(p *tracee) {
 	p.close()
 }
 
-// close lets go of a process.
+// close releases the tracker and the tracer of a process.
 func (q *tracee) close() {
 	q.closeTracker()
 	_ = q.tracer.Close() // always nil
 }
 
-// thaw lets every frozen process go on, all of them as nearly at the same time as
-// possible: a rank that is ahead only waits for the others. Processes that were
-// killed meanwhile are forgotten.
+// thaw resumes all frozen processes as nearly simultaneously as possible, because a rank that is ahead
+// only waits for the others. Processes that were killed meanwhile are forgotten.
 func (g *group) thaw(ctx context.Context) error {
 	_ = g.each(ctx, func(ctx context.Context, p *tracee) error {
 		if p.frozen == nil {
 			return nil
 		}
-		return p.frozen.Settle(ctx) // Thaw tries again, and tells
+		return p.frozen.Settle(ctx) // Thaw retries and reports the error
 	})
 	return g.each(ctx, func(ctx context.Context, p *tracee) error {
 		if p.frozen == nil {
@@ -283,7 +281,7 @@ func (g *group) close() {
 	g.closed = true
 }
 
-// holds reports whether a process is frozen.
+// holds reports whether any process is frozen.
 func (g *group) holds() bool {
 	for _, p := range g.procs {
 		if p.frozen != nil {

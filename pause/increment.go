@@ -10,16 +10,16 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// increment tells which memory of the tentative epoch is as in the committed
-// epoch, whose image has it: it need not be written again.
+// increment lists the memory of the tentative epoch that is unchanged since the committed epoch. The
+// committed image has it, so it need not be written again.
 type increment struct {
 	base    job.Epoch // 0: nothing is known to be the same
 	same    map[int][]kernel.Range
 	objects map[int][]kernel.Range // by number
 }
 
-// increment asks the trackers what of snap, whose copy is whole, is as it was
-// in the committed epoch. What is not known counts as changed.
+// increment asks the trackers which memory of snap, whose copy is complete, is unchanged since the
+// committed epoch. Anything unknown counts as changed.
 func (p *Pod) increment(snap *snapshot) increment {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -39,9 +39,8 @@ func (p *Pod) increment(snap *snapshot) increment {
 	return inc
 }
 
-// unchanged returns the pages that both copies of a process' memory have and that
-// were not written in between. Pages written after the later copy may be missing,
-// too, as only the last scan is asked.
+// unchanged returns the pages that both copies of a process' memory have and that were not written in between.
+// Pages written after the later copy may be left out too, because the tracker answers up to its last scan.
 func (g *group) unchanged(before, now *captured) []kernel.Range {
 	old, cur := before.pages.from(), now.pages.from()
 	q := g.procs[now.pid]
@@ -55,9 +54,8 @@ func (g *group) unchanged(before, now *captured) []kernel.Range {
 	return subtract(intersect(now.pages.ranges(), before.pages.ranges()), written)
 }
 
-// compareObjects completes inc with memory that processes share. Whoever has it mapped
-// may write it, so writes are not tracked: the two copies are compared, while the
-// program runs.
+// compareObjects completes inc with memory that processes share. Any process that maps it may write to
+// it, so writes are not tracked; the two copies are compared instead, while the program runs.
 func (p *Pod) compareObjects(snap *snapshot, inc *increment) {
 	p.mu.Lock()
 	before := p.committed
@@ -76,8 +74,8 @@ func (p *Pod) compareObjects(snap *snapshot, inc *increment) {
 	}
 }
 
-// unchanged returns the pages that are alike in both copies; none when one is not in
-// memory, or not any more.
+// unchanged returns the pages that are equal in both copies; none if either copy is not, or no longer,
+// in memory.
 func (o *object) unchanged(before *object) []kernel.Range {
 	old, kept := before.pages.(*memory)
 	now, copied := o.pages.(*memory)
@@ -102,8 +100,8 @@ func (o *object) unchanged(before *object) []kernel.Range {
 	return same
 }
 
-// begin starts the image, on top of that of the committed epoch where that is
-// here. release is called when it is written.
+// begin starts the image, based on the committed epoch's image if that is available here. Call release
+// once the image is written.
 func (inc increment) begin(dir *image.JobDir, id image.Identity, o image.Options) (w *image.Writer, release func() error, err error) {
 	release = func() error { return nil }
 	if w, err = dir.Create(id, o); err != nil || inc.base == 0 {
@@ -119,8 +117,8 @@ func (inc increment) begin(dir *image.JobDir, id image.Identity, o image.Options
 	return w, r.Close, nil
 }
 
-// keep has pw take the pages in same over from its base, and returns the rest of
-// all, which must be written.
+// keep has pw reuse the pages in same from its base image, and returns the remaining ranges of all,
+// which must be written.
 func keep(pw *image.PageWriter, all, same []kernel.Range) []kernel.Range {
 	if len(same) == 0 {
 		return all

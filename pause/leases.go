@@ -23,8 +23,8 @@ func (o *openFile) lease() string {
 
 const leaseForReading = "ACTIVE READ"
 
-// checkLease finds leases that cannot be kept. One for writing is broken by everybody who opens
-// the file, as a checkpoint does; of one that is being broken, nobody tells the time that is left.
+// checkLease finds file leases that cannot be kept. A write lease is broken by any open of the file, and a
+// checkpoint opens it. For a lease that is being broken, the kernel does not report the time left.
 func checkLease(d *description, obs *obstacles) {
 	o, why := d.holders[0], ""
 	switch lease := o.lease(); {
@@ -42,7 +42,7 @@ func checkLease(d *description, obs *obstacles) {
 	obs.add(o.p, "descriptor %d (%s): a lease (F_SETLEASE) %s is not supported", o.num, o.link, why)
 }
 
-// leases returns those of process pid. One that processes share is the first one's.
+// leases returns the file leases of process pid. A lease that processes share is assigned to the first of them.
 func (t *fileTable) leases(pid int) (list []image.Lease) {
 	for _, d := range t.descs {
 		if o := d.holders[0]; o.p.pid == pid && o.lease() != "" {
@@ -52,8 +52,8 @@ func (t *fileTable) leases(pid int) (list []image.Lease) {
 	return list
 }
 
-// endLeases gives up the leases that the epoch does not have: they would also hold us up
-// when we open their files.
+// endLeases releases the file leases that the epoch does not have; they would also block us when we
+// open their files.
 func (t *fileTable) endLeases(snap *snapshot) error {
 	for _, d := range t.descs {
 		o := d.holders[0]

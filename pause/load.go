@@ -12,18 +12,18 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// loaded is the memory that is back at an epoch ahead of the rollback to it.
+// loaded is the memory that Load has restored ahead of the rollback.
 type loaded struct {
 	snap   *snapshot
 	ranges map[int][]kernel.Range // by pid
 }
 
-// Load puts the anonymous memory of stopped ranks back to the epoch, which is most of the
-// work of a Rollback and needs no file. A recovery calls it while it waits for the fence. Only
-// Rollback may follow; it does whatever Load has left, also after an error. covered says which
-// files are about to go back: nobody may open those for writing meanwhile.
+// Load puts the anonymous memory of stopped ranks back to the epoch, which is most of the work of a
+// Rollback and needs no file. A recovery calls it while it waits for the fence. Only Rollback may
+// follow; it does whatever Load has left undone, even after an error. covered reports which files are
+// about to be restored: they must not be opened for writing meanwhile.
 //
-// Expected errors: ErrOrder; those of Rollback, which will meet them again if they last.
+// Expected errors: ErrOrder; those of Rollback, which will meet them again if they persist.
 func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path string) bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,7 +32,7 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	}
 	snap := p.committed
 	p.loaded = loaded{}
-	// A process that was born since may share memory with its parent, and write to it when it ends.
+	// A process forked after the epoch may share memory with its parent and write to it when it ends.
 	if snap == nil || !snap.whole || snap.epoch != epoch || len(p.group.list()) != len(snap.procs) {
 		return nil
 	}
@@ -41,7 +41,7 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 		return lost.err()
 	}
 	for _, c := range snap.procs {
-		// Shared memory that one has to map again may be left only in what another has to unmap.
+		// Shared memory that one process must map again may survive only in a mapping that another must drop.
 		list, err := process.Unmapped(c.pid, &c.image)
 		if err != nil || slices.ContainsFunc(list, func(m image.Mapping) bool { return m.Object != 0 }) {
 			return err
@@ -64,8 +64,8 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	return lost.err()
 }
 
-// withoutFile lists the private mappings of p that have no file. The pages of the others may be
-// beyond the end of their file as it is now, or be dropped when that is cut.
+// withoutFile lists the private mappings of p that have no file. Pages of file mappings may lie beyond
+// the current end of the file, or be dropped when the file is truncated.
 func withoutFile(p *image.Process) []kernel.Range {
 	var out []kernel.Range
 	for i := range p.Maps {

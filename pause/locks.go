@@ -52,8 +52,8 @@ func (t *fileTable) processLocks(pid int) []image.FileLock {
 	return out
 }
 
-// checkLocks refuses a rollback when somebody outside of the pod holds a lock
-// that a rank had: before anything is touched.
+// checkLocks refuses a rollback, before anything is changed, if a process outside the pod holds a lock
+// that a rank had.
 func (p *Pod) checkLocks(snap *snapshot) error {
 	if !snap.hasLocks() {
 		return nil
@@ -94,8 +94,8 @@ func span(l *proc.Lock) string {
 	return fmt.Sprintf("%d to %d", l.Start, l.End)
 }
 
-// lockedBy asks who holds the lock, through the file that the process has now
-// or that has the path now.
+// lockedBy returns the holder of the lock. It asks through the file that the process has open now, or
+// else the file at its path.
 func lockedBy(pid, num int, d *image.Description, l proc.Lock, live []proc.Lock) (string, error) {
 	at, done, err := whereIs(pid, num, d.File)
 	if isGone(err) {

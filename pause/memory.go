@@ -19,8 +19,8 @@ const (
 	pageSize = 4096
 	hugeSize = 2 << 20
 
-	// unitSize is how much one worker copies at a time: some requests of the
-	// kernel's 1024 ranges, small enough to balance four workers.
+	// unitSize is how much one worker copies at a time: a few requests at the kernel's limit of 1024
+	// ranges, and small enough to balance four workers.
 	unitSize = 4 << 20
 
 	// userEnd is the end of the addresses that a process can map.
@@ -31,9 +31,8 @@ const (
 type pages interface {
 	// ranges returns the pages that are kept, ascending, not overlapping.
 	ranges() []kernel.Range
-	// each hands the kept pages to fn, in pieces, from several goroutines. data
-	// is fn's until it returns. With within, an ascending list, pages outside of
-	// it may be left out.
+	// each hands the kept pages to fn, in pieces, from several goroutines. data is valid until fn
+	// returns. If within, an ascending list, is given, pages outside it may be left out.
 	each(ctx context.Context, workers int, within []kernel.Range, fn func(addr uint64, data []byte) error) error
 	// bytes is the size of all kept pages.
 	bytes() int64
@@ -43,7 +42,7 @@ type pages interface {
 	from() taken
 }
 
-// taken says when memory was captured, and of whom, to tell what changed since.
+// taken records in which scan and from which process memory was captured, to find what has changed since.
 type taken struct {
 	scan int // number of the scan; 0 when that is not known
 	of   *tracee
@@ -123,7 +122,7 @@ func spread(ctx context.Context, workers, n int, fn func(i int) error) error {
 
 // stored is the memory of a process in a page file.
 type stored struct {
-	taken // not known of a process that was rebuilt
+	taken // unknown for a rebuilt process
 	r     *image.PageReader
 	list  []kernel.Range
 	size  int64
@@ -165,8 +164,8 @@ func (s *stored) each(ctx context.Context, workers int, within []kernel.Range, f
 	})
 }
 
-// copyIn reads the pages of wanted, which m has, from the process, with several
-// workers. forced are those that copyForced has to read.
+// copyIn reads the pages of wanted that m covers from the process, with several workers. forced lists
+// the pages that copyForced has to read.
 func copyIn(ctx context.Context, f *proc.Frozen, m *memory, wanted, forced []kernel.Range, workers int) error {
 	wanted = intersect(m.runs, wanted)
 	if err := copyUnits(ctx, m, subtract(wanted, forced), workers, f.ReadMemV); err != nil {
@@ -175,11 +174,10 @@ func copyIn(ctx context.Context, f *proc.Frozen, m *memory, wanted, forced []ker
 	return copyForced(ctx, f, m, intersect(wanted, forced), workers)
 }
 
-// copyForced reads ranges of the process, which m has, through /proc/PID/mem:
-// what the process itself may not read, and what it shares with one that was
-// forked. process_vm_readv(2) is faster, but it pins pages, and to pin a page
-// that forks share the kernel makes a private one first, which stays (measured
-// on 6.18: as much memory again for each process).
+// copyForced reads ranges of the process into m through /proc/PID/mem. It is for memory that the
+// process itself may not read or that it shares with a fork. process_vm_readv(2) is faster, but it pins
+// pages, and before the kernel pins a page that forks share it makes a private copy, which stays
+// (measured on 6.18: as much memory again for each process).
 func copyForced(ctx context.Context, f *proc.Frozen, m *memory, ranges []kernel.Range, workers int) error {
 	if len(ranges) == 0 {
 		return nil
@@ -209,10 +207,9 @@ func copyUnits(ctx context.Context, m *memory, ranges []kernel.Range, workers in
 	})
 }
 
-// reuse lays the ranges into the buffer of an older copy, so that pages which
-// that one has stay where they are. It returns nil when the buffer is too small
-// or the copy would be cut into too many pieces. The older copy is not to be
-// used afterwards.
+// reuse lays the ranges into the buffer of an older copy, so that the pages of the older copy stay in
+// place. It returns nil when the buffer is too small or the copy would be cut into too many pieces. The
+// older copy is not to be used afterwards.
 func reuse(runs []kernel.Range, old *memory) *memory {
 	m := &memory{buf: old.buf, size: int(total(runs))}
 	if m.size > len(old.buf.mem) {
@@ -282,7 +279,7 @@ func cut(ranges []kernel.Range, size uint64) [][]kernel.Range {
 	return units
 }
 
-// imageRanges is list as images have it.
+// imageRanges converts list to the range type of images.
 func imageRanges(list []kernel.Range) []image.Range {
 	var out []image.Range
 	for _, r := range list {
@@ -338,8 +335,8 @@ func total(ranges []kernel.Range) int64 {
 	return n
 }
 
-// buffer is anonymous memory of ours, in huge pages where the kernel gives
-// them, touched ahead of its use.
+// buffer is anonymous memory in our process, in huge pages where the kernel provides them, prefaulted
+// before use.
 type buffer struct {
 	mem []byte
 	of  *memory // older copy that it holds; nil for none
@@ -348,7 +345,7 @@ type buffer struct {
 // newBuffer maps size bytes or more, which take no memory before they are written.
 func newBuffer(size int) (*buffer, error) {
 	unit := hugeSize
-	if size < hugeSize { // of one of many small files
+	if size < hugeSize { // may be one of many small files
 		unit = pageSize
 	}
 	size = max(unit, (size+unit-1)&^(unit-1))

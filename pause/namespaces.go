@@ -9,9 +9,9 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// ownNamespace returns the kind of namespace, as "net", if o stands for one that its process
-// and the init of that are in; else "". After a restart it stands for the one that they are
-// in then. Time is left out: a restart gives the program another one than init has.
+// ownNamespace returns the kind of namespace, such as "net", if o refers to a namespace that both its
+// process and that process's init are in; otherwise "". After a restart the descriptor refers to their
+// new namespace. Time namespaces are excluded: a restart gives the program a different one from init's.
 func ownNamespace(o *openFile) string {
 	kind, _, ok := strings.Cut(o.link, ":[")
 	if !ok || strings.Contains(kind, "/") || kind == "time" {

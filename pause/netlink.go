@@ -6,16 +6,15 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// netlinkMoment is how long a netlink socket may be an obstacle that passes, on a machine whose
-// processors are all busy. The C library has unread answers for a moment in getaddrinfo(3) and
-// getifaddrs(3), and so has MPI_Init.
+// netlinkMoment is how long a netlink socket counts as a transient obstacle, allowing for a machine whose
+// processors are all busy. getaddrinfo(3) and getifaddrs(3) briefly have unread answers, and so does MPI_Init.
 const netlinkMoment = time.Second
 
-// netlinks says since when checkpoints have met each netlink socket as an obstacle, by its inode.
+// netlinks maps the inode of each netlink socket to the time when a checkpoint first found it to be an obstacle.
 type netlinks map[uint64]time.Time
 
-// meet notes the sockets that are obstacles now, and forgets all others. It reports whether the
-// program keeps one of them, so that waiting is of no use.
+// meet notes the sockets that are obstacles now, and forgets all others. It reports whether one has
+// been an obstacle for so long that waiting is pointless.
 func (n *netlinks) meet(open []uint64, now time.Time) (kept bool) {
 	met := netlinks{}
 	for _, ino := range open {
@@ -30,9 +29,8 @@ func (n *netlinks) meet(open []uint64, now time.Time) (kept bool) {
 	return kept
 }
 
-// matchNetlinks finds the live netlink sockets that have the ports of the epoch, under
-// whichever descriptor: no second socket can get such a port, and the kernel gives the
-// same one to each first socket of a process.
+// matchNetlinks finds the live netlink sockets that have the ports of the epoch, under any descriptor. A second
+// socket cannot bind such a port, and the kernel always gives the same port to the first socket of a process.
 func (pl *filePlan) matchNetlinks() {
 	for i := range pl.descs {
 		d := &pl.descs[i]
@@ -47,8 +45,8 @@ func (pl *filePlan) matchNetlinks() {
 	}
 }
 
-// sameNetlink reports whether a live socket can become what want was. The type is not
-// compared: netlink makes no difference between SOCK_RAW and SOCK_DGRAM.
+// sameNetlink reports whether a live socket can be reset to the state want. The type is not compared:
+// netlink does not distinguish between SOCK_RAW and SOCK_DGRAM.
 func sameNetlink(want, live *image.NetlinkEnd) bool {
 	return live != nil && want.Protocol == live.Protocol && want.Port == live.Port
 }

@@ -26,12 +26,11 @@ type object struct {
 // fileKey identifies a file as long as it exists.
 type fileKey struct{ dev, ino uint64 }
 
-// objectAccess is a way to the contents: a descriptor of ours, or mappings of
-// frozen processes.
+// objectAccess gives access to an object's contents: a descriptor of ours, or mappings of frozen processes.
 type objectAccess struct {
 	fd   int // -1: by the mappings
 	segs []segment
-	undo func() // nil, or what gives the access back
+	undo func() // releases the access; may be nil
 }
 
 func (a *objectAccess) close() {
@@ -43,8 +42,7 @@ func (a *objectAccess) close() {
 	}
 }
 
-// shmPath reports whether a file is of the memory file system that pods have
-// of their own.
+// shmPath reports whether a file is in /dev/shm, the memory file system that is private to each pod.
 func shmPath(path string) bool { return strings.HasPrefix(path, "/dev/shm/") }
 
 // captureObjects finds the objects of the pod, gives them numbers and copies
@@ -78,7 +76,7 @@ func (p *Pod) captureObjects(ctx context.Context, snap *snapshot, t *fileTable) 
 			}
 			obj := image.Object{Kind: mapObjectKind(v, shm), Name: v.File.Path, Mode: 0o600, Size: int64(v.Offset + v.End - v.Start)}
 			if file {
-				obj.Kind, obj.Size = image.ObjectMapped, 0 // the file tells its size
+				obj.Kind, obj.Size = image.ObjectMapped, 0 // the size comes from the file
 			}
 			if obj.Kind == image.ObjectMemfd {
 				obj.Name = strings.TrimPrefix(obj.Name, "/memfd:")
@@ -127,7 +125,7 @@ func (p *Pod) captureObjects(ctx context.Context, snap *snapshot, t *fileTable) 
 	return nil
 }
 
-// label names an object for people.
+// label names an object in messages.
 func (o *object) label() string {
 	switch o.Kind {
 	case image.ObjectAnon:
@@ -140,8 +138,7 @@ func (o *object) label() string {
 	return o.Name
 }
 
-// objectsOfDescriptions makes objects of the open files that no name leads to
-// afterwards, or that live in memory only.
+// objectsOfDescriptions makes objects of the open files that have no name, or that live in memory only.
 func objectsOfDescriptions(t *fileTable, add func(fileKey, image.Object) int) {
 	for _, d := range t.descs {
 		o := d.holders[0]
@@ -196,8 +193,8 @@ func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
 	return image.ObjectDeleted
 }
 
-// openObject finds a way to the contents of object id, to copy them. Nothing is opened
-// for writing: who watches the file would be told that it was written.
+// openObject gets access to the contents of object id, to copy them. It opens nothing for writing,
+// because a watcher of the file would get a write event.
 func openObject(g *group, snap *snapshot, t *fileTable, id int) (*objectAccess, error) {
 	o := snap.objects[id-1]
 	for _, d := range t.descs {
@@ -227,8 +224,8 @@ func openObject(g *group, snap *snapshot, t *fileTable, id int) (*objectAccess, 
 	return openClosed(g, snap, id, nil)
 }
 
-// openClosed is openObject for one that no process has open: by its name, which alone
-// leads to all of the file, or by the mappings of ranks that are not lost.
+// openClosed is openObject for an object that no process has open. It uses the name, which alone gives
+// access to the whole file, or else the mappings of ranks that are not lost.
 func openClosed(g *group, snap *snapshot, id int, lost *losses) (*objectAccess, error) {
 	o, a := snap.objects[id-1], &objectAccess{fd: -1}
 	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectSpare || o.Kind == image.ObjectShm {
@@ -269,8 +266,7 @@ func openClosed(g *group, snap *snapshot, id int, lost *losses) (*objectAccess, 
 	return a, nil
 }
 
-// measure takes size and mode of a file when it is being captured: a mapping may
-// be longer.
+// measure records size and mode of a file that is being captured; a mapping may be longer than the file.
 func (o *object) measure(st *unix.Stat_t) {
 	if o.pages != nil {
 		return
@@ -281,9 +277,8 @@ func (o *object) measure(st *unix.Stat_t) {
 	}
 }
 
-// openFileObject opens a file by its path, as the processes see it: pages that nobody
-// holds in memory are on the disk only. Its device is not compared: on some file systems
-// mappings tell another one than stat(2).
+// openFileObject opens a file by its path, as the processes see it: pages that are not in memory are on disk
+// only. Its device is not compared: on some file systems mappings report a different device than stat(2).
 func openFileObject(root string, o *object, mode int) (*objectAccess, error) {
 	a, err := openKept(root, o, mode)
 	if err != nil {
@@ -301,8 +296,7 @@ func openFileObject(root string, o *object, mode int) (*objectAccess, error) {
 	return a, nil
 }
 
-// captureObject copies the contents, or leaves them where they are. a
-// is its to close.
+// captureObject copies the contents, or leaves them where they are. It takes ownership of a.
 func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) error {
 	runs, err := a.data(ctx, o.Size)
 	disk := p.cfg.Backing == BackingDisk
@@ -378,7 +372,7 @@ func pieces(list []kernel.Range) []kernel.Range {
 	return out
 }
 
-// read fills dst with the contents of r; behind the end of a file are zeroes.
+// read fills dst with the contents of r; bytes beyond the end of a file read as zero.
 func (a *objectAccess) read(r kernel.Range, dst []byte) error {
 	if a.fd >= 0 {
 		for len(dst) > 0 {

@@ -2,7 +2,7 @@ package pause
 
 import "github.com/lampause/lampause/internal/podapi"
 
-// Phase is what the ranks of a pod do.
+// Phase is the state of the ranks of a pod.
 type Phase string
 
 // The phases. In all but Running the ranks are frozen.
@@ -13,15 +13,14 @@ const (
 	Captured   Phase = "captured"    // everything is captured
 	Torn       Phase = "torn"        // connections were left half-way (stream.ErrTorn): only a recovery follows
 	Stopped    Phase = "stopped"     // a recovery has begun
-	RolledBack Phase = "rolled-back" // whole again, waiting for the release
+	RolledBack Phase = "rolled-back" // restored, waiting for the release
 	Suspended  Phase = "suspended"
 )
 
-// Stalled reports whether the ranks stand still for a checkpoint, and may go on when it
-// is given up.
+// Stalled reports whether the ranks are frozen for a checkpoint, and may resume if it is abandoned.
 func (p Phase) Stalled() bool { return p == FrozenAt || p == Sent || p == Captured }
 
-// Progress is how far the image of the tentative epoch is.
+// Progress is the stage that the image of the tentative epoch has reached.
 type Progress int
 
 // The stages of an image.
@@ -40,9 +39,9 @@ type Position struct {
 	Image Progress
 }
 
-// After returns where a step leads, and whether it may be done here. It is the only place
-// that knows the order of steps: a Pod goes by it, and so does a supervisor, which has to
-// refuse a step before any of its parts does something for it.
+// After returns the position that a step leads to, and whether the step is legal here. It is the only
+// definition of the order of steps. A Pod follows it, and so does a supervisor, which must refuse a
+// step before any of its components acts on it.
 func (at Position) After(op podapi.Op) (next Position, ok bool) {
 	switch op {
 	case podapi.OpFreeze:

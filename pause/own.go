@@ -15,9 +15,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// The directories of Config.Own go back as a whole, as a restart makes them: a program
-// that goes on from the epoch finds all names that it had, and can make those again
-// that it has made since.
+// The directories of Config.Own are rolled back as a whole, to what a restart would create: a program that
+// continues from the epoch finds all the names that it had, and can create again those that it created later.
 
 // owns reports whether path is in a directory of Config.Own, or is one.
 func (p *Pod) owns(path string) bool { return isBelow(path, p.cfg.Own) }
@@ -28,8 +27,8 @@ func isBelow(path string, dirs []string) bool {
 	})
 }
 
-// walkOwn calls fn for all that is in the directories of Config.Own in the file tree
-// root, and for these: directories before what is in them.
+// walkOwn calls fn for the directories of Config.Own in the file tree root and everything in them, each
+// directory before its contents.
 func (p *Pod) walkOwn(root string, fn func(path string, st *unix.Stat_t)) error {
 	for _, dir := range p.cfg.Own {
 		if err := walk(root, dir, fn); err != nil {
@@ -39,7 +38,7 @@ func (p *Pod) walkOwn(root string, fn func(path string, st *unix.Stat_t)) error 
 	return nil
 }
 
-// walk calls fn for path and all below it. filepath.WalkDir would take the ".." of a root away.
+// walk calls fn for path and all below it. filepath.WalkDir would clean away a ".." in root.
 func walk(root, path string, fn func(path string, st *unix.Stat_t)) error {
 	var st unix.Stat_t
 	var below []fs.DirEntry
@@ -49,7 +48,7 @@ func walk(root, path string, fn func(path string, st *unix.Stat_t)) error {
 			below, err = os.ReadDir(root + path)
 		}
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // else somebody outside tidies up
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an outside process may be cleaning up
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	for _, e := range below {
@@ -60,8 +59,8 @@ func walk(root, path string, fn func(path string, st *unix.Stat_t)) error {
 	return nil
 }
 
-// ownPlaces adds all that is in the directories of Config.Own: a program that
-// closed a file opens it again by its name.
+// ownPlaces adds everything in the directories of Config.Own: a program that closed a file opens it
+// again by its name.
 func (p *Pod) ownPlaces(root string, places map[string]bool) error {
 	return p.walkOwn(root, func(path string, _ *unix.Stat_t) { places[path] = true })
 }
@@ -74,10 +73,9 @@ type ownNames struct {
 	where map[fileKey]string // a name of each regular file that is there
 }
 
-// undoNames makes what is missing in the directories of Config.Own, and removes what
-// the epoch did not have. A file that is there keeps its inode, whatever its name is by
-// now; contents follow with the other objects. One that a process had open is left to
-// those who open it again.
+// undoNames makes what is missing in the directories of Config.Own, and removes what the epoch did not
+// have. An existing file keeps its inode, whatever its current name; contents are restored with the
+// other objects. A missing file that a process had open is left to the code that reopens it.
 func (p *Pod) undoNames(snap *snapshot) error {
 	n := &ownNames{snap.root(p.group), snap, map[string]unix.Stat_t{}, map[fileKey]string{}}
 	if n.root == "" || len(p.cfg.Own) == 0 {
@@ -165,8 +163,8 @@ func (n *ownNames) undo(at *image.Place) error {
 	})
 }
 
-// moveAside renames what took a name since the epoch. It may have files that belong
-// elsewhere; what is left of it is removed in the end.
+// moveAside renames an entry that has taken a name since the epoch. It may contain files that belong
+// elsewhere; whatever remains of it is removed at the end.
 func (n *ownNames) moveAside(path string) error {
 	err := process.InPlace(n.open, path, func(dir int, name string) error {
 		return unix.Renameat2(dir, name, dir, name+movedSuffix, unix.RENAME_NOREPLACE)
@@ -179,9 +177,9 @@ func (n *ownNames) moveAside(path string) error {
 	return err
 }
 
-// finishNames gives all in the directories of Config.Own owner and permissions, when
-// files have their contents. A file that processes have, and that lost its name since
-// the epoch, cannot get it again: it is an error.
+// finishNames restores owner and permissions of everything in the directories of Config.Own, once the
+// files have their contents. It is an error if a file that processes hold has lost its name since the
+// epoch: it cannot get the name back.
 func (p *Pod) finishNames(pl *filePlan) error {
 	root := pl.snap.root(p.group)
 	if root == "" || len(p.cfg.Own) == 0 {

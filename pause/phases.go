@@ -17,14 +17,14 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// inventory is what a stall holds beside the frozen processes.
+// inventory is what a stall holds besides the frozen processes.
 type inventory struct {
 	set   *stream.Set // nil without Streams
 	files *fileTable
 }
 
-// close gives all duplicates back; the processes must still be frozen, or a
-// file that they close would stay open.
+// close closes all our duplicates. The processes must still be frozen; otherwise a file that they close
+// would stay open.
 func (r *inventory) close() error {
 	if r == nil {
 		return nil
@@ -116,7 +116,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	return nil
 }
 
-// endStall gives duplicates back and lets the ranks go on.
+// endStall closes our duplicates and resumes the ranks.
 func (p *Pod) endStall(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	err := p.inventory.close()
@@ -170,7 +170,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	})
 	snap.startCopies(ctx)
 	p.group.fixLimit(true)
-	snap.room = noLimit // the brake sees to it
+	snap.room = noLimit // the brake enforces the limit
 	if p.cfg.Hold == nil {
 		snap.room = p.group.room()
 	}
@@ -179,8 +179,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		snap.procs[i] = c
 		eg.Go(func() error {
 			local := &obstacles{retry: true}
-			// All of it on the tracer's thread: a change of threads costs more than
-			// what it would save.
+			// Run it all on the tracer's thread: switching threads costs more than it would save.
 			err := local.unsupported(q, q.tracer.Do(func() error { return p.captureOne(ctx, q, c, len(procs), local) }))
 			mu.Lock()
 			defer mu.Unlock()
@@ -236,7 +235,7 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 	if err := q.frozen.LeaveVDSO(ctx, process.VDSO(maps)); err != nil {
 		return err
 	}
-	// Map the stub now: while memory is being copied, that would wait.
+	// Map the stub now: the mapping would block while memory is being copied.
 	if err := q.frozen.Prepare(ctx); err != nil {
 		return err
 	}
@@ -383,7 +382,7 @@ func (p *Pod) commit() {
 	p.state.Committed, p.state.Tentative, p.state.Written = p.committed.epoch, 0, false
 }
 
-// adopt takes a pod over that was rebuilt from an image.
+// adopt takes over a pod that was rebuilt from an image.
 func (p *Pod) adopt(a args) error {
 	rec := a.record
 	if rec == nil && p.cfg.Streams != nil {
@@ -439,8 +438,8 @@ func (o *obstacles) join(other *obstacles) {
 	o.retry = o.retry && other.retry
 }
 
-// Close ends the tracers and frees all copies. Ranks go on, also frozen ones; call
-// it when they are gone, or to let go of them for good.
+// Close ends the tracers and frees all copies. The ranks run on, even if they were frozen. Call it when
+// they are gone, or to detach from them for good.
 func (p *Pod) Close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

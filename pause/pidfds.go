@@ -9,8 +9,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// capturePidfd notes which process a pidfd stands for: one of the same rank, or
-// a child that has ended.
+// capturePidfd notes which process a pidfd refers to: one of the same rank, or a child that has ended.
 func (t *fileTable) capturePidfd(d *description, o *openFile, obs *obstacles) error {
 	pid := o.info.PID
 	if pid < 0 {
@@ -33,7 +32,7 @@ func (t *fileTable) capturePidfd(d *description, o *openFile, obs *obstacles) er
 	return nil
 }
 
-// samePidfd reports whether a live pidfd stands for the process that want does.
+// samePidfd reports whether a live pidfd refers to the same process as want.
 func samePidfd(want *image.Description, o *openFile) bool {
 	if o.info.PID <= 0 {
 		return want.PID == 0 && o.info.PID < 0
@@ -42,8 +41,8 @@ func samePidfd(want *image.Description, o *openFile) bool {
 	return err == nil && st.Inner() == want.PID // else it is opened anew, which reports the error
 }
 
-// checkPidfds finds pidfds of processes that had ended at the epoch, and that are closed by now:
-// nobody can open one again.
+// checkPidfds finds pidfds whose process had already ended at the epoch and that have been closed
+// since: they cannot be reopened.
 func checkPidfds(snap *snapshot, lost *losses) {
 	for id := 1; id <= len(snap.descs); id++ {
 		if d := &snap.descs[id-1]; d.Kind != image.FDPidfd || d.PID != 0 {

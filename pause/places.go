@@ -21,7 +21,7 @@ import (
 func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, image.Object) int) error {
 	root := snap.root(p.group)
 	if root == "" {
-		return nil // all have ended: nobody opens a file any more
+		return nil // all processes have ended: no file will be opened
 	}
 	places := map[string]bool{}
 	use := func(path string) {

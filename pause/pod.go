@@ -37,16 +37,15 @@ func New(cfg Config) *Pod {
 	return &Pod{cfg: cfg, state: State{Phase: Running}, group: newGroup(cfg), reports: map[podapi.Op]*Report{}}
 }
 
-// SetRanks says which processes are the ranks, and which files they were given
-// from outside. Descendants of a rank belong to it. It replaces what was said
-// before; call it when the ranks were started or rebuilt.
+// SetRanks says which processes are the ranks, and which files they were given from outside. Descendants of a
+// rank belong to it. It replaces the previous list; call it after the ranks have been started or rebuilt.
 func (p *Pod) SetRanks(ranks []Rank, externals []External) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.group.setRanks(ranks, externals)
 }
 
-// State returns where the pod stands.
+// State returns the current state of the pod.
 func (p *Pod) State() State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,10 +76,9 @@ func (p *Pod) Copies() int64 {
 	return p.group.inUse
 }
 
-// Relieve gives up copies of memory when little else is left, so that the ranks can
-// have it: a rollback then reads the image of the committed epoch, which dir has, and
-// the next checkpoint copies more. It says when to call it again: the less memory is
-// left, the sooner.
+// Relieve frees copies of memory when memory is short, so that the ranks can use it. A rollback then
+// reads the image of the committed epoch in dir, and the next checkpoint copies more. It returns when
+// to call it again: the less memory is left, the sooner.
 func (p *Pod) Relieve(dir *image.JobDir) (again time.Duration, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,10 +114,9 @@ func (p *Pod) Freeze(ctx context.Context, epoch job.Epoch) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpFreeze, epoch}, args{})
 }
 
-// FreezeHeld is Freeze for a program that must do nothing after its image was
-// taken: it stands still until Write is done. With BackingDisk that costs no
-// memory. Then call Resume or ResumeStopped; or kill the processes, which nothing
-// else can wake, and Close.
+// FreezeHeld is Freeze for a program that must do nothing after its image was taken: it stays frozen
+// until Write is done. With BackingDisk that costs no memory. Then call Resume or ResumeStopped; or
+// kill the processes, which nothing else can wake, and Close.
 //
 // Expected errors: those of Freeze.
 func (p *Pod) FreezeHeld(ctx context.Context, epoch job.Epoch) (*Report, error) {
@@ -137,7 +134,7 @@ func (p *Pod) CaptureSend(ctx context.Context, epoch job.Epoch) (*Report, error)
 // CaptureRecv captures receive queues and waits for the copy of memory. Call
 // it when every pod has captured its send queues.
 //
-// Expected errors: as of CaptureSend.
+// Expected errors: those of CaptureSend.
 func (p *Pod) CaptureRecv(ctx context.Context, epoch job.Epoch) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpCaptureRecv, epoch}, args{})
 }
@@ -153,34 +150,32 @@ func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []stream.Mark) 
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers})
 }
 
-// ResumePromoting is Resume, and moves connections to the hosts' own network first, where
-// Config.Streams can. Every pod of the job must be resumed so.
+// ResumePromoting is Resume, but first moves connections to the hosts' own network where Config.Streams
+// can. Every pod of the job must be resumed this way.
 //
 // Expected errors: those of Resume.
 func (p *Pod) ResumePromoting(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers, promote: true})
 }
 
-// ResumeStopped is Resume, but leaves the processes stopped as by SIGSTOP: they
-// execute nothing after the image was taken. The image does not have that stop.
+// ResumeStopped is Resume, but leaves the processes stopped as by SIGSTOP: they execute nothing after
+// the image was taken. The image does not record that stop.
 //
 // Expected errors: those of Resume.
 func (p *Pod) ResumeStopped(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers, stopped: true})
 }
 
-// Write stores the image of the tentative epoch in dir, durably. It is called
-// while the ranks run, or before Resume when no connection leaves the pod. Where
-// dir has the image of the committed epoch, too, memory that was not written
-// since is shared with that.
+// Write stores the image of the tentative epoch in dir, durably. It is called while the ranks run, or
+// before Resume when no connection leaves the pod. If dir also has the image of the committed epoch,
+// the two images share the memory that is unchanged.
 //
 // Expected errors: ErrOrder; those of image.Writer (disk full, ...).
 func (p *Pod) Write(ctx context.Context, epoch job.Epoch, dir *image.JobDir, o image.Options, x Extra) (*job.Written, error) {
 	return p.write(ctx, epoch, x, dir, o)
 }
 
-// Commit says that the log committed the epoch: what is kept of the one before
-// is dropped.
+// Commit tells the pod that the log has committed the epoch; the state kept for the previous epoch is dropped.
 //
 // Expected errors: ErrUnknownEpoch.
 func (p *Pod) Commit(ctx context.Context, epoch job.Epoch) error {
@@ -197,20 +192,18 @@ func (p *Pod) Abandon(ctx context.Context, epoch job.Epoch) error {
 	return err
 }
 
-// Stop begins a recovery: every rank is stopped, a checkpoint under way is given
-// up. Report.Marks has the live TCP ends; Report.LostRanks has ranks that are
-// gone.
+// Stop begins a recovery: every rank is stopped, a checkpoint under way is abandoned. Report.Marks has
+// the live TCP ends; Report.LostRanks has ranks that are gone.
 func (p *Pod) Stop(ctx context.Context) (*Report, error) {
 	return p.do(ctx, Event{Op: podapi.OpStop}, args{})
 }
 
-// Rollback puts every rank back to the epoch and leaves it frozen. generation
-// numbers the recoveries of the job (its incarnation): every pod of the job
-// must be given the same, and never one twice.
+// Rollback puts every rank back to the epoch and leaves it frozen. generation numbers the recoveries of the
+// job (its incarnation): every pod of the job must get the same number, and no number may be used twice.
 //
-// Expected errors: ErrOrder; ErrUnknownEpoch; *Refusal, when nothing was touched; ErrLost,
-// with the ranks in Report.LostRanks. It comes with a *Refusal when they were found before the
-// first change; otherwise the other ranks are whole.
+// Expected errors: ErrOrder; ErrUnknownEpoch; *Refusal, when nothing was touched; ErrLost, with the
+// ranks in Report.LostRanks. ErrLost comes with a *Refusal if those ranks were found before the first
+// change; otherwise the other ranks are fully rolled back.
 func (p *Pod) Rollback(ctx context.Context, epoch job.Epoch, generation uint64) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpRollback, epoch}, args{generation: generation})
 }
@@ -224,8 +217,8 @@ func (p *Pod) Release(ctx context.Context) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpRelease, at}, args{})
 }
 
-// ReleaseStopped is Release, but leaves the processes stopped as by SIGSTOP:
-// they execute nothing before somebody sends SIGCONT.
+// ReleaseStopped is Release, but leaves the processes stopped as by SIGSTOP: they execute nothing until
+// they get SIGCONT.
 //
 // Expected errors: those of Release.
 func (p *Pod) ReleaseStopped(ctx context.Context) (*Report, error) {
@@ -235,13 +228,11 @@ func (p *Pod) ReleaseStopped(ctx context.Context) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpRelease, at}, args{stopped: true})
 }
 
-// Adopt takes over a pod whose ranks were rebuilt by migrate/ from the image
-// that r reads, so that a second loss finds them as survivors. r belongs to the
-// Pod from now on. rec is what the connections are now (stream.Restored.Record),
-// nil when the ranks ran since they were built: then every connection is made
-// anew, and files are looked for as the image tells them.
-// Call SetRanks first, and Adopt before the next step; with rec before the ranks
-// are released.
+// Adopt takes over a pod whose ranks were rebuilt by migrate/ from the image that r reads, so that a
+// second loss finds them as survivors. r belongs to the Pod from now on. rec is the current state of
+// the connections (stream.Restored.Record), or nil if the ranks have run since they were built: then
+// every connection is recreated, and files are looked up as the image describes them. Call SetRanks
+// first, and Adopt before the next step; with rec, call Adopt before the ranks are released.
 //
 // Expected errors: ErrOrder.
 func (p *Pod) Adopt(ctx context.Context, r *image.Reader, rec *stream.Record) error {

@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 )
 
-// settleStreams has promoted connections captured, and others promoted, at the end of a stall.
-// The epoch is not touched by the new sockets: a rollback finds its own ones closed.
+// settleStreams captures the promoted connections and promotes others, at the end of a stall. The new
+// sockets do not change the epoch: a rollback finds the epoch's sockets closed.
 //
 // Expected errors: those of stream.Set.Settle.
 func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) {
@@ -54,8 +54,7 @@ func (p *Pod) replaceSockets(ctx context.Context, sockets map[uint64]int) error 
 	return nil
 }
 
-// pinSockets keeps the connections from being promoted whose registrations no process could
-// make again.
+// pinSockets prevents the promotion of connections whose epoll registrations no process could recreate.
 func (t *fileTable) pinSockets() {
 	_, stray := t.socketRegistrations()
 	for _, cookie := range stray {
@@ -63,9 +62,9 @@ func (t *fileTable) pinSockets() {
 	}
 }
 
-// socketRegistrations finds for every registration of a TCP socket one descriptor by which it
-// can be made: it has the number of the registration, in a process that has the epoll set.
-// stray are the sockets for which there is none.
+// socketRegistrations finds for every registration of a TCP socket a descriptor through which it can be
+// recreated: one with the registration's number, in a process that has the epoll set. stray lists the
+// sockets that have no such descriptor.
 func (t *fileTable) socketRegistrations() (by map[*openFile][]stream.Registration, stray []uint64) {
 	by = map[*openFile][]stream.Registration{}
 	for _, set := range t.descs {

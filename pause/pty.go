@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// ownPty is a pseudo-terminal of which the processes have the master.
+// ownPty is a pseudo-terminal whose master the processes have.
 type ownPty struct {
 	device  uint64 // of the terminal
 	session int    // that it controls, 0 for none
@@ -27,8 +27,8 @@ type ownPty struct {
 // ptyID is PtyEnd.ID of a terminal, 0 for none.
 func ptyID(terminal fileKey) uint64 { return terminal.dev<<32 | terminal.ino }
 
-// findPtys finds the pseudo-terminals whose master the processes have: those
-// belong to the program, and so do those that nobody has the master of any more.
+// findPtys finds the pseudo-terminals that belong to the program: those whose master the processes
+// have, and those whose master is closed.
 func (t *fileTable) findPtys(ctx context.Context, procs []*tracee, obs *obstacles) error {
 	t.ptys, t.control, t.outer, t.groups = map[fileKey]*ownPty{}, map[int]fileKey{}, map[int]uint64{}, map[int]int{}
 	var terminals []*openFile
@@ -90,9 +90,8 @@ func (t *fileTable) findMaster(o *openFile, fd int) error {
 	return err
 }
 
-// findControlled finds the processes whose terminal is one of the program's own. The
-// numbers of two terminals may be equal, as those of two containers: the session
-// tells them apart.
+// findControlled finds the processes whose terminal is one of the program's own. Two terminals may have
+// the same device number, for example in two containers; the session tells them apart.
 func (t *fileTable) findControlled(procs []*tracee, obs *obstacles) error {
 	inside := map[int]bool{}
 	for _, q := range procs {
@@ -146,15 +145,15 @@ func (t *fileTable) findTerminal(o *openFile, obs *obstacles) error {
 	if err != nil || !o.hungUp {
 		return err
 	}
-	given, err := t.fromOutside(o) // it looks at us, too: we have no duplicate any more
+	given, err := t.fromOutside(o) // it inspects us too, so our duplicate must be closed
 	if !given {
 		o.terminal = key
 	}
 	return err
 }
 
-// findControl finds the terminal of the given device that was opened as /dev/tty: most
-// likely by who has it, and is controlled by such a one.
+// findControl finds the terminal with the given device number that was opened as /dev/tty. Most likely
+// it is the controlling terminal of the process that holds the descriptor.
 func (t *fileTable) findControl(o *openFile, device uint64, obs *obstacles) {
 	if t.outer[o.p.pid] == device {
 		return
@@ -175,8 +174,8 @@ func (t *fileTable) findControl(o *openFile, device uint64, obs *obstacles) {
 	}
 }
 
-// describeFronts notes which groups the terminals of sessions belong to, by the
-// numbers that the processes know.
+// describeFronts records the foreground process group of each session's terminal, by the ids that the
+// processes see.
 func (s *snapshot) describeFronts(t *fileTable) {
 	for i, d := range t.descs {
 		if p := t.ptys[d.holders[0].terminal]; d.Pty != nil && d.Pty.Master && p.session != 0 {
@@ -189,7 +188,7 @@ func (s *snapshot) describeFronts(t *fileTable) {
 	}
 }
 
-// capturePty describes an end of a pseudo-terminal. The master tells for both.
+// capturePty describes an end of a pseudo-terminal. The state of both ends is recorded with the master.
 func (t *fileTable) capturePty(d *description, o *openFile, obs *obstacles) error {
 	d.Path = o.link
 	d.Pty = &image.PtyEnd{ID: ptyID(o.terminal), Master: o.master, HungUp: o.hungUp, Control: o.stat.Rdev == unix.Mkdev(5, 0)}
@@ -215,7 +214,7 @@ func (t *fileTable) capturePty(d *description, o *openFile, obs *obstacles) erro
 			obs.addRetry(o.p, "descriptor %d (%s): %v", o.num, o.link, pty.ErrBusy)
 			return nil
 		}
-		// The way back opens and closes the terminal of a session: that must be permitted, and no news.
+		// Restoring opens and closes a session's terminal: that must be permitted and go unnoticed.
 		if err == nil && terminal < 0 && p.session != 0 && (!d.Pty.Ended || d.Pty.Locked) {
 			obs.add(o.p, "descriptor %d (%s): a session has its terminal, which is locked, was never opened, or is open outside only", o.num, o.link)
 		}

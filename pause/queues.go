@@ -28,7 +28,7 @@ func findQueues(procs []*tracee) (q queueDir, err error) {
 	if q.path, err = process.QueueDir(procs[0].pid); err != nil || q.path == "" {
 		return q, err
 	}
-	// A part of a program shares the queues with the rest, which is not frozen.
+	// If only part of a program is captured, it shares the queues with the rest, which is not frozen.
 	first, err := proc.ReadStatus(procs[0].pid)
 	if err != nil {
 		return queueDir{}, err
@@ -90,7 +90,7 @@ func (t *fileTable) captureQueues() ([]image.Queue, error) {
 	return list, err
 }
 
-// undoQueues makes the queues those of the epoch.
+// undoQueues restores the queues to their state at the epoch.
 func (p *Pod) undoQueues(ctx context.Context, snap *snapshot, ours *process.Descriptions) error {
 	procs := p.group.list()
 	if snap.queues == nil || len(procs) == 0 || procs[0].frozen == nil {

@@ -14,10 +14,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// A restart opens files by their paths. What it would not find there is named
-// at the checkpoint, while the program still lives: a file of a mount of the
-// program's own, a message queue, a file that has lost this name and kept
-// another.
+// A restart opens files by their paths. Files that it would not find are reported at the checkpoint,
+// while the program is still alive: a file on a mount that the program made, a message queue, a file
+// that has lost this name but has another.
 
 // tree returns the root of the file tree that a restart of p will see.
 func (c *Config) tree(p *tracee) string {
@@ -70,8 +69,8 @@ func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
 	}
 }
 
-// forbidden says why we could not open the file of o as it is open, "" when we could. Somebody
-// with more rights may have opened it for the program, as sudo(8) does with its output.
+// forbidden says why we could not open the file of o with the same access mode, "" if we could. A
+// process with more rights may have opened it for the program, as sudo(8) does with its output.
 func forbidden(o *openFile) string {
 	need := [...]uint32{unix.R_OK, unix.W_OK, unix.R_OK | unix.W_OK, 0}[o.info.Flags&unix.O_ACCMODE]
 	if o.info.Flags&unix.O_PATH != 0 || o.stat.Mode&need == need || int(o.stat.Uid) == os.Geteuid() {

@@ -45,7 +45,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 		return lost.err()
 	}
 	obs := &obstacles{}
-	inv, err := p.look(ctx, obs) // obstacles of the abandoned future go with it
+	inv, err := p.look(ctx, obs) // obstacles are ignored: the rollback discards their cause
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	if err := p.settle(ctx, snap, jobs, lost, r); err != nil {
 		return errors.Join(err, waitAll(jobs))
 	}
-	_ = waitAll(jobs) // of lost ranks, whose memory nobody needs: its copy is about to go
+	_ = waitAll(jobs) // errors concern only lost ranks; wait because the copy is about to be freed
 	if p.back != nil {
 		snap.follow(p.back.Record())
 	}
@@ -88,8 +88,8 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	return lost.err()
 }
 
-// settle puts everything back that comes after the mappings. Ranks share descriptions, so
-// all are lost when one is before those are back.
+// settle puts everything back that comes after the mappings. Ranks share descriptions, so if one rank
+// is lost before the descriptions are restored, all are.
 func (p *Pod) settle(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses, r *Report) (err error) {
 	if len(lost.ranks) > 0 {
 		lost.all(snap, errors.New("it does not go back without the others"))
@@ -144,7 +144,7 @@ func (p *Pod) files(ctx context.Context, plan *filePlan, jobs []*undo, lost *los
 	if err != nil {
 		return err
 	}
-	return plan.ours.Watch() // last: it would be told of all that was done to files
+	return plan.ours.Watch() // last, or our changes to files would generate events
 }
 
 // losses collects the ranks that could not be put back.
@@ -164,7 +164,7 @@ func (l *losses) add(rank job.Rank, err error) {
 	l.errs = append(l.errs, fmt.Errorf("rank %d: %w", rank, err))
 }
 
-// all loses every rank of snap that is not lost yet.
+// all marks every rank of snap as lost, unless it already is.
 func (l *losses) all(snap *snapshot, err error) {
 	for _, c := range snap.procs {
 		if !l.has(c.rank) {
@@ -223,8 +223,7 @@ func waitAll(jobs []*undo) error {
 	return errors.Join(errs...)
 }
 
-// endStrangers ends processes that were born since the epoch, and has their
-// parents reap them.
+// endStrangers ends processes that were forked after the epoch, and has their parents reap them.
 func (p *Pod) endStrangers(ctx context.Context, snap *snapshot) error {
 	known := map[int]bool{}
 	for _, c := range snap.procs {
@@ -255,7 +254,7 @@ func (p *Pod) endStrangers(ctx context.Context, snap *snapshot) error {
 	return nil
 }
 
-// release lets the connections and then the ranks go on.
+// release resumes the connections and then the ranks.
 func (p *Pod) release(ctx context.Context, r *Report) error {
 	begin := time.Now()
 	if p.back != nil {
@@ -267,7 +266,7 @@ func (p *Pod) release(ctx context.Context, r *Report) error {
 	return errors.Join(p.endRecovery(), p.endStall(ctx))
 }
 
-// endRecovery gives the duplicates of sockets back.
+// endRecovery closes our duplicates of the sockets.
 func (p *Pod) endRecovery() error {
 	var err error
 	if p.back != nil {

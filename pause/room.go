@@ -13,10 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// availableMemory is how much more memory can be had, in bytes, before the
-// kernel swaps, or kills somebody for it: the least of what the machine has left
-// and of what the limits of control groups leave to us and to pids, whose groups
-// pay for what they copy on write. 0 when that cannot be found out.
+// availableMemory returns how many more bytes can be allocated before the kernel swaps or kills a process:
+// the minimum of what the machine has left and what the control groups' limits leave to us and to pids, whose
+// groups are charged for their copy-on-write pages. It returns 0 if that cannot be determined.
 func availableMemory(pids ...int) int64 {
 	left, _, err := availableIn(os.DirFS("/"), pids)
 	if err != nil {
@@ -25,8 +24,8 @@ func availableMemory(pids ...int) int64 {
 	return max(0, left)
 }
 
-// Memory returns what is available to us, as an image.Memory: size is what the machine has, or
-// the limit of a control group that comes before.
+// Memory returns what is available to us, as an image.Memory: size is the machine's memory, or the
+// limit of a control group that would be reached first.
 //
 // Expected errors: those of /proc and of the control groups.
 func Memory() (left, size int64, err error) {
@@ -34,11 +33,11 @@ func Memory() (left, size int64, err error) {
 	return max(0, left), size, err
 }
 
-// noLimit is the room in a group without a limit. It is also what version 1
-// groups without one tell as their limit.
+// noLimit is the room in a group without a limit. It is also what version 1 groups report when they
+// have no limit.
 const noLimit = math.MaxInt64 &^ 0xfff
 
-// availableIn is Memory, for pids as well, with the files below root.
+// availableIn is Memory that also considers the groups of pids and reads its files below root.
 func availableIn(root fs.FS, pids []int) (least, size int64, err error) {
 	text, err := fs.ReadFile(root, "proc/meminfo")
 	if err != nil {
@@ -120,8 +119,8 @@ func memoryGroups(mounts, groups string) []memoryGroup {
 
 func hasWord(list, word string) bool { return strings.Contains(","+list+",", ","+word+",") }
 
-// below returns the part of a group's path below the group that is mounted; none
-// when it lies elsewhere, as in containers: the mounted one is all there is to see.
+// below returns the part of a group's path below the group that is mounted; "" if it lies elsewhere, as
+// in containers, where only the mounted group is visible.
 func below(group, mounted string) string {
 	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(mounted, "/"))
 	if !ok || !strings.HasPrefix(rest, "/") || strings.Contains(rest, "/..") {
@@ -130,8 +129,8 @@ func below(group, mounted string) string {
 	return rest
 }
 
-// room is what the lowest limit of the group in dir leaves, and that limit. Files can be
-// dropped from memory, so they do not count as used, unless they are still to be written.
+// room returns what the lowest limit of the group in dir leaves, and that limit. The page cache can be
+// reclaimed, so it does not count as used, except for pages that are still to be written back.
 func (g *memoryGroup) room(root fs.FS, dir string) (left, limit int64, err error) {
 	limits, usage, files := []string{"memory.limit_in_bytes"}, "memory.usage_in_bytes", "total_"
 	if g.unified {
@@ -160,7 +159,7 @@ func (g *memoryGroup) room(root fs.FS, dir string) (left, limit int64, err error
 		return 0, 0, err
 	}
 	for _, key := range []string{"active_file", "inactive_file"} {
-		n, _ := counted(stat, files+key) // what is not told counts as used
+		n, _ := counted(stat, files+key) // what is not reported counts as used
 		used -= n
 	}
 	for _, key := range g.unwritten() {
@@ -194,7 +193,7 @@ func readCount(root fs.FS, name string) (int64, error) {
 	return min(n, noLimit), nil
 }
 
-// counted returns the number behind key in a file of lines "key number".
+// counted returns the number after key in a file of lines "key number".
 func counted(text []byte, key string) (int64, bool) {
 	for line := range strings.Lines(string(text)) {
 		if f := strings.Fields(line); len(f) >= 2 && f[0] == key {

@@ -9,9 +9,9 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// checkRoots finds the root directories of chroot(2) that a restart would not find, and what
-// cannot be kept beside one. The name of a unix socket does not tell below which root it
-// was given. For terminals and System V objects, a process opens /dev/tty and /proc itself.
+// checkRoots finds chroot(2) directories that a restart would not find, and state that cannot be kept
+// together with a chroot. The name of a unix socket does not show under which root it was bound. For
+// terminals and System V objects, the process itself has to open /dev/tty and /proc.
 func (p *Pod) checkRoots(snap *snapshot) error {
 	obs := &obstacles{}
 	path := func(name []byte) bool { return len(name) > 0 && name[0] != 0 }

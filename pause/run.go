@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 )
 
-// args are what a step needs beside its event.
+// args are what a step needs besides its event.
 type args struct {
 	peers      []stream.Mark
 	generation uint64
@@ -22,8 +22,7 @@ type args struct {
 	promote    bool // of a resume
 }
 
-// do asks the state machine and carries its actions out. A step that was done
-// before answers what it answered then.
+// do consults the state machine and performs its actions. A repeated step returns its earlier report.
 func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,8 +53,8 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 		if e.Op != podapi.OpAbandon {
 			return r, failed
 		}
-		// What could be let go runs, and the epoch is given up all the same: a
-		// pod that did not abandon it could never begin another.
+		// Whatever could be thawed is running, and the epoch is abandoned despite the error: otherwise the
+		// pod could never begin another.
 	}
 	p.state = next
 	if failed == nil {
@@ -68,8 +67,8 @@ func newReport() *Report { return &Report{TimesMS: map[string]float64{}} }
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// perform carries one action out. Actions whose effect outlives a failure of a
-// later one note it in the state themselves.
+// perform carries out one action. An action whose effect must survive the failure of a later action
+// updates the state itself.
 func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Report) error {
 	switch act {
 	case ActFreeze:
@@ -104,8 +103,7 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	return nil
 }
 
-// merge adds times of the parts of a step to r; of processes that are worked on
-// in parallel the longest time counts.
+// merge adds times of the parts of a step to r; for processes handled in parallel, the longest time counts.
 func (r *Report) merge(times map[string]float64) {
 	for k, v := range times {
 		r.TimesMS[k] = max(r.TimesMS[k], v)

@@ -68,12 +68,12 @@ func (t *fileTable) stamp(s *stamps) {
 	s.known = next
 }
 
-// journals are what SQLite keeps beside a database. One that was begun after the
-// epoch would be played into the database that was put back.
+// journals returns the suffixes of the files that SQLite keeps beside a database. A journal begun after
+// the epoch would be replayed into the restored database.
 func journals() [3]string { return [3]string{"-journal", "-wal", "-shm"} }
 
-// absentDev is the device of the keys of files that were not there: no real one,
-// nor that of System V segments.
+// absentDev is the device number in the keys of files that did not exist. It differs from every real
+// device and from the number used for System V segments.
 const absentDev = ^uint64(0) - 1
 
 // keepFiles makes objects of the files that are open for writing, and of
@@ -141,7 +141,7 @@ func openKept(root string, o *object, flags int) (*objectAccess, error) {
 	return &objectAccess{fd: fd}, nil
 }
 
-// undoKept puts a kept file back that nobody has open or mapped any more.
+// undoKept restores a kept file that no process has open or mapped any more.
 func (p *Pod) undoKept(ctx context.Context, snap *snapshot, o *object) error {
 	a, err := openKept(snap.root(p.group), o, unix.O_RDWR|unix.O_CREAT)
 	if err != nil {
@@ -167,9 +167,8 @@ func moveAway(root, name string) (string, error) {
 	return fmt.Sprintf("%s did not exist at the epoch: renamed to %s", name, name+movedSuffix), nil
 }
 
-// checkFiles refuses a rollback when a file of the epoch is not there any more,
-// lost bytes that cannot come back or, under the policy "verify", changed: before
-// anything is touched.
+// checkFiles refuses a rollback, before anything is changed, if a file of the epoch is gone, has lost
+// bytes that cannot be restored or, under the policy "verify", has changed.
 func (p *Pod) checkFiles(snap *snapshot) error {
 	against := map[int]string{} // by description; "" when a process that had it still finds it
 	for _, c := range snap.procs {
@@ -205,8 +204,8 @@ func (p *Pod) willBeBack(path string) bool {
 	return p.cfg.Undo != nil && p.cfg.Undone != nil && p.cfg.Undone(path)
 }
 
-// checkFile says what is against the file of d, descriptor num of process pid at
-// the epoch.
+// checkFile returns why the file of d prevents a rollback, or "". It was descriptor num of process pid
+// at the epoch.
 func (p *Pod) checkFile(pid, num int, d *image.Description) (why string, err error) {
 	at, done, err := whereIs(pid, num, d.File)
 	if isGone(err) {

@@ -23,16 +23,15 @@ type segment struct {
 	disk  bool // its pages may be on a disk only
 }
 
-// mayBeOnDisk reports whether pages of an object without a descriptor may be in a file
-// system other than tmpfs: $TMPDIR of a pod, for one. A deleted file is where its
-// directory is.
+// mayBeOnDisk reports whether pages of an object without a descriptor may be in a file system other
+// than tmpfs: a pod's $TMPDIR, for example. A deleted file is in the file system of its directory.
 func (o *object) mayBeOnDisk(root string) bool {
 	if o.Kind != image.ObjectDeleted && o.Kind != image.ObjectShm {
 		return false
 	}
 	dir, err := image.OpenPath(root, filepath.Dir(o.Name), unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
-		return true // nobody can tell
+		return true // unknown
 	}
 	defer func() { _ = unix.Close(dir) }() // nothing is read through it
 	var fs unix.Statfs_t
@@ -48,7 +47,7 @@ func (s *segment) present(ctx context.Context) ([]kernel.Range, error) {
 	if err != nil || total(runs) == int64(s.off.Len()) {
 		return runs, err
 	}
-	// Asked last: while the processes stand still, pages leave memory and do not return.
+	// Check this last: while the processes are frozen, pages can leave memory but not return.
 	if evicted, err := s.evicted(); err != nil || !evicted {
 		return runs, err
 	}
@@ -56,9 +55,9 @@ func (s *segment) present(ctx context.Context) ([]kernel.Range, error) {
 	return []kernel.Range{{Start: s.off.Start, End: s.off.Start + all.Len()}}, nil
 }
 
-// evicted reports whether pages of the segment may be elsewhere than in memory. Of a
-// shared mapping of tmpfs, smaps counts as swapped what the file has in swap in that
-// range, whoever put it there. Source: smap_gather_stats and shmem_swap_usage of Linux.
+// evicted reports whether pages of the segment may be elsewhere than in memory. For a shared mapping of
+// tmpfs, smaps counts all of the file's swapped pages in that range, whichever process used them.
+// Source: smap_gather_stats and shmem_swap_usage of Linux.
 func (s *segment) evicted() (bool, error) {
 	var m unix.Sysinfo_t
 	if err := unix.Sysinfo(&m); s.disk || err == nil && m.Totalswap == 0 {

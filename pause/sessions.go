@@ -14,14 +14,13 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// checkSessions finds processes whose session could not be given to them
-// again: one that is neither their own, nor their parent's, nor the one that
-// their parent left after they were born.
+// checkSessions finds processes whose session could not be restored: a session that is neither their
+// own, nor their parent's, nor the one that their parent left after they were forked.
 func checkSessions(procs []*tracee, obs *obstacles) error {
 	type place struct{ pid, sid, before int }
 	at := map[int]place{} // by pid of ours
 	groups, lead := map[int]*tracee{}, map[int]bool{}
-	outer := 0 // the session around the tree, in which a restart has its roots born
+	outer := 0 // the session outside the tree, in which a restart creates the roots
 	for _, q := range procs {
 		st, err := proc.ReadStatus(q.pid)
 		if err != nil {
@@ -57,7 +56,7 @@ func checkSessions(procs []*tracee, obs *obstacles) error {
 	return nil
 }
 
-// groups puts the processes back into their process groups, those that lead one first.
+// groups puts the processes back into their process groups, group leaders first.
 func (p *Pod) groups(ctx context.Context, jobs []*undo, lost *losses) {
 	pass := func(fn func(j *undo, st *proc.Status) error) {
 		for _, j := range jobs {
@@ -88,15 +87,15 @@ func (p *Pod) groups(ctx context.Context, jobs []*undo, lost *losses) {
 	})
 }
 
-// setGroup has a process change its group; 0 makes one of its own.
+// setGroup has a process change its group; 0 creates a new group that it leads.
 func setGroup(ctx context.Context, j *undo, group int) error {
 	b := j.p.frozen.Batch(j.p.frozen.Leader())
 	b.Call(unix.SYS_SETPGID, 0, uint64(group))
 	return b.Run(ctx)
 }
 
-// checkProcFiles finds files of /proc that stand for processes outside: there
-// will be none of that number after a restart, but for init.
+// checkProcFiles finds open files in /proc that belong to outside processes: after a restart no process
+// has that pid, except init.
 func (t *fileTable) checkProcFiles(procs []*tracee, obs *obstacles) error {
 	var inner map[string]bool
 	hasInit := false // the processes have a pid namespace of their own

@@ -9,10 +9,8 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// checkShares finds threads that share less, and processes that share more, than
-// threads and processes do, and children that tell their parent of their end in
-// another way: a restart makes them as usual. Source: clone(2),
-// unshare(2).
+// checkShares finds threads that share less than usual, processes that share more than usual, and children whose
+// exit signal is not SIGCHLD: a restart creates them all in the usual way. Source: clone(2), unshare(2).
 func (g *group) checkShares(procs []*tracee, obs *obstacles) error {
 	same := func(a, b, kind int) (bool, error) {
 		order, err := g.sys.Kcmp(a, b, kind, 0, 0)
@@ -62,7 +60,7 @@ func (g *group) checkShares(procs []*tracee, obs *obstacles) error {
 		if err != nil {
 			return err
 		}
-		if sig := unix.Signal(st.ExitSignal); sig != unix.SIGCHLD { // a program that is executed always sends that one
+		if sig := unix.Signal(st.ExitSignal); sig != unix.SIGCHLD { // execve resets it to SIGCHLD
 			obs.add(q, "its parent is told of its end by signal %d instead of SIGCHLD", st.ExitSignal)
 		}
 	}

@@ -46,13 +46,13 @@ type snapshot struct {
 	users    int        // Writes under way
 	dropped  func()     // frees the memory when the last user ends
 	room     int64      // bytes that forks of this checkpoint may still need
-	standing string     // why the processes stand still until the image is written; "" when they need not
+	standing string     // why the processes stay frozen until the image is written; "" when they need not
 }
 
 func newSnapshot(epoch job.Epoch) *snapshot { return &snapshot{epoch: epoch} }
 
-// startCopies prepares the group of memory copies. They outlive the step that
-// starts them, not its values.
+// startCopies prepares the group of memory copies. They outlive the step that starts them, but keep its
+// context's values.
 func (s *snapshot) startCopies(ctx context.Context) {
 	var cctx context.Context
 	cctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -73,8 +73,8 @@ func (s *snapshot) waitCopies() error {
 	return nil
 }
 
-// dropCopies ends memory copies that are still under way. They read from frozen
-// processes, so it comes before those run again.
+// dropCopies ends memory copies that are still under way. They read from frozen processes, so call it
+// before the processes resume.
 func (s *snapshot) dropCopies() {
 	if s.copies != nil {
 		s.cancel()
@@ -138,7 +138,7 @@ func (s *snapshot) use() func() {
 	}
 }
 
-// used reports whether a Write reads the memory, or compares its own with it.
+// used reports whether a Write is reading the memory or comparing its own snapshot with it.
 func (s *snapshot) used() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,8 +280,8 @@ func (s *snapshot) adoptStreams() {
 	}
 }
 
-// follow notes what the connections are after a rollback: now has the same ends
-// as the record, in its order, with their new identities.
+// follow records the state of the connections after a rollback. The argument has the same ends as
+// s.record, in the same order, with their new identities.
 func (s *snapshot) follow(now *stream.Record) {
 	ends := make(map[uint64]*image.TCPEnd, len(now.Ends))
 	for i, e := range s.record.Ends {

@@ -15,10 +15,10 @@ import (
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
-// unsupportedSocket is the obstacle of sockets that nothing here knows.
+// unsupportedSocket is the obstacle for a kind of socket that this package does not know.
 const unsupportedSocket = "this kind of socket is not supported"
 
-// identifyOther admits unix, UDP, netlink, raw and packet sockets.
+// identifyOther accepts unix, UDP, netlink, raw and packet sockets.
 func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kernel.UnixInfo, why string, err error) {
 	fd, err := t.dup(o)
 	if err != nil {
@@ -103,8 +103,8 @@ func (t *fileTable) captureUDP(d *description, o *openFile, obs *obstacles) erro
 	})
 }
 
-// captureRaw describes a raw or packet socket. Its packets could only be put back by sending
-// them, and others would hear that.
+// captureRaw describes a raw or packet socket. Its packets could only be put back by sending them, and
+// other sockets would receive them too.
 func (t *fileTable) captureRaw(d *description, o *openFile, obs *obstacles) error {
 	return t.withDup(d, func(fd int) error {
 		if ready, err := t.sys.Poll(fd, unix.POLLIN, 0); err != nil || ready&(unix.POLLIN|unix.POLLERR) != 0 {
@@ -148,7 +148,7 @@ func (t *fileTable) captureUnix(d *description, o *openFile, waiting map[uint64]
 			return nil // it was never connected: reading is an error
 		}
 		if u.Gone && d.unix.PeerIno != 0 {
-			return nil // what a server had said is lost with it
+			return nil // unread data from the server is lost with the connection
 		}
 		return t.captureQueue(d, o, fd, obs)
 	})
@@ -192,7 +192,7 @@ func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool,
 		if n > 0 {
 			obs.addRetry(o.p, "descriptor %d (%s): data waits behind a connection that was not accepted yet", o.num, o.link)
 		}
-	case datagram && len(u.Remote) > 0: // who had the name is gone; who has it later is found again
+	case datagram && len(u.Remote) > 0: // the socket with that name is gone; a later one is found by name
 		u.Remote = nil
 	default: // closed
 		u.Gone, u.ShutR, u.ShutW = true, false, false
@@ -200,11 +200,10 @@ func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool,
 	return nil
 }
 
-// captureQueue copies the messages that were not read, and takes the
-// descriptors that come with them into the inventory.
+// captureQueue copies the messages that were not read, and adds the descriptors that they carry to the
+// inventory.
 func (t *fileTable) captureQueue(d *description, o *openFile, fd int, obs *obstacles) error {
-	// The kernel tells an error once, to whoever reads first: a peek would take it
-	// away from the program.
+	// The kernel reports an error only once, to the first reader: a peek would hide it from the program.
 	ready, err := t.sys.Poll(fd, 0, 0)
 	if err != nil {
 		return err
@@ -241,7 +240,7 @@ func (t *fileTable) hasName(name []byte) bool {
 	})
 }
 
-// lookPassed takes a descriptor that is in flight, and now ours, into the
+// lookPassed adds a descriptor in flight, which the peek has duplicated into our process, to the
 // inventory and returns the number of its description.
 func (t *fileTable) lookPassed(fd int, through *openFile, obs *obstacles) (int, error) {
 	self := os.Getpid()
@@ -268,7 +267,7 @@ func (t *fileTable) lookPassed(fd int, through *openFile, obs *obstacles) (int, 
 	return o.desc, nil
 }
 
-// addRetry adds an obstacle that may be gone soon.
+// addRetry adds an obstacle that may be transient.
 func (o *obstacles) addRetry(p *tracee, format string, a ...any) {
 	retry := o.retry
 	o.add(p, format, a...)

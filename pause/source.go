@@ -15,24 +15,23 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// source is memory that is not copied: it is read where it is, piece by piece,
-// while the image is written, and must not change before. It belongs to a copy
-// that a fork made, or to a process that stands still.
+// source is memory that is not copied: it is read in place, piece by piece, while the image is written,
+// and must not change until then. It belongs to a forked copy or to a frozen process.
 type source struct {
 	taken
 	runs  []kernel.Range
 	apart *memory      // parts that were copied all the same; nil for none
-	check func() error // nil, or whether everything is there; asked before reading
+	check func() error // checks before reading that everything is there; may be nil
 	held  bool         // the processes must not go on before it is read
 
 	mu    sync.RWMutex                                 // held while a piece is read
 	read  func(r kernel.Range, dst []byte) error       // nil when there is nothing to read any more
 	drop  func(context.Context, ...kernel.Range) error // gives memory back that was written; nil where others need it
 	spent bool                                         // something was dropped
-	end   func() error                                 // lets go of what is read; nil for nothing
+	end   func() error                                 // releases the source; may be nil
 }
 
-// errPassed says that memory was not read in time.
+// errPassed means that memory was not read in time.
 var errPassed = errors.New("what was to be written is not there any more")
 
 // sourceBytes is how much of a source is read at a time. Two such buffers are in
@@ -66,9 +65,8 @@ func (s *source) each(ctx context.Context, _ int, within []kernel.Range, fn func
 	return s.batches(ctx, within, func(b *batch) error { return b.each(fn) })
 }
 
-// store writes the parts within to an image, and gives each back at once: what a
-// forked copy has no more, the program can write to without another copy. So it can
-// be called once.
+// store writes the parts that lie in within to an image and frees each at once: the program can write
+// to a page that the forked copy has dropped without another copy. So store can be called only once.
 func (s *source) store(ctx context.Context, within []kernel.Range, pw *image.PageWriter) error {
 	return s.batches(ctx, within, func(b *batch) error {
 		if err := errors.Join(b.each(pw.Write), pw.Settle()); err != nil {
@@ -90,7 +88,7 @@ func (s *source) dropped(ctx context.Context, ranges []kernel.Range) error {
 	return gone(s.drop(ctx, ranges...))
 }
 
-// gone says why a frozen copy is not there any more.
+// gone adds the explanation to an error that says that a frozen copy has died.
 func gone(err error) error {
 	if errors.Is(err, kernel.ErrGone) {
 		return fmt.Errorf("the frozen copy of the program was ended, as the kernel does when memory runs out: %w", err)
@@ -98,7 +96,7 @@ func gone(err error) error {
 	return err
 }
 
-// batch is some ranges, one after the other in a buffer.
+// batch is a list of ranges, stored consecutively in a buffer.
 type batch struct {
 	ranges []kernel.Range
 	buf    []byte
@@ -115,8 +113,8 @@ func (b *batch) each(fn func(addr uint64, data []byte) error) error {
 	return nil
 }
 
-// batches reads what lies within and hands it to fn. One batch is read while fn
-// works on the one before; its buffer is used again when fn returns.
+// batches reads the memory that lies in within and passes it to fn. One batch is read while fn works on
+// the one before; its buffer is used again when fn returns.
 func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*batch) error) error {
 	s.mu.RLock()
 	spent := s.spent
@@ -190,9 +188,9 @@ func (s *source) fill(b *batch) error {
 	})
 }
 
-// leave keeps the memory of q where it is: in a copy that a fork makes, so that
-// the program can run on, or in the process itself, which then has to wait. A job
-// cannot wait, as its other ranks would with it: there that is an obstacle.
+// leave keeps the memory of q in place: in a forked copy, so that the program can run on, or in the
+// process itself, which then has to wait. In a job the other ranks would have to wait too, so there
+// waiting is an obstacle.
 func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs *obstacles) {
 	src := &source{runs: s.present}
 	if src.of = q; q.tracker.fd >= 0 {
@@ -217,8 +215,8 @@ func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs
 	src.read = func(r kernel.Range, dst []byte) error { return f.ReadForce(r.Start, dst) }
 }
 
-// leaveFork keeps the memory of q in a fork; what that does not inherit is
-// copied. After an error q is as before.
+// leaveFork keeps the memory of q in a fork; what the fork does not inherit is copied. After an error q
+// is as before.
 func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source) error {
 	apart := intersect(src.runs, c.apart)
 	var m *memory
@@ -278,9 +276,8 @@ func lend(a *objectAccess, runs []kernel.Range) *source {
 	}}
 }
 
-// mayFork decides whether a fork keeps the memory of a process, of present bytes,
-// and takes what that may need from the room of the checkpoint. When one process
-// has to stand still, all do, and a fork gains nothing.
+// mayFork decides whether a fork keeps the memory of a process, of present bytes, and deducts what the fork
+// may need from the checkpoint's room. If one process has to stay frozen, all do, and a fork gains nothing.
 func (s *snapshot) mayFork(q *tracee, present int64) choice {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -294,8 +291,7 @@ func (s *snapshot) mayFork(q *tracee, present int64) choice {
 	return c
 }
 
-// hold says that the processes have to stand still until the image is written, and
-// why.
+// hold records that the processes must stay frozen until the image is written, and why.
 func (s *snapshot) hold(reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -304,15 +300,14 @@ func (s *snapshot) hold(reason string) {
 	}
 }
 
-// stands returns why the processes have to stand still; "" when they need not.
+// stands returns why the processes must stay frozen; "" when they need not.
 func (s *snapshot) stands() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.standing
 }
 
-// letGo ends the reading of processes that are about to go on; with all also that
-// of forked copies.
+// letGo stops reading from processes that are about to resume and, if all is set, from forked copies too.
 func (s *snapshot) letGo(all bool) {
 	for _, p := range s.contents() {
 		if src, ok := p.(*source); ok && (all || src.held) {
@@ -337,9 +332,9 @@ func (s *snapshot) contents() []pages {
 	return out
 }
 
-// settle lets go of memory that an image has: of all, or only of what was never
-// copied. From then on a rollback reads it from there. What the next epoch has to
-// know, to write only what changed, stays. Precondition: s has its reader.
+// settle releases memory that the image now holds: all of it, or only what was never copied. From then
+// on a rollback reads it from the image. What the next epoch needs to write only the changes is kept.
+// Precondition: s has its reader.
 func (s *snapshot) settle(g *group, all bool) error {
 	for _, c := range s.procs {
 		pr, err := s.reader.Process(c.image.PID)

@@ -12,14 +12,12 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// StdioNames are the names of standard streams as External, by number.
+// StdioNames returns the External names of the standard streams, by descriptor number.
 func StdioNames() [3]string { return [3]string{"stdin", "stdout", "stderr"} }
 
-// findStdio adds the standard streams that come from outside to externals: for
-// each number the first one, in the order of the processes, whose other end is
-// not the program's own. That need not be the first process': a script may give
-// itself a pipe as output and leave the output that it was started with to the
-// pipe's reader.
+// findStdio adds the standard streams that come from outside to externals: for each number the first one, in the
+// order of the processes, whose other end is not the program's own. It need not belong to the first process: a
+// script may give itself a pipe as output and leave the output that it was started with to the pipe's reader.
 func (t *fileTable) findStdio() error {
 	given := map[string]bool{}
 	for _, o := range t.files {
@@ -38,9 +36,9 @@ func (t *fileTable) findStdio() error {
 	return nil
 }
 
-// fromOutside reports whether somebody else has the other end of a standard
-// stream: a terminal, or a pipe or socket that the processes do not have among
-// themselves. Regular files and devices like /dev/null belong to the program.
+// fromOutside reports whether an outside process has the other end of a standard stream: a terminal, or
+// a pipe or socket that the processes do not have among themselves. Regular files and devices like
+// /dev/null belong to the program.
 func (t *fileTable) fromOutside(o *openFile) (bool, error) {
 	switch o.stat.Mode & unix.S_IFMT {
 	case unix.S_IFCHR:
@@ -48,7 +46,7 @@ func (t *fileTable) fromOutside(o *openFile) (bool, error) {
 			return false, nil
 		}
 		if o.hungUp {
-			break // who was started with it has it still
+			break // a process that was started with it still has it
 		}
 		major := unix.Major(o.stat.Rdev)
 		return major == 4 || major == 5 || major >= 136 && major <= 143, nil
@@ -59,7 +57,7 @@ func (t *fileTable) fromOutside(o *openFile) (bool, error) {
 	case unix.S_IFSOCK:
 		if t.set != nil {
 			if _, ok := t.set.At(o.p.pid, o.num); ok {
-				return false, nil // it names those that lead outside
+				return false, nil // the set reports connections that lead outside
 			}
 		}
 		info, err := t.sys.UnixSocket(o.stat.Ino)
@@ -91,8 +89,8 @@ func (t *fileTable) hasOtherEnd(o *openFile) (bool, error) {
 	return mode == unix.O_RDWR || hungUp(fd), unix.Close(fd)
 }
 
-// hasEnded reports whether d is the pipe or socket of that link, and nobody has
-// its other end any more. By then only the link tells that it came from outside.
+// hasEnded reports whether d is the pipe or socket of that link, and its other end is closed. In that
+// state only the link shows that it came from outside.
 func (t *fileTable) hasEnded(d *description, link string) bool {
 	kinds := []image.FDKind{image.FDPipe, image.FDFifo, image.FDUnix, image.FDUnixPair}
 	if !slices.Contains(kinds, d.Kind) || d.holders[0].link != link {
@@ -115,16 +113,15 @@ func (t *fileTable) hasInode(ino uint64) bool {
 	return false
 }
 
-// hungUp reports whether nobody has the other end of a pipe.
+// hungUp reports whether the other end of a pipe is closed.
 func hungUp(fd int) bool {
 	poll := []unix.PollFd{{Fd: int32(fd)}}
 	n, err := unix.Poll(poll, 0)
 	return err == nil && n == 1 && poll[0].Revents&(unix.POLLHUP|unix.POLLERR) != 0
 }
 
-// givenBy reports whether a process above pid has the file as well: then the
-// program was started with it, whoever is at its other end by now. The search
-// ends at a process that we may not look at.
+// givenBy reports whether an ancestor of pid has the file as well: then the program was started with
+// it, whichever process has the other end now. The search ends at a process that we may not inspect.
 func givenBy(pid int, o *openFile) (bool, error) {
 	for {
 		st, err := proc.ReadStatus(pid)
@@ -147,9 +144,9 @@ func givenBy(pid int, o *openFile) (bool, error) {
 	}
 }
 
-// external returns the name of a file that comes from outside. When it has
-// several, as a terminal has, that of the descriptor's number counts, else
-// that of its direction: a restart may give each another file.
+// external returns the name of a file that comes from outside. If it has several, as a terminal does,
+// the name that matches the descriptor's number wins, then the one that matches its direction: a
+// restart may supply a different file for each name.
 func external(o *openFile, externals []External) (name string, ok bool) {
 	best := -1
 	for _, x := range externals {

@@ -7,17 +7,17 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// State is the pure state of a pod: which epochs it keeps and where it stands.
+// State is the pure state of a pod: which epochs it keeps and which phase it is in.
 type State struct {
 	Phase     Phase
 	Committed job.Epoch // newest epoch seen committed, or adopted; 0 for none
-	Tentative job.Epoch // epoch in the making, or made and not committed; 0 for none
+	Tentative job.Epoch // epoch being captured, or captured and not committed; 0 for none
 	Written   bool      // the tentative epoch's image is durable
 	Last      job.Epoch // highest epoch ever begun: numbers are not used again
 	At        job.Epoch // in RolledBack: the epoch
 }
 
-// Event is a step that is asked for. Epoch counts for the ops that have one.
+// Event is a requested step. Epoch matters only for the ops that have one.
 type Event struct {
 	Op    podapi.Op
 	Epoch job.Epoch
@@ -40,9 +40,8 @@ const (
 	ActCommit        Action = "commit"         // the tentative epoch becomes the committed epoch, the older one is dropped
 )
 
-// step answers what an event means in a state. It is pure. No actions and no
-// error mean that the step was done before. The new state counts when the
-// actions succeeded.
+// step returns the next state and the actions for an event. It is pure. No actions and no error mean
+// that the step was already done. The new state takes effect once the actions have succeeded.
 //
 // Expected errors: ErrOrder, ErrUnknownEpoch.
 func step(s State, e Event) (State, []Action, error) {
@@ -91,7 +90,7 @@ func (s State) done(e Event, there bool) bool {
 	return false
 }
 
-// fits reports whether the event names an epoch that its step can be done with.
+// fits reports whether the event names an epoch that is valid for its step.
 func (s State) fits(e Event) bool {
 	switch e.Op {
 	case podapi.OpFreeze:

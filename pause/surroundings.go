@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// checkSurroundings finds processes with namespaces or a file tree of their own:
-// a program that is restarted is in those of the restart, and an image has one time
-// for all. Source: namespaces(7), time_namespaces(7), chroot(2).
+// checkSurroundings finds processes with namespaces or a file tree of their own: a restarted program
+// gets those of the restart, and an image has one clock for all processes. Source: namespaces(7),
+// time_namespaces(7), chroot(2).
 func checkSurroundings(procs []*tracee, obs *obstacles) error {
 	var first *surroundings
 	for _, q := range procs {
@@ -45,8 +45,8 @@ func checkSurroundings(procs []*tracee, obs *obstacles) error {
 	return nil
 }
 
-// hidden names the processes that are the cause when a look was not permitted: the files
-// in /proc of a process that may not dump core belong to root. Source: proc_pid(5).
+// hidden explains a permission error by naming the processes that cause it: the /proc files of a
+// process that is not dumpable belong to root. Source: proc_pid(5).
 func (p *Pod) hidden(err error) error {
 	obs := &obstacles{}
 	for _, q := range p.group.list() {
@@ -57,8 +57,8 @@ func (p *Pod) hidden(err error) error {
 	return obs.err()
 }
 
-// parentSurroundings are those that the first process began with, nil when nobody can
-// tell: its parent may have ended, or be somebody else's.
+// parentSurroundings returns the surroundings that the first process started with, or nil if they are
+// unknown: its parent may have ended or belong to another user.
 func parentSurroundings(pid int) (*surroundings, error) {
 	st, err := proc.ReadStat(pid)
 	if err != nil || st.PPid == 0 {
@@ -66,7 +66,7 @@ func parentSurroundings(pid int) (*surroundings, error) {
 	}
 	from, err := surroundingsOf(st.PPid, fmt.Sprintf("/proc/%d/root", st.PPid))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
-		return nil, nil //nolint:nilnil // as it says
+		return nil, nil //nolint:nilnil // see the doc comment
 	}
 	return from, err
 }
@@ -77,7 +77,7 @@ type surroundings struct{ own, children place }
 // place maps the names of namespaces and of the root directory to their identities.
 type place map[string]string
 
-// surroundingsOf takes root for the root directory of process pid.
+// surroundingsOf returns the surroundings of process pid, using root as its root directory.
 func surroundingsOf(pid int, root string) (*surroundings, error) {
 	dir := "/proc/" + strconv.Itoa(pid)
 	s := &surroundings{place{}, place{}}
@@ -114,7 +114,7 @@ const (
 	rootDirectory = "root directory"
 )
 
-// differs names what p has otherwise, empty for nothing.
+// differs names the first entry in which p differs from from, or returns "".
 func (p place) differs(from place) string {
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		switch {

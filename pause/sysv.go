@@ -59,8 +59,8 @@ func (p *Pod) captureSysV(ctx context.Context, snap *snapshot, add func(fileKey,
 	return p.captureSemUndo(ctx, snap)
 }
 
-// captureSemUndo notes what each process has to undo of the semaphores. It refuses
-// processes that share such a list: after a restart each would undo all of it.
+// captureSemUndo records the semaphore adjustments (SEM_UNDO) of each process. It refuses processes
+// that share such a list: after a restart each would undo all of it.
 func (p *Pod) captureSemUndo(ctx context.Context, snap *snapshot) (err error) {
 	var holders []*tracee
 	obs := &obstacles{}
@@ -103,7 +103,7 @@ func attachObject(g *group, o *object) (*objectAccess, error) {
 			fd: -1, segs: []segment{{off: kernel.Range{End: uint64(o.Size)}, addr: addr, f: f, prot: rw, write: true}},
 			undo: func() {
 				if f.Detach(ctx, addr) != nil {
-					_ = f.Detach(ctx, addr) // a mapping too many is no harm
+					_ = f.Detach(ctx, addr) // a leftover mapping is harmless
 				}
 			},
 		}, nil
@@ -111,7 +111,7 @@ func attachObject(g *group, o *object) (*objectAccess, error) {
 	return nil, errors.New("no process is left")
 }
 
-// adoptSysV takes the objects of an image over.
+// adoptSysV takes over the System V objects of an image.
 func (s *snapshot) adoptSysV(v *image.SysV) {
 	s.sysv = v
 	if v == nil {
@@ -124,8 +124,8 @@ func (s *snapshot) adoptSysV(v *image.SysV) {
 	}
 }
 
-// undoSysV makes the System V objects those of the epoch. Contents of segments
-// follow with the other objects.
+// undoSysV restores the System V objects to their state at the epoch. Contents of segments follow with
+// the other objects.
 func (p *Pod) undoSysV(ctx context.Context, snap *snapshot) error {
 	procs := p.group.list()
 	if snap.sysv == nil || len(procs) == 0 || procs[0].frozen == nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// tracker knows which pages of a process were written since a moment. The
-// kernel write-protects them for a userfaultfd (WP_ASYNC): the first write to a
-// page costs the program a fault of about 1 us and is noted; nobody is woken.
+// tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
+// userfaultfd (WP_ASYNC): the first write to a page costs the program a fault of about 1 us and is
+// recorded; no handler is woken.
 //
 // Scans are numbered. dirty[s] are the pages written between the scans s-1 and
 // s; what is not known counts as written.
@@ -33,17 +33,16 @@ type tracker struct {
 type scanned struct {
 	present []kernel.Range // pages of the process' own, ascending
 	written []kernel.Range // those of them written since the scan before
-	guards  []kernel.Range // guard pages, as far as the kernel tells
+	guards  []kernel.Range // guard pages, as far as the kernel reports them
 }
 
 const (
-	// keepScans is how many lists of written pages are kept: two copies are
-	// alive at most, abandoned checkpoints come on top.
+	// keepScans is how many lists of written pages are kept: two copies are alive at most, plus the scans
+	// of abandoned checkpoints.
 	keepScans = 6
-	// restCheckpoints is for how many checkpoints a program that writes nearly all
-	// of its memory between two is not tracked. Tracking costs it 1 us for the
-	// first write to a page; to copy, write and send a page takes 20 us or more
-	// elsewhere.
+	// restCheckpoints is for how many checkpoints tracking is off for a program that writes nearly all of
+	// its memory between two checkpoints. Tracking costs it 1 us for the first write to a page; copying,
+	// writing and sending a page takes 20 us or more elsewhere.
 	restCheckpoints = 4
 )
 
@@ -71,8 +70,8 @@ func (q *tracee) track(ctx context.Context, maps []proc.Map) {
 	if err == nil {
 		return
 	}
-	// The program may have executed another one, or the kernel cannot do it:
-	// everything counts as written. Try anew once, then no more.
+	// The process may have called execve, or the kernel lacks support: everything counts as written.
+	// Retry once, then give up.
 	again := t.fd >= 0 && errors.Is(err, unix.ESRCH)
 	q.closeTracker()
 	t.off = !again
@@ -115,8 +114,8 @@ func (q *tracee) openTracker(ctx context.Context) error {
 	return nil
 }
 
-// sweep closes userfaultfds in the process, after a failure that leaves open
-// how far it came. The program has none of its own: it would have been refused.
+// sweep closes userfaultfds in the process, after a failure at an unknown point. The program has none
+// of its own, or the checkpoint would have been refused.
 func (q *tracee) sweep(ctx context.Context) error {
 	fds, err := proc.FDs(q.pid)
 	if err != nil {
@@ -195,9 +194,9 @@ func (q *tracee) pagemap() (*os.File, error) {
 	return pm, nil
 }
 
-// scanPages finds the pages that only the process has. It asks for swapped pages,
-// too: while the kernel moves a page, to make room for huge ones, the page counts
-// as swapped and not as present, and would be lost.
+// scanPages finds the pages that only the process has. It asks for swapped pages, too: while the kernel
+// moves a page, to make room for huge ones, the page counts as swapped and not as present, and would
+// otherwise be missed.
 func (q *tracee) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
 	const not = kernel.PageIsFile | kernel.PageIsPFNZero
 	scan := kernel.Scan{
@@ -215,8 +214,8 @@ func (q *tracee) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
 	return q.markGuards(found)
 }
 
-// markGuards finds the guard pages, which Linux 6.13 has and 6.16 tells from pages
-// that are elsewhere: nobody can read them.
+// markGuards finds guard pages by the fact that they cannot be read. Linux has them since 6.13, but
+// distinguishes them from swapped pages only since 6.16.
 func (q *tracee) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, error) {
 	var out []kernel.PageRegion
 	one := make([]byte, 1)
@@ -253,9 +252,8 @@ func (q *tracee) readPages(pm *os.File, private []kernel.Range) (*scanned, error
 	return &scanned{present: own, written: own}, err
 }
 
-// sharedPages returns the pages of list that the process may still share with its
-// parent or a child since the fork. To look costs a tenth of copying, so it is
-// done only where there are such processes.
+// sharedPages returns the pages of list that the process may still share with its parent or a child since the
+// fork. The check costs a tenth as much as copying, so it is done only where there are such processes.
 func (q *tracee) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
 	if !q.kin {
 		return nil, nil
@@ -310,8 +308,8 @@ func (t *tracker) since(seq int) (list []kernel.Range, ok bool) {
 	return kernel.Joined(list), true
 }
 
-// prefill makes a second copy of what is kept, where there is none yet, so that
-// already the second checkpoint copies only what changed.
+// prefill makes a second copy of what is kept, where there is none yet, so that even the second
+// checkpoint copies only what changed.
 func (g *group) prefill(ctx context.Context, snap *snapshot) error {
 	if snap == nil {
 		return nil

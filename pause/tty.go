@@ -8,9 +8,8 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// captureTerminal notes the settings of a terminal that the program was given
-// from outside: a program makes them only once. Other external files have nothing
-// to note.
+// captureTerminal notes the settings of a terminal that the program was given from outside: a program
+// sets them only once. Other external files have nothing to note.
 func (t *fileTable) captureTerminal(d *description, o *openFile) error {
 	if o.stat.Mode&unix.S_IFMT != unix.S_IFCHR || o.info.Flags&unix.O_PATH != 0 {
 		return nil

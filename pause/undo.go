@@ -60,7 +60,7 @@ func (u *undo) layout(ctx context.Context) error {
 	return u.memory(ctx)
 }
 
-// memory drops pages that were not there and starts to write those that were.
+// memory drops the pages that did not exist at the epoch and starts to write those that did.
 func (u *undo) memory(ctx context.Context) error {
 	f := u.p.frozen
 	var private []kernel.Range
@@ -109,8 +109,8 @@ func (u *undo) memory(ctx context.Context) error {
 	return nil
 }
 
-// findOrphaned looks which mappings are still of deleted files: those that were made
-// again are anonymous, and empty.
+// findOrphaned determines which mappings are still backed by deleted files; the recreated ones are
+// anonymous and empty.
 func (u *undo) findOrphaned() error {
 	u.p.orphaned = nil
 	if !slices.ContainsFunc(u.c.image.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
@@ -158,10 +158,9 @@ func (u *undo) waitPages() error {
 	return nil
 }
 
-// finish puts everything back that depends on memory or descriptors. What still
-// differs is an error, as a restart may be able to put it back. The exception is a
-// program that made itself slower since, as by nice(2), which not everybody may take
-// back: it would do so again.
+// finish puts everything back that depends on memory or descriptors. What still differs is an error, as
+// a restart may be able to put it back. The exception is a program that has slowed itself down since
+// the epoch, for example with nice(2): undoing that takes privilege, and the program would do it again.
 func (u *undo) finish(ctx context.Context) error {
 	if err := u.waitPages(); err != nil {
 		return err

@@ -14,8 +14,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// errReplaced says that a path leads to another file than at the epoch, which
-// is not the program's to change.
+// errReplaced means that a path leads to a different file than at the epoch, which the program has no
+// right to change.
 var errReplaced = errors.New("the file was replaced since the epoch")
 
 // self is the link to the file behind a descriptor of ours.
@@ -39,9 +39,8 @@ func openAgain(pid int, f *image.FileState, flags int) (int, error) {
 	return fd, nil
 }
 
-// whereIs returns a path that leads to the file f, which descriptor num of
-// process pid had: by that descriptor, or by the file's own path. It holds until
-// done is called.
+// whereIs returns a path that leads to the file f, which descriptor num of process pid had: by that
+// descriptor, or by the file's own path. The path is valid until done is called.
 //
 // Expected errors: those that isGone knows, others of open(2).
 func whereIs(pid, num int, f *image.FileState) (at string, done func(), err error) {
@@ -63,8 +62,8 @@ func isGone(err error) bool {
 	return errors.Is(err, errReplaced) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)
 }
 
-// openAgain opens the file of a description again, which must be the one of the
-// epoch, or what was made in its place; devices have no other identity than their path.
+// openAgain opens the file of a description again, which must be the one of the epoch, or its recreated
+// replacement; devices have no other identity than their path.
 func (pl *filePlan) openAgain(id, flags int) (int, error) {
 	d := &pl.descs[id-1]
 	anew := d.want.File != nil && pl.undone(d.want.Path)
@@ -81,8 +80,8 @@ func (pl *filePlan) openAgain(id, flags int) (int, error) {
 	return fd, nil
 }
 
-// madeAnew reports whether who put the files back had to make one anew, as the live one
-// cannot get a name again.
+// madeAnew reports whether restoring the files had to recreate this one, because the live file cannot
+// get a name again.
 func (pl *filePlan) madeAnew(want *image.Description, h holder, o *openFile) bool {
 	if want.File == nil || want.File.Deleted || o.stat.Nlink > 0 || !pl.undone(want.Path) {
 		return false
@@ -91,13 +90,12 @@ func (pl *filePlan) madeAnew(want *image.Description, h holder, o *openFile) boo
 	return unix.Lstat(proc.Root(h.c.pid)+want.Path, &now) == nil && (now.Ino != o.stat.Ino || now.Dev != o.stat.Dev)
 }
 
-// find finds a file by its path in the tree of those who had description id.
+// find finds a file by its path in the tree of the processes that had description id.
 func (pl *filePlan) find(id int, path string) (int, error) {
 	return image.OpenPath(proc.Root(pl.descs[id-1].holder.c.pid), path, unix.O_PATH|unix.O_NOFOLLOW, 0)
 }
 
-// openObjectOf opens a memfd or deleted file again that somebody still has, or
-// makes it anew, with its contents.
+// openObjectOf reopens a memfd or deleted file that a process still has, or recreates it with its contents.
 func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 	d := &pl.descs[id-1]
 	w, sys := d.want, pl.live.sys

@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// filePlan says which live open file descriptions can become those of an epoch.
-// Package process makes the others, and does the rest.
+// filePlan says which live open file descriptions can be reused for those of an epoch. Package process
+// creates the others and does the rest.
 type filePlan struct {
 	snap  *snapshot
 	live  *fileTable
@@ -39,13 +39,13 @@ type planned struct {
 	holder holder       // a process that had it, for paths
 }
 
-// undone reports whether somebody else has put the file at path back.
+// undone reports whether the file at path was restored by the caller (Config.Undone).
 func (pl *filePlan) undone(path string) bool { return pl.other != nil && pl.other(path) }
 
 // fd returns our descriptor of d, -1 without.
 func (d *planned) fd() int { return d.FD(d.id) }
 
-// holder is a place where the epoch has a description.
+// holder is a descriptor that referred to a description at the epoch.
 type holder struct {
 	c   *captured
 	num int
@@ -95,9 +95,8 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 	return pl
 }
 
-// keeps reports whether a live file can become what it was. That of an object, if it is
-// kept, must still have its name, as contents go back to where the name leads. Seals cannot
-// be taken off.
+// keeps reports whether a live file can be reset to its state at the epoch. The file of a kept object
+// must still have its name, because contents are restored by name. Seals cannot be removed.
 func (pl *filePlan) keeps(want *image.Description, h holder, o *openFile) bool {
 	if want.Object == 0 {
 		return !pl.madeAnew(want, h, o)
@@ -118,8 +117,7 @@ func (pl *filePlan) keeps(want *image.Description, h holder, o *openFile) bool {
 	return true
 }
 
-// sameDescription reports whether the live description l can become what want
-// was.
+// sameDescription reports whether the live description l can be reset to the state want.
 func sameDescription(want *image.Description, l *description, t *fileTable) bool {
 	if want.Kind != l.Kind {
 		return want.Kind == image.FDExternal && t.hasEnded(l, want.Link)
@@ -164,10 +162,9 @@ func sameDescription(want *image.Description, l *description, t *fileTable) bool
 	return false
 }
 
-// holdsBack reports whether a UDP socket has the begin of a datagram that would go out
-// with the next one.
+// holdsBack reports whether a UDP socket holds the first part of a datagram that would go out with the next one.
 func (t *fileTable) holdsBack(l *description) bool {
-	held := true // else it is made anew, and that tells
+	held := true // on an error it is recreated, which reports the error
 	_ = t.withDup(l, func(fd int) (err error) {
 		held, err = message.HoldsBack(t.sys, fd)
 		return err
@@ -175,7 +172,7 @@ func (t *fileTable) holdsBack(l *description) bool {
 	return held
 }
 
-// splitPipes gives up pipes whose live ends do not belong together.
+// splitPipes marks for recreation the pipes whose live ends do not belong together.
 func (pl *filePlan) splitPipes() {
 	inode := map[uint64]uint64{} // of the epoch -> live
 	bad := map[uint64]bool{}
@@ -242,8 +239,8 @@ func (pl *filePlan) descriptors(ctx context.Context, jobs []*undo) error {
 	return nil
 }
 
-// verify looks at the descriptors a second time. What still differs is an error, as a
-// restart may be able to put it back, unless processes outside may be the cause.
+// verify checks the descriptors a second time. What still differs is an error, as a restart may be able
+// to put it back, unless processes outside may be the cause.
 func (pl *filePlan) verify(ctx context.Context) error {
 	left, err := pl.ours.Verify(ctx)
 	for _, l := range left {

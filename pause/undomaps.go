@@ -10,12 +10,12 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// backing leads to what the process had mapped at the epoch.
+// backing gives access to the files and objects that the process had mapped at the epoch.
 func (u *undo) backing() process.Backing {
 	return process.Backing{File: u.sameFile, Object: u.object}
 }
 
-// sameFile refuses a file that took the name or the number of one of the epoch.
+// sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
 func (u *undo) sameFile(f *image.MappedFile) error {
 	path := proc.Root(u.p.pid) + f.Path
 	var st unix.Stat_t
@@ -27,7 +27,7 @@ func (u *undo) sameFile(f *image.MappedFile) error {
 	if err != nil {
 		return err
 	}
-	if st.Ino != f.Ino || birth != f.Birth { // mappings tell other devices than stat(2) on some file systems
+	if st.Ino != f.Ino || birth != f.Birth { // mappings report other devices than stat(2) on some file systems
 		return errReplaced
 	}
 	return nil

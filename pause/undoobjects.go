@@ -105,8 +105,8 @@ func (pl *filePlan) openObject(id int) (*objectAccess, error) {
 	return &objectAccess{fd: fd}, err
 }
 
-// borrow gives access through a description of the program's. O_APPEND is taken
-// off meanwhile: every write would append.
+// borrow gives access through one of the program's descriptions. O_APPEND is cleared meanwhile, or
+// every write would append.
 func borrow(fd int) (*objectAccess, error) {
 	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 	if err != nil {
@@ -151,14 +151,14 @@ func (p *Pod) undoObject(ctx context.Context, o *object, a *objectAccess) error 
 		err := a.walk(r, func(s *segment, addr uint64, at, n int) error {
 			return s.f.WriteMem(addr, data[at:at+n])
 		}, true)
-		if err != nil { // nobody can write there: it is as it was
+		if err != nil { // not writable, so it should be unchanged
 			return a.compare(r, data, err)
 		}
 		return nil
 	})
 }
 
-// compare returns why unless the contents are those of data already.
+// compare returns the error why unless the contents already equal data.
 func (a *objectAccess) compare(r kernel.Range, data []byte, why error) error {
 	have := make([]byte, len(data))
 	if err := a.read(r, have); err != nil || string(have) != string(data) {
@@ -167,8 +167,8 @@ func (a *objectAccess) compare(r kernel.Range, data []byte, why error) error {
 	return nil
 }
 
-// undoFile puts length, holes and data of a file back. A file that cannot be
-// written must be as it was, which only a comparison tells.
+// undoFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
+// which is checked by comparing it.
 func (o *object) undoFile(ctx context.Context, fd int) error {
 	kept := kernel.Joined(o.pages.ranges())
 	each := func(fn func(uint64, []byte) error) error { return o.pages.each(ctx, 1, nil, fn) }
@@ -185,7 +185,7 @@ func (o *object) within(off uint64, data []byte) []byte {
 	return data[:min(uint64(len(data)), uint64(o.Size)-min(off, uint64(o.Size)))]
 }
 
-// compareFile returns why unless the file is as it was.
+// compareFile returns the error why unless the file is unchanged.
 func (o *object) compareFile(ctx context.Context, fd int, kept []kernel.Range, why error) error {
 	a := &objectAccess{}
 	var err error

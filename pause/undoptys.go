@@ -12,14 +12,14 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// samePty reports whether the live end l can become what want was.
+// samePty reports whether the live end l can be reset to the state want.
 func samePty(want *image.Description, l *description) bool {
 	o := l.holders[0]
 	return want.Pty.Master == o.master && want.Pty.HungUp == o.hungUp && want.Pty.Control == (o.stat.Rdev == unix.Mkdev(5, 0))
 }
 
-// splitPtys gives up ends of pseudo-terminals that belong to another master than that
-// of the epoch. A master that lives opens others again.
+// splitPtys marks for recreation the ends of pseudo-terminals whose master is not the epoch's. A
+// surviving master can open new ends.
 func (pl *filePlan) splitPtys() {
 	masters := map[uint64]fileKey{}
 	for i := range pl.descs {
@@ -46,11 +46,11 @@ func (pl *filePlan) terminalOf(id uint64) (fileKey, bool) {
 	return fileKey{}, false
 }
 
-// errLostTerminal says that only a restart helps: a process has its terminal by birth,
-// or because it leads the session.
+// errLostTerminal means that only a restart helps: a process gets its controlling terminal only by
+// inheritance or as session leader.
 var errLostTerminal = errors.New("its terminal was closed or given up since the epoch, and only a restart gives it back")
 
-// keepsTerminal returns errLostTerminal when that is so.
+// keepsTerminal returns errLostTerminal if the process has lost a terminal that it cannot get back.
 func (c *captured) keepsTerminal() error {
 	if c.image.Terminal == 0 || c.image.SID == c.image.PID {
 		return nil
@@ -62,8 +62,8 @@ func (c *captured) keepsTerminal() error {
 	return err
 }
 
-// control gives sessions the terminals back that controlled them. Only who leads one
-// can get it one; a process that gave its own up since is lost.
+// control gives sessions their controlling terminals back. Only a session leader can acquire one; any
+// other process that has given up its terminal since the epoch is lost.
 func (pl *filePlan) control(ctx context.Context, jobs []*undo) error {
 	for _, j := range jobs {
 		if err := pl.controlOne(ctx, j); err != nil {
@@ -101,8 +101,7 @@ func (pl *filePlan) controlOne(ctx context.Context, j *undo) error {
 	return pl.ours.OpenControl(ctx, j.p.frozen, want)
 }
 
-// foreground gives the terminals of sessions to the process groups that they belonged
-// to. Groups are as they were by then.
+// foreground restores the foreground process group of each session's terminal. The groups are already restored.
 func foreground(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses) {
 	for _, j := range jobs {
 		if im := &j.c.image; im.Terminal == 0 || im.SID != im.PID || lost.has(j.c.rank) {
@@ -114,7 +113,7 @@ func foreground(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses)
 	}
 }
 
-// foregroundOf makes group that of the terminal of the session that lead leads.
+// foregroundOf makes group the foreground group of the terminal of lead's session.
 func foregroundOf(ctx context.Context, group int, lead *undo, jobs []*undo) error {
 	stat, err := proc.ReadStat(lead.p.pid)
 	if err != nil {

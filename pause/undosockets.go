@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
-// splitSockets gives up live unix sockets that cannot become what they were.
+// splitSockets marks for recreation the live unix sockets that cannot be reset to their state at the epoch.
 func (pl *filePlan) splitSockets() {
 	waits := map[int]bool{}
 	for i := range pl.descs {
@@ -22,8 +22,8 @@ func (pl *filePlan) splitSockets() {
 	}
 	pl.giveUp(func(id int, d *planned) bool { return !pl.stays(d, pl.unixPeer(d)) || waits[id] })
 
-	// A socket whose name was deleted can only be connected to while it is made, and it needs
-	// its path for that. A listener stays as it is when no connection has to be made with it.
+	// A socket whose name was deleted can only be connected to while it is being created, which needs its
+	// path. A listener stays as it is when no connection has to be made with it.
 	deleted, sought := map[string]bool{}, map[string]bool{}
 	for i := range pl.descs {
 		if d := &pl.descs[i]; d.want.Unix != nil {
@@ -39,7 +39,7 @@ func (pl *filePlan) splitSockets() {
 	})
 }
 
-// giveUp has the live unix sockets that are chosen made anew, with their other ends.
+// giveUp marks the chosen live unix sockets and their peers for recreation.
 func (pl *filePlan) giveUp(chosen func(id int, d *planned) bool) {
 	for i := range pl.descs {
 		d := &pl.descs[i]
@@ -56,7 +56,7 @@ func (pl *filePlan) giveUp(chosen func(id int, d *planned) bool) {
 // takesNames reports whether others find a socket by its name.
 func takesNames(u *image.UnixEnd) bool { return u.Listen || u.Type == unix.SOCK_DGRAM }
 
-// stays reports whether the live socket of d can become what it was.
+// stays reports whether the live socket of d can be reset to its state at the epoch.
 func (pl *filePlan) stays(d, peer *planned) bool {
 	want, live := d.want.Unix, d.live.unix
 	if want.Type != live.Type || want.Listen != live.Listens || string(want.Name) != string(live.Name) || live.Shutdown != 0 || want.ShutR || want.ShutW || want.Gone {
@@ -69,14 +69,14 @@ func (pl *filePlan) stays(d, peer *planned) bool {
 		}
 		var st unix.Stat_t
 		if err := unix.Lstat(path, &st); err != nil || uint32(st.Ino) != live.FileIno {
-			return false // somebody took the name away
+			return false // the name was removed or replaced
 		}
 	}
 	switch {
 	case want.Listen:
 		return true
 	case want.Type == unix.SOCK_DGRAM && (len(want.Remote) > 0 || want.Peer == 0):
-		return true // it can be connected again, or not be
+		return true // it can be reconnected or disconnected
 	case peer == nil:
 		return !live.Peered
 	}

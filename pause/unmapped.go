@@ -34,7 +34,7 @@ func checkUnmapped(snap *snapshot, lost *losses) {
 	}
 }
 
-// reaches reports why the memory of v cannot be opened.
+// reaches returns an error if the memory of v cannot be opened.
 func (s *snapshot) reaches(v image.Mapping) error {
 	key := s.objects[v.Object-1].key
 	if open, err := s.openNow(); err != nil || open[key] {

@@ -9,12 +9,12 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// A private mapping of a deleted file usually comes back as anonymous memory. That is
-// wrong while the program can still write to the file, since pages that it has not written
-// through the mapping show what the file has. Such a mapping is one of the file's object.
+// A private mapping of a deleted file usually comes back as anonymous memory. That is wrong while the
+// program can still write to the file, because pages not written through the mapping show the file's
+// current contents. Such a mapping is recorded as a mapping of the file's object.
 
-// noteNameless notes the deleted files that are open for writing. Mappings are looked at
-// while the table still grows by descriptors in flight, so they cannot ask the table itself.
+// noteNameless notes the deleted files that are open for writing. Mappings are examined while
+// descriptors in flight are still being added to the table, so that code cannot read the table itself.
 func (t *fileTable) noteNameless() {
 	t.nameless = map[fileKey]bool{}
 	for _, d := range t.descs {
@@ -25,8 +25,8 @@ func (t *fileTable) noteNameless() {
 	}
 }
 
-// writes reports whether the program can write what the private mapping m shows: by a
-// descriptor, or by a shared one among maps that covers it.
+// writes reports whether the program can write what the private mapping m shows: through a descriptor,
+// or through a shared mapping in maps that covers it.
 func (t *fileTable) writes(m *proc.Map, maps []proc.Map) bool {
 	return t.nameless[fileKey{m.Dev, m.Ino}] || slices.ContainsFunc(maps, func(s proc.Map) bool {
 		return s.Shared && s.Dev == m.Dev && s.Ino == m.Ino && s.Prot&unix.PROT_WRITE != 0 &&
@@ -34,7 +34,7 @@ func (t *fileTable) writes(m *proc.Map, maps []proc.Map) bool {
 	})
 }
 
-// viewObjects gives these mappings their objects.
+// viewObjects links the private mappings of writable deleted files to their objects.
 func viewObjects(snap *snapshot, byKey map[fileKey]int) {
 	for _, c := range snap.procs {
 		for i := range c.image.Maps {
@@ -45,7 +45,7 @@ func viewObjects(snap *snapshot, byKey map[fileKey]int) {
 	}
 }
 
-// views reports whether the epoch has such a mapping at addr.
+// views reports whether the epoch has a mapping of an object at addr.
 func (c *captured) views(addr uint64) bool {
 	return slices.ContainsFunc(c.image.Maps, func(v image.Mapping) bool { return v.Object != 0 && v.Start <= addr && addr < v.End })
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// checkEvents refuses an inotify instance whose program has not read all events: nobody
-// can put them back. It comes before we open files, of which the program may be told.
+// checkEvents refuses an inotify instance with unread events, because they cannot be put back. It runs
+// before we open files, which may generate events for the program.
 func (t *fileTable) checkEvents(d *description, obs *obstacles) error {
 	unread := 0
 	err := t.withDup(d, func(fd int) (err error) {
@@ -30,8 +30,7 @@ func (t *fileTable) checkEvents(d *description, obs *obstacles) error {
 	return nil
 }
 
-// captureInotify notes the watches, and where their files are, which the kernel does
-// not tell.
+// captureInotify notes the watches, and where their files are, which the kernel does not report.
 func (t *fileTable) captureInotify(d *description, o *openFile, obs *obstacles) error {
 	if t.watched == nil {
 		if err := t.findWatched(); err != nil {
@@ -81,7 +80,7 @@ func (t *fileTable) findWatched() error {
 		return err
 	}
 	for file, at := range x.found {
-		if at.look() != nil { // somebody moves it just now: not found
+		if at.look() != nil { // it is being moved: treat it as not found
 			delete(x.found, file)
 			continue
 		}
@@ -91,15 +90,15 @@ func (t *fileTable) findWatched() error {
 	return nil
 }
 
-// sought is what the last look for watched files has found out, also one of a checkpoint
-// that was refused: a job is not held up by the same search every time.
+// sought caches the result of the last search for watched files, even from a refused checkpoint, so
+// that the same search does not delay a job every time.
 type sought struct {
 	at     map[proc.WatchedFile]watchedAt
 	missed map[proc.WatchedFile]bool
 }
 
-// again returns where a watched file was, if it is there still. It has lived since, so
-// no other has had its numbers.
+// again returns the previous location of a watched file if it is still there. The file has existed all
+// along, so no other file can have had its device and inode numbers.
 func (s *sought) again(file proc.WatchedFile, root string) (watchedAt, bool) {
 	was, ok := s.at[file]
 	if !ok || was.desc != 0 {
@@ -109,7 +108,7 @@ func (s *sought) again(file proc.WatchedFile, root string) (watchedAt, bool) {
 	return now, now.look() == nil && now.is.Dev == was.is.Dev && now.is.Ino == was.is.Ino
 }
 
-// watchedBefore are the files that the processes watched at the committed epoch.
+// watchedBefore returns the files that the processes watched at the committed epoch.
 func (p *Pod) watchedBefore() []string {
 	var out []string
 	if p.committed != nil {
@@ -128,7 +127,7 @@ func (p *Pod) checkWatches(snap *snapshot, obs *obstacles) error {
 	for i := range snap.descs {
 		for _, w := range snap.descs[i].Watches {
 			if w.Desc != 0 || p.willBeBack(w.Path) {
-				continue // as other files that are open
+				continue // checked like other open files
 			}
 			fd, err := image.OpenPath(root, w.Path, unix.O_PATH|unix.O_NOFOLLOW, 0)
 			if isGone(err) {

@@ -20,8 +20,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// write stores the tentative epoch while the ranks run. The mutex is not held meanwhile:
-// the memory is kept by a count of its users.
+// write stores the tentative epoch while the ranks run. The mutex is not held meanwhile: a reference
+// count keeps the memory alive.
 func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.JobDir, o image.Options) (*job.Written, error) {
 	snap, done, again, err := p.beginWrite(ctx, epoch)
 	if err != nil || again != nil {
@@ -70,8 +70,8 @@ func (p *Pod) lighten(snap *snapshot, dir *image.JobDir, all bool) error {
 	return snap.settle(p.group, all)
 }
 
-// beginWrite checks that the epoch can be written, and keeps its memory until
-// done is called; again is the answer when it was written.
+// beginWrite checks that the epoch can be written, and keeps its memory until done is called; again is
+// the earlier result if the epoch is already written.
 func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch) (_ *snapshot, done func(), again *job.Written, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -114,7 +114,7 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 		err = errors.Join(err, release())
 	}()
 	eg, ectx := errgroup.WithContext(ctx)
-	eg.SetLimit(2) // the ranks want the cores
+	eg.SetLimit(2) // the ranks need the cores
 	for _, c := range s.procs {
 		eg.Go(func() error {
 			return storePages(ectx, c.pages, inc.same[c.pid], func() (*image.PageWriter, error) { return w.Process(c.image.PID) })
@@ -152,8 +152,8 @@ func storePages(ctx context.Context, p pages, same []kernel.Range, open func() (
 	return p.each(ctx, 1, left, pw.Write)
 }
 
-// identities remembers what files are, so that each is read once and not at
-// every checkpoint. It is safe for concurrent use.
+// identities caches the identities of files, so that each is read once and not at every checkpoint. It
+// is safe for concurrent use.
 type identities struct {
 	mu    sync.Mutex
 	known map[string]identified
@@ -165,8 +165,8 @@ type identified struct {
 	mod  time.Time
 }
 
-// get identifies the file at path of process pid; when the process is gone, in
-// our own tree, which is the same one.
+// get identifies the file at path of process pid; if the process is gone, it looks in our own file
+// tree, which is the same.
 func (x *identities) get(pid int, path string) (image.MappedFile, error) {
 	f, err := x.below(proc.Root(pid), path)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {

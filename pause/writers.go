@@ -16,15 +16,15 @@ import (
 type Writer struct {
 	PID    int    // a process that has it, as the ranks see it
 	FD     int    // its number there
-	Path   string // of a file that no process has: it is on its way to one, in a message
+	Path   string // set if no process has the file: it is in flight in a message
 	Append bool   // nothing but its end can be written
 	Update bool   // may well be changed in place: it can be read, too, or is not written at its end
 
-	Lowest, Highest int // of the numbers that processes have for it; Lowest is -1 while it is on its way to one
+	Lowest, Highest int // of the numbers that processes have for it; Lowest is -1 while it is in flight
 }
 
-// Writers lists the files that the ranks have open for writing, one for each time that
-// they were opened. Precondition: Freeze has succeeded, and the ranks stand still.
+// Writers lists the files that the ranks have open for writing, one for each time that they were
+// opened. Precondition: Freeze has succeeded, and the ranks are frozen.
 func (p *Pod) Writers() ([]Writer, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -17,8 +17,8 @@ func (s *Server) Pause() {
 	s.paused = true
 }
 
-// Resume lets a paused server go on. After an Import it first posts the barriers
-// again that the imported state had open.
+// Resume lets a paused server continue. After an Import it first posts again the barriers that were open in
+// the imported state.
 func (s *Server) Resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,8 +77,8 @@ func (s *Server) Export() ([]byte, error) {
 // forgotten. Size, mapping and name stay those of this server.
 // Precondition: as for Export.
 //
-// Expected errors: a malformed blob, one of other ranks (nothing is changed),
-// or a failure of a socketpair (the ranks of this pod are lost).
+// Expected errors: a malformed blob or a blob of other ranks (nothing is changed), or a failure of a
+// socketpair (the ranks of this pod are lost).
 func (s *Server) Import(data []byte) error {
 	b, err := decodeBlob(data)
 	if err != nil {

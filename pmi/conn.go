@@ -53,8 +53,8 @@ func (c *conn) wait(f func() bool) error {
 	return c.raw.Read(func(uintptr) bool { return f() })
 }
 
-// fill reads what is there, at most one buffer; more tells whether to look
-// again at once, false means to wait for readability.
+// fill reads the available bytes, at most one buffer. more says whether to read again at once; false means to
+// wait for readability.
 func (c *conn) fill() (more bool, err error) {
 	n, buf, err := recv(c.raw)
 	if n > 0 && !c.broken {
@@ -83,10 +83,9 @@ func (c *conn) line() (string, bool) {
 // Expected errors: unix.EAGAIN when the rank does not read.
 func (c *conn) reply(text string) error { return send(c.raw, []byte(text)) }
 
-// drain takes all bytes in flight out of the socketpair: what the rank sent
-// goes to c.in, what it has not read is returned, also with an error. A socket that the rank shut
-// down (MPICH does so when it finalizes) is empty. Precondition: the rank is
-// frozen.
+// drain takes all bytes in flight out of the socketpair. What the rank sent goes to c.in; what it has not
+// read is returned, even on error. A socket that the rank shut down (MPICH does so when it finalizes) is
+// empty. Precondition: the rank is frozen.
 func (c *conn) drain() (unread []byte, err error) {
 	for {
 		n, buf, err := recv(c.raw)

@@ -28,16 +28,16 @@ type Prober interface {
 	Unread(ctx context.Context, ranks []job.Rank) (bool, error)
 }
 
-// Listener hears of the ranks' progress. Its methods are called with the
-// server's lock held: they must not call the Server, and not wait for anybody.
+// Listener is notified of the ranks' progress. Its methods are called with the server's lock held: they must
+// not call the Server, and must not block.
 type Listener interface {
 	// Phase says that a rank entered a phase.
 	Phase(r job.Rank, p Phase)
 	// Met says that the ranks know each other's addresses: they connect now, and
 	// MPI_Init ends.
 	Met()
-	// Final says that ranks are about to close their connections at the end of
-	// MPI_Finalize; they do so when it has returned.
+	// Final says that ranks are about to close their connections at the end of MPI_Finalize; they do so after
+	// Final has returned.
 	Final()
 	// Abort says that a rank called MPI_Abort, or broke the protocol (err).
 	Abort(r job.Rank, code int, text string, err error)
@@ -75,7 +75,7 @@ type Server struct {
 	waits chan struct{} // wakes tick: a rank waits in a barrier
 
 	mu          sync.Mutex // guards all below
-	resumed     *sync.Cond // signalled when paused falls, and when closed rises
+	resumed     *sync.Cond // signalled when paused is cleared or closed is set
 	state       State
 	gone        []job.Rank // ended while the server was paused
 	paused      bool
@@ -87,8 +87,7 @@ type Server struct {
 	wg          sync.WaitGroup // barriers and probes
 }
 
-// New returns a server whose ranks have not spoken. Attach gives each its
-// descriptor; Run serves them.
+// New returns a server whose ranks have sent nothing yet. RankEnd gives each its descriptor; Run serves them.
 func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, start: time.Now(), conns: map[job.Rank]*conn{}, waits: make(chan struct{}, 1)}
 	s.state = NewState(cfg.KVSName, cfg.Mapping, cfg.Size, cfg.Local)
@@ -112,8 +111,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// RankEnd returns the descriptor that rank r inherits as PMI_FD, nil for a
-// rank of another pod. It stays the server's: duplicate it, do not close it.
+// RankEnd returns the descriptor that rank r inherits as PMI_FD, nil for a rank of another pod. The server
+// keeps ownership: duplicate it, do not close it.
 func (s *Server) RankEnd(r job.Rank) *os.File {
 	if c := s.conns[r]; c != nil {
 		return c.rank
@@ -309,8 +308,8 @@ func (s *Server) probe(ctx context.Context, p DoProbe) {
 	}
 }
 
-// Gone says that the process of rank r has ended. A paused server notes that at
-// Resume, or never when an Import comes first.
+// Gone says that the process of rank r has ended. A paused server records this at Resume, or discards it if
+// an Import comes first.
 func (s *Server) Gone(r job.Rank) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

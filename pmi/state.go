@@ -15,7 +15,7 @@ type Phase string
 
 // The phases of a rank, in order.
 const (
-	Before    Phase = "before"    // has not spoken: not (yet) an MPI program
+	Before    Phase = "before"    // has sent nothing: not (yet) an MPI program
 	InMPI     Phase = "in-mpi"    // between init and finalize
 	Finalized Phase = "finalized" // has sent finalize
 	Aborted   Phase = "aborted"   // has sent abort
@@ -31,8 +31,8 @@ type RankState struct {
 	App     int   `json:"app,omitempty"`   // number of its program, MPI_APPNUM
 	Spawn   bool  `json:"spawn,omitempty"` // inside a multi-line spawn command
 	Gone    bool  `json:"gone,omitempty"`  // the process has ended
-	// Since is when the rank began to wait at its barrier, on the driver's
-	// clock. It is not part of a checkpoint: times start anew.
+	// Since is when the rank began to wait at its barrier, on the driver's clock. It is not part of a
+	// checkpoint: the wait is timed afresh.
 	Since time.Duration `json:"-"`
 }
 
@@ -53,7 +53,7 @@ type State struct {
 	Stuck   int                     `json:"-"`       // probes in a row that found unread bytes
 }
 
-// NewState returns the state before any rank has spoken.
+// NewState returns the state before any rank has sent a request.
 func NewState(kvsname, mapping string, size int, local []job.Rank) State {
 	s := State{
 		Job: kvsname, Size: size, Mapping: mapping,
@@ -65,9 +65,8 @@ func NewState(kvsname, mapping string, size int, local []job.Rank) State {
 	return s
 }
 
-// clone copies s so that Step may change the copy. The key-value maps are
-// shared: whoever changes one makes a copy first, since most steps (every rank
-// gets a key of every other) only read them.
+// clone copies s so that Step may change the copy. The key-value maps are copy-on-write, since most steps
+// (every rank gets a key of every other) only read them.
 func (s State) clone() State {
 	ranks := make(map[job.Rank]*RankState, len(s.Ranks))
 	for r, st := range s.Ranks {
@@ -119,9 +118,9 @@ func (s State) full() bool {
 	return some
 }
 
-// meets reports whether the open barrier is the one at which the ranks exchange their
-// addresses. Each puts its own, while another barrier of MPI_Init has at most the keys
-// of one rank per node. A rank that is alone in its job has nobody to tell.
+// meets reports whether the open barrier is the one at which the ranks exchange their addresses. There each
+// rank puts its own address, while other barriers of MPI_Init have at most the keys of one rank per node. The
+// only rank of a job has no address to exchange.
 func (s State) meets() bool {
 	w := s.waiting()
 	return s.Met == 0 && len(w) > 0 && (s.Size == 1 || !slices.ContainsFunc(w, func(r job.Rank) bool { return s.Ranks[r].Puts == 0 }))
@@ -156,8 +155,8 @@ type inFlight struct {
 	ToRank   []byte `json:"to_rank,omitempty"`   // written by the server, not yet read by the rank
 }
 
-// blobVersion is 2 since State has Met. Before, ranks met at the second barrier, and at
-// the first if one was alone.
+// blobVersion has been 2 since State gained Met. In version 1, ranks met at the second barrier, or at the
+// first in a job of one rank.
 const blobVersion = 2
 
 // maxBlob bounds an imported blob, in bytes.

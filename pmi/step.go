@@ -237,7 +237,7 @@ func (s *State) put(r job.Rank, st *RankState, c command) []Action {
 	return []Action{reply(r, "cmd=put_result rc=0 msg=success")}
 }
 
-// get looks a key up: what barriers have agreed, then what this pod has put.
+// get looks a key up: first among the puts of completed barriers, then among this pod's own.
 func (s *State) get(c command) string {
 	key := c.args["key"]
 	val, ok := s.KVS[key]

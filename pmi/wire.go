@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Bounds of the protocol. The first three are told to the client in maxes.
+// Bounds of the protocol. The first three are sent to the client in maxes.
 const (
 	maxName  = 256  // bytes of a kvsname
 	maxKey   = 64   // bytes of a key

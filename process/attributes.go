@@ -15,19 +15,19 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// attribute is a small number that the kernel keeps of a thread or a process, and
-// how the thread itself reads and sets it.
+// attribute is a small number that the kernel keeps per thread or per process, with the calls by
+// which the thread itself reads and sets it.
 type attribute struct {
 	name string
-	get  call // its answer is the value, unless stored
+	get  call // returns the value, unless stored is set
 	// stored says that the value is written to the address after get's arguments.
 	stored bool
-	when   int64 // bits without which an answer says that the value cannot be set
-	plain  int64 // the value of who never set it: not missed where the kernel does not know the attribute
+	when   int64 // bits that a result must have; without them the value cannot be set
+	plain  int64 // the default; assumed where the kernel does not know the attribute
 	set    func(value int64) []call
 }
 
-// one returns what sets an attribute by one call that ends in its value.
+// one returns a setter that makes a single call, with the value as its last argument.
 func one(nr uint64, args ...arg) func(int64) []call {
 	return func(v int64) []call { return []call{{nr, append(args[:len(args):len(args)], num(v))}} }
 }
@@ -79,7 +79,7 @@ func processAttributes() []attribute {
 	}
 }
 
-// files are the attributes of a process that are files of /proc.
+// attributeFiles lists the attributes of a process that are files in /proc.
 // Source: proc_pid_oom_score_adj(5), proc_pid_coredump_filter(5).
 func attributeFiles() []string { return []string{"oom_score_adj", "coredump_filter"} }
 
@@ -87,13 +87,13 @@ func attributeFiles() []string { return []string{"oom_score_adj", "coredump_filt
 // is mapped later.
 const lockToCome = "lock of memory that is mapped later"
 
-// lockFuture compares that. To take it off takes off all other locks.
+// lockFuture compares the lockToCome attribute. Clearing it also removes all other memory locks.
 func lockFuture(have, want *image.Process) []change {
 	v, ok := want.Attributes[lockToCome]
 	if !ok || have.Attributes[lockToCome] == v {
 		return nil
 	}
-	// The answer is about the time before: a second look would tell the same.
+	// The query reflects an earlier moment, so a second look would return the same value.
 	c := change{what: lockToCome, optional: true, moving: true}
 	if v != 0 {
 		c.calls = []call{{unix.SYS_MLOCKALL, []arg{num(v)}}}
@@ -114,7 +114,7 @@ func lockFuture(have, want *image.Process) []change {
 	return []change{c}
 }
 
-// asked are questions for attributes within a batch.
+// asked holds the attribute queries of a batch.
 type asked struct {
 	list  []attribute
 	calls []*proc.Call
@@ -153,8 +153,8 @@ func (q *asked) answer(b *proc.Batch) (map[string]int64, error) {
 	return out, nil
 }
 
-// numbers compares the attributes of list. What this kernel does not know is told if
-// the program had set it.
+// numbers compares the attributes in list. An attribute that this kernel does not know is reported
+// only if the program had set it.
 func numbers(tid int, have, want map[string]int64, list []attribute) []change {
 	var out []change
 	for i := range list {
@@ -176,14 +176,14 @@ func numbers(tid int, have, want map[string]int64, list []attribute) []change {
 	return out
 }
 
-// attributes compares what a process has besides.
+// attributes compares the remaining process-wide state.
 func attributes(have, want *image.Process) []change {
 	var list []change
 	if want.Umask != have.Umask {
 		list = append(list, ask(0, "umask", unix.SYS_UMASK, num(want.Umask)))
 	}
 	if want.Cwd != have.Cwd && want.CwdEntry == 0 { // else see EnterDeleted
-		dir, _ := inside(have.Root, want.Cwd) // CheckBack has seen to that
+		dir, _ := inside(have.Root, want.Cwd) // CheckBack has verified that it is inside
 		list = append(list, ask(0, "working directory "+want.Cwd, unix.SYS_CHDIR, text(dir)))
 	}
 	if want.Root != "" && have.Root == "" { // after the working directory, which may be outside
@@ -203,7 +203,7 @@ func attributes(have, want *image.Process) []change {
 	return list
 }
 
-// resourceLimits compares the resource limits. A program goes on with less than it had.
+// resourceLimits compares the resource limits. A program continues even with lower limits than it had.
 func resourceLimits(have, want *image.Process) []change {
 	var list []change
 	for _, l := range want.Rlimits {
@@ -220,8 +220,8 @@ func resourceLimits(have, want *image.Process) []change {
 	return list
 }
 
-// setLimit sets a limit from outside, where we may raise it, or else by the process
-// itself. What may not be raised is set as high as it goes, and told.
+// setLimit sets a limit from outside if we may raise it, and otherwise through the process itself.
+// A limit that may not be raised is set as high as possible, and reported.
 func setLimit(ctx context.Context, f *proc.Frozen, th *proc.Thread, l image.Rlimit) error {
 	if err := f.Tracer().Sys().Check("prlimit", f.PID); err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// change is one difference between a process and what it shall be, and how to
-// remove it: by system calls of one of its threads, or by do.
+// change is one difference between a process and its target state, and how to remove it: by system
+// calls in one of its threads, or by do.
 type change struct {
 	tid   int    // the thread that makes the calls; 0: the first
 	what  string // "timer 3": names it in errors
@@ -20,10 +20,10 @@ type change struct {
 
 	// A program can go on without an optional change; the failure is noted.
 	optional bool
-	// speed is an optional one that tells how soon the program is done, not what it does.
+	// speed marks an optional change that affects only performance, not behaviour.
 	speed bool
-	// moving state does not stay as it was set, such as the time that is left of a
-	// timer: it is not compared again.
+	// moving marks state that changes by itself, such as the remaining time of a timer: it is not
+	// compared again.
 	moving bool
 }
 
@@ -33,8 +33,7 @@ type call struct {
 	args []arg
 }
 
-// arg is an argument of a call: a number, or bytes of which the call gets the
-// address.
+// arg is an argument of a call: a number, or bytes that are passed by address.
 type arg interface{ in(b *proc.Batch) uint64 }
 
 type (
@@ -103,8 +102,8 @@ func apply(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, li
 	return failed, nil
 }
 
-// applySome makes one change by do, or some by calls of thread th. errs are those
-// of each.
+// applySome applies one change through its do, or several through calls in thread th. errs has the
+// error of each change.
 func applySome(ctx context.Context, f *proc.Frozen, th *proc.Thread, list []change) (errs []error, err error) {
 	if list[0].do != nil {
 		return []error{list[0].do(ctx, f, th)}, nil

@@ -15,11 +15,11 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// RestoreDeleted gets the deleted entries of want, and keeps them for Make and EnterDeleted.
-// When the processes live, frozen, still have all of them, these stay. Otherwise all are
-// made anew in the file tree root, since nothing can be made in a deleted directory.
+// RestoreDeleted obtains the deleted entries of want, and keeps them for Make and EnterDeleted. If
+// the frozen processes in live still have all of them, those are reused. Otherwise all are
+// recreated in the file tree root, since nothing can be created in a deleted directory.
 //
-// Expected errors: those of mkdir(2) and its kin; ENOENT when the directory above is gone.
+// Expected errors: those of mkdir(2) and related calls; ENOENT when the parent directory is gone.
 func (x *Descriptions) RestoreDeleted(root string, want []image.DeletedEntry, live []int) error {
 	if len(want) == 0 {
 		return nil
@@ -42,8 +42,8 @@ func (x *Descriptions) RestoreDeleted(root string, want []image.DeletedEntry, li
 	return nil
 }
 
-// strayed reports whether a directory that was found has another one above it than that which
-// has the path now, as when that was deleted since and has been put back.
+// strayed reports whether the parent of a directory that was found differs from the directory now
+// at the parent's path, as when the parent was deleted and has since been put back.
 func (x *Descriptions) strayed(root string, want []image.DeletedEntry) bool {
 	for i := range want {
 		if e := &want[i]; e.Parent == 0 && e.Mode&unix.S_IFMT == unix.S_IFDIR {
@@ -57,8 +57,8 @@ func (x *Descriptions) strayed(root string, want []image.DeletedEntry) bool {
 	return false
 }
 
-// setDeleted gives an entry owner, mode and time. One that has them is left alone: it may be
-// another user's.
+// setDeleted sets the owner, mode and time of an entry. An entry that already has them is left
+// alone: it may belong to another user.
 func setDeleted(fd int, e *image.DeletedEntry) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil || st.Uid == e.UID && st.Gid == e.GID && st.Mode == e.Mode && st.Mtim.Nano() == e.MtimeNS {
@@ -105,13 +105,13 @@ func (x *Descriptions) takeDeleted(want []image.DeletedEntry, path string) error
 		return err
 	}
 	x.entries[i], x.held = fd, append(x.held, fd)
-	if err := setDeleted(fd, &want[i]); err != nil || want[i].Parent == 0 { // its mode may bar the way up by now
+	if err := setDeleted(fd, &want[i]); err != nil || want[i].Parent == 0 { // its mode may now deny access to ".."
 		return err
 	}
 	return x.takeDeleted(want, path+"/..")
 }
 
-// makeDeleted makes the entries, opens them and deletes them again, those below first.
+// makeDeleted creates the entries, opens them and deletes them again, children first.
 func (x *Descriptions) makeDeleted(root string, want []image.DeletedEntry) (err error) {
 	for i := range want {
 		e := &want[i]
@@ -155,8 +155,8 @@ func makeEntry(dir int, name string, e *image.DeletedEntry) error {
 	return unix.Mkdirat(dir, name, 0o700)
 }
 
-// OpenAbove opens, with O_PATH, the directory of the file tree root in which e is made again.
-// Only a directory knows what is above it: for others the nearest one that exists will do.
+// OpenAbove opens, with O_PATH, the directory of the file tree root in which e is recreated. Only
+// a directory refers to its parent: for other entries the nearest existing ancestor will do.
 //
 // Expected errors: those of image.OpenPath.
 func OpenAbove(root string, e *image.DeletedEntry) (int, error) {
@@ -173,8 +173,8 @@ func (x *Descriptions) openDeleted(d *image.Description) (int, error) {
 	return unix.Open(self(x.entries[d.Entry-1]), d.OpenFlags()&^unix.O_NOFOLLOW, 0) // the path is a link
 }
 
-// EnterDeleted gives process p its working directory if that is a deleted one; Restore
-// does so for all others.
+// EnterDeleted restores the working directory of process p if that directory is deleted; Restore
+// handles all other working directories.
 //
 // Expected errors: those of proc.Frozen.Receive and of fchdir(2).
 func (x *Descriptions) EnterDeleted(ctx context.Context, f *proc.Frozen, p *image.Process) error {

@@ -18,34 +18,34 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Descriptions are the open file descriptions of an image on their way back, and the
-// descriptors that processes have of them. We have a descriptor of each: a duplicate of
-// one that lives (Keep), one from outside (Lend), or one that is made anew. The package
-// comment has the order of the steps. Ids count from 1, as in images.
+// Descriptions are the open file descriptions of an image while they are being restored, and the
+// descriptors that refer to them in the processes. We hold a descriptor for each: a duplicate of a
+// surviving one (Keep), one from outside (Lend), or a newly made one. The package comment gives
+// the order of the steps. Ids count from 1, as in images.
 type Descriptions struct {
 	Sys   *kernel.Sys
 	Want  []image.Description
-	Procs []*image.Process // all that have them
+	Procs []*image.Process // all processes that use them
 	Root  string           // their file tree, as we reach it
 	Files job.FilePolicy
-	// Undone says which files were put back before, by somebody else. Nil: none.
+	// Undone reports whether another component has already restored a file. Nil: no such files.
 	Undone func(path string) bool
 
 	// Open opens the file of description id by its path.
 	Open func(id, flags int) (fd int, err error)
-	// Object opens the memory or the file of description id that only the image has.
+	// Object opens the memory or file of description id, which exists only in the image.
 	Object func(id int) (fd int, err error)
-	// Find finds the file that has a path in the tree of those who had description id,
-	// as with O_PATH. A link is not followed.
+	// Find opens path, as with O_PATH, in the file tree of the processes that had description id. A
+	// link is not followed.
 	Find func(id int, path string) (fd int, err error)
 	// PID returns the process of a pidfd, as we see it.
 	PID func(d *image.Description) (pid int, err error)
-	// Note is told what is not as it was.
+	// Note is called for state that is not as it was.
 	Note func(text string)
 	// Bound are the names of the unix sockets that the processes have now: their files
 	// may be replaced.
 	Bound map[message.Bound]bool
-	// MakeWay has live UDP sockets that do not stay yield their addresses. Nil: there are none.
+	// MakeWay makes live UDP sockets that are not kept release their addresses. Nil: there are none.
 	MakeWay func(udp *message.UDP) error
 
 	tables  []*table // since Install
@@ -54,13 +54,13 @@ type Descriptions struct {
 	fds     []int // 0: none
 	lent    []bool
 	held    []int // other descriptors of ours, which Close closes
-	queues  []int // of them, by index of Manifest.Queues
-	entries []int // of them, by index of Manifest.Deleted
+	queues  []int // subset of held, by index of Manifest.Queues
+	entries []int // subset of held, by index of Manifest.Deleted
 	// standIn are terminals that a process has to open as /dev/tty: see OpenControl.
 	standIn map[int]bool
 }
 
-// FD returns our descriptor of description id, -1 without.
+// FD returns our descriptor of description id, or -1 if we have none.
 func (x *Descriptions) FD(id int) int {
 	if id < 1 || id > len(x.fds) {
 		return -1
@@ -68,7 +68,7 @@ func (x *Descriptions) FD(id int) int {
 	return x.fds[id-1] - 1
 }
 
-// Keep takes descriptor fd over as description id.
+// Keep takes ownership of descriptor fd as description id.
 func (x *Descriptions) Keep(id, fd int) {
 	if x.fds == nil {
 		x.fds, x.lent = make([]int, len(x.Want)), make([]bool, len(x.Want))
@@ -97,7 +97,7 @@ func (x *Descriptions) Close() error {
 	return errors.Join(errs...)
 }
 
-// keep is Keep with the answer of a call.
+// keep is Keep for the results of a call that may have failed.
 func (x *Descriptions) keep(id, fd int, err error) error {
 	if err == nil {
 		x.Keep(id, fd)
@@ -105,12 +105,12 @@ func (x *Descriptions) keep(id, fd int, err error) error {
 	return err
 }
 
-// errClosed says that nobody has a description any more that cannot be made anew.
+// errClosed means that a description is no longer open anywhere and cannot be recreated.
 var errClosed = errors.New("it was closed since the epoch and cannot be made again")
 
-// MakeAll makes every description that we have no descriptor of, but for those that the
-// caller makes later (nil: none). Keep and Lend come before: what is gone may be a second
-// description of a file that lives.
+// MakeAll makes every description for which we have no descriptor, except those that the caller
+// makes later (nil: none). Call Keep and Lend first: a missing description may refer to the same
+// file as a surviving one.
 //
 // Expected errors: those of Make; of message.Unix.Make and message.UDP.Make.
 func (x *Descriptions) MakeAll(later func(d *image.Description) bool) error {
@@ -142,7 +142,7 @@ func (x *Descriptions) ResetAll(ctx context.Context) error {
 	return x.fillSockets()
 }
 
-// name says which description id is, for people.
+// name describes description id for messages.
 func (x *Descriptions) name(id int) string {
 	d := &x.Want[id-1]
 	what := strings.TrimSpace(fmt.Sprintf("%s %s%s", d.Kind, d.Path, d.External))
@@ -156,8 +156,8 @@ func (x *Descriptions) name(id int) string {
 
 func (x *Descriptions) named(id int, err error) error { return fmt.Errorf("%s: %w", x.name(id), err) }
 
-// Make makes description id anew, and with it the others of the same pipe or
-// pseudo-terminal. Their state is put back by Reset.
+// Make recreates description id, together with the other descriptions of the same pipe or
+// pseudo-terminal. Reset restores their state.
 //
 // Expected errors: those of Open, Object and PID; of the calls that make it.
 func (x *Descriptions) Make(id int) error {
@@ -212,9 +212,9 @@ func (x *Descriptions) Make(id int) error {
 	return x.keep(id, fd, err)
 }
 
-// openFile opens a file by its path. A program may write to a file that it made without the
-// permission for that, as cp(1) does with a copy of a read-only one. As the owner we give
-// ourselves that permission for the moment. A file that was protected since the epoch stays so.
+// openFile opens a file by its path. A program may be writing to a file that it created without
+// write permission, as cp(1) does when it copies a read-only file. As the owner we grant ourselves
+// the permission temporarily. A file that was protected since the epoch stays protected.
 func (x *Descriptions) openFile(id int) (int, error) {
 	want := &x.Want[id-1]
 	flags := want.OpenFlags()
@@ -238,7 +238,7 @@ func (x *Descriptions) openFile(id int) (int, error) {
 	return fd, err
 }
 
-// openDevice opens a device. What has its path now must be one.
+// openDevice opens a device. The file now at its path must still be a device.
 func (x *Descriptions) openDevice(id int) (int, error) {
 	fd, err := x.Open(id, x.Want[id-1].OpenFlags())
 	if err != nil {
@@ -266,8 +266,8 @@ func (x *Descriptions) openPidfd(d *image.Description) (int, error) {
 // self is the link to the file behind a descriptor of ours.
 func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
-// makePipe makes a pipe. An end that nobody had is closed again, and those that
-// the program had opened through /proc, which gives them O_LARGEFILE, are opened so again.
+// makePipe makes a pipe. An end that no process had is closed again. Ends that the program had
+// opened through /proc, which gives them O_LARGEFILE, are reopened the same way.
 func (x *Descriptions) makePipe(pipe uint64) (err error) {
 	var ends [2]int
 	var given [2]bool
@@ -299,8 +299,8 @@ func (x *Descriptions) makePipe(pipe uint64) (err error) {
 	return nil
 }
 
-// openFifo opens all descriptions of a FIFO that there are not. Opened for both
-// directions first, it blocks nobody.
+// openFifo opens all missing descriptions of a FIFO. It first opens the FIFO for both directions,
+// so that no open blocks.
 func (x *Descriptions) openFifo(id int) (err error) {
 	first := &x.Want[id-1]
 	open := x.Open

@@ -1,36 +1,34 @@
-// Package process knows what the kernel keeps of a process beside the contents of its
-// memory and its connections: threads, signals, timers (posixtimers.go, timers.go), limits,
-// rights, attributes and mappings; descriptors, descriptions and locks; and how shared objects
-// are made.
+// Package process handles the kernel state of a process other than the contents of its memory and
+// its connections: threads, signals, timers (posixtimers.go, timers.go), limits, rights,
+// attributes and mappings; descriptors, descriptions and locks; and the creation of shared
+// objects.
 //
-// [Look] reads that state from a frozen process. [Restore] compares what is there
-// with what an image has, and changes what differs. A process that goes back in
-// place and one that was built anew take the same way: the second only differs in
-// more. The first is asked for by package pause, the second by package migrate.
-// [CheckBack] finds beforehand what a living process cannot take back.
+// [Look] reads that state from a frozen process. [Restore] compares the live state with an image,
+// and changes what differs. A rollback in place (package pause) and a restart (package migrate)
+// use the same code: a restarted process merely has more differences. [CheckBack] detects
+// beforehand the changes that a living process cannot undo.
 //
 // # Adding a kind of state
 //
-// A small number that the process can be asked for and told, such as a flag of
-// prctl(2), is one row of the tables in attributes.go. Anything else gets a name in
-// image.Process or image.Thread, is read in look.go, and is compared in the file of
-// its kind, which returns the changes that turn what is there into what is wanted.
-// Restore looks a second time, and tells what still differs.
+// A small number that the process can read and set, such as a flag of prctl(2), is one row of the
+// tables in attributes.go. Any other state gets a field in image.Process or image.Thread, is read
+// in look.go, and is compared in the file for its kind, which returns the changes that turn the
+// live state into the wanted one. Restore looks a second time, and reports what still differs.
 //
 // Either way docs/state.md and a fixture of internal/cli/proctool have a line for it.
 //
 // # Order
 //
-// Threads come and go before anything else, since their ends write to memory;
-// call [EndThreads] before memory is put back. Signals that are pending are taken
-// off before timers run and queued after, so that none is lost. Limits come behind
-// what they would bind, and rights last, as the rest may need what is given up.
+// Threads are created and ended first, since an exiting thread writes to memory; call [EndThreads]
+// before memory is restored. Pending signals are dequeued before timers run and queued again
+// afterwards, so that none is lost. Limits are set after the state that they would restrict.
+// Rights come last, as the other steps may need privileges that are dropped.
 //
 // # Descriptors
 //
-// Processes share open file descriptions, so [Descriptions] puts them back for all at once.
-// The caller hands over those that stay or come from outside (Keep, Lend); a pod that is
-// built anew has none that stay. Then:
+// Processes share open file descriptions, so [Descriptions] restores them for all processes at
+// once. The caller hands over the descriptions that survive or come from outside (Keep, Lend); a
+// restarted pod has no surviving ones. Then:
 //
 //	MakeAll   makes the others (descriptions.go, sockets.go, terminals.go)
 //	Install   looks at each table, plans what to close, flag and install, and does so (table.go)
@@ -44,6 +42,6 @@
 //
 // # What it does not do
 //
-// It knows nothing of epochs. Which live description can become one of the epoch is decided by
-// pause, from its inventory; how a path or an object is opened, by pause and migrate.
+// It knows nothing of epochs. Package pause decides, from its inventory, which live description can be
+// reused for one of the epoch. Packages pause and migrate decide how a path or an object is opened.
 package process

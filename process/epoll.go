@@ -13,9 +13,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// registrars says for every epoll set which of the processes registers: the first
-// that has it and, if there is one, all that it watches. A set that is only on its way
-// through a socket falls to the first process.
+// registrars chooses for every epoll set the process that registers its entries: the first that
+// has both the set and all files that it watches, or else the first that has the set. A set that
+// is only in flight in a socket is assigned to the first process.
 func (x *Descriptions) registrars(procs []*image.Process) map[int]*image.Process {
 	out := map[int]*image.Process{}
 	for id := range x.Want {
@@ -47,9 +47,9 @@ func (x *Descriptions) inFlight(id int) bool {
 	})
 }
 
-// register makes the registrations of the epoll sets that p registers for those of
-// the epoch, in the frozen process f, but for those of registerClosed. Edge-triggered
-// ones are armed again: a wake-up too many is harmless, one too few is not.
+// register restores, in the frozen process f, the entries of the epoll sets assigned to p to those
+// of the epoch, except for the entries that registerClosed handles. Edge-triggered entries are
+// armed again: a spurious wake-up is harmless, a lost one is not.
 func (x *Descriptions) register(ctx context.Context, f *proc.Frozen, p *image.Process, who map[int]*image.Process) error {
 	at := byNumber(p)
 	b := f.Batch(f.Leader())
@@ -92,14 +92,14 @@ func (x *Descriptions) register(ctx context.Context, f *proc.Frozen, p *image.Pr
 	return b.Run(ctx)
 }
 
-// signal has the signals of O_ASYNC name the descriptor that they are of, as the
-// program reads it in si_fd: that is the one by which they were switched on. Source:
-// fcntl(2), F_SETSIG; ioctl(2), FIOASYNC.
+// signal makes O_ASYNC signals carry the right descriptor in si_fd, where the program reads it.
+// The kernel reports the descriptor through which they were enabled. Source: fcntl(2), F_SETSIG;
+// ioctl(2), FIOASYNC.
 func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
 	const fioAsync = 0x5452
 	for _, o := range p.Owners {
 		if desc := at[o.FD]; o.Signal == 0 || desc == 0 || x.Want[desc-1].Flags&unix.O_ASYNC == 0 ||
-			x.Want[desc-1].Kind == image.FDFile { // a file has the flag by its lease, which names the descriptor
+			x.Want[desc-1].Kind == image.FDFile { // a file gets the flag from its lease, which sets the descriptor
 			continue
 		}
 		for _, on := range []uint64{0, 1} {
@@ -108,9 +108,9 @@ func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
 	}
 }
 
-// registerClosed makes the registrations of the epoll sets that p registers whose
-// descriptors it has closed or never had: a registration lasts as long as anybody
-// has the file. All descriptions must be there.
+// registerClosed adds, to the epoll sets assigned to p, the entries whose descriptors p has closed
+// or never had: an entry lasts as long as any process has the file open. All descriptions must
+// exist.
 //
 // Expected errors: image.ErrMismatch when we have no descriptor of the file.
 func (x *Descriptions) registerClosed(p *image.Process, who map[int]*image.Process) error {

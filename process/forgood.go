@@ -14,11 +14,11 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// CheckBack refuses a frozen process that has done something for good since it was as
-// want: it has executed a program, begun a session, given up rights, lowered a hard limit
-// or confined itself. The process is as before afterwards, so call it before the first change.
+// CheckBack refuses a frozen process that has done something irreversible since it was in state
+// want: it has executed a program, started a session, dropped rights, lowered a hard limit or
+// confined itself. CheckBack leaves the process unchanged, so call it before the first change.
 //
-// Expected errors: one that names what it has done; as of CheckFree.
+// Expected errors: one that names what the process has done; those of CheckFree.
 func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 	return f.Tracer().Do(func() error {
 		have := &image.Process{}
@@ -28,7 +28,7 @@ func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 		if err := cmp.Or(sameBirth(have, want), checkRoot(f.PID, have, want)); err != nil {
 			return err
 		}
-		if err := CheckFree(ctx, f); err != nil { // before the rights, which Landlock makes a user give up, too
+		if err := CheckFree(ctx, f); err != nil { // before the rights: a user of Landlock has to drop some of them, too
 			return err
 		}
 		if err := checkFilters(f, want); err != nil {
@@ -55,8 +55,8 @@ func sameBirth(have, want *image.Process) error {
 	return nil
 }
 
-// checkRights refuses threads that cannot get the rights of want. One that has ended
-// begins with those of the first thread.
+// checkRights refuses threads that cannot regain the rights in want. A thread that has ended is
+// recreated with the rights of the first thread.
 func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 	live, err := byInnerID(f)
 	if err != nil {
@@ -82,9 +82,9 @@ func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error
 	return nil
 }
 
-// checkLimits refuses hard limits that were lowered and may not be raised. That takes
-// CAP_SYS_RESOURCE of the machine's first user namespace, which no process can see that
-// it has: so it is tried, and taken back.
+// checkLimits refuses hard limits that were lowered and may not be raised. Raising needs
+// CAP_SYS_RESOURCE in the initial user namespace, and a process cannot see whether it has that. So
+// checkLimits tries to raise the limit, and then reverts it.
 func checkLimits(ctx context.Context, f *proc.Frozen, have, want []image.Rlimit) error {
 	for _, now := range have {
 		k := slices.IndexFunc(want, func(l image.Rlimit) bool { return l.Resource == now.Resource })

@@ -68,8 +68,8 @@ func wantedSpecials(p *image.Process) []image.Mapping {
 	return out
 }
 
-// parking returns addresses for the parts that are clear of maps and of what
-// the image will map.
+// parking returns temporary addresses for parts that overlap neither maps nor anything that the
+// image will map.
 func parking(maps []proc.Map, wanted []image.Mapping, parts []proc.Map) ([]uint64, error) {
 	var used []kernel.Range
 	for _, m := range wanted {

@@ -14,20 +14,20 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Backing gives access to what mappings are made of.
+// Backing gives access to the files and objects behind mappings.
 type Backing struct {
-	// File refuses a file that took the path of one of the epoch.
+	// File refuses a file that has replaced the epoch's file at the same path.
 	File func(f *image.MappedFile) error
 	// Object returns a descriptor of ours for shared memory, which stays the
 	// callee's, or the number of a System V segment.
 	Object func(id int) (fd int, segment *int, err error)
-	// VDSO is that of the kernel that the program ran on, when this one has another:
-	// the program keeps addresses of its functions.
+	// VDSO is the vdso of the kernel that the program ran on, if this kernel's differs: the program
+	// keeps addresses of its functions.
 	VDSO []byte
 }
 
-// Layout makes the mappings of a frozen process those of want. Memory is not
-// written: what is new is empty, or as in its file.
+// Layout changes the mappings of a frozen process to those of want. It writes no memory: new
+// mappings are empty, or show the contents of their file.
 //
 // Expected errors: those of proc.Batch.Run and of Backing, with the mapping.
 func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backing) error {
@@ -36,7 +36,7 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 			return err
 		}
 		b := f.Batch(f.Leader())
-		brk := b.Call(unix.SYS_BRK, want.MM.Brk) // ends what the heap has grown
+		brk := b.Call(unix.SYS_BRK, want.MM.Brk) // undoes any growth of the heap
 		if err := b.Run(ctx); err != nil {
 			return err
 		}
@@ -74,8 +74,8 @@ func lookAgain(f *proc.Frozen, want []image.Mapping) error {
 	return err
 }
 
-// checkKept refuses files that took path and number of mapped ones: the mappings
-// alone do not show that.
+// checkKept refuses files that have taken over the path and inode number of mapped files: the
+// mappings alone do not show that.
 func checkKept(want *image.Process, live []proc.Map, from Backing) error {
 	last := ""
 	for i := range want.Maps {
@@ -94,10 +94,10 @@ func checkKept(want *image.Process, live []proc.Map, from Backing) error {
 	return nil
 }
 
-// LayoutAnew is Layout for a process that has just executed the program: nothing
-// that the kernel mapped stays but its own pages, which move to their old place.
+// LayoutAnew is Layout for a process that has just executed the program: of all that the kernel
+// mapped, only the kernel's own pages stay, and they move to their old addresses.
 //
-// Expected errors: as of Layout; image.ErrMismatch when the kernel's pages are not
+// Expected errors: as for Layout; image.ErrMismatch when the kernel's pages are not
 // of the same kind.
 func LayoutAnew(ctx context.Context, f *proc.Frozen, want *image.Process, from Backing) error {
 	return f.Tracer().Do(func() error {
@@ -172,7 +172,7 @@ func ranges(want *image.Process) []kernel.Range {
 	return out
 }
 
-// source is what a mapping is made of, within the process.
+// source is what backs a mapping, within the process.
 type source struct {
 	path   string // a file
 	write  bool
@@ -195,7 +195,7 @@ type mapper struct {
 	from     Backing
 	fds      map[source]uint64 // temporary descriptors of the process
 	segments map[int]int       // System V segments by object
-	lock     bool              // what was locked in memory, at once
+	lock     bool              // lock mappings that were locked in memory right away
 }
 
 // remap carries the steps out, all of them in one batch.
@@ -372,7 +372,7 @@ func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
 		if key.write {
 			flags = unix.O_RDWR | unix.O_CLOEXEC
 		}
-		name, _ := inside(root, key.path) // CheckBack has seen to that
+		name, _ := inside(root, key.path) // CheckBack has verified that it is inside
 		calls[key] = b.Call(unix.SYS_OPENAT, atFDCWD, b.String(name), flags, 0)
 	}
 	if err := b.RunAll(ctx); err != nil {
@@ -402,7 +402,7 @@ func (m *mapper) close(ctx context.Context) error {
 	return b.RunAll(context.WithoutCancel(ctx))
 }
 
-// lockMemory adds the call that locks memory in the way that lockOf tells, or unlocks it.
+// lockMemory adds the call that locks or unlocks memory; how is a result of lockOf.
 func lockMemory(b *proc.Batch, at, size uint64, how string) *proc.Call {
 	const onFault = 1
 	switch how {
@@ -414,9 +414,9 @@ func lockMemory(b *proc.Batch, at, size uint64, how string) *proc.Call {
 	return b.Call(unix.SYS_MUNLOCK, at, size)
 }
 
-// LockMemory locks what was locked in memory, when its contents are there, and seals
-// what was sealed. Nothing may be mapped any more afterwards. left names what is not
-// permitted. Source: mlock(2), mseal(2).
+// LockMemory locks the memory that was locked, once its contents are restored, and seals what was
+// sealed. Nothing may be mapped afterwards. left names what was not permitted. Source: mlock(2),
+// mseal(2).
 //
 // Expected errors: those of proc.Batch.Run.
 func LockMemory(ctx context.Context, f *proc.Frozen, want *image.Process) (left []string, err error) {

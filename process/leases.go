@@ -11,9 +11,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// takeLeases has process p take the leases for reading that it had and has not. A lease tells
-// of every change of its file, but only while it is held: a change since the epoch is noted.
-// It comes before Restore, as a lease sets who gets its signal. Source: fcntl(2), F_SETLEASE.
+// takeLeases makes process p retake the read leases that it has lost. A lease signals every change
+// of its file, but only while it is held, so a change since the epoch yields a note. It runs
+// before Restore, as taking a lease sets the receiver of its signal. Source: fcntl(2), F_SETLEASE.
 //
 // Expected errors: EAGAIN (somebody has the file open for writing); those of proc.Batch.Run.
 func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.Process) error {

@@ -33,8 +33,7 @@ func lockType(l *image.FileLock) int16 {
 	return unix.F_RDLCK
 }
 
-// gaps returns the parts of a file that no lock covers, as locks to be given
-// up.
+// gaps returns the parts of a file that no lock covers, as locks to be released.
 func gaps(locks []image.FileLock) []image.FileLock {
 	sorted := slices.Clone(locks)
 	slices.SortFunc(sorted, func(a, b image.FileLock) int {
@@ -58,9 +57,9 @@ func gaps(locks []image.FileLock) []image.FileLock {
 	return append(out, image.FileLock{Start: at})
 }
 
-// lockPass is a part of putting locks back: what others may want is given up
-// by all before anybody takes anything. So a range that is locked then and now is
-// never free in between.
+// lockPass is one phase of restoring locks: all processes release what others may need before any
+// process acquires a lock. So a range that is locked both at the epoch and now is never free in
+// between.
 type lockPass int
 
 const (
@@ -87,8 +86,8 @@ func ImageLocks(locks []proc.Lock, num int, ofProcess bool) []image.FileLock {
 	return out
 }
 
-// LocksOf yields the locks that p had on files with a name, its own and those of its
-// descriptions, each with its descriptor: others may have taken them since.
+// LocksOf yields the locks that p had on named files, both its own and those of its descriptions,
+// each with its descriptor. Other processes may have taken them since then.
 func LocksOf(p *image.Process, descs []image.Description) iter.Seq2[image.FD, proc.Lock] {
 	own := map[int][]image.FileLock{}
 	for _, l := range p.Locks {
@@ -109,7 +108,7 @@ func LocksOf(p *image.Process, descs []image.Description) iter.Seq2[image.FD, pr
 	}
 }
 
-// sameLocks reports whether two lists have the same locks, by whichever descriptors.
+// sameLocks reports whether two lists have the same locks, regardless of descriptors.
 func sameLocks(a, b []image.FileLock) bool {
 	set := func(list []image.FileLock) map[image.FileLock]bool {
 		out := map[image.FileLock]bool{}
@@ -148,8 +147,8 @@ func fileOf(descs []image.Description, id int) lockedFile {
 	return lockedFile{desc: id}
 }
 
-// planLocks returns the files whose POSIX locks differ, or with closing all that have any:
-// a process loses its locks of a file when it closes any descriptor of it.
+// planLocks returns the files whose POSIX locks differ or, if closing is set, all files that have
+// such locks: a process loses its locks on a file when it closes any descriptor of it.
 func planLocks(have []descriptor, want *image.Process, descs []image.Description, closing bool) []fileLocks {
 	var files []fileLocks
 	index, now := map[lockedFile]int{}, map[int][]image.FileLock{}
@@ -174,7 +173,7 @@ func planLocks(have []descriptor, want *image.Process, descs []image.Description
 	return slices.DeleteFunc(files, func(f fileLocks) bool { return !closing && sameLocks(now[f.fd], f.want) })
 }
 
-// lock puts the locks of all processes and descriptions back, by the look of Install.
+// lock restores the locks of all processes and descriptions, from the state that Install read.
 func (x *Descriptions) lock(ctx context.Context) error {
 	had := make([][]image.FileLock, len(x.Want)+1)
 	for _, t := range x.tables {
@@ -224,8 +223,8 @@ func lockFiles(ctx context.Context, f *proc.Frozen, files []fileLocks, pass lock
 	return nil
 }
 
-// changes yields what one pass does to the locks of a file, with the descriptors of those
-// that it takes.
+// changes yields the lock operations of one pass on a file, with the descriptor for each lock that
+// it acquires.
 func changes(want []image.FileLock, pass lockPass) iter.Seq2[int, unix.Flock_t] {
 	set := want
 	if pass == lockRelease {
@@ -273,9 +272,9 @@ func lockDescription(fd int, had, want []image.FileLock, pass lockPass) error {
 	return nil
 }
 
-// handOver has the locks of flock(2) that we took for some descriptions taken again by the first
-// process that has each. The kernel lists a lock with whoever took it, and not at all in a pid
-// namespace that does not have that process.
+// handOver makes the first process that has each of the given descriptions retake the flock(2)
+// lock that we took on it. The kernel lists a lock under the process that took it, and omits it in
+// a pid namespace that does not contain that process.
 func (x *Descriptions) handOver(ctx context.Context, ids []int) error {
 	ours := map[int][]image.FileLock{}
 	for _, id := range ids {

@@ -18,18 +18,18 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Look reads the state of a frozen process, without its mappings and descriptors.
-// Ids are those that the process itself sees. Each thread answers in one batch
-// what nobody else can tell.
+// Look reads the state of a frozen process, without its mappings and descriptors. Ids are those
+// that the process itself sees. State that only a thread itself can read is queried in one batch
+// per thread.
 //
 // Expected errors: those of proc.Batch.Run; proc.ErrUnsupported.
 func Look(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
 	return look(ctx, f, false)
 }
 
-// LookToKeep is Look for a checkpoint: it refuses what could not be given back.
+// LookToKeep is Look for a checkpoint: it refuses state that could not be restored.
 //
-// Expected errors: as of Look.
+// Expected errors: as for Look.
 func LookToKeep(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
 	return look(ctx, f, true)
 }
@@ -61,7 +61,7 @@ func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error
 	if err != nil {
 		return nil, err
 	}
-	for i := range im.PTimers { // they name threads as we see them
+	for i := range im.PTimers { // they have thread ids of our pid namespace
 		for k, th := range f.Threads {
 			if im.PTimers[i].TID == th.TID {
 				im.PTimers[i].TID = im.Threads[k].TID
@@ -72,7 +72,7 @@ func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error
 	return im, nil
 }
 
-// readProcess reads what /proc tells of the whole process.
+// readProcess reads the process-wide state from /proc.
 func readProcess(f *proc.Frozen, im *image.Process) error {
 	st, err := proc.ReadStatus(f.PID)
 	if err != nil {
@@ -149,8 +149,7 @@ func Zombies(pid int) ([]image.Zombie, error) {
 	return out, nil
 }
 
-// lookThread describes one thread, and with the leader what belongs to the whole
-// process.
+// lookThread reads the state of one thread and, for the leader, the process-wide state too.
 func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.Process, timers []image.PosixTimer, more *ungiven) error {
 	b := f.Batch(th)
 	ask := askThread(b)
@@ -215,8 +214,7 @@ func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.
 	return nil
 }
 
-// readAttributes reads those of the whole process, which its first thread has
-// answered at q.
+// readAttributes reads the process-wide attributes, which the first thread has queried through q.
 func readAttributes(f *proc.Frozen, b *proc.Batch, q *asked, im *image.Process) (err error) {
 	if im.Attributes, err = q.answer(b); err != nil {
 		return err
@@ -239,8 +237,8 @@ func readAttributes(f *proc.Frozen, b *proc.Batch, q *asked, im *image.Process) 
 
 const threadAnswers = 48 // stack_t, the thread id's address, the signal of the parent's death
 
-// askThread asks a thread what only it can tell, and returns where the answers
-// are.
+// askThread queries the state that only the thread itself can read, and returns the address of the
+// results.
 func askThread(b *proc.Batch) (at uint64) {
 	at = b.Alloc(threadAnswers)
 	b.Call(unix.SYS_SIGALTSTACK, 0, at)
@@ -249,8 +247,8 @@ func askThread(b *proc.Batch) (at uint64) {
 	return at
 }
 
-// readThread reads what the kernel tells of a thread from outside. It comes after
-// the injection, which may have moved the thread out of a restartable sequence.
+// readThread reads the thread state that is visible from outside. It runs after the injection,
+// which may have moved the thread out of a restartable sequence.
 func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 	sys := f.Tracer().Sys()
 	stat, err := proc.ReadThreadStat(th.TID)
@@ -276,7 +274,7 @@ func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 	return t, nil
 }
 
-// sharedAnswers is where the leader puts what belongs to the whole process.
+// sharedAnswers is where the leader stores the results of process-wide queries.
 type sharedAnswers struct {
 	actions, itimers, ptimers uint64
 	brk, dumpable             *proc.Call
@@ -305,7 +303,7 @@ func askShared(b *proc.Batch, timers []image.PosixTimer) *sharedAnswers {
 	return s
 }
 
-// read takes the answers over into im.
+// read copies the results into im.
 func (s *sharedAnswers) read(b *proc.Batch, im *image.Process) error {
 	timers := s.timers
 	raw, err := b.Read(s.actions, int(s.ptimers-s.actions)+32*len(timers))

@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Describe turns a mapping into that of an image, or says why it cannot come back.
-// Shared memory gets its object later.
+// Describe converts a mapping to its form in an image, or says why it cannot be restored. Shared
+// memory gets its object later.
 func Describe(m *proc.Map) (v image.Mapping, why string) {
 	v = image.Mapping{Start: m.Start, End: m.End, Prot: m.Prot, Shared: m.Shared, Offset: m.Offset}
 	for _, f := range m.Flags {
@@ -90,14 +90,14 @@ const (
 type mapStep struct {
 	kernel.Range
 	op  mapOp
-	to  *image.Mapping // but for opUnmap
+	to  *image.Mapping // except for opUnmap
 	now []string       // VmFlags, for opAdvise
 }
 
 func (s *mapStep) String() string { return fmt.Sprintf("%s %x-%x", s.op, s.Start, s.End) }
 
-// diffMaps returns the changes that turn the live mappings into the saved
-// ones. It is pure. Both lists ascend.
+// diffMaps returns the changes that turn the live mappings into the saved ones. It is pure. Both
+// lists are in ascending order.
 //
 // Expected errors: one that names a mapping of the kernel's own that moved.
 func diffMaps(saved []image.Mapping, live []proc.Map) ([]mapStep, error) {
@@ -197,8 +197,8 @@ func diffRange(r kernel.Range, s *image.Mapping, l *proc.Map) ([]mapStep, error)
 	return steps, nil
 }
 
-// lockOf returns the flag by which memory is locked: "lf" when its pages are as they
-// are used, "" when it is not. Source: mlock2(2), MLOCK_ONFAULT.
+// lockOf returns the flag that says how memory is locked: "lf" if pages are locked on first use,
+// "" if the memory is not locked. Source: mlock2(2), MLOCK_ONFAULT.
 func lockOf(flags []string) string {
 	switch {
 	case slices.Contains(flags, "lf"):

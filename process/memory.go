@@ -21,17 +21,16 @@ type Memory struct {
 	compare bool
 }
 
-// NewMemory returns the memory of f, whose mappings are those of want. With
-// shares, it may share pages with another process since a fork: equal pages are
-// not written and stay shared.
+// NewMemory returns the memory of f, whose mappings are those of want. If shares is set, f may
+// share pages with another process after a fork: equal pages are then not written and stay shared.
 //
 // Expected errors: those of proc.Frozen.OpenMem.
 func NewMemory(f *proc.Frozen, want *image.Process, shares bool) (*Memory, error) {
 	return &Memory{f: f, maps: want.Maps, compare: shares}, f.OpenMem()
 }
 
-// Write stores whole pages at addr. What the process itself may not write is
-// compared first: it rarely changed.
+// Write stores whole pages at addr. Pages that the process itself may not write are compared
+// first, as they have rarely changed.
 func (m *Memory) Write(addr uint64, data []byte) error {
 	for len(data) > 0 {
 		v := m.at(addr)
@@ -53,7 +52,7 @@ func (m *Memory) Write(addr uint64, data []byte) error {
 	return nil
 }
 
-// at returns the mapping that contains addr, nil without.
+// at returns the mapping that contains addr, or nil.
 func (m *Memory) at(addr uint64) *image.Mapping {
 	i, ok := slices.BinarySearchFunc(m.maps, addr, func(v image.Mapping, a uint64) int {
 		switch {
@@ -111,7 +110,7 @@ func (m *Memory) Zero(r image.Run) error {
 	return nil
 }
 
-// Drop has the process forget pages: they are zero afterwards, or as in their file.
+// Drop makes the process discard pages: afterwards they are zero, or as in their file.
 //
 // Expected errors: those of proc.Batch.Run.
 func (m *Memory) Drop(ctx context.Context, list []kernel.Range) error {
@@ -133,7 +132,7 @@ func (m *Memory) Drop(ctx context.Context, list []kernel.Range) error {
 	return b.Run(ctx)
 }
 
-// Guard gives the process the guard pages want, in place of now.
+// Guard replaces the guard pages in now with those in want.
 //
 // Expected errors: those of proc.Batch.Run; EINVAL before Linux 6.13.
 func (m *Memory) Guard(ctx context.Context, now, want []image.Range) error {

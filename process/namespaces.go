@@ -10,7 +10,7 @@ import (
 // program's file tree.
 const InitNamespaces = "/proc/1/ns"
 
-// openNamespace opens the namespace of description id: the one of that kind which init is in.
+// openNamespace opens the namespace of description id, which is init's namespace of that kind.
 func (x *Descriptions) openNamespace(id int) (int, error) {
 	dir, err := x.Find(id, InitNamespaces)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// MakeObject makes the memory or the file that o is, without contents, in the file
-// tree root. What has the name of one in /dev/shm, or of a file that is kept with
-// its contents, is taken for it.
+// MakeObject creates the memory or file that o describes, without contents, in the file tree root.
+// For an object in /dev/shm, or a file that is saved with its contents, an existing file of that
+// name is reused.
 //
 // Expected errors: those of memfd_create(2) and of image.OpenPath.
 func MakeObject(root string, o *image.Object) (fd int, err error) {
@@ -22,7 +22,7 @@ func MakeObject(root string, o *image.Object) (fd int, err error) {
 		return unix.MemfdCreate("shared-anon", unix.MFD_CLOEXEC)
 	case image.ObjectMemfd:
 		flags := o.Flags | unix.MFD_CLOEXEC
-		if o.Seals&^unix.F_SEAL_EXEC != unix.F_SEAL_SEAL { // which alone is how those are born that cannot be sealed
+		if o.Seals&^unix.F_SEAL_EXEC != unix.F_SEAL_SEAL { // a memfd that cannot be sealed starts with just this seal
 			flags |= unix.MFD_ALLOW_SEALING
 		}
 		return unix.MemfdCreate(o.Name, flags)
@@ -51,8 +51,8 @@ func MakeObject(root string, o *image.Object) (fd int, err error) {
 	return -1, fmt.Errorf("%w: kind of object %q is not supported", image.ErrMismatch, o.Kind)
 }
 
-// SetOwner gives an object without a name owner, mode and time, which its contents
-// have changed. An owner that may not be given is that of the restart.
+// SetOwner sets the owner, mode and time of an unnamed object, after writing its contents has
+// changed them. If the owner may not be set, the object stays with the user of the restart.
 func SetOwner(fd int, o *image.Object) error {
 	m := o.Owner
 	if m == nil {
@@ -78,7 +78,7 @@ func SetOwner(fd int, o *image.Object) error {
 	return nil
 }
 
-// Seal puts the seals of a memfd on, once its contents are there.
+// Seal applies the seals of a memfd, once its contents are written.
 func Seal(fd int, o *image.Object) error {
 	seals := o.Seals &^ unix.F_SEAL_EXEC
 	if o.Kind != image.ObjectMemfd || seals == 0 || seals == unix.F_SEAL_SEAL {
@@ -90,9 +90,9 @@ func Seal(fd int, o *image.Object) error {
 	return nil
 }
 
-// WriteFile gives a file length, holes and data. kept are the pages that have data,
-// ascending, which each hands out. A file that others may have is never empty in
-// between.
+// WriteFile sets the length, holes and data of a file. kept lists the pages that have data, in
+// ascending order, and each supplies that data. The file is never empty in between, as other
+// processes may have it open.
 func WriteFile(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {

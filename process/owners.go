@@ -19,7 +19,7 @@ const (
 	getOwnerEx = 16
 )
 
-// askedOwners are questions for the owners of descriptors within a batch.
+// askedOwners holds the queries of a batch for the owners of descriptors.
 type askedOwners struct {
 	fds     []int
 	at      uint64
@@ -33,13 +33,13 @@ func askOwners(b *proc.Batch, pid int) (*askedOwners, error) {
 	}
 	q := &askedOwners{fds: fds, at: b.Alloc(8 * len(fds))}
 	for i, fd := range fds {
-		b.Call(unix.SYS_FCNTL, uint64(fd), getOwnerEx, q.at+8*uint64(i)) // EBADF of O_PATH: nobody
+		b.Call(unix.SYS_FCNTL, uint64(fd), getOwnerEx, q.at+8*uint64(i)) // EBADF with O_PATH: no owner
 		q.signals = append(q.signals, b.Call(unix.SYS_FCNTL, uint64(fd), getSig))
 	}
 	return q, nil
 }
 
-// answer returns those that have an owner or a signal of their own.
+// answer returns the descriptors that have an owner or a signal of their own.
 func (q *askedOwners) answer(b *proc.Batch) ([]image.FileOwner, error) {
 	raw, err := b.Read(q.at, 8*len(q.fds))
 	if err != nil {

@@ -13,12 +13,10 @@ import (
 // OpenPath opens a path of the processes, in which symbolic links are not followed.
 type OpenPath func(path string, flags int, mode uint32) (int, error)
 
-// MakePlace makes what at describes, as name in directory dir: empty, and closed to
-// others until SetPlace. first is another name of the same file, which exists, "" for
-// none.
+// MakePlace creates the entry that at describes, as name in directory dir. The entry is empty, and
+// inaccessible to others until SetPlace. first is an existing name of the same file, or "".
 //
-// Expected errors: image.ErrCorrupt for an unknown kind; those of mknodat(2) and
-// its kin.
+// Expected errors: image.ErrCorrupt for an unknown kind; those of mknodat(2) and related calls.
 func MakePlace(open OpenPath, dir int, name string, at *image.Place, first string) error {
 	switch kind := at.Mode & unix.S_IFMT; kind {
 	case unix.S_IFDIR:
@@ -46,7 +44,7 @@ func SetPlace(dir int, name string, at *image.Place) error {
 	err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && (st.Uid != at.UID || st.Gid != at.GID) {
 		err = unix.Fchownat(dir, name, int(at.UID), int(at.GID), unix.AT_SYMLINK_NOFOLLOW)
-		st.Mode = 0 // a change of the owner takes permissions away
+		st.Mode = 0 // changing the owner clears permission bits
 	}
 	if err != nil || st.Mode == at.Mode || at.Link != "" { // a link has no permissions
 		return err
@@ -54,8 +52,8 @@ func SetPlace(dir int, name string, at *image.Place) error {
 	return unix.Fchmodat(dir, name, at.Mode&0o7777, 0)
 }
 
-// InPlace calls fn with the directory that path is in, which open opens, and its name
-// there.
+// InPlace opens the parent directory of path with open, and calls fn with that directory and the
+// last element of path.
 //
 // Expected errors: those of open and of fn.
 func InPlace(open OpenPath, path string, fn func(dir int, name string) error) error {

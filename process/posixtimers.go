@@ -94,12 +94,12 @@ func setTimer(t *image.PosixTimer, key, value string) (err error) {
 	return err
 }
 
-// threadClock is what the kernel tells of CLOCK_THREAD_CPUTIME_ID.
+// threadClock is how the kernel reports CLOCK_THREAD_CPUTIME_ID.
 const threadClock = -2
 
-// checkTimers refuses a timer on the clock of some thread that nothing names: a
-// restart could only take that of the first. Profilers have the signal go to the
-// thread itself.
+// checkTimers refuses a timer on the CPU clock of a thread that cannot be identified: a restart
+// could only use the clock of the first thread. Profilers direct the signal to the thread itself,
+// which identifies it.
 //
 // Expected errors: proc.ErrUnsupported.
 func checkTimers(im *image.Process) error {
@@ -111,8 +111,8 @@ func checkTimers(im *image.Process) error {
 	return nil
 }
 
-// posixTimers makes those of timer_create(2) again that are gone, deletes others,
-// and arms them with what was left of their time.
+// posixTimers recreates the missing timers of timer_create(2), deletes the extra ones, and arms
+// the timers with their remaining time.
 func posixTimers(have, want *image.Process) []change {
 	var gone, list []change
 	for _, t := range have.PTimers {
@@ -125,7 +125,7 @@ func posixTimers(have, want *image.Process) []change {
 		what := fmt.Sprintf("timer %d", t.ID)
 		k := slices.IndexFunc(have.PTimers, func(h image.PosixTimer) bool { return sameTimer(h, t) })
 		if k < 0 {
-			// The clock of a thread is that of the one which makes the timer: linux/posix-timers.h.
+			// A thread clock refers to the thread that creates the timer: linux/posix-timers.h.
 			by := 0
 			if t.Clock == threadClock && t.Notify&4 != 0 {
 				by = t.TID
@@ -154,8 +154,8 @@ func sameTimer(a, b image.PosixTimer) bool {
 
 // createTimer makes a timer with a certain id.
 //
-// Source: PR_TIMER_CREATE_RESTORE_IDS, Linux 6.15. Before, ids were counted upwards
-// per process, so that making and deleting timers leads to every id.
+// Source: PR_TIMER_CREATE_RESTORE_IDS, Linux 6.15. Older kernels count ids upwards per process, so
+// creating and deleting timers reaches any id.
 func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 	const restoreIDs, tries = 77, 1 << 16
 	event := b.Words(t.Value, uint64(uint32(t.Signal))|uint64(uint32(t.Notify))<<32, uint64(uint32(t.TID)), 0, 0, 0, 0, 0)

@@ -16,13 +16,13 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// ErrNotifies says that a process waits to be told of a message. The kernel does not
-// tell what it would be told with, so that cannot be kept.
+// ErrNotifies means that a process has asked to be notified of a message. The kernel does not
+// expose the details of the notification, so it cannot be saved.
 var ErrNotifies = errors.New("a notification (mq_notify) is not supported")
 
-// QueueDir returns a directory with the POSIX message queues of process pid: the mount
-// that its init holds (kernel.HoldQueues). It is "" under another init than ours, and when
-// the queues are not the program's own, as it shares them with the caller.
+// QueueDir returns a directory with the POSIX message queues of process pid: the mount that its
+// init holds (kernel.HoldQueues). It returns "" under an init that is not ours, and when the
+// program shares its queues with the caller.
 //
 // Expected errors: those of reading /proc.
 func QueueDir(pid int) (string, error) {
@@ -56,7 +56,7 @@ func QueueDir(pid int) (string, error) {
 	return "", nil
 }
 
-// openQueue opens the queue at path. As its owner we give ourselves the permission for the moment.
+// openQueue opens the queue at path. As its owner we grant ourselves the permission temporarily.
 func openQueue(path string, flags int) (int, error) {
 	fd, denied := unix.Open(path, flags|unix.O_CLOEXEC, 0)
 	var st unix.Stat_t
@@ -70,9 +70,8 @@ func openQueue(path string, flags int) (int, error) {
 	return fd, err
 }
 
-// ReadQueue describes the queue at path, but for its name. The kernel shows no message
-// without taking it, so all are received and sent again: everybody who has the queue must
-// be frozen.
+// ReadQueue describes the queue at path, except for its name. The kernel offers no way to peek at
+// a message, so all are received and sent again: every process that has the queue must be frozen.
 //
 // Expected errors: ErrNotifies, before anything is changed; those of the calls.
 func ReadQueue(path string) (q image.Queue, err error) {
@@ -96,7 +95,7 @@ func ReadQueue(path string) (q image.Queue, err error) {
 	return q, errors.Join(err, sendMessages(fd, q.Messages))
 }
 
-// takeMessages empties a queue. It returns what it took also after an error.
+// takeMessages empties a queue. It returns the messages that it took even after an error.
 func takeMessages(fd int, maxBytes int64) (list []image.QueueMessage, _ error) {
 	buf := make([]byte, maxBytes)
 	for {
@@ -120,9 +119,9 @@ func sendMessages(fd int, list []image.QueueMessage) error {
 	return nil
 }
 
-// RestoreQueues makes the POSIX message queues of f's IPC namespace those of want, and
-// keeps them for Make. Descriptions of queues are always made anew: closing the old ones
-// ends notifications that were asked for since. It can be called again after an error.
+// RestoreQueues changes the POSIX message queues of f's IPC namespace to those of want, and keeps
+// them for Make. Descriptions of queues are always recreated: closing the old ones cancels
+// notifications requested since the epoch. It can be called again after an error.
 //
 // Expected errors: image.ErrMismatch (the namespace is not ours); those of mq_open(3).
 func (x *Descriptions) RestoreQueues(ctx context.Context, f *proc.Frozen, want []image.Queue) error {
@@ -137,7 +136,7 @@ func (x *Descriptions) RestoreQueues(ctx context.Context, f *proc.Frozen, want [
 		return fmt.Errorf("POSIX message queues: %w", err)
 	}
 	x.queues = make([]int, len(want))
-	for _, deleted := range []bool{true, false} { // another one may have the name of a deleted one
+	for _, deleted := range []bool{true, false} { // another queue may have the name of a deleted one
 		for i := range want {
 			if want[i].Deleted != deleted {
 				continue
@@ -212,7 +211,7 @@ func createQueue(ctx context.Context, f *proc.Frozen, q *image.Queue) error {
 	return b.Run(ctx)
 }
 
-// setRights gives the file behind fd, which may have O_PATH, owner and permissions.
+// setRights sets the owner and permissions of the file behind fd, which may have O_PATH.
 func setRights(fd int, uid, gid, mode uint32) error {
 	var st unix.Stat_t
 	err := unix.Fstat(fd, &st)

@@ -13,11 +13,11 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// PermitReaders lets the other processes of its user read the memory of a process that
-// was built anew and had permitted that: ranks of MPI do, on machines where the kernel
-// reserves it to ancestors (Yama), to take long messages from each other. The kernel
-// tells nobody what a process has permitted. So those that have a library mapped which
-// does so when it starts get the same again. Source: PR_SET_PTRACER(2const).
+// PermitReaders lets other processes of the same user read the memory of a restarted process that
+// had allowed this. MPI ranks allow it, to read long messages from each other, on machines where
+// the kernel restricts it to ancestors (Yama). The kernel does not expose what a process has
+// allowed. So the permission goes to every process that maps a library known to grant it at
+// startup. Source: PR_SET_PTRACER(2const).
 //
 // Expected errors: those of proc.Batch.RunAll.
 func PermitReaders(ctx context.Context, f *proc.Frozen, p *image.Process) error {

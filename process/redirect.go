@@ -16,11 +16,11 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// redirect puts old, the vdso of another kernel, where the program expects it.
-// Functions of old lead to those of this kernel; whatever else a program reads in
-// it is as it was. Everything else of the executed program is unmapped, and the
-// kernel's own pages move out of the way. redirect returns want with the mappings
-// that there shall be now; finish writes the contents of old. Source: vdso(7).
+// redirect puts old, the vdso of another kernel, where the program expects it. The functions of
+// old jump to those of this kernel; its other contents are unchanged. Everything else of the
+// executed program is unmapped, and the kernel's own pages are moved elsewhere. redirect returns
+// want with the mappings that should exist now; finish writes the contents of old. Source:
+// vdso(7).
 func redirect(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *image.Process, old []byte) (_ *image.Process, finish func() error, err error) {
 	k := slices.IndexFunc(want.Maps, func(m image.Mapping) bool { return m.Kind == image.MapVDSO })
 	now := specials(maps)
@@ -85,9 +85,9 @@ func withKernels(want *image.Process, now []proc.Map, at []uint64) *image.Proces
 	return &p
 }
 
-// leadTo returns the vdso old with its functions replaced by jumps to those of code,
-// which is at address base. One that code lacks answers ENOSYS, as to a program that
-// was started on such a kernel.
+// leadTo returns the vdso old with its functions replaced by jumps to those of code, which is at
+// address base. A function that code lacks returns ENOSYS, as it would for a program started on
+// such a kernel.
 //
 // Expected errors: image.ErrMismatch when a function is too short for a jump.
 func leadTo(old, code []byte, base uint64) ([]byte, error) {
@@ -137,7 +137,7 @@ func functions(code []byte) (map[string]uint64, error) {
 	return out, nil
 }
 
-// VDSO returns where the vdso is among the mappings of a process, nothing without.
+// VDSO returns the range of the vdso among the mappings of a process, empty if there is none.
 func VDSO(maps []proc.Map) kernel.Range {
 	for _, m := range maps {
 		if m.Path == "[vdso]" {

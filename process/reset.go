@@ -14,8 +14,8 @@ import (
 
 var errShort = errors.New("short transfer")
 
-// FixedFlags are those that a description keeps from its opening on: one that has others
-// cannot be reset.
+// FixedFlags are the flags that cannot change after a description is opened: a description in
+// which they differ cannot be reset.
 const FixedFlags = unix.O_ACCMODE | unix.O_PATH | unix.O_SYNC // which contains O_DSYNC
 
 // settable are the flags that F_SETFL changes.
@@ -55,8 +55,8 @@ func (x *Descriptions) Reset(id int) error {
 	return err
 }
 
-// resetFile puts the offset back and, of a regular file that is open for writing,
-// the length as the policy has it.
+// resetFile restores the offset and, for a regular file that is open for writing, the length as
+// the policy requires.
 func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	f := w.File
 	if f == nil {
@@ -65,7 +65,7 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	if _, err := unix.Seek(fd, f.Offset, unix.SEEK_SET); err != nil && !errors.Is(err, unix.ESPIPE) {
 		return fmt.Errorf("seek to %d: %w", f.Offset, err)
 	}
-	// Another node may have put it back: this one asks the file server, for the program, too.
+	// Another node may have restored the file: ask the file server, for the program's sake too.
 	var st unix.Statx_t
 	if err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, &st); err != nil {
 		return err
@@ -113,9 +113,8 @@ func overwritten(f *image.FileState, fd int) (why string, err error) {
 	return why, errors.Join(err, unix.Close(again))
 }
 
-// resetPipe empties a pipe and fills it as it was, through ends of our own: those
-// of the program may be of the other direction, or blocking. The first description
-// does so for all.
+// resetPipe empties a pipe and refills it, through ends of our own: the program's ends may have
+// the wrong direction, or be blocking. The first description of a pipe does this for all of them.
 func (x *Descriptions) resetPipe(id int) error {
 	want := x.Want[id-1].Pipe
 	var contents []byte
@@ -196,16 +195,15 @@ func resetEventfd(fd int, e *image.EventState) error {
 	return errors.Join(err, ferr)
 }
 
-// resetTimerfd arms the timer with what was left of its time, and gives it the
-// ticks that were not read. Where the kernel does not take those, one that had
-// expired expires again at once.
+// resetTimerfd arms the timer with its remaining time, and restores the unread ticks. If the
+// kernel cannot set ticks, a timer that had expired expires again at once.
 func (x *Descriptions) resetTimerfd(fd int, t *image.TimerState) error {
 	set := func(value int64) error {
 		spec := unix.ItimerSpec{Interval: unix.NsecToTimespec(t.IntervalNS), Value: unix.NsecToTimespec(value)}
 		return unix.TimerfdSettime(fd, 0, &spec, nil)
 	}
 	value := t.ValueNS
-	if t.IntervalNS != 0 { // one that has expired goes on when it is read
+	if t.IntervalNS != 0 { // an expired timer resumes when it is read
 		value = max(1, value)
 	}
 	if err := set(value); err != nil || t.Ticks == 0 {

@@ -14,21 +14,21 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Left is a difference that could not be ended.
+// Left is a difference that could not be removed.
 type Left struct {
 	What  string // names it, with the reason where that is known
-	Speed bool   // it tells how soon the program is done, not what it does
-	// Shared says that processes outside may have changed it, as they move the offset of a
-	// file that they write to by the same description.
+	Speed bool   // it affects only performance, not behaviour
+	// Shared means that outside processes may have changed it, for example the offset of a file
+	// that they write through the same description.
 	Shared bool
 }
 
 // errUnsettled is the reason of a difference that only a second look has shown.
 var errUnsettled = errors.New("it does not stay as it was set")
 
-// Restore makes the state of a frozen process that of want. Its memory and
-// descriptors must be in place, and its pid and what else it is born with must be
-// right. left names what still differs, with the reason where it is known.
+// Restore changes the state of a frozen process to want. Its memory and descriptors must be in
+// place, and its pid and everything else that is fixed at creation must be right. left names what
+// still differs, with the reason where it is known.
 //
 // It can be called again after an error.
 //
@@ -50,10 +50,10 @@ func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []L
 	return left, err
 }
 
-// stop leaves a process stopped that was so, as by job control, and has another go
-// on when it is thawed. The signal for that is taken off with the others. One that is
-// stopped already goes on and stops again: its parent may have been told since, and
-// would wait for that in vain.
+// stop arranges that a process that was stopped, as by job control, stays stopped when it is
+// thawed, and that any other process runs. The signal used for this is dequeued with the other
+// pending signals. A process that is already stopped continues and stops again: its parent may
+// have been notified since the epoch, and would otherwise wait for the notification in vain.
 func stop(f *proc.Frozen, by unix.Signal) error {
 	f.LeaveStopped, f.StopBy = by != 0, by
 	if f.GroupStop == 0 {
@@ -65,8 +65,7 @@ func stop(f *proc.Frozen, by unix.Signal) error {
 	return unix.Kill(f.PID, unix.SIGCONT)
 }
 
-// settle changes what differs until nothing does. What two attempts do not change
-// is left.
+// settle applies changes until nothing differs. Differences that survive two attempts are left.
 func settle(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) (left []Left, err error) {
 	var failed map[string]error
 	for round := 0; ; round++ {
@@ -116,7 +115,7 @@ func differences(have, want *image.Process) []change {
 	return list
 }
 
-// setRegisters says what the threads go on with.
+// setRegisters sets the registers with which the threads resume.
 func setRegisters(f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) error {
 	for i := range want.Threads {
 		t := &want.Threads[i]

@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// rights gives every thread the user, groups and capabilities that it had. One
-// that gave up some cannot get them back. With them the kernel forgets the signal
-// at the parent's death, and whether the process may dump core.
+// rights gives every thread the user, groups and capabilities that it had. A thread cannot regain
+// rights that it dropped. When rights change, the kernel resets the parent-death signal and the
+// dumpable flag.
 func rights(have, want *image.Process) []change {
 	var list []change
 	for i := range want.Threads {
@@ -42,9 +42,9 @@ func rights(have, want *image.Process) []change {
 	return list
 }
 
-// Permitted returns want with those rights that a process which has those of have
-// can get, and says what differs: capabilities that have lacks; unless it is
-// root's, other groups than its own; and no_new_privs, which nobody loses.
+// Permitted returns want, limited to the rights that a process with the rights have can obtain,
+// and reports the differences: capabilities missing from have; groups other than its own, unless
+// the process is root's; and no_new_privs, which cannot be cleared.
 func Permitted(have *image.Rights, want *image.Process, root bool) (got *image.Process, notes []string) {
 	p := *want
 	p.Threads = slices.Clone(want.Threads)

@@ -18,8 +18,8 @@ func inside(root, path string) (string, bool) {
 	return cmp.Or(rest, "/"), true
 }
 
-// checkRoot refuses process pid when it has another root directory by now, or would have to
-// reach outside of the one that it has. Source: chroot(2).
+// checkRoot refuses process pid if its root directory has changed, or if it would need access
+// outside of its root directory. Source: chroot(2).
 func checkRoot(pid int, have, want *image.Process) error {
 	if have.Root != want.Root {
 		return fmt.Errorf("its root directory has become %s since the checkpoint", cmp.Or(have.Root, "/"))

@@ -16,7 +16,7 @@ const (
 	maxNodes      = 1024 // of a node mask
 )
 
-// placement are questions for the scheduling of a thread within a batch.
+// placement holds the queries of a batch for the scheduling of a thread.
 type placement struct {
 	attr, mode, nodes uint64 // where the answers are
 	sched, memory     *proc.Call
@@ -29,7 +29,7 @@ func askScheduling(b *proc.Batch) *placement {
 	return q
 }
 
-// answer takes over what the kernel knows.
+// answer copies the results that the kernel supplied into t.
 func (q *placement) answer(b *proc.Batch, t *image.Thread) error {
 	raw, err := b.Read(q.attr, int(q.nodes-q.attr)+maxNodes/8)
 	if err != nil {
@@ -38,7 +38,7 @@ func (q *placement) answer(b *proc.Batch, t *image.Thread) error {
 	if q.sched.Err() == nil {
 		t.Scheduler = wordsOf(raw[:schedAttrSize])
 		if isFair(t.Scheduler) {
-			t.Scheduler[3] = 0 // the slice: a matter of this machine
+			t.Scheduler[3] = 0 // the time slice is specific to this machine
 		}
 	}
 	if q.memory.Err() == nil {
@@ -72,8 +72,8 @@ func schedulerOf(t *image.Thread) []uint64 {
 	return []uint64{schedAttrSize | uint64(t.Policy&^resetOnFork)<<32, reset, uint64(uint32(t.Nice)) | uint64(t.Priority)<<32, 0, 0, 0}
 }
 
-// scheduling compares policy, priority, processors and memory nodes. A program goes
-// on with less than it had.
+// scheduling compares policy, priority, processors and memory nodes. A program continues even if
+// it gets less than it had.
 func scheduling(have, want *image.Thread) []change {
 	var list []change
 	add := func(what string, moving bool, nr uint64, args ...arg) {

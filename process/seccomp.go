@@ -27,9 +27,9 @@ func commonFilters(p *image.Process) int {
 	return len(first)
 }
 
-// checkSharedFilters refuses a filter that some threads have and others not. Whether they
-// share one or each has its own decides what SECCOMP_FILTER_FLAG_TSYNC does, and the kernel
-// does not tell.
+// checkSharedFilters refuses a filter that only some of the threads have. The effect of
+// SECCOMP_FILTER_FLAG_TSYNC depends on whether they share one filter or each has its own, and the
+// kernel does not report which.
 func checkSharedFilters(p *image.Process) error {
 	n := commonFilters(p)
 	var seen []image.SeccompFilter
@@ -46,8 +46,8 @@ func checkSharedFilters(p *image.Process) error {
 	return nil
 }
 
-// checkFilters refuses threads that have other seccomp filters than in want. One that has
-// ended begins with those of the first thread. Call it after CheckFree.
+// checkFilters refuses threads whose seccomp filters differ from want. A thread that has ended is
+// recreated with the filters of the first thread. Call it after CheckFree.
 func checkFilters(f *proc.Frozen, want *image.Process) error {
 	live, err := byInnerID(f)
 	if err != nil {
@@ -70,9 +70,9 @@ func checkFilters(f *proc.Frozen, want *image.Process) error {
 	return nil
 }
 
-// filters gives threads the seccomp filters that they lack. Those of all threads are
-// installed once, so that they share them. It comes before the rights are given up: without
-// no_new_privs it takes CAP_SYS_ADMIN.
+// filters gives threads the seccomp filters that they lack. Filters common to all threads are
+// installed once, so that the threads share them. It runs before rights are dropped: without
+// no_new_privs it needs CAP_SYS_ADMIN.
 func filters(have, want *image.Process) []change {
 	var list []change
 	common := commonFilters(want)

@@ -35,9 +35,9 @@ func samePending(have, want *image.Process) bool {
 	})
 }
 
-// flushPending takes all pending signals off when they are not those wanted. All
-// signals are blocked while calls are injected, so none is delivered. A second look
-// may see more of them: timers run by then.
+// flushPending dequeues all pending signals if they differ from the wanted ones. All signals are
+// blocked while calls are injected, so none is delivered. A second look may find additional ones,
+// because timers are running by then.
 func flushPending(have, want *image.Process) []change {
 	if samePending(have, want) {
 		return nil
@@ -55,8 +55,7 @@ func flushPending(have, want *image.Process) []change {
 	return list
 }
 
-// flush has a thread take signals, its own and those of the process, until there
-// is none.
+// flush makes a thread dequeue its own signals and those of the process until none is left.
 func flush(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
 	b := f.Batch(th)
 	all, now := b.Words(^uint64(0)), b.Words(0, 0)
@@ -71,7 +70,7 @@ func flush(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
 	}
 }
 
-// queuePending queues the pending signals again, when flushPending took them off.
+// queuePending queues the pending signals again, if flushPending dequeued them.
 func queuePending(have, want *image.Process) []change {
 	if samePending(have, want) {
 		return nil

@@ -8,13 +8,13 @@ import (
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
-// sockets are the makers of the unix and UDP sockets, which depend on each other.
+// sockets holds the builders of the unix and UDP sockets, which depend on each other.
 type sockets struct {
 	unix *message.Unix
 	udp  *message.UDP
 }
 
-// makeSockets makes the unix and UDP sockets that do not live, and empties those that do.
+// makeSockets recreates the unix and UDP sockets that are gone, and empties the surviving ones.
 func (x *Descriptions) makeSockets() error {
 	udp, err := message.NewUDP(x.Sys, x.Want)
 	if err != nil {
@@ -48,7 +48,7 @@ func (x *Descriptions) makeSockets() error {
 	return err
 }
 
-// fillSockets sends the messages again that were not read.
+// fillSockets resends the unread messages.
 func (x *Descriptions) fillSockets() error {
 	err := x.sockets.unix.Fill(func(id int) (int, error) {
 		if x.FD(id) < 0 {

@@ -12,18 +12,17 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// RestoreSysV turns the System V objects have, of the IPC namespace of f, into
-// those of want: numbers, keys, values and messages. Segments get no contents, and
-// one that shall go with its last user stays until it has been mapped.
+// RestoreSysV turns have, the System V objects in the IPC namespace of f, into want: ids, keys,
+// values and messages. Segments get no contents, and a segment that is to be removed with its last
+// user stays until it has been mapped.
 //
-// Expected errors: those of the calls, with the object; EEXIST when somebody else
-// has a number.
+// Expected errors: those of the calls, with the object; EEXIST when an id is already taken.
 func RestoreSysV(ctx context.Context, f *proc.Frozen, have, want *image.SysV) error {
 	return errors.Join(
 		match(have.Segments, want.Segments, "segment", segmentID,
 			func(s *image.SysVSegment) error {
 				if s.Removed {
-					return nil // it goes by itself
+					return nil // the kernel removes it by itself
 				}
 				return f.RemoveSegment(ctx, s.ID)
 			},
@@ -52,8 +51,8 @@ func RestoreSysV(ctx context.Context, f *proc.Frozen, have, want *image.SysV) er
 			func(_, q *image.SysVQueue) error { return f.SetQueue(ctx, q) }))
 }
 
-// RestoreSemUndo gives a process what it had to undo of the semaphores of v. Call it
-// after RestoreSysV: setting values makes the kernel forget that of all processes.
+// RestoreSemUndo restores the undo adjustments of a process for the semaphores of v. Call it after
+// RestoreSysV: setting values makes the kernel clear the adjustments of all processes.
 //
 // Expected errors: those of proc.Batch.Run.
 func RestoreSemUndo(ctx context.Context, f *proc.Frozen, v *image.SysV, want *image.Process) error {
@@ -137,8 +136,7 @@ func match[T any](have, want []T, kind string, id func(*T) (int, int32), remove,
 	return nil
 }
 
-// RemoveSysV removes the objects of v; those that were never made, or are going,
-// are passed over.
+// RemoveSysV removes the objects of v, skipping those that were never made or are being removed.
 func RemoveSysV(ctx context.Context, f *proc.Frozen, v *image.SysV) error {
 	var errs []error
 	gone := func(err error) {

@@ -16,16 +16,16 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 )
 
-// table is the descriptor table of one process on its way back.
+// table is the descriptor table of one process while it is being restored.
 type table struct {
 	f    *proc.Frozen
 	want *image.Process
 	have []descriptor // at the last look
-	plan tablePlan    // from that to want
+	plan tablePlan    // turns have into want
 }
 
-// descriptor is an entry of a live table. Desc is 0 unless it has the very description
-// that the image has under its number.
+// descriptor is an entry of a live table. Desc is 0 unless the entry refers to exactly the
+// description that the image has under its number.
 type descriptor struct {
 	image.FD
 	info  *proc.FDInfo
@@ -35,11 +35,11 @@ type descriptor struct {
 // tablePlan is what turns a live table into that of an image. A descriptor that it does
 // not name stays as it is.
 type tablePlan struct {
-	// unregister are entries of epoll sets whose descriptors go. Closing does not
-	// remove them while anybody else has the file.
+	// unregister lists the epoll entries whose descriptors go away. Closing does not remove them
+	// while the file is open elsewhere.
 	unregister []epollEntry
 	close      []int
-	install    []image.FD // replaces what has the number
+	install    []image.FD // replaces any descriptor with that number
 	flag       []image.FD // only close-on-exec differs
 	locks      []fileLocks
 }
@@ -47,8 +47,8 @@ type tablePlan struct {
 // epollEntry is descriptor fd in the epoll set that is descriptor set.
 type epollEntry struct{ set, fd int }
 
-// planTable compares a live table with that of process want, whose descriptions are
-// descs. have ascends by number. It is pure.
+// planTable compares a live table with that of process want, whose descriptions are descs. have is
+// sorted by number. It is pure.
 func planTable(have []descriptor, want *image.Process, descs []image.Description) tablePlan {
 	var p tablePlan
 	wanted, stays := byNumber(want), make(map[int]image.FD, len(have))
@@ -77,8 +77,8 @@ func planTable(have []descriptor, want *image.Process, descs []image.Description
 	return p
 }
 
-// look reads the table of t and plans its way back. Each descriptor is compared with
-// ours of the description that it should have, so one comparison tells what it shares.
+// look reads the table of t and plans its restoration. Each descriptor is compared with our
+// descriptor of the description that it should have, so one comparison shows what it shares.
 func (x *Descriptions) look(ctx context.Context, t *table) error {
 	nums, err := proc.FDs(t.f.PID)
 	if err != nil {
@@ -113,13 +113,13 @@ func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, num, id int) 
 		return d, nil
 	}
 	flags, err := unix.FcntlInt(uintptr(ours), unix.F_GETFL, 0)
-	if err == nil && flags&unix.O_CLOEXEC != 0 { // /proc then says so of every descriptor
+	if err == nil && flags&unix.O_CLOEXEC != 0 { // /proc then shows the flag for every descriptor
 		d.CloExec, err = ClosesOnExec(ctx, f, num)
 	}
 	return d, err
 }
 
-// readDescriptor reads what /proc tells of a descriptor.
+// readDescriptor reads the state of a descriptor from /proc.
 func readDescriptor(pid, num int) (d descriptor, err error) {
 	if d.info, err = proc.ReadFDInfo(pid, num); err != nil {
 		return d, err
@@ -137,9 +137,9 @@ func readDescriptor(pid, num int) (d descriptor, err error) {
 	return d, nil
 }
 
-// Install gives every process of Procs the descriptors that it had, and closes its others.
-// frozen has the processes as they are; one that it lacks is left out from here on.
-// Every description must be there.
+// Install gives every process of Procs the descriptors that it had, and closes all others. frozen
+// maps each to its live process; a process missing from frozen is skipped from here on. Every
+// description must exist.
 //
 // Expected errors: those of proc.Batch.Run and stream.Install. The tables are then partly
 // changed; the call can be repeated.
@@ -150,7 +150,7 @@ func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*p
 			x.tables = append(x.tables, &table{f: f, want: p})
 		}
 	}
-	// All are looked at first: processes share epoll sets, which the plans change.
+	// Read all tables first: processes share epoll sets, which the plans change.
 	if err := x.each(func(t *table) error { return x.look(ctx, t) }); err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (x *Descriptions) each(fn func(t *table) error) error {
 	return g.Wait()
 }
 
-// install carries the plan of t out, but for its locks.
+// install carries out the plan of t, except for its locks.
 func (x *Descriptions) install(ctx context.Context, t *table) error {
 	b := t.f.Batch(t.f.Leader())
 	for _, e := range t.plan.unregister { // ENOENT: the entry is of another file that had the number
@@ -204,8 +204,8 @@ func (x *Descriptions) install(ctx context.Context, t *table) error {
 	return stream.Install(ctx, t.f, items)
 }
 
-// Attach puts back what goes by the descriptors that Install gave: locks, leases, and the entries
-// of epoll sets.
+// Attach restores the state that depends on the descriptors from Install: locks, leases, and the
+// entries of epoll sets.
 //
 // Expected errors: EAGAIN (somebody else has a lock); image.ErrMismatch; those of
 // proc.Batch.Run.

@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/stream/pty"
 )
 
-// makePty makes an end of a pseudo-terminal and all other ends of it that there are
-// not. A master that lives opens its terminal again.
+// makePty makes an end of a pseudo-terminal and all its other missing ends. If the master
+// survives, the terminal is reopened through it.
 func (x *Descriptions) makePty(id int) error {
 	p := x.Want[id-1].Pty
 	if p.HungUp {
@@ -81,11 +81,11 @@ func (x *Descriptions) ptyEnd(terminal uint64, master bool) int {
 	return 0
 }
 
-// Terminal returns our descriptor of a terminal, -1 without.
+// Terminal returns our descriptor of a terminal, or -1 if we have none.
 func (x *Descriptions) Terminal(terminal uint64) int { return x.FD(x.ptyEnd(terminal, false)) }
 
-// Controlling returns our descriptor by which a session gets a terminal, -1 without: the
-// master will do when nobody has the terminal itself open.
+// Controlling returns our descriptor through which a session acquires a terminal, or -1 if we have
+// none. The master will do when no process has the terminal itself open.
 func (x *Descriptions) Controlling(terminal uint64) int {
 	return x.FD(cmp.Or(x.ptyEnd(terminal, false), x.ptyEnd(terminal, true)))
 }
@@ -98,8 +98,8 @@ func (x *Descriptions) resetPty(w *image.Description, fd int) error {
 	return pty.Restore(x.Sys, fd, x.Terminal(w.Pty.ID), w.Pty, w.Terminal)
 }
 
-// OpenControl has f, which terminal controls, open /dev/tty for those who had opened
-// their terminal by that name.
+// OpenControl makes f, whose controlling terminal is terminal, open /dev/tty on behalf of the
+// processes that had opened their terminal by that name.
 //
 // Expected errors: those of open(2).
 func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal uint64) error {
@@ -143,8 +143,8 @@ func withControl(ctx context.Context, f *proc.Frozen, flags int, fn func(theirs 
 	return errors.Join(err, b.Run(ctx))
 }
 
-// Control makes a terminal, of which fd is our descriptor, that of the session that f
-// leads and that has none. Processes that are born then have it, too.
+// Control makes the terminal behind our descriptor fd the controlling terminal of the session that
+// f leads, which must have none. Processes created afterwards inherit it.
 // Source: ioctl_tty(2), TIOCSCTTY.
 func Control(ctx context.Context, f *proc.Frozen, fd int) error {
 	theirs, err := f.Receive(ctx, []int{fd})
@@ -157,8 +157,8 @@ func Control(ctx context.Context, f *proc.Frozen, fd int) error {
 	return errors.Join(b.RunAll(ctx), set.Err())
 }
 
-// LeaveControl has f give its controlling terminal up; when it leads its session, all
-// of that do.
+// LeaveControl makes f give up its controlling terminal; if f leads its session, the whole session
+// loses it.
 func LeaveControl(ctx context.Context, f *proc.Frozen) error {
 	return withControl(ctx, f, unix.O_RDWR, func(theirs int) error {
 		b := f.Batch(f.Leader())
@@ -167,9 +167,9 @@ func LeaveControl(ctx context.Context, f *proc.Frozen) error {
 	})
 }
 
-// SetForeground gives the terminal of f's session to a process group of it; 0: to
-// one that nobody is in, as between the end of a job and the shell's notice of it. That
-// one is begun by a helper, which gets the given pid; none is for any.
+// SetForeground makes group the foreground process group of the terminal of f's session. Group 0
+// stands for an empty group, as between the end of a job and the moment the shell notices it. A
+// helper process creates that group; it gets the pid in helper, or any pid if none is given.
 func SetForeground(ctx context.Context, f *proc.Frozen, group int, helper ...int) error {
 	if group != 0 {
 		return setForeground(ctx, f, group)
@@ -198,9 +198,9 @@ func setForeground(ctx context.Context, f *proc.Frozen, group int) error {
 	})
 }
 
-// ClosesOnExec reports whether f's descriptor fd of a terminal is closed when it
-// executes another program. A terminal that was opened through its master with
-// O_CLOEXEC has that flag for good, and /proc tells it of all its descriptors.
+// ClosesOnExec reports whether f's descriptor fd of a terminal is closed when f executes another
+// program. A terminal that was opened through its master with O_CLOEXEC keeps that flag
+// permanently, and /proc shows it for all its descriptors.
 func ClosesOnExec(ctx context.Context, f *proc.Frozen, fd int) (bool, error) {
 	b := f.Batch(f.Leader())
 	flags := b.Call(unix.SYS_FCNTL, uint64(fd), unix.F_GETFD) //nolint:gosec // a descriptor

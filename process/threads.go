@@ -47,8 +47,8 @@ func EndThreads(ctx context.Context, f *proc.Frozen, want *image.Process) error 
 	return nil
 }
 
-// MakeThread gives the process the thread with an id ahead of Restore, unless it has it: a file
-// of /proc that stands for a thread cannot be opened before.
+// MakeThread creates thread tid ahead of Restore, unless the process has it already: the /proc
+// files of a thread cannot be opened before the thread exists.
 //
 // Expected errors: those of proc.Frozen.CloneThread.
 func MakeThread(ctx context.Context, f *proc.Frozen, tid int) error {
@@ -90,7 +90,7 @@ func makeThread(ctx context.Context, f *proc.Frozen, p *image.Process, t *image.
 	a := proc.CloneArgs{SetTID: []int{t.TID}}
 	th, err := f.CloneThread(ctx, a)
 	for try := 0; errors.Is(err, unix.EEXIST) && try < 50; try++ {
-		time.Sleep(time.Millisecond) // the old one may be about to leave
+		time.Sleep(time.Millisecond) // the old thread may be about to exit
 		th, err = f.CloneThread(ctx, a)
 	}
 	if !errors.Is(err, unix.EPERM) && !errors.Is(err, unix.EEXIST) {
@@ -115,7 +115,7 @@ func makeThread(ctx context.Context, f *proc.Frozen, p *image.Process, t *image.
 	return th, f.WriteMem(t.ClearTID, binary.LittleEndian.AppendUint32(nil, uint32(t.TID)))
 }
 
-// thread compares what each thread has for itself.
+// thread compares the per-thread state.
 func thread(have, want *image.Thread) []change {
 	var list []change
 	add := func(what string, nr uint64, args ...arg) {

@@ -16,8 +16,8 @@ func intervalTimers(have, want *image.Process) []change {
 			continue
 		}
 		if t.ValueUS == 0 {
-			// It has fired and is armed again when its signal, which is pending, is
-			// taken; that needs the interval in place.
+			// The timer has fired, and is rearmed when its pending signal is taken; for that the
+			// interval must be in place.
 			t.ValueUS = t.IntervalUS
 		}
 		c := ask(0, fmt.Sprintf("interval timer %d", i), unix.SYS_SETITIMER, num(i), words(

@@ -10,21 +10,21 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// ungiven finds what threads have that nobody could give to a restarted program. A
-// nil one asks for nothing.
+// ungiven detects thread state that cannot be given to a restarted program. A nil ungiven makes no
+// queries.
 type ungiven struct {
 	landlock []*proc.LandlockAsk
 	keyrings []keyring
 	segments *proc.Call // of the whole process
 }
 
-// keyring is the question for one, which the kernel makes when it is first used.
+// keyring is the query for a keyring, which the kernel creates on first use.
 type keyring struct {
 	what string
 	id   *proc.Call
 }
 
-// ask adds the questions of a thread to b.
+// ask adds the queries for a thread to b.
 func (u *ungiven) ask(b *proc.Batch, st *proc.Status, leader bool) {
 	if u == nil {
 		return
@@ -39,8 +39,8 @@ func (u *ungiven) ask(b *proc.Batch, st *proc.Status, leader bool) {
 	}
 }
 
-// check refuses the process if it has any of these. Call it after the batches were
-// run. Source: landlock(7), keyrings(7), modify_ldt(2).
+// check refuses the process if it has any such state. Call it after the batches have run. Source:
+// landlock(7), keyrings(7), modify_ldt(2).
 //
 // Expected errors: proc.ErrUnsupported; those of proc.LandlockAsk.Confined.
 func (u *ungiven) check(ctx context.Context, f *proc.Frozen, owners []image.FileOwner) error {
@@ -69,8 +69,8 @@ func (u *ungiven) check(ctx context.Context, f *proc.Frozen, owners []image.File
 	return nil
 }
 
-// checkNotify refuses directories whose changes are told by a signal. Nobody else has
-// the kernel send signals for a directory. Source: fcntl(2), F_NOTIFY.
+// checkNotify refuses directories whose changes are reported by a signal. Nothing else makes the
+// kernel send signals for a directory. Source: fcntl(2), F_NOTIFY.
 func checkNotify(pid int, owners []image.FileOwner) error {
 	for _, o := range owners {
 		var st unix.Stat_t
@@ -84,10 +84,10 @@ func checkNotify(pid int, owners []image.FileOwner) error {
 	return nil
 }
 
-// CheckFree refuses a process that has by now what no checkpoint was made of, and
-// what it cannot lose.
+// CheckFree refuses a process that has meanwhile acquired state that no checkpoint contains and
+// that the process cannot drop.
 //
-// Expected errors: as of LookToKeep.
+// Expected errors: as for LookToKeep.
 func CheckFree(ctx context.Context, f *proc.Frozen) error {
 	return f.Tracer().Do(func() error {
 		var u ungiven

@@ -17,10 +17,10 @@ import (
 	"github.com/lampause/lampause/internal/stream/message"
 )
 
-// Verify is the second look at descriptors, when everything is back: the plan of each table
-// must be empty now, and each description as the image has it. left names what differs.
-// Contents of files and queues are not compared, nor is the time that timers have left. Of
-// what comes from outside, and of TCP sockets, only the identity is.
+// Verify is the second look at descriptors, after everything is restored: the plan of each table
+// must now be empty, and each description must match the image. left names what differs. The
+// contents of files and queues and the remaining time of timers are not compared. For descriptions
+// from outside, and for TCP sockets, only the identity is compared.
 //
 // Expected errors: those of reading /proc, and of kcmp(2).
 func (x *Descriptions) Verify(ctx context.Context) (left []Left, err error) {
@@ -79,8 +79,8 @@ func (p *tablePlan) left() (list []Left) {
 	return list
 }
 
-// isOwn reports whether the state of description id was ours to put back. Package stream
-// ends its work on TCP sockets only when they are released.
+// isOwn reports whether this package had to restore the state of description id. Package stream
+// finishes its work on TCP sockets only when they are released.
 func (x *Descriptions) isOwn(id int) bool {
 	return x.FD(id) >= 0 && !x.lent[id-1] && x.Want[id-1].Kind != image.FDExternal
 }
@@ -141,7 +141,7 @@ func isOfKind(fd int, want *image.Description) (bool, error) {
 	case image.FDInotify:
 		return hasLink(fd, "anon_inode:inotify")
 	default:
-		return true, nil // nothing tells it from the others but the call that made it
+		return true, nil // only the call that made it distinguishes it from the others
 	}
 	var st unix.Statx_t
 	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st)
@@ -153,7 +153,7 @@ func hasLink(fd int, want string) (bool, error) {
 	return link == want, err
 }
 
-// descriptionLeft compares what /proc tells of description id with want. have is by id. It is pure.
+// descriptionLeft compares the /proc state of description id with want. have is by id. It is pure.
 func descriptionLeft(have []descriptor, id int, want *image.Description) (list []Left) {
 	compared := settable | FixedFlags
 	if want.Path != "" && want.Pty == nil { // open(2) takes O_ASYNC for any file, to no effect, and then nothing changes it
@@ -189,14 +189,14 @@ type octal int
 
 func (o octal) String() string { return fmt.Sprintf("%#o", int(o)) }
 
-// sameEntries compares the entries of an epoll set. Their files are told by inode: kcmp(2)
+// sameEntries compares the entries of an epoll set. Their files are identified by inode: kcmp(2)
 // would walk the set for each.
 func sameEntries(have []descriptor, now []proc.EpollTarget, want []image.EpollItem) bool {
 	const always = unix.EPOLLERR | unix.EPOLLHUP // added to every entry, also to a one-shot that had fired
 	is, was := map[proc.EpollTarget]int{}, map[proc.EpollTarget]int{}
 	known := true
 	for _, e := range want {
-		known = known && e.Desc < len(have) && have[e.Desc].info != nil && have[e.Desc].info.Ino != 0 // told since Linux 5.14
+		known = known && e.Desc < len(have) && have[e.Desc].info != nil && have[e.Desc].info.Ino != 0 // reported since Linux 5.14
 	}
 	for _, e := range want {
 		t := proc.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}

@@ -10,9 +10,8 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// Watch gives the inotify instances, which were made anew, their watches, each under
-// its old number. Call it when nothing else touches files any more: the program would
-// be told.
+// Watch adds the watches to the recreated inotify instances, each under its old number. Call it
+// when nothing else touches files any more: the program would get events for such accesses.
 //
 // Expected errors: image.ErrMismatch (files of two watches are one now, or a number
 // cannot be reached); those of Find and of inotify_add_watch(2).
@@ -64,9 +63,9 @@ func (x *Descriptions) watch(id, instance int, w *image.Watch) (err error) {
 	return x.tellChange(file, w)
 }
 
-// tellChange tells the program of a file that has grown or shrunk since the epoch, as
-// one that somebody else writes: who waits for the event would not look. What else
-// changed is noted.
+// tellChange raises an event for a file that has grown or shrunk since the epoch, such as one that
+// another process writes: a program that waits for the event would otherwise not check the file.
+// Other changes yield a note.
 func (x *Descriptions) tellChange(file int, w *image.Watch) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(file, &st); err != nil {
@@ -78,7 +77,7 @@ func (x *Descriptions) tellChange(file int, w *image.Watch) error {
 			return nil
 		}
 		if w.Mask&unix.IN_MODIFY != 0 {
-			// A time of change that is set to what it is makes the very event.
+			// Setting the modification time to its current value raises exactly this event.
 			same := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, st.Mtim}
 			if err := unix.UtimesNanoAt(unix.AT_FDCWD, self(file), same, 0); err == nil {
 				return nil
@@ -95,11 +94,11 @@ func (x *Descriptions) tellChange(file int, w *image.Watch) error {
 	return nil
 }
 
-// mostWatches is how many numbers are counted up, some 0.1 s, where the kernel does
-// not take the next one from us.
+// mostWatches is how many watch numbers are used up at most (about 0.1 s) on a kernel that does
+// not let us set the next number.
 const mostWatches = 1 << 17
 
-// count makes wd the number of the next watch, which would be next.
+// count makes wd the number of the next watch, which would otherwise get the number next.
 func (x *Descriptions) count(instance, next, wd int) (err error) {
 	if next == wd {
 		return nil
@@ -130,7 +129,7 @@ func (x *Descriptions) count(instance, next, wd int) (err error) {
 	return nil
 }
 
-// forget takes the event out of the queue that watch wd is gone.
+// forget dequeues the event that reports the removal of watch wd.
 func forget(instance, wd int) error {
 	event := make([]byte, unix.SizeofInotifyEvent)
 	if _, err := unix.Read(instance, event); err != nil {

@@ -17,8 +17,8 @@ const (
 	ActDrop   ActionKind = "drop"   // Node may delete the files of Epoch of Job; 0 = all of the job
 )
 
-// Action is a consequence of a command, in the order in which it follows.
-// Every node that applies the log sees the same actions.
+// Action is a consequence of a command. Actions are listed in the order in which they occur, and every node
+// that applies the log sees the same ones.
 type Action struct {
 	Kind    ActionKind      `json:"kind"`
 	Job     job.ID          `json:"job,omitempty"`

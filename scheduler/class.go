@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// placeAhead is Place, but finds an urgent job room where low ones are: those that stand still
-// already, then the newest, and no more than it takes.
+// placeAhead is like Place, but lets an urgent job take the slots of low jobs: first of those that already
+// yield, then of the newest, and of no more jobs than necessary.
 func (s *State) placeAhead(spec *job.Spec) ([]job.PodPlacement, *apierror.Error) {
 	pods, r := Place(s, spec)
 	if r == nil || r.Code != apierror.NoRoom || spec.Class != job.ClassUrgent {
@@ -29,7 +29,7 @@ func (s *State) placeAhead(spec *job.Spec) ([]job.PodPlacement, *apierror.Error)
 	if r != nil {
 		return nil, r
 	}
-	for _, j := range slices.Backward(passed) { // some may not have been in the way
+	for _, j := range slices.Backward(passed) { // some may not have to yield after all
 		try.Jobs[j.ID] = j
 		if again, r := Place(try, spec); r == nil {
 			pods = again
@@ -40,22 +40,22 @@ func (s *State) placeAhead(spec *job.Spec) ([]job.PodPlacement, *apierror.Error)
 	return pods, nil
 }
 
-// low reports whether a job gives way to urgent ones.
+// low reports whether a job yields to urgent jobs.
 func (j *Job) low() bool { return j.Spec.Class == job.ClassLow && !j.State.Final() }
 
-// withoutLow is the cluster as an urgent job sees it that finds no node otherwise.
+// withoutLow returns the state without low jobs, to place an urgent job that finds no node otherwise.
 func (s *State) withoutLow() *State {
 	n := s.clone()
 	maps.DeleteFunc(n.Jobs, func(_ job.ID, j *Job) bool { return j.low() })
 	return n
 }
 
-// idle reports whether a job computes nothing until its user or a spare comes.
+// idle reports whether a job is stopped until its user resumes it or a spare becomes available.
 func (j *Job) idle() bool { return j.Suspended || j.Recovery != nil && j.Recovery.Waiting }
 
-// yields returns the low jobs that have to stand still, and for which urgent one: they share a
-// node with it, and have no slots there beside it and the jobs that go on, of which the oldest
-// come first. An urgent job that is idle itself has no use for their processors.
+// yields maps each low job that must be suspended to the urgent job it yields to. A low job yields when it
+// shares a node with an urgent job and does not fit into the slots left by that job and by the jobs that keep
+// running, oldest first. An idle urgent job does not need the processors.
 func (s *State) yields() map[job.ID]job.ID {
 	var low []job.ID
 	used, urgent, out := map[job.NodeID]int{}, map[job.NodeID]job.ID{}, map[job.ID]job.ID{}
@@ -92,8 +92,8 @@ func (s *State) yields() map[job.ID]job.ID {
 	return out
 }
 
-// yield notes which low jobs stand still. It follows every command, so whatever ends or moves an
-// urgent job lets them go on.
+// yield records which low jobs are suspended. It runs after every command, so they resume whenever an urgent
+// job ends or moves.
 func (t *txn) yield() {
 	to := t.s.yields()
 	for _, id := range t.s.JobIDs() {

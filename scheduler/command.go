@@ -42,11 +42,10 @@ type Command struct {
 	Object  *Object  `json:"object,omitempty"`
 }
 
-// Join adds a node, or says that its lamd started again (higher Session) or
-// that the node did (higher Boot: the pods of its former boot are lost).
-// Refused with StaleBoot when the log declared that boot dead; the node must
-// kill its pods and join with a higher boot. Role counts only for a node that
-// the log does not know; afterwards the log keeps it.
+// Join adds a node, or reports a restart of its lamd (higher Session) or of the node itself (higher Boot: the
+// pods of its former boot are lost). It is refused with StaleBoot when the log declared that boot dead; the
+// node must then kill its pods and join with a higher boot. Role counts only for a node that the log does not
+// know; afterwards the log keeps it.
 type Join struct {
 	Node    job.NodeID `json:"node"`
 	Addr    string     `json:"addr"`
@@ -54,12 +53,12 @@ type Join struct {
 	Session uint64     `json:"session"`
 	Role    Role       `json:"role"`
 	Slots   int        `json:"slots"`
-	Apart   bool       `json:"apart,omitempty"` // as of Node
+	Apart   bool       `json:"apart,omitempty"` // see Node.Apart
 
 	Machine *job.Machine `json:"machine,omitempty"` // nil from an older lamd
 
-	// LastJob is the highest job number that the node's image store knows: a
-	// fresh log over old images must not give it out again.
+	// LastJob is the highest job number in the node's image store. A fresh log that starts with old images
+	// must not reuse it.
 	LastJob job.ID `json:"last_job,omitempty"`
 
 	// Builds is where a fresh log begins to number the pods that are built. Clusters
@@ -69,19 +68,18 @@ type Join struct {
 
 	Network string `json:"network,omitempty"` // kind of the links of its pods
 
-	Fresh bool `json:"fresh,omitempty"` // without a log: a node that has left before is a new one
+	Fresh bool `json:"fresh,omitempty"` // the node has no log: if it left earlier, it joins as a new node
 }
 
-// Leave takes a node without pods out of the view, and out of the voters; also a dead one
-// that will not return, or not with its log.
+// Leave removes a node without pods from the view and from the voters. It also removes a dead node that will
+// not return, or will return without its log.
 type Leave struct {
 	Node job.NodeID `json:"node"`
 }
 
-// Drain keeps nodes free of new ranks and images, until a Drain with Off takes them back.
-// Ranks that are there leave as soon as they can; with By they have time until then. The
-// leader says with Due that the time has come for nodes that are to be free by then or earlier.
-// Both are the wall clock's, in ms.
+// Drain keeps new ranks and images off nodes, until a Drain with Off cancels it. Ranks on these nodes leave
+// as soon as they can; By gives them a deadline. The leader sets Due to announce that time is up for nodes
+// whose deadline is Due or earlier. Both are wall-clock times in ms.
 type Drain struct {
 	Nodes []job.NodeID `json:"nodes"`
 	Off   bool         `json:"off,omitempty"`
@@ -89,13 +87,13 @@ type Drain struct {
 	Due   int64        `json:"due,omitempty"`
 }
 
-// DeclareDead ends lives of nodes, all at once, and in the same entry starts
-// the recovery (or the end) of every job that had pods there. Lives that are
-// not alive any more are passed over, so repeating it is harmless.
+// DeclareDead declares boots of nodes dead, all at once, and in the same entry starts the recovery (or the
+// end) of every job that had pods there. Boots that are no longer alive are skipped, so the command is
+// idempotent.
 type DeclareDead struct {
 	Nodes    []NodeRef `json:"nodes"`
 	DetectMS float64   `json:"detect_ms"`        // from the last sign of life
-	Source   string    `json:"source,omitempty"` // what told first
+	Source   string    `json:"source,omitempty"` // the source that reported it first
 }
 
 // Submit places and starts a job. Key identifies the request, so that a
@@ -105,12 +103,11 @@ type Submit struct {
 	Spec job.Spec `json:"spec"`
 }
 
-// Restart brings an ended job back from a committed epoch, on whatever nodes
-// are alive. On a cluster whose log does not know the job (a fresh one), Job
-// is what the COMMITTED records of the images say: the job's id, spec, pods
-// with ranks, incarnation, and one epoch with the holders found. Otherwise
-// only Job.ID and Job.Life are used. A job from a shared directory has Job.ID 0, and gets a new
-// number: what it had may be another job's here.
+// Restart brings an ended job back from a committed epoch, on whatever nodes are alive. If the log does not
+// know the job (a fresh cluster), Job holds the contents of the images' COMMITTED records: the job's id,
+// spec, pods with ranks, incarnation, and one epoch with the holders found. Otherwise only Job.ID and
+// Job.Life are used. A job from a shared directory has Job.ID 0 and gets a new number, because its old number
+// may belong to another job here.
 type Restart struct {
 	Job   Job       `json:"job"`
 	Epoch job.Epoch `json:"epoch"` // 0 = the newest
@@ -131,8 +128,8 @@ type Suspend struct {
 	On  bool   `json:"on"`
 }
 
-// End ends a job. Code 0 makes it DONE, any other FAILED. Keep keeps its
-// newest epoch, for Restart. Incarnation 0 fits every incarnation, and no Life every life.
+// End ends a job. Code 0 makes it DONE, any other FAILED. Keep keeps its newest epoch, for Restart.
+// Incarnation 0 matches every incarnation, and an empty Life every life.
 type End struct {
 	Job         job.ID          `json:"job"`
 	Life        string          `json:"life,omitempty"`
@@ -141,7 +138,7 @@ type End struct {
 	Reason      string          `json:"reason,omitempty"`
 	Exits       []job.Exit      `json:"exits,omitempty"`
 	Keep        bool            `json:"keep,omitempty"`
-	Own         bool            `json:"own,omitempty"` // it is the program's end, or its user's wish: nothing else cut it short
+	Own         bool            `json:"own,omitempty"` // the program ended by itself or at its user's request, and for no other cause
 }
 
 // Retire says that the pods of an ended job are gone and its images dropped.
@@ -149,8 +146,8 @@ type Retire struct {
 	Job job.ID `json:"job"`
 }
 
-// Unbind says that the mpirun of a job will not give it up any more (Spec.NoQuorum): it knows
-// how the job ended, or has left it to itself.
+// Unbind says that the mpirun of a job will no longer give the job up (Spec.NoQuorum): it has learned how the
+// job ended, or has detached from it.
 type Unbind struct {
 	Job job.ID `json:"job"`
 }
@@ -174,18 +171,18 @@ type Commit struct {
 	SetDigest   string             `json:"set_digest"`
 	StallMS     float64            `json:"stall_ms"`
 	TimesMS     map[string]float64 `json:"times_ms,omitempty"`
-	Copies      int64              `json:"copies,omitempty"`   // bytes of memory that copies of the ranks' take on all nodes
+	Copies      int64              `json:"copies,omitempty"`   // bytes taken by copies of the ranks' memory, on all nodes
 	Backing     string             `json:"backing,omitempty"`  // how memory was kept, and why: for the event
 	Promoted    int                `json:"promoted,omitempty"` // connections on the hosts' own network: likewise
 }
 
-// SetPace sets how often a job is checkpointed that leaves it to the cluster.
+// SetPace sets the checkpoint interval of a job that lets the cluster choose it.
 type SetPace struct {
 	Job job.ID `json:"job"`
 	job.Pace
 }
 
-// Abandon gives up a tentative epoch. Passing says that the cause may pass by itself.
+// Abandon gives up a tentative epoch. Passing says that the cause may be transient.
 type Abandon struct {
 	Job     job.ID    `json:"job"`
 	Epoch   job.Epoch `json:"epoch"`
@@ -193,8 +190,8 @@ type Abandon struct {
 	Passing bool      `json:"passing,omitempty"`
 }
 
-// Store says what a shared directory has of a job; nil: nothing. Refused unless the log said
-// Was until then, and of any life of the job but this one.
+// Store records what a shared directory holds of a job; nil means nothing. It is a compare-and-swap: it is
+// refused unless the log's current value is Was and Life is the job's current life.
 type Store struct {
 	Job  job.ID  `json:"job"`
 	Life string  `json:"life,omitempty"`
@@ -202,8 +199,8 @@ type Store struct {
 	In   *Shared `json:"in,omitempty"`
 }
 
-// Collect removes the committed epochs before Before from the record, but for But; only
-// then may their files be deleted. Refused while a recovery pins one of them.
+// Collect removes the committed epochs before Before from the record, except for But; only then may their
+// files be deleted. It is refused while a recovery pins one of them.
 type Collect struct {
 	Job    job.ID    `json:"job"`
 	Before job.Epoch `json:"before"`
@@ -218,8 +215,7 @@ type Replicated struct {
 	Node  NodeRef      `json:"node"`
 }
 
-// Damaged says that nodes have lost their copy of an image: it is gone, or not
-// what was written.
+// Damaged says that nodes have lost their copy of an image: it is missing or corrupt.
 type Damaged struct {
 	Job   job.ID       `json:"job"`
 	Epoch job.Epoch    `json:"epoch"`
@@ -241,7 +237,7 @@ type Recover struct {
 	Damaged     *Damaged        `json:"damaged,omitempty"` // the image that the last recovery lacked; its Job is not read
 }
 
-// Why classes the reason of a Recover, for the budgets.
+// Why classifies the reason of a Recover, for the retry budgets.
 type Why string
 
 // The classes.
@@ -274,21 +270,19 @@ type Silence struct {
 	Text        string          `json:"text,omitempty"`
 }
 
-// Stay says why ranks of a job stay on drained nodes although there is a place for them.
+// Stay says why ranks of a job remain on drained nodes although other nodes have room for them.
 type Stay struct {
 	Job    job.ID `json:"job"`
 	Reason string `json:"reason"`
 }
 
-// Object says that a callback of a program did not do what it should after a checkpoint or a
-// recovery. The job runs on.
+// Object reports that a program's callback failed after a checkpoint or a recovery. The job keeps running.
 type Object struct {
 	Job    job.ID `json:"job"`
 	Reason string `json:"reason"` // names the callback and the rank
 }
 
-// Late says why the checkpoint takes so long that the user has to know. It may still
-// be committed.
+// Late tells the user why a checkpoint is taking unusually long. The checkpoint may still be committed.
 type Late struct {
 	Job    job.ID    `json:"job"`
 	Epoch  job.Epoch `json:"epoch"`

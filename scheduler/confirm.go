@@ -19,29 +19,28 @@ type transport interface {
 	raft.WithClose
 }
 
-// witness is raft's transport. For every follower it remembers the newest request
-// of the leader that the follower answered, so that Confirm can tell whether that
-// was sent after the question. Requests and questions share one counter, so their
-// order needs no clock. Safe for concurrent use.
+// witness is raft's transport. For every follower it remembers the newest request of the leader that the
+// follower answered, so that Confirm can tell whether the request was sent after the question. Requests and
+// questions share one counter, so their order needs no clock. Safe for concurrent use.
 //
 // Only raft.Transport.AppendEntries is watched, which carries all heartbeats; the
 // requests in pipelines are not needed.
 type witness struct {
 	transport
-	requests chan raft.RPC  // of other nodes, for raft
-	hear     func(raft.RPC) // told of each before raft is
+	requests chan raft.RPC  // from other nodes, for raft
+	hear     func(raft.RPC) // called for each request before raft gets it
 	beating  sync.RWMutex   // read-locked while raft handles a heartbeat
 
 	mu    sync.Mutex
 	count uint64 // requests sent and questions asked so far
 	heard map[raft.ServerID]testimony
-	later uint64 // highest term that a follower named
+	later uint64 // highest term that a follower reported
 }
 
 // testimony is a request that a follower answered.
 type testimony struct {
 	term uint64 // of the request; the follower was in no later one
-	sent uint64 // number of the request
+	sent uint64 // sequence number of the request
 }
 
 func newWitness(t transport, hear func(raft.RPC)) *witness {
@@ -58,14 +57,14 @@ func (w *witness) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// awaitHeartbeats waits for those that raft is handling. Its shutdown does not, and one that
-// brings a new term panics when the log is closed.
+// awaitHeartbeats waits for the heartbeats that raft is handling. raft's shutdown does not wait for them, and
+// a heartbeat with a new term panics once the log is closed.
 func (w *witness) awaitHeartbeats() {
 	w.beating.Lock()
 	defer w.beating.Unlock()
 }
 
-// number numbers a request or a question.
+// number returns the next sequence number for a request or a question.
 func (w *witness) number() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -88,7 +87,7 @@ func (w *witness) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 	return nil
 }
 
-// over reports whether a follower was in a later term than this one.
+// over reports whether a follower has reported a later term than term.
 func (w *witness) over(term uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -149,8 +148,8 @@ func (s *Scheduler) Confirm(ctx context.Context) (uint64, error) {
 	}
 }
 
-// questionEvery is the least time from one question to the next. Each wakes all voters, and
-// every node with pods has one asked five times a second.
+// questionEvery is the minimum interval between questions. Each question wakes all voters, and every node
+// with pods causes five of them a second.
 const questionEvery = 20 * time.Millisecond
 
 // serveConfirm answers all waiting calls of Confirm with one question at a
@@ -184,11 +183,10 @@ func (s *Scheduler) serveConfirm(ctx context.Context) {
 // that was sent after the question.
 var errNotConfirmed = errors.New("no majority answered in time")
 
-// question makes one confirmation. raft.VerifyLeader sends heartbeats at once, but
-// also accepts answers to requests that were in flight already. So it is repeated
-// until a majority has answered newer requests; on a quiet leader the first round
-// is enough. While raft waits for a slow disk it does not answer, but its heartbeats go
-// on, and say the same a little later.
+// question performs one confirmation. raft.VerifyLeader sends heartbeats at once, but also accepts answers to
+// requests that were already in flight. It is therefore repeated until a majority has answered newer
+// requests; on a quiet leader one call is enough. While raft waits for a slow disk, VerifyLeader gets no
+// answer, but heartbeats continue and give the same proof a little later.
 func (s *Scheduler) question(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Heartbeat, errNotConfirmed)
 	defer cancel()
@@ -201,7 +199,7 @@ func (s *Scheduler) question(ctx context.Context) (uint64, error) {
 	look := time.NewTicker(heartbeatLook)
 	defer look.Stop()
 	for {
-		if s.verifying == nil { // else raft still owes an answer, maybe for as long as a disk hangs
+		if s.verifying == nil { // otherwise a call is outstanding, possibly for as long as a disk hangs
 			answer := make(chan error, 1)
 			s.verifying = answer
 			s.futures.Go(func() { answer <- s.raft.VerifyLeader().Error() })
@@ -233,5 +231,5 @@ func (s *Scheduler) question(ctx context.Context) (uint64, error) {
 	}
 }
 
-// heartbeatLook is how often the answers to heartbeats are looked at while raft is silent.
+// heartbeatLook is the interval for polling the answers to heartbeats while raft does not respond.
 const heartbeatLook = 50 * time.Millisecond

@@ -10,16 +10,15 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Departure is what becomes of the ranks that a job has on drained nodes, as far as it can
-// be told now.
+// Departure predicts what will happen to the ranks that a job has on drained nodes.
 type Departure struct {
 	Job   job.ID
 	From  []job.NodeID // in the order of the pods, each once
 	Stays string       // why some cannot leave; "" when all can
 }
 
-// Departures tells how jobs will leave drained nodes, one after the other: a spare that one
-// takes is not there for the next.
+// Departures predicts how jobs will leave drained nodes. It considers them in turn: a spare that one job
+// takes is not available to the next.
 func (s *State) Departures(nodes []job.NodeID) []Departure {
 	var out []Departure
 	try := &txn{s: s.clone()}
@@ -90,9 +89,9 @@ func (t *txn) stay(c *Stay) *apierror.Error {
 	return nil
 }
 
-// Departing returns the pods that leave drained nodes after the next checkpoint of a running
-// job. now says that some have to, and the checkpoint is to be taken at once. Where there is
-// time, none go where they would take processors from others.
+// Departing returns the pods that leave drained nodes after the next checkpoint of a running job. now says
+// that some must leave, so the checkpoint is to be taken at once. While there is still time, no pods move if
+// they would take processors from others.
 func (s *State) Departing(j *Job) (pods []job.PodIndex, now bool) {
 	if s.DrainedNodes(j) == nil {
 		return nil, false
@@ -117,12 +116,12 @@ func (s *State) displaces(j *Job, pods []job.PodIndex) bool {
 	return slices.ContainsFunc(pods, func(p job.PodIndex) bool { return slices.Contains(shared, j.Pods[p].Node) })
 }
 
-// strayMax is how many recoveries in a row may try to rebuild a pod elsewhere that leaves a
-// drained node. Each takes another node.
+// strayMax is how many recoveries in a row may try to rebuild a pod from a drained node elsewhere. Each tries
+// a different node.
 const strayMax = 3
 
-// drainedHome returns the drained node that a pod is leaving, if the pod can go on there: that is
-// better than to wait for a place, or to fail until the job ends. It returns "" for all others.
+// drainedHome returns the drained node that a pod is leaving, if the pod can still run there, and ""
+// otherwise. Staying is better than waiting for a node, or failing until the job ends.
 func (s *State) drainedHome(j *Job, epoch *Epoch, rec *Recovery, lp *LostPod) job.NodeID {
 	n := s.Nodes[lp.From]
 	was := slices.Contains(rec.Old, OldPod{Pod: lp.Pod, Place: NodeRef{Node: n.ID, Boot: n.Boot}})
@@ -133,7 +132,7 @@ func (s *State) drainedHome(j *Job, epoch *Epoch, rec *Recovery, lp *LostPod) jo
 	return n.ID
 }
 
-// places returns where a pod was since the recovery began.
+// places returns the nodes that a pod has been on since the recovery began.
 func (r *Recovery) places(pod job.PodIndex) (out []job.NodeID) {
 	for _, o := range r.Old {
 		if o.Pod == pod {
@@ -143,14 +142,14 @@ func (r *Recovery) places(pod job.PodIndex) (out []job.NodeID) {
 	return out
 }
 
-// Ranks begin to leave a node so long before it has to be free: departBefore, and
-// departTimes what the last checkpoints of the jobs there took together.
+// Ranks start to leave a node ahead of its deadline by departBefore plus departTimes times the total duration
+// of the last checkpoints of the jobs on it.
 const (
 	departBefore = 10 * time.Minute
 	departTimes  = 3
 )
 
-// DepartBy returns when ranks have to leave a node at the latest that is to be free by a time.
+// DepartBy returns the latest time at which ranks must leave a node that has to be free at by.
 func (s *State) DepartBy(node job.NodeID, by time.Time) time.Time {
 	took := 0.0
 	for _, j := range s.Jobs {
@@ -161,7 +160,7 @@ func (s *State) DepartBy(node job.NodeID, by time.Time) time.Time {
 	return by.Add(-departBefore - time.Duration(departTimes*took)*time.Millisecond)
 }
 
-// Due returns what the log has to be told when nodes have to become free, nil when none has to.
+// Due returns the command to propose when it is time to free drained nodes, nil when no node is due.
 func (s *State) Due(now time.Time) *Drain {
 	d := &Drain{}
 	for _, n := range s.SortedNodes() {

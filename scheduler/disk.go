@@ -14,13 +14,13 @@ import (
 // node's vote. Nothing is decided meanwhile; leases are renewed (question).
 const slowDisk = 3 * time.Second
 
-// Stuck reports whether the disk of this node's log has not taken a write for too long.
+// Stuck reports whether a write to this node's log has been waiting for the disk for too long.
 func (s *Scheduler) Stuck() bool {
 	d, _ := s.store.Waiting()
 	return d >= slowDisk
 }
 
-// Mark takes word from a node whether it is Stuck. The leader replaces such voters.
+// Mark records a node's report of whether it is Stuck. The leader replaces stuck voters.
 func (s *Scheduler) Mark(node job.NodeID, stuck bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -31,18 +31,18 @@ func (s *Scheduler) Mark(node job.NodeID, stuck bool) {
 	}
 }
 
-// superseded reports whether this node leads no more. raft may wait for its disk before it
-// says so, or before it hears of the next leader.
+// superseded reports whether this node has lost leadership. raft itself may be blocked on its disk before it
+// reports the loss, or before it learns of the next leader.
 func (s *Scheduler) superseded() bool {
 	return s.raft.State() != raft.Leader || s.witness.over(s.raft.CurrentTerm())
 }
 
-// watchDisk hands leadership over when the log waits too long for its disk: raft itself
-// stands still then, and its heartbeats keep the others from electing a leader.
+// watchDisk hands leadership over when the log waits too long for its disk: raft is blocked then, but its
+// heartbeats keep the other nodes from electing a leader.
 func (s *Scheduler) watchDisk(ctx context.Context) {
 	tick := time.NewTicker(slowDisk / 6)
 	defer tick.Stop()
-	var asked []job.NodeID // to lead instead, since the disk hangs
+	var asked []job.NodeID // asked to take over since the disk began to hang
 	for told := false; ; {
 		s.cfg.Rest(ctx)
 		select {
@@ -75,9 +75,8 @@ func (s *Scheduler) watchDisk(ctx context.Context) {
 	}
 }
 
-// askToLead has one more voter stand for election, and returns all that were asked. Only
-// one with everything that is committed can win. It does not wait, as that voter's disk
-// may hang as well.
+// askToLead asks one more voter to stand for election, and returns all voters asked so far. Only a voter with
+// all committed entries can win. It does not wait, as that voter's disk may hang as well.
 func (s *Scheduler) askToLead(asked []job.NodeID) []job.NodeID {
 	voters, err := s.voters()
 	if err != nil {
@@ -96,8 +95,8 @@ func (s *Scheduler) askToLead(asked []job.NodeID) []job.NodeID {
 	return asked
 }
 
-// successors returns the voters that could elect one of them without self, nil when they
-// are no majority: then it would end the leases that self still renews.
+// successors returns the voters that could elect a leader among themselves without self. It returns nil when
+// they are not a majority: a hand-over would then only end the leases that self still renews.
 func successors(voters []Peer, self job.NodeID, stuck map[job.NodeID]bool, nodes map[job.NodeID]Node) []Peer {
 	others := slices.DeleteFunc(slices.Clone(voters), func(v Peer) bool {
 		return v.ID == self || stuck[v.ID] || nodes[v.ID].State == Dead
@@ -108,7 +107,7 @@ func successors(voters []Peer, self job.NodeID, stuck map[job.NodeID]bool, nodes
 	return others
 }
 
-// marked returns the nodes that are Stuck, but for this one: it cannot replace itself.
+// marked returns the nodes that are Stuck, except this node, which cannot replace itself.
 func (s *Scheduler) marked() map[job.NodeID]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// drain marks nodes as drained, or takes that back. What they have stays there until
-// somebody proposes a Recover with WhyDrained. Jobs that cannot leave are named.
+// drain marks nodes as drained, or clears the mark. What they hold stays there until a Recover with
+// WhyDrained is proposed. Jobs that cannot leave are reported.
 func (t *txn) drain(c *Drain) *apierror.Error {
 	var marked []job.NodeID
 	for _, id := range c.Nodes {
@@ -17,7 +17,7 @@ func (t *txn) drain(c *Drain) *apierror.Error {
 		switch {
 		case !ok || n.State == Left:
 			return refuse(apierror.NoSuch, job.ExitUsage, "there is no node %q: `lam nodes` lists them", id)
-		case c.Due != 0 && (n.FreeBy == 0 || n.FreeBy > c.Due): // taken back, or put off
+		case c.Due != 0 && (n.FreeBy == 0 || n.FreeBy > c.Due): // the drain was cancelled or postponed
 			continue
 		case n.Drained == !c.Off && n.FreeBy == c.By:
 			continue
@@ -37,7 +37,7 @@ func (t *txn) drain(c *Drain) *apierror.Error {
 		marked = append(marked, id)
 	}
 	for _, id := range t.s.JobIDs() {
-		if j := t.s.Jobs[id]; j.Stays != "" && slices.ContainsFunc(marked, j.on) { // it is tried anew
+		if j := t.s.Jobs[id]; j.Stays != "" && slices.ContainsFunc(marked, j.on) { // the job tries again to leave
 			t.job(id).Stays = ""
 		}
 	}
@@ -52,23 +52,23 @@ func (t *txn) drain(c *Drain) *apierror.Error {
 	return nil
 }
 
-// clockText writes a time of the wall clock for people and programs.
+// clockText formats a wall-clock time for people and programs.
 func clockText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
-// OpenNodes returns the living nodes that may get new ranks and images, which drained
-// ones do not, in the order of their names.
+// OpenNodes returns the living nodes that may get new ranks and images, that is, those not drained, in the
+// order of their names.
 func (s *State) OpenNodes() []Node {
 	return slices.DeleteFunc(s.AliveNodes(), func(n Node) bool { return n.Drained })
 }
 
-// Lasting counts the holders of an image on which one can count: what a drained node has
-// may be gone soon, and what a shared directory has is its owner's to remove.
+// Lasting counts the reliable holders of an image. It leaves out drained nodes, which may be gone soon, and
+// shared directories, whose owner may remove the image.
 func (s *State) Lasting(holders []job.NodeID) int {
 	return len(slices.DeleteFunc(nodesOf(holders), func(n job.NodeID) bool { return s.Nodes[n].Drained }))
 }
 
-// Leaving returns the pods of a running job that are on drained nodes and can go on
-// elsewhere. Those that cannot are named by stay, which is nil when there are none.
+// Leaving returns the pods of a running job that are on drained nodes and can move elsewhere. stay names the
+// pods that cannot, and is nil when there are none.
 func (s *State) Leaving(j *Job) (pods []job.PodIndex, stay *apierror.Error) {
 	try := &txn{s: s.clone(), moved: map[job.NodeID]job.NodeID{}}
 	return try.depart(j.ID)

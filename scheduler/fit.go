@@ -8,7 +8,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// home is where a pod's programs ran. They rely on what that machine offers.
+// home is the machine on which a pod's programs ran. They depend on its features.
 type home struct {
 	node    job.NodeID
 	machine *job.Machine
@@ -29,7 +29,7 @@ func homeOf(epoch *Epoch, rec *Recovery, p job.PodIndex) home {
 	return home{rec.Lost[i].From, epoch.Images[p].Machine}
 }
 
-// fitting returns the nodes of a list on which programs of machine m can go on.
+// fitting returns the nodes of a list that can continue programs that ran on machine m.
 func (s *State) fitting(nodes []job.NodeID, m *job.Machine) []job.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n job.NodeID) bool { return s.Nodes[n].Machine.Lacks(m) != "" })
 }
@@ -119,7 +119,7 @@ func (s *State) unfit(j *Job, epoch *Epoch, rec *Recovery) []job.Misfit {
 	return s.misfits(s.spares(j), homes)
 }
 
-// noSpareText tells people why a recovery has no spare.
+// noSpareText explains to the user why a recovery has no spare.
 func noSpareText(unfit []job.Misfit) string {
 	if len(unfit) == 0 {
 		return "there is no spare"

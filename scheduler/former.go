@@ -8,27 +8,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// contacts remembers when this node last helped a leader to prove that it leads: when a
-// request of the leader came, or when this node itself asked others to confirm it. Leases
-// are granted on nothing else, so the age of that bounds the age of every lease that a
-// former leader granted (Former). Times are of Go's clock, which stands still while the
-// machine sleeps: an age may be too small then, never too large. Safe for concurrent use.
+// contacts remembers when this node last helped to confirm a leader: when a request of the leader arrived, or
+// when this node asked others to confirm its own leadership. Leases are granted only after such a
+// confirmation, so its age bounds the age of every lease that a former leader granted (Former). Times come
+// from Go's clock, which stops while the machine sleeps: an age may then be too small, never too large. Safe
+// for concurrent use.
 type contacts struct {
 	mu     sync.Mutex // guards below
-	term   uint64     // newest of which a leader was heard
+	term   uint64     // newest term whose leader was heard
 	at     time.Time  // when any leader was heard last
-	before time.Time  // ... one of a term before that
-	awake  time.Time  // since when this process has not stood still
+	before time.Time  // ... a leader of an earlier term
+	awake  time.Time  // since when this process has run without a stall
 }
 
-// newContacts starts with what an earlier life of this node may have answered until now.
+// newContacts assumes that an earlier run of this node may have answered a leader until just now.
 func newContacts() *contacts {
 	now := time.Now()
 	return &contacts{at: now, before: now}
 }
 
-// note takes the word of a leader of term, before it is answered. That of a former leader
-// counts, too: raft answers it until its disk has the newer term.
+// note records a request from the leader of term, before it is answered. Requests of a former leader count
+// too, because raft answers them until the newer term is on its disk.
 func (c *contacts) note(term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,15 +42,14 @@ func (c *contacts) note(term uint64) {
 	c.at = now
 }
 
-// wake says that this process stood still until now.
+// wake records that this process was stalled until now.
 func (c *contacts) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.awake = time.Now()
 }
 
-// silence returns how long ago any leader was heard, as far as this process was there to
-// listen.
+// silence returns the time since any leader was heard, counting only while this process was running.
 func (c *contacts) silence() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,31 +73,29 @@ func (c *contacts) hear(r raft.RPC) {
 	}
 }
 
-// ErrEarlier says that this node does not know of that term yet.
+// ErrEarlier says that this node has not reached the requested term yet.
 var ErrEarlier = errors.New("this node is in an earlier term")
 
-// Former returns how long ago this node last confirmed a leader of a term before this one.
-// It confirms none of them any more.
+// Former returns how long ago this node last confirmed a leader of a term before term. It will not confirm
+// such a leader again.
 //
-// Why that bounds leases: a leader grants one only after most voters have answered a
-// request that it sent after the lease was asked for (Confirm). Two majorities share a
-// voter. So when most voters (Electors) say when they last heard any leader of a former
-// term, and will answer none any more, the newest of these times is later than the moment
-// at which any lease of a former leader was asked for, which is when it began. Each says
-// how long ago that was, by its own clock; who asks subtracts that from the time at which
-// the answer has come, by his. No clocks are compared, and whatever is slow makes the bound
-// later, never earlier.
+// This bounds leases as follows. A leader grants a lease only after most voters have answered a request that
+// it sent after the lease was requested (Confirm). Any two majorities share a voter. So if most voters
+// (Electors) report when they last heard a leader of a former term, and will not answer one again, the newest
+// of these times is later than the request for any lease of a former leader, which is when that lease began.
+// Each voter reports an age, by its own clock; the caller subtracts it from the arrival time of the answer,
+// by the caller's clock. No clocks are compared, and any delay makes the bound later, never earlier.
 //
 // Expected errors: ErrEarlier.
 func (s *Scheduler) Former(term uint64) (time.Duration, error) {
-	if s.raft.CurrentTerm() < term { // before the contacts are read: none of a former leader can follow
+	if s.raft.CurrentTerm() < term { // checked first, so that no contact with a former leader can follow the read
 		return 0, ErrEarlier
 	}
 	return s.contacts.since(term), nil
 }
 
-// Electors returns the voters at the beginning of the term that this node leads: before it
-// changed them itself, so that their majorities share a voter with those of former leaders.
+// Electors returns the voters as they were at the beginning of the term that this node leads, before it
+// changed them. Their majorities therefore share a voter with the majorities of former leaders.
 func (s *Scheduler) Electors() []Peer {
 	s.mu.Lock()
 	defer s.mu.Unlock()

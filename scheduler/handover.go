@@ -39,11 +39,11 @@ func (s *Scheduler) handOver(ctx context.Context, to Peer) error {
 	return err
 }
 
-// goodbyeMax bounds the hand-over of a leader that ends.
+// goodbyeMax bounds the hand-over by a leader that shuts down.
 const goodbyeMax = time.Second
 
-// sayGoodbye hands leadership over at the end of this node's daemon: the others need not
-// miss it first.
+// sayGoodbye hands leadership over when this node's daemon shuts down, so that the other voters need not wait
+// for a timeout.
 func (s *Scheduler) sayGoodbye() {
 	if s.raft.State() != raft.Leader {
 		return
@@ -55,17 +55,16 @@ func (s *Scheduler) sayGoodbye() {
 	}
 }
 
-// yieldAfter is for how long another voter has to be the better leader: the ranks of a job
-// come one after the other, and nodes that were lost may return.
+// yieldAfter is how long another voter must have been the better leader before a hand-over: the ranks of a
+// job arrive one after the other, and lost nodes may return.
 const yieldAfter = 5 * time.Second
 
-// yieldAgain is the time between two attempts: a voter that lives may all the same be out of
-// raft's reach.
+// yieldAgain is the time between two attempts: raft may be unable to reach a voter that is alive.
 const yieldAgain = 5 * time.Minute
 
-// yield hands leadership to a voter without ranks, from a node that has some: its loss would
-// stop the leader and ranks at once. better is since when there is such a voter, zero for
-// never; it returns the new value.
+// yield hands leadership from a node with ranks to a voter without, so that one failure does not take both
+// the leader and ranks. better is the time since which such a voter has existed, zero if there is none; yield
+// returns the new value.
 func (s *Scheduler) yield(ctx context.Context, better time.Time) time.Time {
 	voters, err := s.voters()
 	if err != nil {
@@ -88,8 +87,8 @@ func (s *Scheduler) yield(ctx context.Context, better time.Time) time.Time {
 	return time.Time{}
 }
 
-// heir returns the voter that should lead instead of self, nil for none. There is none for a
-// leader without ranks, so leadership never goes to and fro.
+// heir returns the voter that should lead instead of self, nil for none. A leader without ranks has no heir,
+// so leadership never oscillates.
 func heir(s *State, voters []Peer, self job.NodeID, stuck map[job.NodeID]bool) *Peer {
 	if s.ranksOn(self) == 0 {
 		return nil

@@ -13,11 +13,11 @@ type Loss struct {
 	Ranks []job.Rank // of the job on that node, ascending
 	Fate  job.Fate
 	To    []job.NodeID // where these ranks would go on
-	Why   string       // why the job would not just go on
+	Why   string       // why the job would not simply continue
 }
 
-// IfLost returns what the loss of a living node would mean now for each job that it concerns.
-// voters are the nodes that vote for a leader. Step is asked, which decides at a real loss.
+// IfLost returns what the loss of a living node would mean now for each affected job. voters are the nodes
+// that vote for a leader. The answer comes from Step, which also decides after a real loss.
 func (s *State) IfLost(node job.NodeID, voters []job.NodeID) ([]Loss, error) {
 	lost := Command{DeclareDead: &DeclareDead{Nodes: []NodeRef{{Node: node, Boot: s.Nodes[node].Boot}}}}
 	after, acts := Step(s, s.Index+1, lost)
@@ -52,7 +52,7 @@ func (s *State) IfLost(node job.NodeID, voters []job.NodeID) ([]Loss, error) {
 	return out, nil
 }
 
-// outvote reports whether the living voters but one are a majority.
+// outvote reports whether the living voters, not counting the given node, are a majority.
 func (s *State) outvote(voters []job.NodeID, without job.NodeID) bool {
 	living := 0
 	for _, v := range voters {

@@ -7,17 +7,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errMute refuses a vote, and to lead.
+// errMute is the refusal to vote or to take over leadership.
 var errMute = errors.New("this node does not have its log yet, and no vote")
 
 // Consumer implements raft.Transport: raft gets what serveRequests lets through.
 func (w *witness) Consumer() <-chan raft.RPC { return w.requests }
 
-// serveRequests passes the requests of other nodes on to raft, but for votes while this
-// node has no log. raft would give its vote to anybody then, as in a cluster that begins:
-// also to a former voter that was replaced, and remembers this node as another one. Both
-// could be the majority of a cluster that is no more. Nor can it lead, as a new voter that the
-// former leader hands over to at once. since.go has the rule for a log that is not whole yet.
+// serveRequests passes the requests of other nodes on to raft, except requests for votes while this node has
+// no log. raft would then vote for any candidate, as in a new cluster, even for a replaced voter that
+// remembers an earlier node of this name. The two could form the majority of a configuration that no longer
+// exists. Nor can a node without a log lead, should the former leader hand over to it right after making it a
+// voter. since.go has the rule for a log that is still incomplete.
 func (s *Scheduler) serveRequests(ctx context.Context) {
 	for {
 		select {

@@ -28,16 +28,16 @@ func WorstNotes(lists ...[]job.Note) []job.Note {
 	return all
 }
 
-// Failed checkpoints in a row before a user has to know. A cause that may pass, such
-// as a connection that is being made, gets more time than one that stays.
+// The number of consecutive failed checkpoints after which the user is warned. A transient cause, such as a
+// connection that is being set up, gets more time than a permanent one.
 const (
 	missesPassing  = 5
 	missesExposed  = 1 // without any epoch
 	missesOutdated = 2 // while an older epoch protects the job
 )
 
-// Exposed says why the checkpoints of a job keep failing, "" while its user need
-// not know. The warning stays until a checkpoint succeeds or the job ends.
+// Exposed says why the checkpoints of a job keep failing, "" while no warning is due. The warning stays until
+// a checkpoint succeeds or the job ends.
 func (j *Job) Exposed() string {
 	patience := missesExposed
 	switch {
@@ -54,8 +54,8 @@ func (j *Job) Exposed() string {
 	return Plain(j.Unprotected)
 }
 
-// Plain removes the names of checkpoint steps from an error that went through
-// several layers, and makes it one line: users want to know who and what.
+// Plain removes the names of checkpoint steps from an error that went through several layers, and makes it
+// one line: users only need to know what failed and where.
 func Plain(reason string) string {
 	steps := []string{"prepare", "freeze", "capture-send", "capture-recv", "resume", "write", "pause", "refused"}
 	var parts []string

@@ -19,16 +19,13 @@ type room struct {
 	used  int // slots taken by other jobs
 }
 
-// Place decides which ranks go where: one pod per node that gets ranks, in the
-// order of the host list or of the nodes' names. With map-by block a node is
-// filled before the next one, with map-by node the ranks are dealt round; rank-by
-// numbers them in the other way. A node has Spec.PPN slots if given, else those of
-// the host list, else its own slots that other jobs have not taken. With a launcher of
-// its own the job has one rank in each pod, its keeper, and Slots say how many
-// processes the launcher may start there.
+// Place decides which ranks go where: one pod per node that gets ranks, in the order of the host list or of
+// the nodes' names. With map-by block a node is filled before the next one, with map-by node the ranks are
+// assigned round-robin; rank-by numbers them the other way. A node has Spec.PPN slots if given, else those of
+// the host list, else its own slots that other jobs have not taken. A job with its own launcher has one rank
+// in each pod, its keeper, and Slots says how many processes the launcher may start there.
 //
-// Expected refusals: NoSuch for a host that is not alive here, NoRoom with the
-// way out.
+// Expected refusals: NoSuch for a host that is not alive here, NoRoom with a remedy.
 func Place(s *State, spec *job.Spec) ([]job.PodPlacement, *apierror.Error) {
 	rooms, r := s.rooms(spec)
 	if r != nil {
@@ -63,7 +60,7 @@ func Place(s *State, spec *job.Spec) ([]job.PodPlacement, *apierror.Error) {
 	return pods, nil
 }
 
-// shares returns how many ranks each room gets. They have room for all.
+// shares returns how many ranks each room gets. The rooms must have enough slots for all ranks.
 func shares(rooms []room, spec *job.Spec) []int {
 	free, out := make([]int, len(rooms)), make([]int, len(rooms))
 	for i, m := range rooms {
@@ -80,8 +77,8 @@ func shares(rooms []room, spec *job.Spec) []int {
 	return out
 }
 
-// inTurns yields the index of every share as often as the share says: one share after
-// the other, or round them with job.MapByNode.
+// inTurns yields the index of every share as many times as the share's value: one share after the other, or
+// round-robin with job.MapByNode.
 func inTurns(shares []int, by string) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		row, rows := slices.Max(shares), 1 // how much of each share is taken at a time
@@ -192,9 +189,8 @@ func noRoom(spec *job.Spec, rooms []room, free, total int) *apierror.Error {
 	return refuse(apierror.NoRoom, job.ExitNoNodes, "%d ranks but %s on %d nodes: %s", spec.Processes(), have, len(rooms), strings.Join(way, ", "))
 }
 
-// newPod gives a pod its virtual identity, which stays with it wherever it
-// goes: IP 10.(128+job%64).(pod/250).(pod%250+1), hostname lam-jJOB-pPOD. Its MAC is
-// the caller's to give.
+// newPod gives a pod its virtual identity, which stays with it wherever it goes: IP
+// 10.(128+job%64).(pod/250).(pod%250+1), hostname lam-jJOB-pPOD. The caller assigns the MAC.
 func newPod(id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
 	return Pod{
 		Index: i, Node: p.Node, Boot: boot, Ranks: p.Ranks, Slots: p.Slots, Room: p.Room, Built: 1,
@@ -203,10 +199,10 @@ func newPod(id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
 	}
 }
 
-// nextMAC gives every build of a pod a hardware address that no other one of the
-// cluster had, so that a stale pod answers to another one: locally administered, with
-// the number of the build. Its last three bytes are never all 0, as they name the pod's
-// network where that is a VXLAN (package nodelink).
+// nextMAC gives every build of a pod a hardware address never used before in the cluster, so that a stale pod
+// has a different address. The address is locally administered and contains the number of the build. Its last
+// three bytes are never all 0, because they identify the pod's network when that is a VXLAN (package
+// nodelink).
 func (t *txn) nextMAC() string {
 	t.s.LastBuild++
 	if t.s.LastBuild&0xffffff == 0 {

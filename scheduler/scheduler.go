@@ -20,9 +20,8 @@ import (
 	"github.com/lampause/lampause/scheduler/raftlog"
 )
 
-// ErrUnknownOutcome is in the chain of errors of Apply when the command may or
-// may not be applied, now or later: leadership or the deadline was lost
-// meanwhile. Commands may be repeated.
+// ErrUnknownOutcome is in the chain of errors of Apply when the command may or may not be applied, now or
+// later: leadership was lost or the deadline passed meanwhile. Commands may be repeated.
 var ErrUnknownOutcome = errors.New("outcome not known")
 
 // ErrNotLeader says that another node must be asked. Node is empty when none
@@ -40,16 +39,16 @@ func (e *ErrNotLeader) Error() string {
 	return "scheduler: the leader is " + string(e.Node)
 }
 
-// Config says who this node is. Zero times get the defaults named here; they
-// are long because ranks take all the processor time that there is.
+// Config describes this node. Zero times get the defaults named here; they are long because ranks use all
+// available processor time.
 type Config struct {
 	ID     job.NodeID
 	Dir    string // LAM_STATE_DIR/NODE/raft; made with mode 0700
-	Tmp    string // holds a copy of the snapshots while Dir is read-only; removed and made anew
+	Tmp    string // holds a copy of the snapshots while Dir is read-only; removed and recreated
 	Stream Stream // owned by the Scheduler from New on
 	Log    zerolog.Logger
 
-	// Since is what Unseat returned for a node that begins a log in a cluster that is there.
+	// Since is what Unseat returned, for a node that starts a new log in an existing cluster.
 	Since Position
 
 	// Lead runs while this node is the leader: from when it has applied
@@ -57,26 +56,26 @@ type Config struct {
 	// Run ends. It must return soon after that. May be nil.
 	Lead func(ctx context.Context, term uint64)
 
-	// Idle reports whether another leader would disturb no job now; nil: it never does.
+	// Idle reports whether a change of leader would disturb no job now; nil means never.
 	Idle func(ctx context.Context) bool
 
 	// Silence asks another node for its Silence. nil: a lost leader is replaced only after
 	// the time-outs below.
 	Silence func(ctx context.Context, node job.NodeID) (time.Duration, error)
 
-	// Late is told of a leader whose heartbeat is overdue, long before another one is elected. It
-	// must not wait. May be nil.
+	// Late is called for a leader whose heartbeat is overdue, long before another one is elected. It must not
+	// block. May be nil.
 	Late func(NodeRef)
 
-	// Rest waits for a second or so while the cluster has no job, and reports whether it
-	// did; nil: it never does. A lost leader and a disk that hangs are found that much later.
+	// Rest sleeps for about a second while the cluster has no job, and reports whether it slept; nil means
+	// never. A lost leader or a hanging disk is detected that much later.
 	Rest func(ctx context.Context) bool
 
 	Heartbeat     time.Duration // followers stand for election after this to twice this of silence; default 1200 ms
 	Election      time.Duration // >= Heartbeat; default 1200 ms
 	Lease         time.Duration // a leader without a majority steps down after this, <= Heartbeat; default 1 s
 	ApplyTimeout  time.Duration // to hand a command to raft; default 5 s
-	VoterInterval time.Duration // between looks at the voters; default 1 s
+	VoterInterval time.Duration // between checks of the voters; default 1 s
 
 	SnapshotThreshold uint64 // entries between snapshots; default 2048
 }
@@ -119,20 +118,20 @@ type Scheduler struct {
 
 	contacts *contacts
 
-	verifying <-chan error // raft's answer to serveConfirm that is to come, nil for none
+	verifying <-chan error // raft's outstanding answer to serveConfirm, nil for none
 
 	since atomic.Pointer[Position] // an entry that the log still lacks
 
-	yielded time.Time // when this node last tried to yield; of keepVoters
+	yielded time.Time // when this node last tried to yield; owned by keepVoters
 
 	futures sync.WaitGroup
 
 	mu       sync.Mutex // guards below
 	stuck    map[job.NodeID]bool
-	electors []Peer // as of Electors
+	electors []Peer // see Electors
 }
 
-// Result is what became of a command.
+// Result is the outcome of a command.
 type Result struct {
 	State   *State   // after it
 	Actions []Action // what followed from it
@@ -178,9 +177,9 @@ func New(cfg Config) (*Scheduler, error) {
 	}
 	rc.SnapshotThreshold, rc.TrailingLogs = cfg.SnapshotThreshold, cfg.SnapshotThreshold/2
 	rc.SnapshotInterval = 30 * time.Second
-	// How late a quiet follower learns what is committed. Nobody waits for that:
-	// questions go to the leader. With the default of 50 ms the leader wakes
-	// every voter 13 times a second, on cores that belong to the ranks.
+	// This is how late a quiet follower learns what is committed. The delay is harmless, as queries go to the
+	// leader. With the default of 50 ms the leader wakes every voter 13 times a second, on cores that belong
+	// to the ranks.
 	rc.CommitTimeout = 250 * time.Millisecond
 	rc.ShutdownOnRemove = false // a node that was replaced may be needed again
 	rc.LogOutput, rc.LogLevel = out, "INFO"
@@ -194,8 +193,8 @@ func New(cfg Config) (*Scheduler, error) {
 
 func logFile(dir string) string { return filepath.Join(dir, "raft.db") }
 
-// HasLog reports whether there has been a replica in a directory: without one, the node
-// has to ask for a place (Unseat) before New.
+// HasLog reports whether a directory has held a replica. If not, the node must ask for a seat (Unseat) before
+// it calls New.
 func HasLog(dir string) (bool, error) {
 	_, err := os.Stat(logFile(dir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -222,7 +221,7 @@ func (s *Scheduler) Bootstrap(voters []Peer) error {
 // returns only when all its goroutines, Config.Lead included, have ended, unless the disk
 // of the log hangs.
 //
-// Expected errors: what the closing of the log yields; a disk that hangs.
+// Expected errors: those of closing the log; a disk that hangs.
 func (s *Scheduler) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.serveConfirm(ctx) })
@@ -244,13 +243,13 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	}
 }
 
-// closeMax bounds the end of raft, which may wait for its disk.
+// closeMax bounds the shutdown of raft, which may wait for its disk.
 const closeMax = 10 * time.Second
 
 // errHangs is returned when raft does not end in time.
 var errHangs = errors.New("scheduler: the log does not close, and was left as it is")
 
-// close ends raft, then its connections, which may be writing to the log, and the log.
+// close shuts down raft, then its connections, which may be writing to the log, and then the log.
 func (s *Scheduler) close(stopServing func()) error {
 	err := s.raft.Shutdown().Error() // others may wait for an answer until then
 	stopServing()
@@ -269,7 +268,7 @@ func (s *Scheduler) lead(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-s.deposed:
-			if s.superseded() { // still: this node may lead a later term by now
+			if s.superseded() { // check again: this node may lead a later term by now
 				stop()
 				stop = func() {}
 			}
@@ -315,10 +314,10 @@ func (s *Scheduler) leadTerm(ctx context.Context) {
 		return
 	}
 	s.mu.Lock()
-	clear(s.stuck) // nodes say it again
+	clear(s.stuck) // stuck nodes will report again
 	s.electors = electors
 	s.mu.Unlock()
-	s.contacts.note(term) // before the voters change: this one may be all that the next majority shares with former ones
+	s.contacts.note(term) // before the voters change: this node may be the only overlap of the next majority with former ones
 	var wg sync.WaitGroup
 	wg.Go(func() { s.keepVoters(ctx) })
 	if s.cfg.Lead != nil {

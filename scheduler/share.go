@@ -11,10 +11,10 @@ func (j *Job) on(node job.NodeID) bool {
 	return slices.ContainsFunc(j.Pods, func(p Pod) bool { return p.Node == node })
 }
 
-// shareNode returns where a pod goes for which no node is left that has no pod of the job:
-// where it takes the least of the processors from others. Nodes on which only other jobs
-// have ranks are never given more than they have slots. It returns "" when there is no
-// such node, and always for jobs whose users did not allow that (job.NoSpareShare).
+// shareNode chooses a node for a pod when every remaining node already has a pod of the job. It picks the
+// node where the pod takes the least processor time from others. Nodes on which only other jobs have ranks
+// are never oversubscribed. It returns "" when there is no such node, and always for jobs whose users did not
+// allow sharing (job.NoSpareShare).
 func (s *State) shareNode(j *Job, epoch *Epoch, l lost) job.NodeID {
 	best, least, slots := job.NodeID(""), 0, 0
 	if j.Spec.NoSpare != job.NoSpareShare {
@@ -34,8 +34,7 @@ func (s *State) shareNode(j *Job, epoch *Epoch, l lost) job.NodeID {
 	return best
 }
 
-// SharedNodes returns the nodes on which pods of a job take processors from each other, as there
-// was no spare.
+// SharedNodes returns the nodes on which pods of a job compete for processors because there was no spare.
 func (s *State) SharedNodes(j *Job) []job.NodeID {
 	var out []job.NodeID
 	pods := map[job.NodeID]int{}
@@ -48,9 +47,9 @@ func (s *State) SharedNodes(j *Job) []job.NodeID {
 	return out
 }
 
-// Spread returns pods that can have nodes of their own again instead of those of
-// SharedNodes, as there are nodes without ranks now. There are none in a job that would lose
-// something by going back to its newest epoch: only `lam drain` moves that.
+// Spread returns the pods that can move from SharedNodes to nodes of their own, now that there are nodes
+// without ranks. It returns none for a job that would lose something in a rollback to its newest epoch: only
+// `lam drain` moves such a job.
 func (s *State) Spread(j *Job) []job.PodIndex {
 	var out []job.PodIndex
 	if !j.goesBackWhole() {
@@ -70,7 +69,7 @@ func (s *State) Spread(j *Job) []job.PodIndex {
 	return out
 }
 
-// goesBackWhole reports whether a return to the newest epoch takes back all that the ranks did.
+// goesBackWhole reports whether a rollback to the newest epoch undoes everything that the ranks did.
 func (j *Job) goesBackWhole() bool {
 	e := j.Newest()
 	return e != nil && j.Spec.Undoes() && !slices.ContainsFunc(e.Images, func(im PodImage) bool {

@@ -8,30 +8,29 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Shared is what a shared directory, one that all nodes see, has of a job. The files that go
-// back with the job must be able to go back to each of these epochs.
+// Shared describes what a shared directory, one that all nodes see, holds of a job. The files that are rolled
+// back with the job must be restorable to each of these epochs.
 type Shared struct {
 	Dir    string      `json:"dir"`
 	Epochs []job.Epoch `json:"epochs"`       // ascending
 	FS     string      `json:"on,omitempty"` // its file system, and where that is mounted; "" = not known
 
-	// Storing is the one of them that is on its way, 0 = none: the nodes keep its images, as
-	// long as the leader of Term leads.
+	// Storing is the epoch in Epochs that is still being copied, 0 = none. The nodes keep its images as long
+	// as the leader of Term leads.
 	Storing job.Epoch `json:"storing,omitempty"`
 	Term    uint64    `json:"term,omitempty"`
 
 	Over   bool   `json:"over,omitempty"`   // the job has ended, and the directory says so
-	Silent string `json:"silent,omitempty"` // why ranks stand still: other clusters cannot hear that the job runs
+	Silent string `json:"silent,omitempty"` // why the ranks are stopped: other clusters cannot see that the job runs
 }
 
-// Kept reports whether the nodes have to keep the images of an epoch in a term, though the
-// job itself needs them no more.
+// Kept reports whether the nodes have to keep the images of an epoch in a term, although the job itself no
+// longer needs them.
 func (j *Job) Kept(e job.Epoch, term uint64) bool {
 	return j.Shared != nil && j.Shared.Storing == e && j.Shared.Term == term
 }
 
-// Oldest returns the oldest epoch that files have to be able to go back to, 0 when there is
-// none.
+// Oldest returns the oldest epoch to which files must be restorable, 0 when there is none.
 func (j *Job) Oldest() job.Epoch {
 	var all []job.Epoch
 	if len(j.Epochs) > 0 {
@@ -64,12 +63,12 @@ func (t *txn) store(c *Store) *apierror.Error {
 	return nil
 }
 
-// Finished reports whether a job has ended by itself with files that went back with it until
-// then. They are final.
+// Finished reports whether a job whose files were subject to rollback has ended by itself. Its files are then
+// final.
 func (j *Job) Finished() bool { return j.State == job.Done && j.Spec.Undoes() }
 
-// giveUpAfter forgets the epochs of a future that is given up, as the job goes on from e. They
-// stay in the directory until the next one is stored there.
+// giveUpAfter forgets the epochs after e, because the job continues from e. They stay in the directory until
+// the next epoch is stored there.
 func (j *Job) giveUpAfter(e job.Epoch) {
 	if j.Shared == nil {
 		return
@@ -80,8 +79,8 @@ func (j *Job) giveUpAfter(e job.Epoch) {
 	j.Shared = &s
 }
 
-// twin returns another job that is the same program, begun once and restarted under another
-// number, whose ranks may still compute; 0 when there is none.
+// twin returns another job whose ranks may still compute and which is the same run of the program, restarted
+// under another number. It returns 0 when there is none.
 func (s *State) twin(j *Job) job.ID {
 	for _, id := range s.JobIDs() {
 		if o := s.Jobs[id]; id != j.ID && o.Key == j.Key && j.Key != "" && !(o.State.Final() && o.Retired) {

@@ -23,29 +23,29 @@ type Position struct {
 	Index uint64 `json:"index"`
 }
 
-// Seat is what a node has to know that comes to a cluster without a log.
+// Seat is what a node needs to know when it joins a cluster without a log.
 type Seat struct {
 	Boot  job.Boot `json:"boot"`  // the lowest that may join
 	Since Position `json:"since"` // for Config.Since
 }
 
-// lacks reports whether a log that ends at p does not hold an entry that is committed.
+// lacks reports whether a log that ends at p is missing the given committed entry.
 func (p Position) lacks(entry Position) bool {
 	return p.Term < entry.Term || p.Term == entry.Term && p.Index < entry.Index
 }
 
-// A voter that comes without its log gets a new one from its beginning. Until that has passed
-// the entry that took its vote away, it tells of a cluster in which this node votes, with
-// others that were replaced since: together they could be the majority of a cluster that is no
-// more. So the node votes for nobody who lacks that entry, and does not stand for election.
-// sinceFile names the entry, from before the log is begun until the log has it.
+// A voter that returns without its log receives the log again from the beginning. Until the new log reaches
+// the entry that removed the node's vote, it describes a configuration in which this node votes, along with
+// voters that have since been replaced. Together they could form the majority of a configuration that no
+// longer exists. So the node votes for no candidate that lacks that entry, and does not stand for election.
+// sinceFile records the entry, from before the log is created until the log contains it.
 const (
 	sinceFile = "since.json"
-	never     = 24 * time.Hour // how long raft waits before it stands meanwhile
+	never     = 24 * time.Hour // raft's timeout for standing for election in the meantime
 	passLook  = 100 * time.Millisecond
 )
 
-// Since returns the entry that the log in a directory still has to pass, the zero value for none.
+// Since returns the entry that the log in a directory still has to reach, the zero value for none.
 func Since(dir string) (p Position, err error) {
 	file := filepath.Join(dir, sinceFile)
 	text, err := os.ReadFile(file)
@@ -61,7 +61,7 @@ func Since(dir string) (p Position, err error) {
 	return p, nil
 }
 
-// noteSince notes Config.Since, and returns the entry that the log has to pass, nil for none.
+// noteSince records Config.Since, and returns the entry that the log has to reach, nil for none.
 func noteSince(c *Config) (*Position, error) {
 	p, err := Since(c.Dir)
 	if err == nil && c.Since != (Position{}) && c.Since != p {
@@ -88,7 +88,7 @@ func (s *Scheduler) last() Position {
 	return at
 }
 
-// pass lets this node vote and stand as any other once its log has passed the entry.
+// pass lets this node vote and stand for election normally once its log has reached the entry.
 func (s *Scheduler) pass(ctx context.Context) {
 	since := s.since.Load()
 	if since == nil {
@@ -96,7 +96,7 @@ func (s *Scheduler) pass(ctx context.Context) {
 	}
 	tick := time.NewTicker(passLook)
 	defer tick.Stop()
-	for s.raft.LastIndex() < since.Index || s.last().lacks(*since) { // a node without a vote has no log for ever
+	for s.raft.LastIndex() < since.Index || s.last().lacks(*since) { // a non-voter may stay without a log indefinitely
 		s.cfg.Rest(ctx)
 		select {
 		case <-ctx.Done():
@@ -115,7 +115,7 @@ func (s *Scheduler) pass(ctx context.Context) {
 	}
 }
 
-// mayElect reports whether raft may take part in an election as it is asked to.
+// mayElect reports whether raft may handle this request to take part in an election.
 func (s *Scheduler) mayElect(command any) bool {
 	since := s.since.Load()
 	switch c := command.(type) {

@@ -11,25 +11,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// snapshotRoom is the room that is kept for the next snapshot, in bytes. One of a hundred
-// nodes and jobs takes less than a tenth of that.
+// snapshotRoom is the space reserved for the next snapshot, in bytes. A snapshot of a hundred nodes and jobs
+// takes less than a tenth of it.
 const snapshotRoom = 4 << 20
 
-// snapshots are raft's snapshots. Without new ones its log would grow, so they have room of
-// their own on a disk that others fill: a file that is given up while one is written. raft
-// leaves behind what it could not write; that is removed before the next one.
+// snapshots is raft's snapshot store. Without new snapshots the log would grow, so space is reserved in case
+// others fill the disk: a file that is deleted while a snapshot is written. raft leaves partly written
+// snapshots behind; they are removed before the next one.
 type snapshots struct {
 	dir  string                                  // of the snapshots
 	make func() (*raft.FileSnapshotStore, error) // fails on a disk that is read-only
 
 	mu    sync.Mutex // guards below
 	files *raft.FileSnapshotStore
-	lent  string // where files is while the disk is read-only
+	lent  string // the directory of files while the disk is read-only
 	open  int    // snapshots that are being written
 }
 
-// newSnapshots opens the snapshots in dir. As raft opens none on a disk that is read-only, it
-// gets a copy in tmp there.
+// newSnapshots opens the snapshots in dir. raft cannot open them on a read-only disk, so in that case it gets
+// a copy in tmp.
 func newSnapshots(dir, tmp string, out io.Writer) (*snapshots, error) {
 	s := &snapshots{dir: filepath.Join(dir, "snapshots")}
 	s.make = func() (*raft.FileSnapshotStore, error) { return raft.NewFileSnapshotStore(dir, 2, out) }
@@ -64,7 +64,7 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return s.store().Open(id)
 }
 
-func (s *snapshots) reserved() string { return filepath.Join(s.dir, "room.tmp") } // raft passes over such names
+func (s *snapshots) reserved() string { return filepath.Join(s.dir, "room.tmp") } // raft ignores such names
 
 // Create implements raft.SnapshotStore.
 func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, trans raft.Transport) (raft.SnapshotSink, error) {
@@ -114,7 +114,7 @@ func (s *snapshots) end() {
 	}
 }
 
-// reserve allocates room for the next snapshot, as much as there is.
+// reserve allocates space for the next snapshot, or as much of it as is available.
 func (s *snapshots) reserve() {
 	f, err := os.OpenFile(s.reserved(), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -128,7 +128,7 @@ func (s *snapshots) reserve() {
 	}
 }
 
-// sinkWithRoom tells when a snapshot is written, or given up.
+// sinkWithRoom reports when a snapshot is completed or cancelled.
 type sinkWithRoom struct {
 	raft.SnapshotSink
 	end func()

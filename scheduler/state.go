@@ -24,7 +24,7 @@ type State struct {
 	Keys      map[string]job.ID `json:"keys"`     // Submit.Key of the jobs still known
 }
 
-// NodeState says what the log thinks of a node.
+// NodeState is the state of a node according to the log.
 type NodeState string
 
 // The states of a node. Suspicion is not a state here: gossip suggests, the
@@ -32,7 +32,7 @@ type NodeState string
 const (
 	Alive NodeState = "alive"
 	Dead  NodeState = "dead" // declared by the log; returns only with a higher boot
-	Left  NodeState = "left" // left on request, when it had no pods; returns as a dead one does, or as a new node
+	Left  NodeState = "left" // left on request, when it had no pods; returns like a dead node, or as a new one
 )
 
 // Role says whether a node gets ranks at launch.
@@ -72,9 +72,9 @@ type NodeRef struct {
 // maxEnded newer ones have ended.
 type Job struct {
 	ID          job.ID          `json:"id"`
-	Born        job.ID          `json:"born,omitempty"` // the number that it was started with, if that was another: addresses and names of its pods have it
-	Key         string          `json:"key,omitempty"`  // of the submission, in every cluster that the job comes to
-	Life        string          `json:"life,omitempty"` // tells this run from those before and after a restart, in whatever cluster
+	Born        job.ID          `json:"born,omitempty"` // its original number, if different: the addresses and names of its pods contain it
+	Key         string          `json:"key,omitempty"`  // of the submission; the same in every cluster that the job moves to
+	Life        string          `json:"life,omitempty"` // distinguishes this run from those before and after a restart, in any cluster
 	Spec        job.Spec        `json:"spec"`
 	State       job.State       `json:"state"` // STARTING RUNNING RECOVERING DONE FAILED; see Shown
 	Incarnation job.Incarnation `json:"incarnation"`
@@ -95,18 +95,18 @@ type Job struct {
 	Kills      int       `json:"kills"`               // recoveries since the newest commit that one pod alone caused
 	Crashes    int       `json:"crashes"`             // crash retries used
 	Failed     job.Epoch `json:"failed,omitempty"`    // the newest epoch after which the program failed by itself
-	FellBack   job.Epoch `json:"fell_back,omitempty"` // where it went on from when such an epoch was given up
+	FellBack   job.Epoch `json:"fell_back,omitempty"` // the epoch it continued from when such an epoch was given up
 
 	Unprotected string     `json:"unprotected,omitempty"` // why the newest checkpoint failed, "" when it did not
 	Missed      int        `json:"missed,omitempty"`      // checkpoints that failed since the newest commit
-	Passing     bool       `json:"passing,omitempty"`     // each of these had a cause that may pass by itself
+	Passing     bool       `json:"passing,omitempty"`     // each of these had a cause that may be transient
 	Silent      string     `json:"silent,omitempty"`      // which ranks do not reach each other, "" when all do
-	Stays       string     `json:"stays,omitempty"`       // as of Stay, since the last Drain of one of its nodes
+	Stays       string     `json:"stays,omitempty"`       // see Stay; since the last Drain of one of its nodes
 	Notes       []job.Note `json:"notes,omitempty"`       // what recoveries could not put back, see WorstNotes
 	ExitCode    *int       `json:"exit_code,omitempty"`   // set when the job ended
 	Reason      string     `json:"reason,omitempty"`      // why it ended, when not by itself
 	Exits       []job.Exit `json:"exits,omitempty"`
-	Own         bool       `json:"own,omitempty"`         // as of End
+	Own         bool       `json:"own,omitempty"`         // see End.Own
 	KeepImages  bool       `json:"keep_images,omitempty"` // ended, and can be restarted
 	Unheard     bool       `json:"unheard,omitempty"`     // ... which is of use only if its mpirun does not learn how it ended
 	Retired     bool       `json:"retired,omitempty"`     // ended, its pods are gone and its images dropped unless kept
@@ -122,7 +122,7 @@ type Pod struct {
 	Node     job.NodeID      `json:"node"` // "" while a recovery waits for a spare
 	Boot     job.Boot        `json:"boot"` // of Node, when the pod was put there
 	Ranks    []job.Rank      `json:"ranks"`
-	Slots    int             `json:"slots,omitempty"` // see job.PodPlacement, as Room
+	Slots    int             `json:"slots,omitempty"` // see job.PodPlacement, also for Room
 	Room     int             `json:"room,omitempty"`
 	IP       netip.Addr      `json:"ip"`
 	MAC      string          `json:"mac"`
@@ -154,7 +154,7 @@ type Epoch struct {
 	Bytes       int64              `json:"bytes"`
 	StallMS     float64            `json:"stall_ms"`
 	TimesMS     map[string]float64 `json:"times_ms,omitempty"`
-	Copies      int64              `json:"copies,omitempty"` // bytes of memory that copies of the ranks' took then
+	Copies      int64              `json:"copies,omitempty"` // bytes taken by copies of the ranks' memory at that time
 }
 
 // NewBytes returns how many bytes of the images were written for this epoch, 0
@@ -197,9 +197,8 @@ type LostPod struct {
 	To   job.NodeID   `json:"to"`   // "" while waiting; From when rebuilt in place
 }
 
-// OldPod is a place where a former build of a lost pod may still be. Before
-// the release every one must be known dead: killed by the lamd of that life of
-// the node, or its node fenced.
+// OldPod is a place where a former build of a lost pod may still exist. Before the release every such build
+// must be known dead: either the lamd of that boot of the node has killed it, or the node is fenced.
 type OldPod struct {
 	Pod   job.PodIndex `json:"pod"`
 	Place NodeRef      `json:"place"`
@@ -312,7 +311,7 @@ func (s *State) Book(j *Job) []job.PodAddress {
 	return out
 }
 
-// copiesMin is how many nodes have to hold an image for the loss of any one to be survived.
+// copiesMin is how many nodes must hold an image for it to survive the loss of any one node.
 const copiesMin = 2
 
 // Protected says how safe a job is: "NO" without a committed epoch, "AT_RISK"

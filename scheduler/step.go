@@ -44,7 +44,7 @@ type txn struct {
 	at    int64
 	index uint64
 	moved map[job.NodeID]job.NodeID // lost node -> the spare that takes its pods, over all jobs
-	taken []job.NodeID              // of these spares, those that had ranks: only urgent jobs follow there
+	taken []job.NodeID              // those spares that already had ranks: only urgent jobs follow there
 }
 
 func (t *txn) apply(c Command) *apierror.Error {

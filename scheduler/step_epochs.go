@@ -139,7 +139,7 @@ func (t *txn) late(c *Late) *apierror.Error {
 	return nil
 }
 
-// object may be repeated: a new leader hears of it again.
+// object is idempotent, because a new leader receives the same report again.
 func (t *txn) object(c *Object) *apierror.Error {
 	j, r := t.live(c.Job, 0)
 	note := job.Note{Kind: job.NoteCallback, Text: c.Reason}

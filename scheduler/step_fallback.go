@@ -8,11 +8,10 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// target chooses the epoch that a recovery returns to. That is the newest one if
-// every lost pod has an image of it; survivors have it in memory. Otherwise it is
-// the newest older epoch that still has every image, and all pods are rebuilt,
-// since no pod keeps an older epoch in memory; so it is when the newest one is doomed.
-// A nil epoch means that there is none; rec is then the recovery to the newest epoch.
+// target chooses the epoch that a recovery returns to. That is the newest epoch if every lost pod has an
+// image of it; survivors have it in memory. Otherwise, or when the newest epoch is doomed, it is the newest
+// older epoch that still has every image, and all pods are rebuilt, since no pod keeps an older epoch in
+// memory. A nil epoch means that there is none; rec is then the recovery to the newest epoch.
 func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 	newest := j.Newest()
 	rec = t.nextRecovery(j, newest.Epoch, l)
@@ -34,11 +33,11 @@ func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 	return older, rec
 }
 
-// doomed reports whether the newest epoch of a job that failed again may be of a program
-// that was failing already, and is given up: a launcher takes a second or two to end what
-// is left of one, and nobody sees that from outside. The epoch before has to be as safe,
-// and must not have been gone back to already: a program that fails by itself would go
-// round for ever. Committed output is never taken back.
+// doomed reports whether a job that failed again gives up its newest epoch, because the program may have been
+// failing already when it was taken: a launcher needs a second or two to end the rest of a failed program,
+// which is not visible from outside. The previous epoch must be equally safe, and must not have been a
+// fallback already, or a program that fails by itself would loop for ever. Committed output is never taken
+// back.
 func (j *Job) doomed() bool {
 	if j.Spec.Launcher == "" || j.Spec.Output == job.OutputCommitted || len(j.Epochs) < 2 {
 		return false
@@ -47,8 +46,8 @@ func (j *Job) doomed() bool {
 	return before.Epoch > j.FellBack && before.whole() && fewest(before.Images) >= fewest(j.Newest().Images)
 }
 
-// fallBack drops the committed epochs after the one that a recovery returns to:
-// they belong to a future that is given up.
+// fallBack drops the committed epochs after the one that a recovery returns to: they belong to a part of the
+// run that is discarded.
 func (t *txn) fallBack(j *Job, to *Epoch, l loss) {
 	newest := j.Newest()
 	if newest.Epoch == to.Epoch {
@@ -127,7 +126,7 @@ func (t *txn) refind(j *Job, found []Epoch) {
 	}
 }
 
-// alive returns the holders of a list that can give an image: dead nodes cannot.
+// alive returns the holders of a list that can serve an image, which excludes dead nodes.
 func (t *txn) alive(holders []job.NodeID) []job.NodeID {
 	return slices.DeleteFunc(slices.Clone(holders), func(n job.NodeID) bool { return t.s.Nodes[n].State != Alive && !n.Shared() })
 }
@@ -167,9 +166,8 @@ func (t *txn) loseImages(j *Job, c *Damaged) *apierror.Error {
 	return nil
 }
 
-// needImages begins the recovery of a job anew, from an older epoch, when a
-// pod that is being rebuilt has no image left; without an older one it ends
-// the job.
+// needImages restarts the recovery of a job from an older epoch when a pod that is being rebuilt has no image
+// left. Without an older epoch it ends the job.
 func (t *txn) needImages(id job.ID, cause string) {
 	j := t.s.Jobs[id]
 	if j.Recovery == nil || len(withoutImage(j.Find(j.Recovery.Epoch), j.Recovery)) == 0 {

@@ -52,7 +52,7 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 // policy this cluster is too small for.
 func (s *State) admissible(spec *job.Spec) *apierror.Error {
 	alive := s.AliveNodes()
-	for _, n := range alive { // one that does not say is of an older version
+	for _, n := range alive { // a node that reports no network runs an older version
 		if n.Network != alive[0].Network && n.Network != "" && alive[0].Network != "" {
 			return refuse(apierror.NoRoom, job.ExitConfig, "pods of %s have a %s network and those of %s a %s one: start lamd on all nodes with the same --network",
 				alive[0].ID, alive[0].Network, n.ID, n.Network)
@@ -264,14 +264,14 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 	}
 	j.Epochs = slices.DeleteFunc(j.Epochs, func(o Epoch) bool { return o.Epoch > e.Epoch })
 	j.giveUpAfter(e.Epoch)
-	if j.Shared != nil { // its images may say so, of another cluster
+	if j.Shared != nil { // the images may carry these values from another cluster
 		j.Shared.Storing, j.Shared.Term = 0, 0
 	}
 	j.Life = c.Job.Life
 	j.Incarnation, j.Recovery = rec.Incarnation, rec
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages, j.Unheard, j.Retired, j.Kills = nil, "", nil, false, false, false, false, 0
 	j.Unprotected, j.Missed, j.EndedMS = "", 0, 0
-	j.Spec.NoQuorum = 0 // that was about the mpirun of before
+	j.Spec.NoQuorum = 0 // it applied to the previous mpirun
 	data := map[string]any{"incarnation": j.Incarnation, "nodes": j.nodes()}
 	if c.Class != "" {
 		data["class"] = c.Class
@@ -290,7 +290,7 @@ func (t *txn) adopt(from *Job) (*Job, *apierror.Error) {
 	case from.Spec.Validate() != nil:
 		return nil, refuse(apierror.Malformed, job.ExitUsage, "job %v: its record is not valid: %v", from.ID, from.Spec.Validate())
 	}
-	if !eachRankOnce(from) { // its owner can have written anything there
+	if !eachRankOnce(from) { // the owner of the record may have written anything into it
 		return nil, refuse(apierror.Malformed, job.ExitUsage, "job %v: its record does not have each of its %d ranks in one pod", from.ID, from.Spec.Ranks)
 	}
 	code := job.ExitCheckpoint
@@ -299,7 +299,7 @@ func (t *txn) adopt(from *Job) (*Job, *apierror.Error) {
 		LastEpoch: from.LastEpoch, Shared: from.Shared, Recoveries: from.Recoveries, Retired: true, KeepImages: true,
 		SubmittedMS: from.SubmittedMS,
 	}
-	for i, p := range from.Pods { // the ranks know them by the names that they had
+	for i, p := range from.Pods { // pods keep their old names, which the ranks know
 		j.Pods = append(j.Pods, newPod(cmp.Or(j.Born, j.ID), job.PodIndex(i), job.PodPlacement{Ranks: p.Ranks, Slots: p.Slots, Room: p.Room}, 0))
 	}
 	for _, e := range from.Epochs {
@@ -350,9 +350,8 @@ func (s *State) noRestart(j *Job, e *Epoch, p *Pod) *apierror.Error {
 	return refuse(apierror.NoRoom, job.ExitNoNodes, "%s", text)
 }
 
-// restartNode chooses where a pod of a restarted job goes. It prefers nodes with
-// enough free slots, then compute nodes, then holders of the image. It returns "" when there is
-// none without a pod of the job.
+// restartNode chooses where a pod of a restarted job goes. It prefers nodes with enough free slots, then
+// compute nodes, then holders of the image. It returns "" when there is no node without a pod of the job.
 func (s *State) restartNode(j *Job, e *Epoch, pod job.PodIndex) job.NodeID {
 	best, score, ranks := job.NodeID(""), 0, s.ranks()
 	for _, n := range s.OpenNodes() {
@@ -378,8 +377,8 @@ func (s *State) restartNode(j *Job, e *Epoch, pod job.PodIndex) job.NodeID {
 	return best
 }
 
-// tightNode chooses where a pod of a restarted job goes for which there is no restartNode: where
-// low jobs stand still for an urgent one, and else beside others of the job, if it may.
+// tightNode places a pod of a restarted job when restartNode finds no node: on a node where low jobs yield to
+// an urgent job, or else beside other pods of the job, if that is allowed.
 func (s *State) tightNode(j *Job, e *Epoch, pod job.PodIndex) job.NodeID {
 	if j.Spec.Class == job.ClassUrgent {
 		s = s.withoutLow()

@@ -33,7 +33,7 @@ func (t *txn) join(c *Join) *apierror.Error {
 	if n.Role == "" {
 		n.Role = Compute
 	}
-	if known && (old.State != Left || !c.Fresh) { // else it could not leave to the end
+	if known && (old.State != Left || !c.Fresh) { // otherwise a node could never leave for good
 		n.Role, n.Drained, n.FreeBy = old.Role, old.Drained, old.FreeBy
 	}
 	t.s.Nodes[c.Node] = n
@@ -44,7 +44,7 @@ func (t *txn) join(c *Join) *apierror.Error {
 	if known && old.State == Alive && old.Boot == c.Boot {
 		if old.Session != c.Session {
 			t.event(Event{Name: "node.session", Node: c.Node, Data: map[string]any{"session": c.Session}})
-			t.poolChanged() // another version of lamd may say more of its machine
+			t.poolChanged() // another version of lamd may report more about its machine
 		}
 		return nil
 	}
@@ -61,7 +61,7 @@ func (t *txn) leave(c *Leave) *apierror.Error {
 		return refuse(apierror.NoSuch, job.ExitUsage, "there is no node %q: `lam nodes` lists them", c.Node)
 	case n.State == Left:
 		return nil
-	case n.State == Dead: // it has nothing any more, but a vote
+	case n.State == Dead: // only its vote is left to remove
 		n.State = Left
 		t.s.Nodes[c.Node] = n
 		t.event(Event{Name: "node.left", Node: c.Node, Data: map[string]any{"view": t.s.View}})
@@ -209,14 +209,13 @@ func (t *txn) poolChanged() {
 	}
 }
 
-// podsPerSpare bounds the pods of a job that one spare is meant for. It gets all their images
-// at every checkpoint, through one link and on one disk. The images of other pods go to the
-// job's own nodes, and travel to a spare only when they are needed.
+// podsPerSpare bounds the pods of a job that one spare is intended for, because the spare receives all their
+// images at every checkpoint, through one link and onto one disk. The images of other pods go to the job's
+// own nodes, and are copied to a spare only when needed.
 const podsPerSpare = 8
 
-// intend chooses for every pod of a job the spare that would take it over, which
-// also gets the first replica of its images. A choice that still fits is kept. idle are the
-// idleNodes.
+// intend chooses for every pod of a job the spare that would take it over, which also gets the first replica
+// of its images. A choice that still fits is kept. idle is the result of idleNodes.
 func (t *txn) intend(id job.ID, idle []Node) {
 	old := t.s.Jobs[id]
 	if old.State.Final() {
@@ -275,7 +274,7 @@ func (j *Job) spares(idle []Node) []job.NodeID {
 // ranksOn counts the ranks of jobs that have not ended on a node.
 func (s *State) ranksOn(node job.NodeID) int { return s.ranks()[node] }
 
-// ranks counts them on every node.
+// ranks is ranksOn for every node.
 func (s *State) ranks() map[job.NodeID]int {
 	n := map[job.NodeID]int{}
 	for _, j := range s.Jobs {

@@ -79,8 +79,8 @@ func (t *txn) recoverPods(c *Recover) *apierror.Error {
 	return nil
 }
 
-// recover begins a recovery, or ends the job when it cannot or shall not recover.
-// Only here and in restart does an incarnation rise.
+// recover begins a recovery, or ends the job when it cannot or should not recover. The incarnation rises only
+// here and in restart.
 func (t *txn) recover(l loss) {
 	j := t.job(l.id)
 	if j.Newest() == nil {
@@ -169,11 +169,10 @@ func (t *txn) nextRecovery(j *Job, epoch job.Epoch, l loss) *Recovery {
 	return rec
 }
 
-// placeLost decides where the lost pods are rebuilt: on their own node when
-// it lives, else on a spare. All pods of one lost node, of whatever job, go to
-// the same spare. That becomes a compute node, and the lost node a spare when it
-// returns. From a drained node they go away, if there is another one when all have a
-// place that need it.
+// placeLost decides where the lost pods are rebuilt: on their own node when it is alive, else on a spare. All
+// pods of one lost node, of whatever job, go to the same spare. The spare becomes a compute node, and the
+// lost node a spare when it returns. Pods move off a drained node if another node is left after all pods that
+// need one have been placed.
 func (t *txn) placeLost(j *Job, epoch *Epoch, rec *Recovery, l loss) {
 	order := make([]*LostPod, len(rec.Lost))
 	for i := range rec.Lost {
@@ -201,8 +200,8 @@ func (t *txn) placeLost(j *Job, epoch *Epoch, rec *Recovery, l loss) {
 	}
 }
 
-// elsewhere returns where a pod goes that cannot stay where it is or, moving, shall not. It
-// returns "" when there is no node for it.
+// elsewhere chooses a node for a pod that cannot stay where it is or, with moving set, should not. It returns
+// "" when there is no node for it.
 func (t *txn) elsewhere(j *Job, epoch *Epoch, rec *Recovery, lp *LostPod, moving bool) job.NodeID {
 	at, home := j.Pods[lp.Pod].Node, t.s.drainedHome(j, epoch, rec, lp)
 	need := lost{pod: lp.Pod, origin: cmp.Or(at, lp.From)}
@@ -245,13 +244,13 @@ func (t *txn) takeSpare(spare, origin job.NodeID) {
 type lost struct {
 	pod    job.PodIndex
 	origin job.NodeID
-	avoid  []job.NodeID // none unless it need not move
+	avoid  []job.NodeID // empty unless the move is optional
 }
 
-// chooseSpare picks the node for a lost pod: the one that took another job's
-// pods of the same lost node, the intended spare, a spare that holds the image,
-// any spare, or else a compute node without ranks; for a pod that need not move, also one
-// with free slots for it. It returns "" when no node is left on which the image can run.
+// chooseSpare picks the node for a lost pod: the one that took another job's pods of the same lost node, the
+// intended spare, a spare that holds the image, any spare, or else a compute node without ranks. If the move
+// is optional, a node with enough free slots will also do. It returns "" when no node is left on which the
+// image can run.
 func (t *txn) chooseSpare(j *Job, epoch *Epoch, l lost) job.NodeID {
 	free := func(n job.NodeID) bool {
 		return n != "" && !slices.Contains(l.avoid, n) && t.s.Nodes[n].State == Alive && !t.s.Nodes[n].Drained && !j.on(n) &&

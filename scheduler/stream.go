@@ -22,8 +22,7 @@ type Stream interface {
 	Dial(address string, timeout time.Duration) (net.Conn, error)
 }
 
-// ListenTCP returns a Stream on a TCP address such as "10.0.0.1:7947", between members
-// of the cluster that self is of.
+// ListenTCP returns a Stream on a TCP address such as "10.0.0.1:7947", for the members of self's cluster.
 func ListenTCP(ctx context.Context, address string, self *trust.Identity) (Stream, error) {
 	var lc net.ListenConfig
 	raw, err := lc.Listen(ctx, "tcp", address)
@@ -43,7 +42,7 @@ type tcpStream struct {
 }
 
 func (s tcpStream) Dial(address string, timeout time.Duration) (net.Conn, error) {
-	// Raft gives a time-out, no context, and no name: the address has to do.
+	// Raft passes a timeout but no context and no node name, so the address must suffice.
 	return s.self.Dial(context.Background(), &net.Dialer{Timeout: timeout}, address, "")
 }
 

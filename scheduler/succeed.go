@@ -11,23 +11,22 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// A lost leader is replaced as soon as most voters miss it. raft alone waits for one to two
-// heartbeat time-outs, and again when others still believe in the old leader: longer than a
-// lease lasts, so that all ranks would stand still.
+// A lost leader is replaced as soon as most voters have stopped hearing from it. raft alone waits for one to
+// two heartbeat timeouts, and again if other voters still believe in the old leader. That is longer than a
+// lease lasts, so all ranks would be stopped.
 //
-// One voter after the other looks whether it is its turn: nodes without ranks first, as they
-// are lost without a recovery. It asks the others, so that a bad link of its own disturbs
-// nobody, and then stands as if the leader had handed over to it. Too early an election
-// costs a change of the leader and a checkpoint, never more.
+// The voters take turns, nodes without ranks first, because losing one of them needs no recovery. A voter
+// first asks the others, so that a bad link of its own causes no election, and then stands as if the leader
+// had handed over to it. A premature election costs a change of leader and a checkpoint, never more.
 const (
-	quietMax  = 500 * time.Millisecond // between words of a leader, which come every 120 to 240 ms
+	quietMax  = 500 * time.Millisecond // between messages of a leader, which come every 120 to 240 ms
 	quietSame = quietMax * 3 / 5       // the same for others, who may have heard one heartbeat more
 	turn      = 300 * time.Millisecond // for one voter, before the next one stands
 	lookEvery = 50 * time.Millisecond
 	askMax    = 200 * time.Millisecond // for the others' answers
 )
 
-// Silence returns for how long this node has missed a leader. It is 0 on the leader.
+// Silence returns how long this node has not heard from a leader. It is 0 on the leader.
 func (s *Scheduler) Silence() time.Duration {
 	if !s.superseded() {
 		return 0
@@ -43,10 +42,10 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	var stood time.Time
-	var late bool // the leader was, at the last look
+	var late bool // the leader was late at the last check
 	for {
 		if s.cfg.Rest(ctx) {
-			continue // nobody is in a hurry, and who sleeps keeps no turn: raft's own time-outs will do
+			continue // no hurry, and a sleeping node cannot keep its turn: raft's own timeouts suffice
 		}
 		if !s.votes() {
 			select {
@@ -61,11 +60,11 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 		case <-tick.C:
 		}
 		if time.Since(last) >= 4*lookEvery {
-			s.contacts.wake() // this process did not run, or nobody did: that is no silence of the leader
+			s.contacts.wake() // this process, or every process, was stalled: the leader is not to blame
 			continue
 		}
 		was := late
-		if late = s.Silence() >= quietSame; late && !was && s.votes() { // others hear no heartbeats
+		if late = s.Silence() >= quietSame; late && !was && s.votes() { // non-voters get no heartbeats
 			s.tellLate()
 		}
 		if time.Since(stood) < s.cfg.Election || s.Silence() < quietMax || s.Stuck() || s.since.Load() != nil {
@@ -77,8 +76,8 @@ func (s *Scheduler) replaceLeader(ctx context.Context) {
 	}
 }
 
-// tellLate names a leader whose heartbeat is overdue. Its successor then finds it dead at once,
-// and need not begin to look.
+// tellLate reports a leader whose heartbeat is overdue. Its successor then finds it dead at once, instead of
+// only starting to probe it.
 func (s *Scheduler) tellLate() {
 	if s.cfg.Late == nil {
 		return
@@ -95,7 +94,7 @@ func (s *Scheduler) votes() bool {
 	return slices.ContainsFunc(voters, func(v Peer) bool { return v.ID == s.cfg.ID })
 }
 
-// myTurn reports whether this node should stand by now, if the leader is missed.
+// myTurn reports whether it is this node's turn to stand for election, if the leader is silent.
 func (s *Scheduler) myTurn() bool {
 	voters, err := s.voters()
 	if err != nil {
@@ -106,9 +105,8 @@ func (s *Scheduler) myTurn() bool {
 	return n >= 0 && s.Silence() >= quietMax+time.Duration(n)*turn
 }
 
-// succession returns the voters that may follow a leader, the best first: those without
-// ranks, and drained ones only when there is no other. Nodes that the log holds dead do not
-// stand.
+// succession returns the voters that may succeed a leader, best first: those without ranks, and drained ones
+// only when there is no other. Nodes that the log has declared dead do not stand.
 func succession(s *State, voters []Peer, leader job.NodeID) []Peer {
 	out := slices.DeleteFunc(slices.Clone(voters), func(v Peer) bool {
 		n, known := s.Nodes[v.ID]
@@ -126,7 +124,7 @@ func succession(s *State, voters []Peer, leader job.NodeID) []Peer {
 	return out
 }
 
-// missed asks the other voters, and reports whether most of all miss the leader.
+// missed asks the other voters, and reports whether a majority of all voters has lost the leader.
 func (s *Scheduler) missed(ctx context.Context) bool {
 	voters, err := s.voters()
 	if err != nil {
@@ -162,10 +160,10 @@ func (s *Scheduler) missed(ctx context.Context) bool {
 	return false
 }
 
-// stand has this node's raft ask for votes, as after a leader's own TimeoutNow: the others
-// give them although they know of a leader. Only who has all that is committed can win.
+// stand makes this node's raft request votes, as after a leader's own TimeoutNow: the other voters grant them
+// although they know of a leader. Only a node with all committed entries can win.
 func (s *Scheduler) stand(ctx context.Context) bool {
-	if s.Silence() < quietMax { // somebody leads by now
+	if s.Silence() < quietMax { // there is a leader again
 		return false
 	}
 	s.log.Info().Int64("silence_ms", s.Silence().Milliseconds()).Msg("the leader is missed by most voters: this one stands for election")
@@ -179,9 +177,9 @@ func (s *Scheduler) stand(ctx context.Context) bool {
 	}
 }
 
-// RequestVote implements raft.Transport. The connection that raft kept may be of a life of
-// the other node that is over, or of before an outage: it is given up then, and a new one
-// tried. raft itself would wait for its next election.
+// RequestVote implements raft.Transport. raft's pooled connection may date from before a restart of the other
+// node, or before an outage. In that case it is dropped and a new one is tried; raft itself would wait for
+// its next election.
 func (w *witness) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	began := time.Now()
 	err := w.transport.RequestVote(id, target, args, resp)

@@ -40,13 +40,11 @@ func wantVoters(alive int) int {
 	return 1
 }
 
-// NextChange returns the next change of the voters, nil when none is due. Nodes that are
-// stuck cannot write their log, and are no better as voters than dead ones. A dead
-// voter is removed when another node can replace it, or when there are more voters
-// than the living nodes want: three living voters of five survive no further loss,
-// three of three do. Otherwise it is kept, as it may return. No step needs more
-// living voters for a majority than the one before, but for the moment in which another
-// node takes the place of a drained one, and all of them live.
+// NextChange returns the next change of the voters, nil when none is due. Stuck nodes cannot write their log,
+// and count as dead voters. A dead voter is removed when another node can replace it, or when there are more
+// voters than the number of living nodes calls for: three living voters of five survive no further loss,
+// three of three do. Otherwise it is kept, as it may return. No step needs more living voters for a majority
+// than the one before, except briefly when another node replaces a drained one and all of them are alive.
 func NextChange(s *State, voters []Peer, stuck map[job.NodeID]bool) *Change {
 	alive := s.AliveNodes()
 	var candidates []Node
@@ -83,8 +81,8 @@ func NextChange(s *State, voters []Peer, stuck map[job.NodeID]bool) *Change {
 	return nil
 }
 
-// emptied reports whether a node is drained, and its ranks run elsewhere by now: a change of
-// the leader would disturb their recovery.
+// emptied reports whether a node is drained and its ranks already run elsewhere. Before that, a change of
+// leader would disturb their recovery.
 func (s *State) emptied(id job.NodeID) bool {
 	for _, j := range s.Jobs {
 		if j.Recovery != nil && !j.Recovery.Waiting {
@@ -94,8 +92,7 @@ func (s *State) emptied(id job.NodeID) bool {
 	return s.Nodes[id].State == Alive && s.Nodes[id].Drained && s.ranksOn(id) == 0
 }
 
-// Dispensable reports whether the voters can go on without a node: those of the others that
-// live have to be a majority of them.
+// Dispensable reports whether the voters can do without a node: the other living voters must be a majority.
 func Dispensable(s *State, voters []Peer, node job.NodeID) bool {
 	living, others := 0, 0
 	for _, v := range voters {
@@ -137,7 +134,7 @@ func (s *Scheduler) keepVoters(ctx context.Context) {
 		}
 		better = s.yield(ctx, better)
 		wait, cancel := context.WithTimeout(ctx, s.cfg.VoterInterval)
-		_, _ = w.Next(wait) // a new state, or time to look all the same
+		_, _ = w.Next(wait) // a new state, or time for a periodic check
 		cancel()
 	}
 }
@@ -154,7 +151,7 @@ func (s *Scheduler) nextVoter(ctx context.Context) bool {
 	if c == nil {
 		return false
 	}
-	if c.Remove == s.cfg.ID { // the next leader does it: without one, the others would miss it first
+	if c.Remove == s.cfg.ID { // left to the next leader: without a hand-over, the others would wait for a timeout
 		if err := s.StepDown(ctx); err != nil {
 			s.log.Warn().Err(err).Msg("leadership not handed over")
 		}
@@ -167,7 +164,7 @@ func (s *Scheduler) nextVoter(ctx context.Context) bool {
 	return true
 }
 
-// changeVoters returns the entry that says so.
+// changeVoters applies a change and returns its log entry.
 func (s *Scheduler) changeVoters(ctx context.Context, c *Change) (p Position, err error) {
 	var f raft.IndexFuture
 	if c.Add != nil {
@@ -187,10 +184,9 @@ func (s *Scheduler) changeVoters(ctx context.Context, c *Change) (p Position, er
 	return Position{entry.Term, entry.Index}, nil
 }
 
-// Unseat takes the vote of a node that has no log, if it has one: it does not know any
-// more in which terms it voted, nor what it helped to commit. It returns when that is
-// committed, so that no later leader counts on that vote. The node's next log begins with
-// the answer as Config.Since.
+// Unseat removes a node without a log from the voters, if it is one: the node no longer knows in which terms
+// it voted, nor what it helped to commit. Unseat returns when the removal is committed, so that no later
+// leader counts on that vote. The node starts its next log with the result as Config.Since.
 //
 // Expected errors: this node does not lead (any more); that node is the only voter.
 func (s *Scheduler) Unseat(ctx context.Context, node job.NodeID) (Position, error) {

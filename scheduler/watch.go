@@ -9,8 +9,8 @@ import (
 type Update struct {
 	State   *State // after it; State.Index is its number
 	Actions []Action
-	// Missed says that updates before this one were dropped, because the reader
-	// was too slow or the node took over a snapshot. The reader must go by State.
+	// Missed says that earlier updates were dropped, because the reader was too slow or the node installed a
+	// snapshot. The reader must then rely on State.
 	Missed bool
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 )
 
-// policy is what the page may do in a browser: load and ask nothing but what comes from
-// here, and never make HTML of a text, whatever a rank prints.
+// policy is the Content-Security-Policy: the page may load and request only from this server, and never turns
+// text into HTML, whatever a rank prints.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -33,8 +33,8 @@ func guarded(h http.Handler) http.Handler {
 	})
 }
 
-// foreign says why a request is not one of this page; "" when it may be. A site whose name
-// was made to lead to this machine (DNS rebinding) gives itself away by that name. The
+// foreign returns why a request cannot be from this page, "" if it can. A site whose name
+// was made to lead to this machine (DNS rebinding) is recognised by that name. The
 // port may differ, as ssh forwards another one.
 func foreign(r *http.Request) string {
 	if !loopback(r.Host) {
@@ -56,7 +56,7 @@ func loopback(host string) bool {
 	return name == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// withToken answers only who knows the token.
+// withToken serves only requests that carry the token.
 func (p *Page) withToken(h http.Handler) http.Handler {
 	want := []byte("Bearer " + p.token)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -3,10 +3,9 @@
 //
 // The page itself is in page/: one HTML file, one style sheet and modules that no tool
 // has to build. It reads the same API as `lam`: whatever it asks of /v1 is passed on to a
-// daemon and comes back as it is. It can read only, and nothing but what the lists in
-// handler name.
+// daemon and comes back as it is. It is read-only, and limited to the paths listed in handler.
 //
-// Who may read: whoever has the token, which is in the address of the page, behind the #.
+// Access requires the token, which is in the address of the page, after the #.
 // Browsers never send that part, so it is in no log and in no referrer. The page keeps it
 // for its own tab and sends it as a header, which no other site can make a browser do.
 package web
@@ -32,7 +31,7 @@ import (
 var files embed.FS
 
 // HeaderClock of an answer is the time of this machine, in Unix milliseconds: the clock of
-// the browser may be another one.
+// the browser may differ.
 const HeaderClock = "X-Lam-Clock"
 
 // Page serves one cluster. It is safe for concurrent use.
@@ -56,8 +55,8 @@ func Listen(ctx context.Context, port int) (net.Listener, error) {
 	return ln, nil
 }
 
-// Address is what to open in a browser, if the page is served at ln. Who knows it can
-// read what the user of the client can.
+// Address is what to open in a browser, if the page is served at ln. Anyone who knows it can read what the
+// user of the client can.
 func (p *Page) Address(ln net.Listener) string {
 	return "http://" + ln.Addr().String() + "/#" + p.token
 }
@@ -104,7 +103,7 @@ func (p *Page) handler() http.Handler {
 	return guarded(mux)
 }
 
-// passOn asks a daemon what the browser asks.
+// passOn proxies the browser's request to a daemon.
 func (p *Page) passOn(stream bool) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		resp, err := p.client.Get(r.Context(), r.URL.RequestURI(), stream)
@@ -124,7 +123,7 @@ func (p *Page) passOn(stream bool) http.HandlerFunc {
 	}
 }
 
-// copyNow copies what comes as it comes: a stream may have nothing to say for long.
+// copyNow copies without buffering: a stream may be idle for a long time.
 func copyNow(w http.ResponseWriter, r io.Reader) error {
 	flush := http.NewResponseController(w).Flush
 	buf := make([]byte, 32<<10)

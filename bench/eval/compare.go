@@ -23,7 +23,7 @@ type Change struct {
 // Comparison is what Compare finds.
 type Comparison struct {
 	Changes []Change `json:"changes"` // of all figures that both have from two runs or more
-	Notes   []string `json:"notes"`   // what was not compared, and what makes the two unlike
+	Notes   []string `json:"notes"`   // what was not compared, and how the two setups differ
 }
 
 const (
@@ -32,7 +32,8 @@ const (
 	// Hochberg, 1995).
 	falseAlarms = 0.05
 
-	// leastChange keeps out what repeats so well that a trifle is significant, as sizes do.
+	// leastChange filters out tiny changes that are significant only because a figure repeats so well,
+	// as sizes do.
 	leastChange = 0.02
 )
 
@@ -41,7 +42,7 @@ type figure struct {
 	sample     bench.Sample
 }
 
-// figures has those of the MPI's own launcher, too: when they change, the machine has.
+// figures includes those of the MPI's own launcher: if they change, the machine has changed.
 func (c *Case) figures() []figure {
 	return []figure{
 		{"run time, own launcher", "s", c.PlainS},

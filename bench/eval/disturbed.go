@@ -12,9 +12,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// disturbed is the run to which everything happens: two checkpoints, the loss of a node,
-// and a restart of the whole job under new daemons. Then it has to end as if nothing had.
-// Its figures count only then.
+// disturbed is the run with all disturbances: two checkpoints, the loss of a node, and a restart of
+// the whole job under new daemons. Its figures count only if it then ends like an undisturbed run.
 func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	const what = "recovery and restart"
 	j, err := t.start(ctx)
@@ -53,15 +52,15 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	return nil
 }
 
-// vacated tells whether a run that has ended did so by an order, and can be restarted.
+// vacated reports whether a run that has ended did so by an order, and can be restarted.
 func (t *trial) vacated(j running) bool {
-	o, _ := j.Wait() // Vacate has told its error
+	o, _ := j.Wait() // Vacate has reported its error
 	return o.Code == job.ExitCheckpoint
 }
 
-// checkpoints takes two, a tenth of the run apart or as soon as the first is safe, and
-// returns what the second one wrote. It is left out, with 0, where the program would not
-// outlive it: writing gives way to ranks. The rollback to the first gives back its time.
+// checkpoints takes two checkpoints, a tenth of the run apart or as soon as the first is safe, and returns
+// what the second wrote. The second is skipped, with 0, if the program would end before it: writing has lower
+// priority than ranks. The rollback to the first regains the time it took.
 func (t *trial) checkpoints(ctx context.Context, j running) (mb float64, err error) {
 	first := j.began.Add(t.early())
 	j.computeUntil(first)
@@ -104,7 +103,7 @@ func (t *trial) victim(round int) job.NodeID {
 	return ""
 }
 
-// lose takes a node's power away and returns the bill of the recovery.
+// lose powers a node off and returns the bill of the recovery.
 func (t *trial) lose(ctx context.Context, j running, victim job.NodeID) (map[string]float64, error) {
 	if err := t.site.fail(ctx, victim); err != nil {
 		return nil, err
@@ -136,11 +135,11 @@ func (t *trial) enter(bill map[string]float64) {
 	t.PauseMS.Add(bench.PauseMS(bill))
 }
 
-// errLeft begins what the user has to hear in any case, also after Ctrl-C.
+// errLeft starts an error that the user must always see, even after Ctrl-C.
 var errLeft = errors.New("the cluster is not as it was")
 
 // settle is how long a cluster is left alone after a node has come back. The leader may still be
-// dialling its former self; a halt would wait for that, and make a new runtime look slower than it is.
+// dialling the node's previous boot; a halt would wait for that, and make a new runtime look slower than it is.
 const settle = 3 * time.Second
 
 // revive brings a node back, also when ctx has ended.

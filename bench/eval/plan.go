@@ -95,7 +95,7 @@ func (p *Plan) chooseNodes(ctx context.Context) error {
 }
 
 // onNodes does the trials on n nodes. Each round has all of them, so that a slow quarter
-// of an hour shows as noise in many and not as the figure of one.
+// of an hour shows as noise in many trials and does not bias one.
 func (p *Plan) onNodes(ctx context.Context, n int, all []*trial) (err error) {
 	s, err := p.enter(ctx, n)
 	if err != nil {

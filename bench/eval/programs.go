@@ -33,7 +33,7 @@ type program struct {
 // are meant, in the classes of the list fallback unless some are given. known are the
 // classes that there are.
 //
-// Expected errors: a word or class that there is not.
+// Expected errors: an unknown word or class.
 func Programs(words, classes []string, fallback, known string) ([]string, error) {
 	if len(words) == 0 {
 		if words = strings.Fields(fallback); len(classes) > 0 {

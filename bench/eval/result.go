@@ -39,16 +39,16 @@ type Case struct {
 	Nodes   int    `json:"nodes"`
 	Ranks   int    `json:"ranks"`
 
-	// Run times in seconds, as the program tells them. Values at one index are of one round.
+	// Run times in seconds, as the program reports them. Values at one index are of one round.
 	PlainS bench.Sample `json:"plain_s,omitzero"` // under the MPI's own launcher
 	LamS   bench.Sample `json:"lam_s,omitzero"`   // under lampause, without checkpoints
 
-	// What exactly one checkpoint adds to the run without of the same round. These are whole
+	// What exactly one checkpoint adds to the same round's run without checkpoints. These are whole
 	// runs, from the launcher's start to its end: programs time only a part of themselves.
 	CostS       bench.Sample `json:"cost_s,omitzero"`
 	CostPercent bench.Sample `json:"cost_percent,omitzero"`
 
-	StallMS bench.Sample `json:"stall_ms,omitzero"` // for which ranks stood still for it
+	StallMS bench.Sample `json:"stall_ms,omitzero"` // how long ranks were frozen for it
 	FirstMB bench.Sample `json:"first_mb,omitzero"` // its images, of all ranks together
 	NextMB  bench.Sample `json:"next_mb,omitzero"`  // what a second one writes, a tenth of the run after a first
 
@@ -79,7 +79,7 @@ func (c *Case) Ratio() bench.Sample {
 
 // Read reads the file of an evaluation.
 //
-// Expected errors: those of the file; it is none of an evaluation, or one of a later version.
+// Expected errors: those of the file; it holds no evaluation, or one of a later version.
 func Read(path string) (Result, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -105,7 +105,7 @@ func parse(text []byte) (Result, error) {
 		return r, fmt.Errorf("%s: it has no cases", other)
 	}
 	for _, c := range r.Cases {
-		// The values count: whoever strikes a run from the file need not sum up the rest.
+		// Recompute from the values, so that a run can be deleted from the file without updating the summaries.
 		for _, s := range []*bench.Sample{&c.PlainS, &c.LamS, &c.CostS, &c.CostPercent, &c.StallMS, &c.FirstMB, &c.NextMB, &c.PauseMS, &c.RestartMS, &c.RebootMS} {
 			*s = bench.Summarize(s.Values)
 		}

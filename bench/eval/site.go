@@ -22,9 +22,9 @@ type Booted struct {
 	Client *control.Client
 	Here   job.NodeID // the host on which this runs; empty: all nodes are in this machine
 
-	// Commands of the user, for sh. What needs one that is empty is not measured. Fail takes a
-	// host's power away and Revive returns when it is in the cluster again; both find its
-	// name in $NODE. Reboot halts the cluster and boots it again.
+	// Commands of the user, for sh. A measurement whose command is empty is skipped. Fail powers a
+	// host off and Revive returns when it is in the cluster again; both find its name in $NODE.
+	// Reboot halts the cluster and boots it again.
 	Fail, Revive, Reboot string
 }
 
@@ -124,7 +124,7 @@ func idle(ctx context.Context, client *control.Client) (free []control.Node, spa
 // room returns on how many nodes the plan can be timed, with a core for every rank, and
 // the error for more.
 func (p *Plan) room(ctx context.Context) (most int, beyond, err error) {
-	cores := min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) // the second heeds the limit of a container
+	cores := min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) // the second honours the limit of a container
 	crowded := fmt.Errorf("%w (this machine has %d)", bench.ErrTooFewCores, cores)
 	if p.Booted == nil {
 		return cores, crowded, nil

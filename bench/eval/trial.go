@@ -102,7 +102,7 @@ func (t *trial) place(ctx context.Context) error {
 	return nil
 }
 
-// verified returns the time that a program tells, if all went well with it.
+// verified returns the time that a program reports, if all went well with it.
 func verified(o bench.Outcome, err error) (float64, error) {
 	if _, err := bench.Good(o, err); err != nil {
 		return 0, err
@@ -168,7 +168,7 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 }
 
 // early is a time after the start at which the program is at work, with all its memory, and
-// most of the run is still to come. What the program does not time may all lie before.
+// most of the run is still to come. The untimed part of the program may be all at its start.
 func (t *trial) early() time.Duration {
 	return min(max(t.whole-t.timed+t.timed/10, t.whole/4), t.whole*2/5)
 }
@@ -194,7 +194,7 @@ func (t *trial) start(ctx context.Context) (running, error) {
 	return j, err
 }
 
-// computeUntil lets the job run until then, or to its end, which also comes with its context's.
+// computeUntil lets the job run until then, or until it ends, at the latest with its context.
 func (j running) computeUntil(then time.Time) {
 	select {
 	case <-time.After(time.Until(then)):
@@ -223,7 +223,7 @@ func (t *trial) cutShort(ctx context.Context, j running, what string, err error)
 	return err
 }
 
-// kill ends a job, also when ctx has ended. One that is over already refuses that.
+// kill ends a job, also when ctx has ended. A job that has already ended refuses the order.
 func (t *trial) kill(ctx context.Context, id job.ID) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()

@@ -44,7 +44,7 @@ const (
 	rowGap     = 9
 )
 
-// widest is how much room lettering needs in the font that a reader gets who has none like ours.
+// widest is how much room lettering needs in the fallback font of a reader who has none like ours.
 const widest = 1.18
 
 // figure is a plot with a line of keys above it.

@@ -69,7 +69,7 @@ func askOf(act conduct.Action) ask {
 	return ask{}
 }
 
-// written describes an image as long-windedly as a pod with one small rank does.
+// written describes an image at the same length as a pod with one small rank does.
 func written(a conduct.Call) *job.Written {
 	sum := strings.Repeat("0", 64)
 	w := &job.Written{Dir: fmt.Sprintf("/var/lib/lam/%s/jobs/1/%d/pod%d", a.Node, a.Request.Epoch, a.Pod), Digest: sum, Files: map[string]job.File{}, Ranks: []job.Rank{job.Rank(a.Pod)}}

@@ -1,6 +1,6 @@
 // Package scale is a SIMULATION of clusters larger than a machine can hold, in virtual time. A
-// job with one rank on each node starts, takes checkpoints, loses a node and goes on on the only
-// spare. Measure takes the same figures from real local clusters, Fit makes a Model of them, and
+// job with one rank on each node starts, takes checkpoints, loses a node and continues on the only spare.
+// Measure takes the same figures from real local clusters, Fit makes a Model of them, and
 // Simulate plays it for any number of nodes. The same model and seed give the same figures.
 //
 // Real, the code that daemons run:

@@ -26,7 +26,7 @@ type Measured struct {
 }
 
 // Measure boots a local cluster of each size with the program lam, and has a job that sleeps go
-// through checkpoints and the loss of a node there, rounds times. It tells before it boots one.
+// through checkpoints and the loss of a node there, rounds times. It calls tell before each boot.
 // Nothing is left behind.
 //
 // Expected errors: what lam and the daemons said; the context's.
@@ -126,7 +126,7 @@ func (t *trial) round(ctx context.Context) error {
 	return err
 }
 
-// lose takes the power from a node with ranks that does not lead, and has it return as the spare.
+// lose powers off a non-leader node with ranks, and has it return as the spare.
 func (t *trial) lose(ctx context.Context) (bill map[string]float64, err error) {
 	nodes, err := t.Client().Nodes(ctx)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// messages measures what JSON over HTTP costs, as daemons speak it. Local clusters do not tell:
+// messages measures what JSON over HTTP costs, as daemons speak it. Local clusters do not show that:
 // their messages are small, and vanish in the work of the pods. So requests of two sizes go over
 // the loopback link, and the processor time of both ends is counted.
 func (m *Measured) messages(ctx context.Context) error {

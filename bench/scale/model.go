@@ -48,9 +48,9 @@ type Figures map[string]float64
 // What reports show of Figures.
 const (
 	Barrier  = "copy"     // a call to all pods and their answers: capture-recv, in which these have nothing to do
-	Stall    = "stall"    // ranks stand still for a checkpoint
-	Commit   = "commit"   // from the wish for a checkpoint until it is in the log
-	Sealed   = "sealed"   // ... until all have heard of that, and older epochs are dropped; simulated only
+	Stall    = "stall"    // ranks are frozen for a checkpoint
+	Commit   = "commit"   // from the request for a checkpoint until it is in the log
+	Sealed   = "sealed"   // ... until all nodes know that, and older epochs are dropped; simulated only
 	Detect   = "detect"   // from the loss of a node until it is in the log
 	Recovery = "recovery" // from there until all ranks go on, without the wait for the fence
 )

@@ -52,14 +52,14 @@ type sim struct {
 	heard    map[job.NodeID]time.Duration
 
 	open      int             // requests and proposals on their way
-	answer    *conduct.Answer // to the newest wish for a checkpoint
+	answer    *conduct.Answer // to the newest request for a checkpoint
 	committed map[string]any  // what the log says of the newest one
 	busy      time.Duration   // real processor time of the cores for the job
 	idle      time.Duration   // ... and for what goes on all the time
 	result    Result
 }
 
-// ErrStuck says that the simulated job did not get on, as its requests take too long.
+// ErrStuck says that the simulated job made no progress, as its requests take too long.
 var ErrStuck = errors.New("the simulated job does not get on")
 
 const (
@@ -129,7 +129,7 @@ func newSim(m Model, nodes int) *sim {
 	return s
 }
 
-// spec is a job as mpirun makes it by default, but that it has checkpoints only when it is told to.
+// spec is a job as mpirun makes it by default, except that it takes checkpoints only on request.
 func spec(ranks int) job.Spec {
 	return job.Spec{
 		Name: "sleep", Argv: []string{"/bin/sleep"}, Dir: "/work", Ranks: ranks, MapBy: job.MapByBlock, Replicas: 2, Output: job.OutputLive,
@@ -150,7 +150,7 @@ func (s *sim) until(ctx context.Context, what string, done func() bool) error {
 	return nil
 }
 
-// checkpoint takes one, and returns how long it took until it was committed, and until all was quiet.
+// checkpoint takes a checkpoint, and returns how long it took until it was committed, and until all was quiet.
 func (s *sim) checkpoint(ctx context.Context) (commit, sealed time.Duration, err error) {
 	begun := s.now
 	s.answer, s.traffic, s.busy = nil, Traffic{}, 0
@@ -167,8 +167,8 @@ func (s *sim) checkpoint(ctx context.Context) (commit, sealed time.Duration, err
 	return commit, s.now - begun, err
 }
 
-// lose takes the power from a node with ranks that does not lead, and waits until the job runs
-// again. It returns how long the log took to have the loss.
+// lose powers off a non-leader node with ranks, and waits until the job runs
+// again. It returns how long it took until the loss was in the log.
 func (s *sim) lose(ctx context.Context, rnd *rand.Rand) (detect time.Duration, err error) {
 	at := s.now.Truncate(time.Second) + duration(2+rnd.Float64(), time.Second) // as long after a lease with any number of nodes
 	victim := s.order[1+rnd.IntN(s.result.Nodes-1)]

@@ -8,7 +8,7 @@ import (
 )
 
 // The layout, in pixels. Every text has a place of its own, or is left out where it does
-// not fit, so that no data makes two of them meet.
+// not fit, so that no data makes two of them overlap.
 const (
 	width, height = 900, 330
 	margin        = 22
@@ -78,7 +78,7 @@ func (p Price) basis() string {
 	return fmt.Sprintf("median of %d pairs of runs", len(p.Plain))
 }
 
-// size words bytes with a space before the unit, as the figure has for times.
+// size formats bytes with a space before the unit, as the figure has for times.
 func size(n int64) string {
 	text := job.SizeText(n)
 	number := strings.TrimRight(text, "kMGTB")

@@ -29,7 +29,7 @@ func (t *teller) prepare(ctx context.Context) error {
 		if err := bench.Build(ctx, t.dir, t.Kernel); err != nil {
 			return err
 		}
-		// The kernel prints to a file, which goes back with the job. On its standard output,
+		// The kernel prints to a file, which is rolled back with the job. On its standard output,
 		// what comes between the last checkpoint and the end of a run is printed again.
 		t.Command = []string{"sh", "-c", `exec "$0" >printed.$PMI_RANK`, filepath.Join(t.dir, t.Kernel)}
 		t.story.Command, t.Title, t.Result, t.timed = []string{t.Kernel}, cmp.Or(t.Title, t.Kernel), "printed.0", true
@@ -122,8 +122,8 @@ func (l *launch) over() bool {
 	}
 }
 
-// failure returns why a launcher that has ended did not succeed, with the last words of
-// both streams, as programs complain on either; nil when it did.
+// failure returns why a launcher that has ended did not succeed, with the last output of both streams, as
+// programs complain on either; nil when it did.
 func (l *launch) failure(stdout string) error {
 	if l.err == nil {
 		return nil

@@ -45,7 +45,7 @@ type life struct {
 }
 
 // protected runs the program under lampause, on a cluster of its own, until it has ended
-// by itself, and keeps its result. It returns the events of p that the job lived to see.
+// by itself, and keeps its result. It returns the events of p that occurred before the job ended.
 func (t *teller) protected(ctx context.Context, p plan) (Lane, []Event, error) {
 	l := &life{teller: t, home: filepath.Join(t.dir, "c"), work: filepath.Join(t.dir, "work"), began: time.Now()}
 	defer l.clear(ctx)
@@ -198,7 +198,7 @@ func (l *life) powerOff(ctx context.Context) error {
 	}
 	r, bill := l.run(), after.Bills[len(after.Bills)-1]
 	r.Pause = &Pause{Back: r.Going, Off: off, On: l.now()}
-	if ms, ok := bill.MS["lost_work"]; ok { // not told for the epoch of an earlier cluster
+	if ms, ok := bill.MS["lost_work"]; ok { // not reported for the epoch of an earlier cluster
 		r.Pause.Back = max(r.Going, off-ms/1000)
 	}
 	l.events = append(l.events, Event{PowerOff, off})

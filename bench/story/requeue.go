@@ -11,7 +11,7 @@ import (
 )
 
 // requeued runs the program under its own launcher until it has ended by itself, and keeps
-// its result under name. Every event kills it; after the queue it begins anew.
+// its result under name. Every event kills it; after the queue it starts from scratch.
 func (t *teller) requeued(ctx context.Context, name string, events []Event, queue time.Duration) (Lane, error) {
 	var lane Lane
 	began := time.Now()
@@ -44,7 +44,7 @@ func (t *teller) plainRun(ctx context.Context, name string, began time.Time, kil
 	defer func() { _ = os.RemoveAll(work) }()
 	var stdout strings.Builder
 	begin := time.Since(began).Seconds()
-	// What a killed launcher leaves in its TMPDIR goes with ours.
+	// What a killed launcher leaves in its TMPDIR is removed with ours.
 	l, err := start(ctx, work, append(os.Environ(), "TMPDIR="+t.dir), &stdout, slices.Concat(t.own, t.Command)...)
 	if err != nil {
 		return Run{}, err

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/bench"
 )
 
-// Story is what happened. Times are in seconds; moments count from the begin of a lane.
+// Story is what happened. Times are in seconds; moments count from the start of a lane.
 // The lanes are run one after the other, and meet the events at the same moments.
 type Story struct {
 	Title     string   `json:"title"`
@@ -24,14 +24,14 @@ type Story struct {
 	Launcher  string   `json:"launcher"`  // of the plain job
 	Transport string   `json:"transport"` // between the ranks of the plain job; lampause's use TCP
 	Queue     float64  `json:"queue_s"`   // every wait in the queue
-	Events    []Event  `json:"events"`    // those that the job lived to see
+	Events    []Event  `json:"events"`    // those that occurred before the job ended
 	Lampause  Lane     `json:"lampause"`
 	Requeue   Lane     `json:"requeue"`
 	Price     Price    `json:"price"`
 	Result    Result   `json:"result"`
 }
 
-// Kind is what befalls a job, in the words of the figure.
+// Kind is what happens to a job, in the words of the figure.
 type Kind string
 
 // The kinds of events.

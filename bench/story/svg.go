@@ -91,7 +91,7 @@ func unitFor(seconds float64) (name string, size float64) {
 	return "s", 1
 }
 
-// Clock words seconds for people: "0.8 s", "74 s", "12 min", "3.5 h".
+// Clock formats seconds for people: "0.8 s", "74 s", "12 min", "3.5 h".
 func Clock(seconds float64) string {
 	name, size := unitFor(seconds)
 	if v := seconds / size; v >= 9.95 {
@@ -111,7 +111,7 @@ func tickStep(length float64) float64 {
 	return 10 * decade
 }
 
-// count words a number of things: "1 node", "2 nodes".
+// count formats a number of things: "1 node", "2 nodes".
 func count(n int, thing string) string {
 	if n != 1 {
 		thing += "s"

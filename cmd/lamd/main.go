@@ -49,7 +49,7 @@ lam boot starts the daemons; see lam --help.
 const daemonSlack = 2 * time.Millisecond
 
 func main() {
-	// The hosts of a job know the program as the one that runs commands on the others.
+	// On the hosts of a job this program also serves as the remote shell to the other hosts.
 	if name := filepath.Base(os.Args[0]); name == "ssh" || name == "rsh" {
 		os.Exit(remote.Main(context.Background(), name, os.Args[1:]))
 	}

@@ -3,14 +3,13 @@
 // between a daemon and the supervisors of its pods, and from the scheduler to
 // all of them.
 //
-// An Error has a Code, which is what programs go by: it says whether the request
-// may be repeated, the exit status that a command should end with, and the HTTP
-// status. Its Text is for people and never compared. A code that the receiver
-// does not know is one that must not be repeated.
+// An Error has a Code, on which programs rely: it determines whether the request may be repeated, the exit
+// status that a command should end with, and the HTTP status. Its Text is for people and never compared. A
+// request that fails with a code unknown to the receiver must not be repeated.
 //
 //	apierror.Write(w, apierror.New(apierror.NoSuch, "no job %d", id))  // a server
 //	return apierror.Read(resp)                                         // its client
-//	if apierror.CodeOf(err) == apierror.NoSuch { ... }                 // who handles it
+//	if apierror.CodeOf(err) == apierror.NoSuch { ... }                 // the caller
 package apierror
 
 import (
@@ -94,9 +93,8 @@ func (c Code) class() class {
 	return class{http.StatusInternalServerError, false, job.ExitInternal, "internal error"}
 }
 
-// Repeatable reports whether a request that failed so may be sent again: it
-// changed nothing, or does no harm when it is carried out twice. A code that is
-// not known is not repeatable.
+// Repeatable reports whether a request that failed with this code may be sent again: it changed nothing, or
+// does no harm when it is carried out twice. An unknown code is not repeatable.
 func (c Code) Repeatable() bool { return c.class().again }
 
 // Error is why a request was not carried out, as it travels.

@@ -9,11 +9,10 @@ import (
 	"net/http"
 )
 
-// maxBody bounds what is read of an answer that is an error, in bytes.
+// maxBody bounds how much of an error response is read, in bytes.
 const maxBody = 64 << 10
 
-// Of returns the first Error in err's chain, or err as one that is Internal or
-// NoSpace.
+// Of returns the first Error in err's chain, or else err as an Error with the code Internal or NoSpace.
 func Of(err error) *Error {
 	var e *Error
 	if errors.As(err, &e) {
@@ -28,7 +27,7 @@ func Of(err error) *Error {
 // Status returns the HTTP status that goes with the code.
 func (c Code) Status() int { return c.class().status }
 
-// Write answers a request with err, as Of sees it.
+// Write answers a request with Of(err).
 func Write(w http.ResponseWriter, err error) {
 	e := *Of(err)
 	e.Text, e.Exit = e.Error(), e.ExitCode()

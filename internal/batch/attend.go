@@ -16,19 +16,19 @@ import (
 
 const (
 	// askEvery is how often the batch system is asked whether the time limit of the
-	// run has changed. Each question costs all its users something.
+	// run has changed. Each query puts load on a system that all users share.
 	askEvery = 10 * time.Minute
 	// tryAgain is the wait after a checkpoint or a request that failed.
 	tryAgain = 2 * time.Second
 )
 
-// ended is the end of a program.
+// ended is the result of a program.
 type ended struct {
 	status unix.WaitStatus
 	err    error
 }
 
-// saved is the end of a checkpoint.
+// saved is the result of a checkpoint.
 type saved struct {
 	Saved
 	last   bool
@@ -43,8 +43,8 @@ type saving struct {
 	cancel context.CancelFunc
 }
 
-// end cancels the checkpoint and returns when its goroutine has ended. A last one may have
-// been faster: then it has killed the program.
+// end cancels the checkpoint and returns when its goroutine has ended. A last checkpoint may have completed
+// first, and killed the program.
 func (s *saving) end() (killed bool) {
 	if s.done == nil {
 		return false
@@ -173,7 +173,7 @@ func (c *carrier) ask(ctx context.Context) {
 	c.asked = time.Now()
 }
 
-// learn takes over what the batch system says. A run that is known to end is never
+// learn records the batch system's answer. A run that is known to end is never
 // Running again.
 func (c *carrier) learn(o Outlook) {
 	if o.Fate == Running && c.outlook.Fate != Running {
@@ -231,13 +231,13 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 	return saved{Saved: s, last: last, err: err}
 }
 
-// kept is how many images are kept: the newest, and one for the case that it turns
-// out to be damaged. They share what did not change.
+// kept is how many images are kept: the newest, and an older one in case the newest is damaged. They share
+// what did not change.
 const kept = 2
 
 var numbers = regexp.MustCompile(`[0-9]+`)
 
-// judge learns from a checkpoint and reports whether it succeeded.
+// judge records the result of a checkpoint and reports whether it succeeded.
 func (c *carrier) judge(r saved) bool {
 	if r.err != nil {
 		why := numbers.ReplaceAllString(r.err.Error(), "")

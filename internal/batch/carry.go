@@ -102,8 +102,8 @@ func (cfg *Config) interruptible(ctx context.Context, do func(context.Context) e
 	}
 }
 
-// unready ends a call whose program never ran. When told means that the run ends, the
-// job is run again for the programs that are stored.
+// unready ends a call whose program never ran. If the signal told means that the run ends, the job is
+// requeued for the programs that are stored.
 func (cfg *Config) unready(ctx context.Context, told os.Signal, err error) (unix.WaitStatus, error) {
 	if told == nil {
 		return 0, err
@@ -157,7 +157,7 @@ func (cfg *Config) find(ctx context.Context) (*Step, error) {
 	return s, err
 }
 
-// patience is how long a batch system may be silent when a call in a script begins,
+// patience is how long a batch system may fail to answer when a call in a script begins,
 // or after its program was killed. Without that wait the script would go on without
 // the program.
 const patience = 5 * time.Minute
@@ -194,15 +194,15 @@ type carrier struct {
 	images  *image.JobDir
 
 	start    time.Time     // of the program in this run
-	earlier  time.Duration // that it ran in earlier ones
+	earlier  time.Duration // how long it ran in earlier runs
 	began    time.Time     // of the last checkpoint, or of the program
 	took     time.Duration // the last checkpoint
 	outlook  Outlook       // as the batch system said last
 	asked    time.Time
 	saves    int         // in this run
 	fails    int         // checkpoints in a row that failed
-	told     string      // why the last of them did, without numbers: they change
-	stays    []string    // notes on files that were told
+	told     string      // why the last one failed, without numbers: they change
+	stays    []string    // notes on files, already reported
 	early    os.Signal   // that came before the program ran
 	due      bool        // the last checkpoint is to be taken at once
 	wanted   bool        // the program has asked for one
@@ -214,7 +214,7 @@ type carrier struct {
 	advice   string      // what the user has to do, where the batch system cannot be asked
 }
 
-// tell says how things go.
+// tell prints a progress message.
 func (c *carrier) tell(format string, args ...any) {
 	if !c.Quiet {
 		c.Say(fmt.Sprintf(format, args...))
@@ -254,7 +254,7 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	return errors.Join(c.streams.started(), c.step.Save())
 }
 
-// goOn has the program run from its newest image, which it returns, or from its begin.
+// goOn restarts the program from its newest image and returns that epoch, or starts it from the beginning.
 func (c *carrier) goOn(ctx context.Context) (job.Epoch, error) {
 	epoch, err := c.newest(ctx)
 	switch {
@@ -294,7 +294,7 @@ func (c *carrier) startNew(ctx context.Context) error {
 	}
 	var err error
 	if c.Cluster {
-		err = empty(c.images.Path()) // it is bound to an earlier job, of which nothing is whole
+		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {
 		err = c.makeTemp()
 	}
@@ -368,11 +368,11 @@ func (c *carrier) makeTemp() error {
 	return nil
 }
 
-// mostNodes bounds the nodes on which a program is tried that cannot go on there.
+// mostNodes bounds how many nodes are tried for a program that fails to restart.
 const mostNodes = 5
 
 // elsewhere has the job run again on another node when the program cannot go on here, as
-// processors and kernels differ. Of several nodes any may be the cause, whatever err says.
+// processors and kernels differ. With several nodes, any of them may be the cause, whatever err says.
 func (c *carrier) elsewhere(ctx context.Context, err error) error {
 	r := &c.step.Record
 	several := c.Cluster || r.Cluster

@@ -34,9 +34,8 @@ func number(sig os.Signal) unix.Signal {
 	return 0
 }
 
-// heard decides what a signal means. Signals of a terminal go to the program. So do
-// those of the script, and those that the program handles, unless the run is about to
-// end.
+// heard decides what a signal means. Signals from a terminal go to the program. So do signals from
+// the script, and those that the program handles, unless the run is about to end.
 func (c *carrier) heard(ctx context.Context, sig os.Signal) error {
 	_, ofScript := sig.(Passed)
 	s := number(sig)
@@ -87,8 +86,8 @@ func (c *carrier) catches(s unix.Signal) bool {
 	return err == nil && does
 }
 
-// cancelled ends the program as the batch system does, and removes what is stored. The end of
-// one that its last checkpoint has killed is not waited for: it is told only after Close.
+// cancelled ends the program as the batch system does, and removes what is stored. It does not wait for a
+// program that its last checkpoint has killed: that exit is reported only after Close.
 func (c *carrier) cancelled(ctx context.Context, end <-chan ended, killed bool) (_ unix.WaitStatus, err error) {
 	e := ended{status: unix.WaitStatus(unix.SIGTERM)}
 	if !killed {
@@ -98,7 +97,7 @@ func (c *carrier) cancelled(ctx context.Context, end <-chan ended, killed bool) 
 	return e.status, errors.Join(err, e.err, c.program.Close(), c.streams.drain(), c.step.Forget(ctx))
 }
 
-// over handles the end of the program, be it its own or that of its run.
+// over handles the end of the program, whether it ended by itself or with its run.
 func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	if errors.Is(e.err, ErrLost) {
 		c.salvage(ctx)
@@ -143,10 +142,10 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	return e.status, nil
 }
 
-// together is how far apart the program and lam may hear of the end of the run.
+// together is how far apart the program and lam may be notified of the end of the run.
 const together = 2 * time.Second
 
-// fate tells what became of the run when the program ended. The end of a run may
+// fate returns what became of the run when the program ended. The end of a run may
 // signal all of its processes; a program that ended because of that goes on in the
 // next run.
 func (c *carrier) fate(ctx context.Context, status unix.WaitStatus) Fate {
@@ -198,15 +197,15 @@ func (c *carrier) fate(ctx context.Context, status unix.WaitStatus) Fate {
 // errEarly says that there is nothing to go on from, and that another run would end as this one.
 var errEarly = errors.New("the run ended before the first checkpoint of the program")
 
-// leave ends this run of the program and has the job run again, unless the next run
-// would begin anew: it would end as this one did.
+// leave ends this run of the program and has the job run again, unless the next run would start from scratch:
+// that run would end as this one did.
 func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 	c.streams.drop()
 	newest, err := c.step.Newest()
 	if err != nil {
 		return 0, err
 	}
-	if len(newest) == 0 || c.step.Record.Marks[newest[0]].Temp { // else it goes on here only, with these
+	if len(newest) == 0 || c.step.Record.Marks[newest[0]].Temp { // else it can continue only on this node, with these files
 		if err := removeAll(c.step.Record.Temp); err != nil {
 			c.Say("temporary files stay: " + err.Error())
 		}
@@ -253,7 +252,7 @@ func (c *carrier) worth() (bool, error) {
 }
 
 // insist asks for the next run although the last checkpoint is not done: at worst the
-// next run goes on from the checkpoint before.
+// next run goes on from the previous checkpoint.
 func (c *carrier) insist(ctx context.Context) {
 	if worth, err := c.worth(); err == nil && worth && !c.requeued {
 		_ = c.requeue(ctx) //nolint:errcheck // a cancelled job also gets a signal

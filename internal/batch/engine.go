@@ -17,7 +17,7 @@ import (
 // Stdio are the standard streams of a program.
 type Stdio [3]*os.File
 
-// Again returns other descriptors of the same streams.
+// Again returns duplicates of the descriptors.
 func (s Stdio) Again() (own Stdio, err error) {
 	for i, f := range s {
 		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
@@ -29,17 +29,17 @@ func (s Stdio) Again() (own Stdio, err error) {
 	return own, nil
 }
 
-// Around is what a program has around it.
+// Around is the environment that a program runs in.
 type Around struct {
 	Stdio Stdio
-	// Files are those that go back with the program, unless Dirs is empty.
+	// Files are rolled back with the program, unless Dirs is empty.
 	Files journal.Config
 	// Temp is a directory of this node that nobody else uses. What is in it belongs to
 	// the program, and to its images. Empty with Config.Cluster.
 	Temp string
 	// Step is the directory of what is stored of the program.
 	Step string
-	// Printed is what Hooks.Standing was told at the epoch of a restart.
+	// Printed is the value that Hooks.Standing got at the epoch of a restart.
 	Printed string
 }
 
@@ -51,14 +51,14 @@ type Engine interface {
 	// Expected errors: image.ErrCorrupt and image.ErrIncomplete, when an older one may
 	// do.
 	Check(ctx context.Context, images *image.JobDir, epoch job.Epoch) error
-	// Restart also returns what is not as it was, for people.
+	// Restart also returns notes for the user on what was not restored.
 	//
 	// Precondition: Check found nothing.
 	// Expected errors: image.ErrMismatch, when another node may do.
 	Restart(ctx context.Context, images *image.JobDir, epoch job.Epoch, a Around) (Program, []string, error)
 }
 
-// ErrLost is the end of a program that lost what it ran on, and did not come to its own end.
+// ErrLost means that a program lost the nodes it ran on, and did not end by itself.
 var ErrLost = errors.New("the program has lost its nodes")
 
 // Program is a running program with all its descendants.
@@ -67,9 +67,9 @@ type Program interface {
 	// run on: it is ended when its image is durable, and after an error runs as before.
 	Checkpoint(ctx context.Context, images *image.JobDir, last bool, h Hooks) (Saved, error)
 	Signal(s unix.Signal) error
-	// Asks has a value when the program has asked for a checkpoint; nil: it cannot.
+	// Asks delivers a value when the program has asked for a checkpoint; nil: it cannot.
 	Asks() <-chan struct{}
-	// Catches reports whether the program has a way of its own to handle s.
+	// Catches reports whether the program handles s itself.
 	Catches(s unix.Signal) (bool, error)
 	// Expected errors: ErrLost; ctx's.
 	Wait(ctx context.Context) (unix.WaitStatus, error)
@@ -79,21 +79,21 @@ type Program interface {
 
 // Hooks are called during a checkpoint; their errors end it.
 type Hooks struct {
-	// Standing is called when nothing more reaches the standard streams. Of what the
-	// program wrote by then, printed says what did, for an engine to which that is not all.
+	// Standing is called when nothing more reaches the standard streams. printed says how much of the
+	// program's output has reached them, for an engine where that may be less than the program wrote.
 	Standing func(printed string) error
-	// Written is told that an image is durable. The image counts once Written has
+	// Written is called when an image is durable. The image counts once Written has
 	// returned without an error.
 	Written func(e job.Epoch, bytes int64) error
 }
 
-// Saved tells of a checkpoint.
+// Saved describes a checkpoint.
 type Saved struct {
 	Epoch job.Epoch
-	Stall time.Duration  // that the program stood still
+	Stall time.Duration  // how long the program was frozen
 	Took  time.Duration  // in all
 	Bytes int64          // memory of the program
 	New   int64          // bytes that were written for it
-	Notes []string       // files that do not go back to it, and why, a line for people each
-	Files journal.Config // those that do, where the engine chose them; else those of Around
+	Notes []string       // files that are not rolled back to it, and why, one line each
+	Files journal.Config // those that are, if the engine chose them; else those of Around
 }

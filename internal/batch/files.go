@@ -35,7 +35,7 @@ func startOf(pid int) string {
 	return ""
 }
 
-// readJSON reads path into v. That it is not there is fine: v stays as it is.
+// readJSON reads path into v. A missing file is no error: v stays as it is.
 func readJSON(path string, v any) error {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -89,7 +89,7 @@ func lockFile(ctx context.Context, path string, waiting func()) (*os.File, error
 		if !errors.Is(err, statefile.ErrLocked) {
 			return f, err
 		}
-		if !told && waiting != nil && time.Since(begin) > time.Second { // IsLocked has it for a moment
+		if !told && waiting != nil && time.Since(begin) > time.Second { // IsLocked holds it for a moment
 			told = true
 			waiting()
 		}

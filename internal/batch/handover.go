@@ -76,7 +76,7 @@ func NewOffer(ctx context.Context, own Stdio, outputs []Output) (*Offer, error) 
 			}
 			u := c.(*net.UnixConn) //nolint:forcetypeassert // of a unix socket
 			if give(u, own, outputs) != nil {
-				_ = c.Close() // the other end tells
+				_ = c.Close() // the other end reports the error
 				continue
 			}
 			o.mu.Lock()

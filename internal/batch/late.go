@@ -24,8 +24,8 @@ type Late struct {
 func restOf(step string, fd int) string { return filepath.Join(step, fmt.Sprintf("rest.%d", fd)) }
 
 // EndAlone notes the end of a program whose script is lost, so that the next run of the job does
-// not run it again. That prints what rest writes: all since Hooks.Standing was told printed, or
-// since the program began when that is empty.
+// not run it again. That run prints what rest writes: all output since Hooks.Standing was called with
+// printed, or since the program began if printed is empty.
 //
 // Expected errors: those of rest, after which the program is run again; those of the file system.
 func EndAlone(step string, status unix.WaitStatus, rest func(printed string, out, errs *os.File) error) error {
@@ -61,20 +61,20 @@ func (s *Step) newestMark() (*Mark, error) {
 	return &m, nil
 }
 
-// Attended tells others that somebody sees to the end of a program whose script is lost, until
-// release is called.
+// Attended marks a program whose script is lost as supervised by this process, until release is
+// called.
 func Attended(step string) (release func()) {
 	f, err := statefile.Lock(filepath.Join(step, heirName))
 	if err != nil {
-		return func() {} // others have the job run again then
+		return func() {} // other processes then requeue the job
 	}
 	return func() { _ = f.Close() } // nothing is in it
 }
 
 const heirName = "heir"
 
-// Beside counts the programs that ran beside that of a step when their script was lost, and have
-// not ended: those that somebody attends, and others.
+// Beside counts the unfinished programs that ran beside the step's program when their script was lost: those
+// that a process attends, and the others.
 //
 // Expected errors: those of the file system and of the batch system.
 func Beside(ctx context.Context, s System, step string) (attended, others int, err error) {
@@ -101,7 +101,7 @@ func Beside(ctx context.Context, s System, step string) (attended, others int, e
 	return attended, others, err
 }
 
-// passOn gives the script the rest of what a program printed that ended without it.
+// passOn gives the script the remaining output of a program that ended while the script was lost.
 func (c *carrier) passOn(ctx context.Context) error {
 	from, err := c.step.newestMark()
 	if err != nil {

@@ -51,7 +51,7 @@ type calls struct {
 
 // call is the last call of a step.
 type call struct {
-	Run   string `json:"run"`   // in which it was
+	Run   string `json:"run"`   // in which the call was made
 	Into  string `json:"into"`  // file of its own that the output goes to; "" for none
 	Saved bool   `json:"saved"` // the step goes on in the next run
 }
@@ -98,14 +98,14 @@ type Record struct {
 	Start   map[string]int64   `json:"start"`   // where its outputs were when it began, by path
 	End     Mark               `json:"end"`
 	Temp    string             `json:"temp"`           // its TMPDIR, the same on every node
-	Files   journal.Config     `json:"files"`          // that go back with it
+	Files   journal.Config     `json:"files"`          // that are rolled back with it
 	Left    []journal.Config   `json:"left,omitempty"` // journals that are still to be removed
 	Runs    []Run              `json:"runs"`
 	Rescued int                `json:"rescued,omitempty"`  // runs since the last checkpoint that ended before their time
 	EndedIn string             `json:"ended_in,omitempty"` // run
 	Unfit   []string           `json:"unfit,omitempty"`    // nodes where it could not go on, since the last run
 	Marks   map[job.Epoch]Mark `json:"marks"`              // what belongs to each image
-	Cluster bool               `json:"cluster,omitempty"`  // as of Config
+	Cluster bool               `json:"cluster,omitempty"`  // as in Config
 	Late    *Late              `json:"late,omitempty"`     // nil unless it has ended without its script
 }
 
@@ -150,8 +150,8 @@ const (
 	callsName   = "calls.json"
 )
 
-// settled returns the job to work as: j, the heir of another job, if that one left
-// programs to go on with; else j on its own.
+// settled returns the job to work as: j as the heir of another job, if that job left programs to continue;
+// otherwise j on its own.
 //
 // Expected errors: one when a third job goes on with them already.
 func settled(ctx context.Context, dir string, j Job, s System, say func(string)) (Job, error) {
@@ -232,7 +232,7 @@ func (l *Ledger) update(ctx context.Context, change func(*calls) error) error {
 
 // Claim finds the step of this call of lam, and takes its lock. The n-th call of a
 // command is the same step in every run; a name takes the place of the command. into
-// is the file that only this call writes to. waiting is told where the step still
+// is the file that only this call writes to. waiting is called with the place where the step still
 // runs.
 //
 // Expected errors: ctx's; those of the file system.
@@ -402,7 +402,7 @@ func (s *Step) Ended(ctx context.Context, status uint32, at Mark) error {
 		return s.Forget(ctx) // no later run asks for it
 	}
 	s.Record.Status, s.Record.End, s.Record.EndedIn = &status, at, s.ledger.job.Run
-	if err := s.Save(); err != nil { // first: without images it would begin anew
+	if err := s.Save(); err != nil { // first: without images it would start from scratch
 		return err
 	}
 	_ = s.Record.final() //nolint:errcheck // Sweep tries again, and tells
@@ -433,8 +433,8 @@ func (s *Step) Forget(ctx context.Context) error {
 	})
 }
 
-// progress reports whether another program of the job ended in this run: then the next
-// one gets further, even if this one begins anew.
+// progress reports whether another program of the job ended in this run: then the next run gets further, even
+// if this program starts from scratch.
 func (s *Step) progress() (bool, error) {
 	steps, err := filepath.Glob(filepath.Join(s.ledger.dir, "*", recordName))
 	for _, path := range steps {

@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Stored is a program of a batch job as its directory tells.
+// Stored is a program of a batch job as its directory describes it.
 type Stored struct {
 	Job     string        `json:"job"`
 	Step    string        `json:"step"`
@@ -32,7 +32,7 @@ type Stored struct {
 	Late    bool          `json:"late,omitempty"` // it has ended, and its script does not know that yet
 }
 
-// State says how a stored program stands.
+// State is the state of a stored program.
 type State string
 
 // The states.
@@ -132,7 +132,7 @@ const mostInVain = 3
 // inVain counts a run that ended before its time, and not by the batch system.
 //
 // Expected errors: those of the file system; one when there were too many since the newest
-// checkpoint: the next one would end as they did.
+// checkpoint: the next run would end the same way.
 func (s *Step) inVain() error {
 	if s.Record.Rescued == mostInVain {
 		return fmt.Errorf("%d more runs ended before the program got any further than its checkpoint in %s: it is not run again", mostInVain, s.Dir)
@@ -142,8 +142,8 @@ func (s *Step) inVain() error {
 }
 
 // Rescue has the job run again when one of its programs is stored and does not run,
-// because the process that carried it was killed. With dead, that was lost with its node: file
-// servers take a while to give up its locks.
+// because the process that carried it was killed. With dead, that process was lost with its node: file
+// servers take a while to release its locks.
 //
 // Expected errors: those of the file system and of the batch system; one when earlier
 // runs did not get any further.
@@ -240,8 +240,8 @@ func Sweep(ctx context.Context, dir string, s System) error {
 	return err
 }
 
-// removeJob removes the directory of a job, unless a record in it is all that is known of
-// journals which cannot be removed now.
+// removeJob removes the directory of a job, unless a record in it is the only trace of journals that cannot
+// be removed now.
 func removeJob(dir string) error {
 	records, err := filepath.Glob(filepath.Join(dir, "*", recordName))
 	for _, path := range records {

@@ -25,13 +25,13 @@ type output struct {
 	Back   string `json:"back"`   // the last one in which it was put back
 	By     string `json:"by"`     // the step that set the mark
 	Bytes  int64  `json:"bytes"`  // its length at the mark
-	Copied int64  `json:"copied"` // how much of it outputs/ has
+	Copied int64  `json:"copied"` // how much of it is copied to outputs/
 }
 
 // Mark is where a program and its standard streams stood at an epoch, or at its
 // end.
 type Mark struct {
-	Ran     time.Duration    `json:"ran_ns"` // that it had run by then, in all runs
+	Ran     time.Duration    `json:"ran_ns"` // how long it had run by then, in all runs
 	Node    string           `json:"node,omitempty"`
 	Bytes   int64            `json:"size_bytes"`        // of its memory
 	Outputs map[string]int64 `json:"outputs,omitempty"` // lengths, by path
@@ -56,7 +56,7 @@ func (m *Mark) length(path string) int64 {
 type owner int
 
 const (
-	others   owner = iota // opened with >>: the lines behind ours may be from others
+	others   owner = iota // opened with >>: the lines after ours may be from others
 	ofScript              // the batch system opened it for the script
 	ofCall                // opened with > for this call, and empty by then
 )
@@ -143,8 +143,8 @@ func (f file) fill(copied string, to int64) error {
 	return errors.Join(err, dst.Close())
 }
 
-// copyTo brings a copy of the first to bytes of the file up to date, durably; it has
-// the first from already.
+// copyTo brings a copy of the first to bytes of the file up to date, durably; the copy already has the bytes
+// below from.
 func (f file) copyTo(copied string, from, to int64) error {
 	src, err := os.Open(f.path)
 	if err != nil {
@@ -187,9 +187,9 @@ func (f file) keepOwn(to int64) error {
 	return f.copyTo(f.copy, from, to)
 }
 
-// begin puts an output of the script back, unless a program of this run writes to it
-// already, and notes that one does from now on if writes is true. With again it goes
-// back to where it was when the program began, else to the newest mark.
+// begin restores an output of the script, unless a program of this run already writes to it. If writes is
+// true, it records that a program writes to it from now on. With again the file is restored to where it was
+// when the program began, otherwise to the newest mark.
 func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool) error {
 	l := s.ledger
 	return l.update(ctx, func(c *calls) error {
@@ -203,13 +203,13 @@ func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool
 			case again && began:
 				to = start
 			case own > 0 && own < o.Bytes && o.By == s.Name:
-				to = own // an older image than the newest, with nobody else's lines behind it
+				to = own // an older image than the newest, with no other writer's lines after it
 			}
 			o.Bytes, o.Copied = to, min(o.Copied, to)
 			if err := f.putBack(l.copyOf(f.path), o.Copied); err != nil {
 				return fmt.Errorf("put %s back to where it was: %w", f.path, err)
 			}
-			if !writes { // nobody repeats what was behind the mark
+			if !writes { // what came after the mark is not written again
 				o = before
 			}
 			o.Back = l.job.Run

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spool stands between a program and a pipe of the batch script. The reader of that
-// pipe begins anew in every run, so it is given all of the output again, from a file.
+// spool sits between a program and a pipe of the batch script. The reader of that
+// pipe is a new process in every run, so it is given all of the output again, from a file.
 //
 //	program -> pipe -> pull -> file -> send -> the script's pipe
 type spool struct {
@@ -32,7 +32,7 @@ type spool struct {
 	sent   int64
 	over   bool  // nothing comes any more
 	broken error // of reading or writing the file
-	deaf   bool  // nobody reads any more
+	deaf   bool  // the reader is gone
 	wg     sync.WaitGroup
 }
 
@@ -205,7 +205,7 @@ func (s *spool) deafen(err error) {
 	}
 }
 
-// mark returns how many bytes a program that stands still has written; they are in
+// mark returns how many bytes a frozen program has written; they are in
 // the file, durably.
 func (s *spool) mark() (int64, error) {
 	s.mu.Lock()
@@ -232,7 +232,7 @@ func (s *spool) drop() {
 // leaves them there. whole is false when it still has one. Source: tee(2), pipe(7).
 func leftInPipe(f *os.File) (left []byte, whole bool, err error) {
 	fds := []unix.PollFd{{Fd: int32(f.Fd())}} //nolint:gosec // a descriptor
-	// A call that was interrupted had no event to tell.
+	// An interrupted poll had no event to report.
 	if _, err := unix.Poll(fds, 0); err != nil && !errors.Is(err, unix.EINTR) {
 		return nil, false, err
 	}

@@ -13,13 +13,13 @@ import (
 // with ErrLost.
 type Remains interface {
 	// Remains stores that checkpoint. The next run puts the program's outputs back to where
-	// they were at an earlier one, of which Hooks.Standing was told printed.
+	// they were at an earlier checkpoint, at which Hooks.Standing was called with printed.
 	//
 	// Expected errors: one when the image lacks some of what was printed since.
 	Remains(ctx context.Context, images *image.JobDir, printed string) (Saved, error)
 }
 
-// salvage stores what is left of a program that is lost, and ends that.
+// salvage stores what is left of a program that is lost, and then ends it.
 func (c *carrier) salvage(ctx context.Context) {
 	if p, ok := c.program.(Remains); ok {
 		limit := c.left()
@@ -28,7 +28,7 @@ func (c *carrier) salvage(ctx context.Context) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		if err := c.step.adopt(ctx, p.Remains); err != nil && !errors.Is(err, errNotBefore) { // it begins anew then
+		if err := c.step.adopt(ctx, p.Remains); err != nil && !errors.Is(err, errNotBefore) { // it then starts from scratch
 			c.Say("the checkpoints on the nodes are lost with them: " + err.Error())
 		}
 	}
@@ -40,7 +40,7 @@ func (c *carrier) salvage(ctx context.Context) {
 // errNotBefore says why nothing of a program can be stored once its outputs are out of reach.
 var errNotBefore = errors.New("there was no checkpoint of the program before, so that nobody knows where its output stood")
 
-// adopt stores a checkpoint with the outputs of the newest one before.
+// adopt stores a checkpoint with the output marks of the previous checkpoint.
 //
 // Expected errors: errNotBefore; those of store and of the file system. What was stored stays.
 func (s *Step) adopt(ctx context.Context, store func(context.Context, *image.JobDir, string) (Saved, error)) error {
@@ -49,7 +49,7 @@ func (s *Step) adopt(ctx context.Context, store func(context.Context, *image.Job
 		err = errNotBefore
 	}
 	if err == nil {
-		err = s.Keep(kept) // a cluster leaves only the newest one before, be that of use or not
+		err = s.Keep(kept) // a cluster leaves only the previous checkpoint, usable or not
 	}
 	if err != nil {
 		return err
@@ -80,11 +80,11 @@ func Adopt(ctx context.Context, step string, store func(ctx context.Context, ima
 	return s.adopt(ctx, store)
 }
 
-// AttendAlone has store adopt a program whose script is lost again and again, and end it with the
-// last checkpoint, before the run ends or when told says that it does. A checkpoint under way
+// AttendAlone calls store periodically to checkpoint a program whose script is lost. Before the run
+// ends, or when told announces its end, a last checkpoint ends the program. A checkpoint under way
 // outlasts ctx.
 //
-// Expected errors: ctx's; of a run that is told to end, why there is no last checkpoint: the
+// Expected errors: ctx's; if the run is told to end, the reason why there is no last checkpoint: the
 // program goes on.
 func AttendAlone(ctx context.Context, s System, told <-chan struct{}, say func(string), store func(ctx context.Context, last bool) error) error {
 	p := pace{interval: askEvery, left: Unlimited}
@@ -140,8 +140,8 @@ func AttendAlone(ctx context.Context, s System, told <-chan struct{}, say func(s
 	}
 }
 
-// insisting has the last checkpoint of a run stored. If that takes longer than the run has left,
-// it asks for the next run meanwhile, which goes on from the checkpoint before at worst.
+// insisting stores the last checkpoint of a run. If that takes longer than the run has left,
+// it asks for the next run meanwhile, which goes on from the previous checkpoint at worst.
 func insisting(ctx context.Context, s System, left time.Duration, store func(ctx context.Context, last bool) error) error {
 	done := make(chan error, 1)
 	go func() { done <- store(ctx, true) }()

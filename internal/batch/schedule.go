@@ -4,11 +4,11 @@ import "time"
 
 // pace holds what decides when the next checkpoint begins.
 type pace struct {
-	interval time.Duration // between the begins of two checkpoints
+	interval time.Duration // between the starts of two checkpoints
 	before   time.Duration // the last one begins that long before the end; 0: as measured
 	left     time.Duration // until the run ends
 	since    time.Duration // since the last checkpoint began, or the program
-	took     time.Duration // the last one, from its begin until it was durable; 0 for none yet
+	took     time.Duration // the last one, from its start until it was durable; 0 for none yet
 	asked    bool          // the program wants one now
 	fails    int           // how many failed since the last one
 }
@@ -16,15 +16,15 @@ type pace struct {
 const (
 	// most bounds the time spent on writing, to one part in most.
 	most = 20
-	// firstAfter is when the first checkpoint begins at the latest: it tells how
-	// long one takes.
+	// firstAfter is when the first checkpoint begins at the latest: it measures how long a
+	// checkpoint takes.
 	firstAfter = time.Minute
 	// reserve is kept for what follows the last checkpoint: the batch system has to
 	// be asked for another run.
 	reserve = 10 * time.Second
 )
 
-// passed takes from what is left of the run, as far as that is known.
+// passed subtracts d from the time left in the run, if that is known.
 func (p *pace) passed(d time.Duration) {
 	if p.left != Unlimited {
 		p.left = max(0, p.left-d)
@@ -32,7 +32,7 @@ func (p *pace) passed(d time.Duration) {
 }
 
 // margin is how long before the end of the run the last checkpoint has to begin:
-// twice the time of the one before, as storage is slower at some times.
+// twice the duration of the previous checkpoint, as storage is slower at some times.
 func (p pace) margin() time.Duration {
 	if p.before > 0 {
 		return p.before

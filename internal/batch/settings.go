@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Settings describe any batch system by what a person knows of it.
+// Settings describe any batch system by what the user knows about it.
 type Settings struct {
 	// Requeue is a shell command that has the job run again.
 	Requeue string
-	// TimeLeft is how long a run lasts, or a shell command that prints how long it
-	// still does: SECONDS, or [[HOURS:]MINUTES:]SECONDS.
+	// TimeLeft is how long a run lasts, or a shell command that prints how much time is left: SECONDS, or
+	// [[HOURS:]MINUTES:]SECONDS.
 	TimeLeft string
 	// Signals are what the batch system sends before it ends a run.
 	Signals []unix.Signal
-	// Grace is the time from there to the end.
+	// Grace is the time from that signal to the end of the run.
 	Grace time.Duration
 }
 
@@ -189,7 +189,7 @@ func clock(text string) (time.Duration, error) {
 	return time.Duration(total) * time.Second, nil
 }
 
-// sessionName tells our session from any other, also on other nodes and after a
+// sessionName returns a name that distinguishes our session from any other, also on other nodes and after a
 // reboot.
 func sessionName() (string, error) {
 	sid, err := unix.Getsid(0)

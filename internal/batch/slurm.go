@@ -21,7 +21,7 @@ type Slurm struct {
 	getenv func(string) string
 	run    asker
 	grace  time.Duration // KillWait, once it is known
-	until  string        // end of the time of grace after a preemption, as Slurm has it
+	until  string        // end of the grace period after a preemption, as Slurm has it
 }
 
 // NewSlurm returns the job of Slurm that the environment names; ok is false
@@ -86,8 +86,8 @@ func (s *Slurm) ID() string {
 // Home implements System.
 func (s *Slurm) Home() string { return s.getenv("SLURM_SUBMIT_DIR") }
 
-// Job implements System. Numbers of jobs begin anew when a cluster is set up anew:
-// the time of the start tells two first runs apart.
+// Job implements System. Numbers of jobs start over when a cluster is reinstalled: the start time tells two
+// first runs apart.
 //
 // Expected errors: ErrSaved, when the job is to be run again already, and this run is
 // about to end.
@@ -182,11 +182,11 @@ func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
 	o.Grace = s.grace
 	switch {
 	case o.Fate != Ending:
-	case r["EndTime"] == "Unknown": // a job without a limit has none until its time of grace is over
+	case r["EndTime"] == "Unknown": // a job without a limit has none until its grace period is over
 		o.Left = 0
 	case r["JobState"] == "RUNNING":
 		s.until = r["EndTime"]
-	case r["EndTime"] < s.until: // nothing else tells that it was cancelled meanwhile
+	case r["EndTime"] < s.until: // the only sign that it was cancelled meanwhile
 		o.Fate = Cancelled
 	}
 	return o, err
@@ -195,9 +195,9 @@ func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
 // noKill finds the option in a line of a batch script.
 var noKill = regexp.MustCompile(`(?m)^#SBATCH\s(.*\s)?(--no-kill|-k)(\s|$)`)
 
-// EndsWithNode reports whether Slurm may end the job when one of its nodes dies. Slurm
-// itself does not tell, nor do the variables of a job: only its script does, which has
-// nothing of the command line of sbatch.
+// EndsWithNode reports whether Slurm may end the job when one of its nodes dies. Neither Slurm nor the job's
+// variables report this. Only the script shows it, and the script does not include options from the command
+// line of sbatch.
 func (s *Slurm) EndsWithNode(ctx context.Context) bool {
 	text, err := s.control(ctx, "write", "batch_script", s.getenv("SLURM_JOB_ID"), "-")
 	return s.getenv("SBATCH_NO_KILL") == "" && (err != nil || !noKill.MatchString(text))
@@ -231,7 +231,7 @@ func slurmOutlook(r map[string]string, restarts int) (Outlook, error) {
 	}
 	fate := Running
 	if t := r["PreemptTime"]; t != "" && t != "None" {
-		fate = Ending // at once, or after a time of grace
+		fate = Ending // at once, or after a grace period
 	}
 	switch r["JobState"] {
 	case "RUNNING", "SUSPENDED", "CONFIGURING":
@@ -248,7 +248,7 @@ func slurmOutlook(r map[string]string, restarts int) (Outlook, error) {
 }
 
 // slurmLeft is the time until EndTime, which Slurm moves when a limit is changed
-// and when a job that is preempted gets a time of grace.
+// and when a job that is preempted gets a grace period.
 func slurmLeft(r map[string]string) (time.Duration, error) {
 	if r["EndTime"] == "Unknown" {
 		return Unlimited, nil
@@ -328,8 +328,8 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 // settle says when and where the next run is to be.
 //
 // Slurm lets a job that is run again wait until all credentials of its last run have
-// expired, two minutes as a rule; its nodes refuse only those from before its end,
-// which is KillWait away at most.
+// expired, two minutes as a rule; the nodes refuse only credentials from before the end of that run, which is
+// KillWait away at most.
 func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	const spare = 5 // seconds
 	start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)

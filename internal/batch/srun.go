@@ -19,7 +19,7 @@ type Command struct {
 	Others  []string // names of the other options of srun
 }
 
-// Options of srun that take no value, or one only behind "=" or in the same word.
+// Options of srun that take no value, or one only after "=" or in the same word.
 // All others take the next word. Source: srun(1) of Slurm 22.05 to 25.05.
 const (
 	bareShort = "EHIkKlOQsuvXZhV"

@@ -31,7 +31,7 @@ type streams struct {
 	refill  sync.WaitGroup // ends when the script has written all of its own pipe again
 }
 
-// open makes the streams as they were at from, nil for the begin of the program.
+// open makes the streams as they were at from, nil for the start of the program.
 // writes is false for a program that ended in an earlier run.
 func (t *streams) open(ctx context.Context, step *Step, own Stdio, from *Mark, writes bool) error {
 	*t = streams{program: own, own: own, step: step, spools: map[int]*spool{}}
@@ -102,13 +102,13 @@ func (t *streams) openOutput(ctx context.Context, i int, from *Mark, writes bool
 			err = fmt.Errorf("put %s back to where it was: %w", f.path, err)
 		}
 	}
-	if f.owner == ofCall && err == nil { // what is behind it in the copy was lost
+	if f.owner == ofCall && err == nil { // what follows it in the copy was lost
 		err = cut(f.copy, from, i)
 	}
 	return "", err
 }
 
-// spool stands between the program and its output i.
+// spool puts a spool between the program and its output i.
 func (t *streams) spool(i int, path string, from *Mark) error {
 	have := int64(0)
 	if from != nil {
@@ -202,7 +202,7 @@ func (t *streams) started() error {
 // errOpenPipe says why a program that reads from a pipe is not checkpointed yet.
 var errOpenPipe = errors.New("standard input is a pipe that somebody still writes to: what the program has read of it would be missing in the next run (run the whole pipeline below lam: sh -c '... | ...')")
 
-// standing returns where the streams are; the program stands still.
+// standing returns where the streams are; the program is frozen.
 func (t *streams) standing() (m Mark, err error) {
 	if t.input != nil {
 		left, whole, err := leftInPipe(t.input)
@@ -281,7 +281,7 @@ func (t *streams) keep(ctx context.Context, m *Mark) error {
 }
 
 // doubled names the files that may have lines twice when a program goes on from m:
-// others write to them, too, so that nothing behind their lines can be cut off.
+// others write to them, too, so that the files cannot be truncated.
 func (t *streams) doubled(m *Mark) (names []string) {
 	for _, f := range t.files {
 		was, known := m.Outputs[f.path]

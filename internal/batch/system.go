@@ -55,7 +55,7 @@ type System interface {
 	// Prepare does what has to be done while the job runs so that it can be run
 	// again.
 	Prepare(ctx context.Context) error
-	// Outlook asks anew. After an error what was known before still holds.
+	// Outlook queries the batch system again. After an error what was known before still holds.
 	Outlook(ctx context.Context) (Outlook, error)
 	// Warns reports whether s alone says that the run is about to end, for batch
 	// systems that cannot be asked.

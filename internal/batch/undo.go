@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// Cover returns what has the files in a program's working directory go back with it, or
-// says why they do not. Neither, when there is no such directory.
+// Cover returns the configuration that rolls back the files in a program's working directory with the
+// program, or the reason why they are not. It returns neither if there is no such directory.
 func Cover(dir string) (files journal.Config, why string) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -32,9 +32,9 @@ func Cover(dir string) (files journal.Config, why string) {
 	return journal.Config{Dirs: []string{dir}, Key: rand.Text()}, ""
 }
 
-// cover has files go back with the program, when a run goes on from an image that was taken
-// before its end. An earlier run may have begun that, too, and was killed before the first
-// image: nobody returns to that.
+// cover arranges for files to be rolled back with the program when a run continues from an image taken before
+// its end. An earlier run may have set that up, too, and been killed before its first image: that state is
+// never returned to.
 func (c *carrier) cover() {
 	if err := c.step.Record.final(); err != nil {
 		c.Say("journals of files stay for a while: " + err.Error())
@@ -46,7 +46,7 @@ func (c *carrier) cover() {
 	c.step.Record.Files = files
 }
 
-// final removes the way back to where the step's files were at its checkpoints. The record
+// final removes the journals that roll the step's files back to its checkpoints. The record
 // has to be saved afterwards: it keeps what could not be removed, for the next call.
 func (r *Record) final() error {
 	var errs []error

@@ -1,5 +1,5 @@
 // Package browsertest looks at a page as its users do: in Chromium, which tests start and
-// end. With LAM_TEST_SHOTS=DIR they leave pictures there.
+// end. With LAM_TEST_SHOTS=DIR they save screenshots there.
 package browsertest
 
 import (
@@ -28,14 +28,14 @@ const (
 // patience is how long a page may take to show what happened.
 const patience = 30 * time.Second
 
-// Tab is one of a browser. It is for one goroutine.
+// Tab is a browser tab. It is not safe for concurrent use.
 type Tab struct {
 	t   *testing.T
 	ctx context.Context
 }
 
 // Open opens an address, or skips the test where there is no Chromium. The test fails when
-// the page has an error that nobody handles, or tries what its own policy forbids.
+// the page has an unhandled error, or tries what its own policy forbids.
 func Open(t *testing.T, address string) *Tab {
 	t.Helper()
 	exe, err := exec.LookPath("chromium")
@@ -81,7 +81,7 @@ func (b *Tab) Do(actions ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// Eval returns the value of an expression in the page, or what it promises.
+// Eval returns the value of an expression in the page, or the result of its promise.
 func Eval[T any](b *Tab, expression string) T {
 	b.t.Helper()
 	v, err := chromedp.Run(b.ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
@@ -116,7 +116,7 @@ func (b *Tab) Await(selector string, parts ...string) {
 	}
 }
 
-// Picture leaves one of the whole page, if pictures are wanted. scheme is "light" or "dark".
+// Picture saves a screenshot of the whole page, if screenshots are wanted. scheme is "light" or "dark".
 func (b *Tab) Picture(name string, width int64, scheme string) {
 	b.t.Helper()
 	dir := os.Getenv("LAM_TEST_SHOTS")

@@ -1,6 +1,6 @@
-// Package chaos decides for the chaos run (./run chaos): what a round does, what its end
-// means, and what is said of many rounds. It touches nothing; internal/e2e does what the
-// plans say. docs/soak.md tells what each fault is.
+// Package chaos holds the logic of the chaos run (./run chaos): the plan of a round, the verdict on its
+// outcome, and the summary of many rounds. It has no side effects; internal/e2e executes the plans.
+// docs/soak.md describes each fault.
 //
 // # The promise
 //
@@ -98,7 +98,7 @@ type Fault struct {
 // Blow is what goes wrong at once.
 type Blow struct {
 	Early  bool          // it does not wait until the job is protected
-	After  time.Duration // that it waits besides
+	After  time.Duration // additional wait
 	Faults []Fault
 }
 
@@ -166,7 +166,7 @@ func (p Plan) blow(r *rand.Rand, nodes int, last bool) Blow {
 				f.Target = t
 			}
 		}
-		// Nothing tells when damage is gone: later epochs share the files.
+		// There is no way to tell when damage is gone: later epochs share the files.
 		if f.Kind == Damage && !last || slices.ContainsFunc(b.Faults, f.excludes) {
 			continue
 		}
@@ -194,7 +194,7 @@ func (p Plan) fault(r *rand.Rand) Fault {
 	return f
 }
 
-// family is the same for faults of which the end of one would end the other, too.
+// family groups faults where ending one would end the other, too.
 func (f Fault) family() Kind {
 	switch f.Kind {
 	case Power, DiskFull, DiskHangs, DiskDies, Damage, Sleep, SleepAll:
@@ -207,8 +207,8 @@ func (f Fault) family() Kind {
 	return f.Kind
 }
 
-// excludes reports whether two faults may not be in one blow. Two stops may not, for nobody
-// holds the ranks back whose supervisor and pod-init both stand still (lamd/pod/DESIGN.md).
+// excludes reports whether two faults may not be in one blow. Two stops may not, because nothing holds back
+// ranks whose supervisor and pod-init are both stopped (lamd/pod/DESIGN.md).
 func (f Fault) excludes(g Fault) bool {
 	return f.family() == g.family() && (f.Target == g.Target || f.Kind == Stop)
 }
@@ -261,7 +261,7 @@ func (f Fault) String() string {
 	return fmt.Sprintf("%s, at %v for %v", s, f.At, f.Lasts)
 }
 
-// String tells the plan to who reads the log of a round.
+// String describes the plan for the log of a round.
 func (p Plan) String() string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "seed %d: %s, %d x %d ranks, %d spares, %d replicas, %s, output %s, backing %s, every %v, privileged %v",

@@ -29,7 +29,7 @@ func (v Verdict) Failed() bool { return v != Equal && v != GivenUp && v != Skipp
 
 // End is how a job ended.
 type End struct {
-	Blows int  // that it was dealt
+	Blows int  // how many hit the job
 	Hung  bool // it did not end, or was not protected again, long after the last fault was over
 	Code  int  // of mpirun
 	Same  bool // output and files are those of the undisturbed run

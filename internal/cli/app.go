@@ -81,8 +81,8 @@ func (a *App) Dirs() (paths.Dirs, error) {
 	return d, nil
 }
 
-// Client returns a client of the cluster in the runtime directory. Its listings
-// may be old ones, and say so, while nobody leads the cluster.
+// Client returns a client of the cluster in the runtime directory. While the cluster has no leader, its
+// listings may be stale, and say so.
 func (a *App) Client() (*control.Client, error) {
 	d, err := a.Dirs()
 	if err != nil {

@@ -41,7 +41,7 @@ type batchOptions struct {
 	signals          []string
 	stdio            string   // name of the socket that our standard streams come from
 	spares           int      // of srun on several nodes
-	ports            string   // likewise, from which its clusters take theirs
+	ports            string   // likewise: the range from which its clusters take their ports
 	cluster          *onNodes // of the program there; nil: it runs here
 }
 

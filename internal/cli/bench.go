@@ -86,7 +86,7 @@ func newBench(a *App) *cobra.Command {
 	return cmd
 }
 
-// complete makes the plan of the command line.
+// complete builds the plan from the command line.
 func (e *evaluation) complete(words []string) (err error) {
 	p := &e.plan
 	switch {

@@ -28,7 +28,7 @@ type benchScale struct {
 
 // scaleReport is what `lam bench scale -o json` prints.
 type scaleReport struct {
-	Simulation bool           `json:"simulation"` // always true, so that nobody takes it for less
+	Simulation bool           `json:"simulation"` // always true, so that it is not mistaken for a measurement
 	Seed       uint64         `json:"seed"`
 	Measured   scale.Measured `json:"measured"`
 	Model      scale.Model    `json:"model"`
@@ -100,7 +100,7 @@ func (b *benchScale) run(ctx context.Context) (err error) {
 	return b.print(r)
 }
 
-// measure measures, or reads what an earlier run has.
+// measure measures, or reads the measurements of an earlier run.
 func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 	if b.from == "" {
 		exe, err := os.Executable()

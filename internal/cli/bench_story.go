@@ -57,7 +57,7 @@ func newBenchStory(a *App) *cobra.Command {
 	return cmd
 }
 
-// checkStory refuses options with which the story would fail late, or tell nothing.
+// checkStory refuses options with which the story would fail late, or show nothing.
 func checkStory(o story.Options, cores int) error {
 	switch own := len(o.Command) > 0; {
 	case o.Ranks < 1 || o.Ranks > cores:

@@ -191,8 +191,8 @@ list each other as alive.`,
 	return cmd
 }
 
-// release lets other clusters restart soon what this one has stored for them. They find out by
-// themselves when it cannot, after a minute.
+// release lets other clusters restart, without delay, the jobs that this cluster has stored for them. If the
+// release fails, they find out by themselves after a minute.
 func (a *App) release(ctx context.Context) {
 	c, err := a.Client()
 	if err != nil {

@@ -125,8 +125,8 @@ func interrupted(ctx context.Context, err error) error {
 	return err
 }
 
-// exitInterrupted is the code of a command that was ended by Ctrl-C, as of one
-// that the signal killed.
+// exitInterrupted is the code of a command that was ended by Ctrl-C, the same as if the signal had
+// killed it.
 const exitInterrupted = 130
 
 // tell prints one line of the story, with the time since the start. With -o
@@ -180,8 +180,8 @@ func (d *demo) prepare(ctx context.Context) error {
 	return nil
 }
 
-// install gets an MPI and a compiler if they are missing: with apt when this is
-// root, else it says how.
+// install gets an MPI and a compiler if they are missing: with apt when run as root; otherwise it prints
+// instructions.
 func (d *demo) install(ctx context.Context) error {
 	missing := needMPI(ctx)
 	if missing == nil {

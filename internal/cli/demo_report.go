@@ -8,7 +8,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// storyLine words an event for the demonstration; "" leaves it out.
+// storyLine formats an event for the demonstration; "" leaves it out.
 func storyLine(e control.Event) string {
 	ms := func(key string) float64 {
 		v, _ := e.Data[key].(float64) // 0 when absent

@@ -17,8 +17,8 @@ func (d *demo) mpiArgs(interval string) []string {
 	return []string{"-n", fmt.Sprint(d.ranks), "-ppn", "1", "--ckpt-interval", interval, "--on-failure", "pause", d.program}
 }
 
-// progress returns a function that tells some of the lines of the program, at
-// most one in a while, and fewer the longer it runs.
+// progress returns a function that prints some of the program's lines, at most one per interval, and fewer
+// the longer it runs.
 func (d *demo) progress() func(string) {
 	start := time.Now()
 	var last time.Time
@@ -63,8 +63,7 @@ func (d *demo) undisturbed(ctx context.Context) error {
 	return nil
 }
 
-// disturbed runs it with checkpoints and takes the power of a node away in the
-// middle.
+// disturbed runs it with checkpoints and powers a node off midway.
 func (d *demo) disturbed(ctx context.Context) error {
 	d.head("second run: a checkpoint every %v, and a node loses its power in the middle", d.interval)
 	after, err := d.cluster.LastEvent(ctx)
@@ -138,8 +137,8 @@ func (d *demo) readBill(ctx context.Context, id job.ID) error {
 // result before it is vacated anyway; that is well before its end.
 const awaitIteration = 10 * time.Second
 
-// restarted measures what the pause spares: the same kernel ended with its
-// images kept and started again as a whole, with the runtime booted anew.
+// restarted measures what recovery in place saves: the same kernel is ended with its images kept, and
+// restarted as a whole after a reboot of the runtime.
 func (d *demo) restarted(ctx context.Context) error {
 	d.head("third run: the whole job is restarted from its images instead")
 	if err := d.cluster.Revive(ctx, d.result.Lost); err != nil {
@@ -174,13 +173,12 @@ func (d *demo) restarted(ctx context.Context) error {
 	return d.cluster.Client().Do(ctx, id, control.Kill)
 }
 
-// watch tells the events after a number until stop is called, which may be
-// done twice.
+// watch prints the events after a sequence number until stop is called. stop may be called twice.
 func (d *demo) watch(ctx context.Context, after uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
-		// It ends with stop, and a broken stream costs the story only.
+		// It ends with stop, and a broken stream affects only the narration.
 		_ = d.cluster.Client().Events(ctx, control.EventFilter{After: after, Follow: true}, func(e control.Event) error {
 			if e.Event == "checkpoint.committed" {
 				d.result.Epochs++

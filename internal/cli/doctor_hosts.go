@@ -11,14 +11,14 @@ import (
 	"github.com/lampause/lampause/lamd/hosts"
 )
 
-// hostGroup is a line of the table: hosts of which the same was found.
+// hostGroup is a line of the table: hosts with the same finding.
 type hostGroup struct {
 	doctor.Result
 	hosts   []job.NodeID
 	details []string
 }
 
-// groups puts findings together. What is well on several hosts takes one line, whatever the
+// groups puts findings together. A check that passes on several hosts takes one line, whatever the
 // figures are; wide keeps a line for each.
 func groups(all []hosts.Finding, wide bool) []hostGroup {
 	var checks []string

@@ -58,7 +58,7 @@ checkpoint, once there is a place, and 10 minutes before TIME at the latest.`,
 	return cmd
 }
 
-// parseBy reads a time to come: a duration from now, a time of day, or a date with a time.
+// parseBy reads a future time: a duration from now, a time of day, or a date with a time.
 func parseBy(s string, now time.Time) (time.Time, error) {
 	if d, err := time.ParseDuration(s); err == nil && d > 0 {
 		return now.Add(d), nil

@@ -23,9 +23,9 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// heir says who goes on when the node dies where the batch script runs: its other steps
-// live on, and nobody would end the job. stdout is the script's, and step has what is stored of
-// the program.
+// heir returns the command that takes over if the node of the batch script dies: the job's other steps live
+// on, and nothing else would end the job. stdout is the script's, and step is the directory where the program
+// is stored.
 func (a *App) heir(ctx context.Context, on hosts.Options, stdout *os.File, step string) hosts.Heir {
 	slurm, _ := batch.NewSlurm(a.Env.Get)
 	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
@@ -58,7 +58,7 @@ func regular(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// newHeir is what a node of lam srun runs when that has gone before its program has ended.
+// newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.
 func newHeir(a *App) *cobra.Command {
 	return &cobra.Command{
 		Use: "heir NODE OUTPUT MESSAGES STORED [" + hosts.Leaving + "]", Hidden: true, Args: cobra.RangeArgs(4, 5),
@@ -82,12 +82,12 @@ func newHeir(a *App) *cobra.Command {
 			code, err := a.follow(context.WithoutCancel(ctx), args, told)
 			leaving := len(args) == 5 || ctx.Err() != nil
 			if err != nil && !leaving {
-				return err // nobody knows whether the program has ended
+				return err // it is unknown whether the program has ended
 			}
 			ctx = context.WithoutCancel(ctx)
 			script, stored := job.NodeID(args[0]), filepath.Dir(filepath.Dir(args[3])) // of all jobs
 			goesOn := err != nil || code == job.ExitCheckpoint || leaving && code != 0
-			left := leaving // the job is somebody else's
+			left := leaving // another process ends the job
 			switch {
 			case !goesOn:
 				a.endAlone(ctx, script, args[3], code)
@@ -108,8 +108,8 @@ func newHeir(a *App) *cobra.Command {
 	}
 }
 
-// create opens a file to write to, or one of its name where the job was submitted, or none:
-// the lost node alone may have had its directory, and the program goes on all the same.
+// create opens path for writing, else a file of that name in the submit directory, else /dev/null: the
+// directory may have existed only on the lost node, and the program goes on regardless.
 func (a *App) create(path string, how int) (f *os.File, err error) {
 	for _, p := range []string{path, filepath.Join(a.Env.Get("SLURM_SUBMIT_DIR"), filepath.Base(path)), os.DevNull} {
 		if f, err = os.OpenFile(p, os.O_CREATE|os.O_WRONLY|how, 0o644); err == nil {
@@ -120,7 +120,7 @@ func (a *App) create(path string, how int) (f *os.File, err error) {
 }
 
 // follow writes the whole output of the program to a file, and returns its exit code;
-// job.ExitCheckpoint when it did not come to its own end. Meanwhile it is stored. args are
+// job.ExitCheckpoint if it did not end by itself. Meanwhile its checkpoints are stored. args are
 // those of the command.
 //
 // Expected errors: those of a cluster that does not answer; the program may go on.
@@ -130,7 +130,7 @@ func (a *App) follow(ctx context.Context, args []string, told <-chan struct{}) (
 	if err != nil {
 		return 0, err
 	}
-	client.Old = false // who knows little must not take the program for one that had not begun
+	client.Old = false // a stale answer could suggest that the program had not begun
 	jobs, err := client.Jobs(ctx)
 	if err != nil {
 		return 0, err
@@ -172,9 +172,9 @@ func (a *App) follow(ctx context.Context, args []string, told <-chan struct{}) (
 	return code, nil
 }
 
-// attend has a program stored for its step while it runs, and before the run ends, which
-// signals tell; args are those of the command. It returns the signals that are left for the
-// ranks, and closes stored when it has done with the step.
+// attend stores checkpoints of a program for its step, while it runs and when a signal announces the end of
+// the run; args are those of the command. It returns the signals to forward to the ranks, and closes stored
+// when it is done with the step.
 func (a *App) attend(ctx context.Context, c *control.Client, id job.ID, args []string, signals <-chan os.Signal, stored chan<- struct{}) <-chan os.Signal {
 	out, leave := make(chan os.Signal), make(chan struct{})
 	go func() {
@@ -222,7 +222,7 @@ func (a *App) attend(ctx context.Context, c *control.Client, id job.ID, args []s
 	return out
 }
 
-// errBack says that a lost script may not be lost.
+// errBack says that the node of the script, presumed lost, may be alive.
 var errBack = errors.New("is back with the batch script, which goes on itself")
 
 // alone makes sure that the node of the script is still dead.
@@ -273,7 +273,7 @@ func (a *App) adopt(ctx context.Context, script job.NodeID, step string) {
 	}
 }
 
-// endAlone has the next run of the job know that the program has ended, if there is one for others.
+// endAlone records the end of the program, in case the job is run again for other programs.
 func (a *App) endAlone(ctx context.Context, script job.NodeID, step string, code int) {
 	p, release, err := a.process("lam")
 	if err != nil {
@@ -306,7 +306,7 @@ func (a *App) endAlone(ctx context.Context, script job.NodeID, step string, code
 }
 
 // besides reports whether the job has to be run again for programs that ran beside the one that has
-// ended, or is left to who attends them.
+// ended, or is left to the processes that attend them.
 func (a *App) besides(ctx context.Context, step string) (again, left bool) {
 	slurm, _ := batch.NewSlurm(a.Env.Get)
 	attended, others, err := batch.Beside(ctx, slurm, step)
@@ -318,9 +318,9 @@ func (a *App) besides(ctx context.Context, step string) (again, left bool) {
 	return err != nil || attended == 0 && others > 0, err == nil && attended > 0
 }
 
-// giveBack ends the nodes, and the job of Slurm unless that ends it already. What is stored of
-// the job in a directory is removed, unless the program goes on: then the job is run again, if
-// there is anything to go on from. With left, others end the job.
+// giveBack halts the nodes and cancels the Slurm job, unless Slurm is ending it already. The job's stored
+// state is removed, unless the program goes on: then the job is requeued, if there is a checkpoint to
+// continue from. With left, other processes end the job.
 func (a *App) giveBack(ctx context.Context, stored string, goesOn, left bool) error {
 	client, err := a.Client()
 	if err != nil {

@@ -77,8 +77,8 @@ func (a *App) launcher(ctx context.Context, program string, n int) ([]string, er
 	return nil, nil
 }
 
-// launcherEnv keeps launchers from having a batch system start ranks outside of the
-// program's processes. What the user set stays.
+// launcherEnv keeps launchers from starting ranks through the batch system, outside of the program's process
+// tree. What the user set stays.
 func launcherEnv(env []string) []string {
 	for _, v := range [][2]string{
 		{"HYDRA_LAUNCHER", "fork"},

@@ -30,7 +30,7 @@ func (a *App) rankList(ranks []string) string {
 		id, number, _ := strings.Cut(r, ":")
 		n, err := strconv.Atoi(number)
 		if err != nil {
-			return strings.Join(ranks, ",") // a newer lamd says it in another way
+			return strings.Join(ranks, ",") // a newer lamd uses another format
 		}
 		if _, seen := of[id]; !seen {
 			jobs = append(jobs, id)

@@ -33,13 +33,13 @@ type onNodes struct {
 	stdout *os.File // of the script
 }
 
-// hear has the batch system's word to the nodes come as a signal.
+// hear turns the batch system's notice to the nodes into a SIGTERM on signals.
 func (n *onNodes) hear(signals chan<- os.Signal, own batch.Stdio) {
 	n.a.Stderr, n.stdout = own[2], own[1]
 	n.on.Told = func() {
 		select {
 		case signals <- unix.SIGTERM:
-		default: // there are enough
+		default: // enough signals are queued
 		}
 	}
 }
@@ -88,7 +88,7 @@ func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 	}, d.Runtime)
 	p, release, err := n.a.process("lam")
 	if err == nil {
-		release() // batch.Carry has them
+		release() // batch.Carry handles the signals
 		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.ranks
 		if from != nil {
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
@@ -147,10 +147,10 @@ type nodesProgram struct {
 	gone   chan struct{} // closed when the program is lost: what is left of it can be stored until Close
 	ended  chan struct{} // closed when nothing of it is left; then these are set
 	status unix.WaitStatus
-	lost   bool // it did not come to its own end
+	lost   bool // it did not end by itself
 }
 
-// follow has mpirun see to the end of the job.
+// follow runs mpirun until the job ends.
 func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) int) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -170,16 +170,16 @@ func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) 
 	defer stop()
 	detail, err := r.client.Job(asking, r.begun.Load().ID)
 	if r.lost = err != nil || !detail.Own; r.lost && code == 128+int(unix.SIGKILL) {
-		r.status, r.lost = unix.WaitStatus(unix.SIGKILL), false // as for lack of memory: that is no end of its own either
+		r.status, r.lost = unix.WaitStatus(unix.SIGKILL), false // like an OOM kill: it did not end by itself either
 	}
 }
 
-// muteMax is how long a program stands still before it goes on in another run, as most of its
-// nodes are out of reach.
+// muteMax is how long a program may stay frozen, with most of its nodes unreachable, before it continues in
+// another run.
 const muteMax = 10 * time.Minute
 
-// mute returns when nobody is left who could say how the job ends: the nodes have ended, or
-// had no majority that answers for too long.
+// mute returns when no daemon is left to report how the job ends: the nodes have ended, or no majority has
+// answered for too long.
 func mute(ctx context.Context, ended <-chan struct{}, ask func(context.Context) error) {
 	for heard := time.Now(); time.Since(heard) < muteMax; {
 		select {
@@ -205,12 +205,12 @@ func (r *nodesProgram) end() {
 	ctx, cancel := context.WithTimeout(context.Background(), askMax)
 	defer cancel()
 	_ = r.client.Release(ctx)       // else the next run has to wait longer
-	nodes, _ := r.client.Nodes(ctx) // none when nobody leads it
+	nodes, _ := r.client.Nodes(ctx) // none without a leader
 	r.cluster.End(nodes)
 }
 
-// Checkpoint implements batch.Program. What is printed until the ranks stand still is in
-// the image, too: so the marks of the output may be from before.
+// Checkpoint implements batch.Program. Output printed until the ranks are frozen is in the image, too, so the
+// marks of the output may be taken earlier.
 func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h batch.Hooks) (s batch.Saved, err error) {
 	w := r.begun.Load()
 	if w == nil {
@@ -260,8 +260,8 @@ func (r *nodesProgram) Remains(ctx context.Context, images *image.JobDir, printe
 	return remains(ctx, r.client, w.ID, images, printed)
 }
 
-// remains stores the newest checkpoint of a job that has ended for want of nodes, unless more
-// was printed since an earlier one than its image has.
+// remains stores the newest checkpoint of a job that has ended for want of nodes, unless its image lacks some
+// of the output printed since an earlier checkpoint.
 func remains(ctx context.Context, c *control.Client, id job.ID, images *image.JobDir, printed string) (s batch.Saved, err error) {
 	asking, stop := context.WithTimeout(ctx, askMax)
 	defer stop()
@@ -271,8 +271,8 @@ func remains(ctx context.Context, c *control.Client, id job.ID, images *image.Jo
 	return storedSince(ctx, c.CheckpointTo, id, images, printed)
 }
 
-// storedSince stores a checkpoint in the way of store, and refuses one whose image has not all
-// that was printed since a position.
+// storedSince stores a checkpoint by calling store, and refuses it if its image lacks some of the output
+// printed since a position.
 func storedSince(
 	ctx context.Context, store func(context.Context, job.ID, string) (control.Checkpointed, error), id job.ID, images *image.JobDir, printed string,
 ) (s batch.Saved, err error) {
@@ -321,10 +321,10 @@ func (r *nodesProgram) Signal(s unix.Signal) error {
 	return nil
 }
 
-// Asks implements batch.Program. The cluster hears its ranks itself.
+// Asks implements batch.Program. The cluster handles the requests of its ranks itself.
 func (r *nodesProgram) Asks() <-chan struct{} { return nil }
 
-// Catches implements batch.Program. Nobody but mpirun signals ranks.
+// Catches implements batch.Program. Only mpirun signals ranks.
 func (r *nodesProgram) Catches(unix.Signal) (bool, error) { return false, nil }
 
 // Wait implements batch.Program.

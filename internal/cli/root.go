@@ -93,7 +93,7 @@ func flagError(cmd *cobra.Command, err error) error {
 			return usage("unknown flag --%s; did you mean --%s? (%s --help lists all)", word, near, cmd.CommandPath())
 		}
 	}
-	// What the standard library says of a number is not for users.
+	// The error text of strconv is not meant for users.
 	if i := strings.Index(text, "strconv."); i >= 0 {
 		text = text[:i] + "not a whole number"
 		if strings.HasSuffix(err.Error(), strconv.ErrRange.Error()) {

@@ -56,8 +56,8 @@ it has the only image of some ranks, or when the other voters cannot do without 
 	}
 }
 
-// mayLeave refuses what is no living host, and the one on which it is asked, before any
-// rank is moved.
+// mayLeave refuses, before any rank is moved, nodes that are not live hosts and the host that the command
+// runs on.
 func (a *App) mayLeave(leaving []job.NodeID, nodes []control.Node) error {
 	d, err := a.Dirs()
 	if err != nil {

@@ -35,9 +35,9 @@ func (s spread) String() string {
 
 // spreadOver follows srun: the program has as many ranks as the command or the job says, on
 // as many nodes as they need, each node at least one of them, and the first nodes the most.
-// The last nodes are kept free, as many as spares says. The ranks that the job has for them
-// are left out, unless the command says how many there are. Nodes that the job has lost, as
-// they are not among the living, count as spares that were used up; "" stands for all.
+// The last nodes are kept free, as many as spares says. The ranks that the job allocates to those nodes
+// are left out, unless the command says how many there are. Nodes missing from living were lost, and count as
+// used-up spares; "" means that all are alive.
 //
 // A job that is run again may have fewer nodes than before. What does not fit there is no
 // error then: a program that is stored goes on with the ranks that it has.
@@ -99,10 +99,10 @@ func spreadOver(c batch.Command, spares int, living string, getenv func(string) 
 	return s, nil
 }
 
-// lostLast moves the nodes that are not among the living to the end, each with its number in
-// fits, and returns how many are.
+// lostLast moves the nodes that are not in living to the end, each with its number in fits, and returns how
+// many are alive.
 //
-// Expected errors: one that quotes a list that is none.
+// Expected errors: one that quotes a malformed list.
 func (s *spread) lostLast(fits []int, living string) (alive int, err error) {
 	if living == "" {
 		return len(s.hosts), nil
@@ -127,8 +127,8 @@ func (s *spread) lostLast(fits []int, living string) (alive int, err error) {
 	return alive, nil
 }
 
-// room returns how many ranks fit on each of n nodes; asked tells that somebody wanted
-// just as many.
+// room returns how many ranks fit on each of n nodes; asked reports that exactly these numbers were
+// requested.
 func room(c batch.Command, n int, getenv func(string) string) (room []int, asked bool, err error) {
 	if c.PerNode > 0 {
 		for range n {

@@ -73,7 +73,7 @@ func newSrun(a *App) *cobra.Command {
 
 // srun runs a program as a step of the job that the script belongs to. A step has
 // its own processes and its own share of the time after a signal: the end of the
-// script does not take the program along.
+// script does not kill the program.
 func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error {
 	if a.Env.Get("SLURM_JOB_ID") == "" {
 		if _, err := exec.LookPath("srun"); err == nil {

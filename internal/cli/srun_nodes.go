@@ -28,8 +28,8 @@ func (a *App) several(c batch.Command) bool {
 }
 
 // srunNodes runs a program on the nodes of a job, as mpirun does, on a cluster that lasts
-// as long as one run of the program. Each node of it is a step of the job, and so is what
-// carries the program from run to run: that is args again, with o.stdio.
+// as long as one run of the program. Each node of it is a step of the job, and so is the process that carries
+// the program from run to run: it runs args again, with o.stdio.
 func (a *App) srunNodes(ctx context.Context, o *batchOptions, c batch.Command, args []string) error {
 	slurm, _ := batch.NewSlurm(a.Env.Get)
 	living, err := slurm.Nodes(ctx)
@@ -88,8 +88,8 @@ func inMemory(dir string) bool {
 	return err == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC)
 }
 
-// ofScript returns what Slurm tells a script of its job. It tells a step other things by the
-// same variables.
+// ofScript returns the variables that Slurm sets for a job's script. In a step they have other
+// values.
 func ofScript(environ []string) (all []string) {
 	for _, v := range environ {
 		if strings.HasPrefix(v, "SLURM_") && !strings.HasPrefix(v, "SLURM_JWT=") { // that is a secret
@@ -99,7 +99,7 @@ func ofScript(environ []string) (all []string) {
 	return all
 }
 
-// heeded refuses options of srun that would be missed, and names others without an effect.
+// heeded refuses srun options that cannot safely be ignored, and names others that have no effect.
 //
 // Expected errors: one for users.
 func (a *App) heeded(c batch.Command) error {
@@ -162,9 +162,9 @@ func (a *App) steps(s spread) (hosts.Options, error) {
 	return o, err
 }
 
-// apart gives a cluster directories that no other one of the job has: programs run side by
-// side. This host has the process that boots it, and each takes a number that is free here,
-// until release: the first one changes nothing.
+// apart gives a cluster directories that no other cluster of the job uses: programs may run side by side. All
+// clusters are booted from this host, so each holds a number that is free here until release. Number 1 leaves
+// the directories unchanged.
 func (a *App) apart(ctx context.Context, on *hosts.Options) (release func(), err error) {
 	for n := 1; ; n++ {
 		l, err := new(net.ListenConfig).Listen(ctx, "unix", fmt.Sprintf("@lam-%d-%s-%d", a.Env.UID, a.Env.Get("SLURM_JOB_ID"), n))
@@ -179,7 +179,7 @@ func (a *App) apart(ctx context.Context, on *hosts.Options) (release func(), err
 	}
 }
 
-// oneEnd adds the word of the batch system, which may signal the nodes, this process, or
+// oneEnd merges into signals the notice of the batch system, which may signal the nodes, this process, or
 // both. The second SIGTERM is left out: it would kill the ranks before they can end.
 func oneEnd(ctx context.Context, signals <-chan os.Signal, told <-chan struct{}) <-chan os.Signal {
 	out := make(chan os.Signal)

@@ -148,7 +148,7 @@ func policyText(d control.JobDetail) string {
 	return fmt.Sprintf("%s; on failure %s, without spare %s; output %s", ckpt, s.OnFailure, s.NoSpare, s.Output)
 }
 
-// filesText says which files go back with the job, and which ones will not any more: no
+// filesText says which files are rolled back with the job, and which no longer are: no
 // recovery returns to before the oldest epoch that is kept.
 func filesText(d control.JobDetail) string {
 	s := d.Spec
@@ -183,7 +183,7 @@ func podRows(d control.JobDetail) [][]string {
 	return rows
 }
 
-// ranksOf says which ranks a pod has, or how many where the job's own launcher knows.
+// ranksOf says which ranks a pod has, or only how many if the job's own launcher assigns them.
 func ranksOf(p job.PodPlacement) string {
 	if p.Slots > 0 {
 		return fmt.Sprintf("%d in all", p.Slots)

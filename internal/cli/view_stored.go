@@ -36,7 +36,7 @@ func (a *App) showStored(dir string) error {
 	return a.emit(list, []string{"JOB", "STATE", "RUNS", "NODE", "RAN", "EPOCH", "ON-DISK", "DIR", "COMMAND"}, rows)
 }
 
-// statusText is how a program ended, as a shell tells it.
+// statusText is how a program ended, as a shell reports it.
 func statusText(ws unix.WaitStatus) string {
 	if ws.Signaled() {
 		return fmt.Sprintf("by signal %d", ws.Signal())

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// watchEvery is how often a watched listing is made anew.
+	// watchEvery is how often a watched listing is refreshed.
 	watchEvery = time.Second
 	// watchPatience is how long the cluster may fail to answer a watch, as it
 	// does between two leaders.
@@ -22,7 +22,7 @@ const (
 // watchHelp describes --watch.
 const watchHelp = "go on: print the list again whenever it changes (Ctrl-C ends it)"
 
-// listing completes a command that shows what a lamd tells, and has no arguments.
+// listing completes a command that shows what a lamd reports, and has no arguments.
 func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, context.Context) (T, error), show func(*App, T) error) *cobra.Command {
 	var watch bool
 	cmd.Args = exactly()

@@ -50,8 +50,8 @@ see. It is served on this machine alone; from elsewhere, ssh leads to it.`,
 	return cmd
 }
 
-// wayHere is the command that leads to a port of this machine from where somebody came by
-// ssh, "" when nobody did. connection is $SSH_CONNECTION: his address and port, then ours.
+// wayHere returns the ssh command that forwards a port of this machine to the user's, "" if the user did not
+// log in by ssh. connection is $SSH_CONNECTION: the client's address and port, then ours.
 func wayHere(connection string, ln net.Listener) string {
 	ends := strings.Fields(connection)
 	at, ok := ln.Addr().(*net.TCPAddr)

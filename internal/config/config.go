@@ -3,10 +3,10 @@
 // built in last. Options and defaults are the commands' own; this package is
 // the three in between.
 //
-// A key of a file is the name of its variable without LAM_ and in small
-// letters: spares = 1 is LAM_SPARES=1. So every setting has one name and one
-// meaning, wherever it stands. Files are TOML with such keys only; one that is
-// broken is an error and not ignored, because what it asks for may matter.
+// A key of a file is the name of its variable without LAM_ and in lower case: spares = 1 is
+// LAM_SPARES=1. So every setting has one name and one meaning, wherever it is set. Files are TOML
+// with such keys only; one that is broken is an error and not ignored, because what it asks for may
+// matter.
 package config
 
 import (
@@ -71,8 +71,8 @@ func Load(getenv func(string) string) (*Settings, error) {
 	return LoadFiles(getenv, SystemFile, UserFile(getenv))
 }
 
-// LoadFiles reads the given files, of which later ones count more; those that
-// are not there, or named "", say nothing.
+// LoadFiles reads the given files, of which later ones take precedence; files that are missing, or named "",
+// are skipped.
 //
 // Expected errors: a file that cannot be read, that everybody may write to, that is
 // no TOML, or that has an unknown key or a value that is no word or number. They name
@@ -97,8 +97,8 @@ func LoadFiles(getenv func(string) string, files ...string) (*Settings, error) {
 	return s, nil
 }
 
-// read returns what is in a file that not everybody may write to: it names
-// programs that are run.
+// read returns the contents of a file, unless it is world-writable: the file names programs that
+// are run.
 func read(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -115,7 +115,7 @@ func read(name string) ([]byte, error) {
 	return io.ReadAll(f)
 }
 
-// add takes what a file says.
+// add merges the settings of a file.
 func (s *Settings) add(file string, b []byte) error {
 	said := map[string]any{}
 	if err := toml.Unmarshal(b, &said); err != nil {
@@ -159,8 +159,8 @@ func word(v any) (string, bool) {
 	return "", false
 }
 
-// lineOf returns the line, from 1, at which a key or a table of that name
-// stands, 0 when it is written in a way that is not looked for.
+// lineOf returns the line, from 1, at which a key or a table of that name appears, 0 if it is written in a
+// form that lineOf does not recognise.
 func lineOf(b []byte, key string) int {
 	stands := regexp.MustCompile(`^\s*\[*\s*["']?` + regexp.QuoteMeta(key) + `["']?\s*[=.\]]`)
 	for i, line := range bytes.Split(b, []byte("\n")) {

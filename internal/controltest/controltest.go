@@ -36,7 +36,7 @@ func Serve(t testing.TB, runtime string, node job.NodeID, h http.Handler) (stop 
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	_ = os.Remove(path) // of an earlier life
+	_ = os.Remove(path) // left by an earlier server
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", path)
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 )
 
 // Seats lists the places for ranks that b asks for, in the order in which the ranks
-// of a node take them. It is empty when no part that ranks are dealt round has as
+// of a node take them. It is empty when none of the parts over which ranks are distributed round-robin has as
 // many cores as b wants for each.
 func (t Topology) Seats(b job.Binding) []Set {
 	unit := job.Core

@@ -87,10 +87,9 @@ func Usable() (Set, error) {
 	return s, nil
 }
 
-// Moved translates the affinity of a thread, as words of bits, whose process could
-// run on from and can now run on to. A thread that could use all of from can use all
-// of to; one that bound itself to some gets those in the same places, if to has as
-// many.
+// Moved translates the affinity mask of a thread whose process has moved from the processors in
+// from to those in to. A thread that could use all of from can use all of to; a thread that bound
+// itself to a subset gets the processors at the same positions, if to has enough.
 func Moved(affinity []uint64, from, to Set) []uint64 {
 	out := make([]uint64, len(affinity))
 	set := func(cpu int) {

@@ -1,6 +1,6 @@
 // Package cpus knows the processors of this machine: which of them may be used,
 // which belong to one core, cache, memory node or socket, and which ones the ranks of
-// a node get (Seats). It reads what Linux tells in /sys/devices/system.
+// a node get (Seats). It reads what Linux reports in /sys/devices/system.
 package cpus
 
 import (

@@ -3,7 +3,7 @@
 // what is missing.
 //
 // Kernel features are tried, not guessed from versions, in the very nesting in
-// which they are used later. Run starts the program anew as stage "cluster" in
+// which they are used later. Run re-executes the program as stage "cluster" in
 // the namespaces of a local cluster's holder (U), which starts stage
 // "supervisor" in those of a pod supervisor (S), which starts stage "pod" in
 // those of a pod (R). Each stage prints its results as JSON lines. Nothing is
@@ -43,7 +43,7 @@ const limit = 30 * time.Second
 
 // Config says where to look.
 type Config struct {
-	// Stage starts this program again so that it calls Stage with the name:
+	// Stage starts this program again so that it calls RunStage with the name:
 	// the program's path and its arguments.
 	Stage func(name string) []string
 

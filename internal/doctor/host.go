@@ -46,8 +46,7 @@ func kernelVersion() Result {
 	return Result{Check: check, Status: OK, Detail: "Linux " + release + " on " + runtime.GOARCH}
 }
 
-// version returns the first two numbers of a kernel release, 0 for what is
-// none.
+// version returns the first two numbers of a kernel release, 0 for what is not a number.
 func version(release string) (major, minor int) {
 	f := strings.FieldsFunc(release, func(r rune) bool { return r < '0' || r > '9' })
 	if len(f) > 0 {
@@ -112,7 +111,7 @@ func traceChild(ctx context.Context, sys *kernel.Sys) error {
 	return unix.Close(fd)
 }
 
-// track tries what tells a checkpoint which pages were written since the last.
+// track tests the dirty-page tracking that checkpoints use.
 func track(sys *kernel.Sys) error {
 	fd, err := sys.UffdOpen()
 	if err != nil {
@@ -153,8 +152,8 @@ func programs(ctx context.Context) []Result {
 	return append(all, result("gcc", err, gcc, Warn, "root: "+mpich.Install))
 }
 
-// tun tries what a way out of a job takes, and the network between hosts that a user
-// brings along himself.
+// tun tests what is needed for connections out of a job, and for the network between hosts that a user
+// provides.
 func tun() Result {
 	f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	if err == nil {

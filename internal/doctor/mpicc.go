@@ -15,7 +15,7 @@ func mpiccOwner(ctx context.Context) []Result {
 	if err != nil {
 		return nil
 	}
-	// Each MPI's compiler fails at the other's question.
+	// Each MPI's compiler fails on the other's version option.
 	if v, ok := answer(ctx, path, "--showme:version", "Open MPI"); ok {
 		if _, err := exec.LookPath("orterun"); err != nil {
 			if _, err := exec.LookPath("prterun"); err != nil {

@@ -68,7 +68,7 @@ func cable() (netlink.Link, error) {
 	return link, nil
 }
 
-// nodeLink makes what a local cluster has: a link that all nodes hang on, and a node's
+// nodeLink makes what a local cluster has: a link that all nodes attach to, and a node's
 // link on it, whose name it returns.
 func nodeLink() (string, error) {
 	parent, err := cable()

@@ -184,8 +184,8 @@ func destroy(sys *kernel.Sys) error {
 	return err
 }
 
-// describe asks what a unix socket is, as a checkpoint does: ranks of a node that share
-// memory have some.
+// describe queries a unix socket, as a checkpoint does: ranks that share memory on a node use such
+// sockets.
 func describe(sys *kernel.Sys) error {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 // Source: struct seccomp_notif, linux/seccomp.h.
 type Announced struct {
 	ID   uint64 // of this call, never used twice
-	TID  uint32 // of the thread, in the pid namespace of who received it
+	TID  uint32 // of the thread, in the pid namespace of the receiver
 	_    uint32
 	NR   int32 // number of the call
 	_    uint32
@@ -23,13 +23,13 @@ type Announced struct {
 // Announcer receives the calls that a filter announces. Safe for concurrent use.
 type Announcer struct{ fd int }
 
-// Announce gives this thread, and whatever it starts from now on, a filter that may announce
-// calls (SECCOMP_RET_USER_NOTIF). A call that was received waits for its answer whatever
-// signals come, but SIGKILL; so nobody meets it twice. Before that, signals interrupt it.
-// No call takes the filter away again, and below it nobody can have another Announcer: a
-// program that tries gets EBUSY.
+// Announce gives this thread, and whatever it starts from now on, a filter that may announce calls
+// (SECCOMP_RET_USER_NOTIF). Once a call has been received, only SIGKILL interrupts its wait for
+// the answer, so the receiver never sees it twice. Before that, signals interrupt it. The filter
+// cannot be removed, and no other Announcer can be installed under it: a program that tries gets
+// EBUSY.
 //
-// Precondition: as WithoutIoUring; the caller is locked to its thread, and another one
+// Precondition: as for WithoutIoUring; the caller is locked to its thread, and another thread
 // receives: this thread's own calls are announced, too.
 //
 // Expected errors: as WithoutIoUring; ErrNotSupported before Linux 5.19.
@@ -45,14 +45,14 @@ func Announce(filter []unix.SockFilter) (*Announcer, error) {
 	if errno != 0 {
 		return nil, wrap("seccomp", 0, errno)
 	}
-	// The caller's processor goes on with who receives (Linux 6.6); older kernels just wake it.
+	// Switch to the receiver on the caller's processor (Linux 6.6); older kernels just wake it.
 	_, _, _ = unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_SET_FLAGS, unix.SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP)
 	return &Announcer{fd: int(fd)}, nil
 }
 
 // Next waits for a call. Every one has to be answered, by GoOn or Answer.
 //
-// Expected errors: none but of a closed Announcer.
+// Expected errors: only those of a closed Announcer.
 func (a *Announcer) Next(c *Announced) error {
 	for {
 		*c = Announced{} // the kernel wants zeros
@@ -60,15 +60,15 @@ func (a *Announcer) Next(c *Announced) error {
 		switch {
 		case err == nil:
 			return nil
-		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ENOENT): // ENOENT: a signal was faster
+		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ENOENT): // ENOENT: a signal interrupted the call first
 			continue
 		}
 		return wrap("receive a call", 0, err)
 	}
 }
 
-// Waits reports whether the thread still waits for the answer. When it does, what was read
-// of the thread by its number before is indeed its own.
+// Waits reports whether the thread still waits for the answer. If it does, data read earlier under
+// its thread id really belongs to that thread.
 func (a *Announcer) Waits(id uint64) bool {
 	return a.ioctl(unix.SECCOMP_IOCTL_NOTIF_ID_VALID, unsafe.Pointer(&id)) == nil
 }
@@ -81,13 +81,13 @@ type reply struct {
 	flags uint32
 }
 
-// GoOn lets the thread make the call. That it has been killed is no error.
+// GoOn lets the thread make the call. It is not an error if the thread has been killed.
 func (a *Announcer) GoOn(id uint64) error {
 	return a.reply(reply{id: id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE})
 }
 
-// Answer is the result of a call that is not made: val, or an errno. That the thread has been
-// killed is no error.
+// Answer completes a call without making it, with the result val or an errno. It is not an error
+// if the thread has been killed.
 func (a *Announcer) Answer(id uint64, val int64, errno unix.Errno) error {
 	return a.reply(reply{id: id, val: val, errno: -int32(errno)}) //nolint:gosec // below 4096
 }
@@ -100,17 +100,17 @@ func (a *Announcer) reply(r reply) error {
 	return wrap("answer a call", 0, err)
 }
 
-// Give makes a new descriptor for the thread, the lowest one that is free, and returns its
-// number: it shares the open file of our fd, which stays ours. The call waits still: whoever
-// lets it return before fd is closed is noticed (IN_CLOSE_WRITE comes late, and nobody can
-// execute the file yet). So SECCOMP_ADDFD_FLAG_SEND would be of no use.
+// Give installs a new descriptor in the thread, the lowest free one, and returns its number. It
+// shares the open file of our fd, which stays ours. The call keeps waiting: if it returned before
+// fd is closed, the program could notice (IN_CLOSE_WRITE comes late, and the file cannot be
+// executed yet). So SECCOMP_ADDFD_FLAG_SEND would be of no use.
 //
 // Expected errors: EMFILE; ErrGone when the thread has been killed.
 func (a *Announcer) Give(id uint64, fd int, closeOnExec bool) (int, error) {
 	return a.give(id, fd, 0, 0, closeOnExec)
 }
 
-// GiveAs is Give with a number of our choice. What the thread has there is closed.
+// GiveAs is Give with a number of our choice. A descriptor that has that number is closed.
 //
 // Expected errors: EBADF for a number above its RLIMIT_NOFILE; those of Give.
 func (a *Announcer) GiveAs(id uint64, fd, number int, closeOnExec bool) error {

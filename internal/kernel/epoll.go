@@ -32,8 +32,8 @@ func (s *Sys) EpollAdd(ep, fd int, r Registration) error {
 	})
 }
 
-// epollAdd makes fd descriptor r.Number of the calling thread, whatever had that
-// number, and registers it.
+// epollAdd duplicates fd to descriptor r.Number of the calling thread, replacing any descriptor
+// with that number, and registers it.
 func epollAdd(ep, fd int, r Registration) error {
 	ep, err := unix.FcntlInt(uintptr(ep), unix.F_DUPFD_CLOEXEC, r.Number+1) // ep itself may have that number
 	if err != nil {

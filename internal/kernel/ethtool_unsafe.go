@@ -29,8 +29,8 @@ type ifreqData struct {
 	_    [16]byte
 }
 
-// SetLinkSpeed has a link of this network namespace say that it is so fast. Only
-// virtual links can be told.
+// SetLinkSpeed sets the speed that a link of this network namespace reports. It works only for
+// virtual links.
 //
 // Expected errors: *Error with EOPNOTSUPP, ENODEV, EPERM.
 // Source: linux/ethtool.h, ETHTOOL_SSET; for TUN since Linux 5.0.

@@ -51,8 +51,8 @@ func (s *Sys) PidfdGetfd(pidfd, pid, fd int) (int, error) {
 func (s *Sys) Terminal(master, flags int) (int, error) {
 	fd := -1
 	err := s.do("ioctl tiocgptpeer", 0, func() error {
-		// O_CLOEXEC would stay with the file: /proc/PID/fdinfo then tells it of every
-		// descriptor of it.
+		// O_CLOEXEC would stay with the file: /proc/PID/fdinfo would then show it for every
+		// descriptor of the file.
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 		n, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(master), unix.TIOCGPTPEER, uintptr(flags&^unix.O_CLOEXEC|unix.O_NOCTTY))
@@ -66,8 +66,8 @@ func (s *Sys) Terminal(master, flags int) (int, error) {
 	return fd, err
 }
 
-// Reopen opens the file behind our descriptor fd anew: the new descriptor, which
-// is close-on-exec, has an offset and flags of its own. The caller closes it.
+// Reopen reopens the file behind our descriptor fd: the new descriptor, which is close-on-exec,
+// has an offset and flags of its own. The caller closes it.
 //
 // Expected errors: *Error with EACCES, EPERM (sealed), EMFILE and others of
 // open(2).

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SendNow sends what a connected socket takes at once, and WriteNow writes to a file
-// that never blocks. Go's scheduler does not hear of them: for a thread that does little
-// else, telling it costs more than the call. Neither allocates.
+// SendNow sends as much as a connected socket accepts without blocking, and WriteNow writes to a
+// file that never blocks. Both bypass Go's scheduler: for a thread that does little else,
+// notifying it costs more than the call. Neither allocates.
 //
 // Expected errors: those of send(2), among them EAGAIN.
 func SendNow(fd int, b []byte) (int, error) {

@@ -2,8 +2,8 @@ package kernel
 
 import "golang.org/x/sys/unix"
 
-// SetNextWatch says which number the next watch of an inotify descriptor of ours
-// gets. Numbers that are taken are passed over.
+// SetNextWatch sets the number that the next watch of our inotify descriptor gets. Numbers in use
+// are skipped.
 //
 // Expected errors: *Error with ENOTTY (built without CONFIG_CHECKPOINT_RESTORE).
 // Source: INOTIFY_IOC_SETNEXTWD, linux/inotify.h, Linux 4.16.

@@ -31,7 +31,7 @@ func (s *Sys) ReadMem(pid int, addr uint64, buf []byte) error {
 // WriteMem stores buf in the memory of process pid at addr. Pages without
 // PROT_WRITE are refused with EFAULT: use WriteForce for those.
 //
-// Expected errors: as of ReadMem. On an error part of buf may be written.
+// Expected errors: as for ReadMem. On an error part of buf may be written.
 func (s *Sys) WriteMem(pid int, addr uint64, buf []byte) error {
 	return s.WriteMemV(pid, [][]byte{buf}, []Range{{addr, addr + uint64(len(buf))}})
 }

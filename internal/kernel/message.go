@@ -16,7 +16,7 @@ type Message struct {
 	Dropped bool          // it came with credentials or the like, which were dropped
 }
 
-// controlRoom takes the largest set of descriptors (SCM_MAX_FD).
+// controlRoom is large enough for the largest set of descriptors (SCM_MAX_FD).
 const controlRoom = 16 + 4*(MaxSendFDs+1)
 
 // TakeMessage reads a message without waiting, or, with MSG_PEEK in flags, copies
@@ -61,12 +61,11 @@ func (s *Sys) TakeMessage(fd int, buf []byte, flags int) (m Message, ok bool, er
 	return m, true, nil
 }
 
-// PeekBelow returns how many bytes of a unix stream, counted from its peek
-// offset, are in buffers of the queue (struct sk_buff) that fit into room bytes
-// whole. It finds where a buffer with descriptors begins: a peek that returns
-// descriptors ends with their buffer, and may have begun before it. The kernel
-// copies buffer by buffer and gives up at the first that it cannot store, so it
-// is given memory that ends.
+// PeekBelow returns how many bytes of a unix stream, counted from its peek offset, are in queue
+// buffers (struct sk_buff) that fit entirely into room bytes. This finds where a buffer with
+// descriptors begins: a peek that returns descriptors ends with their buffer, and may have begun
+// before it. The kernel copies buffer by buffer and stops at the first that it cannot store, so it
+// is given accessible memory of only room bytes.
 //
 // Expected errors: those of mmap(2); *Error. Source: net/unix/af_unix.c,
 // unix_stream_read_generic.
@@ -132,9 +131,9 @@ func (s *Sys) SocketPair(typ int) (fds [2]int, err error) {
 	return fds, err
 }
 
-// InDirectory runs fn on a thread of its own with root directory root and working
-// directory dir, so that names of unix sockets resolve as they do in the program. An
-// empty one stays as it is.
+// InDirectory runs fn on a thread of its own with root directory root and working directory dir,
+// so that names of unix sockets resolve as they do in the program. An empty root or dir leaves
+// that directory unchanged.
 //
 // Expected errors: those of unshare(2), chroot(2), chdir(2) and fn.
 func InDirectory(root, dir string, fn func() error) error {

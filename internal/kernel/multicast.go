@@ -49,7 +49,7 @@ func (s *Sys) JoinGroup(fd int, group netip.Addr, index int) error {
 	return s.membership(fd, group, index, unix.IP_ADD_MEMBERSHIP, unix.IPV6_JOIN_GROUP)
 }
 
-// LeaveGroup ends what JoinGroup began.
+// LeaveGroup undoes JoinGroup.
 func (s *Sys) LeaveGroup(fd int, group netip.Addr, index int) error {
 	return s.membership(fd, group, index, unix.IP_DROP_MEMBERSHIP, unix.IPV6_LEAVE_GROUP)
 }
@@ -63,7 +63,7 @@ func (s *Sys) membership(fd int, group netip.Addr, index, v4, v6 int) error {
 	})
 }
 
-// GroupFiltered reports whether a member of a group hears only some of its senders.
+// GroupFiltered reports whether a member of a group receives from only some of its senders.
 //
 // Expected errors: *Error with EADDRNOTAVAIL (not a member).
 // Source: struct group_filter of linux/in.h.

@@ -18,9 +18,9 @@ const (
 	EntryPresent   = 1 << 63
 )
 
-// PagemapRead returns, ascending, the runs of pages within the ranges whose
-// entries match accepts. It knows less than PagemapScan, reads 8 bytes for every
-// page that could be there, and works on every kernel.
+// PagemapRead returns, in ascending order, the runs of pages within the ranges whose entries are
+// accepted by match. It reports less than PagemapScan, reads 8 bytes for every page that could be
+// there, and works on every kernel.
 //
 // Expected errors: *Error with ESRCH. Source: pagemap in proc(5),
 // Documentation/admin-guide/mm/pagemap.rst.

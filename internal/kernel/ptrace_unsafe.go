@@ -154,9 +154,8 @@ func (s *Sys) SetXState(tid int, b []byte) error {
 	return err
 }
 
-// DispatchesCalls reports whether a stopped thread has its system calls sent to a
-// handler of its own (syscall user dispatch). Kernels before 6.4 do not tell; the
-// answer is false then.
+// DispatchesCalls reports whether a stopped thread has its system calls sent to a handler of its
+// own (syscall user dispatch). Kernels before 6.4 do not report this; the result is then false.
 //
 // Source: linux/ptrace.h, PTRACE_GET_SYSCALL_USER_DISPATCH_CONFIG.
 func (s *Sys) DispatchesCalls(tid int) (bool, error) {
@@ -200,7 +199,7 @@ func (s *Sys) GetSigInfo(tid int) ([]byte, error) {
 	return buf, err
 }
 
-// SetSigInfo replaces that siginfo_t; b holds 128 bytes.
+// SetSigInfo replaces the siginfo_t that GetSigInfo returns; b holds 128 bytes.
 func (s *Sys) SetSigInfo(tid int, b []byte) error {
 	if len(b) != siginfoSize {
 		return &Error{Op: "ptrace setsiginfo", PID: tid, Errno: unix.EINVAL}

@@ -16,8 +16,8 @@ const QueueMagic = 0x19800202
 // any file tree, and keeps a descriptor of the mount for the life of the process. Only a
 // mount can list queues, and only the init of a namespace has the right to make one.
 //
-// A kernel without queues is no error, nor a sandbox that forbids the calls: programs shall
-// run there, and a checkpoint refuses the queues that they have open.
+// It is not an error if the kernel has no queues or a sandbox forbids the calls: programs must
+// still run there, and a checkpoint refuses the queues that they have open.
 //
 // Expected errors: ENOMEM, EMFILE.
 func HoldQueues() error {

@@ -37,8 +37,8 @@ func (s *Sys) SockBytes(fd, level, opt, limit int) ([]byte, error) {
 	return b[:size], err
 }
 
-// RawName returns the address of a raw socket, or that of its peer. SockName would take that
-// of protocol 115 for one of L2TP.
+// RawName returns the address of a raw socket, or that of its peer. SockName would mistake an
+// address of protocol 115 for an L2TP address.
 //
 // Expected errors: *Error with ENOTCONN.
 func (s *Sys) RawName(fd int, peer bool) (a netip.AddrPort, err error) {
@@ -77,7 +77,7 @@ func (s *Sys) BindByName(fd int, device string) error {
 	})
 }
 
-// DropPackets discards the packets that wait in a socket. It ends although more keep coming.
+// DropPackets discards the packets that wait in a socket. It returns even if more keep arriving.
 func (s *Sys) DropPackets(fd int) error {
 	const most = 1 << 16 // more than fit into a buffer of 32 MB
 	return s.do("recv", 0, func() error {
@@ -86,7 +86,7 @@ func (s *Sys) DropPackets(fd int) error {
 			if errno == unix.EAGAIN {
 				break
 			}
-			if errno != 0 && errno != unix.ENETDOWN { // told once, of an interface that is down
+			if errno != 0 && errno != unix.ENETDOWN { // reported once, for an interface that is down
 				return errno
 			}
 		}

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PacketInfo is what getsockopt(2) does not tell of a packet socket.
+// PacketInfo is the state of a packet socket that getsockopt(2) does not report.
 type PacketInfo struct {
-	Protocol int // ETH_P_*, in the order of the host
+	Protocol int // ETH_P_*, in host byte order
 	Index    int // of its interface; 0: all, -1: one that was removed
 	Groups   []PacketGroup
 	Ring     bool // PACKET_RX_RING or PACKET_TX_RING
@@ -80,8 +80,8 @@ func parsePacket(b []byte) *PacketInfo {
 	return info
 }
 
-// RawPeer returns the address that the raw socket with the inode ino is connected to, the
-// zero value for none. getpeername(2) does not tell it unless connect(2) was given a port.
+// RawPeer returns the address that the raw socket with the inode ino is connected to, the zero
+// value for none. getpeername(2) does not report it unless connect(2) was given a port.
 //
 // Expected errors: ENOENT (it is of another network namespace). Source: proc_net(5).
 func RawPeer(family int, ino uint64) (netip.Addr, error) {

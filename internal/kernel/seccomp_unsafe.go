@@ -7,15 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WithoutIoUring makes io_uring_setup answer ENOSYS to all threads of this program and
-// to whatever it starts from now on, as if the kernel had none; all other calls are
-// allowed. The state of a ring is inside the kernel, where nobody can read it or put it
-// back, and programs that would like one do without: the usual container engines offer
-// none either. No call takes the filter away again.
+// WithoutIoUring makes io_uring_setup fail with ENOSYS in all threads of this program and in
+// whatever it starts from now on, as if the kernel had no io_uring; all other calls are allowed.
+// The state of a ring is inside the kernel, where it can be neither read nor restored. Programs
+// that would like a ring cope without one: the usual container engines offer none either. The
+// filter cannot be removed.
 //
-// Precondition: CAP_SYS_ADMIN in the own user namespace, or no_new_privs.
+// Precondition: CAP_SYS_ADMIN in the caller's user namespace, or no_new_privs.
 //
-// Expected errors: EACCES without; ENOSYS and EINVAL of a kernel without filters.
+// Expected errors: EACCES if that does not hold; ENOSYS and EINVAL from a kernel without filters.
 //
 // Source: seccomp(2).
 func WithoutIoUring() error {

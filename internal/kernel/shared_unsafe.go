@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Shared is memory that another process has mapped, too: both speak by words of 32
-// bits. Safe for concurrent use until it is closed.
+// Shared is memory that another process has mapped, too; the two communicate through 32-bit words.
+// Safe for concurrent use until it is closed.
 type Shared struct{ mem []byte }
 
 // MapShared maps the first size bytes of a file.
 //
-// Precondition: nobody can cut the file (F_SEAL_SHRINK): to touch what is gone ends the
+// Precondition: the file cannot be truncated (F_SEAL_SHRINK): touching a truncated page kills the
 // caller.
 //
 // Expected errors: those of mmap(2).
@@ -27,7 +27,7 @@ func MapShared(fd, size int) (*Shared, error) {
 	return &Shared{mem}, nil
 }
 
-// word returns the one at an offset, which is a multiple of 4.
+// word returns the word at an offset, which is a multiple of 4.
 func (m *Shared) word(at int) *uint32 { return (*uint32)(unsafe.Pointer(&m.mem[at])) }
 
 // Load reads a word.
@@ -46,15 +46,15 @@ func (m *Shared) Copy(at, size int) []byte {
 	return out[:size]
 }
 
-// Wait returns when somebody wakes the word, at once when it is not v, and after limit
-// at the latest. It may return for no reason. Source: futex(2).
+// Wait returns when the word is woken, at once if it is not v, and after limit at the latest. It
+// may return spuriously. Source: futex(2).
 func (m *Shared) Wait(at int, v uint32, limit time.Duration) {
 	const wait = 0
 	ts := unix.NsecToTimespec(int64(limit))
 	_, _, _ = unix.Syscall6(unix.SYS_FUTEX, uintptr(unsafe.Pointer(m.word(at))), wait, uintptr(v), uintptr(unsafe.Pointer(&ts)), 0, 0)
 }
 
-// Wake wakes everybody who waits for the word.
+// Wake wakes all waiters on the word.
 func (m *Shared) Wake(at int) {
 	const wake, all = 1, 1<<31 - 1
 	_, _, _ = unix.Syscall6(unix.SYS_FUTEX, uintptr(unsafe.Pointer(m.word(at))), wake, all, 0, 0, 0)

@@ -7,11 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// UsualSlack is the timer slack that a process has unless somebody chose another.
+// UsualSlack is the default timer slack of a process.
 const UsualSlack = 50 * time.Microsecond
 
-// SetTimerSlack lets the timers of all threads of this process be late by so much, and those of
-// the threads and processes that it starts. It does nothing in a program that uses cgo.
+// SetTimerSlack sets the timer slack to d for all threads of this process, and for the threads and
+// processes that it starts. It does nothing in a program that uses cgo.
 //
 // Source: PR_SET_TIMERSLACK(2const).
 func SetTimerSlack(d time.Duration) {

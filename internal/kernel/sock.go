@@ -206,8 +206,8 @@ func (s *Sys) Socket(netns, family int) (int, error) {
 	return fd, err
 }
 
-// inNetNS runs fn on an OS thread inside a network namespace. A thread that
-// cannot be brought back is thrown away with its goroutine.
+// inNetNS runs fn on an OS thread inside a network namespace. A thread that cannot return to its
+// own namespace is discarded with its goroutine.
 func inNetNS(netns int, fn func() error) error {
 	if netns < 0 {
 		return fn()

@@ -35,8 +35,8 @@ func getsockoptBytes(fd, level, opt int, b []byte) error {
 	return nil
 }
 
-// PeerGroups returns the supplementary groups of whoever made the other end of a unix
-// connection, as numbers of this user namespace.
+// PeerGroups returns the supplementary groups of the process that made the other end of a unix
+// connection, as ids of this user namespace.
 //
 // Expected errors: *Error with EINVAL, ENOTSOCK. Source: unix(7), SO_PEERCRED;
 // net/core/sock.c: a buffer that is too short gets ERANGE and the length.

@@ -61,8 +61,8 @@ func (s *Sys) TCPRepairOff(fd int, probe bool) error {
 	})
 }
 
-// TCPQueue chooses the queue (Queue*) that sequence numbers, Peek and Send
-// mean from now on. Repair mode only.
+// TCPQueue selects the queue (Queue*) that sequence numbers, Peek and Send refer to from now on.
+// Repair mode only.
 func (s *Sys) TCPQueue(fd, queue int) error {
 	return s.do("setsockopt TCP_REPAIR_QUEUE", 0, func() error {
 		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_REPAIR_QUEUE, queue)

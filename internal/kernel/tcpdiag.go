@@ -32,7 +32,7 @@ func (s *Sys) TCPDestroy(netns int, t TCPTuple) error {
 // those that no process has open any more; n is how many there were. Peers are
 // reset.
 //
-// Expected errors: as of TCPDestroy.
+// Expected errors: as for TCPDestroy.
 func (s *Sys) TCPDestroyAll(netns int) (n int, err error) {
 	err = s.do("SOCK_DESTROY all", 0, func() error {
 		return withDiag(netns, func(fd int) error {

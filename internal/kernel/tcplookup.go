@@ -47,10 +47,10 @@ func (s *Sys) TCPLookup(netns int, t TCPTuple) (found TCPFound, err error) {
 // ipLocalPortRange is IP_LOCAL_PORT_RANGE of linux/in.h.
 const ipLocalPortRange = 51
 
-// PreferPort makes connect(2) choose this local port, as if by chance: unlike
-// bind(2) it may be one whose earlier connections the kernel has not forgotten,
-// and the socket does not count as bound by the program. Port 0 takes the
-// preference back. Ports outside of ip_local_port_range are not preferred.
+// PreferPort makes connect(2) choose this local port as if it were an ephemeral one: unlike with
+// bind(2), the kernel may still remember earlier connections on the port, and the socket does not
+// count as bound by the program. Port 0 clears the preference. Ports outside of
+// ip_local_port_range are not preferred.
 //
 // Expected errors: *Error with ENOPROTOOPT. Source: ip(7),
 // IP_LOCAL_PORT_RANGE, Linux 6.3.

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TCPPeer is the other end of a socket, which getpeername(2) does not tell before a
-// connection is made, nor when nobody has the socket open any more.
+// TCPPeer is the other end of a socket. getpeername(2) does not report it before a connection is
+// made, nor once no process has the socket open.
 type TCPPeer struct {
-	Cookie uint64 // of the socket, as SockCookie tells it
+	Cookie uint64 // of the socket, as SockCookie returns it
 	Remote netip.AddrPort
 }
 

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// UDPShutForWriting reports whether the connected UDP socket with the inode ino and the
-// addresses t was shut down for writing, which poll(2) does not tell. A kernel without
-// CONFIG_INET_UDP_DIAG knows no such socket, and the answer is false.
+// UDPShutForWriting reports whether the connected UDP socket with the inode ino and the addresses
+// t was shut down for writing, which poll(2) does not show. A kernel without CONFIG_INET_UDP_DIAG
+// finds no such socket, and the result is false.
 // Source: sock_diag(7), INET_DIAG_SHUTDOWN.
 func (s *Sys) UDPShutForWriting(ino uint64, t TCPTuple) (shut bool, err error) {
 	const protocolAt, inodeAt, attrShutdown, sendShutdown = unix.SizeofNlMsghdr + 1, 4 + diagIDLen + 16, 8, 2

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// UnixInfo is what the kernel tells of an AF_UNIX socket.
+// UnixInfo is what the kernel reports about an AF_UNIX socket.
 type UnixInfo struct {
 	Type     int    // SOCK_STREAM, SOCK_DGRAM, SOCK_SEQPACKET
 	PeerIno  uint64 // inode of the other end; 0 when that is closed or there is none
@@ -20,7 +20,7 @@ type UnixInfo struct {
 	Named    bool   // bound to a name
 
 	Peered  bool     // it has another end, which may be closed or not accepted yet
-	Name    []byte   // sun_path without a path's closing zero; abstract names begin with one
+	Name    []byte   // sun_path without a path's closing zero; abstract names begin with a zero
 	FileIno uint32   // of the file with the name, its lower 32 bits
 	Waiting []uint64 // listeners: inodes of the sockets that wait to be accepted, in order
 	Backlog int      // listeners

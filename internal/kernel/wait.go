@@ -7,10 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WaitStop waits until the traced thread tid stops and returns the status.
-// Event stops have int(status)>>16 set to an Event* number. It polls: first
-// spinning, then sleeping up to 0.2 ms at a time, so that the deadline holds
-// without signals.
+// WaitStop waits until the traced thread tid stops and returns the status. Event stops have
+// int(status)>>16 set to an Event* number. It polls: first spinning, then sleeping up to 0.2 ms at
+// a time, so that it meets the deadline without signals.
 //
 // Expected errors: ErrTimeout; ErrGone, when the thread ended (it is reaped
 // then, and the status returned tells how); *Error with ECHILD when tid is not

@@ -1,4 +1,4 @@
-// Package keylock is a lock per key whose waiters heed their context: what is done
+// Package keylock is a lock per key whose waiters honour their context: what is done
 // to one pod, or to one image, is done by one request at a time.
 package keylock
 
@@ -15,10 +15,10 @@ type Locks[K comparable] struct {
 	held map[K]*holder
 }
 
-// holder is a key that somebody has or waits for.
+// holder is the state of a key that is held or waited for.
 type holder struct {
-	token chan struct{} // capacity 1: full while somebody has the key
-	users int           // those who have it or wait for it
+	token chan struct{} // capacity 1: full while the key is held
+	users int           // holder and waiters
 }
 
 // Lock waits for key. The caller calls unlock once.
@@ -54,7 +54,7 @@ func (k *Locks[K]) leave(key K, h *holder) {
 	}
 }
 
-// Users tells how many have key or wait for it.
+// Users returns how many callers hold key or wait for it.
 func (k *Locks[K]) Users(key K) int {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -35,7 +35,7 @@ func names() []struct{ name, option string } {
 	}
 }
 
-// Own returns the limits that programs get which this process starts.
+// Own returns the limits that children of this process inherit.
 //
 // Expected errors: those of starting one.
 func Own(ctx context.Context) (job.Limits, error) {
@@ -81,8 +81,8 @@ func Name(number int) string {
 
 func text(name, option string) string { return fmt.Sprintf("%s (ulimit -%s)", name, option) }
 
-// Above names the soft limits of want that are above the hard ones of a node. Left out is
-// what the kernel takes from the size of the machine's memory: it always differs.
+// Above names the soft limits of want that are above the hard ones of a node. Limits that the kernel derives
+// from the machine's memory size are left out: they always differ.
 func Above(want, node job.Limits) []string {
 	var out []string
 	for _, r := range names() {

@@ -1,5 +1,5 @@
-// Package logfile keeps the log of a process from filling a disk, or the memory where it is
-// in /run: jobs run for months.
+// Package logfile keeps the log of a process from filling a disk, or the memory if the log is in /run: jobs
+// run for months.
 package logfile
 
 import (
@@ -22,7 +22,7 @@ const (
 )
 
 // Bound cuts the log on the standard error to its newer half whenever it is too long,
-// until ctx ends. Whatever is no regular file is somebody else's to bound.
+// until ctx ends. It leaves anything but a regular file alone.
 func Bound(ctx context.Context, log zerolog.Logger) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -39,7 +39,7 @@ func Bound(ctx context.Context, log zerolog.Logger) error {
 	}
 }
 
-// TakeStandard makes entries of log out of what libraries write to the standard logger, as
+// TakeStandard redirects to log what libraries write to the standard logger, as
 // the proxies of net/http do when a stream breaks: programs read every line as JSON.
 func TakeStandard(log zerolog.Logger) {
 	stdlog.SetFlags(0)

@@ -21,8 +21,8 @@ var ErrEnds = errors.New("your processes end here when you log out (KillUserProc
 // answerMax bounds a question to systemd.
 const answerMax = 5 * time.Second
 
-// Outlive leaves the session if its end would be that of this process, and of what it
-// starts from now on. That takes a user whom the system lets linger.
+// Outlive leaves the login session if its end would kill this process and the processes it starts from now
+// on. That requires lingering to be enabled for the user.
 //
 // Expected errors: ErrEnds.
 func Outlive(ctx context.Context) error {
@@ -36,7 +36,7 @@ func Outlive(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrEnds, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerMax) // the answer comes before the deed
+	ctx, cancel := context.WithTimeout(ctx, answerMax) // systemd replies before it has moved us
 	defer cancel()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -50,22 +50,22 @@ func Outlive(ctx context.Context) error {
 	return nil
 }
 
-// Ends reports whether the end of the session would be that of this process, although its
+// Ends reports whether the end of the session would kill this process, although its
 // user lingers.
 //
-// Expected errors: ErrEnds when he does not.
+// Expected errors: ErrEnds when the user does not linger.
 func Ends(ctx context.Context) (bool, error) {
 	if !inSession() {
 		return false, nil
 	}
 	who, err := user.Current()
 	if err != nil {
-		return false, nil //nolint:nilerr // logind has no session of somebody without a name
+		return false, nil //nolint:nilerr // logind has no session for a user without a name
 	}
 	const login = "org.freedesktop.login1"
 	said, err := busctl(ctx, "get-property", login, "/org/freedesktop/login1", login+".Manager", "KillUserProcesses", "KillOnlyUsers", "KillExcludeUsers")
 	if err != nil || !kills(said, who.Username) {
-		return false, nil //nolint:nilerr // a system without logind kills nobody
+		return false, nil //nolint:nilerr // a system without logind kills no processes
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerMax)
 	defer cancel()

@@ -50,7 +50,7 @@ func find(ctx context.Context, own, common, question, answer string) (string, er
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, question)
 	cmd.WaitDelay = time.Second
-	// Another MPI may fail at the question: what counts is what is said.
+	// Another MPI may exit with an error here: only the output counts.
 	if said, _ := cmd.CombinedOutput(); !bytes.Contains(said, []byte(answer)) {
 		return "", fmt.Errorf("%w: %s does not say that it is MPICH's, and %s is not in PATH", ErrMissing, path, own)
 	}

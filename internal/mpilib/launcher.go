@@ -31,7 +31,7 @@ func Launcher(path, search string) (string, error) {
 }
 
 // ours reports whether a launcher is lampause's mpirun, which may be installed beside
-// Open MPI's library: it is in Go, and no MPI's is.
+// Open MPI's library: it is written in Go, unlike the launcher of any MPI.
 func ours(path string) bool {
 	_, err := buildinfo.ReadFile(path)
 	return err == nil

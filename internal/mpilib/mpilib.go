@@ -3,7 +3,7 @@
 // (Launcher). Without that, its MPI_Init makes every process a job of its own, rank 0 of
 // 1, and reports no error.
 //
-// File asks the program's file before it is started; InitFlag finds the place in
+// File inspects the program's file before it is started; InitFlag finds the place in
 // a running process that tells whether MPI_Init was called, for programs that a
 // script or an interpreter starts.
 package mpilib
@@ -24,7 +24,7 @@ func Refusal(mpi string) string {
 	return mpi + ", which has a launcher of its own: every rank would be rank 0 of 1; start it with --launcher openmpi"
 }
 
-// Static is what File answers for a program that has Open MPI in itself.
+// Static is what File answers for a program that has Open MPI linked in.
 const Static = "linked statically"
 
 // stateSymbol is the variable of Open MPI 3 and later that says how far a process
@@ -39,7 +39,7 @@ const maxFiles = 200
 
 // File names the library that makes the program at path one of Open MPI, such as
 // "libmpi.so.40"; "" when it is not, or not an ELF file. Libraries of its own
-// libraries count. They are searched as ld.so(8) does, but for its cache: in
+// libraries count. They are searched as ld.so(8) does, except for its cache: in
 // search, which is the program's LD_LIBRARY_PATH, and in the usual directories.
 func File(path, search string) string {
 	if lib, _ := library(path, search, openMPI); lib != "" {
@@ -59,7 +59,7 @@ func MPICH(path, search string) string {
 	}
 	lib, _ := library(path, search, func(soname string) bool {
 		// MVAPICH has number 0, and libmpi_abi is the standard's, for programs that any MPI
-		// can run: File knows by its own libraries when it is Open MPI's.
+		// can run: File recognises Open MPI's libmpi_abi by its dependencies.
 		for _, name := range []string{"libmpi.so.", "libmpi_abi.so.", "libmpich.so.", "libmpifort.so."} {
 			if strings.HasPrefix(soname, name) {
 				return true
@@ -70,7 +70,7 @@ func MPICH(path, search string) string {
 	return lib
 }
 
-// library returns the first library of the program at path that is, by its name, and
+// library returns the first library of the program at path whose name satisfies is, and
 // where it was found.
 func library(path, search string, is func(soname string) bool) (soname, at string) {
 	dirs := slices.DeleteFunc(filepath.SplitList(search), func(d string) bool { return !filepath.IsAbs(d) })
@@ -94,7 +94,7 @@ func library(path, search string, is func(soname string) bool) (soname, at strin
 }
 
 // openMPI reports whether a library of that name is Open MPI's. libmpi.so.12 may
-// be MPICH's or that of Open MPI 1.10: what it needs tells.
+// be MPICH's or that of Open MPI 1.10: its dependencies decide.
 func openMPI(soname string) bool {
 	if strings.HasPrefix(soname, "libopen-pal.so") || strings.HasPrefix(soname, "libopen-rte.so") {
 		return true
@@ -140,8 +140,7 @@ func find(name string, dirs ...[]string) string {
 	return ""
 }
 
-// static reports whether the file has Open MPI in itself, which only its symbol
-// table tells.
+// static reports whether the file has Open MPI linked in, which only its symbol table shows.
 func static(path string) bool {
 	f, err := elf.Open(path)
 	if err != nil {
@@ -151,7 +150,7 @@ func static(path string) bool {
 	return mentions(f, ".strtab")
 }
 
-// mentions reports whether a string table has the name of the state: that is
+// mentions reports whether a string table contains stateSymbol: that is
 // cheaper to find out than to read all symbols of a large program.
 func mentions(f *elf.File, table string) bool {
 	s := f.Section(table)
@@ -162,10 +161,9 @@ func mentions(f *elf.File, table string) bool {
 	return err == nil && bytes.Contains(names, []byte("\x00"+stateSymbol+"\x00"))
 }
 
-// InitFlag returns where Open MPI says in the memory of a process that MPI_Init
-// was called: the offset in bytes from the begin of the first mapping of the ELF
-// file, a program or library, to a byte that is 0 before. ok is false for a file
-// that is not Open MPI's.
+// InitFlag locates the byte in which Open MPI records that MPI_Init was called; it is 0 until then.
+// The offset is in bytes from the start of the first mapping of the ELF file, a program or library.
+// ok is false for a file that is not Open MPI's.
 //
 // Expected errors: those of opening and reading path.
 func InitFlag(path string) (offset uint64, ok bool, err error) {

@@ -13,9 +13,9 @@ import (
 // askLimit bounds the question to an interpreter.
 const askLimit = 10 * time.Second
 
-// Python returns the file of mpi4py that a program would load which is an interpreter
-// of Python or a script for one; "" when it is neither, or has no mpi4py. File then
-// tells which MPI that is. env is the environment of the program.
+// Python returns the mpi4py file that a Python interpreter or script would load; "" if the program
+// is neither, or has no mpi4py. File then tells which MPI that is. env is the environment of the
+// program.
 func Python(ctx context.Context, path string, env []string) string {
 	interpreter := []string{path}
 	if !isPython(path) {
@@ -30,7 +30,7 @@ func Python(ctx context.Context, path string, env []string) string {
 	cmd.Env = env
 	said, err := cmd.Output()
 	if err != nil {
-		return "" // whoever starts the program sees why
+		return "" // starting the program shows the error
 	}
 	return strings.TrimSpace(string(said))
 }

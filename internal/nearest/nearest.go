@@ -3,8 +3,8 @@ package nearest
 
 import "strings"
 
-// Word returns the word that somebody who wrote this one most likely meant:
-// one that begins with it, or that differs in few letters; "" when none does.
+// Word returns the known word that was most likely meant: one that begins with what was written, or that
+// differs in few letters; "" when none does.
 func Word(wrote string, words []string) string {
 	if wrote == "" {
 		return ""

@@ -6,10 +6,9 @@
 //	caller (Start) --socketpair--> init (Serve), pid 1 of the namespaces
 //	                                 `-> programs, with CAP_CHECKPOINT_RESTORE there
 //
-// Init starts programs as it is told, reaps, and reports exits. It ends when
-// the caller ends, and the kernel then kills all that is left. Ids of users
-// are the same inside and outside. Programs started after SetClocks have a time
-// namespace, too.
+// Init starts programs on request, reaps, and reports exits. It ends when the caller ends, and the
+// kernel then kills all that is left. User ids are the same inside and outside. Programs started
+// after SetClocks have a time namespace, too.
 //
 // A Namespace is safe for concurrent use; it owns one goroutine, which ends
 // with Close. Serve is one goroutine and a reader of the socket.

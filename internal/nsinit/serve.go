@@ -30,7 +30,7 @@ func Serve(ctx context.Context) error {
 // complete gives the namespaces their own /proc and leaves init's children one
 // capability at most. Source: capabilities(7).
 func complete() error {
-	_ = kernel.WithoutIoUring() // where that is refused, a checkpoint names the rings that it meets
+	_ = kernel.WithoutIoUring() // if this is refused, a checkpoint reports the rings that it finds
 	// Programs must not inherit what our ancestors forgot to close.
 	if err := unix.CloseRange(sockFD, ^uint(0), unix.CLOSE_RANGE_CLOEXEC); err != nil {
 		return fmt.Errorf("close on exec: %w", err)

@@ -27,7 +27,7 @@ type Namespace struct {
 	mu     sync.Mutex
 	exits  map[int]unix.WaitStatus
 	exited chan struct{} // closed and renewed at every exit
-	gone   bool          // no more will come
+	gone   bool          // no more exits will be reported
 	done   chan struct{} // closed when the reader ends
 }
 
@@ -79,7 +79,7 @@ func attributes() *syscall.SysProcAttr {
 	return a
 }
 
-// read takes what init says until it is gone.
+// read receives init's messages until init is gone.
 func (n *Namespace) read() {
 	defer close(n.done)
 	n.client.Receive(func(pid int, status unix.WaitStatus) {
@@ -96,8 +96,8 @@ func (n *Namespace) read() {
 	close(n.exited)
 }
 
-// Spec is a program to start. Its descriptors are those that go with it,
-// numbered from 0; it has no others.
+// Spec is a program to start. Its descriptors are those passed with the Spec, numbered from 0; it
+// has no others.
 type Spec struct {
 	PID     int // wanted inside, 0 = any; the next free one when a thread has it
 	Path    string
@@ -126,8 +126,8 @@ func (n *Namespace) Spawn(ctx context.Context, s Spec, files ...*os.File) (*Prog
 	return &Program{Inner: p.Inner, PID: p.Outer, Pidfd: p.Pidfd}, nil
 }
 
-// SetClocks makes the clocks of programs that are started from now on go on from
-// c, as pid1.Client.SetClocks does.
+// SetClocks makes the clocks of programs that are started from now on continue from c, as
+// pid1.Client.SetClocks does.
 func (n *Namespace) SetClocks(ctx context.Context, c pid1.Clocks) (note string, err error) {
 	if note, err = n.client.SetClocks(ctx, c); err != nil {
 		return "", fmt.Errorf("nsinit: %w", err)
@@ -135,7 +135,7 @@ func (n *Namespace) SetClocks(ctx context.Context, c pid1.Clocks) (note string, 
 	return note, nil
 }
 
-// Files gives the witness of the files an order. Open comes before any program is started.
+// Files sends an order to the file witness. The Open order must come before any program is started.
 //
 // Expected errors: those of witness.Ask.
 func (n *Namespace) Files(ctx context.Context, o witness.Order) (witness.Answer, error) {

@@ -57,8 +57,8 @@ type Env struct {
 func OSEnv() Env { return Env{Get: os.Getenv, UID: os.Geteuid(), Temp: os.TempDir()} }
 
 // Host returns the directories that a host uses for a cluster of several. They do not
-// depend on the session: what is beneath $XDG_RUNTIME_DIR goes with the last one of a
-// user, and launchers set no such variable.
+// depend on the session: what is beneath $XDG_RUNTIME_DIR is removed with a user's last session, and
+// launchers set no such variable.
 //
 // Expected errors: those of Resolve.
 func Host(env Env) (Dirs, error) {
@@ -81,7 +81,7 @@ func (d Dirs) usedBy(uid int) bool {
 	return err == nil
 }
 
-// Find is Resolve for those who look for a cluster: without one in the default runtime
+// Find is Resolve for clients that look for a cluster: without one in the default runtime
 // directory, it may be where Host says, or be one of root.
 //
 // Expected errors: those of Resolve.
@@ -223,7 +223,7 @@ func (d Dirs) Nodes() []job.NodeID {
 		return nil
 	}
 	var nodes []job.NodeID
-	for _, e := range all { // root's directories of nodes can be passed, but not listed
+	for _, e := range all { // root's directories of nodes can be traversed, but not listed
 		if _, err := os.Lstat(d.NodeSocket(job.NodeID(e.Name()))); err == nil {
 			nodes = append(nodes, job.NodeID(e.Name()))
 		}
@@ -237,7 +237,7 @@ func (d Dirs) Nodes() []job.NodeID {
 // Expected errors: one that says by how much Runtime is too long and what to
 // set.
 func (d Dirs) CheckSockets(nodes ...job.NodeID) error {
-	worst, longest := d.ClusterSocket(), job.PodID{Job: 99999999, Pod: 9999} // that there is room for
+	worst, longest := d.ClusterSocket(), job.PodID{Job: 99999999, Pod: 9999} // the largest ID to leave room for
 	for _, n := range nodes {
 		if p := d.PodSocket(n, longest); len(p) > len(worst) {
 			worst = p

@@ -33,7 +33,7 @@ func (a *alarm) watch(fds []int) (err error) {
 	return nil
 }
 
-// stopAll stops all processes, unless the timer was set anew since it went off.
+// stopAll stops all processes, unless the timer was rearmed since it expired.
 func (a *alarm) stopAll() error {
 	var left unix.ItimerSpec
 	if err := unix.TimerfdGettime(a.fd, &left); err != nil {

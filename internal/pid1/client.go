@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Process is one that init started. Its Pidfd stays valid after its end; the
-// owner closes it.
+// Process is a process that init started. Its Pidfd stays valid after its end; the owner closes
+// it.
 type Process struct {
 	Outer int      // number in the starter's /proc, -1 when it has ended
 	Inner int      // number inside
 	Pidfd *os.File // close-on-exec
 }
 
-// Error is an error that happened in init; it unwraps to the kernel's.
+// Error is an error that happened in init; it unwraps to the kernel's errno.
 type Error struct {
 	Text  string
 	Errno syscall.Errno // 0: none
@@ -55,15 +55,14 @@ type reply struct {
 	fds []int
 }
 
-// NewClient returns a client that owns sock. Its Receive must be running for
-// anything else to get on.
+// NewClient returns a client that owns sock. Its Receive must be running for any other method to
+// make progress.
 func NewClient(sock int) *Client {
 	return &Client{sock: sock, ready: make(chan error, 1), waiting: map[uint64]chan reply{}}
 }
 
-// Receive takes what init says until init is gone, and calls exited for every
-// process that ended, in the order of their ends. Calls that wait go on waiting
-// until Close.
+// Receive reads init's messages until init is gone, and calls exited for every process that ended,
+// in the order in which they ended. Waiting calls keep waiting until Close.
 func (c *Client) Receive(exited func(pid int, status unix.WaitStatus)) {
 	for {
 		var m message
@@ -201,8 +200,8 @@ func (c *Client) Start(ctx context.Context, s Spec, files ...*os.File) (Process,
 	return p, nil
 }
 
-// Signal sends a signal to every process of the namespace but init; that
-// there is none is no error.
+// Signal sends a signal to every process of the namespace but init. It is not an error if there is
+// none.
 //
 // Expected errors: ErrGone; ctx.Err(); *Error.
 func (c *Client) Signal(ctx context.Context, sig unix.Signal) error {
@@ -210,8 +209,8 @@ func (c *Client) Signal(ctx context.Context, sig unix.Signal) error {
 	return err
 }
 
-// StopAt has init send SIGSTOP as Signal would, whenever a timerfd(2) goes off that does not
-// block. A Signal after the timer was set anew comes after that SIGSTOP. It is called once.
+// StopAt makes init send SIGSTOP, as Signal would, whenever the non-blocking timerfd(2) expires. A
+// Signal issued after the timer was rearmed is ordered after that SIGSTOP. It is called once.
 //
 // Expected errors: ErrGone; ctx.Err(); *Error.
 func (c *Client) StopAt(ctx context.Context, timer *os.File) error {

@@ -20,9 +20,9 @@ type Clocks struct {
 	BoottimeNS  int64 `json:"boottime_ns"`
 }
 
-// SetClocks makes both clocks go on from to in every process that is started
-// from now on. Where the kernel does not permit that, they are those of the
-// machine, and note says so when that is a step back.
+// SetClocks makes both clocks continue from the readings in to, in every process that is started
+// from now on. If the kernel does not permit that, processes get the machine's clocks, and note
+// reports it if time thereby steps back.
 //
 // Expected errors: those of Signal.
 func (c *Client) SetClocks(ctx context.Context, to Clocks) (note string, err error) {
@@ -46,8 +46,8 @@ func (c *Client) SetClocks(ctx context.Context, to Clocks) (note string, err err
 }
 
 func (c *Client) setClocks(ctx context.Context, to, from Clocks) error {
-	// Our offsets are those of init itself. It could not read its own any more
-	// once it has a namespace for its children.
+	// Our offsets equal those of init, which can no longer read its own once it has a namespace for
+	// its children.
 	own, err := os.ReadFile("/proc/self/timens_offsets")
 	if err != nil {
 		return fmt.Errorf("time namespace: %w", err)
@@ -64,8 +64,8 @@ func (c *Client) setClocks(ctx context.Context, to, from Clocks) error {
 // when they execute their program, and from then on it cannot be changed; the
 // thread itself stays outside.
 //
-// Expected errors: EINVAL from a kernel without time namespaces, or whose children
-// cannot enter them so.
+// Expected errors: EINVAL from a kernel without time namespaces, or on which children cannot enter
+// them at exec.
 // Source: time_namespaces(7); fs/exec.c, exec_task_namespaces, Linux 6.2.
 func enterClocks(offsets string) error {
 	err := tryClocks()
@@ -81,10 +81,10 @@ func enterClocks(offsets string) error {
 	return nil
 }
 
-// tryClocks starts a child that is to enter a time namespace, and cannot execute
-// anything. Before Linux 6.2 there is none: one that has its parent's memory, as all do
-// until they execute, has to have its clocks. A thread cannot take back its choice, so
-// one tries that ends.
+// tryClocks starts a child that is to enter a time namespace, and cannot execute anything. Before
+// Linux 6.2 no child is created: a child that shares its parent's memory, as all do until they
+// execute, must share its clocks too. A thread cannot undo its choice of namespace, so a temporary
+// thread makes the attempt.
 func tryClocks() error {
 	tried := make(chan error)
 	go func() {
@@ -108,9 +108,9 @@ func now() Clocks {
 	return Clocks{m.Nano(), b.Nano()}
 }
 
-// offsets returns what own, the contents of timens_offsets, must become for
-// clocks that show now to show to. Offsets count from the machine's own clocks,
-// also in a namespace within another.
+// offsets returns what own, the contents of timens_offsets, must become so that clocks that read
+// now will read to instead. Offsets are relative to the machine's own clocks, even in a nested
+// namespace.
 //
 // Expected errors: one that quotes the line that is not understood.
 func offsets(own string, to, now Clocks) (string, error) {

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stackRoom gives this process the soft limit of the stack that a program is to have: the
-// kernel places its mappings by it when the program is executed. It returns the way back.
+// stackRoom gives this process the soft stack limit that a program is to have: the kernel places
+// the program's mappings by that limit at exec. undo restores the old limit.
 func stackRoom(all map[int]unix.Rlimit) (undo func(), err error) {
 	want, ok := all[unix.RLIMIT_STACK]
 	if !ok {
@@ -20,7 +20,7 @@ func stackRoom(all map[int]unix.Rlimit) (undo func(), err error) {
 	if err := unix.Setrlimit(unix.RLIMIT_STACK, &unix.Rlimit{Cur: min(want.Cur, own.Max), Max: own.Max}); err != nil {
 		return nil, fmt.Errorf("start: stack: %w", err)
 	}
-	return func() { _ = unix.Setrlimit(unix.RLIMIT_STACK, &own) }, nil // it was so before
+	return func() { _ = unix.Setrlimit(unix.RLIMIT_STACK, &own) }, nil // we had this limit before
 }
 
 // limit sets resource limits of a process, as far as its hard limits allow.

@@ -14,19 +14,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Handler does what an init can do beyond this package; questions and answers are between
-// it and who calls Client.Ask. It is called on the thread that starts all processes, while
-// none is started, and returns what may take longer: that is done beside the rest.
+// Handler extends an init beyond this package; the format of questions and answers is up to it and
+// the caller of Client.Ask. It is called on the thread that starts all processes, while none is
+// being started. It returns the work that may take longer, which runs concurrently.
 type Handler func(question []byte) (work func() (answer []byte, err error))
 
-// Serve is the life of an init. It calls complete, which finishes the
-// namespaces, says so through the socket sock, then starts processes as it is
-// asked to, reaps all that end, and returns nil when the Client is gone.
+// Serve is the main loop of an init. It calls complete, which finishes the namespaces, and reports
+// readiness through the socket sock. Then it starts processes on request, reaps all that end, and
+// returns nil when the Client is gone.
 //
 // Precondition: the process is pid 1 of its pid namespace, /proc is its own
 // after complete, and no other goroutine waits for children.
 //
-// Expected errors: not pid 1; those of complete, which the Client is told, too.
+// Expected errors: not pid 1; those of complete, which are also sent to the Client.
 func Serve(ctx context.Context, sock int, complete func() error, handle Handler) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -40,7 +40,7 @@ func Serve(ctx context.Context, sock int, complete func() error, handle Handler)
 	children := make(chan os.Signal, 16)
 	signal.Notify(children, unix.SIGCHLD)
 	defer signal.Stop(children)
-	others := make(chan os.Signal, 1) // taken, not ignored: ignored signals would be inherited
+	others := make(chan os.Signal, 1) // caught, not ignored: ignored signals would be inherited
 	signal.Notify(others, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT,
 		unix.SIGUSR1, unix.SIGUSR2, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU)
 	defer signal.Stop(others)
@@ -78,13 +78,12 @@ func Serve(ctx context.Context, sock int, complete func() error, handle Handler)
 	}
 }
 
-// spareThreads is how many threads init makes before it starts anything: enough for
-// handlers that keep some, or wait for disks.
+// spareThreads is how many threads init makes before it starts anything: enough for handlers that
+// occupy some threads, or wait for disks.
 const spareThreads = 20
 
-// warmUp makes threads and leaves them idle, so that the Go runtime needs no
-// new one later: one that it made between the choice of a process number and
-// the fork would take that number, and keep it.
+// warmUp makes threads and leaves them idle, so that the Go runtime needs no new one later: a
+// thread created between the choice of a pid and the fork would take that pid, and keep it.
 func warmUp() {
 	var all, made sync.WaitGroup
 	all.Add(1)
@@ -163,7 +162,7 @@ func signalAll(sig unix.Signal) error {
 	return nil
 }
 
-// handleAsk calls the handler and returns what does the work and sends the answer.
+// handleAsk calls the handler and returns a function that does the work and sends the answer.
 func handleAsk(handle Handler, a ask) func(sock int) {
 	var question []byte
 	err := errors.New("question without a memory file")
@@ -188,7 +187,7 @@ func handleAsk(handle Handler, a ask) func(sock int) {
 			defer func() { _ = file.Close() }() // the client has its copy
 			fds = []int{FD(file)}
 		}
-		_ = send(sock, m, fds...) // fails when the client is gone, and so is init
+		_ = send(sock, m, fds...) // fails when the client is gone; then init ends, too
 	}
 }
 
@@ -205,7 +204,7 @@ func failure(err error) message {
 	return m
 }
 
-// reap takes the status of every child that has ended and reports it.
+// reap collects the status of every child that has ended and reports it.
 func reap(sock int) error {
 	for {
 		var ws unix.WaitStatus

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Spec describes a process to start. Its descriptors are those that go with
-// it, numbered from 0; it inherits no others. It leads a process group of its
-// own, so that kill(0, sig) does not meet init, and has CAP_CHECKPOINT_RESTORE
-// in the user namespace of init as its only ambient capability.
+// Spec describes a process to start. Its descriptors are those passed with the Spec, numbered from
+// 0; it inherits no others. It leads a process group of its own, so that kill(0, sig) does not
+// reach init, and has CAP_CHECKPOINT_RESTORE in the user namespace of init as its only ambient
+// capability.
 type Spec struct {
 	PID    int      `json:"pid"`              // wanted, 0 = any
 	Nearby bool     `json:"nearby,omitempty"` // when a thread has that number, the next free one will do
@@ -23,8 +23,8 @@ type Spec struct {
 	Dir    string   `json:"dir"`
 	Umask  int      `json:"umask"`          // -1: init's own
 	CPUs   []int    `json:"cpus,omitempty"` // processors that it may run on; empty: those of init
-	// Limits are resource limits by their number, for as much as init may give; those that
-	// are left out are init's own.
+	// Limits are resource limits by their number, capped at what init may grant; omitted ones are
+	// inherited from init.
 	Limits map[int]unix.Rlimit `json:"limits,omitempty"`
 	// Session makes it lead a session of its own, too.
 	Session bool `json:"session,omitempty"`
@@ -77,9 +77,9 @@ func readFile(fd int, v any) error {
 	return ReadMemoryFile(f, v)
 }
 
-// startOnce forks and executes once. The process is traced and so stopped
-// before its first instruction, until it is known to have the number that it
-// should; one with another number is returned still stopped.
+// startOnce forks and executes once. The process is traced, and so stays stopped before its first
+// instruction until its pid is known to be the wanted one. A process with another pid is returned
+// still stopped.
 func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 	files := make([]uintptr, len(fds))
 	for i, fd := range fds {
@@ -125,7 +125,7 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 	if err := errors.Join(bind(pid, s.CPUs), limit(pid, s.Limits)); err != nil {
 		return 0, -1, errors.Join(err, discard(pid, pidfd))
 	}
-	if s.Stopped { // pending until it is let go: it executes nothing
+	if s.Stopped { // pending until the process is released: it executes nothing
 		if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 			return 0, -1, errors.Join(fmt.Errorf("start: stop %d: %w", pid, err), discard(pid, pidfd))
 		}
@@ -136,7 +136,7 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 	return pid, pidfd, nil
 }
 
-// bind lets a process that has one thread run on some processors only.
+// bind restricts a single-threaded process to the given processors.
 func bind(pid int, cpus []int) error {
 	if len(cpus) == 0 {
 		return nil
@@ -151,7 +151,7 @@ func bind(pid int, cpus []int) error {
 	return nil
 }
 
-// discard kills a child that is of no use and takes its status.
+// discard kills a child that is of no use and reaps it.
 func discard(pid, pidfd int) error {
 	err := unix.Kill(pid, unix.SIGKILL)
 	var ws unix.WaitStatus

@@ -25,7 +25,7 @@ const (
 	opSignal op = "signal" // send Signal to every process of the namespace but init
 	opClocks op = "clocks" // what is started from now on has a time namespace with Offsets
 	opAlarm  op = "alarm"  // a timerfd: whenever it goes off, every process but init is stopped
-	opAsk    op = "ask"    // memory file with a question for the Handler; the answer is one, too
+	opAsk    op = "ask"    // memory file with a question for the Handler; the answer is a memory file, too
 )
 
 // request is a message to init.
@@ -36,7 +36,7 @@ type request struct {
 	Offsets string `json:"offsets,omitempty"`
 }
 
-// message is one of init: an answer, or news (ID 0).
+// message is a message from init: an answer, or a notification (ID 0).
 type message struct {
 	ID     uint64 `json:"id"`
 	Ready  bool   `json:"ready,omitempty"` // ID 0: the namespaces are complete
@@ -106,7 +106,7 @@ func receive(sock int, v any) ([]int, error) {
 	return fds, nil
 }
 
-// rights returns the descriptors of a control message, also beside an error.
+// rights returns the descriptors of a control message, even when it also returns an error.
 func rights(oob []byte) ([]int, error) {
 	if len(oob) == 0 {
 		return nil, nil
@@ -132,9 +132,8 @@ func closeAll(fds []int) {
 	}
 }
 
-// MemoryFile returns a memory file that holds v, for ReadMemoryFile in a process
-// that inherits it. The caller closes it. The coding is gob: in JSON, arguments
-// that are not UTF-8 would come out as others.
+// MemoryFile returns a memory file that holds v, for ReadMemoryFile in a process that inherits it.
+// The caller closes it. The encoding is gob: JSON would alter arguments that are not UTF-8.
 //
 // Source: memfd_create(2).
 func MemoryFile(name string, v any) (*os.File, error) {

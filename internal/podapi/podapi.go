@@ -28,8 +28,8 @@ const Version = 1
 // Socket is the name of the unix socket inside a pod's runtime directory.
 const Socket = "pod.sock"
 
-// Header identifies the sender's right to command. Term is the raft term of
-// the leader; Attempt numbers its checkpoints and recoveries.
+// Header identifies the sender's authority. Term is the raft term of the leader; Attempt numbers its
+// checkpoints and recoveries.
 type Header struct {
 	Term        uint64          `json:"term"`
 	Job         job.ID          `json:"job"`
@@ -43,7 +43,7 @@ type PodSpec struct {
 	Header
 	Spec      job.Spec           `json:"spec"`
 	Node      job.NodeID         `json:"node"`
-	Boot      job.Boot           `json:"boot,omitempty"` // life of Node that the log placed the pod on; another one refuses it
+	Boot      job.Boot           `json:"boot,omitempty"` // boot of Node that the log placed the pod on; any other boot refuses the pod
 	Placement job.PodPlacement   `json:"placement"`
 	Book      []job.PodAddress   `json:"book"`      // all pods of the job
 	Layout    []job.PodPlacement `json:"layout"`    // all pods of the job: PMI_process_mapping
@@ -61,10 +61,10 @@ type PodSpec struct {
 // with a barrier between one op and the next.
 type Op string
 
-// Checkpoint ops, in order. A pod whose deadline passes between Prepare or Freeze and
-// Resume resumes by itself and durably voids the attempt: every later op of it
-// is refused. Prepare goes only to pods with programs that take part in their
-// checkpoints, which their events say, and is over on all of these before any Freeze.
+// Checkpoint ops, in order. A pod whose deadline passes between Prepare or Freeze and Resume resumes by
+// itself and durably voids the attempt: every later op of that attempt is refused. Prepare goes only to pods
+// whose events report programs that take part in their checkpoints, and completes on all of them before any
+// Freeze.
 const (
 	OpPrepare     Op = "prepare"      // ask these programs; all ranks run on
 	OpFreeze      Op = "freeze"       // stop all ranks
@@ -76,14 +76,15 @@ const (
 	OpAbandon     Op = "abandon"      // the checkpoint is void: resume if frozen, drop backing and files of Epoch
 )
 
-// Recovery ops, in order. OpStop goes to survivors; OpFiles to all pods, if files go
-// back with the job, and OpLoad before it while the fence is waited for; OpRestore to pods built with PodSpec.Restore; OpRollback to
-// survivors; both kinds answer when their ranks are whole and frozen with sockets built;
-// then OpRelease to all. Between OpStop and OpRelease a pod never resumes by itself.
+// Recovery ops, in order. OpStop goes to survivors. If files are rolled back with the job, OpFiles goes to
+// all pods, preceded by OpLoad while the leader waits for the fence. OpRestore goes to pods built with
+// PodSpec.Restore, and OpRollback to survivors; both are answered when the ranks are whole and frozen, with
+// their sockets built. Then OpRelease goes to all. Between OpStop and OpRelease a pod never resumes by
+// itself.
 const (
 	OpStop     Op = "stop"     // freeze, whatever the ranks do
-	OpLoad     Op = "load"     // begin with the memory of Epoch, which needs no file; answered at once, and may be left out
-	OpFiles    Op = "files"    // the job's files as at Epoch; nobody else changes them until all pods have answered
+	OpLoad     Op = "load"     // start loading the memory of Epoch, which needs no file; answered at once; optional
+	OpFiles    Op = "files"    // roll the job's files back to Epoch; nothing else changes them until all pods have answered
 	OpRollback Op = "rollback" // memory, files and every connection back to Epoch, in place
 	OpRestore  Op = "restore"  // rebuild every rank of the pod from the image of Epoch
 	OpRelease  Op = "release"  // leave repair mode, refill send queues, resume
@@ -101,15 +102,15 @@ type PhaseRequest struct {
 	Op         Op                 `json:"op"`
 	Epoch      job.Epoch          `json:"epoch"`
 	DeadlineMS int64              `json:"deadline_ms"`     // from receipt, CLOCK_MONOTONIC
-	Peers      json.RawMessage    `json:"peers,omitempty"` // Resume: the other ends of this pod's connections, what stream.Match says of them
+	Peers      json.RawMessage    `json:"peers,omitempty"` // Resume: the other ends of this pod's connections, as stream.Match returned them
 	Lost       []job.PodIndex     `json:"lost,omitempty"`  // Rollback: pods that are rebuilt
 	Book       []job.PodAddress   `json:"book,omitempty"`  // Rollback, Restore: the new address book
 	Placement  []job.PodPlacement `json:"placement,omitempty"`
 	SetDigest  string             `json:"set_digest,omitempty"` // Commit
 	RaftIndex  uint64             `json:"raft_index,omitempty"` // Commit
-	Claim      string             `json:"claim,omitempty"`      // Files: the same for all pods, and for no other attempt ever
-	Oldest     job.Epoch          `json:"oldest,omitempty"`     // CaptureSend, Commit: the job may still return to it, and to none before; what only a shared directory has counts at Commit alone
-	Suspended  bool               `json:"suspended,omitempty"`  // Release: the ranks stand still, and execute nothing before OpContinue
+	Claim      string             `json:"claim,omitempty"`      // Files: the same for all pods, and unique to this attempt
+	Oldest     job.Epoch          `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
+	Suspended  bool               `json:"suspended,omitempty"`  // Release: the ranks stay stopped, and execute nothing before OpContinue
 	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
 }
 
@@ -120,11 +121,11 @@ type PhaseReply struct {
 	TimesMS   map[string]float64 `json:"times_ms,omitempty"` // phase parts, for the bill
 	Bytes     int64              `json:"bytes,omitempty"`
 	Backing   string             `json:"backing,omitempty"`    // CaptureRecv: how the memory was kept, and why
-	Copies    int64              `json:"copies,omitempty"`     // Write: bytes of memory that copies of the ranks' take
+	Copies    int64              `json:"copies,omitempty"`     // Write: bytes taken by copies of the ranks' memory
 	Promoted  int                `json:"promoted,omitempty"`   // Resume: the pod's ends of connections that are on the hosts' own network
 	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit: how much run time the ranks lost to the checkpoint after the stall
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
-	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what is not as it was, such as files that were overwritten
+	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what was not restored, such as overwritten files
 }
 
 // PhaseFailure is the answer to an op that failed: an error like that of any other
@@ -139,17 +140,16 @@ type PhaseFailure struct {
 // apierror.NotNow: a connection is being set up, a rank is about to end.
 var ErrRetry = errors.New("trying again may succeed")
 
-// Lease is the body of POST /v1/lease: the supervisor may let its ranks
-// compute until TTL after the renewal was *sent* (CLOCK_BOOTTIME). A TTL of 0 is no lease, but
-// says that the pod shall wait for one.
+// Lease is the body of POST /v1/lease: the supervisor may let its ranks compute until TTL after the renewal
+// was *sent* (CLOCK_BOOTTIME). A TTL of 0 grants no lease, but tells the pod to keep waiting for one.
 type Lease struct {
 	Header
 	TTLMS  int64 `json:"ttl_ms"`
 	SentNS int64 `json:"sent_ns"` // CLOCK_BOOTTIME of the local lamd when it asked the leader
 }
 
-// StdinTaken answers POST PathStdin: everything below Offset was taken; no
-// recovery asks again for what is below Safe, nor, with SafeEOF, for the end.
+// StdinTaken answers POST PathStdin. Everything below Offset was accepted. No recovery will ask again for
+// bytes below Safe or, if SafeEOF is set, for the end of file.
 type StdinTaken struct {
 	Offset  int64 `json:"offset"`
 	Safe    int64 `json:"safe"`
@@ -164,12 +164,12 @@ type Barrier struct {
 	Pod  job.PodIndex      `json:"pod"`
 	Seq  int               `json:"seq"` // numbered from 1 within the incarnation's epoch history
 	Puts map[string]string `json:"puts,omitempty"`
-	// Early completes the barrier now and for all pods, also those that have not
-	// arrived and will: the cure for the hang of MPI_Finalize (package pmi).
+	// Early completes the barrier now and for all pods, including those that arrive later. It is the cure for
+	// the hang of MPI_Finalize (package pmi).
 	Early bool `json:"early,omitempty"`
-	// Ask is no arrival: the answer comes when the barrier is complete. A pod
-	// also repeats its newest completed barrier after a rollback, as an arrival,
-	// because other pods of the epoch may not have seen it complete.
+	// Ask only waits for the barrier to complete, and does not count as an arrival. A pod also repeats its
+	// newest completed barrier after a rollback, as an arrival, because other pods of the epoch may not have
+	// seen it complete.
 	Ask bool `json:"ask,omitempty"`
 }
 
@@ -189,8 +189,8 @@ type Status struct {
 	Epoch         job.Epoch    `json:"epoch"` // newest epoch seen committed
 	Ranks         []RankStatus `json:"ranks"`
 	SupervisorPID int          `json:"supervisor_pid"`
-	StdinOffset   int64        `json:"stdin_offset"` // where POST /v1/stdin goes on
-	InitPID       int          `json:"init_pid"`     // pod-init as the node sees it; its end is the end of every rank
+	StdinOffset   int64        `json:"stdin_offset"` // where POST /v1/stdin continues
+	InitPID       int          `json:"init_pid"`     // pod-init as the node sees it; when it exits, every rank ends
 }
 
 // RankStatus is the state of one rank of a pod. PID is as the supervisor sees
@@ -214,14 +214,14 @@ type Event struct {
 	Rank        job.Rank        `json:"rank"`
 	Exit        *job.Exit       `json:"exit,omitempty"`
 	Text        string          `json:"text,omitempty"`
-	Silence     *Silence        `json:"silence,omitempty"` // kind silent: instead of what the last one said
+	Silence     *Silence        `json:"silence,omitempty"` // kind silent: replaces the previous report
 }
 
-// Silence says which other pods one does not reach on the network of the job.
+// Silence says which other pods a pod cannot reach on the job's network.
 type Silence struct {
-	Pods  []job.PodIndex `json:"pods"`            // ascending; empty: all that it asks do answer
+	Pods  []job.PodIndex `json:"pods"`            // ascending; empty: all pods that it probes answer
 	Never bool           `json:"never,omitempty"` // one of them has not answered since it was built
-	Cure  string         `json:"cure,omitempty"`  // what to look at
+	Cure  string         `json:"cure,omitempty"`  // what the user should check
 }
 
 // Other paths of a supervisor:
@@ -231,8 +231,8 @@ type Silence struct {
 //	POST /v1/stdin?offset=N[&eof=1]  raw bytes for rank 0, at offset N of stdin
 //	GET  /v1/fences  []Barrier: every barrier at which the pod ever arrived, with
 //	                 its own puts; asked by a new leader
-//	POST /v1/final   the job has ended and nobody goes on from its images: the way
-//	                 back of its files is removed; comes before the kill
+//	POST /v1/final   the job has ended and will not be restarted from its images: the
+//	                 rollback data of its files is removed; comes before the kill
 //	POST /v1/kill    ends the pod: answers once pod-init has been reaped, that
 //	                 is when no process of the pod is left
 const (

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// ReadAttribute reads a file of /proc/PID that holds one number. That of
-// coredump_filter is hexadecimal.
+// ReadAttribute reads a file of /proc/PID that holds one number. The number in coredump_filter is
+// hexadecimal.
 func (f *Frozen) ReadAttribute(name string) (int64, error) {
 	b, err := readProc(f.PID, name)
 	if err != nil {

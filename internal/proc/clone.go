@@ -62,9 +62,8 @@ func (f *Frozen) CloneThread(ctx context.Context, a CloneArgs) (th *Thread, err 
 	return th, nil
 }
 
-// adoptStrays makes the threads that a failed clone left behind threads of f.
-// They are attached to our own OS thread and stopped, and nobody else would ever
-// let them go.
+// adoptStrays adds to f the threads that a failed clone left behind. They are attached to our own
+// OS thread and stopped, and would otherwise never be released.
 func (f *Frozen) adoptStrays() error {
 	tids, err := Tasks(f.PID)
 	if err != nil {
@@ -94,7 +93,7 @@ func (f *Frozen) adoptStrays() error {
 // stub. With CLONE_PARENT it is a child of f's parent. The caller thaws or
 // kills it.
 //
-// Expected errors: as of CloneThread.
+// Expected errors: as for CloneThread.
 func (f *Frozen) CloneProcess(ctx context.Context, a CloneArgs) (child *Frozen, err error) {
 	err = f.t.Do(func() error {
 		pid, err := f.clone(ctx, &a)
@@ -103,7 +102,7 @@ func (f *Frozen) CloneProcess(ctx context.Context, a CloneArgs) (child *Frozen, 
 		}
 		th, err := f.adopt(pid)
 		if err != nil {
-			_ = unix.Kill(pid, unix.SIGKILL) // nobody else knows of it
+			_ = unix.Kill(pid, unix.SIGKILL) // the caller never learns of it
 			return err
 		}
 		child = &Frozen{
@@ -118,9 +117,8 @@ func (f *Frozen) CloneProcess(ctx context.Context, a CloneArgs) (child *Frozen, 
 	return child, nil
 }
 
-// clone injects clone3 into the leader and returns the new thread's id in our pid
-// namespace, which only the ptrace event tells: the call itself answers with the
-// id in the innermost one.
+// clone injects clone3 into the leader and returns the new thread's id in our pid namespace. Only
+// the ptrace event reports that id: the call itself returns the id in the innermost namespace.
 func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 	th := f.Leader()
 	if err := f.ensureStub(ctx, th); err != nil {
@@ -162,7 +160,7 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 		err = fmt.Errorf("clone3 answered %d without an event", call.Ret)
 	}
 	if err != nil && born != 0 && a.Flags&unix.CLONE_THREAD == 0 {
-		_ = unix.Kill(born, unix.SIGKILL) // nobody else knows of it
+		_ = unix.Kill(born, unix.SIGKILL) // the caller never learns of it
 		_, _ = f.sys.WaitStop(born, time.Now().Add(waitLimit))
 	}
 	return born, err
@@ -186,9 +184,9 @@ func (f *Frozen) adopt(tid int) (*Thread, error) {
 	return th, twice(func() error { return f.setOptions(tid, 0) })
 }
 
-// Exec has the process execute another program and stops it at the first
-// instruction. The other threads are gone then, and all addresses; f.Threads
-// holds the leader alone, with fresh registers. argv[0] is included in argv.
+// Exec has the process execute another program and stops it at the first instruction. The other
+// threads and the old address space are then gone; f.Threads holds the leader alone, with fresh
+// registers. argv[0] is included in argv.
 //
 // Expected errors: *kernel.Error with the errno of execve, after which the
 // process is as before.
@@ -224,7 +222,7 @@ func (f *Frozen) exec(ctx context.Context, path string, argv, env []string) erro
 	_, err := f.runStub(ctx, th, 1, true, func(event int) (bool, error) {
 		done = event == kernel.EventExec
 		if done {
-			th.foreign, th.dirty = false, false // the old registers are history
+			th.foreign, th.dirty = false, false // the old registers no longer apply
 		}
 		return done, nil
 	})
@@ -275,8 +273,8 @@ func (b *Batch) strings(list []string) uint64 {
 	return b.Words(append(ptrs, 0)...)
 }
 
-// ExitThread ends thread th, which is not the leader: its clear_child_tid is
-// forgotten first, so that nothing is written to memory on its way out.
+// ExitThread ends thread th, which is not the leader. Its clear_child_tid is reset first, so that
+// the exit writes nothing to memory.
 func (f *Frozen) ExitThread(ctx context.Context, th *Thread) error {
 	if th.TID == f.PID {
 		return errorf(f.PID, "exit thread: the leader must stay")

@@ -13,16 +13,15 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// A call that is repeated after a stop has less time left than its arguments say.
-// It makes a detour: the thread makes it in a page of ours, with the time that is
-// left. The code there then puts the argument registers back, which a system call
-// preserves, and jumps behind the program's own `syscall`. The registers' values
-// are on the thread's stack, below the red zone, where a signal frame would be:
-// they live as long as the call does, also while a handler runs.
+// A call that is repeated after a stop has less time left than its arguments say. So it takes a
+// detour: the thread makes the call from a page of ours, with the remaining time. The code there
+// then restores the argument registers, which a system call preserves, and jumps to just after the
+// program's own `syscall`. The registers' values are on the thread's stack, below the red zone,
+// where a signal frame would be: they last as long as the call does, even while a handler runs.
 //
-// The page is made when it is first needed and stays: a handler that interrupted
-// a call may return to it at any time. The page never changes, belongs to the
-// program's memory like any other, and so comes back with an image.
+// The page is mapped on first use and stays: a handler that interrupted a call may return to it at
+// any time. The page never changes and is ordinary program memory, so it is restored with an
+// image.
 
 // Offsets of rip in the page.
 const (
@@ -60,11 +59,11 @@ func detourCode() []byte {
 // frame is what a detour keeps on the stack.
 type frame struct {
 	RDI, RSI, RDX, R10, R8 uint64 // the program's
-	Next                   uint64 // rip behind its syscall instruction
-	Insn                   uint64 // rip at it
+	Next                   uint64 // rip after its syscall instruction
+	Insn                   uint64 // rip at that instruction
 	Nr                     uint64 // of its call
-	Late                   int64  // what a socket call answers when its time is over
-	End                    int64  // when that is, CLOCK_MONOTONIC in ns
+	Late                   int64  // result of a socket call that times out
+	End                    int64  // when it times out, CLOCK_MONOTONIC in ns
 	Arg                    [2]uint64
 }
 
@@ -74,8 +73,8 @@ const (
 	redZone   = 128
 )
 
-// isDetour reports whether rip could be that of a call in the page. readDetour
-// looks whether it is.
+// isDetour reports whether rip could be that of a call in the page. readDetour checks whether it
+// really is.
 func isDetour(rip uint64) bool {
 	switch rip & 0xfff {
 	case detourCall, detourCall + insnLen, detourSocket, detourSocket + insnLen:
@@ -128,7 +127,7 @@ func (f *Frozen) detours(ctx context.Context) (err error) {
 			r = again(r)
 		}
 		if th.end == 0 && th.left == 0 || int64(r.Orig_rax) >= 0 {
-			continue // nothing to wait for, or the kernel knows until when
+			continue // no timeout, or the kernel keeps the deadline
 		}
 		l, ok := limitOf(r.Rax, argValues(&r))
 		if !ok || l.option != 0 && filtered(th) { // its filter may forbid the poll

@@ -1,8 +1,7 @@
-// Package proc works on other processes from outside: it stops them, reads and
-// writes their memory and registers, makes them carry out system calls, and
-// lets them go on as if nothing had happened. pause/ and migrate/ are built on
-// it. It needs no cooperation of the program and no privilege beyond ptrace of
-// a process of the same user.
+// Package proc works on other processes from outside: it stops them, reads and writes their memory
+// and registers, makes them execute system calls, and resumes them as if nothing had happened.
+// pause/ and migrate/ are built on it. It needs no cooperation from the program and no privilege
+// beyond ptrace of a process of the same user.
 //
 // # Use
 //
@@ -24,20 +23,18 @@
 //
 // # Mechanism
 //
-// Freezing is PTRACE_SEIZE and PTRACE_INTERRUPT of each thread, repeated until
-// /proc/PID/task shows no new one. Injection runs a small loop, the stub, in a
-// page mapped into the process for that purpose: {number, six arguments,
-// result} records are worked off until an int3 brings the thread back. One
-// batch costs two stops, whatever its length. The page itself is mapped and
-// unmapped by single-stepping over a `syscall` instruction of the vdso.
-// All signals but SIGTRAP are blocked meanwhile. A program that ignores
-// SIGTRAP cannot be injected into (the kernel would reset that): Batch refuses.
+// Freezing is PTRACE_SEIZE and PTRACE_INTERRUPT of each thread, repeated until /proc/PID/task
+// shows no new one. Injection runs a small loop, the stub, in a page mapped into the process for
+// that purpose: it executes {number, six arguments, result} records until an int3 stops the
+// thread. One batch costs two stops, whatever its length. The page itself is mapped and unmapped
+// by single-stepping over a `syscall` instruction of the vdso. All signals but SIGTRAP are blocked
+// meanwhile. Batch refuses a program that ignores SIGTRAP, because injection would make the kernel
+// reset that disposition.
 //
 // # Calls that wait
 //
-// A system call with a timeout that the stop interrupted goes on with the time
-// that is left. Some need a page that stays in the process for that; the
-// DESIGN.md of pause/ has the reasons.
+// A system call with a timeout that the stop interrupted resumes with its remaining time. For some
+// calls this needs a page that stays in the process; the DESIGN.md of pause/ gives the reasons.
 //
 // # Undo before do
 //

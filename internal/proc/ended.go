@@ -11,11 +11,10 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// CloneEnded gives f a zombie as its child, as z describes it, with
-// ids of the innermost pid namespace. After an error there is
-// no such child.
+// CloneEnded gives f a zombie child as z describes it, with ids of the innermost pid namespace.
+// After an error there is no such child.
 //
-// Expected errors: as of CloneThread.
+// Expected errors: as for CloneThread.
 func (f *Frozen) CloneEnded(ctx context.Context, z image.Zombie) error {
 	pid, status := z.PID, z.Status
 	child, err := f.CloneProcess(ctx, CloneArgs{ExitSignal: unix.SIGCHLD, SetTID: []int{pid}})
@@ -39,8 +38,8 @@ func (f *Frozen) CloneEnded(ctx context.Context, z image.Zombie) error {
 	return nil
 }
 
-// joinGroup puts a new child of f into the group of z: shells wait for jobs by their groups.
-// A group that nobody is in is begun by a helper with its number.
+// joinGroup puts a new child of f into the group of z: shells wait for jobs by their groups. If
+// the group has no members, a helper process with the group's number creates it.
 func (f *Frozen) joinGroup(ctx context.Context, child *Frozen, z image.Zombie) (err error) {
 	if z.Group == 0 {
 		return nil
@@ -58,7 +57,7 @@ func (f *Frozen) joinGroup(ctx context.Context, child *Frozen, z image.Zombie) (
 	}
 	h, err := f.CloneProcess(ctx, CloneArgs{SetTID: []int{z.Group}})
 	if errors.Is(err, unix.EEXIST) {
-		return nil // a process that has left the group has its number: the child stays in that of f
+		return nil // a process that has left the group has its number: the child stays in f's group
 	}
 	if err != nil {
 		return err
@@ -96,7 +95,7 @@ func endBySignal(ctx context.Context, f *Frozen, sig unix.Signal) error {
 	return goneIsFine(f.Thaw(ctx))
 }
 
-// goneIsFine turns the end of a process, which was wanted, into success.
+// goneIsFine turns the intended end of a process into success.
 func goneIsFine(err error) error {
 	if errors.Is(err, kernel.ErrGone) {
 		return nil

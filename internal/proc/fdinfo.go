@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// FDInfo is what /proc/PID/fdinfo/N tells. Only the fields of the
-// descriptor's kind are set.
+// FDInfo is the content of /proc/PID/fdinfo/N. Only the fields of the descriptor's kind are set.
 type FDInfo struct {
 	Pos   int64
 	Flags int // O_*, with O_CLOEXEC

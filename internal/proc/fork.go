@@ -18,13 +18,12 @@ import (
 const (
 	forkEntry = 0x80
 	forkChild = forkEntry + 0x51 // where the child begins, with rax 0
-	forkEnd   = forkEntry + 0x5d // rip after the int3 that ends the parent's turn
+	forkEnd   = forkEntry + 0x5d // rip after the int3 at which the parent stops
 )
 
-// forkCode works off records as stubCode does, and then, instead of stopping,
-// carries out clone3 with its arguments at rbp, and stops. A child that comes out of the
-// call ends itself: it is stopped before its first instruction, and runs only
-// if its tracer is gone.
+// forkCode executes records as stubCode does, then calls clone3 with its arguments at rbp, and
+// stops. A child that returns from the call exits: it is stopped before its first instruction, and
+// runs only if its tracer is gone.
 func forkCode() []byte {
 	loop := stubCode()
 	return append(loop[:len(loop)-1],
@@ -47,19 +46,17 @@ const exitOnKill = unix.PTRACE_O_EXITKILL
 // forkEvents report the new process to the tracer, whatever its exit signal.
 const forkEvents = unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTRACE_O_TRACECLONE
 
-// Fork makes a copy-on-write copy of the process: one thread that never runs
-// the program, stopped, traced by the same Tracer. It is there to be read
-// (ReadMem and the like, from any goroutine) while f goes on; the caller kills
-// it. It has memory as f has now, except what a fork does not copy: mappings
-// with MADV_DONTFORK are missing, those with MADV_WIPEONFORK are empty, shared
-// ones are shared.
+// Fork makes a copy-on-write copy of the process: one thread that never runs the program, stopped,
+// traced by the same Tracer. The copy exists to be read (ReadMem and the like, from any goroutine)
+// while f continues; the caller kills it. It has the memory that f has now, except what a fork
+// does not copy: mappings with MADV_DONTFORK are missing, those with MADV_WIPEONFORK are empty,
+// shared ones are shared.
 //
-// f does not notice: the copy is made by a helper process, which f reaps before
-// it runs again. The copy is therefore no child of f but of the nearest reaper
-// above f. It sends nobody a signal, has no descriptors open and a session of its
-// own. It dies with the tracer.
+// f does not notice: the copy is made by a helper process, which f reaps before it runs again. The
+// copy is therefore a child not of f but of the nearest reaper above f. It sends no signal, has no
+// open descriptors, and has a session of its own. It dies with the tracer.
 //
-// Precondition: no ancestor of f that the caller works on as well reaps orphans.
+// Precondition: none of the ancestors of f that the caller also works on reaps orphans.
 //
 // Expected errors: ErrReaper; *kernel.Error with EAGAIN or ENOMEM (limits),
 // EPERM; ErrUnsupported. f is as before then. Source: clone(2), close_range(2),
@@ -75,8 +72,8 @@ func (f *Frozen) Fork(ctx context.Context) (child *Frozen, err error) {
 	return child, nil
 }
 
-// ErrReaper says that orphans come to the process itself: it is pid 1 of its
-// pid namespace, or asked for them with PR_SET_CHILD_SUBREAPER.
+// ErrReaper means that orphans are reparented to the process itself: it is pid 1 of its pid
+// namespace, or has set PR_SET_CHILD_SUBREAPER.
 var ErrReaper = errors.New("the program reaps orphans, and would see a fork")
 
 func (f *Frozen) fork(ctx context.Context) (child *Frozen, err error) {
@@ -114,9 +111,8 @@ func (f *Frozen) fork(ctx context.Context) (child *Frozen, err error) {
 	return helper.forkFrom(ctx, b, forkEvents|exitOnKill, unix.CLONE_FILES)
 }
 
-// forkFrom has the leader of f carry out the calls of b, and then clone3 with
-// flags and no exit signal. options are those of f meanwhile; the new process
-// inherits them.
+// forkFrom has the leader of f carry out the calls of b, and then clone3 with flags and no exit
+// signal. options are the ptrace options of f meanwhile; the new process inherits them.
 func (f *Frozen) forkFrom(ctx context.Context, b *Batch, options int, flags uint64) (child *Frozen, err error) {
 	args, calls := b.Words((&CloneArgs{Flags: flags}).words(0)...), b.calls
 	all := calls
@@ -175,9 +171,9 @@ func (f *Frozen) newborn(pid int) *Frozen {
 	return &Frozen{PID: pid, Threads: []*Thread{th}, t: f.t, sys: f.sys, stub: f.stub, gadget: f.gadget, options: f.options}
 }
 
-// runFork has th carry out n records and clone3 with arguments at args, and
-// returns the new process as our pid namespace has it, 0 when none is known.
-// Afterwards th has its own registers and mask again.
+// runFork has th carry out n records and clone3 with arguments at args, and returns the pid of the
+// new process in our pid namespace, 0 when none is known. Afterwards th has its own registers and
+// mask again.
 func (f *Frozen) runFork(ctx context.Context, th *Thread, args uint64, n int) (born int, err error) {
 	if err := f.abortRseq(th); err != nil {
 		return 0, err
@@ -208,8 +204,8 @@ func (f *Frozen) runFork(ctx context.Context, th *Thread, args uint64, n int) (b
 	return born, nil
 }
 
-// endStrays kills what a failed fork left behind without telling us: children of
-// f that our own OS thread traces.
+// endStrays kills the processes that a failed fork left behind unreported: children of f that our
+// own OS thread traces.
 func (f *Frozen) endStrays(ctx context.Context, flags uint64) error {
 	kids, err := Children(f.PID)
 	if err != nil {
@@ -230,7 +226,7 @@ func (f *Frozen) endStrays(ctx context.Context, flags uint64) error {
 	return twice(func() error { return f.reapHelpers(ctx) })
 }
 
-// reapHelpers has f reap its helpers that ended, which nobody else can.
+// reapHelpers makes f reap its helpers that have ended; only f can do that.
 func (f *Frozen) reapHelpers(ctx context.Context) error {
 	for len(f.helpers) > 0 {
 		st, err := ReadStatus(f.helpers[0])
@@ -256,10 +252,9 @@ func (f *Frozen) reapHelpers(ctx context.Context) error {
 	return nil
 }
 
-// Discard ends a process that Fork made and waits until it is gone, so that
-// its memory is free. Unlike Kill it does not occupy the tracer's thread
-// meanwhile; call it once nobody reads the process any more. Calling it again
-// is harmless.
+// Discard ends a process that Fork made and waits until it is gone, so that its memory is free.
+// Unlike Kill it does not occupy the tracer's thread meanwhile; call it after the last read of the
+// process. Calling it again is harmless.
 //
 // Expected errors: kernel.ErrTimeout.
 func (f *Frozen) Discard() error {

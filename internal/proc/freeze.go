@@ -99,9 +99,9 @@ func (f *Frozen) freeze(ctx context.Context) error {
 	return nil
 }
 
-// Ended reports whether process pid has ended. A process whose main thread has
-// ended looks like a zombie, but works on while it has other threads; if it is
-// ending as a whole, those are gone soon.
+// Ended reports whether process pid has ended. A process whose main thread has ended looks like a
+// zombie, but keeps running while it has other threads; if the whole process is exiting, those
+// threads disappear soon.
 func Ended(pid int) bool {
 	for range 50 {
 		st, err := ReadStat(pid)
@@ -119,9 +119,9 @@ func Ended(pid int) bool {
 	return false
 }
 
-// requeue puts the signal that th was about to handle back into the queue: it
-// would be lost if the tracer, which holds it, were killed. The thread itself
-// queues it, as nobody else may claim that the kernel or another process sent it.
+// requeue puts the signal that th was about to handle back into the queue: it would be lost if the
+// tracer, which holds it, were killed. The thread itself queues it, as only it may claim that the
+// kernel or another process sent it.
 //
 // A program that cannot be injected into keeps th.Signal.
 func (f *Frozen) requeue(ctx context.Context, th *Thread) error {
@@ -132,7 +132,7 @@ func (f *Frozen) requeue(ctx context.Context, th *Thread) error {
 	if err != nil {
 		return err
 	}
-	if own, err := ownFilters(st); err != nil || own { // a checkpoint names them
+	if own, err := ownFilters(st); err != nil || own { // a checkpoint reports them
 		return err
 	}
 	b := f.Batch(th)
@@ -140,7 +140,7 @@ func (f *Frozen) requeue(ctx context.Context, th *Thread) error {
 		uint64(th.Signal), b.Bytes(th.SigInfo))
 	err = b.Run(ctx)
 	if err != nil && f.isQueued(th) {
-		err = nil // it failed behind the call
+		err = nil // the failure came after the call
 	}
 	if errors.Is(err, ErrUnsupported) {
 		return nil
@@ -161,8 +161,8 @@ func (f *Frozen) isQueued(th *Thread) bool {
 	return err == nil && slices.ContainsFunc(list, func(b []byte) bool { return bytes.Equal(b, th.SigInfo) })
 }
 
-// stopAll stops threads until no new one shows. A thread that ended is looked at
-// only once: as a zombie it may be listed for as long as its parent is frozen.
+// stopAll stops threads until no new one appears. A thread that ended is examined only once: as a
+// zombie it may be listed for as long as its parent is frozen.
 func (f *Frozen) stopAll(ctx context.Context) error {
 	ended := map[int]bool{}
 	for {
@@ -259,8 +259,8 @@ func (f *Frozen) firstStop(th *Thread, deadline time.Time) error {
 	return f.readThread(th)
 }
 
-// readThread reads what the thread goes on with. It is done at once, since
-// every way out has to hide the stop from the program.
+// readThread reads the state with which the thread will resume. This is done at once, since every
+// exit path has to hide the stop from the program.
 func (f *Frozen) readThread(th *Thread) error {
 	for _, read := range []func() error{
 		func() (err error) { th.Regs, err = f.sys.GetRegs(th.TID); return err },
@@ -303,9 +303,8 @@ func (f *Frozen) checkThreads() error {
 	return nil
 }
 
-// giveUp lets go of a process that could not be frozen. Threads that never
-// stopped cannot be detached from; the tracer's OS thread is replaced then,
-// which releases them.
+// giveUp releases a process that could not be frozen. Threads that never stopped cannot be
+// detached from; in that case the tracer's OS thread is replaced, which releases them.
 func (f *Frozen) giveUp() {
 	stuck := false
 	for _, th := range slices.Clone(f.Threads) { // those that ended leave the list
@@ -318,7 +317,7 @@ func (f *Frozen) giveUp() {
 	unread := slices.ContainsFunc(f.Threads, func(th *Thread) bool { return !th.known })
 	if !stuck && !unread && f.checkThreads() == nil && f.Leader() != nil {
 		ctx := context.Background()
-		_ = errors.Join(f.detours(ctx), f.dropStub(ctx)) // else calls wait anew
+		_ = errors.Join(f.detours(ctx), f.dropStub(ctx)) // otherwise calls restart with their full timeout
 	}
 	for _, th := range slices.Backward(f.Threads) { // as in Thaw
 		if th.running {

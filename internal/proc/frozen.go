@@ -19,8 +19,8 @@ import (
 type Thread struct {
 	TID int // in our pid namespace
 
-	// Regs and SigMask are what the thread goes on with when it is thawed: at
-	// first what it was stopped with. Change them with SetRegs and SetSigMask.
+	// Regs and SigMask are what the thread resumes with when it is thawed: initially their values
+	// at the stop. Change them with SetRegs and SetSigMask.
 	Regs    kernel.Regs
 	SigMask uint64
 
@@ -33,15 +33,15 @@ type Thread struct {
 	running  bool // not known to be stopped: wait before anything else
 	known    bool // Regs and SigMask were read
 	atSignal bool // the stop is a signal-delivery-stop, from which detaching delivers
-	sigstop  bool // a SIGSTOP that arrived during an injection is owed
-	inCall   bool // the stop is inside fork or clone, whose answer the kernel still has to give
+	sigstop  bool // a SIGSTOP arrived during an injection and must be resent
+	inCall   bool // the stop is inside fork or clone, which has not returned yet
 	foreign  bool // the kernel has registers or a mask of ours: restore before anything else
 	dirty    bool // Regs or SigMask differ from what the kernel has
-	rseqDone bool // looked whether it is inside a restartable sequence
+	rseqDone bool // already checked whether it is inside a restartable sequence
 
 	nap  nap           // what it did before the stop
-	end  time.Duration // CLOCK_MONOTONIC: when the call that it was stopped in has waited long enough; 0: never
-	left time.Duration // as SetLeft said
+	end  time.Duration // CLOCK_MONOTONIC: when the call that it was stopped in times out; 0: never
+	left time.Duration // set by SetLeft
 }
 
 // Frozen is a process whose threads are all stopped.
@@ -53,10 +53,10 @@ type Frozen struct {
 	// process before it was frozen, or 0. It stays stopped when thawed.
 	GroupStop unix.Signal
 
-	// LeaveStopped makes Thaw stop the process by SIGSTOP before it lets go of
-	// any thread: it executes no instruction before somebody sends SIGCONT.
+	// LeaveStopped makes Thaw stop the process by SIGSTOP before it releases any thread: the
+	// process executes no instruction until it gets SIGCONT.
 	LeaveStopped bool
-	// StopBy is the signal for that in place of SIGSTOP, where it is sure to stop the process.
+	// StopBy is the signal to use instead of SIGSTOP, if it is certain to stop the process.
 	StopBy unix.Signal
 
 	filters *[2]int // seccomp mode and number of filters of the first thread, once they were found harmless
@@ -91,14 +91,14 @@ func (f *Frozen) Thread(tid int) *Thread {
 	return nil
 }
 
-// SetRegs makes th go on with r when it is thawed. An image's registers are
-// taken as they are: orig_rax -1 keeps the kernel from restarting a call.
+// SetRegs makes th resume with r when it is thawed. An image's registers are taken as they are:
+// orig_rax -1 keeps the kernel from restarting a call.
 func (f *Frozen) SetRegs(th *Thread, r kernel.Regs) {
 	th.Regs, th.dirty = r, true
 	th.end, th.left = 0, 0
 }
 
-// SetSigMask makes th go on with mask when it is thawed.
+// SetSigMask makes th resume with mask when it is thawed.
 func (f *Frozen) SetSigMask(th *Thread, mask uint64) { th.SigMask, th.dirty = mask, true }
 
 // DropSignal forgets the signal that th was about to handle.
@@ -154,7 +154,7 @@ func (f *Frozen) WriteMemV(local [][]byte, remote []kernel.Range) error {
 	return f.sys.WriteMemV(f.PID, local, remote)
 }
 
-// WriteForce stores buf at addr also where the process may not write.
+// WriteForce stores buf at addr even where the process may not write.
 func (f *Frozen) WriteForce(addr uint64, buf []byte) error {
 	if err := f.OpenMem(); err != nil {
 		return err
@@ -162,7 +162,7 @@ func (f *Frozen) WriteForce(addr uint64, buf []byte) error {
 	return f.sys.WriteForce(f.mem, f.PID, addr, buf)
 }
 
-// ReadForce fills buf from addr also where the process may not read.
+// ReadForce fills buf from addr even where the process may not read.
 func (f *Frozen) ReadForce(addr uint64, buf []byte) error {
 	if err := f.OpenMem(); err != nil {
 		return err
@@ -212,11 +212,11 @@ func (f *Frozen) withoutStub(maps []Map) []Map {
 	return out
 }
 
-// Settle does ahead of Thaw what would otherwise be done while other processes
-// run again already: it unmaps the stub and gives the threads their registers.
-// Thaw repeats what failed; nothing may be injected in between.
+// Settle does part of the work of Thaw early, before other processes are running again: it unmaps
+// the stub and restores the threads' registers. Thaw repeats any step that failed; nothing may be
+// injected in between.
 //
-// Expected errors: as of Thaw.
+// Expected errors: as for Thaw.
 func (f *Frozen) Settle(ctx context.Context) error {
 	return f.t.Do(func() error {
 		if f.over {
@@ -291,7 +291,7 @@ func (f *Frozen) Kill() error {
 	})
 }
 
-// reap waits for the end of a killed thread; other stops are passed over.
+// reap waits for the end of a killed thread; other stops are skipped.
 func (f *Frozen) reap(th *Thread, deadline time.Time) {
 	for {
 		err := twice(func() error {
@@ -304,8 +304,8 @@ func (f *Frozen) reap(th *Thread, deadline time.Time) {
 	}
 }
 
-// release puts th right and detaches from it. Each step is tried again once,
-// so that a passing failure does not leave the thread attached.
+// release restores the state of th and detaches from it. Each step is retried once, so that a
+// transient failure does not leave the thread attached.
 func (f *Frozen) release(th *Thread) error {
 	f.noteWait(th)
 	err := f.settle(th)
@@ -361,7 +361,7 @@ func (f *Frozen) settle(th *Thread) error {
 	return nil
 }
 
-// twice tries again what failed, unless the thread is gone.
+// twice retries fn once if it fails, unless the thread is gone.
 func twice(fn func() error) error {
 	err := fn()
 	if err != nil && !errors.Is(err, kernel.ErrGone) {

@@ -13,8 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Call is a system call to be injected. Ret is the kernel's raw answer, valid
-// when Done.
+// Call is a system call to be injected. Ret is the kernel's raw result, valid when Done.
 type Call struct {
 	Nr   uint64
 	Args [6]uint64
@@ -81,8 +80,8 @@ func (b *Batch) Words(w ...uint64) uint64 {
 	return b.Bytes(p)
 }
 
-// Alloc reserves n zero bytes and returns their address. Some 760 KB are there
-// in all; beyond, Run fails.
+// Alloc reserves n zero bytes and returns their address. About 760 KB are available in total;
+// beyond that, Run fails.
 func (b *Batch) Alloc(n int) uint64 {
 	at := (len(b.data) + 15) &^ 15
 	if at+n > stubCalls-stubData && b.err == nil {
@@ -117,7 +116,7 @@ func (b *Batch) Read(addr uint64, n int) ([]byte, error) {
 // kernel.ErrTimeout; ErrUnsupported.
 func (b *Batch) Run(ctx context.Context) error { return b.run(ctx, true) }
 
-// RunAll carries all calls out, whatever they answer; look at each Call's Err.
+// RunAll carries out all calls, whatever they return; check each Call's Err.
 func (b *Batch) RunAll(ctx context.Context) error { return b.run(ctx, false) }
 
 func (b *Batch) run(ctx context.Context, strict bool) error {
@@ -208,10 +207,9 @@ func (f *Frozen) readResults(calls []*Call) error {
 	return nil
 }
 
-// runStub has th run the stub over n records and returns how many it did not
-// reach. At ptrace events (fork, clone, exec) it calls onEvent, when given,
-// and goes on unless that answers true. Afterwards th has its own registers
-// and mask again.
+// runStub has th run the stub over n records and returns how many it did not reach. At ptrace
+// events (fork, clone, exec) it calls onEvent, when given, and continues unless onEvent returns
+// true. Afterwards th has its own registers and mask again.
 func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	onEvent func(event int) (bool, error),
 ) (left uint64, err error) {
@@ -246,9 +244,8 @@ func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	return now.R13, nil
 }
 
-// runTo lets th run until it stops behind the int3 that ends at address end,
-// and returns its registers there. At ptrace events it calls onEvent and goes
-// on unless that answers true.
+// runTo lets th run until it stops after the int3 that ends at address end, and returns its
+// registers there. At ptrace events it calls onEvent and continues unless onEvent returns true.
 func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func(event int) (bool, error)) (now kernel.Regs, err error) {
 	deadline := deadlineOf(ctx)
 	for {

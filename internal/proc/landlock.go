@@ -11,29 +11,28 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Landlock(7) confines a thread for good, with all that it starts, and no file and no
-// call tells that it did. But a confined thread may not look at processes outside,
-// and can be confined no more than kernel.MaxLandlock times. The first is cheap to
-// ask, and proves that a thread is free where nothing else keeps it from looking;
-// the second is certain.
+// Landlock(7) confines a thread permanently, with everything that it starts, and no file or call
+// reports this. But a confined thread may not inspect processes outside, and a thread can be
+// confined at most kernel.MaxLandlock times. Testing the first is cheap, and proves that a thread
+// is unconfined where nothing else prevents the inspection; testing the second is conclusive.
 
-// LandlockAsk is a question for the confinement of a thread within a batch.
+// LandlockAsk is the query of a batch for the confinement of a thread.
 type LandlockAsk struct {
 	th   *Thread
-	look *Call // at the first process of the pid namespace; nil: that is no proof
+	look *Call // inspects pid 1 of the namespace; nil where that would prove nothing
 	able bool  // it has what a thread needs to confine itself
-	root bool  // a program that root executes would have
+	root bool  // a program that root executes would have that
 }
 
-// AskLandlock has the thread of b look at the first process of its pid namespace. st
-// is what /proc tells of the thread. Without Landlock in the kernel it returns nil.
+// AskLandlock makes the thread of b inspect the first process of its pid namespace. st is the
+// thread's status from /proc. Without Landlock in the kernel it returns nil.
 func AskLandlock(b *Batch, st *Status) *LandlockAsk {
 	if !kernel.HasLandlock() {
 		return nil
 	}
 	const admin = 1 << unix.CAP_SYS_ADMIN
 	q := &LandlockAsk{th: b.th, able: st.NoNewPrivs || st.CapPrm&admin != 0, root: st.CapBnd&admin != 0}
-	if len(st.NSTgid) > 0 && st.NSTgid[len(st.NSTgid)-1] != 1 { // one may always look at itself
+	if len(st.NSTgid) > 0 && st.NSTgid[len(st.NSTgid)-1] != 1 { // a process may always inspect itself
 		q.look = b.Call(unix.SYS_KCMP, uint64(st.Inner()), 1, kernel.KcmpFS) //nolint:gosec // an id
 	}
 	return q
@@ -42,12 +41,12 @@ func AskLandlock(b *Batch, st *Status) *LandlockAsk {
 // Confined reports whether the thread is confined by Landlock more than we are. Call
 // it after the batch was run.
 //
-// Expected errors: as of Fork, without ErrReaper.
+// Expected errors: as for Fork, without ErrReaper.
 func (q *LandlockAsk) Confined(ctx context.Context, f *Frozen) (bool, error) {
 	if q == nil || q.look != nil && q.look.Err() == nil {
 		return false, nil
 	}
-	if !q.able { // an ancestor may have been, and given that up
+	if !q.able { // an ancestor may have been able to, and dropped the right
 		if alone, err := oneUser(f.PID, q.root); err != nil || alone || q.th.TID != f.PID {
 			return false, err
 		}
@@ -66,9 +65,9 @@ func (q *LandlockAsk) Confined(ctx context.Context, f *Frozen) (bool, error) {
 	return depth > ours, err
 }
 
-// oneUser reports whether process pid is in a user namespace of a single user who
-// cannot get CAP_SYS_ADMIN there, as those of pods and of lam proc run are: nobody in it
-// has that but its first process. root says that root could get it.
+// oneUser reports whether process pid is in a single-user user namespace whose user cannot get
+// CAP_SYS_ADMIN there, as in pods and under lam proc run: only the first process of the namespace
+// has that capability. root says that root could get it.
 // Source: user_namespaces(7), capabilities(7).
 func oneUser(pid int, root bool) (bool, error) {
 	b, err := readProc(pid, "uid_map")
@@ -79,9 +78,8 @@ func oneUser(pid int, root bool) (bool, error) {
 	return len(ids) == 3 && ids[2] == "1" && (ids[0] != "0" || !root), nil
 }
 
-// landlockDepth counts how many times thread th is confined: a process that it forks,
-// which shares its memory and is gone afterwards, confines itself until the kernel
-// refuses.
+// landlockDepth counts how many times thread th is confined. The thread forks a temporary process
+// that shares its memory and confines itself until the kernel refuses.
 func (f *Frozen) landlockDepth(ctx context.Context, th *Thread) (depth int, err error) {
 	if err := f.ensureStub(ctx, th); err != nil {
 		return 0, err

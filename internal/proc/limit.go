@@ -9,9 +9,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// limit says where a system call has its timeout, counted from the call's begin.
-// Calls that wait until a point in time have none here: they can be repeated as
-// they are.
+// limit says where a system call has its timeout, counted from the start of the call. Calls that
+// wait until an absolute time have no limit: they can be repeated unchanged.
 type limit struct {
 	arg    int           // index of the argument
 	unit   time.Duration // of the argument; 0: it is the address of seconds and a fraction
@@ -21,8 +20,8 @@ type limit struct {
 
 // limitOf returns the limit of system call nr; false when it has none.
 //
-// pselect6, ppoll and select write the time that is left to memory when they are
-// interrupted. They come here only when they could not.
+// pselect6, ppoll and select write the remaining time to memory when they are interrupted. They
+// get here only when that write failed.
 func limitOf(nr uint64, args [6]uint64) (limit, bool) {
 	const spec, val = time.Nanosecond, time.Microsecond
 	switch nr {
@@ -79,7 +78,7 @@ func (f *Frozen) span(l limit, args [6]uint64) (time.Duration, bool) {
 	}
 	var b [16]byte
 	if err := f.ReadMem(v, b[:]); err != nil {
-		return 0, false // the call answers EFAULT
+		return 0, false // the call fails with EFAULT
 	}
 	return spanOf(le64(b[:]), le64(b[8:]), l.frac)
 }

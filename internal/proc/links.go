@@ -8,21 +8,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Links finds the names that files still have when the one by which they were opened
-// is gone: sem_open(3) makes each semaphore under another name first, and so does who
-// replaces files as a whole. It reads each directory once. The kernel only shows the
-// old name.
+// Links finds the names that files still have when the name they were opened by is gone; the
+// kernel shows only the old name. sem_open(3) creates each semaphore under another name first, as
+// do programs that replace a file as a whole. Links reads each directory once.
 type Links struct {
 	Root string // the tree that paths are in, as we see it: "/proc/PID/root"
 
 	dirs map[string]map[uint64]string // by path: names by inode number
 }
 
-// mostLinks bounds the entries of a directory that are looked at.
+// mostLinks bounds how many entries of a directory are examined.
 const mostLinks = 10000
 
-// Find returns the path that file ino of device dev has beside path, in the same
-// directory; ok is false without one.
+// Find returns another path of file ino on device dev, in the same directory as path; ok is false
+// if there is none.
 func (l *Links) Find(path string, dev, ino uint64) (_ string, ok bool) {
 	dir := filepath.Dir(path)
 	names, seen := l.dirs[dir]
@@ -37,7 +36,7 @@ func (l *Links) Find(path string, dev, ino uint64) (_ string, ok bool) {
 	return filepath.Join(dir, name), ok
 }
 
-// namesByInode lists a directory of device dev. What cannot be read has no names.
+// namesByInode lists a directory of device dev. Anything unreadable yields no names.
 func namesByInode(dir string, dev uint64) map[uint64]string {
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -65,7 +64,7 @@ func namesByInode(dir string, dev uint64) map[uint64]string {
 	return out
 }
 
-// rename gives shared mappings of files that have another name that one.
+// rename updates the path of shared mappings whose file now has another name.
 func rename(pid int, maps []Map) {
 	links := Links{Root: Root(pid)}
 	for i := range maps {

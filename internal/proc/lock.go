@@ -2,23 +2,23 @@ package proc
 
 import "golang.org/x/sys/unix"
 
-// LockAsk is a question within a batch: is what the process maps locked in memory at
-// once? The kernel does not tell, but the stub is such a mapping.
+// LockAsk is the query of a batch for whether new mappings of the process are locked in memory
+// automatically. The kernel does not report this, but the stub is such a mapping.
 type LockAsk struct {
 	at   uint64
 	drop *Call
 }
 
-// AskLock adds the question to b. It is about the time when the stub was mapped.
+// AskLock adds the query to b. The result reflects the time when the stub was mapped.
 func AskLock(b *Batch) *LockAsk {
-	const last = stubSize - 4096 // a page that nobody uses
+	const last = stubSize - 4096 // an unused page
 	q := &LockAsk{at: b.Alloc(1)}
 	b.Call(unix.SYS_MINCORE, b.f.stub+last, 4096, q.at)
 	q.drop = b.Call(unix.SYS_MADVISE, b.f.stub+last, 4096, unix.MADV_DONTNEED) // EINVAL: it is locked
 	return q
 }
 
-// Answer returns the argument of mlockall(2) that makes it so, 0 for none.
+// Answer returns the argument of mlockall(2) that produces this state, 0 for none.
 func (q *LockAsk) Answer(b *Batch) (int64, error) {
 	const onFault = 4 // MCL_ONFAULT
 	if Errno(q.drop.Ret) != unix.EINVAL {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LockKind tells file locks apart by whom they belong to.
+// LockKind distinguishes file locks by their kind of owner.
 type LockKind string
 
 // The kinds of file locks. Source: proc_locks(5).
@@ -29,7 +29,7 @@ type Lock struct {
 	Ino     uint64
 	Start   int64 // first byte
 	End     int64 // last byte; math.MaxInt64 to the end of the file, however long
-	Blocked bool  // somebody waits for it
+	Blocked bool  // a process waits for it
 }
 
 // Overlaps reports whether the two have a byte in common.
@@ -43,8 +43,8 @@ func (l *Lock) Len() int64 {
 	return l.End - l.Start + 1
 }
 
-// ParseLock parses a line of /proc/locks, or what stands behind "lock:" in
-// fdinfo: "1: POSIX  ADVISORY  WRITE 4242 fe:00:123 0 EOF".
+// ParseLock parses a line of /proc/locks, or the text after "lock:" in fdinfo: "1: POSIX  ADVISORY
+// WRITE 4242 fe:00:123 0 EOF".
 //
 // Expected errors: one that says what is not understood.
 func ParseLock(line string) (Lock, error) {
@@ -115,10 +115,10 @@ func Locks() ([]Lock, error) {
 	return out, nil
 }
 
-// LockHolder returns words for who holds a lock that conflicts with want, "" for
-// nobody. fd is any descriptor of the file. Locks for which ours answers true do
-// not count; nil means that none is ours. The file's locks do not change, except
-// that a flock is tried, and given back at once, where ours has none.
+// LockHolder describes the holder of a lock that conflicts with want, or returns "" if there is
+// none. fd is any descriptor of the file. Locks for which ours returns true do not count; nil
+// means that none is ours. The file's locks do not change, except that a flock is tried, and
+// released at once, unless ours returns true for want.
 //
 // Expected errors: those of fcntl(2) and flock(2).
 func LockHolder(fd int, want Lock, ours func(l *Lock) bool) (string, error) {
@@ -156,7 +156,7 @@ func LockHolder(fd int, want Lock, ours func(l *Lock) bool) (string, error) {
 	}
 }
 
-// tryFlock opens the file of fd anew, locks it without waiting, and gives the lock back.
+// tryFlock reopens the file of fd, locks it without waiting, and releases the lock.
 func tryFlock(fd, access, how int) error {
 	own, err := unix.Open("/proc/self/fd/"+strconv.Itoa(fd), access|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -177,7 +177,7 @@ func flockHolder(fd int, want Lock, ours func(l *Lock) bool) (string, error) {
 	}
 	err := tryFlock(fd, unix.O_RDONLY, how)
 	if err == unix.EBADF { //nolint:errorlint // an errno
-		err = tryFlock(fd, unix.O_WRONLY, how) // NFS makes a lock of bytes of it, and wants that
+		err = tryFlock(fd, unix.O_WRONLY, how) // NFS turns it into a byte-range lock, which needs write access
 	}
 	if err != unix.EWOULDBLOCK { //nolint:errorlint // an errno
 		return "", err

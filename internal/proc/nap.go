@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nap describes a thread that waited, as it was just before the stop. The zero
-// value says that nothing is known.
+// nap describes a waiting thread as it was just before the stop. The zero value means that nothing
+// is known.
 type nap struct {
 	ran    time.Duration // when it last ran, by the scheduler's clock of cpu
 	cpu    int
@@ -42,7 +42,7 @@ func (f *Frozen) napOf(tid int) nap {
 	}
 	n, err := readSched(strconv.Itoa(tid))
 	if err != nil {
-		return nap{} // a kernel that does not tell
+		return nap{} // this kernel does not report it
 	}
 	n.cpu = st.CPU
 	return n
@@ -99,10 +99,10 @@ func parseSched(text []byte) (n nap, err error) {
 	return n, nil
 }
 
-// began returns when the call that th was stopped in began at the latest, by
-// CLOCK_MONOTONIC: when th last ran before the stop. sleeps is its count after
-// the stop. When that rose by more than the stop itself, th has run since napOf
-// looked, and the call may have begun just now.
+// began returns the latest time, by CLOCK_MONOTONIC, at which the call that th was stopped in can
+// have begun: when th last ran before the stop. sleeps is the sleep count of th after the stop. If
+// the count rose by more than the stop itself explains, th has run since napOf looked, and the
+// call may have begun just now.
 func (f *Frozen) began(th *Thread, sleeps int64) time.Duration {
 	now := monotonic()
 	if th.nap == (nap{}) || sleeps != th.nap.sleeps+1 {
@@ -113,12 +113,12 @@ func (f *Frozen) began(th *Thread, sleeps int64) time.Duration {
 		return now
 	}
 	at := th.nap.ran + lag
-	return min(now, at+(now-at)/1000) // the clocks run apart by 500 ppm at most (adjtimex(2))
+	return min(now, at+(now-at)/1000) // the clocks drift by 500 ppm at most (adjtimex(2))
 }
 
-// lag returns by how much the scheduler's clock of a processor is behind
-// CLOCK_MONOTONIC: by the time that interrupts and other guests took, which
-// only grows. There is no other way to read that clock than to run there.
+// lag returns how far the scheduler's clock of a processor is behind CLOCK_MONOTONIC: the time
+// that interrupts and other guests took, which only grows. That clock can only be read by running
+// on the processor.
 func (f *Frozen) lag(cpu int) (time.Duration, bool) {
 	if lag, ok := f.lags[cpu]; ok {
 		return lag, true

@@ -17,8 +17,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Map is one line of /proc/PID/maps. Flags are the VmFlags of smaps, nil when
-// they were not read, and so is Swap.
+// Map is one line of /proc/PID/maps. Flags are the VmFlags of smaps; Flags and Swap are unset when
+// smaps was not read.
 type Map struct {
 	kernel.Range
 	Prot   uint32 // PROT_*

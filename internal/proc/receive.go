@@ -11,10 +11,9 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Receive gives the process duplicates of descriptors of ours and returns their
-// numbers there, in order. They are closed when it executes another program. It
-// needs no privilege beyond tracing: the process makes a pair of unix sockets, of
-// which we duplicate one end, and receives them over it.
+// Receive gives the process duplicates of our descriptors and returns their numbers there, in
+// order. They are close-on-exec. It needs no privilege beyond tracing: the process makes a pair of
+// unix sockets, we duplicate one end, and the process receives the descriptors over that pair.
 //
 // Expected errors: kernel errors with EMFILE (the process' limit). After an error
 // the process has the same descriptors as before.

@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Answers of interrupted system calls that user code never sees; the kernel
-// turns them into a restart or EINTR on the way out. linux/errno.h.
+// Results of interrupted system calls that user code never sees; the kernel turns them into a
+// restart or EINTR on the way out. linux/errno.h.
 const (
 	restartSys     = 512
 	restartNoIntr  = 513
@@ -53,8 +53,8 @@ func again(r kernel.Regs) kernel.Regs {
 	return r
 }
 
-// interrupted is the reverse: the kernel carries out the system call once more
-// when the thread goes on, and answers EINTR when a signal's handler comes first.
+// interrupted is the reverse of again: the kernel repeats the system call when the thread resumes,
+// and returns EINTR if a signal handler runs first.
 func interrupted(r kernel.Regs) kernel.Regs {
 	if int64(r.Orig_rax) < 0 {
 		r.Rip += syscallInsnLen
@@ -64,10 +64,10 @@ func interrupted(r kernel.Regs) kernel.Regs {
 	return r
 }
 
-// leaksEINTR reports whether system call nr answers a stop by a tracer with a
-// plain EINTR, which the program would see. Measured with blocking calls of
-// Linux 6.18; the kernel restarts all others. The socket calls do so only when
-// the socket has a timeout, the last three when they cannot write to theirs.
+// leaksEINTR reports whether system call nr fails with a plain EINTR, which the program would see,
+// when a tracer stops it. Measured with blocking calls of Linux 6.18; the kernel restarts all
+// others. The socket calls do so only when the socket has a timeout, the last three when they
+// cannot update their timeout.
 func leaksEINTR(nr uint64) bool {
 	switch nr {
 	case unix.SYS_EPOLL_WAIT, unix.SYS_EPOLL_PWAIT, unix.SYS_EPOLL_PWAIT2,
@@ -83,8 +83,8 @@ func leaksEINTR(nr uint64) bool {
 	return false
 }
 
-// waiting is a call that the kernel goes on with by itself after a stop. From
-// then on it is restart_syscall(2) to everybody else.
+// waiting is a call that the kernel resumes by itself after a stop. From then on it appears as
+// restart_syscall(2) from outside.
 type waiting struct {
 	regs kernel.Regs // of the thread, without rax and orig_rax
 	nr   uint64
@@ -96,8 +96,8 @@ func callKey(r kernel.Regs) kernel.Regs {
 	return r
 }
 
-// readWait finds out what th waits for, and until when. A call that answered
-// EINTR because of our stop, and not because of a signal, is repeated.
+// readWait finds out what th waits for, and until when. A call that returned EINTR because of our
+// stop, and not because of a signal, is repeated.
 func (f *Frozen) readWait(th *Thread) error {
 	r := th.Regs
 	if r.Cs != userCS {
@@ -114,7 +114,7 @@ func (f *Frozen) readWait(th *Thread) error {
 	}
 	code := -int64(r.Rax)
 	ours := code == restartBlock || code == int64(unix.EINTR) && leaksEINTR(r.Orig_rax) ||
-		code == restartNoHand && fr != nil // of the stop before: it has not gone on yet
+		code == restartNoHand && fr != nil // from the previous stop: it has not resumed yet
 	if int64(r.Orig_rax) < 0 || !ours {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (f *Frozen) readWait(th *Thread) error {
 		return err
 	}
 	if th.Signal != 0 || (st.SigPnd|st.ShdPnd)&^th.SigMask != 0 {
-		return nil // a signal did it, and its handler comes next
+		return nil // a signal interrupted it, and its handler runs next
 	}
 	if fr != nil {
 		fr.leave(&r)
@@ -142,8 +142,7 @@ func (f *Frozen) readWait(th *Thread) error {
 	return nil
 }
 
-// endOf returns when the call that th was stopped in has waited for as long as
-// it was told to, 0 when it waits for ever.
+// endOf returns when the call that th was stopped in times out, or 0 if it waits for ever.
 func (f *Frozen) endOf(th *Thread, r *kernel.Regs, sleeps int64) time.Duration {
 	args := argValues(r)
 	l, ok := limitOf(r.Orig_rax, args)
@@ -157,7 +156,7 @@ func (f *Frozen) endOf(th *Thread, r *kernel.Regs, sleeps int64) time.Duration {
 	return f.began(th, sleeps) + span
 }
 
-// noteWait remembers what th waits for when the kernel goes on with it.
+// noteWait records what th waits for, if the kernel resumes the call by itself.
 func (f *Frozen) noteWait(th *Thread) {
 	if r := &th.Regs; int64(r.Orig_rax) >= 0 && -int64(r.Rax) == restartBlock && r.Orig_rax != unix.SYS_RESTART_SYSCALL {
 		f.t.waiting[th.TID] = waiting{regs: callKey(*r), nr: r.Orig_rax, end: th.end}

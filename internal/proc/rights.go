@@ -73,7 +73,7 @@ func (q *RightsAsk) Answer(b *Batch) (*image.Rights, error) {
 	return r, nil
 }
 
-// Rights returns what thread th may do.
+// Rights returns the rights of thread th.
 //
 // Expected errors: those of Batch.Run.
 func (f *Frozen) Rights(ctx context.Context, th *Thread) (*image.Rights, error) {
@@ -88,10 +88,9 @@ func (f *Frozen) Rights(ctx context.Context, th *Thread) (*image.Rights, error) 
 	return q.Answer(b)
 }
 
-// SetRights gives thread th exactly the rights want, as far as its present rights
-// permit; changed is false when it had them. A change resets the signal for the
-// parent's death and the permission to dump core (prctl(2)): the caller sets both
-// again.
+// SetRights gives thread th exactly the rights want, as far as its present rights permit; changed
+// is false if it already had them. A change resets the parent-death signal and the dumpable flag
+// (prctl(2)): the caller sets both again.
 //
 // Expected errors: one that names what differs and cannot be changed.
 func (f *Frozen) SetRights(ctx context.Context, th *Thread, want *image.Rights) (changed bool, err error) {

@@ -15,9 +15,9 @@ func OwnRoot(pid int) (string, error) {
 	return strings.TrimSuffix(dir, "/"), err
 }
 
-// Root returns our way to the file tree of process pid. The paths that /proc tells of its
-// files begin there, also when it has a root directory of its own: ".." leads us out of
-// that, as it is not ours. So paths are appended to it, never joined.
+// Root returns the path by which we reach the file tree of process pid. The paths that /proc shows
+// for its files are relative to it, even when the process has its own root directory: ".." takes
+// us out of that directory, as it is not our root. So append paths to the result, never join them.
 // Source: path_resolution(7).
 func Root(pid int) string {
 	dir, _ := OwnRoot(pid) //nolint:errcheck // whoever takes the way gets the error

@@ -11,23 +11,23 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// Seccomp filters are inherited and never taken away. So those of the init of a pid namespace
-// stand for the place where a program runs, and whatever is started there has them as well.
-// The filters on top of those are the program's own. They may answer an injected call by
-// killing it, so they are suspended for as long as it is frozen. Only a tracer with
-// CAP_SYS_ADMIN and without filters may do that, or read them.
+// Seccomp filters are inherited and never removed. So the filters of the init of a pid namespace
+// belong to the environment in which a program runs, and everything started there has them as
+// well. The filters on top of those are the program's own. They may kill the program on an
+// injected call, so they are suspended while it is frozen. Only a tracer with CAP_SYS_ADMIN and
+// without filters may suspend or read them.
 // Source: seccomp(2); ptrace(2), PTRACE_O_SUSPEND_SECCOMP.
 
 // ownFilters reports whether a thread has filters of its own.
 //
-// Expected errors: as of givenFilters.
+// Expected errors: as for givenFilters.
 func ownFilters(st *Status) (bool, error) {
 	n, err := givenFilters(st)
 	return n != st.Filters, err
 }
 
-// givenFilters returns how many of the filters of a thread came from init, -1 when nobody
-// can tell.
+// givenFilters returns how many of the filters of a thread came from init, or -1 if that cannot be
+// determined.
 //
 // Expected errors: those of reading the status of its ancestors.
 func givenFilters(st *Status) (int, error) {
@@ -37,7 +37,7 @@ func givenFilters(st *Status) (int, error) {
 	at := st
 	for at.Inner() != 1 {
 		if at.PPid == 0 {
-			return -1, nil // its init is not to be seen from here
+			return -1, nil // its init is not visible from here
 		}
 		var err error
 		if at, err = ReadStatus(at.PPid); err != nil {
@@ -72,10 +72,10 @@ func startedWith(init, st *Status) int {
 	return most
 }
 
-// CheckThread suspends the filters of a thread with the status st, if it has other ones than
-// the first thread. Call it between Batch and Run.
+// CheckThread suspends the filters of the thread with status st, if they differ from those of the
+// first thread. Call it between Batch and Run.
 //
-// Expected errors: as of SuspendFilters.
+// Expected errors: as for SuspendFilters.
 func (f *Frozen) CheckThread(st *Status) error {
 	if f.filters != nil && *f.filters != [2]int{st.Seccomp, st.Filters} {
 		return f.SuspendFilters()
@@ -107,8 +107,7 @@ func (f *Frozen) SuspendFilters() error {
 	})
 }
 
-// Filters returns the filters of the program's own that thread th has, oldest first. Call it
-// after CheckThread.
+// Filters returns the program's own filters in thread th, oldest first. Call it after CheckThread.
 //
 // Expected errors: Unsupported.
 func (f *Frozen) Filters(th *Thread) (list []image.SeccompFilter, err error) {
@@ -147,8 +146,8 @@ func (f *Frozen) readFilters(th *Thread) (list []image.SeccompFilter, err error)
 	return list, nil
 }
 
-// checkFilter refuses a filter that may ask another process, which a restart would not find.
-// It also refuses one that looks where a call comes from: an interrupted wait goes on in a
+// checkFilter refuses a filter that may consult another process, which a restart would not find.
+// It also refuses a filter that checks the address of a call: an interrupted wait resumes in a
 // page of ours (detour.go).
 func checkFilter(program []byte) error {
 	const instructionPointer = 8 // offset in struct seccomp_data

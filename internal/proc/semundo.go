@@ -12,11 +12,11 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// The kernel does not tell what it will add to a semaphore when a process ends
-// (SEM_UNDO). But it refuses with ERANGE an operation that would take this adjustment
-// out of the range of 16 bits, and a list of operations is carried out whole or not
-// at all. So a list that moves the adjustment and then cannot go on changes nothing,
-// and its error tells on which side of a number the adjustment is. Source: semop(2).
+// The kernel does not report what it will add to a semaphore when a process ends (SEM_UNDO). But
+// it refuses with ERANGE an operation that would take this adjustment out of the 16-bit range, and
+// a list of operations is atomic. So a list that moves the adjustment and then cannot proceed
+// changes nothing, and its error shows whether the adjustment is above or below a given number.
+// Source: semop(2).
 const (
 	semUndo        = 0x1000
 	semMax, semMin = 32767, -32768
@@ -162,8 +162,8 @@ func (f *Frozen) semHalve(ctx context.Context, list []*semSearch) error {
 	return nil
 }
 
-// AddSemUndo adds u.Add to an adjustment of the process. The semaphore keeps its
-// value, which the caller tells.
+// AddSemUndo adds u.Add to an adjustment of the process. The semaphore keeps its value, which the
+// caller passes in.
 //
 // Expected errors: those of Batch.Run.
 func (f *Frozen) AddSemUndo(ctx context.Context, u image.SemUndo, value int) error {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Status is what /proc/PID/status tells; masks have bit n-1 for signal n.
+// Status is the content of /proc/PID/status; masks have bit n-1 for signal n.
 type Status struct {
 	Name       string
 	State      byte // R S D T t Z X
@@ -43,7 +43,7 @@ type Status struct {
 	Filters    int   // of seccomp, since Linux 5.9
 	RSSAnon    int64 // bytes of anonymous memory that are present
 	Swap       int64 // bytes that are swapped out
-	Sleeps     int64 // how often the thread gave the processor away by itself
+	Sleeps     int64 // voluntary context switches of the thread
 }
 
 // Inner returns the innermost pid: the one the process itself sees.
@@ -193,15 +193,15 @@ func four(dst *[4]int, value string) error {
 	return nil
 }
 
-// Stat is what /proc/PID/stat tells, as far as an image needs it.
+// Stat is the part of /proc/PID/stat that an image needs.
 type Stat struct {
 	Comm       string
 	State      byte
 	PPid       int
 	PGrp       int
 	Session    int
-	TTY        int // device of the controlling terminal, 0 without
-	TTYGroup   int // its foreground process group, -1 without
+	TTY        int // device of the controlling terminal, 0 if none
+	TTYGroup   int // its foreground process group, -1 if none
 	Nice       int
 	Flags      uint64 // PF_* of linux/sched.h
 	MinFlt     uint64 // page faults that needed no disk
@@ -219,7 +219,7 @@ type Stat struct {
 	ArgEnd     uint64
 	EnvStart   uint64
 	EnvEnd     uint64
-	ExitSignal int // what its parent is sent at its end
+	ExitSignal int // signal that its parent gets when it ends
 	ExitCode   int // wait status of a zombie
 }
 
@@ -227,7 +227,7 @@ type Stat struct {
 // process.
 func ReadStat(pid int) (*Stat, error) { return readStat(pid, "stat") }
 
-// ReadThreadStat reads what ReadStat does, of a thread alone.
+// ReadThreadStat is ReadStat for a single thread.
 func ReadThreadStat(tid int) (*Stat, error) {
 	return readStat(tid, "task/"+strconv.Itoa(tid)+"/stat")
 }
@@ -244,8 +244,8 @@ func readStat(pid int, name string) (*Stat, error) {
 	return s, nil
 }
 
-// Waited returns how long the main thread of a process was ready to run and had no
-// processor, altogether.
+// Waited returns the total time for which the main thread of a process was runnable but had no
+// processor.
 func Waited(pid int) (time.Duration, error) {
 	b, err := readProc(pid, "schedstat")
 	if err != nil {
@@ -258,9 +258,8 @@ func Waited(pid int) (time.Duration, error) {
 	return time.Duration(waited), nil
 }
 
-// Ending reports whether a process has ended, or is being ended by the kernel and
-// will not run any more: its descriptors may be closed already, though its parent
-// has not heard of its end.
+// Ending reports whether a process has ended, or is being ended by the kernel and will not run any
+// more: its descriptors may be closed already, though its parent has not been notified yet.
 func Ending(pid int) bool {
 	const exiting = 0x4      // PF_EXITING
 	threads, _ := Tasks(pid) // none: it is gone
@@ -270,8 +269,8 @@ func Ending(pid int) bool {
 	})
 }
 
-// AwaitReaped waits until a process that was killed has been waited for by its parent, so that
-// its number is free. The kernel tells nobody else of that.
+// AwaitReaped waits until a killed process has been reaped by its parent, so that its pid is free.
+// The kernel notifies no other process of that.
 //
 // Expected errors: ctx.Err().
 func AwaitReaped(ctx context.Context, pid int) error {

@@ -2,9 +2,9 @@ package proc
 
 import "golang.org/x/sys/unix"
 
-// stopSignal returns the signal that leaves the process stopped. Its parent is told which
-// one it was, so it is StopBy if that is sure to work: the process takes it as by default,
-// and its group is not orphaned, which an ancestor in another group of the session rules out.
+// stopSignal returns the signal that leaves the process stopped. The parent sees which signal it
+// was, so StopBy is used if it is certain to work: the process has the default action for it, and
+// its group is not orphaned. An ancestor in another group of the session proves the latter.
 // Source: signal(7), setpgid(2).
 func (f *Frozen) stopSignal() unix.Signal {
 	if f.StopBy != unix.SIGTSTP && f.StopBy != unix.SIGTTIN && f.StopBy != unix.SIGTTOU {

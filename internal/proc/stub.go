@@ -26,9 +26,8 @@ const (
 	sigTrapBit  = 1 << (uint(unix.SIGTRAP) - 1)
 )
 
-// stubCode works off r13 records at r12 and stops with int3. With r14 = 1 it
-// stops after the first call that failed. It touches no memory but the
-// records, and no stack.
+// stubCode executes r13 records at r12 and stops with int3. With r14 = 1 it stops after the first
+// call that failed. It touches no memory but the records, and no stack.
 func stubCode() []byte {
 	return []byte{
 		0x4d, 0x85, 0xed, // 00 loop: test r13, r13
@@ -55,7 +54,7 @@ func stubCode() []byte {
 // Avoid keeps the stub out of ranges, where something will be mapped before
 // the process is thawed.
 //
-// Expected errors: as of Batch.Run.
+// Expected errors: as for Batch.Run.
 func (f *Frozen) Avoid(ctx context.Context, ranges []kernel.Range) error {
 	f.avoid = append(f.avoid, ranges...)
 	stub := kernel.Range{Start: f.stub, End: f.stub + stubSize}
@@ -67,7 +66,7 @@ func (f *Frozen) Avoid(ctx context.Context, ranges []kernel.Range) error {
 
 // Prepare maps the stub ahead of the first batch.
 //
-// Expected errors: as of Batch.Run.
+// Expected errors: as for Batch.Run.
 func (f *Frozen) Prepare(ctx context.Context) error {
 	return f.t.Do(func() error { return f.ensureStub(ctx, f.Leader()) })
 }
@@ -137,8 +136,8 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	return nil
 }
 
-// trapPending refuses a thread that blocks SIGTRAP while one is pending: calls that
-// are injected end with that signal, and would take it.
+// trapPending refuses a thread that blocks SIGTRAP while one is pending: injected calls end with
+// that signal, and would consume the pending one.
 func trapPending(st *Status) error {
 	if (st.SigPnd|st.ShdPnd)&sigTrapBit != 0 {
 		return fmt.Errorf("a SIGTRAP is pending: %w", ErrUnsupported)
@@ -162,7 +161,7 @@ func (f *Frozen) dropHalfMade(ctx context.Context, addr uint64) error {
 	return nil
 }
 
-// dropStub unmaps the stub. A failure leaves a mapping that nobody uses.
+// dropStub unmaps the stub. A failure leaves an unused mapping.
 func (f *Frozen) dropStub(ctx context.Context) error {
 	if f.stub == 0 || len(f.Threads) == 0 {
 		return nil
@@ -266,7 +265,7 @@ func (f *Frozen) step(ctx context.Context, th *Thread, nr uint64, args ...uint64
 // was pending) that may come before the one that a single step leads to.
 const maxStops = 100
 
-// stepOver steps th over the gadget and returns what the call answered.
+// stepOver steps th over the gadget and returns the result of the call.
 func (f *Frozen) stepOver(th *Thread, deadline time.Time) (int64, error) {
 	for range maxStops {
 		th.running = true
@@ -296,8 +295,7 @@ func (f *Frozen) stepOver(th *Thread, deadline time.Time) (int64, error) {
 	return 0, errorf(f.PID, "inject: thread %d does not leave %#x: %w", th.TID, f.gadget, kernel.ErrTimeout)
 }
 
-// load gives th registers of ours and blocks its signals. On an error the
-// caller settles.
+// load gives th registers of ours and blocks its signals. On an error the caller must call settle.
 func (f *Frozen) load(th *Thread, r *kernel.Regs) error {
 	th.foreign = true
 	if err := f.sys.SetSigMask(th.TID, ^uint64(sigTrapBit)); err != nil {
@@ -340,9 +338,8 @@ func (f *Frozen) halt(th *Thread) error {
 	})
 }
 
-// leaveCall moves a thread that stopped at the event of a fork or clone behind
-// that call, for the undo path: registers that are put back earlier would get
-// the call's answer in rax.
+// leaveCall moves a thread that stopped at a fork or clone event past that call, for the undo
+// path: if the registers were restored earlier, the call's result would overwrite rax.
 func (f *Frozen) leaveCall(th *Thread) error {
 	deadline := time.Now().Add(waitLimit)
 	for range maxStops {

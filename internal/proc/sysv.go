@@ -15,7 +15,7 @@ import (
 // Numbers of linux/shm.h, linux/sem.h, linux/msg.h and linux/ipc.h, and the
 // layout of their structures on x86-64: struct ipc64_perm is 48 bytes.
 const (
-	shmInfo, shmStat = 14, 15 // SHM_STAT_ANY: also what the program may not read
+	shmInfo, shmStat = 14, 15 // SHM_STAT_ANY: includes what the program may not read
 	semInfo, semStat = 19, 20
 	msgInfo, msgStat = 12, 13
 	semGetAll        = 13
@@ -165,7 +165,7 @@ func (f *Frozen) numbered(ctx context.Context, file string, id int, get func(b *
 		err = fmt.Errorf("it got the number %d, want %d: %w", made.Ret, id, unix.EEXIST)
 	}
 	switch {
-	case err != nil && !made.Done: // whether it was made is not known; nobody else has the number
+	case err != nil && !made.Done: // it may or may not have been made; no other object has the id
 		if rerr := remove(ctx, id); !errors.Is(rerr, unix.EINVAL) {
 			err = errors.Join(err, rerr)
 		}
@@ -190,7 +190,7 @@ func (f *Frozen) MakeSegment(ctx context.Context, s *image.SysVSegment) error {
 
 // MakeSemaphores makes a set with its number, key and values.
 //
-// Expected errors: as of MakeSegment.
+// Expected errors: as for MakeSegment.
 func (f *Frozen) MakeSemaphores(ctx context.Context, s *image.SysVSemaphores) error {
 	err := f.numbered(ctx, "sem_next_id", s.ID, func(b *Batch) *Call {
 		return b.Call(unix.SYS_SEMGET, uint64(uint32(s.Key)), uint64(len(s.Values)), uint64(s.Mode)|ipcCreat|ipcExcl)
@@ -217,7 +217,7 @@ func (f *Frozen) SetSemaphores(ctx context.Context, s *image.SysVSemaphores) err
 
 // MakeQueue makes a message queue with its number, key and messages.
 //
-// Expected errors: as of MakeSegment; EAGAIN when the messages do not fit.
+// Expected errors: as for MakeSegment; EAGAIN when the messages do not fit.
 func (f *Frozen) MakeQueue(ctx context.Context, q *image.SysVQueue) error {
 	err := f.numbered(ctx, "msg_next_id", q.ID, func(b *Batch) *Call {
 		return b.Call(unix.SYS_MSGGET, uint64(uint32(q.Key)), uint64(q.Mode)|ipcCreat|ipcExcl)
@@ -275,7 +275,7 @@ func (f *Frozen) SetQueue(ctx context.Context, q *image.SysVQueue) error {
 	return nil
 }
 
-// RemoveSegment removes a segment: it goes when nobody has it mapped.
+// RemoveSegment removes a segment: it disappears once no process has it mapped.
 func (f *Frozen) RemoveSegment(ctx context.Context, id int) error {
 	b := f.Batch(f.Leader())
 	b.Call(unix.SYS_SHMCTL, uint64(id), ipcRmid, 0)

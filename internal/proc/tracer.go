@@ -64,8 +64,8 @@ func startLoop() *loop {
 	return l
 }
 
-// run is the body of the locked goroutine. The main thread of the process does
-// not end when its goroutine does, so it is passed by.
+// run is the body of the locked goroutine. It avoids the main thread of the process, which does
+// not end when its goroutine does.
 func (l *loop) run(ready chan struct{}) {
 	runtime.LockOSThread()
 	if unix.Gettid() == os.Getpid() {
@@ -75,7 +75,7 @@ func (l *loop) run(ready chan struct{}) {
 		return
 	}
 	l.tid = unix.Gettid()
-	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // naps of 20 us, not of 70; only faster
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0) // sleeps take 20 us, not 70; affects speed only
 	close(ready)
 	defer close(l.done)
 	for {

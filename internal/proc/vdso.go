@@ -9,11 +9,11 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// LeaveVDSO lets threads that are within the kernel's vdso, at r, run until they
-// return from it, because another kernel has other code there. What they asked
-// for, such as the time, is a moment old then.
+// LeaveVDSO lets threads that are inside the kernel's vdso, at r, run until they return from it,
+// because another kernel has other code there. The result that they get, such as the time, is then
+// slightly stale.
 //
-// Expected errors: as of Batch.Run.
+// Expected errors: as for Batch.Run.
 func (f *Frozen) LeaveVDSO(ctx context.Context, r kernel.Range) error {
 	return f.t.Do(func() error {
 		for _, th := range f.Threads {

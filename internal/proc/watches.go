@@ -14,10 +14,10 @@ type Watch struct {
 	File WatchedFile
 }
 
-// WatchedFile is what the kernel calls the file of a watch. It is the same in all
-// instances, and no other file has it at the same time.
+// WatchedFile is the kernel's identifier for the file of a watch. It is the same in all instances,
+// and no other file has it at the same time.
 type WatchedFile struct {
-	Ino, Dev   uint64 // the kernel's own numbers: those of stat(2) may be others
+	Ino, Dev   uint64 // the kernel's own numbers: those of stat(2) may differ
 	HandleType int32
 	Handle     string // bytes, as open_by_handle_at(2) takes them; "" where the file system has none
 }

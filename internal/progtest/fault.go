@@ -24,7 +24,7 @@ type Fault struct {
 	hit      string
 }
 
-// Hook counts a call and answers an error to the one that is to fail.
+// Hook counts a call and returns an error for the call that is to fail.
 func (f *Fault) Hook(op string, _ int) unix.Errno {
 	f.mu.Lock()
 	defer f.mu.Unlock()

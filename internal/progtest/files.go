@@ -11,7 +11,7 @@ import (
 // Habits returns commands that do to files what people's programs do: shell scripts, Python
 // with SQLite, and Fortran, which is compiled into dir. Each takes a directory, the number
 // of steps and the seconds between them, and what it leaves in the directory depends on the
-// steps alone. root is that of the module. Where a compiler lacks, scripts stand for it.
+// steps alone. root is that of the module. Where a compiler is missing, scripts are used instead.
 func Habits(t *testing.T, root, dir string) [3]string {
 	t.Helper()
 	here, err := filepath.Abs(filepath.Join(root, "internal/progtest/habits"))
@@ -46,7 +46,7 @@ func Tree(t *testing.T, dir string) string {
 	return string(out)
 }
 
-// Difference returns the lines that only one of two texts has, the first ones.
+// Difference returns the first lines that only one of two texts has.
 func Difference(want, got string) string {
 	var b strings.Builder
 	for _, side := range []struct{ sign, has, not string }{{"-", want, got}, {"+", got, want}} {

@@ -20,8 +20,8 @@ type Host struct {
 }
 
 // NewHosts makes n hosts with links of 1500 bytes. The caller's own network namespace,
-// which must be for this alone, joins them: as their switch or, routed, as the router
-// between their networks. They go with the process.
+// which must be dedicated to this, joins them: as their switch or, routed, as the router
+// between their networks. They disappear with the process.
 //
 // Precondition: CAP_SYS_ADMIN and CAP_NET_ADMIN, as in InNamespace.
 func NewHosts(n int, routed bool) ([]*Host, error) {

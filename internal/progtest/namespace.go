@@ -14,7 +14,7 @@ import (
 const insideEnv = "LAM_TEST_IN_NAMESPACE"
 
 // InNamespace runs the test again as uid 0 of a user namespace that owns a network
-// namespace and a /dev/shm, and there f: it may do what root may do to the network
+// namespace and a /dev/shm, and calls f there. f may do what root may do to the network
 // and to processes that it starts.
 func InNamespace(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
@@ -23,7 +23,7 @@ func InNamespace(t *testing.T, f func(t *testing.T)) {
 		if err := unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil {
 			t.Fatal(err)
 		}
-		// A rollback puts all of /dev/shm back: the machine's would lose the files of others.
+		// A rollback restores all of /dev/shm: on the machine's own, it would delete other programs' files.
 		if err := unix.Mount("shm", "/dev/shm", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 )
 
 // Build compiles the C file source with -O1 -g -pthread and the given flags,
-// which may include libraries, into a directory that goes with the test. It
+// which may include libraries, into a directory that is removed after the test. It
 // returns the path of the program. The test is skipped where there is no gcc,
 // or no static C library for -static.
 //
@@ -40,7 +40,7 @@ func Build(t testing.TB, source string, flags ...string) string {
 		t.Fatalf("gcc: %v\n%s", err, b)
 	}
 	if kept != "" {
-		_ = os.Link(out, kept) // somebody else may have been faster
+		_ = os.Link(out, kept) // another test may have been faster
 	}
 	return out
 }

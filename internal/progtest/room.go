@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Room returns how many bytes of the disk the regular files below some directories take. Those
-// that go meanwhile do not count.
+// Room returns how many bytes of the disk the regular files below some directories take. Files that are
+// removed meanwhile do not count.
 func Room(dirs ...string) (bytes int64) {
 	for _, dir := range dirs {
 		_ = filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {

@@ -25,7 +25,7 @@ func Self(t testing.TB) string {
 	}
 	path := filepath.Join(dir, filepath.Base(os.Args[0]))
 	// A process that another test starts at this moment would have the file open for
-	// writing until it executes its own program, and nobody could execute this one.
+	// writing until it executes its own program, and the copy could not be executed.
 	syscall.ForkLock.RLock()
 	err = os.WriteFile(path, raw, 0o755) //nolint:gosec // for every user
 	syscall.ForkLock.RUnlock()

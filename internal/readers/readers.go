@@ -38,8 +38,8 @@ type Wait struct {
 	// Input is the pipe that was the program's own input, as /proc/PID/fd shows it,
 	// or empty. It is left out, as nothing in it was written by the program.
 	Input string
-	// Sleep returns false to end the wait. Time beyond what it was told to sleep does
-	// not count, as the processes may have stood still, too.
+	// Sleep returns false to end the wait. Oversleeping does not count, as the processes may have been
+	// frozen, too.
 	Sleep func(time.Duration) bool
 	// Taken says that all output is read at once, so that a process that waits long
 	// in a write is stuck. Otherwise its reader may just be slow.
@@ -54,8 +54,8 @@ type Wait struct {
 func Await(w Wait) error { return await(w, usual()) }
 
 func await(w Wait, most patience) error {
-	var now, worked, read time.Duration // since the begin, and when they last did
-	var last, then readers              // what they were a moment ago, and when they last read
+	var now, worked, read time.Duration // since the start; when the readers last worked, and read
+	var last, then readers              // the readers a moment ago, and when they last read
 	told := false
 	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
 		open := now < most.open
@@ -188,8 +188,7 @@ func (w *Wait) reads(sys *kernel.Sys, pid int, pipes map[string]int, open bool) 
 	return false, nil
 }
 
-// readable polls a duplicate of the descriptor, as a pipe that is opened anew does
-// not show its end.
+// readable polls a duplicate of the descriptor, as a reopened pipe does not report end of file.
 func readable(sys *kernel.Sys, pid, num int, open bool) (left int, ready bool, err error) {
 	pidfd, err := sys.PidfdOpen(pid)
 	if err != nil {

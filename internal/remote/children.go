@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// children starts processes and reaps them. It is plainer than os.Process, which a
-// checkpoint would find with a descriptor and a thread for each. Safe for concurrent use.
+// children starts processes and reaps them. It avoids os.Process, which would add a descriptor and a thread
+// per child to every checkpoint. Safe for concurrent use.
 type children struct {
 	mu    sync.Mutex
 	begun *sync.Cond                   // there is a child
@@ -27,7 +27,7 @@ func newChildren() *children {
 }
 
 // start starts a process with files as its standard streams, in a process group of its
-// own. Its end comes on the channel.
+// own. Its wait status arrives on the channel.
 //
 // Expected errors: those of fork and execve.
 func (c *children) start(argv []string, dir string, files ...*os.File) (int, <-chan unix.WaitStatus, error) {
@@ -69,7 +69,7 @@ func (c *children) reap() {
 	}
 }
 
-// exitStatus is how a shell tells the end of a process.
+// exitStatus converts a wait status as a shell does.
 func exitStatus(ws unix.WaitStatus) int {
 	if ws.Signaled() {
 		return 128 + int(ws.Signal())

@@ -28,7 +28,7 @@ type Request struct {
 const valued = "BbcDEeFIiJLlmOopQRSWw"
 
 // ParseArgs reads the arguments of ssh(1) and rsh(1). Options that matter between
-// machines only, such as keys and ports, have no meaning here and are passed over.
+// machines only, such as keys and ports, have no meaning here and are ignored.
 //
 // Expected errors: one that says what is missing.
 func ParseArgs(args []string) (Request, error) {
@@ -130,7 +130,7 @@ func dial(ctx context.Context, host string) (net.Conn, error) {
 		return nil, fmt.Errorf("%q is no host of this job; they are %s", host, strings.Join(names, " "))
 	}
 	d := &net.Dialer{KeepAlive: -1} // the other end may be away for as long as a recovery takes
-	d.SetMultipathTCP(false)        // a checkpoint does not know such connections
+	d.SetMultipathTCP(false)        // checkpoints do not support MPTCP
 	t := time.NewTicker(50 * time.Millisecond)
 	defer t.Stop()
 	for end := time.Now().Add(patience); ; {

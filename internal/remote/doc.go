@@ -11,11 +11,11 @@
 // Keep is the body of a pod's keeper: it serves the other pods, and in the first one
 // it runs the launcher. Run is the other end, which programs know as ssh and rsh.
 //
-// Keepers and all that they start are ordinary processes of the job: a checkpoint has
-// them with their connections, and nothing here knows of it. So there are no timeouts
+// Keepers and all that they start are ordinary processes of the job: a checkpoint captures them with their
+// connections, transparently to this package. So there are no timeouts
 // and no keepalive: a host that does not answer is being replaced.
 //
 // Only the hosts of the job are served. Their addresses identify them: replies go to the
-// hardware address that the job's address book has for one (lamd/nodelink), so nobody
-// else completes a connection under it.
+// hardware address that the job's address book has for each (lamd/nodelink), so no other host can complete a
+// connection from such an address.
 package remote

@@ -23,9 +23,9 @@ type keeper struct {
 	peers    map[netip.Addr]string
 }
 
-// Keep serves the other hosts of the job. With a launcher, the command line of one, it
-// runs that and returns its exit status; if that is 0, it has told all other keepers that
-// the job is over. Without one it returns when it is told so.
+// Keep serves the other hosts of the job. Given the command line of a launcher, it runs the launcher and
+// returns its exit status; if that is 0, it has told all other keepers that the job is over. Without a
+// launcher it returns when it is told that the job is over.
 //
 // Expected errors: those of listening on Port and of starting the launcher.
 func Keep(ctx context.Context, launcher []string) (int, error) {
@@ -140,25 +140,25 @@ func (k *keeper) answer(conn net.Conn, over func()) {
 	_, _ = io.Copy(io.Discard, from) // likewise
 }
 
-// notRun is the exit status of a command that could not be started, as ssh has it.
+// notRun is the exit status of a command that could not be started, as in ssh.
 const notRun = 255
 
 // run runs a command line in the user's shell, and returns its status when it has
 // ended and nobody can write to its output any more. What the client sends for its input
-// is read from then on, too, until input is done.
+// is still read after that, until input is done.
 func (k *keeper) run(command string, from io.Reader, to *frameWriter, input *sync.WaitGroup) (int, error) {
 	stdin, in, err1 := os.Pipe()
 	out, stdout, err2 := os.Pipe()
 	errs, stderr, err3 := os.Pipe()
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return 0, err // out of descriptors: what there is goes with the process
+		return 0, err // out of descriptors: those already open are closed at exit
 	}
 	_, end, err := k.children.start([]string{shell(), "-c", command}, home(), stdin, stdout, stderr)
 	for _, f := range []*os.File{stdin, stdout, stderr} {
 		_ = f.Close() // the command has its copies
 	}
 	input.Go(func() { feed(from, in) })
-	defer func() { _ = in.Close() }() // who was left behind with the other end gets no more
+	defer func() { _ = in.Close() }() // leftover processes with the other end get no more input
 	var readers sync.WaitGroup
 	for f, what := range map[*os.File]kind{out: frameOut, errs: frameErr} {
 		readers.Go(func() {
@@ -182,19 +182,19 @@ func feed(from io.Reader, to io.WriteCloser) {
 		if err != nil || what != frameIn || len(b) == 0 {
 			return
 		}
-		if _, err := to.Write(b); err != nil { // the command reads no more: the rest is for nobody
+		if _, err := to.Write(b); err != nil { // the command reads no more: discard the rest
 			to = nobody{to}
 		}
 	}
 }
 
-// nobody takes what a command does not read.
+// nobody is a writer that discards what a command does not read.
 type nobody struct{ io.Closer }
 
 // Write implements io.Writer.
 func (nobody) Write(b []byte) (int, error) { return len(b), nil }
 
-// shell is that of the user.
+// shell returns the user's shell.
 func shell() string {
 	if s := os.Getenv("SHELL"); s != "" {
 		return s
@@ -202,7 +202,7 @@ func shell() string {
 	return "/bin/sh"
 }
 
-// home is where commands begin.
+// home is the directory in which commands start.
 func home() string {
 	if dir := os.Getenv("HOME"); dir != "" {
 		if fi, err := os.Stat(dir); err == nil && fi.IsDir() {

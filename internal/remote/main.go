@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// Keeper is the word after which the program is a keeper.
+// Keeper is the subcommand that makes the program a keeper.
 const Keeper = "keeper"
 
 // Main is the program of keepers (`lamd keeper [LAUNCHER...]`) and, under the names ssh
@@ -37,7 +37,7 @@ func Main(ctx context.Context, name string, args []string) int {
 	return notRun
 }
 
-// complain speaks to the user of the job: what programs in it write is its output.
+// complain prints an error for the user: what programs in the job write is the job's output.
 func complain(err error) {
 	_, _ = fmt.Fprintf(os.Stderr, "lampause: %v\n", err) // nowhere to report it
 }

@@ -23,8 +23,8 @@ const (
 	Dir      = "/dev/shm/lam"
 	Bin      = Dir + "/bin"      // has ssh and rsh
 	Agent    = Bin + "/ssh"      // what a launcher starts its daemons with
-	Hostfile = Dir + "/hostfile" // the hosts of the job, in the words of Open MPI
-	Machines = Dir + "/machines" // the same in those of hydra
+	Hostfile = Dir + "/hostfile" // the hosts of the job, in Open MPI's format
+	Machines = Dir + "/machines" // the same in hydra's format
 	Names    = Dir + "/hosts"    // for /etc/hosts
 )
 
@@ -39,7 +39,7 @@ func PlaceNames(hosts []Host) error {
 	return errors.Join(os.MkdirAll(Dir, 0o755), os.WriteFile(Names, names.Bytes(), 0o644)) //nolint:gosec // as /etc/hosts
 }
 
-// Place makes what a launcher needs besides. program is the one that calls Main.
+// Place makes the other files that a launcher needs. program is the one that calls Main.
 //
 // Expected errors: as PlaceNames.
 func Place(hosts []Host, program string) error {

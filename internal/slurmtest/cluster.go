@@ -19,13 +19,13 @@ import (
 )
 
 // ordinary runs Slurm when the test is root. Slurm refuses users without a name
-// in /etc/passwd; this one Debian always has. It is not nobody, who also stands
-// for the owners that a user namespace does not know.
+// in /etc/passwd; this one Debian always has. It is not "nobody", which also stands for owners that are
+// unmapped in a user namespace.
 const ordinary = "games"
 
 const (
 	poll      = 50 * time.Millisecond // how often a waiting test asks
-	bootLimit = 30 * time.Second      // for a daemon to be ready; it takes one
+	bootLimit = 30 * time.Second      // for a daemon to be ready; it takes one second
 	idleLimit = 2 * time.Minute       // for a node to boot, or to get rid of its jobs, which may take KillWait
 )
 
@@ -33,7 +33,7 @@ const (
 // work, so only the test's own goroutine may call them.
 type Cluster struct {
 	// Dir is what test and nodes share below /tmp: jobs start there, and their
-	// output goes there. Programs of the test that jobs need belong into it. It
+	// output goes there. Programs of the test that jobs need belong in it. It
 	// is owned by User.
 	Dir string
 	// User runs Slurm and the jobs.

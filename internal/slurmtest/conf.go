@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// hub is the machine of munged. The cables of machines that are apart end there.
+// hub is the machine of munged. The links of machines with their own network end there.
 const hub = "munge"
 
 // addr is the address of a machine.

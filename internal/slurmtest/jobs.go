@@ -90,8 +90,8 @@ func (c *Cluster) Await(id string, limit time.Duration, states ...string) map[st
 	return job
 }
 
-// patience is how long a job may take to start once its time has come. Only then may it be set
-// anew, as lam may have set a later one meanwhile: every change begins the wait anew.
+// patience is how long a job may take to start once its time has come. Only then may the start time be set
+// again, as lam may have set a later one meanwhile: every change restarts the wait.
 const patience = 10 * time.Second
 
 // Cancel ends a job with scancel.
@@ -121,8 +121,8 @@ func (c *Cluster) Avoid(id, node string) {
 // On is the flag of sbatch for a job on just these nodes.
 func On(nodes []string) string { return "--nodelist=" + strings.Join(nodes, ",") }
 
-// Leave has a job that is to be run again use all nodes but a lost one. When that was back at once
-// and had the next run, Slurm 22.05 killed it there 73 s after the loss: the steps with the numbers
+// Leave has a job that is to be run again use all nodes but a lost one. When the lost node was back at once
+// and got the next run, Slurm 22.05 killed it there 73 s after the loss: the steps with the numbers
 // of those that were lost.
 func (c *Cluster) Leave(id, lost string) {
 	c.t.Helper()

@@ -100,7 +100,7 @@ func (c *Cluster) boot(name string, args ...string) {
 	started, done := make(chan error, 1), make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // Pdeathsig is of the thread
+		runtime.LockOSThread() // Pdeathsig is tied to the thread
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
 		started <- err
@@ -135,10 +135,10 @@ func (c *Cluster) drop() []string {
 	return drop
 }
 
-// lan is the file of the network where the cables of machines end that are apart.
+// lan is the file of the network namespace that connects the machines that have their own network.
 func (c *Cluster) lan() string { return fmt.Sprintf("/proc/%d/ns/net", c.machines[hub].pid) }
 
-// namespaces are those of a machine. With its init all others in them end.
+// namespaces are those of a machine. When its init ends, all other processes in them end.
 func (c *Cluster) namespaces() *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{
 		Cloneflags:   unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS,
@@ -159,7 +159,7 @@ func (c *Cluster) namespaces() *syscall.SysProcAttr {
 // which would take half a minute to notice. Its jobs are requeued.
 func (c *Cluster) PowerOff(node string) {
 	c.t.Helper()
-	if c.site { // else its kernel would say goodbye to the others
+	if c.site { // else its kernel would close its connections to the others
 		c.output(exec.CommandContext(c.t.Context(), "nsenter", "--net="+c.lan(), "ip", "link", "delete", node))
 	}
 	c.machines[node].on = false

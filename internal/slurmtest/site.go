@@ -34,7 +34,7 @@ func StartSite(t testing.TB, n int, lines ...string) *Cluster {
 // dbd is the machine of the accounting's database.
 const dbd = "dbd"
 
-// siteSettings come behind settings. Slurm runs as root on the nodes.
+// siteSettings are appended to settings. Slurm runs as root on the nodes.
 const siteSettings = `
 SlurmdUser=root
 ProctrackType=proctrack/cgroup
@@ -95,7 +95,7 @@ exec slurmdbd`
 // controllers are the control groups that Slurm uses.
 func controllers() []string { return []string{"cpuset", "memory", "cpuacct", "freezer"} }
 
-// ownGroups has the command behind $1 and $2 see only control groups of its own: $1 of the
+// ownGroups has the command after $1 and $2 see only control groups of its own: $1 of the
 // controllers $2.
 const ownGroups = `set -e
 for c in $2; do
@@ -111,7 +111,7 @@ done
 shift 2
 exec unshare --cgroup "$@"`
 
-// bootAccounting starts the database, and has it know the cluster.
+// bootAccounting starts the database, and registers the cluster in it.
 func (c *Cluster) bootAccounting() {
 	c.t.Helper()
 	c.boot(dbd, "sh", "-c", database)
@@ -124,8 +124,8 @@ func (c *Cluster) bootAccounting() {
 	})
 }
 
-// writeSite writes the files of a site. Slurm wants that with the database's password for
-// itself.
+// writeSite writes the files of a site. Slurm requires the file with the database's password to be private to
+// it.
 func (c *Cluster) writeSite() error {
 	conf := c.top + "/etc/slurmdbd.conf"
 	return errors.Join(os.WriteFile(c.top+"/etc/cgroup.conf", []byte(siteGroups), 0o644),
@@ -139,8 +139,8 @@ func (c *Cluster) grouped(name string) bool { return c.site && slices.Contains(c
 // groups are the control groups of a node.
 func (c *Cluster) groups(node string) string { return "lam-" + filepath.Base(c.top) + "-" + node }
 
-// removeGroups removes those of a node that is off. The kernel notices a little late that
-// nobody is in them.
+// removeGroups removes the control groups of a node that is off. The kernel notices a little late that they
+// are empty.
 func (c *Cluster) removeGroups(node string) error {
 	var err error
 	for end := time.Now().Add(bootLimit); ; time.Sleep(poll) {

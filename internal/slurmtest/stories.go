@@ -11,11 +11,11 @@ import (
 // Story is a test that shares a cluster with others.
 type Story struct {
 	Name  string
-	Nodes int // that it has for itself
+	Nodes int // reserved for this story
 	Tell  func(*testing.T, *Cluster)
 }
 
-// Beside tells stories at the same time, as they mostly wait for Slurm; those for which no nodes
+// Beside runs stories in parallel, as they mostly wait for Slurm; those for which no nodes
 // are free yet come later. Each has a cluster with nodes and a directory of its own. Programs
 // in Dir are in the PATH of all jobs.
 func (c *Cluster) Beside(t *testing.T, stories ...Story) {
@@ -39,7 +39,7 @@ func (c *Cluster) Beside(t *testing.T, stories ...Story) {
 		if err := os.Chown(part.Dir, c.uid, c.gid); err != nil {
 			t.Fatal(err)
 		}
-		all.Go(func() { // not t.Parallel, which tells only as many at once as there are processors
+		all.Go(func() { // not t.Parallel, which runs only as many at once as there are processors
 			t.Run(s.Name, func(t *testing.T) {
 				part.t = t
 				defer part.tidy()
@@ -77,7 +77,7 @@ func (c *Cluster) tidy() {
 	}
 }
 
-// others are the nodes where jobs are not to run that are submitted here.
+// others are the nodes that jobs submitted here must not run on.
 func (c *Cluster) others() []string {
 	return slices.DeleteFunc(slices.Clone(c.all), func(n string) bool { return slices.Contains(c.Nodes, n) })
 }

@@ -39,7 +39,7 @@ func (c *Cluster) Strays(id string) (all []string) {
 	return all
 }
 
-// Usage is what sacct tells of a step.
+// Usage is what sacct reports for a step.
 type Usage struct {
 	Name   string
 	State  string

@@ -26,7 +26,7 @@ import (
 // Engine runs programs for package batch.
 type Engine struct{}
 
-// carried is a program below lam, with the pod that checkpoints it again and again.
+// carried is a program that runs under lam, with the pod that takes all its checkpoints.
 type carried struct {
 	ns         *nsinit.Namespace
 	inner, pid int
@@ -35,7 +35,7 @@ type carried struct {
 	given      []pause.External
 	tried      job.Epoch // the last one
 
-	requests *wishes.Requests // for checkpoints, by the program; nil: nobody hears them
+	requests *wishes.Requests // the program's checkpoint requests; nil: not listening
 	front    func()           // gives the terminal back
 	once     sync.Once        // for Close
 	closed   error
@@ -52,7 +52,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 		return nil, err
 	}
 	files := watch(ctx, n, a.Files, a.Temp)
-	requests, heard, _ := hear(a) // without, the program is told when it asks
+	requests, heard, _ := hear(a) // on failure, the program finds out when it asks
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, requests.Close())
@@ -74,8 +74,8 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	return c, nil
 }
 
-// hear has the batch system's runs of a program hear its requests for checkpoints, on every
-// node by the same name.
+// hear listens for the program's checkpoint requests, under a name that is the same for all its runs by
+// the batch system, on every node.
 func hear(a batch.Around) (r *wishes.Requests, name string, err error) {
 	name = fmt.Sprintf("lampause-%x", sha256.Sum256([]byte(a.Step)))
 	if r, err = wishes.Hear(name, os.Getuid()); err != nil {
@@ -139,8 +139,7 @@ func newCarried(files *undo, inner, pid int, a batch.Around) (*carried, error) {
 		if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 			return nil, err
 		}
-		// Files that the script opened stay the script's: they are put back by whoever
-		// knows what else is in them.
+		// Files that the script opened stay external: the code that knows their other contents restores them.
 		if st.Mode&unix.S_IFMT == unix.S_IFREG {
 			c.given = append(c.given, pause.External{Name: pause.StdioNames()[i], Dev: st.Dev, Ino: st.Ino})
 		}
@@ -153,7 +152,7 @@ func newCarried(files *undo, inner, pid int, a batch.Around) (*carried, error) {
 	return c, nil
 }
 
-// Wait implements batch.Program. Who still reads what the program wrote may finish.
+// Wait implements batch.Program. Processes that still read the program's output may finish.
 func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	status, err := c.ns.Wait(ctx, c.inner)
 	if err != nil || status.Signaled() {
@@ -169,8 +168,8 @@ func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	})
 }
 
-// Signal implements batch.Program. What a terminal sends is for all of the program's
-// processes in front.
+// Signal implements batch.Program. Signals that a terminal sends go to the program's whole foreground
+// process group.
 func (c *carried) Signal(s unix.Signal) error {
 	to := c.pid
 	switch s {
@@ -194,8 +193,8 @@ func (c *carried) Catches(s unix.Signal) (bool, error) {
 	return st.SigCgt&(1<<(uint(s)-1)) != 0, nil
 }
 
-// Close implements batch.Program. The pod comes first: as long as it traces what was
-// killed, that does not end.
+// Close implements batch.Program. The pod is closed first: killed processes cannot finish exiting while
+// it traces them.
 func (c *carried) Close() error {
 	c.once.Do(func() {
 		c.closed = errors.Join(c.requests.Close(), c.pod.Close(), c.ns.Close())

@@ -20,31 +20,31 @@ import (
 // opLimit bounds the stall of a checkpoint, and a rollback.
 const opLimit = 60 * time.Second
 
-// Checkpoint is an order for one, and its report, which `lam proc checkpoint -o json` prints.
-// Times are in milliseconds.
+// Checkpoint is the request for a checkpoint and also its report, which `lam proc checkpoint -o json`
+// prints. Times are in milliseconds.
 type Checkpoint struct {
 	PID      int       `json:"pid"`
 	Dir      string    `json:"dir"`
 	Epoch    job.Epoch `json:"epoch"`
-	FreezeMS float64   `json:"freeze_ms"`       // until every thread stood still
+	FreezeMS float64   `json:"freeze_ms"`       // until every thread was stopped
 	StallMS  float64   `json:"stall_ms"`        // from the first stop until it ran again
 	CopyMS   float64   `json:"copy_ms"`         // part of the stall that waited for memory
 	WriteMS  float64   `json:"write_ms"`        // while it ran, unless it was held
 	Bytes    int64     `json:"bytes"`           // memory in the image
-	Held     string    `json:"held,omitempty"`  // why it stood still until the image was written
+	Held     string    `json:"held,omitempty"`  // why it stayed frozen until the image was written
 	Notes    []string  `json:"notes,omitempty"` // files that do not go back to it, and why
 
 	Kill, Stop bool          `json:"-"` // what becomes of the processes then
-	Patience   time.Duration `json:"-"` // with callbacks and critical sections; 0: nobody is asked
-	Standing   func() error  `json:"-"` // called while they stand still; nil for nothing
+	Patience   time.Duration `json:"-"` // timeout for callbacks and critical sections; 0: no process is asked
+	Standing   func() error  `json:"-"` // called while they are frozen; may be nil
 
-	state   []byte // of ours, for the image
+	state   []byte // our own state, for the image
 	part    *participants
-	written func(w *job.Written) error // called before the image counts; nil for nothing
+	written func(w *job.Written) error // called before the image is committed; may be nil
 }
 
-// TakeCheckpoint stores one image. With Stop or Kill the processes stand still from
-// its very moment on, so that they do nothing that it does not know.
+// TakeCheckpoint stores one image. With Stop or Kill the processes stay frozen from the moment of the
+// capture, so that they do nothing that the image does not record.
 func TakeCheckpoint(ctx context.Context, c *Checkpoint, files string, extra Outsiders, own []string, o image.Options) (_ *Checkpoint, err error) {
 	pod, err := NewPod(kernel.New(nil), c.PID, files, extra, own...)
 	if err != nil {
@@ -77,8 +77,8 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files string, extra Outs
 	return c, nil
 }
 
-// Take stores the image, and waits for obstacles that pass. Those who take part are ready
-// before anybody is stopped.
+// Take stores the image, waiting for transient obstacles to clear. Processes with callbacks are
+// prepared before any process is stopped.
 func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, extra Outsiders, o image.Options) (err error) {
 	if c.part, err = ask(ctx, c.PID, c.Patience); err != nil {
 		return explain(err)
@@ -87,7 +87,7 @@ func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, 
 	defer func() {
 		c.Notes = slices.Concat(c.Notes, notes, c.part.end(ctx, err == nil && (c.Kill || c.Stop)))
 	}()
-	for begin := time.Now(); ; c.Epoch++ { // a checkpoint that was given up has burnt its number
+	for begin := time.Now(); ; c.Epoch++ { // an abandoned checkpoint has used up its number
 		err := store(ctx, pod, d, c, extra, o)
 		if err == nil {
 			return nil
@@ -110,9 +110,8 @@ func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, 
 	}
 }
 
-// forgetful lets the connections of stopped processes, which are about to be
-// killed, leave no trace in the kernel: a restart wants their addresses. Where
-// that fails it has to wait for them.
+// forgetful makes the connections of stopped processes that are about to be killed reset on close, so that they
+// leave nothing in the kernel: a restart needs their addresses. If that fails, the restart has to wait for them.
 func forgetful(ctx context.Context, pid int) {
 	pids, err := proc.Tree(pid)
 	if err != nil {
@@ -129,13 +128,13 @@ func forgetful(ctx context.Context, pid int) {
 	_ = errors.Join(set.ResetOnClose(), set.Close()) //nolint:errcheck // see above
 }
 
-// Obstacles that pass, such as a connection being set up, are waited for.
+// Transient obstacles, such as a connection being set up, are waited for.
 const (
 	passLimit = 3 * time.Second
 	passSlice = 15 * time.Millisecond
 )
 
-// Passing reports whether err is a refusal that may be gone soon.
+// Passing reports whether err is a refusal that may be transient.
 func Passing(err error) bool {
 	var r *pause.Refusal
 	return errors.As(err, &r) && r.Retry
@@ -170,7 +169,7 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 	return err
 }
 
-// end lets processes go on that stood still until now, or stops or kills them.
+// end resumes, stops or kills processes that were held until now.
 func (c *Checkpoint) end(ctx context.Context, pod *pause.Pod) error {
 	resume := pod.Resume
 	switch {
@@ -219,7 +218,7 @@ func Capture(ctx context.Context, pod *pause.Pod, c *Checkpoint, extra Outsiders
 	return nil
 }
 
-// markCommitted notes that the image is whole: there is nobody else to ask.
+// markCommitted marks the image as committed; without a cluster no other party has to agree.
 func markCommitted(d *image.JobDir, epoch job.Epoch, w *job.Written) error {
 	pods := map[job.PodIndex]string{0: w.Digest}
 	return d.MarkCommitted(image.Commit{Job: theJob, Epoch: epoch, SetDigest: image.SetDigest(pods), Pods: pods, Record: []byte("{}")})
@@ -228,7 +227,7 @@ func markCommitted(d *image.JobDir, epoch job.Epoch, w *job.Written) error {
 // msSince is for reports: milliseconds with microseconds.
 func msSince(t time.Time) float64 { return float64(time.Since(t).Microseconds()) / 1000 }
 
-// obstacles is a refusal in full.
+// obstacles is a refusal whose message lists every obstacle.
 type obstacles struct {
 	text    string
 	refusal *pause.Refusal

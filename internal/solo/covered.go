@@ -18,14 +18,14 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// filesEnv is a variable of the init of a program's namespaces, where other lam processes
-// find what they have to know of its files. The program does not have it.
+// filesEnv is an environment variable of the init of a program's namespaces, from which other lam
+// processes learn about the program's files. The program itself does not have it.
 const filesEnv = "LAMPAUSE_FILES"
 
-// covered says which files go back with a program: in that variable, and in its images.
+// covered says which files are rolled back with a program. It is stored in filesEnv and in the program's images.
 type covered struct {
 	Files journal.Config `json:"files"`
-	Why   string         `json:"why,omitempty"`   // they do not, for people
+	Why   string         `json:"why,omitempty"`   // why files are not rolled back, for the user
 	Epoch job.Epoch      `json:"epoch,omitempty"` // of the journal that belongs to an image; 0: none
 
 	final bool // the program has ended by itself
@@ -41,10 +41,10 @@ func coveredBy(state []byte) (c covered, err error) {
 	return c, err
 }
 
-// coveredAround reads what the init above process pid has of its program's files.
+// coveredAround reads filesEnv from the init above process pid.
 func coveredAround(pid int) (c covered, init int, err error) {
 	if init, err = initOf(pid); init == 0 || err != nil {
-		return c, 0, nil //nolint:nilerr // whoever looks at the process tells
+		return c, 0, nil //nolint:nilerr // the code that inspects the process reports it
 	}
 	env, err := os.ReadFile("/proc/" + strconv.Itoa(init) + "/environ")
 	if errors.Is(err, fs.ErrPermission) {
@@ -60,8 +60,8 @@ func coveredAround(pid int) (c covered, init int, err error) {
 	return c, init, nil
 }
 
-// start makes namespaces for a program whose files are covered. That there is no witness of
-// their changes is no error: none says why.
+// start makes namespaces for a program whose files are covered. It is not an error if their changes
+// cannot be witnessed; the result none then says why.
 func (c *covered) start(ctx context.Context) (n *nsinit.Namespace, none, err error) {
 	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why})
 	if err != nil {
@@ -76,7 +76,7 @@ func (c *covered) start(ctx context.Context) (n *nsinit.Namespace, none, err err
 	return n, none, nil
 }
 
-// unseen removes journals in which nobody notes changes, so that no checkpoint relies on them.
+// unseen removes journals that no witness keeps up to date, so that no checkpoint relies on them.
 func (c *covered) unseen(none error) (note string) {
 	return errors.Join(none, journal.Remove(c.Files)).Error()
 }
@@ -90,8 +90,8 @@ func (c *covered) ended(ws unix.WaitStatus, err error) error {
 	return err
 }
 
-// end removes the way back when the files are final, or no image can need it. Nothing runs
-// in the namespaces any more.
+// end removes the journals if the files are final or no image can need them. Nothing runs in the
+// namespaces any more.
 func (c *covered) end() {
 	if len(c.Files.Dirs) == 0 || !c.final && c.begun() {
 		return

@@ -7,11 +7,11 @@
 //   - `lam batch` and `lam srun` stay with the program: [Engine] keeps its pod from one
 //     checkpoint to the next (carried.go), and asks its init for the files (undo.go).
 //
-// Both take checkpoints by [Checkpoint.Take] and restart by [Rebuild]. Process ids are those
-// that the caller sees. The executable must call nsinit.Serve when its arguments are
-// "proc init". Errors that ask for an exit code are *apierror.Exit.
+// Both take checkpoints by [Checkpoint.Take] and restart by [Rebuild]. Process ids are those that the
+// caller sees. The executable must call nsinit.Serve when its arguments are "proc init". Errors that
+// call for an exit code are *apierror.Exit.
 //
 // Most tests are those of `lam proc`, in internal/cli/proctool with the fixtures.
 //
-// Every call is one goroutine, plus one that forwards signals.
+// Every call uses one goroutine, plus one that forwards signals.
 package solo

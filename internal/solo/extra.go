@@ -14,14 +14,14 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// Outsiders are what of a program's files comes from outside, beside pipes and
-// terminals at its standard streams.
+// Outsiders are the files of a program that come from outside, besides pipes and terminals on its
+// standard streams.
 type Outsiders struct {
 	nums  []int            // descriptors of its first process
 	given []pause.External // files, whoever has them open
 }
 
-// extraName is what an image calls descriptor num that comes from outside.
+// extraName returns the name in an image of the external descriptor num.
 func extraName(num int) string { return "fd:" + strconv.Itoa(num) }
 
 // ParseOutsiders parses the values of --extra-file of checkpoint, check and
@@ -58,8 +58,8 @@ func (o Outsiders) of(pid int) ([]pause.External, error) {
 	return out, nil
 }
 
-// Extras are the values of --extra-file of restart: what a descriptor that
-// came from outside is replaced by, a path or "&N" for lam's own descriptor N.
+// Extras are the values of --extra-file of restart: the replacement for each descriptor that came from
+// outside, either a path or "&N" for lam's own descriptor N.
 type Extras struct {
 	words  map[string]string // by name in the image
 	stdio  [3]*os.File       // our own where nil

@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// theJob is the job number in images of `lam proc`: there is but one.
+// theJob is the job number in images of `lam proc`: there is only one job.
 const theJob job.ID = 1
 
 // OpenDir opens a directory of images; with create it is made if needed.
@@ -30,7 +30,7 @@ func OpenDir(path string, create bool) (*image.JobDir, error) {
 	if err != nil || !create {
 		return d, err
 	}
-	// Better now than when the program is gone: a restart refuses others' images.
+	// A restart refuses other users' images: fail now rather than when the program is gone.
 	if err := d.BelongsTo(os.Geteuid()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -76,8 +76,7 @@ func OpenImage(arg string) (*image.Reader, error) {
 	return d.Open(epoch, 0)
 }
 
-// ownImage is OpenImage for an image that is going to run: one of somebody else
-// is refused.
+// ownImage is OpenImage for an image that is going to run: it refuses another user's image.
 //
 // Expected errors: those of OpenImage and of image.Reader.BelongsTo.
 func ownImage(arg string) (*image.Reader, error) {

@@ -15,10 +15,10 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// setRanks tells the pod what belongs to process pid; extra are its
-// descriptors that come from outside, beside standard input and output.
+// setRanks tells the pod what belongs to process pid; extra are its descriptors that come from outside,
+// besides standard input and output.
 func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
-	// Whoever may not look at its descriptors may do nothing else.
+	// Without permission to list its descriptors, nothing else would be permitted either.
 	if _, err := proc.FDs(pid); errors.Is(err, fs.ErrNotExist) {
 		return nil, &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("process %d: %w", pid, unix.ESRCH)}
 	} else if err != nil {
@@ -36,9 +36,8 @@ func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
 	return ranks, nil
 }
 
-// freezeAll begins a checkpoint; with hold the processes stand still until it is
-// written. A process whose parent ended between the look at the tree and the stop
-// is found by another look.
+// freezeAll begins a checkpoint; with hold the processes stay frozen until it is written. A second scan
+// finds processes that were orphaned between the scan of the tree and the stop.
 func freezeAll(ctx context.Context, pod *pause.Pod, pid int, extra Outsiders, epoch job.Epoch, hold bool) error {
 	const tries = 20
 	freeze := pod.Freeze
@@ -63,9 +62,8 @@ func freezeAll(ctx context.Context, pod *pause.Pod, pid int, extra Outsiders, ep
 	return fmt.Errorf("process %d: its descendants are left behind by their parents faster than they can be stopped", pid)
 }
 
-// ranksOf returns process pid as rank 0. In the namespaces of `lam proc run`
-// the processes that were left behind by their parents, such as daemons, belong
-// to the program as well: they are children of init, and ranks of their own.
+// ranksOf returns process pid as rank 0. In the namespaces of `lam proc run` orphaned processes, such
+// as daemons, belong to the program as well: they are children of init, and ranks of their own.
 func ranksOf(pid int) ([]pause.Rank, error) {
 	ranks := []pause.Rank{{Rank: 0, PID: pid}}
 	orphans, err := orphansOf(pid)
@@ -130,7 +128,7 @@ func trees(pid int) ([]int, error) {
 	return out, nil
 }
 
-// sameOrphans reports whether nobody was left behind since ranks were listed.
+// sameOrphans reports whether no process has been orphaned since ranks was listed.
 func sameOrphans(pid int, ranks []pause.Rank) bool {
 	now, err := orphansOf(pid)
 	return err == nil && slices.EqualFunc(now, ranks[1:], func(p int, r pause.Rank) bool { return p == r.PID })

@@ -17,10 +17,10 @@ type participants struct {
 	told     bool // that the checkpoint is over
 }
 
-// ask has the callbacks of process pid and what belongs to it get ready for a checkpoint;
-// with a patience of 0 nobody is asked.
+// ask has the callbacks of process pid and of the processes that belong to it prepare for a checkpoint;
+// with a patience of 0 no process is asked.
 //
-// Expected errors: *pause.Refusal; all go on then.
+// Expected errors: *pause.Refusal; all processes continue then.
 func ask(ctx context.Context, pid int, patience time.Duration) (*participants, error) {
 	p := &participants{Programs: &wishes.Programs{}, patience: patience}
 	if patience == 0 {
@@ -49,8 +49,7 @@ func ask(ctx context.Context, pid int, patience time.Duration) (*participants, e
 	return nil, refusal
 }
 
-// tellRestored tells frozen processes that they are back at a checkpoint; end waits for what
-// they do then.
+// tellRestored tells frozen processes that they are back at a checkpoint; end waits for their callbacks.
 func tellRestored(ctx context.Context, pids []int, e wishes.Event) (*participants, error) {
 	found, err := wishes.Find(ctx, pids)
 	if err != nil {
@@ -60,7 +59,7 @@ func tellRestored(ctx context.Context, pids []int, e wishes.Event) (*participant
 	return &participants{Programs: found, patience: wishes.Patience, told: true}, nil
 }
 
-// goOn tells all that the checkpoint is over, once. Nil has nobody to tell.
+// goOn tells all participants, once, that the checkpoint is over. p may be nil.
 func (p *participants) goOn() {
 	if p != nil && !p.told {
 		p.told = true
@@ -68,15 +67,15 @@ func (p *participants) goOn() {
 	}
 }
 
-// end waits for what the callbacks have to do since, unless the processes stand still, and
-// returns what went wrong there, for people. Nil has nobody to wait for.
+// end waits for the callbacks to finish, unless the processes stay stopped, and returns their failures
+// as notes for the user. p may be nil.
 func (p *participants) end(ctx context.Context, stand bool) []string {
 	if p == nil {
 		return nil
 	}
 	p.goOn()
 	if stand {
-		_ = p.Close() // nobody is asked any more
+		_ = p.Close() // no answers are awaited
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.patience)

@@ -20,7 +20,7 @@ func NewPod(sys *kernel.Sys, pid int, files string, extra Outsiders, own ...stri
 	return newPodWith(sys, pid, files, extra, nil, own...)
 }
 
-// newPodWith is NewPod for a rollback that takes files along.
+// newPodWith is NewPod for a rollback that also restores files.
 func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *wayBack, own ...string) (*pause.Pod, error) {
 	dirs, err := temporary(pid)
 	if err != nil {
@@ -40,7 +40,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *wa
 	return p, nil
 }
 
-// signalAll sends sig to processes; those that ended are passed over.
+// signalAll sends sig to processes; those that ended are skipped.
 func signalAll(pids []int, sig unix.Signal) error {
 	for _, pid := range pids {
 		if err := unix.Kill(pid, sig); err != nil && err != unix.ESRCH { //nolint:errorlint // an errno
@@ -50,7 +50,7 @@ func signalAll(pids []int, sig unix.Signal) error {
 	return nil
 }
 
-// logTo returns the log of a command: warnings, for people, on stderr.
+// logTo returns the log of a command: errors, for people, on stderr.
 func logTo() zerolog.Logger {
 	return zerolog.New(zerolog.ConsoleWriter{Out: os.Stderr}).Level(zerolog.ErrorLevel)
 }

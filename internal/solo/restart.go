@@ -40,8 +40,8 @@ type RestartOptions struct {
 	Extra          []string
 }
 
-// RunAgain rebuilds the processes of the image that arg names, tells started, and attends
-// them until the end.
+// RunAgain rebuilds the processes of the image that arg names, calls started, and supervises them until
+// they end.
 func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*Restart) error) (err error) {
 	extra, err := parseExtras(o.Extra)
 	if err != nil {
@@ -91,7 +91,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	back, resized := terminal(m)
 	defer back()
 	front := foregroundOf(m, built.PIDs(), root)
-	defer foreground(front)() // before anybody may read from the terminal
+	defer foreground(front)() // before any process can read from the terminal
 	late, err := built.Release(ctx)
 	if err = errors.Join(closeImage(), err); err != nil {
 		return err
@@ -111,11 +111,11 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 type Rebuilt struct {
 	*migrate.Restored
 	sockets  *stream.Restored
-	released bool // as far as that went
+	released bool // set even if the release failed part-way
 }
 
-// Release lets everything go on, and returns when callbacks have run. notes are what went
-// wrong there, for people.
+// Release resumes connections and processes, and returns when the callbacks have run. notes lists their
+// failures, for the user.
 func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
 	limit, cancel := context.WithTimeout(ctx, opLimit)
 	defer cancel()
@@ -136,8 +136,8 @@ func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
 	return part.end(limit, false), nil
 }
 
-// Close gives our duplicates of the sockets back, and kills processes that were not released:
-// their namespace cannot end as long as we trace them. It may be called again.
+// Close closes our duplicates of the sockets, and kills processes that were not released: their
+// namespace cannot end as long as we trace them. It may be called again.
 func (r *Rebuilt) Close() error {
 	err := r.sockets.Close()
 	if !r.released {
@@ -146,7 +146,7 @@ func (r *Rebuilt) Close() error {
 	return err
 }
 
-// rebuildWith is rebuild for processes whose files go back before.
+// rebuildWith is Rebuild for processes whose files are restored first.
 func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, way *wayBack, extra *Extras) (*Rebuilt, error) {
 	if way.to > 0 { // a damaged image must not cost the files their newest state
 		if err := img.Verify(ctx, Workers); err != nil {
@@ -201,9 +201,8 @@ func Rebuild(ctx context.Context, sys *kernel.Sys, n *nsinit.Namespace, img *ima
 	return &Rebuilt{Restored: built, sockets: sockets}, nil
 }
 
-// startSeed starts a seed; done ends it. Processes that the program starts later
-// are numbered from pid on, so that none has the number of a thread of init,
-// which the next restart could not give it again.
+// startSeed starts a seed; done ends it. Processes that the program starts later are numbered from pid on, so
+// that none gets an id that a thread of init may have at the next restart, which could then not restore it.
 func startSeed(ctx context.Context, n *nsinit.Namespace, pid int) (seed int, done func() error, err error) {
 	program, err := migrate.SeedFile()
 	if err != nil {

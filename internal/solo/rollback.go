@@ -72,7 +72,7 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 	if err == nil {
 		part, err = release(ctx, pod, pid)
 	}
-	if err != nil { // neither what it was nor what it is to be: it must not run on
+	if err != nil { // it is partly rolled back and must not run on
 		return nil, errors.Join(fmt.Errorf("process %d is lost; restart it from the image: %w", pid, err), killTree(pid))
 	}
 	took := msSince(begin)
@@ -98,8 +98,7 @@ func release(ctx context.Context, pod *pause.Pod, pid int) (*participants, error
 // filesLimit bounds a rollback that copies the contents of files.
 const filesLimit = 10 * opLimit
 
-// podOf returns the pod of process pid, ready to go back to an image, which belongs to the
-// pod then.
+// podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.
 func podOf(ctx context.Context, pid int, img *image.Reader, way *wayBack, extra Outsiders) (*pause.Pod, error) {
 	if err := img.Verify(ctx, Workers); err != nil {
 		return nil, err
@@ -113,8 +112,8 @@ func podOf(ctx context.Context, pid int, img *image.Reader, way *wayBack, extra 
 	if err != nil {
 		return nil, err
 	}
-	// A look at the processes makes the pod know all of them.
-	// What descriptors it has by now does not matter: they go.
+	// Preflight makes the pod discover all processes. Obstacles in their current descriptors do not
+	// matter: the rollback closes those.
 	r, err := pod.Preflight(ctx)
 	if err == nil && len(r.Unfit) > 0 {
 		err = explain(&pause.Refusal{Obstacles: r.Unfit})

@@ -25,19 +25,19 @@ import (
 // Workers is how many goroutines read or store memory.
 const Workers = 4
 
-// FirstPID is the lowest pid inside of a program that run starts: high, so that
-// nothing else in a namespace is ever given it.
+// FirstPID is the lowest pid, inside its namespace, of a program that run starts. It is high so that
+// nothing else in a namespace ever gets it.
 const FirstPID = 2000
 
-// ProgramPID is the pid inside of the program that this process runs. Programs
-// name files in /tmp and /dev/shm after their pid, as Open MPI does: two that run
-// at the same time must not have the same.
+// ProgramPID is the pid, inside its namespace, of the program that this process runs. Programs name
+// files in /tmp and /dev/shm after their pid, as Open MPI does, so two that run at the same time must
+// have different pids.
 func ProgramPID() int {
 	const span = 10000 // leaves most numbers to what the program starts
 	return FirstPID + os.Getpid()%span
 }
 
-// Run runs a program in private namespaces, and attends it until its end.
+// Run runs a program in private namespaces, and supervises it until it ends.
 func Run(ctx context.Context, argv []string, pidFile string) (err error) {
 	path, err := lookPath(argv[0])
 	if err != nil {
@@ -103,7 +103,8 @@ func notFound(name string, err error) error {
 	return &apierror.Exit{Code: code, Err: fmt.Errorf("%s: %w", name, err)}
 }
 
-// StartNamespace runs ourselves as init of new namespaces, with more in its environment.
+// StartNamespace runs our own executable as init of new namespaces, with the variables in more added to
+// its environment.
 func StartNamespace(ctx context.Context, more ...string) (*nsinit.Namespace, error) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -116,7 +117,7 @@ func StartNamespace(ctx context.Context, more ...string) (*nsinit.Namespace, err
 	return n, err
 }
 
-// TakeSignals collects the signals that a program may want instead of us.
+// TakeSignals catches the signals that may be meant for the program rather than for us.
 func TakeSignals() chan os.Signal {
 	c := make(chan os.Signal, 16)
 	signal.Notify(c, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
@@ -124,8 +125,8 @@ func TakeSignals() chan os.Signal {
 	return c
 }
 
-// attend forwards signals to process pid until the process that is called
-// inner inside has ended, and returns its status.
+// attend forwards signals to process pid until the process with pid inner in the namespace has ended,
+// and returns its status.
 func attend(ctx context.Context, n *nsinit.Namespace, inner, pid int, signals <-chan os.Signal) (unix.WaitStatus, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -149,7 +150,7 @@ func attend(ctx context.Context, n *nsinit.Namespace, inner, pid int, signals <-
 	if err == nil {
 		err = awaitReaders(n.PID(), func(d time.Duration) bool {
 			select {
-			case s := <-signals: // one that asks for the end ends the wait
+			case s := <-signals: // a terminating signal ends the wait
 				return s == unix.SIGCONT || s == unix.SIGWINCH || s == unix.SIGTSTP
 			case <-time.After(d):
 				return true
@@ -159,8 +160,8 @@ func attend(ctx context.Context, n *nsinit.Namespace, inner, pid int, signals <-
 	return ws, err
 }
 
-// awaitReaders waits for who still reads what the program wrote: with the
-// namespaces of root they would be killed before. sleep is that of readers.Wait.
+// awaitReaders waits for processes that still read the program's output; otherwise they would be killed
+// early, with the namespaces of root. sleep is as in readers.Wait.
 func awaitReaders(root int, sleep func(time.Duration) bool) error {
 	input, _ := os.Readlink("/proc/self/fd/0") //nolint:errcheck // none, then
 	return readers.Await(readers.Wait{
@@ -181,9 +182,8 @@ func exitCode(ws unix.WaitStatus) int {
 	return ws.ExitStatus()
 }
 
-// foreground makes the process group of pid the terminal's, when we are on one
-// and in its foreground, and returns what undoes that.
-// Source: tcsetpgrp(3), credentials(7).
+// foreground makes the process group of pid the terminal's foreground group, if we have a terminal and
+// are in its foreground, and returns a function that undoes that. Source: tcsetpgrp(3), credentials(7).
 func foreground(pid int) func() {
 	tty := int(os.Stdin.Fd())
 	ours, err := unix.IoctlGetInt(tty, unix.TIOCGPGRP)

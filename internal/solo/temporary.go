@@ -11,13 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// temporary lists the directories that every machine has of its own, as process
-// pid knows them.
+// temporary lists the directories that are local to each machine, as process pid sees them.
 func temporary(pid int) ([]string, error) {
 	dirs := []string{"/tmp", "/var/tmp", "/dev/shm"}
 	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.ESRCH) {
-		err = nil // whoever looks at the process tells
+		err = nil // the code that inspects the process reports it
 	}
 	for v := range strings.SplitSeq(string(env), "\x00") {
 		if dir, ok := strings.CutPrefix(v, "TMPDIR="); ok && filepath.IsAbs(dir) && filepath.Clean(dir) != "/" {

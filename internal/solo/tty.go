@@ -7,10 +7,9 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// terminal puts our terminal, if there is one, into the state that the one of
-// the image had: the program set it up once and counts on it. The size of a
-// window is what it is: when it differs, resized is true and the program is to
-// be told by SIGWINCH. back undoes it.
+// terminal gives our terminal, if there is one, the settings of the image's terminal: the program set
+// them once and relies on them. The window size is not changed; if it differs, resized is true and the
+// program must be sent SIGWINCH. back undoes the settings.
 func terminal(m *image.Manifest) (back func(), resized bool) {
 	back = func() {}
 	for i := range m.Descriptions {
@@ -40,8 +39,7 @@ func terminal(m *image.Manifest) (back func(), resized bool) {
 	return back, false
 }
 
-// foregroundOf returns a process of the group that the terminal belonged to,
-// the root process when that is not known.
+// foregroundOf returns a process of the terminal's foreground group, or the root process when that is not known.
 func foregroundOf(m *image.Manifest, pids map[int]int, root int) int {
 	for i := range m.Processes {
 		if p := &m.Processes[i]; p.Foreground && p.Terminal == 0 && pids[p.PID] != 0 {

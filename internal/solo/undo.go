@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// undo has the files of a program go back with it.
+// undo rolls the files of a program back with it.
 type undo struct {
 	ns    *nsinit.Namespace
 	files journal.Config
@@ -25,8 +25,8 @@ type undo struct {
 	last  job.Epoch // the newest that a run may go on from
 }
 
-// watch has the changes of files witnessed, from the first process in n on. A program runs
-// without, too: the first checkpoint says why.
+// watch starts the witness of file changes, from the first process in n on. The program also runs
+// without a witness; the first checkpoint then says why there is none.
 func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config, temp string) *undo {
 	u := &undo{ns: n, files: files, temp: temp}
 	if len(files.Dirs) > 0 {
@@ -35,8 +35,8 @@ func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config, temp 
 	return u
 }
 
-// begin keeps from now on how files are, while the processes of pod stand still. notes say
-// what a return to the epoch leaves as it is.
+// begin starts the journal of epoch e while the processes of pod are frozen. notes list what a return
+// to the epoch will not restore.
 func (u *undo) begin(ctx context.Context, e job.Epoch, pod *pause.Pod) (notes []string, err error) {
 	if len(u.files.Dirs) == 0 {
 		return nil, nil
@@ -68,7 +68,7 @@ func writersOf(pod *pause.Pod) ([]witness.Writer, error) {
 	return writers, err
 }
 
-// committed forgets what no run returns to: the image before the newest is the oldest kept.
+// committed drops the journals that no run can return to: the oldest image kept is the one before the newest.
 func (u *undo) committed(ctx context.Context, e job.Epoch) error {
 	before := u.last
 	u.last = e
@@ -79,7 +79,7 @@ func (u *undo) committed(ctx context.Context, e job.Epoch) error {
 	return err
 }
 
-// back puts the files as they were at an epoch.
+// back restores the files to their state at an epoch.
 func (u *undo) back(ctx context.Context, e job.Epoch) (notes []string, err error) {
 	if u.last, u.stay = e, u.none; len(u.files.Dirs) == 0 {
 		return nil, nil
@@ -99,9 +99,9 @@ func (u *undo) back(ctx context.Context, e job.Epoch) (notes []string, err error
 	return notes, nil
 }
 
-// forget drops journals that are no longer true: files are put back without them.
+// forget drops journals that are no longer valid because files are put back without them.
 func (u *undo) forget(ctx context.Context) error {
-	if u.none != nil { // nobody has them open
+	if u.none != nil { // no witness has them open
 		return journal.Remove(u.files)
 	}
 	j, err := journal.Find(u.files)

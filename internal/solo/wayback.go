@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// wayBack is that of a program's files, for a command that does not witness their changes.
+// wayBack gives access to the journals of a program's files, for a command that does not witness their changes.
 type wayBack struct {
 	covered
 	init   int              // of the program's namespaces
@@ -26,7 +26,7 @@ type wayBack struct {
 	files  *journal.Journal // nil: there is none, and none says why
 	none   error
 	to     job.Epoch // what is played back; 0: nothing
-	notes  []string  // for people
+	notes  []string  // for the user
 }
 
 // findWay finds the journals of files that are covered.
@@ -40,7 +40,7 @@ func findWay(c covered, policy string) *wayBack {
 	return w
 }
 
-// wayOf finds the journals of the program that process pid is.
+// wayOf finds the journals of the program that runs as process pid.
 func wayOf(pid int, policy string) (*wayBack, error) {
 	c, init, err := coveredAround(pid)
 	if err != nil {
@@ -60,8 +60,8 @@ func (w *wayBack) close() error {
 	return err
 }
 
-// begin keeps from now on how files are, while the processes of pod stand still, for the
-// image at path. state is for that image.
+// begin starts the journal for the image at path, while the processes of pod are frozen. state is to be
+// stored in that image.
 func (w *wayBack) begin(ctx context.Context, pod *pause.Pod, path string) (state []byte, notes []string, err error) {
 	c := covered{Files: w.Files, Why: w.Why}
 	switch {
@@ -109,7 +109,7 @@ func (w *wayBack) prune() error {
 	})
 }
 
-// aim finds out whether files can go back to an image with a state.
+// aim determines whether the files can be restored to an image, given the state stored in it.
 func (w *wayBack) aim(image covered) {
 	switch {
 	case w.policy != job.FilesUndo || image.Epoch == 0:
@@ -127,8 +127,9 @@ func (w *wayBack) aim(image covered) {
 // undone reports whether undo puts the file at path back.
 func (w *wayBack) undone(path string) bool { return w.to > 0 && job.Within(path, w.Files.Dirs) }
 
-// undo plays the journals back, however long that takes: half of it is of no use. So what an
-// earlier command was killed over is ended, too, when files are to stay as they are.
+// undo plays the journals back, however long that takes, because a partial playback is useless. For the
+// same reason it finishes a playback during which an earlier command was killed, even if files are to
+// stay as they are.
 func (w *wayBack) undo(ctx context.Context) error {
 	if w.to == 0 {
 		if w.files == nil || errors.Is(w.none, errRuns) {
@@ -144,7 +145,7 @@ func (w *wayBack) undo(ctx context.Context) error {
 	return err
 }
 
-// forget drops journals that are no longer true, as files were put back without them.
+// forget drops journals that are no longer valid, because files were put back without them.
 func (w *wayBack) forget(ctx context.Context) error {
 	if w.files == nil || w.to > 0 || w.policy == job.FilesSeek || w.policy == job.FilesVerify {
 		return nil
@@ -156,8 +157,8 @@ var errNoWay = errors.New("there is no journal of them")
 
 var errRuns = errors.New("the program that the image was made of still runs")
 
-// again finds the way back of a program that is restarted from an image with a state, and
-// what covers its files from now on.
+// again finds the journals of a program that is restarted from an image with the given state, and what
+// covers its files from now on.
 func again(ctx context.Context, state []byte, policy string) (w *wayBack, now covered, err error) {
 	c, err := coveredBy(state)
 	if err != nil {
@@ -165,7 +166,7 @@ func again(ctx context.Context, state []byte, policy string) (w *wayBack, now co
 	}
 	w = findWay(c, policy)
 	for begin := time.Now(); w.files != nil && !w.files.Alone(); time.Sleep(passSlice) {
-		if ctx.Err() != nil || time.Since(begin) > passLimit { // one that was killed is gone by now
+		if ctx.Err() != nil || time.Since(begin) > passLimit { // a killed program would be gone by now
 			w.none = errRuns
 			break
 		}

@@ -41,8 +41,8 @@ func tuple(family int, local, remote netip.AddrPort) kernel.TCPTuple {
 	return t
 }
 
-// shift returns by how much the stream from one address to another is moved in
-// the sequence space in generation gen. Both ends compute it alike.
+// shift returns the offset in sequence space of the stream from one address to another, in
+// generation gen. Both ends compute the same value.
 func shift(gen uint64, from, to netip.AddrPort) uint32 {
 	b, _ := from.MarshalBinary() // never fails
 	c, _ := to.MarshalBinary()

@@ -11,13 +11,13 @@ import (
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
-// firstWindow is the window in bytes that both ends of a connection start with,
-// whatever theirs was: enough for the first round trip, which tells the true one.
-// It is a multiple of every window scale.
+// firstWindow is the window in bytes that both ends of a connection start with, whatever they had
+// before. It is enough for the first round trip, which announces the true window, and is a multiple
+// of every window scale.
 const firstWindow = 64 << 10
 
-// filterSpan is how far beyond the epoch incoming bytes may be before release, as
-// a peer that was released earlier sends already: more than any receive buffer.
+// filterSpan is how far beyond the epoch incoming bytes may be before release, as a peer that was
+// released earlier is already sending. It exceeds any receive buffer.
 const filterSpan = 64 << 20
 
 // build brings a connection, or a closed socket, back.
@@ -147,8 +147,7 @@ func (k *socket) verifyLocal(whole bool) error {
 	return nil
 }
 
-// filter lets only segments of the connection's new life in; none at all when the
-// other end is gone.
+// filter admits only segments of the restored connection; none at all when the other end is gone.
 func (k *socket) filter(next uint32) error {
 	if k.want.PeerGone {
 		return k.sys.TCPDropAll(k.fd)
@@ -156,8 +155,8 @@ func (k *socket) filter(next uint32) error {
 	return k.sys.TCPAccept(k.fd, next-1, filterSpan) // a window probe is one below next
 }
 
-// connect connects under repair. If a closed connection with the same addresses
-// is in the way, the kernel is made to forget it first.
+// connect connects in repair mode. If a closed connection still occupies the same addresses, it is
+// destroyed first.
 func (k *socket) connect() error {
 	err := k.sys.Connect(k.fd, kernel.Sockaddr(k.want.Family, k.remote))
 	for try := 1; errors.Is(err, unix.EADDRNOTAVAIL) && try < k.connectTries(); try++ {
@@ -239,8 +238,8 @@ func (k *socket) setWindow(next uint32) error {
 	})
 }
 
-// listen brings a listener back. A live one keeps its port; the connections in
-// its queue belong to the abandoned future and are dropped.
+// listen brings a listener back. A live listener keeps its port; the connections in its queue
+// arrived after the epoch and are dropped.
 func (k *socket) listen() error {
 	if !k.fresh {
 		if err := flush(k.sys, k.fd); err != nil {
@@ -310,8 +309,8 @@ func flush(sys *kernel.Sys, listener int) error {
 	}
 }
 
-// lockBuffers gives buffers that the program had sized that size again, and
-// leaves the others to the kernel's tuning.
+// lockBuffers restores the buffer sizes that the program had set, and leaves the other buffers to
+// the kernel's tuning.
 func (k *socket) lockBuffers() error {
 	lock, ok := k.want.Options[sockopt.BufLock]
 	if !ok {

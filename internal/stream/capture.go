@@ -49,7 +49,7 @@ func (set *Set) CaptureSend(ctx context.Context) error {
 // Precondition: CaptureSend is done on *every* pod of the job. Otherwise a byte
 // could be acknowledged, and so no longer in the sender's copy, but not yet in
 // ours.
-// Expected errors: as of CaptureSend.
+// Expected errors: as for CaptureSend.
 func (set *Set) CaptureRecv(ctx context.Context) error {
 	return set.capture(ctx, "receive queue", func(e *end) error {
 		switch {
@@ -256,8 +256,8 @@ func (e *end) recvRange() (start uint32, n int, err error) {
 	return 0, 0, errors.New("receive queue does not hold still")
 }
 
-// end notes that the network ended a connection since the inventory. If the other
-// end has not seen that yet, Pair refuses this checkpoint.
+// end records that the network ended a connection after the scan. If the other end has not seen that
+// yet, Pair refuses this checkpoint.
 func (e *end) end() error {
 	e.over = true
 	e.remote, e.tcp.Remote = netip.AddrPort{}, ""
@@ -265,8 +265,8 @@ func (e *end) end() error {
 	return e.captureOver()
 }
 
-// captureOver copies what is left to read of a connection both of whose
-// directions have ended. Nothing changes there any more.
+// captureOver copies the unread bytes of a connection that has ended in both directions. They cannot
+// change any more.
 func (e *end) captureOver() error {
 	n, err := e.sys.SockIoctl(e.fd, unix.SIOCINQ)
 	if err != nil {
@@ -297,9 +297,8 @@ func (e *end) state() uint8 {
 	return e.tcp.State
 }
 
-// Marks returns the state of every connection as the coordinator needs it: the
-// addresses and states after Scan, also the sequence numbers and queue lengths
-// after CaptureSend and CaptureRecv.
+// Marks returns the state of every connection as the leader needs it: the addresses and states after
+// Scan, also the sequence numbers and queue lengths after CaptureSend and CaptureRecv.
 func (set *Set) Marks() []Mark {
 	marks := make([]Mark, 0, len(set.ends))
 	for _, e := range set.ends {

@@ -15,10 +15,9 @@
 //	err = set.Close()                      // before the ranks go on
 //	err = rec.Trim(peers)                  // op resume, or later
 //
-// The coordinator joins the marks of all pods with [Pair] and gives every pod
-// the marks of the other ends. Send queues are copied before receive queues
-// everywhere: what a sender still holds then covers what its receiver had not
-// yet. A byte that is in both copies is cut out of the sender's by Trim, so
+// The leader joins the marks of all pods with [Pair] and gives every pod the marks of the other
+// ends. All send queues are copied before any receive queue, so a sender's copy covers every byte
+// that its receiver did not have yet. Trim cuts bytes that are in both copies from the sender's, so
 // that an image holds every byte of a stream exactly once.
 //
 // Capturing uses TCP_REPAIR for some microseconds per connection. It sends
@@ -43,14 +42,12 @@
 // of a rebuilt process, is a new one and must be installed. Unsent bytes are
 // written at release, when both halves of every connection exist.
 //
-// Because neither the network nor the other end takes part, it does not matter
-// whether the live connection was still whole, reset by a dying peer, or full
-// of bytes of the abandoned future. Those bytes may still be on their way,
-// also from a pod that was declared lost and is not quite dead. So the
-// connection comes back in another region of the sequence space, chosen by a
-// hash of the recovery's generation and the direction, which both ends compute
-// alike; and until release a packet filter on the socket drops every segment
-// that is not of that region, and every reset.
+// Because neither the network nor the other end takes part, it does not matter whether the live
+// connection was intact, reset by a dying peer, or full of bytes sent after the epoch. Such bytes
+// may still be in flight, even from a pod that was declared lost and is not quite dead. So the
+// connection comes back in another region of the sequence space, chosen by a hash of the recovery's
+// generation and the direction, which both ends compute alike. Until release, a packet filter on the
+// socket drops every segment outside that region, and every reset.
 //
 // # Half-closed connections
 //
@@ -61,33 +58,32 @@
 //
 // # Promotion
 //
-// Streams that are Over the hosts' own network move connections between pods there:
+// Streams returned by Over move connections between pods to the hosts' own network:
 //
 //	promoted, err := set.Settle(ctx, rec, peers, how) // op resume, before Close and Trim
 //
-// A promoted connection is a socket of the host at the descriptors of the old one. In marks
-// and records it has the addresses that it had, so Restore brings it back in the network
-// of the pods like any other, and the hosts' one is dropped.
+// A promoted connection is a host socket at the descriptors of the old socket. Marks and records
+// keep its old addresses, so Restore brings it back in the network of the pods like any other
+// connection, and the host socket is dropped.
 //
-// Nobody may repair a socket of the host, so its send queue cannot be copied; its bytes are
-// counted. Mostly all have reached the receiver, who copies them. When they have not, the
-// receiver takes them out, and the sender gets them back, keeps a copy and writes them again.
-// The buffers are sized so that they fit. Promotion is the same with bytes that were captured
-// and a new connection. Both are agreed on by the two pods alone, while their processes are
-// frozen. A pod that cannot finish what it has agreed to is torn (ErrTorn): its processes
-// must not go on, so that neither end ever reads a wrong byte.
+// Repair mode is not permitted on a host socket, so its send queue cannot be copied; its bytes are
+// only counted. Usually all have reached the receiver, which copies them. If not, the receiver reads
+// them out and returns them to the sender, which keeps a copy and writes them again. The buffers are
+// sized so that they fit. Promotion works the same way, with the captured bytes and a new
+// connection. The two pods agree on either operation between themselves, while their processes are
+// frozen. A pod that cannot finish what it has agreed to is torn (ErrTorn): its processes must not
+// go on, so that neither end ever reads a wrong byte.
 //
-// Nor can a filter keep the end of a killed process from its peers there. Instead Streams
-// hold a duplicate of each socket, when told to Guard them.
+// On the hosts' network no filter can hide the end of a killed process from its peers. Instead,
+// Streams hold a duplicate of each socket when Guard is on.
 //
 // # What it does not do
 //
-// Connections to programs outside of the job have an end that does not roll back.
-// Streams that know the job's addresses reset them (see Within); others refuse them in
-// Pair, as are connections in the middle of a handshake (both can be tried again later).
-// Urgent data, connections of MPTCP, kernel TLS, peek offsets and packet filters of
-// connections are refused by Scan, by name. TCP MD5 keys are not brought back.
-// Congestion state starts anew.
+// Connections to programs outside of the job have an end that does not roll back. Streams that know
+// the job's addresses reset them (see Within). Otherwise Pair refuses them, as it does connections
+// in the middle of a handshake (both can be tried again later). Scan refuses, by name, urgent data,
+// MPTCP connections, kernel TLS, peek offsets and packet filters of connections. TCP MD5 keys are
+// not brought back. Congestion state is reset.
 //
 // # Concurrency
 //

@@ -112,7 +112,7 @@ func (in *installer) stepAside(ctx context.Context) error {
 	}
 	b := in.f.Batch(in.f.Leader())
 	calls := make([]*proc.Call, len(slots))
-	for i, to := 0, 0; i < len(slots); to++ { // to the lowest that are free: there may be no room above the others
+	for i, to := 0, 0; i < len(slots); to++ { // to the lowest free numbers: there may be no room above the others
 		if !taken[to] {
 			calls[i] = b.Call(unix.SYS_FCNTL, uint64(*slots[i]), unix.F_DUPFD_CLOEXEC, uint64(to))
 			i++

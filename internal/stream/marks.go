@@ -24,15 +24,15 @@ type Mark struct {
 	SendLen  int      `json:"send_len"` // bytes in the send queue: [WriteSeq-SendLen, WriteSeq)
 	RecvLen  int      `json:"recv_len"` // unread bytes: [RcvNxt-RecvLen, RcvNxt)
 
-	// Promoted says that the connection is one of the hosts, whose send queue cannot be copied.
+	// Promoted means that the connection is on the hosts' network, where its send queue cannot be copied.
 	Promoted bool `json:"promoted,omitempty"`
-	// Room is the largest send buffer that it has there, or would have; 0 for an end that
-	// stays in the network of the pods.
+	// Room is the largest send buffer that the end has, or would have, on the hosts' network; 0 for an
+	// end that stays in the network of the pods.
 	Room int `json:"room,omitempty"`
 }
 
-// Match is Pair for those who only carry marks from pod to pod, such as the
-// leader: it takes and returns JSON.
+// Match is Pair for callers that only carry marks from pod to pod, such as the leader: it takes and
+// returns JSON.
 //
 // Expected errors: those of Pair; one that is no *Refusal when a pod's marks
 // cannot be read.
@@ -66,7 +66,7 @@ func EncodeMarks(marks []Mark) (json.RawMessage, error) {
 	return text, nil
 }
 
-// DecodeMarks reads what EncodeMarks wrote. No text stands for no marks.
+// DecodeMarks reads what EncodeMarks wrote. Empty text means no marks.
 func DecodeMarks(text json.RawMessage) ([]Mark, error) {
 	if len(text) == 0 {
 		return nil, nil

@@ -27,7 +27,7 @@ func (k *socket) options() sockopt.Socket {
 // of every segment.
 const bufferSlack = 128 << 10
 
-// room returns the buffer size (as getsockopt tells) that holds n bytes.
+// room returns the buffer size (as getsockopt reports it) that holds n bytes.
 func room(n int) int { return n + n/4 + bufferSlack }
 
 // growBuffer makes a buffer hold at least size, or as much as is permitted.
@@ -43,9 +43,8 @@ func (k *socket) growBuffer(opt, force, size int) error {
 	if !errors.Is(err, unix.EPERM) {
 		return err
 	}
-	// Without privilege, a size above the limit is cut down to it, which may be
-	// less than the socket has, and there is no way back: try it on another socket
-	// first.
+	// Without privilege, a size above the limit is cut down to it, which may be less than the socket
+	// has and cannot be undone: try it on another socket first.
 	limit, err := permitted(k.sys, k.netns, k.want.Family, opt, size)
 	if err != nil || limit <= have {
 		return err
@@ -53,7 +52,7 @@ func (k *socket) growBuffer(opt, force, size int) error {
 	return k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, opt, size/2)
 }
 
-// permitted returns what a buffer of a socket becomes when size is asked for.
+// permitted returns the buffer size that a socket gets when it asks for size.
 func permitted(sys *kernel.Sys, netns, family, opt, size int) (got int, err error) {
 	fd, err := sys.Socket(netns, family)
 	if err != nil {
@@ -66,7 +65,7 @@ func permitted(sys *kernel.Sys, netns, family, opt, size int) (got int, err erro
 	return sys.SockInt(fd, unix.SOL_SOCKET, opt)
 }
 
-// setBuffer sets a buffer to size, as getsockopt tells it, as far as permitted.
+// setBuffer sets a buffer to size, as getsockopt reports it, as far as permitted.
 func setBuffer(sys *kernel.Sys, fd, opt, force, size int) error {
 	err := sys.SetSockInt(fd, unix.SOL_SOCKET, force, size/2)
 	if errors.Is(err, unix.EPERM) {

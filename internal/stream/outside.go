@@ -11,27 +11,26 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Within returns Streams for a job whose pods have the addresses of a prefix, and may
-// have connections to others. The other end of such a connection cannot go back to an
-// epoch. So a checkpoint leaves it alone, and a recovery resets it: the program finds it
-// as after trouble in the network (ECONNRESET), which it can handle. Where the other end
-// had ended its stream by the epoch, its last bytes and the end are there again.
+// Within returns Streams for a job whose pods have the addresses of a prefix, and may have
+// connections to other addresses. The other end of such a connection cannot go back to an epoch. So
+// a checkpoint leaves the connection alone, and a recovery resets it: the program sees ECONNRESET,
+// as after a network failure, which it can handle. If the other end had ended its stream by the
+// epoch, its last bytes and the end of the stream are restored.
 func (s *Streams) Within(pods netip.Prefix) *Streams {
 	w := *s
 	w.job = pods
 	return &w
 }
 
-// Outside reports whether an address is outside of the job, whose network is of IPv4 as its
-// way out is. Nothing is for Streams that are not Within one, nil included.
+// Outside reports whether an address is outside of the job. The job's network and its way out are
+// both IPv4. It returns false for Streams that do not come from Within, including nil.
 func (s *Streams) Outside(a netip.Addr) bool {
 	a = a.Unmap()
 	return s != nil && s.job.IsValid() && a.Is4() && !a.IsLoopback() && !s.job.Contains(a)
 }
 
-// part makes a connection to the outside one that is over, for all that follows, and one
-// that is still being set up a socket that was never connected: a server that does not
-// answer is no obstacle.
+// part makes all later steps treat a connection to the outside as ended, or as never connected if it
+// is still being set up: a server that does not answer is no obstacle.
 func (s *Streams) part(e *end) error {
 	if e.tcp.State == stateSynSent && s.job.IsValid() {
 		all, err := e.sys.TCPPeers(s.netns, e.tcp.Family, stateSynSent)
@@ -55,8 +54,8 @@ func (s *Streams) part(e *end) error {
 	return nil
 }
 
-// Leaving reports whether something is still on its way to the outside that processes
-// said before they ended. The connections of a whole pod are looked at.
+// Leaving reports whether bytes that processes sent before they ended are still in flight to the
+// outside. It checks the connections of the whole pod.
 //
 // Expected errors: those of kernel.Sys.TCPPeers.
 func (s *Streams) Leaving() (bool, error) {
@@ -86,7 +85,7 @@ func (set *Set) outside() []job.Outside {
 	return slices.Compact(out)
 }
 
-// resetOutside ends a live connection to the outside so that the other end hears of it.
+// resetOutside ends a live connection to the outside so that the other end notices.
 func (e *end) resetOutside() error {
 	if !e.outside.IsValid() {
 		return nil
@@ -94,9 +93,9 @@ func (e *end) resetOutside() error {
 	return e.sys.Disconnect(e.fd)
 }
 
-// breakOff makes a connection that had been reset at the epoch, or is to be, one again.
-// The kernel drops the unread bytes with it, and notes ECONNRESET for the program. Where
-// there are such bytes between ranks, they count more than the error.
+// breakOff resets a connection that had been reset at the epoch, or that the recovery must reset.
+// The kernel then drops the unread bytes, and sets ECONNRESET for the program. If a connection
+// between ranks has unread bytes, they take priority over the error.
 func (k *socket) breakOff() error {
 	if !k.over() || !k.want.Reset || len(k.want.Recv) > 0 {
 		return nil

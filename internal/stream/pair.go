@@ -51,7 +51,7 @@ type Obstacle struct {
 	Retry  bool // it may be gone soon
 }
 
-// String returns one line for people.
+// String returns a one-line description for users.
 func (o Obstacle) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "rank %d", o.Rank)
@@ -172,8 +172,8 @@ func fits(m, peer Mark) string {
 	return ""
 }
 
-// overflows reports whether the promoted end m has bytes of which no copy could be taken,
-// as they have not reached the peer.
+// overflows reports whether the promoted end m has bytes that could not be copied, because they have
+// not reached the peer.
 func overflows(m, peer Mark) bool { return m.Promoted && m.WriteSeq != peer.RcvNxt }
 
 // inFlight returns how many bytes m has written that the peer's process has not read.

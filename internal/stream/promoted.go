@@ -19,24 +19,24 @@ import (
 
 // Hosts makes TCP connections of the hosts' own network between the pods of a job.
 type Hosts interface {
-	// Join returns the caller's end of a new connection with the pod that has the address
-	// and asks for the same name. Nothing is in it, and nobody else can have its other end.
+	// Join returns the caller's end of a new connection with the pod that has the address and asks for
+	// the same name. The connection is empty, and only that pod can have its other end.
 	Join(ctx context.Context, pod netip.Addr, name string) (fd int, err error)
 }
 
-// The room of a promoted connection is the largest send buffer that both hosts permit, as
-// getsockopt tells it. A process gets a quarter of that for sending and half for receiving,
-// so that all that it can have in flight fits again when it was taken out.
+// The room of a promoted connection is the largest send buffer that both hosts permit, as getsockopt
+// reports it. A process gets a quarter of that for sending and half for receiving, so that
+// everything it can have in flight fits again after it was taken out.
 const (
 	roomLeast = 400 << 10 // bytes; the kernel's default permits a little more
 	roomMost  = 2 << 20   // bytes; what is in flight must fit the buffers of pods, too
 )
 
-// holds returns how many bytes can be written to a connection with that room while nobody
-// reads. Its receiver takes more than the eighth that is counted on.
+// holds returns how many bytes can be written to a connection with that room while the receiver does
+// not read. It counts an eighth of room for the receiver, which in fact takes more.
 func holds(room int) int { return room + room/8 }
 
-// promotions are the promoted connections of a pod. Nil has none, and makes none.
+// promotions are the promoted connections of a pod. A nil value has none, and makes none.
 type promotions struct {
 	sys   *kernel.Sys
 	hosts Hosts
@@ -47,7 +47,7 @@ type promotions struct {
 	guarding bool
 }
 
-// promotion is what is known of a socket of the host that stands for one of the pod.
+// promotion is the state of a host socket that replaces a socket of the pod.
 type promotion struct {
 	was            image.TCPEnd // the pod's socket, without its bytes
 	local, remote  netip.AddrPort
@@ -121,8 +121,8 @@ func (e *end) nameAsBefore() {
 	}
 }
 
-// describe makes t, which was read from the host's socket, that of a socket of the pod. Of
-// the buffers' sizes only those stay that the program has chosen since.
+// describe converts t, which was read from the host socket, into the description of a pod socket. It
+// keeps only the buffer sizes that the program has set since the promotion.
 func (p *promotion) describe(t *image.TCPEnd) {
 	if p == nil {
 		return
@@ -180,8 +180,8 @@ func written(sys *kernel.Sys, fd int) (uint32, error) {
 	return 0, errors.New("send queue does not hold still")
 }
 
-// follow notes where frozen processes have the promoted connections, and forgets those that
-// nobody has any more.
+// follow records at which descriptors the frozen processes have the promoted connections, and
+// forgets connections that no process has any more.
 func (t *promotions) follow(set *Set) error {
 	if t == nil {
 		return nil
@@ -232,8 +232,8 @@ func (t *promotions) drop(fd *int) error {
 	return t.sys.Close(was)
 }
 
-// giveUp closes all that is kept for the connections. They stay known, as long as processes
-// have them.
+// giveUp closes all descriptors kept for the connections. The connections stay known as long as
+// processes have them.
 func (t *promotions) giveUp() error {
 	if t == nil {
 		return nil
@@ -247,9 +247,9 @@ func (t *promotions) giveUp() error {
 	return errors.Join(errs...)
 }
 
-// Guard says whether promoted connections shall outlive the processes that have them, so that
-// the other ends hear nothing of a death. The guards are taken when processes are next frozen,
-// and dropped at once. Those of connections that a process has closed are for LetGo.
+// Guard sets whether promoted connections outlive the processes that have them, so that the other
+// ends do not notice a death. The guards are taken at the next freeze; turning Guard off drops them
+// at once. LetGo drops the guards of connections that a process has closed.
 func (s *Streams) Guard(on bool) error {
 	t := s.promoted
 	if t == nil {
@@ -281,9 +281,9 @@ func (t *promotions) guarded(fn func(cookie uint64, p *promotion)) {
 	}
 }
 
-// Closed lists the guarded connections that are at none of their descriptors any more: they
-// were closed, or their processes have died. One that only has another number now is among
-// them, and comes to no harm by LetGo.
+// Closed lists the guarded connections that are no longer at any of their descriptors: they were
+// closed, or their processes have died. A connection that was only moved to another descriptor is
+// listed too; LetGo does it no harm.
 func (s *Streams) Closed() (cookies []uint64) {
 	s.promoted.guarded(func(cookie uint64, p *promotion) {
 		has := func(at Slot) bool {
@@ -297,8 +297,7 @@ func (s *Streams) Closed() (cookies []uint64) {
 	return cookies
 }
 
-// LetGo drops the guards of connections that Closed has listed: the other ends hear that they
-// have ended.
+// LetGo drops the guards of connections that Closed has listed, so that the other ends see them end.
 func (s *Streams) LetGo(cookies []uint64) (err error) {
 	s.promoted.guarded(func(cookie uint64, p *promotion) {
 		if slices.Contains(cookies, cookie) {

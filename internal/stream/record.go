@@ -96,7 +96,7 @@ func (r *Record) Trim(peers []Mark) error {
 	return nil
 }
 
-// byOurFlow finds the marks of other ends by what our ends call their connections.
+// byOurFlow indexes the marks of other ends by the flow as our ends name it.
 func byOurFlow(peers []Mark) map[Flow]Mark {
 	out := make(map[Flow]Mark, len(peers))
 	for _, p := range peers {

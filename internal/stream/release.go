@@ -16,9 +16,8 @@ import (
 // context is noticed.
 const pollSlice = 50 * time.Millisecond
 
-// Release lets the connections live: the bytes that were not sent at the epoch
-// are written, and ended streams are ended again. The processes are still
-// frozen; they may go on when it returns.
+// Release activates the connections: it writes the bytes that were not sent at the epoch, and ends
+// again the streams that had ended. The processes are still frozen; they may go on when it returns.
 //
 // Precondition: Restore has returned on every pod of the job.
 // Expected errors: kernel errors with ECONNRESET (the other end is not there);
@@ -89,7 +88,7 @@ func (k *socket) writeAll(ctx context.Context) error {
 	return err
 }
 
-// sendAll writes b to a socket, and returns how much of it.
+// sendAll writes b to a socket, and returns how many bytes were written.
 func sendAll(ctx context.Context, sys *kernel.Sys, fd int, b []byte) (sent int, err error) {
 	for sent < len(b) {
 		n, err := sys.Send(fd, b[sent:])
@@ -109,8 +108,8 @@ func sendAll(ctx context.Context, sys *kernel.Sys, fd int, b []byte) (sent int, 
 	return sent, nil
 }
 
-// end brings the ends of streams back. Shutting down for reading is local: no
-// packet tells of it, and the bytes before the end stay readable.
+// end shuts down the streams that had ended. Shutting down for reading is local: it sends no packet,
+// and the bytes before the end stay readable.
 func (k *socket) end() error {
 	if k.want.Closed {
 		if err := k.sys.Shutdown(k.fd, unix.SHUT_WR); err != nil && !errors.Is(err, unix.ENOTCONN) {

@@ -16,7 +16,7 @@ import (
 // before Release. It holds a duplicate of each; close it before the processes
 // go on.
 type Restored struct {
-	// Notes are things that are not as before, for people.
+	// Notes tell the user what is not as before.
 	Notes []string
 
 	streams *Streams
@@ -43,7 +43,7 @@ type socket struct {
 
 	// Of trees.
 	peer  *socket
-	stand int // our descriptor that stands in for an end that nobody has; -1 for none
+	stand int // our stand-in for an end that no process has; -1 for none
 }
 
 // Restore puts the TCP sockets of a pod back to what rec says. live is the
@@ -176,8 +176,8 @@ func (r *Restored) add(e End, gen uint64) error {
 	return nil
 }
 
-// reusable reports whether a live socket can become what it was: a listener
-// stays one for ever, and a connection never becomes one. No socket leaves the hosts' network.
+// reusable reports whether a live socket can be put back to want. A listener always stays a
+// listener, a connection never becomes one, and a socket cannot leave the hosts' network.
 func (e *end) reusable(want *image.TCPEnd) bool {
 	return e.promoted == nil && (e.tcp.State == stateListen) == (want.State == stateListen) && e.tcp.Family == want.Family
 }
@@ -188,8 +188,8 @@ func (k *socket) parse() (err error) {
 	}
 	switch {
 	case k.over():
-		// Nobody knows any more who the other end was. Any address will do: no
-		// packet from it is let in.
+		// The address of the other end is no longer known. Any address will do: no packet from it is let
+		// in.
 		k.remote = netip.AddrPortFrom(k.local.Addr(), uint16(k.want.Cookie%standIns)+1)
 	case k.connected():
 		k.remote, err = parseAddr(k.want.Family, k.want.Remote)
@@ -252,8 +252,8 @@ func (r *Restored) Record() *Record {
 	return now
 }
 
-// Close gives all duplicates back. A new socket that was not installed
-// disappears without a packet. It may be called again.
+// Close closes all duplicates. A new socket that was not installed disappears without a packet. It
+// may be called again.
 func (r *Restored) Close() error {
 	errs := []error{r.live.Close()}
 	for _, k := range r.sockets {

@@ -51,11 +51,11 @@ type end struct {
 
 	// Of trees; see NewTree.
 	peer    *end
-	drained bool // tcp.Recv has also what the other end still holds
+	drained bool // tcp.Recv also has the bytes that the other end still holds
 	refused []Obstacle
 }
 
-// Scan lists the TCP sockets of frozen processes. Other sockets are passed by.
+// Scan lists the TCP sockets of frozen processes. Other sockets are skipped.
 // What cannot be captured does not fail Scan; see Set.Obstacles.
 //
 // Precondition: every thread of the processes is stopped, and the caller may
@@ -247,7 +247,7 @@ func (e *end) address(get func(int) (unix.Sockaddr, error)) (netip.AddrPort, err
 	return kernel.AddrPort(sa)
 }
 
-// describeState reads what tcp_info tells.
+// describeState reads the fields that come from tcp_info.
 func (e *end) describeState() error {
 	const timestamps, sack, wscale = 1, 2, 4 // TCPI_OPT_*
 	info, err := e.sys.TCPInfo(e.fd)
@@ -320,7 +320,7 @@ func (e *end) flow() Flow { return Flow{Local: e.tcp.Local, Remote: e.tcp.Remote
 // connected reports whether e has a stream to capture.
 func (e *end) connected() bool { return e.tcp.Remote != "" && e.tcp.State != stateClose }
 
-// name is for errors.
+// name describes the socket for error messages.
 func (e *end) name() string {
 	return fmt.Sprintf("rank %d descriptor %d tcp %s-%s", e.rank, e.at, e.tcp.Local, e.tcp.Remote)
 }
@@ -338,7 +338,7 @@ func (set *Set) At(pid, fd int) (cookie uint64, ok bool) {
 	return 0, false
 }
 
-// Close gives the duplicates back. It may be called again.
+// Close closes the duplicates. It may be called again.
 func (set *Set) Close() error {
 	var errs []error
 	for _, e := range set.ends {

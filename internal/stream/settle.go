@@ -23,11 +23,11 @@ var ErrTorn = errors.New("connections to another pod are torn")
 
 // Settling says how Settle works.
 type Settling struct {
-	Name    string // of this checkpoint: the same in all pods, and never again
+	Name    string // of this checkpoint: the same in all pods, and never reused
 	Promote bool   // connections may be promoted: the same in all pods
 
-	// Replace puts sockets of ours, which are given by the identities of those that they
-	// replace, at all descriptors of these.
+	// Replace installs our sockets at all descriptors of the sockets that they replace. The map is
+	// keyed by the identities of the old sockets.
 	Replace func(ctx context.Context, sockets map[uint64]int) error
 }
 
@@ -36,7 +36,7 @@ const (
 	joining  = 2 * time.Second  // for new connections; those that take longer wait for the next checkpoint
 	meeting  = 3 * time.Second  // until both pods have agreed, the above included
 	agreed   = 30 * time.Second // for all that they have agreed to
-	lastWord = time.Second      // of that after the end of the context, as a stop half-way tears
+	lastWord = time.Second      // of agreed, after the context has ended: stopping half-way tears the pod
 )
 
 // move is a connection whose bytes in flight are written again: into a new connection of
@@ -49,10 +49,10 @@ type move struct {
 	host       int        // the socket of the host; -1 while there is none
 }
 
-// Settle does with the other pods what no pod can do alone: it completes rec with the bytes of
-// promoted connections that CaptureRecv could not copy, and promotes others. peers are the
-// marks that Pair has for this pod. It returns how many of its connections are promoted then.
-// Pods that have nothing to settle do not talk.
+// Settle does the work that needs the other pods: it completes rec with the bytes of promoted
+// connections that CaptureRecv could not copy, and promotes other connections. peers are the marks
+// that Pair returned for this pod. It returns how many of the pod's connections are promoted
+// afterwards. Pods that have nothing to settle exchange no messages.
 //
 // Precondition: rec is the Record of set, and not trimmed; the processes are still frozen.
 // Expected errors: *Refusal, when rec is not complete and everything is as it was; ErrTorn.
@@ -80,7 +80,7 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	if err = errors.Join(errs...); errors.Is(err, ErrTorn) {
 		return 0, err
 	}
-	alone, stop := context.WithTimeout(context.WithoutCancel(ctx), agreed) // nobody else can leave it undone
+	alone, stop := context.WithTimeout(context.WithoutCancel(ctx), agreed) // depends on no other pod
 	defer stop()
 	if err := set.replace(alone, fresh, how); err != nil {
 		return 0, fmt.Errorf("stream: %w: %w", ErrTorn, err)
@@ -93,7 +93,7 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	return promoted + len(fresh), err
 }
 
-// outlast returns the context of what was agreed on.
+// outlast returns the context for the work that the pods have agreed on.
 func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	bound, cancel := context.WithTimeout(context.WithoutCancel(ctx), agreed)
 	off := context.AfterFunc(ctx, func() {
@@ -106,7 +106,7 @@ func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// moves lists what has to be settled, by the address of the other pod. That finds the same.
+// moves lists what has to be settled, by the address of the other pod, which computes the same list.
 func (set *Set) moves(peers []Mark, promote bool) map[netip.Addr][]*move {
 	others := byOurFlow(peers)
 	out := map[netip.Addr][]*move{}
@@ -130,7 +130,7 @@ func (set *Set) moves(peers []Mark, promote bool) map[netip.Addr][]*move {
 
 func (m *move) room() int { return min(m.mine.Room, m.peer.Room) }
 
-// adopt makes a new connection of the hosts ready to stand for m's.
+// adopt prepares a new connection of the hosts to replace m's.
 func (m *move) adopt(fd int) error {
 	if family, err := m.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil || family != unix.AF_INET {
 		return errors.Join(err, unix.EAFNOSUPPORT)
@@ -140,8 +140,8 @@ func (m *move) adopt(fd int) error {
 	want.Options = maps.Clone(want.Options)
 	want.Options[sockopt.SndBuf], want.Options[sockopt.RcvBuf] = room/4, room/2
 	err := errors.Join(o.All(want), o.Number(sockopt.Cork, want.Options[sockopt.Cork]), m.sys.SetFileFlags(fd, m.flags),
-		// Also sizes that happen to be right must not be tuned by the kernel, and the window
-		// does not follow by itself.
+		// Set even sizes that happen to be right, so that the kernel does not tune them. The window does
+		// not follow by itself.
 		m.sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, room/8),
 		m.sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, room/4),
 		m.sys.SetSockInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, room/2))
@@ -159,7 +159,7 @@ func (m *move) adopt(fd int) error {
 	return nil
 }
 
-// takeOut returns the bytes that the peer has to write again, as far as it has no copy.
+// takeOut returns the bytes that the peer has to write again and has no copy of.
 func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 	if m.to != nil {
 		return m.tcp.Recv, nil
@@ -171,7 +171,7 @@ func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 	for rest := all; len(rest) > 0; {
 		n, _, err := m.sys.Receive(m.fd, rest)
 		if rest = rest[n:]; n == 0 && err == nil {
-			_, err = m.sys.Poll(m.fd, unix.POLLIN, 2) // SO_RCVLOWAT may keep it from telling
+			_, err = m.sys.Poll(m.fd, unix.POLLIN, 2) // SO_RCVLOWAT may keep poll from reporting the bytes
 			err = errors.Join(err, context.Cause(ctx))
 		}
 		if err != nil {
@@ -204,7 +204,7 @@ func (m *move) putBack(ctx context.Context, rec *Record, back []byte) error {
 	return errors.Join(err, restore())
 }
 
-// makeRoom lets a socket of the host take room bytes, until restore.
+// makeRoom enlarges the send buffer of a host socket to room bytes, until restore is called.
 func makeRoom(sys *kernel.Sys, fd, room int) (restore func() error, err error) {
 	set := func(size, lowat int) error {
 		return errors.Join(sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, size/2),
@@ -244,8 +244,8 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 	return how.Replace(ctx, sockets)
 }
 
-// holdPlace takes the old socket from the set. It loses its bytes, hears and says nothing any
-// more, and only keeps a new connection from getting the addresses that records know m by.
+// holdPlace takes the old socket out of the set. The socket loses its bytes and no longer sends or
+// receives. It only keeps a new connection from getting the addresses that identify m in records.
 func (m *move) holdPlace() error {
 	fd := m.fd
 	m.to.place, m.fd = fd, -1

@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Streams works on the connections of one pod. It holds no state of its own, but for
-// the connections that it has promoted.
+// Streams works on the connections of one pod. Its only state is the connections that it has
+// promoted.
 type Streams struct {
 	sys   *kernel.Sys
 	netns int
@@ -48,9 +48,9 @@ type Slot struct {
 	Cookie  uint64
 }
 
-// Forget makes the kernel give up every connection of the pod's namespace. It
-// is for the end of a pod: closed connections whose bytes nobody acknowledges
-// live on for minutes otherwise, with their memory, and keep the namespace.
+// Forget makes the kernel drop every connection of the pod's namespace. It is for the end of a pod:
+// closed connections with unacknowledged bytes would otherwise linger for minutes, holding their
+// memory and the namespace.
 //
 // Expected errors: kernel errors with EPERM, EOPNOTSUPP (a kernel without
 // CONFIG_INET_DIAG_DESTROY).
@@ -63,9 +63,8 @@ func (s *Streams) Forget() error {
 	return nil
 }
 
-// How many connections are work enough for one core: below twice that, handing
-// out the work costs more than it gains. Captures take about ten microseconds
-// each, everything else a hundred.
+// The number of connections that justifies one core: below twice that, distributing the work costs
+// more than it gains. Captures take about ten microseconds each, everything else a hundred.
 const (
 	grainQuick = 8
 	grain      = 2

@@ -14,17 +14,17 @@ import (
 	"time"
 )
 
-// talk is what Settle does with one other pod, over a connection of its own. Both ends do
-// the same:
+// talk is the exchange of Settle with one other pod, over a dedicated connection. Both ends do the
+// same:
 //
 //	names of the moves that I am ready for  ->  <-  those of the other
 //	"still here"                            ->  <-
 //	------- agreed: a failure tears from here on -------
 //	bytes that I have taken out             ->  <-  bytes that I write again
 //
-// Who fails before that line has changed nothing, and sends no bytes. Without these the other
-// end does not finish either, so no process goes on with half of a move. The second word keeps
-// a pod that comes late from agreeing with one that has left.
+// An end that fails before that line has changed nothing, and sends no bytes. Without those bytes
+// the other end does not finish either, so no process goes on with half a move. The second message
+// keeps a late pod from agreeing with one that has already left.
 type talk struct {
 	set   *Set
 	pod   netip.Addr
@@ -40,13 +40,13 @@ type talk struct {
 // word is a message of a talk: bytes by the names of moves.
 type word map[string][]byte
 
-// run has the talk. What is agreed on is done within bound.
+// run carries out the exchange. The agreed work is done within bound.
 //
 // Expected errors: those of Settle.
 func (t *talk) run(ctx, bound context.Context, rec *Record) error {
 	defer func() {
 		if t.line != nil {
-			_ = t.line.Close() // all that counts was read
+			_ = t.line.Close() // everything needed was read
 		}
 	}()
 	if err := t.meet(ctx, bound); err != nil {
@@ -87,7 +87,7 @@ func (t *talk) meet(ctx, bound context.Context) error {
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
-	// Who has said the second word stays for the answer: the other pod may have agreed.
+	// After the second message, wait for the answer: the other pod may have agreed.
 	if _, err := t.exchange(bound, word{}); err != nil {
 		return err
 	}
@@ -160,8 +160,8 @@ func (t *talk) carryOut(ctx context.Context, rec *Record) error {
 	return nil
 }
 
-// exchange says a word and hears that of the other pod, at the same time: neither may fit the
-// buffers. The talk is over after an error.
+// exchange sends a message and receives that of the other pod concurrently, as either may be too
+// large for the buffers. The talk is over after an error.
 func (t *talk) exchange(ctx context.Context, mine word) (theirs word, err error) {
 	interrupt := func() { _ = t.line.SetDeadline(time.Unix(1, 0)) }
 	defer context.AfterFunc(ctx, interrupt)()

@@ -84,7 +84,7 @@ func (set *Set) joinAlone(e *end) error {
 	}
 	here := e.remote.Addr().IsLoopback() || e.remote.Addr() == e.local.Addr()
 	ended := finReceived(e.tcp.State) && here
-	// One that waits to be accepted has not ended its stream: one that has was
+	// A connection that waits to be accepted has not ended its stream; one that has ended it was
 	// accepted and closed.
 	waiting := set.listenerOf(e.remote) != nil && (gone || !finSent(found.State))
 	switch {

@@ -16,8 +16,8 @@ import (
 const (
 	settleTries = 20
 	settleSlice = time.Millisecond
-	// drainLimit bounds the reading and writing of one direction, whatever the
-	// caller's context says: an end half-way would lose the bytes.
+	// drainLimit bounds the reading and writing of one direction, regardless of the caller's context:
+	// stopping half-way would lose the bytes.
 	drainLimit = 30 * time.Second
 )
 
@@ -89,12 +89,12 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 	why := ""
 	switch {
 	case e.tcp.PeerGone:
-		return nil // nobody will ever read them
+		return nil // they will never be read
 	case e.peer == nil:
 		why = "bytes wait behind a connection that was not accepted yet"
 	case e.tcp.Closed:
 		why = "bytes before the end of the stream have no room at the receiver yet"
-		if err := e.letThrough(); err != nil { // for the next attempt: nothing can be written behind the end
+		if err := e.letThrough(); err != nil { // for the next attempt: nothing can be written after the FIN
 			return fmt.Errorf("stream: capture %s: %w", e.name(), err)
 		}
 	}
@@ -109,8 +109,8 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 	return nil
 }
 
-// exchangeWithRoom is exchange while the receiver's buffer is large enough for all bytes. They
-// may not fit a second time otherwise, as when the program has made it smaller since they came.
+// exchangeWithRoom runs exchange with a receive buffer that is large enough for all bytes. Otherwise they
+// may not fit a second time, for example when the program has shrunk the buffer since they arrived.
 func exchangeWithRoom(ctx context.Context, e *end) (all []byte, err error) {
 	to, options := e.peer.fd, e.peer.tcp.Options
 	if lock := options[sockopt.BufLock]; lock&unix.SOCK_RCVBUF_LOCK != 0 {
@@ -139,7 +139,7 @@ func (e *end) letThrough() error {
 	if err := growBuffer(e.sys, e.peer.fd, 2*(left+there)); err != nil {
 		return err
 	}
-	_, err = e.sys.Peek(e.peer.fd, make([]byte, 1), 0) // at a read the kernel announces its room
+	_, err = e.sys.Peek(e.peer.fd, make([]byte, 1), 0) // a read makes the kernel announce its window
 	return err
 }
 

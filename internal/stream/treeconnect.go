@@ -234,8 +234,8 @@ func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort,
 	return k.verifyLocal(true)
 }
 
-// choosePort gives k its old address in the way it came by it: a port that the
-// kernel had chosen at a connect is not bound, unless insist.
+// choosePort gives k its old address in the same way as it first got it: a port that the kernel had
+// chosen at a connect is not bound, unless insist is set.
 func (c *connector) choosePort(k *socket, to netip.AddrPort, insist bool) error {
 	if !insist && c.chosen(k.local.Port()) {
 		if k.local.Addr() != to.Addr() {
@@ -257,8 +257,8 @@ func (c *connector) choosePort(k *socket, to netip.AddrPort, insist bool) error 
 	return k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local))
 }
 
-// accept takes the connection of client out of a listener's queue. Clients from
-// outside that were faster are turned away, as by a server that restarts.
+// accept takes the connection of client out of a listener's queue. Outside clients that connected
+// first are turned away, as by a server that restarts.
 func (c *connector) accept(ctx context.Context, client *socket, listeners []int) (int, error) {
 	if err := client.sys.PreferPort(client.fd, 0); err != nil && !sockopt.Unknown(err) {
 		return -1, err
@@ -332,8 +332,8 @@ func growBuffer(sys *kernel.Sys, fd, n int) error {
 	return errors.Join(err, twice(func() error { return sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVLOWAT, old) }))
 }
 
-// widen sends bytes over a new connection until its buffers take n bytes in one
-// direction that nobody reads.
+// widen sends bytes over a new connection until its buffers can hold n unread bytes in one
+// direction.
 func widen(ctx context.Context, from, to *socket, n int) error {
 	if n <= narrow {
 		return nil

@@ -212,8 +212,8 @@ func (r *Restored) sharing(l *socket) (others []*socket) {
 	return others
 }
 
-// plain makes a listener, or a socket that was not connected. One that shares its address
-// has SO_REUSEPORT until the release, whether the program has taken it back or not.
+// plain makes a listener, or a socket that was not connected. A socket that shares its address has
+// SO_REUSEPORT until the release, even if the program had cleared it.
 func (k *socket) plain(shares bool) error {
 	if k.fresh { // else its options follow at the release
 		if err := k.create(); err != nil {
@@ -253,7 +253,7 @@ func (k *socket) undefer() error {
 	return k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 0)
 }
 
-// taken adds what an address in use means here.
+// taken adds to an "address in use" error what it means here.
 func taken(a netip.AddrPort, err error) error {
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):

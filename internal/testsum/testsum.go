@@ -5,8 +5,8 @@
 // tree. A test that fails by itself although its subtests passed counts as
 // failed, too. What was running when a package ended abnormally (panic, timeout,
 // crash) counts as failed, a package that does not build counts as one failure,
-// and so does a `go test` that failed and named no package: what it did not come
-// to is missing. A run without any test is no success.
+// and so does a `go test` that failed and named no package: the tests that it did not reach are missing. A
+// run without any test is no success.
 //
 // One Summary is used by one goroutine. Nothing here starts processes.
 package testsum

@@ -9,10 +9,10 @@
 //	conn, err = identity.Dial(ctx, d, address, "n2") // n2 proves that it is n2
 //	who := trust.Caller(request.TLS)                 // a server
 //
-// A certificate says of which cluster, node and address its owner is. It holds at any
-// time: a job that runs for weeks must not end with a certificate, nor a node stay out
-// because its clock is wrong. What ends it is the end of the cluster, whose daemons are
-// the only ones that trust its authority.
+// A certificate names the cluster, node and address of its owner. It is valid at any time: a job
+// that runs for weeks must not end because a certificate expires, nor a node be locked out because
+// its clock is wrong. It becomes useless when the cluster ends, whose daemons are the only ones
+// that trust its authority.
 //
 // A nil *Identity stands for a network that belongs to the cluster alone, as that of a
 // local cluster: its connections are plain TCP.
@@ -40,7 +40,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Authority admits nodes to a cluster. Whoever has it can make members: it stays with
+// Authority admits nodes to a cluster. Anyone who has it can add members: it stays with
 // the user who booted the cluster.
 type Authority struct {
 	Cluster string `json:"cluster"` // its name, unique in the world
@@ -49,7 +49,7 @@ type Authority struct {
 	Gossip  []byte `json:"gossip"`  // key that all members share
 }
 
-// Identity is what a node proves itself with. It is secret.
+// Identity is what a node authenticates with. It is secret.
 type Identity struct {
 	Cluster   string     `json:"cluster"`
 	Node      job.NodeID `json:"node"`
@@ -113,7 +113,7 @@ func (a *Authority) Admit(node job.NodeID, addr netip.Addr) (*Identity, error) {
 		return nil, fmt.Errorf("trust: make a key: %w", err)
 	}
 	id := &Identity{Cluster: a.Cluster, Node: node, Addr: addr.Unmap(), Authority: a.Cert, Gossip: a.Gossip}
-	template := &x509.Certificate{ // without a serial number one is drawn
+	template := &x509.Certificate{ // a missing serial number is chosen at random
 		NotAfter: forever(), KeyUsage: x509.KeyUsageDigitalSignature,
 		URIs: []*url.URL{nameOf(a.Cluster, node)}, IPAddresses: []net.IP{id.Addr.AsSlice()},
 	}
@@ -163,8 +163,8 @@ func Load(path string) (*Identity, error) {
 // ErrStranger says that the other end of a connection is not who it should be.
 var ErrStranger = errors.New("not of this cluster")
 
-// config is for both directions: each side shows its certificate, and check looks at
-// the verified one of the other; it may be nil.
+// config is for both directions: each side shows its certificate, and check, which may be nil, inspects the
+// peer's verified certificate.
 func (i *Identity) config(check func(*x509.Certificate) error) (*tls.Config, error) {
 	key, err := x509.ParsePKCS8PrivateKey(i.Key)
 	if err != nil {
@@ -180,7 +180,7 @@ func (i *Identity) config(check func(*x509.Certificate) error) (*tls.Config, err
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{i.Cert}, PrivateKey: key}},
 		ClientAuth:   tls.RequireAnyClientCert,
-		// What the standard library would check are host names and the time.
+		// The standard library would check host names and the time.
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 {
@@ -202,7 +202,7 @@ func (i *Identity) config(check func(*x509.Certificate) error) (*tls.Config, err
 	}, nil
 }
 
-// nodeOf returns the node that a verified certificate is of.
+// nodeOf returns the node that a verified certificate belongs to.
 func nodeOf(cert *x509.Certificate) job.NodeID {
 	if len(cert.URIs) != 1 || cert.URIs[0].Scheme != scheme || len(cert.URIs[0].Path) < 2 {
 		return ""
@@ -219,10 +219,9 @@ func Caller(s *tls.ConnectionState) job.NodeID {
 	return nodeOf(s.PeerCertificates[0])
 }
 
-// Bare returns the TCP connection below one of Listen or Dial. What is said there is
-// not encrypted, but still to the one who proved who he is. Whoever goes on there must
-// be sure that the other side has read all that was said before, and never closes c
-// itself, which would say so in TLS.
+// Bare returns the TCP connection underneath a connection of Listen or Dial. Data sent on it is not
+// encrypted, but still goes to the authenticated peer. The caller must be sure that the peer has
+// read everything sent before, and must never close c itself, which would send a TLS close alert.
 func Bare(c net.Conn) net.Conn {
 	if t, ok := c.(*tls.Conn); ok {
 		return t.NetConn()
@@ -231,7 +230,7 @@ func Bare(c net.Conn) net.Conn {
 }
 
 // Listen lets only members of the cluster in. The handshake is part of the first Read
-// or Write of a connection, so a stranger who says nothing keeps nobody waiting.
+// or Write of a connection, so a silent stranger blocks no other connection.
 func (i *Identity) Listen(ln net.Listener) (net.Listener, error) {
 	if i == nil {
 		return ln, nil
@@ -260,7 +259,7 @@ func (i *Identity) Dial(ctx context.Context, d *net.Dialer, address string, node
 	return conn, nil
 }
 
-// prove has both ends of a new connection show who they are, within limit unless that
+// prove authenticates both ends of a new connection, within limit unless that
 // is 0.
 func (i *Identity) prove(ctx context.Context, limit time.Duration, raw net.Conn, address string, node job.NodeID) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)

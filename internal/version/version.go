@@ -1,4 +1,4 @@
-// Package version tells which build of lampause a program is. It stands alone, so that
+// Package version reports which build of lampause a program is. It stands alone, so that
 // lamd and mpirun need not link the whole command line of lam for it.
 package version
 

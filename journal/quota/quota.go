@@ -1,6 +1,6 @@
-// Package quota finds out how much more a user may put on a file system. statfs(2) tells that
-// of the disk and of a project's directory, but not of a user or a group: for these it asks
-// the kernel, or the server of NFS as quota(1) does.
+// Package quota finds out how much more a user may store on a file system. statfs(2) reports that
+// for the disk and for a project directory, but not for a user or a group: for those the package
+// asks the kernel, or the NFS server as quota(1) does.
 package quota
 
 import (
@@ -19,13 +19,13 @@ import (
 // Limit is how much there may be of something, and how much of that is left.
 type Limit struct{ Free, All int64 }
 
-// None is the limit of what has none.
+// None is the Limit of an unlimited resource.
 func None() Limit { return Limit{math.MaxInt64 / 4, math.MaxInt64 / 4} }
 
 // Room is what is left of bytes and of files.
 type Room struct{ Bytes, Files Limit }
 
-// Unlimited is the room of who has no quota.
+// Unlimited is the Room of an owner without a quota.
 func Unlimited() Room { return Room{None(), None()} }
 
 // Within returns the tighter limits of two.
@@ -39,7 +39,7 @@ func (r Room) Within(o Room) Room {
 	return r
 }
 
-// limitOf counts a soft limit only when its time of grace is nearly over: people exceed it on
+// limitOf counts a soft limit only when its grace period is nearly over: people exceed it on
 // purpose, for days.
 func limitOf(hard, soft, used int64, grace time.Duration) Limit {
 	switch {
@@ -62,19 +62,19 @@ const (
 	group
 )
 
-// rest is how long it takes until a quota is seen that was just set, or a server that is back.
+// rest is how long it takes to notice a new quota, or a server that is back.
 const rest = time.Minute
 
-// Quota is that of one user and one group on a file system. Safe for concurrent use.
+// Quota holds the quotas of one user and one group on a file system. Safe for concurrent use.
 type Quota struct {
 	owners []owner
 	find   func() (asker, error)
 
 	mu    sync.Mutex // guards below
-	ask   asker      // nil when nobody tells
-	why   error      // that is so
+	ask   asker      // nil when no source of quotas answers
+	why   error      // why ask is nil
 	room  Room       // the last answer
-	until time.Time  // that, or why, holds
+	until time.Time  // how long room, or why, is valid
 }
 
 type asker func(owner) (Room, error)
@@ -90,8 +90,8 @@ func New(dir int, m Mount, uid, gid uint32) *Quota {
 	return q
 }
 
-// Find looks for who tells, unless that is known or was just tried. A server that does not
-// answer takes it a second, so nobody should wait for it. One goroutine calls it.
+// Find looks for the source of the quotas, unless it is known or was just tried. With a server that
+// does not answer this takes a second, so nothing should wait for it. Only one goroutine calls it.
 func (q *Quota) Find() {
 	q.mu.Lock()
 	due := q.ask == nil && !time.Now().Before(q.until)
@@ -107,9 +107,10 @@ func (q *Quota) Find() {
 	}
 }
 
-// Left returns what is left. A plenty may be up to a minute old, as a thousand nodes may ask.
+// Left returns the remaining room. If there is plenty, the answer may be up to a minute old,
+// because a thousand nodes may ask.
 //
-// Expected errors: why nobody tells. The room is Unlimited then.
+// Expected errors: the reason why the quota is unknown. The room is Unlimited then.
 func (q *Quota) Left() (Room, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -129,7 +130,7 @@ func (q *Quota) Left() (Room, error) {
 	return q.room, nil
 }
 
-// lasts is how long the fastest job needs to bring the room near its end.
+// lasts is how long the fastest job needs to nearly use up the room.
 func (r Room) lasts() time.Duration {
 	const bytesASecond, filesASecond, near = 8 << 30, 100_000, 1
 	seconds := min(r.Bytes.Free/bytesASecond, r.Files.Free/filesASecond) - near
@@ -139,7 +140,7 @@ func (r Room) lasts() time.Duration {
 func askKernel(dir int, o owner) (Room, error) {
 	q, err := kernel.QuotaOf(dir, o.kind, o.id)
 	switch {
-	case errors.Is(err, unix.ESRCH), errors.Is(err, unix.ENOENT): // off; XFS has never heard of the owner
+	case errors.Is(err, unix.ESRCH), errors.Is(err, unix.ENOENT): // quotas are off; XFS does not know the owner
 		return Unlimited(), nil
 	case o.kind == group && (errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL)): // not ours, or no such kind
 		return Unlimited(), nil

@@ -33,7 +33,7 @@ type server struct {
 	caller  uint32
 }
 
-// findServer asks the server of a mount where it tells quotas, and tries that with a user's.
+// findServer asks the server of a mount for the port of rquotad, and tests it with a user's quota.
 func findServer(m Mount, port uint16, u owner) (asker, error) {
 	host, export, err := m.server()
 	if err != nil {
@@ -51,7 +51,7 @@ func findServer(m Mount, port uint16, u owner) (asker, error) {
 		}
 		s := server{netip.AddrPortFrom(host, uint16(port[0])), version, export, u.id} //nolint:gosec // checked
 		if m.Kind == "nfs4" {
-			// Linux takes a path without the first slash to begin at the root of version 4.
+			// Linux resolves a path without the leading slash from the NFSv4 root.
 			below := s
 			below.path = strings.TrimPrefix(export, "/")
 			if r, err := below.ask(u); err == nil && r != Unlimited() {
@@ -119,7 +119,7 @@ func (s server) call(program, procedure uint32, args []byte) ([]uint32, error) {
 	defer func() { _ = c.Close() }()
 	const call, rpcVersion, authUnix = 0, 2, 1
 	id := rand.Uint32() //nolint:gosec // tells answers apart, and protects nothing
-	// Who calls: a stamp, no name of a host, the user, a group and no others.
+	// Credentials: a stamp, no host name, the user, a group, and no further groups.
 	who := words(nil, 0, 0, s.caller, s.caller, 0)
 	message := text(words(nil, id, call, rpcVersion, program, s.version, procedure, authUnix), string(who))
 	message = append(words(message, 0, 0), args...) // no verifier

@@ -33,17 +33,17 @@ const (
 	end    step = "end"  // of a round
 )
 
-// Order is for one host. Each step uses some of it.
+// Order is for one host. Each step uses some of the fields.
 type Order struct {
 	Step  step      `json:"step"`
 	Dir   string    `json:"dir,omitempty"`
-	Seed  uint64    `json:"seed,omitempty"` // of the round, and the number of the host added
+	Seed  uint64    `json:"seed,omitempty"` // the round's seed plus the number of the host
 	Epoch job.Epoch `json:"epoch,omitempty"`
 	Claim string    `json:"claim,omitempty"`
 	By    string    `json:"by,omitempty"`
 }
 
-// Answer is what a host has to say to it.
+// Answer is a host's reply to an Order.
 type Answer struct {
 	Dir   string            `json:"dir,omitempty"`
 	Had   bool              `json:"had,omitempty"` // somebody else has the lock
@@ -65,7 +65,7 @@ type Host struct {
 	actors   []*journal.Actor
 }
 
-// Close removes the directory of the trial if it was made here, after whatever end of that.
+// Close removes the directory of the trial if it was made here, however the trial ended.
 func (h *Host) Close() error {
 	err := h.letGo()
 	if h.made != "" {
@@ -131,7 +131,7 @@ func (h *Host) Do(ctx context.Context, o Order) (a Answer, err error) {
 }
 
 func (h *Host) settle(dir string) (made string, err error) {
-	if err := journal.SetTried(dir, ""); err != nil && !errors.Is(err, unix.EPERM) { // leave says so
+	if err := journal.SetTried(dir, ""); err != nil && !errors.Is(err, unix.EPERM) { // the leave step reports that
 		return "", err
 	}
 	if h.made, err = os.MkdirTemp(dir, "lampause-trial-"); err != nil {
@@ -168,7 +168,7 @@ func (h *Host) open(o Order) error {
 	return nil
 }
 
-// each has all actors do something at once.
+// each calls do for all actors concurrently.
 func (h *Host) each(do func(*journal.Actor) ([]string, error)) ([]string, error) {
 	notes, errs := make([][]string, len(h.actors)), make([]error, len(h.actors))
 	var wg sync.WaitGroup
@@ -179,7 +179,7 @@ func (h *Host) each(do func(*journal.Actor) ([]string, error)) ([]string, error)
 	return slices.Concat(notes...), errors.Join(errs...)
 }
 
-// end ends a round as a job does: the journals go. What this host has open of them would stay.
+// end ends a round as a job ends: it removes the journals. Files of theirs that this host has open would stay.
 func (h *Host) end(ctx context.Context) error {
 	if len(h.journals) == 0 {
 		return nil
@@ -188,7 +188,7 @@ func (h *Host) end(ctx context.Context) error {
 	h.journals = h.journals[1:]
 	err := h.letGo()
 	ended := last.End()
-	for errors.Is(ended, journal.ErrPlaying) && ctx.Err() == nil { // another host does at this moment
+	for errors.Is(ended, journal.ErrPlaying) && ctx.Err() == nil { // another host is ending it right now
 		time.Sleep(10 * time.Millisecond)
 		ended = last.End()
 	}

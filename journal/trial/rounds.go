@@ -37,7 +37,7 @@ func (t *trial) locks(ctx context.Context) bool {
 	return well
 }
 
-// storm has files changed and put back, in several rounds.
+// storm changes files and rolls them back, in several rounds.
 func (t *trial) storm(ctx context.Context, long time.Duration) {
 	began := time.Now()
 	n := 0
@@ -57,7 +57,7 @@ func (t *trial) storm(ctx context.Context, long time.Duration) {
 // returns are the epochs to which files go back in a round.
 func returns() []job.Epoch { return []job.Epoch{2, 1, 1} }
 
-// round has two epochs on top of each other.
+// round runs one round, with two successive epochs.
 func (t *trial) round(ctx context.Context, n int) bool {
 	if _, ok := t.all(ctx, Back, Order{Step: open, Dir: filepath.Join(t.dir, fmt.Sprint(n)), Seed: rand.Uint64()}); !ok { //nolint:gosec // no secret
 		return false
@@ -127,7 +127,7 @@ func (t *trial) leave(ctx context.Context, dir string) {
 	o := Order{Step: leave, Dir: dir}
 	if slices.ContainsFunc(t.found, func(f Finding) bool { return f.Why != "" }) {
 		for _, w := range t.ways {
-			_, _ = w.Do(ctx, Order{Step: end}) // one that does not answer lets go at the end of the conversation
+			_, _ = w.Do(ctx, Order{Step: end}) // a host that does not answer cleans up when the conversation ends
 		}
 	} else if len(t.ways) > 1 {
 		o.By = "files go back here, as lam doctor --files found out from " + t.hosts()

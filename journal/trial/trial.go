@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// Usual is after how long no new round begins.
+	// Usual is the time after which no new round begins.
 	Usual   = 20 * time.Second
 	most    = 50 * time.Second // for all rounds
 	cleanUp = 10 * time.Second
@@ -29,7 +29,7 @@ type Way struct {
 type Finding struct {
 	Check  string
 	Host   string // "": all
-	Why    string // it does not work; "" when it does
+	Why    string // why it does not work; "" when it does
 	Detail string
 }
 
@@ -42,16 +42,16 @@ const (
 	Gone  = "nothing is left"
 )
 
-// trial is one of some hosts in a directory.
+// trial is one run of the test, by some hosts in a directory.
 type trial struct {
 	ways  []Way
 	dir   string
 	found []Finding
 }
 
-// Run tries whether files below dir go back when the hosts change them at once. It takes
-// that long and a bit, at most a minute, and leaves nothing but the memory that it went well with several hosts: from then
-// on, jobs in dir are not warned any more.
+// Run tests whether files below dir are rolled back correctly when the hosts change them
+// concurrently. It takes slightly more than long, at most a minute. It leaves nothing behind but a
+// record of success with several hosts, after which jobs in dir get no more warning.
 func Run(ctx context.Context, dir string, long time.Duration, ways []Way) []Finding {
 	t := &trial{ways: ways}
 	within, stop := context.WithTimeout(ctx, most)

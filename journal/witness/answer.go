@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// answer has the call made, or notes what it may change and lets it go on.
+// answer makes the call for the process, or notes what it may change and lets it proceed.
 func (r *request) answer() {
 	if int(r.TID) == r.starter || r.noteSeen() { // the first is init itself
 		r.goOn()
@@ -33,7 +33,7 @@ func (r *request) answer() {
 	}
 	fd, err := none, r.err
 	if err == nil && !r.calls.Waits(r.ID) {
-		return // it has been killed, and what was read may be of somebody else
+		return // the caller was killed, and what was read may be another process's
 	}
 	if err == nil {
 		err = errNote
@@ -52,7 +52,7 @@ func (r *request) onFile(c journal.Change) {
 	}
 	var st unix.Stat_t
 	if unix.Fstat(fd, &st) != nil || c == journal.Contents && st.Mode&unix.S_IFMT != unix.S_IFREG {
-		return // others have none, or none of their own
+		return // other kinds of file have no contents, or none of their own
 	}
 	if r.NR == unix.SYS_FCNTL && !r.appends() {
 		return
@@ -66,8 +66,8 @@ func (r *request) appends() bool {
 	return err != nil || info.Flags&unix.O_APPEND != 0
 }
 
-// indirect reports whether a name may lead through /proc to what the caller has open: the
-// caller finds it, and init may not be allowed to. An open looks for itself.
+// indirect reports whether a name may lead through /proc to a file that the caller has open: the
+// caller can resolve it, but init may not be allowed to. open checks this itself.
 func (r *request) indirect(c call) bool {
 	for _, at := range r.names {
 		if c.change != journal.Contents && ofSystem(at.Name) {
@@ -96,7 +96,7 @@ func (r *request) alike() bool {
 	return err == nil && v == r.view && p.ids == r.self.ids && p.caps == r.self.caps
 }
 
-// caller says who makes the call.
+// caller returns the identity of the calling thread.
 func (r *request) caller() (person, error) {
 	if r.who == nil {
 		p, err := r.person(int(r.TID))
@@ -108,11 +108,11 @@ func (r *request) caller() (person, error) {
 	return *r.who, nil
 }
 
-// takeUmask gives the worker the umask of the caller, for what makes a file.
+// takeUmask gives the worker the umask of the caller, for calls that create a file.
 func (r *request) takeUmask() error {
 	p, err := r.caller()
 	if err != nil {
-		return errNote // it ends
+		return errNote // the caller is exiting
 	}
 	unix.Umask(p.umask)
 	return nil
@@ -178,7 +178,7 @@ func (r *request) say(err error) {
 	}
 }
 
-// noteSource notes the file that gets another name: under that one alone it would be taken
+// noteSource notes the file that gets another name: under the new name alone it would be mistaken
 // for a new file.
 func (r *request) noteSource() {
 	dir, name := here, 0

@@ -20,7 +20,7 @@ type Asker interface {
 	Ask(ctx context.Context, question []byte) (answer []byte, err error)
 }
 
-// said is an Answer on its way.
+// said is an Answer as it is transmitted.
 type said struct {
 	Answer
 	Failure *apierror.Error `json:"failure,omitempty"`
@@ -31,7 +31,7 @@ func sentinels() map[apierror.Code]error {
 	return map[apierror.Code]error{apierror.Impossible: ErrNone, apierror.NoSuch: journal.ErrUnknownEpoch, apierror.Busy: journal.ErrPlaying}
 }
 
-// failed is an error of the witness, on this side.
+// failed is an error of the witness as the asking side sees it.
 type failed struct {
 	text string
 	is   error
@@ -40,11 +40,11 @@ type failed struct {
 func (f *failed) Error() string { return f.text }
 func (f *failed) Unwrap() error { return f.is }
 
-// Ask gives the witness an order. When ctx ends, the order is carried out all the same, but
-// for Back: that ends early then, and Ask returns when it has, as nobody else may begin before.
+// Ask gives the witness an order. If ctx ends, the order is still carried out, except for Back: Back stops
+// early, and Ask returns once it has stopped, because no other Back may begin before then.
 //
-// Expected errors: ErrNone; journal.ErrUnknownEpoch, journal.ErrPlaying; others of package
-// journal, as text; those of the way there.
+// Expected errors: ErrNone; journal.ErrUnknownEpoch, journal.ErrPlaying; others of package journal,
+// as text; those of the transport.
 func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	question, err := json.Marshal(o)
 	if err != nil {
@@ -69,8 +69,8 @@ func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	return s.Answer, &failed{text: s.Failure.Text, is: sentinels()[s.Failure.Code]}
 }
 
-// stopWith calls stop once ctx ends. What it returns ends that, and waits for a call under way:
-// it would meet the next order.
+// stopWith calls stop once ctx ends. The returned function cancels this, and waits for a stop that
+// is under way, which would otherwise hit the next order.
 func stopWith(ctx context.Context, stop func()) (end func()) {
 	over := make(chan struct{})
 	cancel := context.AfterFunc(ctx, func() { defer close(over); stop() })

@@ -34,8 +34,7 @@ func (r *request) chown(at []journal.At) (int, error) {
 	return none, r.files.Chown(at[0], r.arg(uid), r.arg(uid+1), flags)
 }
 
-// utimes takes the times as each of the calls has them: seconds alone, with millionths, or with
-// billionths.
+// utimes takes the times in the format of each call: seconds alone, with microseconds, or with nanoseconds.
 func (r *request) utimes(at []journal.At) (int, error) {
 	flags, arg := 0, r.last()
 	if r.NR == unix.SYS_UTIMENSAT {

@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// call says how a call is understood.
+// call describes how a system call is decoded and handled.
 type call struct {
 	names [][2]int // arguments: directory (or here), and name
 	// do makes the call and returns the descriptor that it opened, or none.
@@ -86,7 +86,7 @@ var calls = map[int32]call{
 	}},
 }
 
-// How an open is asked for: with flags and mode.
+// how returns the flags and mode of an open.
 func (r *request) how() (flags int, mode uint32, err error) {
 	switch r.NR {
 	case unix.SYS_OPEN:
@@ -132,8 +132,8 @@ func (r *request) open(at []journal.At) (int, error) {
 	if flags&unix.O_CREAT == 0 {
 		return r.openFile(at[0], flags, mode)
 	}
-	// A file that is there needs no umask, which is dear to find out. Those of others may not be
-	// opened so in some directories (proc_sys_fs(5), protected_regular).
+	// An existing file needs no umask, which is expensive to read. In some directories other users'
+	// files may not be opened with O_CREAT (proc_sys_fs(5), protected_regular).
 	if exists && !exclusive && st.Mode&unix.S_IFMT == unix.S_IFREG && int(st.Uid) == os.Geteuid() {
 		if fd, err := r.openFile(at[0], flags&^unix.O_CREAT, mode); !errors.Is(err, unix.ENOENT) {
 			return fd, err
@@ -161,7 +161,7 @@ func (r *request) room() bool {
 	var limit unix.Rlimit
 	var table unix.Stat_t
 	if unix.Prlimit(int(r.TID), unix.RLIMIT_NOFILE, nil, &limit) != nil || unix.Stat(ofThread(int(r.TID), "fd"), &table) != nil {
-		return true // it will turn out
+		return true // the open will show
 	}
 	return table.Size == 0 || uint64(table.Size) < limit.Cur //nolint:gosec // the number of descriptors, from Linux 6.2 on
 }

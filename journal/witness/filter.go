@@ -52,7 +52,7 @@ type test struct {
 	want bool
 }
 
-// rules has those first that programs make most often.
+// rules returns the rules, with the most frequent calls first.
 func rules() []rule {
 	is := func(arg int, k uint32) test { return test{arg, unix.BPF_JEQ, k, true} }
 	has := func(arg int, bits uint32) test { return test{arg, unix.BPF_JSET, bits, true} }
@@ -77,7 +77,7 @@ func rules() []rule {
 		rule{unix.SYS_OPEN, []test{has(1, changing)}},
 		// Without O_APPEND a program may change what it could only add to before.
 		rule{unix.SYS_FCNTL, []test{is(1, unix.F_SETFL), {2, unix.BPF_JSET, unix.O_APPEND, false}}},
-		// It may pass a descriptor on. Libraries that send messages so do not want SIGPIPE.
+		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
 		rule{unix.SYS_SENDMSG, []test{{2, unix.BPF_JSET, unix.MSG_NOSIGNAL, false}}},
 		rule{unix.SYS_PIDFD_GETFD, seen(1)})
 	for _, nr := range announced() {
@@ -103,7 +103,7 @@ func filter() []unix.SockFilter {
 	announce := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF}
 	allow := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW}
 
-	// Other numbers mean other calls for programs of 32 bits.
+	// 32-bit programs use different call numbers.
 	out := []unix.SockFilter{load(dataArch), unless(test{op: unix.BPF_JEQ, k: unix.AUDIT_ARCH_X86_64}, 1), allow, load(dataNR)}
 	all := rules()
 	for i, r := range all {

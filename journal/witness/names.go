@@ -41,7 +41,7 @@ func (r *request) link(to []journal.At) (int, error) {
 	}
 	flags := r.arg(4)
 	if flags&unix.AT_EMPTY_PATH != 0 && r.text(1) == "" {
-		return none, errNote // only for who opened that file: the kernel knows
+		return none, errNote // allowed only for the file's opener: the kernel checks that
 	}
 	from := r.at(0, 1)
 	if r.err != nil {
@@ -62,12 +62,12 @@ func (r *request) link(to []journal.At) (int, error) {
 func (r *request) symlink(at []journal.At) (int, error) {
 	to := r.text(0)
 	if r.err != nil || to == "" {
-		return none, errHarmless // the kernel says how it is wrong
+		return none, errHarmless // the kernel reports the error
 	}
 	return none, r.files.Symlink(to, at[0])
 }
 
-// last returns the argument behind the name: calls with a directory have one more before it.
+// last returns the index of the argument after the name: calls with a directory have one more before it.
 func (r *request) last() int {
 	switch r.NR {
 	case unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2, unix.SYS_FCHOWNAT, unix.SYS_FUTIMESAT, unix.SYS_UTIMENSAT:

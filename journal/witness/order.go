@@ -9,7 +9,7 @@ import (
 // Op is what is asked of the witness of a pod.
 type Op string
 
-// The ops are those of journal.Journal, but for Stop.
+// The ops are the methods of journal.Journal, except for Stop.
 const (
 	Open  Op = "open"  // cover Dirs under Key; the calls are announced from then on. Before any process is started
 	Begin Op = "begin" // Epoch, Oldest, Writers
@@ -17,7 +17,7 @@ const (
 	Flush Op = "flush" // before any pod gets Back
 	Back  Op = "back"  // to Epoch, with Claim
 	End   Op = "end"   // the job's files are final
-	Stop  Op = "stop"  // has a Back that is under way end, as it is: another one will begin anew
+	Stop  Op = "stop"  // stops a running Back where it is: another Back will start over
 )
 
 // Order is a request to the witness of a pod.
@@ -39,7 +39,7 @@ type Writer struct {
 	Append bool   `json:"append,omitempty"` // O_APPEND
 	Update bool   `json:"update,omitempty"` // O_RDWR
 
-	// Lowest and Highest are of the numbers that processes have for it.
+	// Lowest and Highest bound the descriptor numbers under which processes have it.
 	Lowest  int `json:"lowest,omitempty"`
 	Highest int `json:"highest,omitempty"`
 }

@@ -20,12 +20,12 @@ const maxLinks = 40
 // end is where a name leads to, through symbolic links: the last part may be missing.
 type end struct {
 	dir  int    // the directory
-	path string // of the directory, for the caller: init's own /proc/self is none
+	path string // the directory's path for the caller, without init's own /proc/self
 	name string
 }
 
-// follow goes where the caller gets with a name. For init itself /proc/self would be another
-// place, and so /dev/stdout another file.
+// follow resolves a name as the caller would. For init, /proc/self is another directory, and so
+// /dev/stdout another file.
 //
 // Expected errors: errKernel when the call must fail.
 func (r *request) follow(at journal.At) (end, error) {
@@ -85,7 +85,7 @@ func (r *request) descriptor(e end) int {
 		return err
 	}
 	look := r.rights.asInit
-	if !strings.HasPrefix(e.path, ofThread(int(r.TID), "")) { // another process may be closed to the caller
+	if !strings.HasPrefix(e.path, ofThread(int(r.TID), "")) { // the caller may have no access to another process
 		look = func(open func() error) error { return open() }
 	}
 	if look(open) != nil {
@@ -106,7 +106,7 @@ func (r *request) linkOf(dir int, name string) string {
 	return string(r.buf[:n])
 }
 
-// tell remembers a file that the caller may change, and that stays as it is then.
+// tell remembers a file that the caller may change and that will not be rolled back.
 func (r *request) tell(at journal.At) {
 	if r.outside.full() {
 		return
@@ -127,7 +127,7 @@ func (r *request) tell(at journal.At) {
 	r.outside.add(&r.outside.files, path.Join(e.path, e.name))
 }
 
-// seen collects what is worth telling at the next epoch. Safe for concurrent use.
+// seen collects what is worth reporting at the next epoch. Safe for concurrent use.
 type seen struct {
 	mu     sync.Mutex
 	files  map[string]bool // changed, and outside
@@ -154,7 +154,7 @@ func (s *seen) add(to *map[string]bool, line string) {
 	}
 }
 
-// take returns both, sorted, and begins anew.
+// take returns both lists, sorted, and clears them.
 func (s *seen) take() (files, unseen []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

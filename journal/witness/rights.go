@@ -13,8 +13,8 @@ import (
 // caps is a set of capabilities, bit n for number n. Source: capabilities(7).
 type caps uint64
 
-// inherited returns the capabilities of the programs that this thread starts: an execve
-// gives its bounding set to root. The one that everybody gets opens no files.
+// inherited returns the capabilities of the programs that this thread starts: an execve gives its
+// bounding set to root. The one capability that every user gets grants no access to files.
 func inherited() (caps, error) {
 	out := caps(1 << unix.CAP_CHECKPOINT_RESTORE)
 	for c := range 64 {
@@ -33,15 +33,15 @@ func inherited() (caps, error) {
 	return out, nil
 }
 
-// rights are those of a worker: the capabilities of init are there when they are needed to
-// look at a process, and never for what is done in its name.
+// rights are a worker's capabilities: it uses those of init when needed to inspect a process, and
+// never for what it does on the process's behalf.
 type rights struct{ init, heirs [2]unix.CapUserData }
 
 func header() *unix.CapUserHeader {
 	return &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 }
 
-// limit takes what heirs do not have.
+// limit drops the capabilities that heirs lacks.
 func (r *rights) limit(heirs caps) error {
 	if err := unix.Capget(header(), &r.init[0]); err != nil {
 		return fmt.Errorf("capabilities: %w", err)
@@ -61,8 +61,8 @@ func (r *rights) set(to *[2]unix.CapUserData) error {
 	return nil
 }
 
-// asInit looks at a process, and again with all rights of init when it is one that its owner
-// may not look at (prctl(2), PR_SET_DUMPABLE).
+// asInit inspects a process, and retries with all of init's rights if the process's owner may not
+// inspect it (prctl(2), PR_SET_DUMPABLE).
 func (r *rights) asInit(look func() error) error {
 	err := look()
 	if !errors.Is(err, unix.EPERM) && !errors.Is(err, unix.EACCES) {
@@ -74,14 +74,14 @@ func (r *rights) asInit(look func() error) error {
 	return errors.Join(look(), r.set(&r.heirs))
 }
 
-// person is who a thread is, as far as that decides what it may do to files.
+// person is a thread's identity, as far as it decides what the thread may do to files.
 type person struct {
 	ids    string // lines of users and groups
 	caps   caps
 	umask  int
 	caught uint64 // signals that have a handler
-	// bound says that it, or who started it, has no_new_privs. Without capabilities that is
-	// what Landlock asks for, which itself cannot be seen.
+	// bound says that the thread, or its starter, has no_new_privs. Landlock itself cannot be seen,
+	// but requires this flag of a thread without capabilities.
 	bound bool
 }
 

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// turns say which worker receives calls. One alone does, and answers them, too, as that costs
-// the callers the least: each call would wake all that wait for one, and to hand it over takes
-// longer than most answers. When an answer takes long, the next worker receives.
+// turns decide which worker receives calls. A single worker receives and answers them, which is
+// cheapest for the callers: each call would wake all waiting workers, and a handover takes longer
+// than most answers. When an answer takes long, the next worker takes over receiving.
 type turns struct {
-	free  chan struct{} // holds one while it is nobody's turn
+	free  chan struct{} // holds a token while no worker has the turn
 	state atomic.Uint64 // rises; odd while the worker whose turn it is answers
 	awake atomic.Bool   // watch looks at the state
 	wake  chan struct{}
@@ -33,10 +33,10 @@ func (t *turns) received() (call uint64) {
 	return call
 }
 
-// answered says that it is done, and reports whether it is its turn still.
+// answered says that the worker is done, and reports whether it still has the turn.
 func (t *turns) answered(call uint64) bool { return t.state.CompareAndSwap(call, call+1) }
 
-// patience is how long an answer may take, and twice that at most, before somebody else receives.
+// patience is how long an answer may take (at most twice as long) before another worker receives.
 const patience = 10 * time.Millisecond
 
 // watch passes the turn on when an answer takes long. It sleeps while there are no calls.

@@ -15,25 +15,25 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// workers is how many calls are answered at a time. A program that has a large file copied
-// before its first change keeps one for seconds.
+// workers is how many calls are answered at a time. A program that has a large file copied before
+// its first change occupies a worker for seconds.
 const workers = 8
 
-// Witness lives in the init of a pid namespace. The zero value has none of the files yet.
+// Witness lives in the init of a pid namespace. The zero value covers no files yet.
 type Witness struct {
 	files   *journal.Journal // nil before Open
 	calls   *kernel.Announcer
 	starter int  // thread of init that starts processes
-	heirs   caps // what processes have that it starts
+	heirs   caps // capabilities of the processes that it starts
 	outside seen
 	turns   *turns
 
 	seen   map[int32]onSeen // by the number of the call
 	moving moving
-	giving sync.Mutex // one at a time looks for a free number, and fills it
+	giving sync.Mutex // serialises finding a free number and filling it
 
-	// mixed says that processes may have other rights, or another file tree, than those that
-	// init starts; confined, that some may have less of them by Landlock.
+	// mixed says that processes may have other rights, or another file tree, than those that init
+	// starts; confined, that some may have fewer rights because of Landlock.
 	mixed, confined atomic.Bool
 
 	stop context.CancelFunc // ends the newest Back; only Handle itself uses it, never what it returns
@@ -46,7 +46,7 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 	if err == nil && o.Op == Open {
 		err = w.open(o)
 	}
-	ctx, stop := context.WithCancel(context.Background()) // as long as it takes: who asked may have given up
+	ctx, stop := context.WithCancel(context.Background()) // no timeout: the asker may have given up
 	switch {
 	case o.Op == Back:
 		w.stop = stop
@@ -84,8 +84,8 @@ func (w *Witness) open(o Order) (err error) {
 	if w.heirs, err = inherited(); err != nil {
 		return err
 	}
-	w.mixed.Store(w.heirs&^(1<<unix.CAP_CHECKPOINT_RESTORE) != 0) // those of root can become anybody
-	// The umask of this thread changes with every process that it starts, and nobody else's may.
+	w.mixed.Store(w.heirs&^(1<<unix.CAP_CHECKPOINT_RESTORE) != 0) // root's processes can become any user
+	// This thread's umask changes for each process that it starts; other threads' must not.
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
 		return fmt.Errorf("unshare: %w", err)
 	}

@@ -18,7 +18,7 @@ type worker struct {
 	*Witness
 	rights rights
 	sys    *kernel.Sys
-	self   person // as those that init starts
+	self   person // the same as the processes that init starts
 	view   view   // of the file tree
 	buf    [16 << 10]byte
 }
@@ -26,7 +26,7 @@ type worker struct {
 // view identifies what a thread sees of the file tree.
 type view struct{ space, dev, root uint64 }
 
-// prepare makes the calling thread one that may do what the processes may.
+// prepare gives the calling thread the rights of the processes.
 func (w *worker) prepare() error {
 	// An answer must not be interrupted (kernel.Announcer.Give).
 	all := unix.Sigset_t{}
@@ -87,7 +87,7 @@ type request struct {
 	announce bool // the journal counts on being told what is written through it
 }
 
-// errKernel says that the call is wrong, and that the kernel shall say how.
+// errKernel means that the call is invalid, and that the kernel should report the error.
 var errKernel = errors.New("a wrong call")
 
 func (r *request) done() {
@@ -163,8 +163,7 @@ func (r *request) place(dir int, name string) journal.At {
 	return a
 }
 
-// own returns a name of the caller that means the same for init: for that, /proc/self is
-// another place.
+// own translates a name of the caller for init, whose /proc/self is another directory.
 func (r *request) own(name string) string {
 	if !ofSystem(name) {
 		return name

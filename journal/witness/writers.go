@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// Writers tells a journal of descriptors. The processes' /proc is at procDir.
+// Writers converts descriptors for a journal. The processes' /proc is at procDir.
 func Writers(procDir string, list []Writer) []journal.Writer {
 	shared := sync.OnceValues(func() (map[inode]bool, error) { return sharedFiles(procDir) })
 	out := make([]journal.Writer, len(list))
@@ -43,8 +43,8 @@ func programs(procDir string) (pids []int, err error) {
 
 type inode struct{ dev, number uint64 }
 
-// sharedFiles returns what processes have in shared memory. Files of a disk have device 0: on
-// some file systems maps tell another one than stat(2).
+// sharedFiles returns what processes have in shared memory. Files of a disk have device 0: on some
+// file systems maps shows a different device than stat(2).
 func sharedFiles(procDir string) (map[inode]bool, error) {
 	pids, err := programs(procDir)
 	if err != nil {

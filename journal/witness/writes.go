@@ -15,9 +15,9 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// A filter knows a descriptor by its number alone, and must not hold up messages. So files that
-// may be changed in place get numbers that sockets seldom have, and calls on these are announced.
-// They are below FD_SETSIZE and the usual RLIMIT_NOFILE, and none that programs like to choose.
+// A filter knows a descriptor by its number alone, and must not hold up messages. So files that may be changed
+// in place get numbers that sockets seldom have, and calls on these are announced. They are below FD_SETSIZE
+// and the usual RLIMIT_NOFILE, and are not numbers that programs tend to choose.
 const (
 	firstSeen = 920
 	lastSeen  = 983
@@ -34,7 +34,7 @@ type onSeen struct {
 
 var errAll = errors.New("changes will not be announced")
 
-// callsOnSeen lists them by their numbers.
+// callsOnSeen lists these calls by number.
 func callsOnSeen() map[int32]onSeen {
 	return map[int32]onSeen{
 		unix.SYS_WRITE:           {0, (*request).written},
@@ -91,7 +91,7 @@ func (r *request) noteSeen() bool {
 	return true
 }
 
-// noteAll has the file behind a descriptor of a process kept whole, if it can be changed so.
+// noteAll saves the whole file behind a descriptor of a process, if the descriptor is writable.
 func (r *request) noteAll(pid, number int) {
 	if info, err := r.info(pid, number); err != nil || info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
 		r.onOpen(pid, number, r.files.NoteUnannounced)
@@ -106,7 +106,7 @@ func (r *request) info(pid, fd int) (info *proc.FDInfo, err error) {
 	return info, err
 }
 
-// onOpen has the file behind a descriptor of a process noted.
+// onOpen calls note for the file behind a descriptor of a process.
 func (r *request) onOpen(pid, number int, note func(fd int) error) {
 	fd, err := r.of(pid, "fd/"+strconv.Itoa(number))
 	if errors.Is(err, errKernel) {
@@ -120,7 +120,7 @@ func (r *request) onOpen(pid, number int, note func(fd int) error) {
 	}
 }
 
-// written is the part of write(2) and its relatives.
+// written is onSeen.part for write(2) and its relatives.
 func (r *request) written() (at, n int64, err error) {
 	const most = 1 << 31 // one call writes less
 	length := r.Args[2]
@@ -143,8 +143,8 @@ func (r *request) written() (at, n int64, err error) {
 	return r.atPosition(n)
 }
 
-// moving knows the last write of each thread at the position of a descriptor. Nobody is told when
-// it is over, and until then it may push a write of another thread further.
+// moving tracks each thread's last write at the position of a descriptor. The end of a write is not
+// reported, and until then it may push another thread's write further.
 type moving struct {
 	mu   sync.Mutex
 	last map[int]move // by thread
@@ -156,10 +156,10 @@ type move struct {
 	n   int64
 }
 
-// atPosition returns where n bytes may land that are written at the position of descriptor 0.
+// atPosition returns where n bytes may land that are written at the position of the descriptor in argument 0.
 func (r *request) atPosition(n int64) (at, most int64, err error) {
 	tid, fd, m := int(r.TID), r.arg(0), &r.moving
-	m.mu.Lock() // nobody's next write takes the place of one that the position does not tell yet
+	m.mu.Lock() // no next write may replace one that the position does not show yet
 	defer m.mu.Unlock()
 	info, err := r.info(tid, fd)
 	if err != nil {
@@ -183,7 +183,7 @@ func (r *request) atPosition(n int64) (at, most int64, err error) {
 	return info.Pos, most, nil
 }
 
-// allocated is the part of fallocate(2).
+// allocated is onSeen.part for fallocate(2).
 func (r *request) allocated() (at, n int64, err error) {
 	switch r.arg(1) &^ unix.FALLOC_FL_KEEP_SIZE {
 	case 0: // only the length changes
@@ -194,7 +194,7 @@ func (r *request) allocated() (at, n int64, err error) {
 	return r.long(2), journal.ToEnd, nil // what follows moves
 }
 
-// controlled is the part of ioctl(2): file systems have their own ways to punch holes, and to
+// controlled is onSeen.part for ioctl(2): file systems have their own ways to punch holes, and to
 // share or exchange blocks.
 func (r *request) controlled() (at, n int64, err error) {
 	const moveExtents, atomicWrite = 'f'<<8 | 15, 0xf5 // EXT4_IOC_MOVE_EXT; the type of F2FS
@@ -207,7 +207,7 @@ func (r *request) controlled() (at, n int64, err error) {
 	return 0, 0, errHarmless
 }
 
-// renumbered is the part of dup2(2).
+// renumbered is onSeen.part for dup2(2).
 func (r *request) renumbered() (at, n int64, err error) {
 	if isSeen(r.arg(1)) {
 		return 0, 0, errHarmless
@@ -271,15 +271,15 @@ func (r *request) noteTaken() {
 	}
 }
 
-// suits reports whether the file of an open is to get such a number. Files that are emptied
-// or made for writing alone are filled from beginning to end, and would only be slowed down.
+// suits reports whether the file of an open is to get a number whose writes are announced. Files that are
+// emptied or made for writing alone are filled from beginning to end, and would only be slowed down.
 func (r *request) suits(flags int) bool {
 	mode := flags & unix.O_ACCMODE
 	if flags&unix.O_APPEND != 0 || mode != unix.O_RDWR && (mode != unix.O_WRONLY || flags&(unix.O_TRUNC|unix.O_EXCL) != 0) {
 		return false
 	}
-	// Signals interrupt a call that waits to be received, and who writes to a file does not
-	// expect that. Nobody can see whether a handler has SA_RESTART.
+	// Signals interrupt a call that waits to be received, which a program that writes to a file
+	// does not expect. Whether a handler has SA_RESTART cannot be seen.
 	const realTime = ^uint64(0) >> 33 << 33 // the C library has two below them, with SA_RESTART
 	frequent := realTime
 	for _, s := range []unix.Signal{unix.SIGALRM, unix.SIGVTALRM, unix.SIGPROF, unix.SIGIO, unix.SIGCHLD} {
@@ -297,7 +297,7 @@ func (r *request) giveSeen(fd int) int {
 		err := r.rights.asInit(func() error { return unix.Lstat(ofThread(int(r.TID), "fd/"+strconv.Itoa(n)), &st) })
 		return errors.Is(err, unix.ENOENT)
 	}
-	// Standard streams are opened so. And with few numbers left another thread may be given ours.
+	// Standard streams rely on the lowest number. With few numbers left, another thread may get ours.
 	if free(0) || free(1) || free(2) || r.crowded() {
 		return none
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
-// drain keeps nodes free, and answers when all ranks that could leave them have. It may be
-// repeated.
+// drain keeps nodes free of ranks, and answers once every rank that can leave them has
+// left. It may be repeated.
 func (a *API) drain(w http.ResponseWriter, r *http.Request) {
 	c, ok := control.CallerOf(r.Context())
 	if !ok || !c.May(uint32(os.Getuid())) {
@@ -62,7 +62,7 @@ func (a *API) drain(w http.ResponseWriter, r *http.Request) {
 	nodeapi.WriteJSON(w, out)
 }
 
-// later reports whether ranks need not leave yet to be gone by the time of an order.
+// later reports whether ranks can stay for now and still be gone by the order's deadline.
 func (a *API) later(order control.Drain) bool {
 	if order.Off || order.By.IsZero() {
 		return false
@@ -71,7 +71,7 @@ func (a *API) later(order control.Drain) bool {
 	return !slices.ContainsFunc(order.Nodes, func(n job.NodeID) bool { return !now.Before(st.DepartBy(n, order.By)) })
 }
 
-// promise says which jobs will leave nodes in time, and which cannot as things are.
+// promise reports which jobs will leave the nodes in time, and which currently cannot.
 func (a *API) promise(order control.Drain) control.Drained {
 	st, out := a.cfg.State(), control.Drained{By: order.By, Jobs: []control.Leave{}}
 	for _, d := range st.Departures(order.Nodes) {
@@ -81,7 +81,7 @@ func (a *API) promise(order control.Drain) control.Drained {
 	return out
 }
 
-// empty has the ranks on nodes go elsewhere, and says for each job what became of that.
+// empty moves the ranks off the nodes, and reports the outcome for each job.
 //
 // Expected errors: nodeapi.ErrNotLeading; the context's.
 func (a *API) empty(ctx context.Context, nodes []job.NodeID) ([]control.Leave, error) {
@@ -99,8 +99,8 @@ func (a *API) empty(ctx context.Context, nodes []job.NodeID) ([]control.Leave, e
 	return out, g.Wait()
 }
 
-// podsOn lists the pods that a job has on some nodes, or that are being rebuilt elsewhere since
-// they were there.
+// podsOn lists the pods of a job that are on the given nodes, or were there and are being
+// rebuilt elsewhere.
 func podsOn(j *scheduler.Job, nodes []job.NodeID) (pods []job.PodIndex) {
 	if j == nil || j.State.Final() {
 		return nil
@@ -113,7 +113,7 @@ func podsOn(j *scheduler.Job, nodes []job.NodeID) (pods []job.PodIndex) {
 	return pods
 }
 
-// leftNode returns from where a pod is on its way, "" for one that is not.
+// leftNode returns the node that a pod is moving away from, "" if it is not moving.
 func leftNode(j *scheduler.Job, pod job.PodIndex) job.NodeID {
 	if j.Recovery != nil {
 		for _, l := range j.Recovery.Lost {
@@ -125,7 +125,7 @@ func leftNode(j *scheduler.Job, pod job.PodIndex) job.NodeID {
 	return ""
 }
 
-// leave has the ranks of one job leave nodes, and waits until it runs again.
+// leave moves the ranks of one job off the nodes, and waits until the job runs again.
 func (a *API) leave(ctx context.Context, l *control.Leave, nodes []job.NodeID) error {
 	st := a.cfg.State()
 	first, asked := podsOn(st.Jobs[l.Job], nodes), false

@@ -23,20 +23,20 @@ import (
 
 // Conductor is what this node does while it leads.
 type Conductor interface {
-	Term() (uint64, bool) // false while it does not
+	Term() (uint64, bool) // false while this node does not lead
 	Suspects(ctx context.Context) map[job.NodeID]bool
 	Verb(ctx context.Context, v conduct.Verb) (conduct.Answer, error)
 	Contact(ctx context.Context, j *scheduler.Job, said control.Word) (control.Word, error)
 	Awaited(j *scheduler.Job) bool // its mpirun may still wait for it
 }
 
-// Images are those that all nodes hold together.
+// Images gives access to the images that all nodes hold together.
 type Images interface {
 	Collect(ctx context.Context, id job.ID, epoch job.Epoch) (scheduler.Job, error)
 	Printed(ctx context.Context, id job.ID, e scheduler.Epoch) control.Cursor
 
-	// Save stores an epoch in a shared directory, From finds a job there. Take begins the
-	// next life of it, GiveBack undoes that, and Release says that one is over, or about to be.
+	// Save stores an epoch in a shared directory; From finds a job there. Take begins the job's next
+	// life, GiveBack undoes Take, and Release records that a life has ended or is about to.
 	Take(ctx context.Context, dir string, j *scheduler.Job, next, former string) error
 	GiveBack(ctx context.Context, dir string, j *scheduler.Job, next string) error
 	Release(ctx context.Context, dir string, j *scheduler.Job, over bool) error
@@ -51,7 +51,7 @@ type Config struct {
 	Apply   func(context.Context, scheduler.Command) error
 	Lead    Conductor
 	Images  Images
-	Raft    func() map[job.NodeID]string // what nodes are in raft, for display
+	Raft    func() map[job.NodeID]string // each node's role in raft, for display
 	Absent  func() map[job.NodeID]bool   // nodes that gossip does not find alive
 	Peers   *nodeapi.Peers
 	Site    string // configuration file of the machine
@@ -115,7 +115,7 @@ func (a *API) nodes(r *http.Request) (any, error) {
 	return nodesView(a.cfg.State(), suspects(), a.cfg.Raft()), nil
 }
 
-// jobs lists those of the caller.
+// jobs lists the caller's jobs.
 func (a *API) jobs(r *http.Request) (any, error) {
 	st := a.cfg.State()
 	out := []control.Job{}
@@ -127,7 +127,7 @@ func (a *API) jobs(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// mine reports whether a request comes from somebody to whom the job is known.
+// mine reports whether the caller of a request may see the job.
 func mine(r *http.Request, j *scheduler.Job) bool {
 	c, ok := control.CallerOf(r.Context())
 	return ok && c.May(j.Spec.UID)
@@ -152,7 +152,7 @@ func (a *API) find(r *http.Request) (*scheduler.State, *scheduler.Job, error) {
 	return st, j, nil
 }
 
-// contact hears that the mpirun of a job is there.
+// contact records that the mpirun of a job is alive.
 func (a *API) contact(r *http.Request) (any, error) {
 	_, j, err := a.find(r)
 	if err != nil {
@@ -217,7 +217,7 @@ func (a *API) wait(w http.ResponseWriter, r *http.Request) {
 		st, j, err := a.find(r)
 		switch {
 		case err != nil && p.felt:
-			panic(http.ErrAbortHandler) // the client asks anew, and hears why
+			panic(http.ErrAbortHandler) // the client retries, and then gets the reason
 		case err != nil:
 			apierror.Write(w, err)
 			return
@@ -231,15 +231,15 @@ func (a *API) wait(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// How long an ended job keeps its user waiting for what it leaves. Who has asked twice for
-// the end waits a second for it.
+// How long the user waits for the cleanup of an ended job. A user who has asked twice to
+// end the job waits one second.
 const (
 	tidyMax    = 3 * time.Second
 	tidyFailed = 700 * time.Millisecond
 )
 
 // awaitTidy waits until no journal of an ended job is left beside its files: the user may
-// copy them, or halt the cluster, as soon as he hears of the end.
+// copy the files, or halt the cluster, as soon as the job's end is reported.
 func (a *API) awaitTidy(r *http.Request, p *pulse, ended *scheduler.Job) {
 	limit := tidyMax
 	if ended.ExitCode != nil && *ended.ExitCode != 0 {
@@ -318,7 +318,7 @@ func (a *API) signal(r *http.Request) (any, error) {
 	return struct{}{}, errors.Join(errs...)
 }
 
-// events streams what happened, oldest first, and goes on with ?follow=1.
+// events streams past events, oldest first, and with ?follow=1 new ones as well.
 func (a *API) events(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	var id job.ID
@@ -364,8 +364,8 @@ func (a *API) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// pulse sends signs of life (control.Beat) to a client whose answer takes long. It is
-// not safe for concurrent use.
+// pulse sends heartbeats (control.Beat) to a client whose answer takes long. It is not safe
+// for concurrent use.
 type pulse struct {
 	w    http.ResponseWriter
 	tick *time.Ticker
@@ -376,14 +376,14 @@ func newPulse(w http.ResponseWriter) *pulse { return &pulse{w: w, tick: time.New
 
 func (p *pulse) stop() { p.tick.Stop() }
 
-// beat sends a sign of life.
+// beat sends a heartbeat.
 func (p *pulse) beat() {
 	p.felt = true
 	_, _ = p.w.Write([]byte{'\n'}) // the context of a client that went away ends
 	_ = http.NewResponseController(p.w).Flush()
 }
 
-// until waits for change; false when the request is over.
+// until waits for a change; it returns false when the request is over.
 func (p *pulse) until(ctx context.Context, change <-chan struct{}) bool {
 	for {
 		select {

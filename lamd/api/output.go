@@ -53,7 +53,7 @@ func (a *API) output(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	frames := make(chan job.Output, 64)
 	readers := newReaders(ctx, a, j, cur, tail)
-	all, ctx := errgroup.WithContext(ctx) // if one reader fails, all begin anew
+	all, ctx := errgroup.WithContext(ctx) // if one reader fails, all start over
 	for _, rd := range readers {
 		all.Go(func() error { return rd.run(ctx, frames) })
 	}
@@ -63,14 +63,14 @@ func (a *API) output(w http.ResponseWriter, r *http.Request) {
 		close(frames)
 	}()
 	enc := copyFrames(w, frames, cancel)
-	for range frames { // nobody listens any more, and the readers have to end
+	for range frames { // the client is gone; discard frames so that the readers can end
 	}
 	if <-ends == nil { // else the stream ends without a StreamEnd: it was cut
 		_ = enc.Encode(endOf(readers)) // the client may be gone
 	}
 }
 
-// endOf says that everything was read, or what was not.
+// endOf reports that all output was read, or which output was not.
 func endOf(readers []*podReader) control.StreamEnd {
 	var lost []string
 	for _, rd := range readers {
@@ -81,8 +81,8 @@ func endOf(readers []*podReader) control.StreamEnd {
 	return control.StreamEnd{End: true, Lost: strings.Join(lost, "; ")}
 }
 
-// newReaders makes a reader for each pod of a job, from the places in cur on; with tail they
-// get no more than the newest bytes of each stream.
+// newReaders makes a reader for each pod of a job, starting at the positions in cur; with
+// tail they read only the newest bytes of each stream.
 func newReaders(ctx context.Context, a *API, j *scheduler.Job, cur control.Cursor, tail int) []*podReader {
 	var out []*podReader
 	again := sync.OnceValue(func() control.Cursor { return a.printedAgain(ctx, j.ID) })
@@ -103,9 +103,9 @@ func newReaders(ctx context.Context, a *API, j *scheduler.Job, cur control.Curso
 // while it ends. mpirun waits longer for the rest of the output.
 const sealLimit = 10 * time.Second
 
-// printedAgain returns from where on a restart will print the streams of a job that has ended.
-// It is empty where no restart is to be counted on, and where a rank has failed, whose last
-// words are wanted. A stream that it lacks is printed whole: twice is better than never.
+// printedAgain returns the offsets from which a restart will reprint the streams of an ended job. The
+// result is empty if no restart can be expected, or if a rank has failed, because its last output is
+// needed. A stream missing from the result is printed in full: duplicate output is better than lost output.
 func (a *API) printedAgain(ctx context.Context, id job.ID) (at control.Cursor) {
 	ctx, cancel := context.WithTimeout(ctx, sealLimit)
 	defer cancel()
@@ -200,8 +200,8 @@ func (p *podReader) run(ctx context.Context, out chan<- job.Output) error {
 	return ctx.Err()
 }
 
-// lostOutput says which ranks' output is lost; nothing for a job that failed, whose
-// end is explained in another way.
+// lostOutput reports which ranks' output is lost. It reports nothing for a failed job,
+// whose end is explained elsewhere.
 func lostOutput(j *scheduler.Job, at scheduler.Pod) string {
 	if j.State != job.Done {
 		return ""
@@ -209,8 +209,8 @@ func lostOutput(j *scheduler.Job, at scheduler.Pod) string {
 	return fmt.Sprintf("node %s, which had the output of ranks %v, does not have it any more", at.Node, at.Ranks)
 }
 
-// readWhileThere reads from the pod where it is, and gives up when the log has
-// moved it: a connection to a dead node says nothing.
+// readWhileThere reads from the pod on its current node, and gives up when the log moves
+// the pod: a connection to a dead node just stays silent.
 func (p *podReader) readWhileThere(ctx context.Context, at scheduler.Pod, out chan<- job.Output) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -234,7 +234,7 @@ func (p *podReader) readWhileThere(ctx context.Context, at scheduler.Pod, out ch
 	return p.read(ctx, at.Node, out)
 }
 
-// errNodeLost says that the log does not count on the node of a pod.
+// errNodeLost means that the log no longer counts on the pod's node.
 var errNodeLost = errors.New("the node is lost")
 
 // gone reports whether err means that there is nothing left to read.
@@ -243,8 +243,8 @@ func gone(err error) bool {
 	return errors.Is(err, errNodeLost) || code == apierror.NoSuch || code == apierror.Ended
 }
 
-// pause waits before the stream is opened again: for a change of the job when
-// it was read to its end, else a moment.
+// pause waits before the stream is reopened: for a change of the job if the stream was read
+// to its end, otherwise briefly.
 func (p *podReader) pause(ctx context.Context, index uint64, ended bool) {
 	if !ended {
 		nodeapi.Pause(ctx, nodeapi.RetryPause)
@@ -307,7 +307,7 @@ func (p *podReader) read(ctx context.Context, node job.NodeID, out chan<- job.Ou
 			}
 		}
 		p.pos[s], p.eof[s] = f.Offset+int64(len(f.Data)), f.EOF
-		if len(f.Data) > 0 || f.EOF { // all that a recovery took back has been told before
+		if len(f.Data) > 0 || f.EOF { // everything that a recovery took back has already been reported
 			p.gen = f.Gen
 		}
 		select {

@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// protection answers once the job's protection differs from what the caller knows, or
-// after control.ProtectionRound. A client of an older version does not send unfit,
-// silent, shared, outside, every, stay, stranded or yields, and a change of these is no news to it.
+// protection answers once the job's protection differs from what the caller knows, or after
+// control.ProtectionRound. A client of an older version does not send unfit, silent, shared,
+// outside, every, stay, stranded or yields, so changes of these fields do not count for it.
 func (a *API) protection(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	over := time.After(control.ProtectionRound)
@@ -53,7 +53,7 @@ func silent(j *scheduler.Job) string {
 	return j.Silent
 }
 
-// alone says which node has an image that no other one has, "" when there is none.
+// alone reports which node has the only copy of an image, "" if there is none.
 func alone(j *scheduler.Job) string {
 	e := j.Newest()
 	if e == nil || j.State.Final() {
@@ -84,8 +84,8 @@ func outside(j *scheduler.Job) []job.Outside {
 	return slices.CompactFunc(all, func(a, b job.Outside) bool { return a.To.Addr() == b.To.Addr() })
 }
 
-// stay lists the files that a return to the newest epoch leaves as they are, each once,
-// those that an earlier return should not have left, and callbacks that failed.
+// stay lists the files that a return to the newest epoch leaves as they are, each once; the
+// files that an earlier return should not have left; and the callbacks that failed.
 func stay(j *scheduler.Job) job.Stay {
 	var all job.Stay
 	if e := j.Newest(); e != nil {
@@ -112,8 +112,8 @@ func failedCallbacks(j *scheduler.Job) []string {
 	return job.Texts(slices.DeleteFunc(slices.Clone(j.Notes), func(n job.Note) bool { return n.Kind != job.NoteCallback }))
 }
 
-// notesText writes what recoveries of a job could not put back as lines for its
-// user: a headline for each kind, the worst first, and what helps.
+// notesText formats, for the user, what the recoveries of a job could not put back: a
+// headline for each kind, the worst first, and the remedy.
 func notesText(j *scheduler.Job) []string {
 	var out []string
 	for _, k := range []struct {

@@ -18,9 +18,8 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// Headers by which one daemon passes a caller's identity to another. They are
-// taken from the node API only, never from the unix socket, where the kernel
-// tells who is calling.
+// Headers by which one daemon passes a caller's identity to another. They are taken from
+// the node API only, never from the unix socket, where the kernel identifies the caller.
 const (
 	headerUID = "X-Lam-Uid"
 	headerGID = "X-Lam-Gid"
@@ -39,15 +38,15 @@ type Proxy struct {
 	Local  http.Handler
 }
 
-// Bounds of a request while nobody leads, or the leader hangs.
+// Timeouts of a request while there is no leader, or the leader hangs.
 const (
 	// leaderWait is how long an order waits for an election to end.
 	leaderWait = 10 * time.Second
-	// readWait is the same for what only reads: its client asks again, and tells
-	// the user meanwhile.
+	// readWait is leaderWait for read-only requests: the client retries, and informs the user
+	// meanwhile.
 	readWait = 1500 * time.Millisecond
-	// leaderGone is how long there may be no leader before requests to the last one
-	// are cut.
+	// leaderGone is how long the cluster may be leaderless before requests to the last leader
+	// are cut off.
 	leaderGone = 500 * time.Millisecond
 )
 
@@ -63,7 +62,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if leader == p.Self {
 		p.Local.ServeHTTP(w, r.WithContext(ctx))
 		if ctx.Err() != nil {
-			panic(http.ErrAbortHandler) // the answer is not whole: see nodeapi.Serve
+			panic(http.ErrAbortHandler) // the answer is incomplete: see nodeapi.Serve
 		}
 		return
 	}
@@ -79,8 +78,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.forward(ctx, w, r, target)
 }
 
-// without answers when the leader cannot: with what is known here, if the
-// client takes that.
+// without answers when the leader cannot: from local state, if the client accepts that.
 func (p *Proxy) without(w http.ResponseWriter, r *http.Request, err error) {
 	if !mayBeOld(r) || !p.Knows() {
 		apierror.Write(w, err)
@@ -90,14 +88,14 @@ func (p *Proxy) without(w http.ResponseWriter, r *http.Request, err error) {
 	p.Local.ServeHTTP(w, r)
 }
 
-// mayBeOld reports whether the client takes what any daemon knows.
+// mayBeOld reports whether the client accepts a possibly stale answer from any daemon.
 func mayBeOld(r *http.Request) bool {
 	q := r.URL.Query()
 	return r.Method == http.MethodGet && q.Get("old") == "1" && q.Get("follow") != "1"
 }
 
-// orNobody wraps leader: the result names nobody as the leader once there has been
-// none for leaderGone. It is for one goroutine.
+// orNobody wraps leader: the wrapper reports "no leader" once there has been none for
+// leaderGone. It is for use by one goroutine.
 func orNobody(leader func() (job.NodeID, bool)) func() (job.NodeID, bool) {
 	heard := time.Now()
 	return func() (job.NodeID, bool) {
@@ -109,7 +107,7 @@ func orNobody(leader func() (job.NodeID, bool)) func() (job.NodeID, bool) {
 	}
 }
 
-// awaitLeader polls for a leader: raft tells of a new one through its state.
+// awaitLeader polls for a leader: raft reports a new leader through its state.
 func (p *Proxy) awaitLeader(r *http.Request) (job.NodeID, error) {
 	limit := leaderWait
 	if r.Method == http.MethodGet {
@@ -168,8 +166,8 @@ func (p *Proxy) forward(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	rp.ServeHTTP(w, r.WithContext(ctx))
 }
 
-// FromPeer makes a handler of the node API out of a control handler: the caller is
-// the one that the other daemon names.
+// FromPeer turns a control handler into a handler of the node API. The caller's identity is
+// taken from the forwarding daemon.
 func FromPeer(h http.Handler) http.Handler {
 	return http.StripPrefix("/v1/control", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, err := callerIn(r.Header)
@@ -196,10 +194,10 @@ func callerIn(h http.Header) (control.Caller, error) {
 	return c, errors.Join(errs...)
 }
 
-// ServeUnix serves h on the unix socket path until ctx ends, to everybody who can reach
-// it: the directory above decides, and handlers go by who is calling. A socket
-// file left by a dead daemon is replaced; the holder of the runtime directory
-// makes sure that there is no living one.
+// ServeUnix serves h on the unix socket path until ctx ends, to any user who can reach it:
+// the parent directory controls access, and handlers check the caller's identity. A socket
+// file left by a dead daemon is replaced; the holder of the runtime directory makes sure
+// that no other daemon is running.
 func ServeUnix(ctx context.Context, path string, h http.Handler) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("control socket: %w", err)

@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// restart brings an ended job back from its images. A cluster that has never
-// heard of the job asks all nodes what their stores hold of it.
+// restart brings an ended job back from its images. If the job is unknown to the cluster,
+// it asks all nodes what their stores hold of it.
 func (a *API) restart(r *http.Request) (any, error) {
 	id, err := job.ParseID(r.PathValue("job"))
 	if err != nil {
@@ -83,8 +83,8 @@ func (a *API) found(r *http.Request, cmd *scheduler.Restart) (*scheduler.Job, er
 	return &j, nil
 }
 
-// awaitRetired waits until the pods of a job that has just ended are gone: they
-// outlive its mpirun for a moment. One whose mpirun may still wait for it has to stay ended.
+// awaitRetired waits until the pods of a job that has just ended are gone: they outlive its
+// mpirun for a moment. A job must stay ended while its mpirun may still be waiting for it.
 func (a *API) awaitRetired(ctx context.Context, id job.ID) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.KillMax)
 	defer cancel()

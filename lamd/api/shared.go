@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
-// saved takes a checkpoint, and has it stored in the shared directory dir as well. Of a job that
-// has ended, and can be restarted, it is the newest one that the nodes have.
+// saved takes a checkpoint, and has it stored in the shared directory dir as well. For an
+// ended job that can be restarted, it stores the newest checkpoint that the nodes have.
 //
 // Expected errors: *apierror.Error; the job runs on.
 func (a *API) saved(r *http.Request, dir string, how conduct.VerbKind) (control.Checkpointed, error) {
@@ -58,7 +58,7 @@ func orInternal(c apierror.Code) apierror.Code {
 // vacate ends a job with a checkpoint, which ?to=DIR stores in a shared directory first.
 func (a *API) vacate(r *http.Request) (any, error) {
 	dir := r.URL.Query().Get("to")
-	if _, j, err := a.find(r); dir == "" || err != nil || j.State.Final() { // which says so
+	if _, j, err := a.find(r); dir == "" || err != nil || j.State.Final() { // the verb reports these cases
 		return a.verb(conduct.Verb{Kind: conduct.VerbVacate})(r)
 	}
 	done, err := a.saved(r, dir, conduct.VerbSave)
@@ -73,13 +73,13 @@ func (a *API) vacate(r *http.Request) (any, error) {
 		Job: j.ID, Code: job.ExitCheckpoint, Keep: true, Reason: fmt.Sprintf("vacated; `lam restart %s` goes on from epoch %d", dir, done.Epoch),
 	}})
 	if err == nil && a.awaitRetired(r.Context(), j.ID) == nil {
-		_ = a.cfg.Images.Release(r.Context(), dir, j, true) // else the directory says so some seconds later
+		_ = a.cfg.Images.Release(r.Context(), dir, j, true) // on failure the directory is updated some seconds later
 	}
 	return done, err
 }
 
-// restartFrom starts the job whose checkpoints are in a shared directory. It gets a new
-// number, as the one that it had may be another job's here.
+// restartFrom starts the job whose checkpoints are in a shared directory. The job gets a
+// new number, because its old number may belong to another job in this cluster.
 func (a *API) restartFrom(r *http.Request) (any, error) {
 	var from control.Shared
 	if err := nodeapi.ReadJSON(r, &from); err != nil {
@@ -101,7 +101,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	j.Life = "" // the images are there, whichever life they are of
+	j.Life = "" // the images are in the directory, whichever life wrote them
 	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare}
 	if cmd.Job.ID = 0; j.Born == 0 {
 		cmd.Job.Born = j.ID
@@ -143,8 +143,8 @@ func (a *API) awaitTwins(ctx context.Context, key string) (former string, err er
 	return former, nil
 }
 
-// release says in the shared directories of the caller's jobs that these are about to end here,
-// or have ended.
+// release records in the shared directories of the caller's jobs that the jobs have ended
+// here, or are about to.
 func (a *API) release(r *http.Request) (any, error) {
 	var errs []error
 	for _, j := range a.cfg.State().Jobs {
@@ -155,7 +155,7 @@ func (a *API) release(r *http.Request) (any, error) {
 	return struct{}{}, errors.Join(errs...)
 }
 
-// ownerOf returns whose job it is, with his groups of now if it is he who asks.
+// ownerOf returns the job's owner, with the owner's current groups if the owner is the caller.
 func ownerOf(ctx context.Context, j *scheduler.Job) control.Caller {
 	if c, ok := control.CallerOf(ctx); ok && c.UID == j.Spec.UID {
 		return c
@@ -163,10 +163,11 @@ func ownerOf(ctx context.Context, j *scheduler.Job) control.Caller {
 	return control.Caller{UID: j.Spec.UID, GID: j.Spec.GID, Groups: j.Spec.Groups}
 }
 
-// begin begins a new life of job j, which runs nowhere in this cluster, and in no other one that
-// sees dir, "" for none. former is its newest life here, j.Life that of the images, "" for those
-// in dir. If dir was removed, no other cluster has the job. normal says why an urgent job is a
-// normal one from now on: its owner can have written anything to images, or lost the right since.
+// begin starts a new life of job j, which runs neither in this cluster nor in another cluster that
+// sees dir ("" for none). former is the job's newest life here; j.Life is the life of the images,
+// "" for the images in dir. If dir was removed, no other cluster has the job. normal is the reason
+// why an urgent job becomes a normal one: its owner may have written anything to the images, or may
+// since have lost the right to run urgent jobs.
 func (a *API) begin(ctx context.Context, cmd scheduler.Restart, j *scheduler.Job, dir, former string) (normal string, err error) {
 	if j.Spec.Class == job.ClassUrgent {
 		if no := a.mayDisplace(ownerOf(ctx, j)); no != nil {

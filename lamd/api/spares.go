@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// spares says what the loss of each node would mean. The pool is everybody's, the jobs are
-// those of the caller.
+// spares reports what the loss of each node would mean. It shows the whole pool, but only
+// the caller's jobs.
 func (a *API) spares(r *http.Request) (any, error) {
 	var voters []job.NodeID
 	for n, part := range a.cfg.Raft() {
@@ -33,9 +33,9 @@ func (a *API) spares(r *http.Request) (any, error) {
 	return f.view(func(j *scheduler.Job) bool { return mine(r, j) }), nil
 }
 
-// outlook has the newest forecast. To make one takes seconds in a large cluster, so all who
-// ask about the same state share it, and go on where somebody gave up. The zero value is
-// ready. It is safe for concurrent use.
+// outlook caches the newest forecast. Computing one takes seconds in a large cluster, so
+// all callers that ask about the same state share it, and resume where a cancelled caller
+// stopped. The zero value is ready. It is safe for concurrent use.
 type outlook struct {
 	turn   keylock.Locks[struct{}] // guards below
 	newest *forecast
@@ -49,7 +49,7 @@ type forecast struct {
 	losses map[job.NodeID][]scheduler.Loss
 }
 
-// forecast returns that of the present state.
+// forecast returns the forecast for the current state.
 //
 // Expected errors: the context's.
 func (o *outlook) forecast(ctx context.Context, state func() *scheduler.State, voters []job.NodeID) (*forecast, error) {
@@ -65,7 +65,7 @@ func (o *outlook) forecast(ctx context.Context, state func() *scheduler.State, v
 	return o.newest, o.newest.complete(ctx)
 }
 
-// complete tries the loss of each living node that was not tried yet.
+// complete simulates the loss of each living node that was not tried yet.
 //
 // Expected errors: the context's.
 func (f *forecast) complete(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (f *forecast) complete(ctx context.Context) error {
 	return nil
 }
 
-// view renders `lam spares` for somebody to whom some jobs are known.
+// view renders `lam spares` for a caller who may see only some jobs.
 func (f *forecast) view(known func(*scheduler.Job) bool) control.Spares {
 	out := control.Spares{Spares: []control.Spare{}, Losses: []control.Loss{}}
 	takes := map[job.NodeID][]job.NodeID{}

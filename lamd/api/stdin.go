@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// stdinTry bounds one request to the pod of rank 0. A pod takes no more while
-// its rank does not read, so that this runs out on healthy nodes, too.
+// stdinTry bounds one request to the pod of rank 0. A pod accepts no more input while its
+// rank does not read, so this timeout also expires on healthy nodes.
 const stdinTry = 10 * time.Second
 
 // stdin hands bytes to the rank that reads them, wherever it is at the time. A pod
@@ -68,7 +68,7 @@ func (a *API) stdin(w http.ResponseWriter, r *http.Request) {
 }
 
 // reader returns the pod with the rank that reads the standard input, and its node, ""
-// while it waits for one.
+// while the pod waits for a node.
 func reader(j *scheduler.Job) (job.NodeID, job.PodID) {
 	for _, p := range j.Pods {
 		if slices.Contains(p.Ranks, j.Spec.StdinRank) {
@@ -78,16 +78,16 @@ func reader(j *scheduler.Job) (job.NodeID, job.PodID) {
 	return "", job.PodID{}
 }
 
-// giveStdin is one try. A pod that is not there yet, or that refuses bytes
-// because others come before them, answers where to go on.
+// giveStdin makes one try. If the pod is not there yet, or refuses the bytes because it
+// needs earlier ones first, the answer gives the offset at which to continue.
 func (a *API) giveStdin(ctx context.Context, j *scheduler.Job, query string, offset int64, data []byte) (control.StdinTaken, error) {
 	ctx, cancel := context.WithTimeout(ctx, stdinTry)
 	defer cancel()
 	node, pod := reader(j)
 	end := offset + int64(len(data))
-	out := podapi.StdinTaken{Offset: end, Safe: end} // of a supervisor that says nothing
+	out := podapi.StdinTaken{Offset: end, Safe: end} // default for a supervisor that does not report it
 	err := a.cfg.Peers.SendRaw(ctx, node, nodeapi.PodPath(pod, podapi.PathStdin)+"?"+query, data, &out)
-	if apierror.CodeOf(err) == apierror.Stale { // of another offset
+	if apierror.CodeOf(err) == apierror.Stale { // the pod expects another offset
 		var st podapi.Status
 		if err := a.cfg.Peers.Call(ctx, node, http.MethodGet, nodeapi.PodPath(pod, podapi.PathStatus), nil, &st); err != nil {
 			return control.StdinTaken{}, err

@@ -13,8 +13,8 @@ import (
 // groupKey is the setting that names the group of those who may start urgent jobs.
 const groupKey = "LAM_URGENT_GROUP"
 
-// mayDisplace refuses an urgent job, which stops those of others, unless its user runs the
-// daemons or is in the group that the machine's configuration names.
+// mayDisplace refuses an urgent job, which stops other users' jobs, unless its user runs
+// the daemons or is in the group that the machine's configuration names.
 //
 // Expected errors: apierror.Forbidden.
 func (a *API) mayDisplace(c control.Caller) error {

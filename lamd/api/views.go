@@ -11,8 +11,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// nodesView renders the nodes for `lam nodes`. suspects are those under suspicion,
-// which is volatile knowledge; raft has the part of each node in raft.
+// nodesView renders the nodes for `lam nodes`. suspects are the suspected nodes, which is
+// volatile state; raft has each node's role in raft.
 func nodesView(st *scheduler.State, suspects map[job.NodeID]bool, raft map[job.NodeID]string) []control.Node {
 	out := []control.Node{}
 	for _, n := range st.SortedNodes() {
@@ -72,7 +72,7 @@ func jobView(st *scheduler.State, j *scheduler.Job) control.Job {
 	return v
 }
 
-// wall makes a time of what the log notes of the leader's clock; the zero one of 0.
+// wall converts a reading of the leader's clock in the log to a time; 0 gives the zero time.
 func wall(atMS int64) time.Time {
 	if atMS == 0 {
 		return time.Time{}
@@ -128,8 +128,8 @@ func eventView(e scheduler.Event) control.Event {
 	}
 }
 
-// endedView renders the end of a job. Message says what lampause has to say
-// about an end that was not the program's own.
+// endedView renders the end of a job. Message is lampause's explanation of an end that the
+// program did not cause.
 func endedView(j *scheduler.Job) control.Ended {
 	var e control.Ended
 	if j.ExitCode != nil {

@@ -15,28 +15,28 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// directSocket is where in the directory of a pod its supervisor is given the direct
-// connections that others made.
+// directSocket is the socket in a pod's directory on which its supervisor receives the
+// direct connections that other pods made.
 const directSocket = "tcp.sock"
 
-// dialsMost bounds the direct connections that a pod has made at a time.
+// dialsMost bounds the direct connections that a pod dials concurrently.
 const dialsMost = 32
 
-// direct makes connections between supervisors. As with carriers, the pod of the lower
-// number asks its daemon for one, and the other pod is given it.
+// direct makes connections between supervisors. As with carriers, the pod with the lower
+// number asks its daemon for the connection, and the other pod receives it.
 type direct struct {
 	job   job.ID
 	self  job.PodAddress
 	lamd  string // socket of the daemon
 	ln    *net.UnixListener
-	dials chan struct{} // holds a token for each under way
+	dials chan struct{} // holds a token for each dial in progress
 
 	mu     sync.Mutex // guards below
 	book   []job.PodAddress
 	places map[place]chan int
 }
 
-// place is where a connection that came and the call of Join that wants it wait for each other.
+// place is the rendezvous of an incoming connection and the call of Join that wants it.
 type place struct{ from, name string }
 
 func newDirect(c Config, self job.PodAddress, book []job.PodAddress) (*direct, error) {
@@ -50,9 +50,9 @@ func newDirect(c Config, self job.PodAddress, book []job.PodAddress) (*direct, e
 	}, nil
 }
 
-// Join returns the caller's end of a new TCP connection between this host and that of the pod
-// with an address, which has to ask for the same name. The daemons have proved it like a
-// carrier, and its other end is with the build of that pod that the book names.
+// Join returns the caller's end of a new TCP connection between this host and the host of the pod with the
+// given address. That pod must ask for the same name. The daemons have authenticated the connection like a
+// carrier, and its other end belongs to the build of that pod that the book names.
 //
 // Expected errors: the context's; what the daemons say.
 func (k *Keeper) Join(ctx context.Context, pod netip.Addr, name string) (fd int, err error) {
@@ -116,7 +116,7 @@ func (d *direct) welcome(ctx context.Context, conn net.Conn) error {
 	}
 }
 
-// waitAt returns the channel of a place, which is there until one of the two leaves.
+// waitAt returns the channel of a place. The place exists until one of its two parties leaves.
 func (d *direct) waitAt(p place) (ch chan int, leave func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -25,17 +25,17 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
-// Port is where the daemon of a node takes carriers from others.
+// Port is the port on which a node's daemon accepts carriers from other nodes.
 const Port = nodelink.TapPort
 
-// Bounds of making a carrier.
+// Timeouts for making a carrier.
 const (
 	reach  = 2 * time.Second // for the other host to answer
 	making = 5 * time.Second // for all of it
 )
 
-// Exchange makes the carriers of a node's pods. It is the daemon's part: the daemon has
-// the node's address, port and identity, which are not for the owners of jobs.
+// Exchange makes the carriers of a node's pods. It is the daemon's part: the daemon has the
+// node's address, port and identity, which the owners of jobs must not have.
 type Exchange struct {
 	Addr     netip.Addr      // of the node
 	Port     int             // the same on all nodes; 0 = Port
@@ -45,7 +45,7 @@ type Exchange struct {
 	Log      zerolog.Logger
 }
 
-// Run makes carriers until ctx ends. Those that it made stay.
+// Run makes carriers until ctx ends. Existing carriers stay open after that.
 //
 // Expected errors: ctx.Err(); those of listen(2), among them EADDRINUSE.
 func (x *Exchange) Run(ctx context.Context) error {
@@ -109,7 +109,7 @@ func accept(ctx context.Context, ln net.Listener, serve func(context.Context, ne
 	}
 }
 
-// interrupt has reads and writes of c fail when ctx ends, until it is called off.
+// interrupt makes reads and writes of c fail when ctx ends, until it is cancelled.
 func interrupt(ctx context.Context, c net.Conn) (off func() bool) {
 	return context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 }
@@ -154,9 +154,9 @@ func (x *Exchange) owns(c net.Conn, id job.PodID) error {
 
 func (x *Exchange) podDir(id job.PodID) string { return filepath.Join(x.Pods, id.String()) }
 
-// begin follows the last message of a handshake, in the clear, from the side that
-// dialled: from here on the connection is a carrier. The other side has sent nothing
-// after that message, so nothing of what follows is lost in the buffers of TLS.
+// begin is sent in the clear by the dialling side after the last message of a handshake:
+// from here on the connection is a carrier. The other side has sent nothing after that
+// message, so no later data is lost in the buffers of TLS.
 const begin = 0x01
 
 // dial makes a carrier to a pod on another host.
@@ -182,7 +182,7 @@ func (x *Exchange) dial(ctx context.Context, want carrier) (*os.File, error) {
 	return fileOf(bare)
 }
 
-// admit gives a carrier that another host has made to the switch that it is for.
+// admit hands a carrier that another host made to the switch it is meant for.
 func (x *Exchange) admit(ctx context.Context, c net.Conn) error {
 	var want carrier
 	if err := readLine(c, &want); err != nil {
@@ -219,7 +219,7 @@ func (x *Exchange) offer(ctx context.Context, want carrier) (*net.UnixConn, erro
 	c := conn.(*net.UnixConn) //nolint:forcetypeassert // by the name of the network
 	defer interrupt(ctx, c)()
 	var got answer
-	if err = x.owns(c, want.taker()); err == nil { // his directory may lead to another user's switch
+	if err = x.owns(c, want.taker()); err == nil { // the owner's directory may lead to another user's switch
 		err = say(c, want, -1)
 	}
 	if err == nil {

@@ -24,14 +24,13 @@ import (
 const (
 	look       = time.Second
 	obeyed     = 5 * time.Second // for a switch to answer; then it hangs
-	startsMost = 5               // switches within startsIn: then it is no accident
+	startsMost = 5               // starts within startsIn; this many mean a lasting fault
 	startsIn   = 30 * time.Second
 )
 
 // Keeper is the supervisor's part: it starts the switch of its pod, tells it where the
 // others are, and starts another one when it ends or hangs. The link of the pod stays
-// meanwhile; what was on its way is sent again by TCP in the pods. Safe for concurrent
-// use.
+// meanwhile; TCP in the pods retransmits what was in flight. Safe for concurrent use.
 type Keeper struct {
 	lamd string // directory of the daemon
 	job  job.ID
@@ -39,11 +38,11 @@ type Keeper struct {
 	log  zerolog.Logger
 
 	tap   *os.File // held, so that the link outlives a switch
-	given *os.File // listening socket: carriers that others make wait for the next switch
+	given *os.File // listening socket: incoming carriers queue here for the next switch
 
 	direct *direct
 
-	mu    sync.Mutex // guards below, and what is said to the switch
+	mu    sync.Mutex // guards below, and messages to the switch
 	book  []job.PodAddress
 	now   *child
 	apart []string
@@ -67,8 +66,8 @@ type Config struct {
 	Log  zerolog.Logger
 }
 
-// Keep starts the switch for the link that tap is the other end of, which the keeper
-// owns from then on. Run must follow.
+// Keep starts the switch for the link whose other end is tap. The keeper takes ownership of
+// tap. Run must follow.
 //
 // Expected errors: those of fork(2) and exec(2); what the switch says of the book.
 func Keep(c Config, tap *os.File, self job.PodAddress, book []job.PodAddress) (*Keeper, error) {
@@ -97,8 +96,8 @@ func (k *Keeper) listen(path string) error {
 	return errors.Join(err, ln.Close())
 }
 
-// listenOwn makes a socket for the owner of a pod and its daemon. The path may be there from
-// an attempt that failed.
+// listenOwn makes a socket for the owner of a pod and its daemon. The path may be left over
+// from a failed attempt.
 func listenOwn(path string) (*net.UnixListener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -128,7 +127,7 @@ func (k *Keeper) start() error {
 	if err != nil {
 		return err
 	}
-	// It ends with this process, when nobody is at the other end of its orders.
+	// The switch ends with this process, when its order socket is closed.
 	cmd := exec.CommandContext(context.Background(), "/proc/self/exe", Command)
 	cmd.Env, cmd.Dir = os.Environ(), "/"
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
@@ -148,8 +147,8 @@ func (k *Keeper) start() error {
 // Tell gives the switch a new book. When it returns, the pods that are not in it are
 // cut off.
 //
-// Expected errors: what the switch says of the book. A switch that does not answer is
-// none: it is ended, and the next one begins with the new book.
+// Expected errors: what the switch says of the book. An unresponsive switch is not an
+// error: it is killed, and the next one starts with the new book.
 func (k *Keeper) Tell(book []job.PodAddress) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -197,8 +196,8 @@ func (k *Keeper) current() *child {
 
 // Run keeps a switch running until ctx ends.
 //
-// Expected errors: ctx.Err(); one that says that switches do not last: the pod cannot
-// talk, and must not hang.
+// Expected errors: ctx.Err(); an error that switches keep failing: the pod cannot
+// communicate, and must not hang.
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -227,7 +226,7 @@ func (k *Keeper) watch(ctx context.Context) error {
 				return fmt.Errorf("switch: %w", err)
 			}
 		case <-c.gone:
-			_ = c.conn.Close() // nobody is there
+			_ = c.conn.Close() // the switch is gone
 			k.log.Warn().AnErr("cause", c.how).Msg("the pod's switch has ended; starting another one")
 			starts = slices.DeleteFunc(append(starts, time.Now()), func(t time.Time) bool { return time.Since(t) > startsIn })
 			if len(starts) > startsMost {
@@ -250,8 +249,8 @@ func (k *Keeper) close() {
 		<-c.gone
 	}
 	if k.direct != nil {
-		_ = k.direct.ln.Close() // else Run has
+		_ = k.direct.ln.Close() // or Run has closed it already
 	}
 	_ = k.tap.Close()
-	_ = k.given.Close() // nil is no file: an error that says nothing
+	_ = k.given.Close() // may be nil, which gives a harmless error
 }

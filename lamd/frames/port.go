@@ -34,14 +34,14 @@ const (
 // Bounds of a port.
 const (
 	// keep bounds the frames that wait for a carrier, in bytes: more than the windows of a
-	// few connections. If none waited, the first SYN to a pod that is just being built
-	// would be repeated after a second.
+	// few connections. Without this queue, the first SYN to a pod that is still being built
+	// would be retransmitted a second later.
 	keep = 4 << 20
-	// patience is how long the frames for all pods wait for one whose carrier is full:
-	// its host is off, or very busy. After that only its own wait.
+	// patience is how long a full carrier may hold up the frames for all pods; its host is
+	// off, or very busy. After that only the frames for this carrier wait.
 	patience = 200 * time.Millisecond
-	// silence ends a carrier on which nothing was acknowledged for so long; the next one
-	// does not have to sit out the long pauses of TCP.
+	// silence is how long a carrier may go without an acknowledgement before it is closed; a
+	// new carrier does not have to sit out TCP's long backoff.
 	silence = 10 * time.Second
 )
 
@@ -57,14 +57,14 @@ func parseMAC(s string) (m mac, err error) {
 	return m, err
 }
 
-// port is the way to one other pod. The carrier's reader is the only one who closes
-// its descriptor; everybody else shuts it down.
+// port is the path to one other pod. Only the carrier's reader closes the descriptor; all
+// other goroutines just shut it down.
 type port struct {
 	pod  job.PodIndex
 	mac  mac
 	host netip.Addr
 
-	// lost holds a token when there is no carrier: whoever takes it makes the next one.
+	// lost holds a token when there is no carrier: the goroutine that takes the token makes the next carrier.
 	lost chan struct{}
 
 	gone atomic.Bool // the pod is not in the book any more: nothing is taken from it
@@ -84,8 +84,8 @@ func newPort(a job.PodAddress, m mac) *port {
 	return p
 }
 
-// send gives a frame, with its length in front, to the carrier. It allocates nothing
-// as long as that takes it.
+// send gives a frame, with its length in front, to the carrier. It allocates nothing as
+// long as the carrier accepts the frame.
 func (p *port) send(frame []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,7 +160,7 @@ func (p *port) attach(fd int, deliver func(frame []byte) error) error {
 			return nil
 		}
 		err = read(fd, func(frame []byte) error {
-			if p.gone.Load() { // what the kernel had of it already
+			if p.gone.Load() { // data that the kernel had already buffered
 				return errStale
 			}
 			return deliver(frame)
@@ -172,7 +172,7 @@ func (p *port) attach(fd int, deliver func(frame []byte) error) error {
 
 // prepare sets the options of a carrier.
 func prepare(fd int) error {
-	if err := unix.SetNonblock(fd, false); err != nil { // Go's sockets are
+	if err := unix.SetNonblock(fd, false); err != nil { // Go's sockets are non-blocking
 		return fmt.Errorf("carrier: %w", err)
 	}
 	for _, o := range []struct{ level, name, value int }{
@@ -203,7 +203,7 @@ func (p *port) take(fd int) bool {
 	return true
 }
 
-// hangUp has the reader of the carrier end. Precondition: mu is held.
+// hangUp makes the carrier's reader exit. Precondition: mu is held.
 func (p *port) hangUp() {
 	if p.fd >= 0 {
 		_ = unix.Shutdown(p.fd, unix.SHUT_RDWR) // else it is broken already
@@ -225,7 +225,7 @@ func (p *port) drop(fd int, err error) {
 	}
 }
 
-// end is for a pod that is not in the book any more.
+// end closes the port of a pod that is no longer in the book.
 func (p *port) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -258,8 +258,8 @@ var errStale = errors.New("not in the book any more")
 // errFrame says that the other end does not speak this protocol.
 var errFrame = errors.New("malformed frame")
 
-// read delivers the frames of a carrier until it ends. The thread is its own: nothing
-// stands between the arrival of a frame and its delivery but two system calls.
+// read delivers the frames of a carrier until it ends. It has its own thread, so that only
+// two system calls lie between the arrival of a frame and its delivery.
 func read(fd int, deliver func(frame []byte) error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

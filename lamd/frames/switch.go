@@ -35,7 +35,7 @@ const (
 	givenFD             // listening socket for carriers that others made
 )
 
-// orders is what a supervisor tells its switch, first of all and at every change.
+// orders is what a supervisor tells its switch, at the start and at every change.
 type orders struct {
 	Job  job.ID           `json:"job"`
 	Self job.PodAddress   `json:"self"`
@@ -43,13 +43,13 @@ type orders struct {
 	Lamd string           `json:"lamd"` // directory of the daemon
 }
 
-// report answers orders once they hold.
+// report is the answer to orders, sent once they are in effect.
 type report struct {
 	Error string   `json:"error,omitempty"`
 	Apart []string `json:"apart,omitempty"` // pods that cannot be reached, and why
 }
 
-// apartAfter is how long a pod may be without a carrier before that is said.
+// apartAfter is how long a pod may be without a carrier before this is reported.
 const apartAfter = 3 * time.Second
 
 // device carries the frames of one pod.
@@ -80,7 +80,7 @@ func Main(ctx context.Context, log zerolog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
-	// The reader of the pod's frames has no end but that of the process.
+	// The reader of the pod's frames ends only with the process.
 	broken := make(chan error, 1)
 	go func() { broken <- d.fromPod() }()
 	g.Go(func() error {
@@ -148,9 +148,9 @@ func (d *device) obey(ctx context.Context, up *net.UnixConn) error {
 	}
 }
 
-// set makes the ports those of a book. A pod that is in it under another hardware
-// address than before is another pod: the port of the old one is closed before set
-// returns, so that nothing is taken from it any more.
+// set updates the ports to match a book. A pod whose hardware address has changed counts as
+// a different pod: the old port is closed before set returns, so that no more frames are
+// accepted from it.
 func (d *device) set(ctx context.Context, o orders) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -167,8 +167,8 @@ func (d *device) set(ctx context.Context, o orders) error {
 			next[m] = newPort(a, m)
 		}
 	}
-	// A thread that comes back from a system call waits, in Go, for one of so many places:
-	// there is one for each that carries frames, and for the rest.
+	// A thread that returns from a system call needs one of Go's GOMAXPROCS slots: provide
+	// one for each thread that carries frames, plus some for the rest.
 	if n := len(next) + 4; runtime.GOMAXPROCS(0) < n {
 		runtime.GOMAXPROCS(n)
 	}
@@ -185,7 +185,7 @@ func (d *device) set(ctx context.Context, o orders) error {
 		}
 	}
 	for m, p := range next {
-		// One end makes the carrier: that of the lower number.
+		// The pod with the lower number makes the carrier.
 		if old[m] != p && o.Self.Pod < p.pod && p.host.IsValid() {
 			life, stop := context.WithCancel(ctx)
 			d.dialers[m] = stop
@@ -227,7 +227,7 @@ func (d *device) fromPod() error {
 	}
 }
 
-// toPod gives a frame to the pod. One that the kernel does not take is lost, as on any
+// toPod gives a frame to the pod. A frame that the kernel rejects is lost, as on any
 // network: the link is down, or the frame makes no sense.
 func (d *device) toPod(frame []byte) error {
 	for {
@@ -274,7 +274,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// carry serves a port by a carrier until that breaks.
+// carry serves a port over a carrier until the carrier breaks.
 func (d *device) carry(p *port, fd int) {
 	d.work.Go(func() {
 		if err := p.attach(fd, d.toPod); err != nil {
@@ -291,7 +291,7 @@ func ask(ctx context.Context, lamd string, want carrier) (fd int, err error) {
 	if err != nil {
 		return -1, err
 	}
-	defer func() { _ = conn.Close() }() // all is said
+	defer func() { _ = conn.Close() }() // the exchange is complete
 	defer interrupt(ctx, conn)()
 	c := conn.(*net.UnixConn) //nolint:forcetypeassert // by the name of the network
 	if err := say(c, want, -1); err != nil {
@@ -318,7 +318,7 @@ func (d *device) takeGiven(ctx context.Context, ln net.Listener) error {
 			return fmt.Errorf("carriers of others: %w", errors.Join(ctx.Err(), err))
 		}
 		calls.Go(func() {
-			defer func() { _ = conn.Close() }() // all is said
+			defer func() { _ = conn.Close() }() // the exchange is complete
 			call, cancel := context.WithTimeout(ctx, making)
 			defer cancel()
 			defer interrupt(call, conn)()
@@ -342,7 +342,7 @@ func (d *device) welcome(c *net.UnixConn) error {
 	return err
 }
 
-// receive takes a connection that the daemon offers, unless refuse says why not.
+// receive takes a connection that the daemon offers, unless refuse returns an error.
 func receive(c *net.UnixConn, refuse func(carrier) error) (want carrier, fd int, err error) {
 	if _, err := hear(c, &want); err != nil {
 		return want, -1, err
@@ -357,8 +357,8 @@ func receive(c *net.UnixConn, refuse func(carrier) error) (want carrier, fd int,
 	return want, fd, nil
 }
 
-// portFor finds the port of a carrier that another pod has made. One of an older
-// incarnation is in no book.
+// portFor finds the port of a carrier that another pod has made. A pod of an older
+// incarnation is not in the book.
 func (d *device) portFor(want carrier) (*port, error) {
 	d.mu.Lock()
 	self, id := d.now.Self, d.now.Job

@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Socket is the name of two sockets: in the directory of a daemon, where switches ask
-// for carriers, and in that of a pod, where its switch is given those that others made.
+// Socket is the name of two sockets: one in a daemon's directory, where switches ask for carriers,
+// and one in a pod's directory, where its switch receives the carriers that other pods made.
 const Socket = "net.sock"
 
 // carrier names a connection by the pods at its ends. Their hardware addresses have
@@ -25,10 +25,10 @@ type carrier struct {
 	Maker job.PodIndex `json:"maker"`          // the pod of From, whose switch asks for it
 	Taker job.PodIndex `json:"taker"`          // the pod of To
 	Host  netip.Addr   `json:"host,omitzero"`  // of To
-	Name  string       `json:"name,omitempty"` // of a direct connection, which is no switch's
+	Name  string       `json:"name,omitempty"` // of a direct connection, which bypasses the switches
 }
 
-// socket returns where in its directory the taker is given the connection.
+// socket returns the socket in the taker's directory on which it receives the connection.
 func (c carrier) socket() string {
 	if c.Name != "" {
 		return directSocket
@@ -75,8 +75,8 @@ func say(c *net.UnixConn, v any, fd int) error {
 	return err
 }
 
-// hear receives a packet of say; fd is -1 when none came with it, and the caller's to
-// close.
+// hear receives a packet of say; fd is -1 when none came with it, otherwise the caller must
+// close it.
 func hear(c *net.UnixConn, v any) (fd int, err error) {
 	b, oob := make([]byte, maxMessage), make([]byte, unix.CmsgSpace(4))
 	n, oobn, _, _, err := c.ReadMsgUnix(b, oob)

@@ -11,25 +11,25 @@
 //
 // # Who does what
 //
-// A gate is a process in the network of the host, with the rights of the job's owner and
-// no others: it reaches what the owner would reach from there, and firewall rules for
-// that user apply. It is started before its pod, whose supervisor leaves the host's
-// network, and gets from it the packets of a link that leads nowhere else, and listening
-// sockets: a socket stays in the network in which it was made. So nothing on the host is
-// changed, no routes, no packet filter, no forwarding, and nothing can be left there.
+// A gate is a process in the network of the host, with the rights of the job's owner and no others:
+// it reaches what the owner would reach from there, and firewall rules for that user apply. It is
+// started before its pod, whose supervisor leaves the host's network, and gets two things from the
+// supervisor: the packets of a link that leads nowhere else, and listening sockets. A socket stays
+// in the network in which it was made. So nothing on the host is changed (no routes, no packet
+// filter, no forwarding), and nothing can be left behind.
 //
-// The nodes of a local cluster have a network of their own. They reach that of the machine
-// through one gate that they share, and their pods have gates on the nodes, as on hosts.
-// These do not reach the network of the nodes, where daemons ask for no identity.
+// The nodes of a local cluster have a network of their own. They reach the machine's network
+// through one gate that they share, and their pods have gates on the nodes, as on hosts. The pods'
+// gates do not reach the nodes' network, where daemons require no authentication.
 //
 // # TCP
 //
 // The first packet of a connection waits until the host has connected, so that connect(2)
-// gives a rank the same result as on the host. Then the packets get other addresses, and
-// go back into the pod, to its door: the pod's kernel is at both ends of the connection,
-// and no part of TCP is done here. What arrives at the door goes on over the host's
-// connection, and back. When one of the two connections is closed or reset, so is the
-// other.
+// gives a rank the same result as on the host. Then the packets are readdressed and sent
+// back into the pod, to its door (a listening socket): the pod's kernel is at both ends of
+// the connection, and no part of TCP is done here. What arrives at the door is relayed over
+// the host's connection, and vice versa. When one of the two connections is closed or
+// reset, so is the other.
 //
 // # Names
 //
@@ -45,6 +45,6 @@
 //
 // # Goroutines and locks
 //
-// One goroutine reads the packets of a pod; each connection, each way of datagrams and each
-// query has one of its own. No lock is held while something is sent.
+// One goroutine reads the packets of a pod; each connection, each datagram route and each
+// query has its own goroutine. No lock is held while something is sent.
 package gate

@@ -20,10 +20,10 @@ import (
 // Command is the first argument with which a program must call Main.
 const Command = "gate"
 
-// orderFD is the descriptor that a gate inherits: the socket to those who call Open.
+// orderFD is the descriptor that a gate inherits: the socket to the callers of Open.
 const orderFD = 3
 
-// gate carries what one pod says to the outside.
+// gate carries one pod's traffic to the outside.
 type gate struct {
 	link   *os.File
 	log    zerolog.Logger
@@ -35,8 +35,8 @@ type gate struct {
 	senders  senders
 }
 
-// Main is the command Command: it carries what pods say to the outside until nobody is
-// at the other end of its socket any more.
+// Main is the command Command: it carries the traffic of pods to the outside until the
+// other end of its socket is closed.
 //
 // Expected errors: those of the kernel about what it was given.
 func Main(ctx context.Context, log zerolog.Logger) error {
@@ -62,14 +62,14 @@ func Main(ctx context.Context, log zerolog.Logger) error {
 		}
 		pods.Go(func() {
 			if err := serve(ctx, files, closed, log); ctx.Err() == nil {
-				log.Info().Err(err).Msg("a pod has no way to the outside any more") // it has ended, mostly
+				log.Info().Err(err).Msg("a pod has no way to the outside any more") // usually the pod has ended
 			}
 		})
 	}
 }
 
-// daemonsOnly returns the network of the nodes when this is a node of a local cluster, which
-// has a way out of its own. Its daemons believe whoever is on that network.
+// daemonsOnly returns the network of the nodes when this is a node of a local cluster,
+// which has a way out of its own. The daemons trust any peer on that network.
 func daemonsOnly() (networks []netip.Prefix, err error) {
 	if !nodelink.HasWayOut() {
 		return nil, nil
@@ -83,7 +83,7 @@ func daemonsOnly() (networks []netip.Prefix, err error) {
 	return networks, err
 }
 
-// serve carries for a pod until ctx ends or its link does. It closes the files.
+// serve carries a pod's traffic until ctx or the pod's link ends. It closes the files.
 func serve(ctx context.Context, pod []*os.File, closed []netip.Prefix, log zerolog.Logger) error {
 	g := &gate{
 		link: pod[0], log: log, closed: closed,
@@ -94,7 +94,7 @@ func serve(ctx context.Context, pod []*os.File, closed []netip.Prefix, log zerol
 	eg, ctx := errgroup.WithContext(ctx)
 	shut := func() {
 		for _, c := range open {
-			_ = c.Close() // also ends who waits for it; it may be closed already
+			_ = c.Close() // also unblocks its waiters; it may be closed already
 		}
 	}
 	defer shut()
@@ -106,7 +106,7 @@ func serve(ctx context.Context, pod []*os.File, closed []netip.Prefix, log zerol
 		}
 		open, work = append(open, c), append(work, run)
 	}
-	defer context.AfterFunc(ctx, shut)() // open is whole by now
+	defer context.AfterFunc(ctx, shut)() // open is complete by now
 	for _, run := range append(work, func() error { return g.fromPod(ctx) }) {
 		eg.Go(run)
 	}
@@ -115,8 +115,8 @@ func serve(ctx context.Context, pod []*os.File, closed []netip.Prefix, log zerol
 	return err
 }
 
-// listen returns what is to be done at a socket of the pod: its door, or that of a name
-// server.
+// listen returns the function that serves a socket of the pod: its door, or a name server's
+// socket.
 func (g *gate) listen(ctx context.Context, f *os.File, door bool) (run func() error, _ io.Closer, err error) {
 	if c, err := net.FilePacketConn(f); err == nil {
 		return func() error { return g.nameQueries(ctx, c.(*net.UDPConn)) }, c, nil //nolint:forcetypeassert // Open made it
@@ -147,8 +147,8 @@ func (g *gate) fromPod(ctx context.Context) error {
 	}
 }
 
-// toPod gives the pod a packet; nil is none. One that its kernel does not take is lost,
-// as on any network: the link may be down.
+// toPod gives the pod a packet; nil is ignored. A packet that the pod's kernel rejects is
+// lost, as on any network: the link may be down.
 func (g *gate) toPod(p packet) {
 	if p == nil {
 		return

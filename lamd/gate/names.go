@@ -18,7 +18,7 @@ import (
 const maxServers = 3
 
 // resolvers returns the name servers of a resolv.conf(5) that are on the host's own
-// loopback, as systemd-resolved and dnsmasq are: the pod has another one.
+// loopback, as systemd-resolved and dnsmasq are: the pod has a different loopback.
 func resolvers(conf io.Reader) (out []netip.Addr) {
 	for lines := bufio.NewScanner(conf); lines.Scan() && len(out) < maxServers; {
 		w := strings.Fields(lines.Text())
@@ -62,7 +62,7 @@ func (g *gate) resolve(ctx context.Context, server string, query []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = c.Close() }() // all is said
+	defer func() { _ = c.Close() }() // the exchange is complete
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	if err := c.SetDeadline(time.Now().Add(answering)); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func (g *gate) resolve(ctx context.Context, server string, query []byte) ([]byte
 	return buf[:n], nil
 }
 
-// failed is the answer SERVFAIL to a query (RFC 1035, 4.1.1), nil if it is none.
+// failed is the answer SERVFAIL to a query (RFC 1035, 4.1.1), nil if the input is not a query.
 func failed(query []byte) []byte {
 	const header, isAnswer, code, serverFailure = 12, 0x80, 0x0f, 2
 	if len(query) < header {
@@ -90,7 +90,7 @@ func failed(query []byte) []byte {
 	return a
 }
 
-// nameStreams does the same for queries over TCP, which long answers take.
+// nameStreams is nameQueries for TCP, which long answers need.
 func (g *gate) nameStreams(ctx context.Context, in net.Listener) error {
 	for {
 		conn, err := accept(ctx, in)

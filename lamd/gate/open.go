@@ -16,9 +16,9 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Start starts a gate in the caller's network namespace, as the caller's user, and
-// returns the socket for Open. The gate ends when every copy of that is closed. program
-// is lamd. What the gate has to say goes to log.
+// Start starts a gate in the caller's network namespace, as the caller's user, and returns
+// the socket for Open. The gate ends when every copy of that socket is closed. program is
+// lamd. The gate's messages go to log.
 //
 // Expected errors: those of fork(2) and exec(2).
 func Start(ctx context.Context, program string, log *os.File) (*os.File, error) {
@@ -39,9 +39,9 @@ func Start(ctx context.Context, program string, log *os.File) (*os.File, error) 
 	return ours, cmd.Process.Release()
 }
 
-// Open opens the way out of the pod whose network namespace the caller is in, through
-// the gate at the other end of a socket of Start. link is that of nodelink.MakeWayOut; it
-// is the gate's from then on, and goes with it. self is the address of the pod.
+// Open opens the way out of the pod whose network namespace the caller is in, through the gate at
+// the other end of a socket of Start. link comes from nodelink.MakeWayOut; the gate takes
+// ownership, and the link disappears when the gate ends. self is the address of the pod.
 //
 // Precondition: the pod's link and loopback are up; the caller is root in the user
 // namespace that owns the network.
@@ -109,7 +109,7 @@ const maxFiles = 2 + 2*maxServers
 
 // receive returns the files that send gave.
 //
-// Expected errors: io.EOF when nobody can send any more.
+// Expected errors: io.EOF when all senders have closed the socket.
 func receive(from *net.UnixConn) ([]*os.File, error) {
 	oob := make([]byte, unix.CmsgSpace(4*maxFiles))
 	n, oobn, _, _, err := from.ReadMsgUnix(make([]byte, 1), oob)
@@ -131,7 +131,7 @@ func receive(from *net.UnixConn) ([]*os.File, error) {
 		}
 		for _, fd := range fds {
 			unix.CloseOnExec(fd)
-			if err := unix.SetNonblock(fd, true); err != nil { // for Go's own waiting
+			if err := unix.SetNonblock(fd, true); err != nil { // for Go's poller
 				return nil, err
 			}
 			files = append(files, os.NewFile(uintptr(fd), "of the pod"))

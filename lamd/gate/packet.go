@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// packet is an IPv4 packet with the begin of its TCP or UDP header.
+// packet is an IPv4 packet with the start of its TCP or UDP header.
 type packet []byte
 
 // Offsets and sizes in bytes (RFC 791, 9293, 768, 792).
@@ -30,8 +30,8 @@ const (
 	flagACK = 0x10
 )
 
-// parse returns b as a packet, or nil if it is no whole one of TCP or UDP: the kernel
-// gives a link no fragments when it takes every packet in one piece.
+// parse returns b as a packet, or nil if it is not a complete TCP or UDP packet: the kernel
+// does not fragment for a link that takes every packet in one piece.
 func parse(b []byte) packet {
 	if len(b) < ipHeader || b[0]>>4 != 4 || int(binary.BigEndian.Uint16(b[totalLength:])) != len(b) {
 		return nil
@@ -78,8 +78,8 @@ func (p packet) turn(from, to uint16) {
 	binary.BigEndian.PutUint16(t[16:], ^fold(sum))
 }
 
-// reset is what a host answers to a TCP packet of no connection (RFC 9293, 3.10.7.1);
-// nil if it answers nothing.
+// reset is what a host answers to a TCP packet that belongs to no connection (RFC 9293,
+// 3.10.7.1); nil if it answers nothing.
 func (p packet) reset() packet {
 	t := p.transport()
 	if p.flags()&flagRST != 0 {
@@ -113,8 +113,8 @@ func (p packet) unreachable(code byte) packet {
 	return build(protoICMP, p.to(), p.from(), b)
 }
 
-// Protocols, and what ICMP says of a packet that did not arrive: of the codes that Linux
-// takes for ENETUNREACH and EHOSTUNREACH, those that it tells a UDP socket as well.
+// Protocol numbers, and ICMP codes for an undelivered packet. Among the codes that Linux maps to
+// ENETUNREACH and EHOSTUNREACH, these are the ones that it also reports to a UDP socket.
 const (
 	protoICMP = 1
 	protoTCP  = 6
@@ -158,7 +158,7 @@ func build(proto byte, from, to netip.AddrPort, body []byte) packet {
 	return append(p, body...)
 }
 
-// sum adds 16-bit words, fold makes the internet's checksum of that, before its
+// sum adds 16-bit words; fold turns the sum into the internet checksum, before its
 // complement (RFC 1071).
 func sum(s uint32, b []byte) uint32 {
 	for ; len(b) > 1; b = b[2:] {

@@ -19,21 +19,21 @@ const doorPort = 1
 
 // How long a connection is remembered.
 const (
-	// taking is for the handshake at the door, which is in one kernel: after that the
-	// rank does not wait any more.
+	// taking covers the handshake at the door, which stays within one kernel: after this time
+	// the rank is no longer waiting.
 	taking = 10 * time.Second
 	// leaving is for the last packets, and longer than TIME_WAIT.
 	leaving = 70 * time.Second
 )
 
-// route is the way of a rank's connection or datagrams: its port, and where they go.
+// route identifies a rank's connection or datagrams: the rank's port and the destination.
 type route struct {
 	from uint16
 	to   netip.AddrPort
 }
 
-// passage is a TCP connection of a rank to the outside. It ends at the door, where it
-// seems to come from port of the host outside, and goes on as another one from here.
+// passage is a TCP connection of a rank to the outside. It ends at the door, where it seems to come
+// from port of the host outside, and continues from the gate as a second connection.
 type passage struct {
 	route
 	port uint16
@@ -42,7 +42,7 @@ type passage struct {
 	connected, ended bool // guarded by passages
 }
 
-// passages are the connections of a pod by both of their names. Safe for concurrent use.
+// passages are the connections of a pod indexed by both of their names. Safe for concurrent use.
 type passages struct {
 	mu     sync.Mutex // guards below
 	byRank map[route]*passage
@@ -50,8 +50,8 @@ type passages struct {
 	newest uint16
 }
 
-// find returns the connection of a packet from a rank, and whether the host has it. The
-// first packet of a connection makes a new one: fresh.
+// find returns the connection of a packet from a rank, and whether the host has connected.
+// The first packet of a connection creates a new entry and sets fresh.
 func (t *passages) find(r route, first bool) (s *passage, connected, fresh bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -119,8 +119,8 @@ func (g *gate) tcp(ctx context.Context, p packet) {
 }
 
 // carry connects to the outside, lets the rank's first packet through to the door only
-// then, and passes bytes until both ends have ended. So connect(2) tells a rank what it
-// would tell on the host.
+// then, and passes bytes until both ends have ended. So connect(2) gives a rank the same
+// result as on the host.
 func (g *gate) carry(ctx context.Context, s *passage, first packet) {
 	defer g.passages.forget(s)
 	conn, err := g.dialer.DialContext(ctx, "tcp4", s.to.String())
@@ -148,8 +148,8 @@ func (g *gate) carry(ctx context.Context, s *passage, first packet) {
 	}
 }
 
-// refuse answers the first packet of a connection, or a datagram, that could not be sent
-// on. Whatever has no answer in the protocols takes a rank its time, as on the host.
+// refuse answers the first packet of a connection, or a datagram, that could not be sent on. If the
+// protocols have no answer for the error, the rank waits for its timeout, as on the host.
 func (g *gate) refuse(p packet, err error) {
 	switch {
 	case errors.Is(err, unix.ECONNREFUSED) && p[protocol] == protoTCP:
@@ -177,7 +177,7 @@ func accept(ctx context.Context, l net.Listener) (net.Conn, error) {
 	}
 }
 
-// take gives connections that arrive at the door to those who carry them.
+// take gives connections that arrive at the door to the goroutines that carry them.
 func (g *gate) take(ctx context.Context, door net.Listener) error {
 	for {
 		conn, err := accept(ctx, door)
@@ -196,14 +196,14 @@ func (g *gate) take(ctx context.Context, door net.Listener) error {
 	}
 }
 
-// lastly is how long a server may take for what a pod said before it ended.
+// lastly is how long a server may take to accept the data that a pod sent before it ended.
 const lastly = time.Minute
 
 // join passes bytes between two connections until both directions have ended. When one
-// connection breaks, the other one is reset. But what a had said before it ended its stream,
-// b delivers all the same, also when ctx ends.
+// connection breaks, the other one is reset. But data that a sent before it ended its
+// stream is still delivered through b, even when ctx ends.
 func join(ctx context.Context, a, b *net.TCPConn) {
-	var ended atomic.Bool // a has said everything
+	var ended atomic.Bool // a has reached the end of its stream
 	var there sync.WaitGroup
 	breakBoth := func() {
 		_ = a.SetLinger(0)
@@ -217,7 +217,7 @@ func join(ctx context.Context, a, b *net.TCPConn) {
 		_ = b.Close()
 	}
 	defer context.AfterFunc(ctx, breakBoth)()
-	said := make(chan []byte, 128) // more than the kernel has of a stream
+	said := make(chan []byte, 128) // more than the kernel buffers for a stream
 	there.Go(func() {
 		for data := range said {
 			if _, err := b.Write(data); err != nil {

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// idle is how long the way back for datagrams stays open after the last one (RFC 4787
-	// asks for two minutes).
+	// idle is how long a route stays open for replies after the last datagram (RFC 4787 asks
+	// for two minutes).
 	idle = 2 * time.Minute
-	// maxRoutes bounds these ways: a rank may ask for names without end.
+	// maxRoutes bounds the open routes: a rank may make any number of name lookups.
 	maxRoutes = 4096
 	// maxDatagram is the largest datagram of IPv4 in bytes.
 	maxDatagram = 1<<16 - 1
 )
 
-// idle is how long the way stays open after a datagram. Each question to a name server
-// has a way of its own.
+// idle is how long the route stays open after a datagram. Each query to a name server has
+// its own route.
 func (r route) idle() time.Duration {
 	if r.to.Port() == namesPort {
 		return answering
@@ -55,11 +55,11 @@ func (t *senders) set(r route, c net.Conn) {
 	}
 }
 
-// udp sends a datagram on, and has the answers brought to the rank. One that cannot be
-// sent is lost, as on any network.
+// udp forwards a datagram, and arranges for the replies to reach the rank. A datagram that
+// cannot be sent is lost, as on any network.
 func (g *gate) udp(ctx context.Context, p packet) {
 	if to := p.to(); to.Addr().IsMulticast() || to.Addr() == netip.AddrFrom4([4]byte{255, 255, 255, 255}) || to.Port() == nodelink.VxlanPort {
-		return // the last would be packets of other pods, which know a host by its address
+		return // VXLAN datagrams would pass for packets of other pods, which identify a host by its address
 	}
 	r := route{from: p.from().Port(), to: p.to()}
 	c, full := g.senders.find(r)
@@ -75,12 +75,12 @@ func (g *gate) udp(ctx context.Context, p packet) {
 	}
 	if c != nil {
 		_ = c.SetReadDeadline(time.Now().Add(r.idle()))
-		_, _ = c.Write(p.transport()[udpHeader:]) // answers tells of errors
+		_, _ = c.Write(p.transport()[udpHeader:]) // the function answers reports errors
 	}
 }
 
-// answers brings datagrams back to a rank until none have passed for a while. head is
-// that of a datagram from there.
+// answers brings datagrams back to a rank until none have passed for a while. head is the
+// header of a datagram from the rank.
 func (g *gate) answers(ctx context.Context, r route, c net.Conn, head packet) {
 	defer func() {
 		g.senders.set(r, nil)

@@ -7,18 +7,18 @@ import (
 	"slices"
 )
 
-// network is a way in which all hosts may reach each other.
+// network is a candidate network over which all hosts may reach each other.
 type network struct {
-	name  string       // for people
+	name  string       // for display
 	addrs []netip.Addr // one of each host, in their order
 	mbits int          // of the slowest link, 0: not known
 }
 
-// networks lists the ways between hosts that are worth a try, the best first: those to
-// which each host has a link, the fastest before the others, as a name often leads to
-// the network of the administrators; then the addresses that the names lead to, which
-// routers may connect. named has these, where known. An address that two hosts have, as
-// those of Docker's bridges, leads to neither of them.
+// networks lists the candidate networks, the best first. First come those to which every
+// host has a link, the fastest first, because a host name often resolves to the management
+// network. Then come the addresses that the names resolve to, which routers may connect;
+// named has these, where known. An address that two hosts share, as on Docker's bridges, is
+// used for neither.
 func networks(hosts []Facts, named []netip.Addr, only netip.Prefix) []network {
 	owners := map[netip.Addr]int{}
 	for _, h := range hosts {
@@ -69,7 +69,7 @@ func networks(hosts []Facts, named []netip.Addr, only netip.Prefix) []network {
 	return out
 }
 
-// describe is the line for people.
+// describe returns a line for the user.
 func (n network) describe() string {
 	if n.mbits > 0 {
 		return fmt.Sprintf("%s, %d Mbit/s", n.name, n.mbits)

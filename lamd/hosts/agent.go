@@ -31,9 +31,9 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
-// AgentMain is `lamd agent`: what the booting command has on each host, through the
-// launcher. It answers requests until it is told to keep the node that it started, or
-// its input ends: then it takes back all that it did.
+// AgentMain is `lamd agent`, which the booting command runs on each host through the
+// launcher. It answers requests until it is told to keep the node that it started, or until
+// its input ends, in which case it undoes all that it did.
 func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, version string) int {
 	if len(args) == 3 && args[0] == stageOf {
 		return examineStage(ctx, args[1], args[2], in, out)
@@ -116,17 +116,17 @@ type agent struct {
 	shipped bool           // and no node has the program yet
 	ports   *ports         // nil: not listening yet
 	host    *local.Host    // nil: not started, or to be kept
-	told    chan os.Signal // to end, while it holds a node
+	told    chan os.Signal // signals to end, while the agent holds a node
 
 	heir    *Heir     // nil: the node ends with the conversation
-	cut     time.Time // when the conversation ended without a word, if it did
+	cut     time.Time // when the conversation broke off, if it did
 	leaving bool      // the batch system wants the node to end
 
 	trial trial.Host
 }
 
 func (a *agent) undo() {
-	_ = a.trial.Close() // who asked is gone
+	_ = a.trial.Close() // the caller is gone
 	if a.host != nil {
 		a.host.Undo()
 	}
@@ -186,7 +186,7 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 	return nil, apierror.New(apierror.Malformed, "request %q is not known here", r.Do)
 }
 
-// with decodes what a request comes with.
+// with decodes the argument of a request.
 func with[In, Out any](r request, do func(In) (Out, error)) (any, error) {
 	var in In
 	if err := json.Unmarshal(r.With, &in); err != nil {
@@ -261,8 +261,8 @@ func (f *Facts) place(o lookOrder) error {
 	return f.placeState(o.StateDir != "")
 }
 
-// placeState makes sure that images go to a disk of the host's own: copies on one server
-// of files would all be lost with it.
+// placeState makes sure that images go to a disk of the host's own: copies on one file
+// server would all be lost with it.
 func (f *Facts) placeState(chosen bool) error {
 	const elsewhere = "/var/tmp"
 	fs, err := statfs(f.State)
@@ -272,7 +272,7 @@ func (f *Facts) placeState(chosen bool) error {
 	if name := networked(fs); name != "" {
 		if chosen {
 			f.Notes = append(f.Notes, fmt.Sprintf("%s is on %s: all copies of an image may be lost together", f.State, name))
-			f.State = filepath.Join(f.State, f.Hostname) // the others have it, too
+			f.State = filepath.Join(f.State, f.Hostname) // other hosts share the directory
 		} else {
 			f.State = filepath.Join(elsewhere, "lam-"+strconv.Itoa(f.UID))
 			if fs, err = statfs(f.State); err != nil {
@@ -303,8 +303,8 @@ func statfs(dir string) (*unix.Statfs_t, error) {
 	}
 }
 
-// networked names a file system that other hosts may share; "" is a host's own.
-// Numbers without a name in package unix are those of the programs' own sources.
+// networked names a file system that other hosts may share; "" means a local one. Magic
+// numbers that package unix lacks come from the file systems' own sources.
 func networked(fs *unix.Statfs_t) string {
 	switch uint32(fs.Type) {
 	case unix.NFS_SUPER_MAGIC:
@@ -342,7 +342,7 @@ func links() ([]Link, error) {
 		if err != nil {
 			continue // went away between the two calls
 		}
-		mbits := 0 // links that do not say theirs have -1, or no file
+		mbits := 0 // links that do not report a speed have -1, or no file
 		if raw, err := os.ReadFile("/sys/class/net/" + l.Name + "/speed"); err == nil {
 			if n, err := strconv.Atoi(strings.TrimSpace(string(raw))); err == nil && n > 0 {
 				mbits = n

@@ -5,10 +5,10 @@
 //	lam boot ---ssh---> lamd agent ---> lamd host (pid 1 of the node) ---> lamd run
 //	         ---ssh---> lamd agent ...
 //
-// It looks at all hosts first, chooses the network between them and tries it, port by
-// port, and only then starts daemons. Their identities (package trust) travel on the
-// agents' standard input. Until all nodes are alive every host takes back what was done
-// when anything fails, also when the booting command or its launcher is killed.
+// It looks at all hosts first, chooses the network between them and tries it, port by port,
+// and only then starts daemons. Their identities (package trust) travel on the agents'
+// standard input. Until all nodes are alive every host undoes its changes if anything
+// fails, even if the booting command or its launcher is killed.
 package hosts
 
 import (
@@ -37,7 +37,7 @@ import (
 // Options of Boot.
 type Options struct {
 	Hosts      []hostfile.Entry
-	Spares     int      // so many of the last hosts are spares, besides those that the list says
+	Spares     int      // this many of the last hosts are spares, besides those marked in the list
 	Slots      int      // ranks per host where the list does not say, 0 = its cores
 	Launcher   []string // command before the host's name, default DefaultLauncher
 	Lamd       string   // path of the program, here and on the hosts
@@ -45,21 +45,21 @@ type Options struct {
 	Version    string   // of this program
 	Net        netip.Prefix
 	Network    string   // of pods, as lamd's --network; "" = what the user may have
-	Ports      Ports    // from which the cluster takes free ones; none: it has the usual ones
+	Ports      Ports    // range from which the cluster takes free ports; none: the default ports
 	RuntimeDir string   // on all hosts, "" = their default
 	StateDir   string   // likewise
 	Daemon     []string // more arguments of lamd run
 	Wait       time.Duration
 	Say        func(string) // progress, a line each
-	Told       func()       // of Hold: the batch system wants the nodes to end, which is the caller's to do
+	Told       func()       // for Hold: the batch system wants the nodes to end; the caller must end them
 }
 
-// DefaultLauncher is ssh that never asks anything.
+// DefaultLauncher is ssh without any prompts.
 func DefaultLauncher() []string {
 	return []string{"ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=10"}
 }
 
-// Bounds of a boot. A launcher may have to pass a queue of others.
+// Bounds of a boot. A launcher may have to queue behind others.
 const (
 	lookMax     = 60 * time.Second
 	startMax    = 60 * time.Second
@@ -82,7 +82,7 @@ type boot struct {
 	saying sync.Mutex // serialises o.Say
 }
 
-// host is one of them.
+// host is one host of a boot.
 type host struct {
 	entry hostfile.Entry
 	spare bool
@@ -109,7 +109,7 @@ func Boot(ctx context.Context, o Options) ([]control.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = forgetRolls(b.o, b.hosts) // of clusters that ended when this machine did not hear of it
+	_ = forgetRolls(b.o, b.hosts) // of clusters that ended without this machine's knowledge
 	if err := b.roll.save(b.o); err != nil {
 		b.say("`lam grow` will not be able to add hosts: %v", err)
 	}
@@ -162,14 +162,14 @@ func (b *boot) close() {
 	})
 }
 
-// say tells the user how it goes.
+// say reports progress to the user.
 func (b *boot) say(format string, args ...any) {
 	b.saying.Lock()
 	defer b.saying.Unlock()
 	b.o.Say(fmt.Sprintf(format, args...))
 }
 
-// each does something with all hosts at a time, and returns an error with a line for
+// each runs a function for all hosts concurrently, and returns an error with a line for
 // every host that failed, nil for none.
 func (b *boot) each(do func(*host) error) error {
 	errs := make([]error, len(b.hosts))
@@ -177,7 +177,7 @@ func (b *boot) each(do func(*host) error) error {
 	return b.refusal(errs)
 }
 
-// started is each without the hosts whose nodes were there before.
+// started is like each, but skips the hosts whose nodes were already running.
 func (b *boot) started(do func(*host) error) error {
 	return b.each(func(h *host) error {
 		if h.runs {
@@ -206,13 +206,13 @@ func (b *boot) refusal(errs []error) error {
 	return apierror.New(apierror.Refused, "%d of %d hosts cannot take part:\n  %s", len(lines), len(b.hosts), strings.Join(lines, "\n  ")).WithExit(exit)
 }
 
-// call starts the agent of a host and has it look around.
+// call starts the agent of a host and has it inspect the host.
 func (b *boot) call(ctx context.Context, h *host) error {
 	line := append(slices.Clone(b.o.Launcher), h.entry.Host, b.o.Lamd, "agent")
 	here, err := thisMachine()
 	switch {
 	case err == nil && here.Hostname == h.entry.Host && filepath.Base(b.o.Launcher[0]) == "ssh":
-		line = []string{b.o.Lamd, "agent"} // many sites let nobody log in from a host to itself
+		line = []string{b.o.Lamd, "agent"} // many sites forbid logins from a host to itself
 	case b.o.Ship:
 		exe, err := b.ship(ctx, h)
 		if err != nil {
@@ -228,7 +228,7 @@ func (b *boot) call(ctx context.Context, h *host) error {
 	return h.s.ask(ctx, doLook, lookOrder{b.o.RuntimeDir, b.o.StateDir}, &h.facts)
 }
 
-// lowSpace is where a disk is called full: the log and the first images would not fit.
+// lowSpace is the free space below which a disk counts as full: the log and the first images would not fit.
 const lowSpace = 64 << 20
 
 // fits refuses a host that cannot have a node.
@@ -275,8 +275,8 @@ func (b *boot) look(ctx context.Context) error {
 
 const clockCure = "`timedatectl set-ntp true` sets it"
 
-// skew says how far the clock of a host is off that was asked at a time, "" when it is
-// not. Nothing here goes by the clock, but make(1) and people do.
+// skew describes the clock offset of a host that was asked at the given time, "" if there
+// is none. Nothing here depends on the clock, but make(1) and people do.
 func skew(asked time.Time, f Facts) string {
 	there := time.UnixMilli(f.ClockMS)
 	if off := max(asked.Sub(there), time.Until(there)); off > skewMax {
@@ -285,7 +285,7 @@ func skew(asked time.Time, f Facts) string {
 	return ""
 }
 
-// alike refuses hosts that do not fit together, each with an error at its place.
+// alike refuses hosts that do not fit together, each with an error at its index.
 func (b *boot) alike() []error {
 	errs := make([]error, len(b.hosts))
 	first := map[string]*host{}
@@ -302,8 +302,8 @@ func (b *boot) alike() []error {
 	return errs
 }
 
-// usualNetwork is how pods reach those of other hosts unless one says it: an ordinary
-// user may not make links on the hosts.
+// usualNetwork is the default for how pods reach pods on other hosts: an ordinary user may
+// not create links on the hosts.
 func usualNetwork(uid int) string {
 	if uid != 0 {
 		return "tap"
@@ -390,7 +390,7 @@ func (b *boot) ways(ctx context.Context) ([]network, error) {
 	return ways, nil
 }
 
-// lookup returns the address that a name leads to from here, if any.
+// lookup returns the address that a name resolves to from here, if any.
 func lookup(ctx context.Context, host string) netip.Addr {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -443,7 +443,7 @@ func (b *boot) try(ctx context.Context, w network) error {
 	return nil
 }
 
-// found makes the authority of a new cluster.
+// found creates the certificate authority of a new cluster.
 func (b *boot) found() error {
 	authority, err := trust.Found()
 	if err != nil {

@@ -20,7 +20,7 @@ type Finding struct {
 	doctor.Result
 }
 
-// Checks of what hosts are to each other.
+// Checks that concern several hosts together.
 const (
 	checkAccess = "access"
 	checkFit    = "place in a cluster"
@@ -28,8 +28,8 @@ const (
 	checkCPU    = "CPU"
 )
 
-// Examine has every host tell what it can do, and tries the networks between them, as Boot
-// would. Nothing is started there but the agents, and nothing is left.
+// Examine has every host report what it can do, and tries the networks between them, as
+// Boot would. Nothing is started there but the agents, and nothing is left.
 func Examine(ctx context.Context, o Options) []Finding {
 	b := newBoot(o)
 	defer b.close()
@@ -59,7 +59,7 @@ func Examine(ctx context.Context, o Options) []Finding {
 	return append(append(all, rest.processors()...), rest.connections(ctx)...)
 }
 
-// finding makes one of a refusal, whose cure comes behind the first semicolon.
+// finding turns a refusal into a Finding; the remedy is the text after the first semicolon.
 func finding(h *host, check string, err error) Finding {
 	f := Finding{Result: doctor.Result{Check: check, Status: doctor.Missing}}
 	if h != nil {
@@ -110,7 +110,7 @@ func (b *boot) examine(ctx context.Context, h *host) (all []Finding, fits bool) 
 	return all, err == nil
 }
 
-// processors tells where programs could not go on that ran on another host.
+// processors reports on which hosts a program that ran on another host could not continue.
 func (b *boot) processors() []Finding {
 	var all []Finding
 	for _, h := range b.hosts {
@@ -157,7 +157,7 @@ func (b *boot) connections(ctx context.Context) []Finding {
 	}
 	for i := range all {
 		if taken && all[i].Status == doctor.Missing {
-			all[i].Status = doctor.Warn // nobody needs it
+			all[i].Status = doctor.Warn // this network is not needed
 		}
 	}
 	return all
@@ -187,7 +187,7 @@ func examiner(o examineOrder) doctor.Config {
 	}
 }
 
-// examineStage is what the agent's program does when examineHere starts it anew.
+// examineStage is what the agent's program does when examineHere executes it again.
 func examineStage(ctx context.Context, name, network string, in io.Reader, out io.Writer) int {
 	if err := examiner(examineOrder{Network: network}).RunStage(ctx, name, in, out); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -10,12 +10,12 @@ import (
 	"github.com/lampause/lampause/journal/trial"
 )
 
-// cureFiles is for file systems on which files do not go back.
+// cureFiles is the remedy for file systems on which files are not rolled back.
 const cureFiles = "run jobs whose files matter on another file system. Mounts need locks between hosts, " +
 	"which nolock and local_lock (NFS) or localflock (Lustre) take away"
 
-// TryFiles has the hosts change files of a directory at once, and tells whether these go back
-// there. No round of it begins after long. It leaves nothing on the hosts.
+// TryFiles has the hosts change files of a directory concurrently, and reports whether such files are
+// rolled back there. No new pass starts after the duration long. It leaves nothing on the hosts.
 func TryFiles(ctx context.Context, o Options, dir string, long time.Duration) []Finding {
 	b := newBoot(o)
 	defer b.close()
@@ -49,7 +49,7 @@ func TryFiles(ctx context.Context, o Options, dir string, long time.Duration) []
 	return all
 }
 
-// agents has one on each host, and returns a finding for each that has none.
+// agents starts an agent on each host, and returns a finding for each host where that fails.
 func (b *boot) agents(ctx context.Context) (missing []Finding) {
 	ctx, stop := context.WithTimeout(ctx, lookMax)
 	defer stop()

@@ -15,12 +15,12 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// Grow adds hosts to the cluster that was booted from this machine, or brings back those
-// of it whose node has ended, as after a reboot. It does what Boot does, but that the other
-// hosts' daemons run: these are reached as they are, and decide who is a member. When it
-// fails, the hosts are as before.
+// Grow adds hosts to the cluster that was booted from this machine, or brings back hosts of
+// that cluster whose node has ended, as after a reboot. It works like Boot, except that the
+// other hosts' daemons are already running: they are reached as they are, and decide who is
+// a member. When it fails, the hosts are as before.
 //
-// Expected errors: *apierror.Error, as of Boot.
+// Expected errors: *apierror.Error, as for Boot.
 func Grow(ctx context.Context, o Options) ([]control.Node, error) {
 	b := newBoot(o)
 	defer b.close()
@@ -80,7 +80,7 @@ func (b *boot) find(ctx context.Context) error {
 // and some of their hosts with them.
 const othersMax = 10 * time.Second
 
-// living returns the members of each cluster, and why there are none, in the order of files.
+// living returns the members of each cluster, or the reason why it has none, in the order of files.
 func (b *boot) living(ctx context.Context, all map[string]*roll, files []string) ([][]*host, []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -93,7 +93,7 @@ func (b *boot) living(ctx context.Context, all map[string]*roll, files []string)
 	return members, errs
 }
 
-// passOver leaves out the hosts that are to join and whose node lives: a list may name all.
+// passOver drops the hosts to be added whose node is already running, so that a list may name all hosts.
 func (b *boot) passOver() error {
 	var there []string
 	all := slices.Clone(b.hosts)
@@ -113,8 +113,8 @@ func (b *boot) passOver() error {
 	return nil
 }
 
-// members calls hosts of a cluster, and returns those whose node lives: of those that are
-// not to join at most meshFull. Without any, the error says why.
+// members calls hosts of a cluster, and returns those whose node is running; at most
+// meshFull of them are hosts that are not to join. If there are none, the error says why.
 func (b *boot) members(ctx context.Context, r *roll) ([]*host, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookMax)
 	defer cancel()
@@ -149,7 +149,7 @@ func (b *boot) members(ctx context.Context, r *roll) ([]*host, error) {
 // free refuses a host that has a node already.
 func (b *boot) free(f Facts) error {
 	switch {
-	case b.roll == nil || f.Cluster == "": // a boot tells by the ports
+	case b.roll == nil || f.Cluster == "": // a boot detects it by the ports
 		return nil
 	case f.Cluster == b.roll.Authority.Cluster:
 		return apierror.New(apierror.Refused, "its node is there and lives: `lam nodes` lists it").WithExit(job.ExitUsage)

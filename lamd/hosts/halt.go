@@ -24,7 +24,7 @@ func Halt(ctx context.Context, d paths.Dirs, c *local.Cluster, client *control.C
 	if err != nil {
 		done.Nodes = 0
 		all := c.Hosts
-		if r, err := readRoll(c.Authority(c.ID)); err == nil { // it knows those that came later
+		if r, err := readRoll(c.Authority(c.ID)); err == nil { // the roll knows the hosts that were added later
 			all = r.names()
 		}
 		for _, n := range all {
@@ -50,8 +50,8 @@ func Halt(ctx context.Context, d paths.Dirs, c *local.Cluster, client *control.C
 	return here, done.Missed, nil
 }
 
-// HaltAll ends what runs on a list of hosts, through the launcher: whoever booted it,
-// and whether its daemons live or not.
+// HaltAll ends what runs on a list of hosts, through the launcher: no matter who booted it,
+// or whether its daemons are running.
 //
 // Expected errors: *apierror.Error, with a line for each host that may still have
 // something.

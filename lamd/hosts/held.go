@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Held is a cluster whose nodes are processes of its launcher for as long as they live.
-// So they belong to the steps of a batch job, which counts and ends them.
+// Held is a cluster whose nodes are processes of its launcher for as long as they live. So
+// they belong to the steps of a batch job, which accounts for them and ends them.
 type Held struct {
 	b     *boot
 	Ended <-chan struct{} // closed when no launcher is left
@@ -41,7 +41,7 @@ func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 	var all sync.WaitGroup
 	for _, h := range b.hosts {
 		all.Go(func() {
-			_ = h.s.read(&answer{}) // it is asked nothing more: this is its end
+			_ = h.s.read(&answer{}) // no request follows, so this returns when the agent ends
 		})
 	}
 	go func() { // ends with the launchers, which End sees to
@@ -68,12 +68,12 @@ func (h *Held) End(nodes []control.Node) {
 	<-h.Ended
 }
 
-// Heir goes on for the caller of Hold when that is gone before its time: with its host, or
-// because the batch system ended it first. On one of the living nodes the command follows
-// what runs there to its end, and halts the cluster.
+// Heir takes over from the caller of Hold if the caller ends early, because its host died
+// or the batch system ended it first. The command runs on one of the living nodes, waits
+// for the end of what runs there, and halts the cluster.
 type Heir struct {
 	Of      job.NodeID `json:"of"`      // the caller's host
-	Command []string   `json:"command"` // ends with 0 once it has halted the cluster; with another word, Leaving, it has to end what runs
+	Command []string   `json:"command"` // exits with 0 once it has halted the cluster; given the extra argument Leaving, it must end what runs
 	// Grace is how long the command may take to end once the batch system wants that.
 	Grace time.Duration `json:"grace_ns"`
 }
@@ -83,14 +83,14 @@ const Leaving = "leaving"
 
 const (
 	lookEvery = 2 * time.Second
-	// verdictMax is how long the death of a host may take to be agreed on after its
-	// connections have ended. Without it, only the caller itself is gone, and all nodes end.
-	// That of the caller's host does so last, or the others would think that the host died.
+	// verdictMax is how long the nodes may take to agree on a host's death after its connections have
+	// ended. Without such a verdict only the caller itself is gone, and all nodes end. The node on
+	// the caller's host ends last, or the others would think that the host died.
 	verdictMax = 10 * time.Second
 )
 
-// succeed looks whether the caller is gone, and is the heir then if it is this node's turn.
-// It reports whether the node here is to end.
+// succeed checks whether the caller is gone, and if so acts as the heir when it is this
+// node's turn. It reports whether this node is to end.
 func (a *agent) succeed(ctx context.Context) (over bool) {
 	if a.host.Ended() {
 		return true
@@ -112,15 +112,15 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to the step reaches it once
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, a.heir.Grace
-	return cmd.Run() == nil // it tells the user how it went; else the next look decides anew
+	return cmd.Run() == nil // it reports the outcome to the user; on failure the next check decides again
 }
 
-// turn reports whether the node here is to be the heir, as no living one comes before it, or
-// is over because only the caller itself is gone.
+// turn reports whether this node is to be the heir, because no living node precedes it, or
+// is to end, because only the caller itself is gone.
 func (a *agent) turn(here job.NodeID, nodes []control.Node) (mine, over bool) {
 	dead := slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Node == a.heir.Of && n.State == "dead" })
 	if dead {
-		a.cut = time.Time{} // by that: should the host be there again, so is the caller
+		a.cut = time.Time{} // the host's death explains the cut: if the host returns, so does the caller
 	} else if a.cut.IsZero() || !a.leaving {
 		patience := verdictMax
 		if here == a.heir.Of {

@@ -15,11 +15,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// flood is how long a measurement sends, after as long a time for TCP to get going.
+// flood is how long a measurement sends, after an equally long warm-up for TCP.
 const flood = 50 * time.Millisecond
 
-// measure has every host send to the next one, all at a time, and returns the slowest.
-// Without an answer the speed is not known: nothing depends on it.
+// measure has every host send to the next one, all concurrently, and returns the lowest
+// speed. Without an answer the speed is not known: nothing depends on it.
 func (b *boot) measure(ctx context.Context) job.Speed {
 	all := make([]job.Speed, len(b.hosts))
 	if len(all) < 2 {
@@ -40,8 +40,8 @@ func (b *boot) measure(ctx context.Context) job.Speed {
 	return worst
 }
 
-// measure sends to an agent that listens. It goes by what the kernel says of the
-// connection, in which no process has to wait for its turn.
+// measure sends to an agent that listens. It uses the kernel's statistics of the
+// connection, which process scheduling does not affect.
 func measure(ctx context.Context, to netip.AddrPort) (s job.Speed, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachMax)
 	defer cancel()

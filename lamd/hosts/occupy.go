@@ -18,15 +18,15 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// perCluster is how many ports a cluster has, in a row.
+// perCluster is how many consecutive ports a cluster has.
 const perCluster = 4
 
-// Ports are those from the first to the last.
+// Ports is an inclusive range of ports.
 type Ports struct{ First, Last int }
 
 // ParsePorts reads "7950-8077".
 //
-// Expected errors: one that quotes what is none, or has no room for a cluster.
+// Expected errors: one that quotes input that is not a range, or has no room for a cluster.
 func ParsePorts(text string) (p Ports, err error) {
 	first, last, _ := strings.Cut(text, "-")
 	if p.First, err = strconv.Atoi(first); err == nil {
@@ -43,7 +43,7 @@ func (p Ports) String() string { return fmt.Sprintf("%d to %d", p.First, p.Last)
 
 func (p Ports) clusters() int { return (p.Last - p.First + 1) / perCluster }
 
-// usual returns those of a cluster that has no choice in place of none.
+// usual returns the default ports in place of an empty range.
 func (p Ports) usual() Ports {
 	if p == (Ports{}) {
 		return Ports{membership.DefaultPort, membership.DefaultPort + perCluster - 1}
@@ -51,24 +51,24 @@ func (p Ports) usual() Ports {
 	return p
 }
 
-// crowdMax is how long clusters that are booted at the same time may be in each other's way.
+// crowdMax is how long clusters that are booted at the same time may compete for ports.
 const crowdMax = 20 * time.Second
 
-// occupy has the hosts listen on the ports that the cluster is to have. When it may choose,
-// these are free on all of them, and no other cluster that chooses takes them before its end.
+// occupy has the hosts listen on the ports that the cluster is to have. If the cluster may choose, the
+// ports are free on all hosts, and no other cluster that chooses takes them until this one ends.
 //
 // Expected errors: *apierror.Error that names a port in use, or says that too few are free.
 func (b *boot) occupy(ctx context.Context, word string) error {
 	from := b.o.Ports.usual()
 	for begin := time.Now(); ; {
-		for _, i := range rand.Perm(from.clusters()) { // two that go the same way would meet at each step
+		for _, i := range rand.Perm(from.clusters()) { // two boots that tried the same order would collide at each step
 			b.settlePorts(from.First + i*perCluster)
 			if busy, err := b.listen(ctx, word); !busy || b.o.Ports == (Ports{}) {
 				return err
 			}
 		}
 		b.ports = portList{}
-		if _, err := b.listen(ctx, word); err != nil { // what some of them have is free for others
+		if _, err := b.listen(ctx, word); err != nil { // releases the ports that some hosts hold
 			return err
 		}
 		if time.Since(begin) > crowdMax {
@@ -78,8 +78,8 @@ func (b *boot) occupy(ctx context.Context, word string) error {
 	}
 }
 
-// listen has the hosts listen on b.ports, and on no others. busy tells that a host has one of
-// them in use.
+// listen has the hosts listen on b.ports, and on no others. busy reports that a host has
+// one of them in use.
 func (b *boot) listen(ctx context.Context, word string) (busy bool, err error) {
 	var used atomic.Bool
 	err = b.started(func(h *host) error {

@@ -18,14 +18,14 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// Times of a try. A firewall that drops packets is told by silence alone.
+// Timing of a try. A firewall that drops packets can only be detected by a timeout.
 const (
 	reachMax = 2 * time.Second
 	askEvery = 200 * time.Millisecond // datagrams may be lost
 )
 
-// ports are those of a daemon that is still to be started. Whoever connects, or sends
-// anything, is told the word of this boot.
+// ports holds the ports of a daemon that has not started yet. A peer that connects, or
+// sends anything, gets the word of this boot as the answer.
 type ports struct {
 	word  string
 	tcp   []net.Listener
@@ -40,7 +40,7 @@ type ports struct {
 func listen(ctx context.Context, o listenOrder) (*ports, error) {
 	p := &ports{word: o.Word}
 	var lc net.ListenConfig
-	if port := o.Ports.Kept; port != 0 { // first: who has it may be about to start a daemon at the others
+	if port := o.Ports.Kept; port != 0 { // first: its holder may be about to start a daemon on the other ports
 		var err error
 		if p.kept, err = lc.ListenPacket(ctx, "udp", at(o.Addr, port)); err != nil {
 			return nil, taken("UDP", o.Addr, port, err)
@@ -120,7 +120,7 @@ func (p *ports) close() {
 	}
 }
 
-// handOver makes place for the daemon.
+// handOver frees the ports for the daemon.
 func (p *ports) handOver() {
 	for _, l := range p.tcp {
 		_ = l.Close()
@@ -172,7 +172,7 @@ func reach(ctx context.Context, o reachOrder) []unreached {
 // errOther says that something else answers at a port.
 var errOther = errors.New("another program answers there")
 
-// hear connects to an address and wants the word; "" is the connection alone.
+// hear connects to an address and expects the word; with "" it only connects.
 func hear(ctx context.Context, network, address, word string) error {
 	ctx, cancel := context.WithTimeout(ctx, reachMax)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// roll is what the machine keeps of a cluster that was booted from it, and nobody else
-// has: the authority that can admit hosts, and how daemons are started there. It is secret.
+// roll is the record that only the booting machine keeps of a cluster: the authority that
+// can admit hosts, and how daemons are started there. It is secret.
 type roll struct {
 	Authority  *trust.Authority `json:"authority"`
 	Version    string           `json:"version"` // of the daemons
@@ -52,7 +52,7 @@ func (r *roll) names() []job.NodeID {
 
 // stateHere returns where this machine keeps rolls: on a disk of its own, as they are secret.
 //
-// Expected errors: it has none.
+// Expected errors: the machine has no such disk.
 func stateHere(o Options) (paths.Dirs, error) {
 	f := Facts{UID: os.Geteuid()}
 	if err := f.place(lookOrder{o.RuntimeDir, o.StateDir}); err != nil {
@@ -76,7 +76,7 @@ func (r *roll) save(o Options) error {
 	return statefile.ReplaceJSON(d.Authority(r.Authority.Cluster), r)
 }
 
-// rolls returns those of all clusters that were booted here, by the names of their files.
+// rolls returns the rolls of all clusters that were booted here, by file name.
 func rolls(o Options) (map[string]*roll, error) {
 	d, err := stateHere(o)
 	if err != nil {
@@ -110,8 +110,8 @@ func readRoll(file string) (*roll, error) {
 	return r, nil
 }
 
-// strike takes out the hosts on which the cluster has ended. Without any, nobody needs the
-// roll.
+// strike takes out the hosts on which the cluster has ended. Once no host is left, the roll
+// is no longer needed.
 func (r *roll) strike(file string, ended func(job.NodeID) bool) error {
 	r.Hosts = slices.DeleteFunc(r.Hosts, func(e entered) bool { return ended(e.Node) })
 	if len(r.Hosts) == 0 {

@@ -31,8 +31,8 @@ type session struct {
 	told   func() // Options.Told
 }
 
-// lastWords keeps the end of what a launcher and the shell behind it say. It is safe
-// for concurrent use.
+// lastWords keeps the end of the output of a launcher and of the shell behind it. It is
+// safe for concurrent use.
 type lastWords struct {
 	mu  sync.Mutex // guards buf
 	buf []byte
@@ -127,7 +127,7 @@ func (s *session) ask(ctx context.Context, do string, in, out any) error {
 	}
 }
 
-// read takes the next answer; what start files of shells print is passed over.
+// read takes the next answer; output of shell startup files is skipped.
 func (s *session) read(a *answer) error {
 	for {
 		line, err := s.out.ReadBytes('\n')
@@ -182,7 +182,7 @@ func (s *session) lost() error {
 // test is a command by which the user can see the same fault.
 func (s *session) test() string { return s.cmd.Args[0] + " " + s.host + " true" }
 
-// close ends the session: the agent takes back what it was not told to keep.
+// close ends the session: the agent undoes what it was not told to keep.
 func (s *session) close() {
 	_ = s.in.Close()
 	timer := time.AfterFunc(goodbyeMax, s.cancel)

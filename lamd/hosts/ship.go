@@ -11,9 +11,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// unpack puts the program that comes on the standard input, as many bytes as the format says, into a new
-// directory where programs may run, and prints its path behind a word that start files of
-// shells do not print. Under root's daemons it runs as any user.
+// unpack puts the program that comes on the standard input, as many bytes as the format
+// says, into a new directory where programs may run, and prints its path after a marker
+// that shell startup files do not print. Under root's daemons it runs as any user.
 const unpack = `umask 077; for d in /var/tmp /tmp /dev/shm "$HOME"; do ` +
 	`f=$(mktemp -d "$d/lamd.XXXXXX" 2>/dev/null) || continue; ` +
 	`if cp /bin/true "$f/lamd" && "$f/lamd" 2>/dev/null && cat >"$f/lamd" && [ "$(wc -c <"$f/lamd")" = %d ]; then ` +
@@ -23,7 +23,7 @@ const unpack = `umask 077; for d in /var/tmp /tmp /dev/shm "$HOME"; do ` +
 const unpacked = "lampause is at "
 
 // ship copies the program to a host and returns where it is. The node removes it when it
-// ends, or the agent when there is no node.
+// ends, or the agent does if there is no node.
 func (b *boot) ship(ctx context.Context, h *host) (string, error) {
 	exe, err := os.Open(b.o.Lamd)
 	if err != nil {

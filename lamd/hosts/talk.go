@@ -40,7 +40,7 @@ type answer struct {
 	Lam   int             `json:"lam"` // Protocol; what a shell prints at its start has none
 	Error *apierror.Error `json:"error,omitempty"`
 	Out   json.RawMessage `json:"out,omitempty"`
-	Told  bool            `json:"told,omitempty"` // answers nothing: the batch system wants the held node to end
+	Told  bool            `json:"told,omitempty"` // unsolicited: the batch system wants the held node to end
 }
 
 // lookOrder has the caller's settings, which a launcher does not pass on.
@@ -71,10 +71,10 @@ type Facts struct {
 	RDMA      []string     `json:"rdma,omitempty"`
 	Notes     []string     `json:"notes,omitempty"`
 	Offers    *job.Machine `json:"offers"`            // to programs
-	Cluster   string       `json:"cluster,omitempty"` // ID of the one that it is a node of
+	Cluster   string       `json:"cluster,omitempty"` // ID of the cluster that the host is a node of
 }
 
-// Machine tells one from another.
+// Machine identifies a machine.
 type Machine struct {
 	Hostname string `json:"hostname"`
 	BootID   string `json:"boot_id"` // the same for those that share a kernel
@@ -87,8 +87,8 @@ type Link struct {
 	Mbits  int          `json:"mbits,omitempty"` // what the link says of its speed
 }
 
-// listenOrder has an agent answer on the ports of a daemon, so that the others can try
-// to reach it before there is one. Word tells one boot from another.
+// listenOrder has an agent answer on the ports of a daemon, so that the others can try to
+// reach it before the daemon exists. Word identifies the boot.
 type listenOrder struct {
 	Addr  netip.Addr `json:"addr"`
 	Word  string     `json:"word"`
@@ -100,13 +100,13 @@ type portList struct {
 	TCP []int `json:"tcp"`
 	UDP []int `json:"udp"`
 
-	// Kept is a UDP port that the agent has for as long as it holds the node, 0 for none. Who
-	// wants the others wants this one, too, and leaves them alone while the daemon is away.
+	// Kept is a UDP port that the agent has for as long as it holds the node, 0 for none. A boot that
+	// wants the other ports needs this one too, and so cannot take them while the daemon is down.
 	Kept int `json:"kept,omitempty"`
 }
 
-// reachOrder has an agent try the ports of others: where agents listen, and where daemons
-// run, which have no word for strangers.
+// reachOrder has an agent try the ports of other hosts: where agents listen, and where
+// daemons run, which do not answer with the word.
 type reachOrder struct {
 	Word    string       `json:"word"`
 	Ports   portList     `json:"ports"`

@@ -26,13 +26,13 @@ const (
 	askAtOnce = 64
 )
 
-// Stores are those of all nodes together.
+// Stores gives access to the image stores of all nodes together.
 type Stores struct {
-	Nodes func() []job.NodeID // that live
+	Nodes func() []job.NodeID // the living nodes
 	Peers Peers
 	Log   zerolog.Logger
 
-	// For what the leader alone does: Save and Beat.
+	// Used only by what the leader alone does: Save and Beat.
 	Self  job.NodeID
 	State func() *scheduler.State
 	Apply func(context.Context, scheduler.Command) error
@@ -108,8 +108,8 @@ func assemble(held map[job.NodeID][]nodeapi.HeldEpoch, id job.ID, want job.Epoch
 			}
 		}
 	}
-	// The newest first. Stores may hold two versions of one epoch, if clusters that
-	// knew nothing of each other used the same number.
+	// Sort the newest first. Stores may hold two versions of one epoch, if clusters that knew
+	// nothing of each other used the same number.
 	slices.SortFunc(commits, func(x, y image.Commit) int {
 		return cmp.Or(cmp.Compare(y.Epoch, x.Epoch), cmp.Compare(y.RaftIndex, x.RaftIndex), cmp.Compare(x.SetDigest, y.SetDigest))
 	})
@@ -147,7 +147,7 @@ func record(c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) (scheduler.
 		return j, err
 	}
 	epochs := []scheduler.Epoch{epoch}
-	// The epoch before is a second way back, should images turn out damaged.
+	// The previous epoch is a fallback in case images turn out to be damaged.
 	for i := len(j.Epochs) - 1; i >= 0 && len(epochs) == 1; i-- {
 		older := j.Epochs[i]
 		if older.Epoch >= c.Epoch || len(older.Images) != len(epoch.Images) {
@@ -164,7 +164,7 @@ func record(c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) (scheduler.
 	}
 	j.Epochs = epochs
 	j.Life, j.Shared = lastLife(&j, held)
-	// Numbers that were given after that commit are not given again.
+	// Numbers that were assigned after that commit are not reused.
 	for _, hs := range held {
 		for _, h := range hs {
 			j.LastEpoch = max(j.LastEpoch, h.Last)
@@ -174,7 +174,7 @@ func record(c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) (scheduler.
 }
 
 // lastLife returns what the records of a job's newest incarnation say of its life, and of its
-// shared directory. Those from before it had one do not name that.
+// shared directory. Records written before the job had a shared directory do not name it.
 func lastLife(j *scheduler.Job, held map[job.NodeID][]nodeapi.HeldEpoch) (string, *scheduler.Shared) {
 	var last scheduler.Job
 	var index uint64
@@ -214,8 +214,8 @@ func storedBefore(j *scheduler.Job, e *scheduler.Epoch, held map[job.NodeID][]no
 	return nil
 }
 
-// ownedBy makes a job that of whoever owns its images. The record among them says so, too,
-// but he can write there what he likes, also that the job is root's.
+// ownedBy assigns a job to the owner of its images. The record among the images names an
+// owner too, but the owner can write anything there, even that the job is root's.
 func ownedBy(s *job.Spec, c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) error {
 	found := false
 	for _, hs := range held {
@@ -245,7 +245,7 @@ func heldImages(e scheduler.Epoch, c image.Commit, held map[job.NodeID][]nodeapi
 	return e, nil
 }
 
-// commitOf finds the COMMITTED record of an epoch that another one names.
+// commitOf finds the COMMITTED record of an epoch that another record names.
 func commitOf(e scheduler.Epoch, held map[job.NodeID][]nodeapi.HeldEpoch) (image.Commit, bool) {
 	for _, hs := range held {
 		for _, h := range hs {
@@ -257,7 +257,7 @@ func commitOf(e scheduler.Epoch, held map[job.NodeID][]nodeapi.HeldEpoch) (image
 	return image.Commit{}, false
 }
 
-// holders lists the nodes that hold the very image of a pod that c committed.
+// holders lists the nodes that hold exactly the image of a pod that c committed.
 func holders(c image.Commit, pod job.PodIndex, held map[job.NodeID][]nodeapi.HeldEpoch) []job.NodeID {
 	var out []job.NodeID
 	for node, hs := range held {

@@ -13,21 +13,21 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// heldFor is how long ranks may compute after their job was last heard in its shared
+// heldFor is how long ranks may compute after their job's last heartbeat in its shared
 // directory. Other clusters wait longer (silentFor), by more than any lease.
 const heldFor = silentFor - 15*time.Second
 
-// beats are what this node, as the leader of a term, has said in shared directories. Times
-// are of CLOCK_BOOTTIME.
+// beats records the heartbeats that this node, as the leader of a term, has written to
+// shared directories. Times are of CLOCK_BOOTTIME.
 type beats struct {
 	mu    sync.Mutex // guards below
 	term  uint64
-	heard map[life]time.Duration // when the newest one that succeeded was begun
+	heard map[life]time.Duration // start time of the newest successful beat
 	begun map[life]time.Duration
 	busy  map[life]bool
 }
 
-// life is one run of a job: what was heard of one says nothing of the next.
+// life is one run of a job: the beats of one life do not count for the next.
 type life struct {
 	job job.ID
 	key string // scheduler.Job.Life
@@ -43,7 +43,7 @@ func now() time.Duration {
 	return time.Duration(ns)
 }
 
-// of forgets what was said in other terms. The caller holds mu.
+// of forgets the beats of other terms. The caller holds mu.
 func (b *beats) of(term uint64) {
 	if b.term != term || b.heard == nil {
 		b.term, b.heard, b.begun = term, map[life]time.Duration{}, map[life]time.Duration{}
@@ -85,7 +85,7 @@ func (b *beats) claimed(term uint64, l life, at time.Duration) {
 	b.heard[l] = max(b.heard[l], at)
 }
 
-// released has the ranks of a job stand still until the next beat, which is put off.
+// released keeps the ranks of a job stopped until the next beat, and postpones that beat.
 func (b *beats) released(l life) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +96,7 @@ func (b *beats) released(l life) {
 }
 
 // bound reports whether other clusters could restart a job, so that its ranks compute only
-// while these hear of it.
+// while those clusters can see its beats.
 func bound(j *scheduler.Job) bool {
 	return j.Shared != nil && !j.Shared.Over
 }
@@ -113,7 +113,7 @@ func (s *Stores) May(id job.ID) bool {
 	return ok && now()-at < heldFor
 }
 
-// Beat says in the shared directories of jobs that these run, again and again until ctx
+// Beat writes heartbeats to the shared directories of running jobs, repeatedly until ctx
 // ends, while this node leads.
 func (s *Stores) Beat(ctx context.Context) error {
 	tick := time.NewTicker(beatEvery / 16)
@@ -136,7 +136,7 @@ func (s *Stores) Beat(ctx context.Context) error {
 				continue
 			}
 			if at, due := s.beats.due(term, lifeOf(j)); due {
-				all.Go(func() { // one file server that hangs keeps no other job waiting
+				all.Go(func() { // a hung file server must not delay other jobs
 					err := s.beat(ctx, j)
 					s.beats.done(term, lifeOf(j), at, err == nil)
 					s.tell(ctx, lifeOf(j), err)
@@ -146,8 +146,8 @@ func (s *Stores) Beat(ctx context.Context) error {
 	}
 }
 
-// beat says once that a job runs, or that none of its ranks does any more. A job that goes on
-// elsewhere ends here. One whose directory was removed is bound to it no more.
+// beat records once that a job runs, or that none of its ranks runs any more. A job that has
+// continued elsewhere is ended here. A job whose directory was removed is no longer bound to it.
 func (s *Stores) beat(ctx context.Context, j *scheduler.Job) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*beatMax)
 	defer cancel()
@@ -175,8 +175,8 @@ func (s *Stores) beat(ctx context.Context, j *scheduler.Job) error {
 	return nil
 }
 
-// follows returns what a shared directory says after the life of a job, "" while it may have
-// ranks that another cluster could go on with.
+// follows returns the state that a shared directory records after a job's life, "" while
+// the job may have ranks that another cluster could continue.
 func follows(j *scheduler.Job) string {
 	switch {
 	case j.Finished():
@@ -187,7 +187,7 @@ func follows(j *scheduler.Job) string {
 	return ""
 }
 
-// tell has the user know that his ranks stand still, and when they go on.
+// tell notifies the user when the job's ranks are stopped, and when they resume.
 func (s *Stores) tell(ctx context.Context, of life, err error) {
 	id := of.job
 	j := s.State().Jobs[id]
@@ -204,8 +204,8 @@ func (s *Stores) tell(ctx context.Context, of life, err error) {
 	}
 }
 
-// Release says in a shared directory that the job's life is over, or about to be. If that is not
-// so, it is heard of again with the next beat.
+// Release records in a shared directory that the job's life is over, or about to be. If the
+// life goes on after all, the next beat says so.
 func (s *Stores) Release(ctx context.Context, dir string, j *scheduler.Job, over bool) error {
 	s.beats.released(lifeOf(j))
 	r := sharedRequest(nodeapi.SharedBeat, dir, j)
@@ -222,11 +222,11 @@ func (s *Stores) Release(ctx context.Context, dir string, j *scheduler.Job, over
 	return err
 }
 
-// Take begins the next life of a job in a shared directory: no other cluster runs it then.
-// former is one that is known to be over. j.Life is that of the images, "" for those there.
+// Take begins the next life of a job in a shared directory: no other cluster runs it then. former is a life
+// that is known to be over. j.Life is the life of the images, "" for the images in the directory.
 //
-// Expected errors: apierror.Busy when another one goes on, or did so since; apierror.NoSuch
-// without the directory; other *apierror.Error.
+// Expected errors: apierror.Busy when another life is running, or has run since;
+// apierror.NoSuch without the directory; other *apierror.Error.
 func (s *Stores) Take(ctx context.Context, dir string, j *scheduler.Job, next, former string) error {
 	r := sharedRequest(nodeapi.SharedTake, dir, j)
 	r.Life, r.Of, r.Former = next, j.Life, former
@@ -234,8 +234,8 @@ func (s *Stores) Take(ctx context.Context, dir string, j *scheduler.Job, next, f
 	return err
 }
 
-// GiveBack undoes what a Take did, as the restart was refused: a life that was out of touch may
-// go on.
+// GiveBack undoes what a Take did, because the restart was refused: a life that was out of
+// touch may go on.
 func (s *Stores) GiveBack(ctx context.Context, dir string, j *scheduler.Job, next string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*beatMax)
 	defer cancel()
@@ -245,8 +245,8 @@ func (s *Stores) GiveBack(ctx context.Context, dir string, j *scheduler.Job, nex
 	return err
 }
 
-// near lists the living nodes. This one is the first, as it is certain to live, and then come
-// those with pods of the job, which see its directory.
+// near lists the living nodes. This node comes first, as it is certainly alive, followed by
+// the nodes with pods of the job, which see its directory.
 func (s *Stores) near(j *scheduler.Job) []job.NodeID {
 	rank := map[job.NodeID]int{s.Self: -2}
 	for _, p := range j.Pods {

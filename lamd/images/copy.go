@@ -20,12 +20,12 @@ import (
 // comes on top of a copy that failed.
 const checkMax = 20 * time.Second
 
-// Copy makes this node hold a pod's image, fetched from the first holder that
-// can give it whole. One that is here already is checked when a recovery wants
-// to use it, and brought anew when it is damaged.
+// Copy makes this node hold a pod's image, fetched from the first holder that can give it
+// whole. An image that is already here is checked when a recovery wants to use it, and
+// fetched again if it is damaged.
 //
-// Expected errors: those of this node's store. That no holder could give the
-// image is told by the reply.
+// Expected errors: those of this node's store. If no holder could supply the image, the
+// reply says so.
 func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyReply, error) {
 	var out nodeapi.CopyReply
 	unlock, err := k.copying.Lock(ctx, imageKey{r.Job, r.Epoch, r.Pod})
@@ -55,7 +55,7 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 		}
 		if err := k.fetch(ctx, recv, from, r); err != nil {
 			var disk *image.DiskError
-			if errors.As(dir.Explain(err), &disk) { // our own: no other holder helps
+			if errors.As(dir.Explain(err), &disk) { // a fault of the local disk: another holder would not help
 				err = errors.Join(err, recv.Abort())
 				k.log.Warn().Err(err).Uint64("job", uint64(r.Job)).Uint64("epoch", uint64(r.Epoch)).Int("pod", int(r.Pod)).Msg("image not received")
 				out.Full, out.Failed = apierror.FullDisk(disk), disk.Error()
@@ -73,7 +73,7 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 		if !r.Urgent && !r.Digests {
 			return out, nil
 		}
-		return out, checkImage(ctx, dir, r.Check()) // files that it shares with other epochs did not pass by
+		return out, checkImage(ctx, dir, r.Check()) // files shared with other epochs were not checked in transit
 	}
 	if len(errs) == 0 {
 		errs = append(errs, errors.New("no other node has it"))
@@ -83,8 +83,8 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 	return out, nil
 }
 
-// receive begins to take the image; nil when it is here already. For an urgent
-// request it is then checked, and taken anew if it is damaged.
+// receive begins to receive the image; it returns nil if the image is already here. For an
+// urgent request such an image is checked, and received again if it is damaged.
 func (k *Keeper) receive(ctx context.Context, dir *image.JobDir, r nodeapi.CopyRequest, out *nodeapi.CopyReply) (*image.Receiver, error) {
 	recv, err := dir.Receive(r.Epoch, r.Pod, r.Written)
 	switch {
@@ -178,9 +178,9 @@ func readImage(ctx context.Context, dir *image.JobDir, r nodeapi.CheckRequest) e
 	return nil
 }
 
-// askDamaged asks a holder from which an image did not come whole whether its copy is
-// damaged. One that does not answer may be dead or short of resources; its copy does not
-// count as damaged.
+// askDamaged asks a holder whose image did not arrive intact whether its copy is damaged. A
+// holder that does not answer may be dead or short of resources; its copy does not count as
+// damaged.
 func (k *Keeper) askDamaged(ctx context.Context, node job.NodeID, r nodeapi.CopyRequest, why error) bool {
 	damaged, err := k.checkHolder(ctx, node, r)
 	ev := k.log.Warn().Err(why).Str("from", string(node)).Uint64("job", uint64(r.Job)).Uint64("epoch", uint64(r.Epoch)).Int("pod", int(r.Pod))
@@ -194,7 +194,7 @@ func (k *Keeper) askDamaged(ctx context.Context, node job.NodeID, r nodeapi.Copy
 
 // fetch takes the missing files from one holder.
 func (k *Keeper) fetch(ctx context.Context, recv *image.Receiver, from job.NodeID, r nodeapi.CopyRequest) error {
-	// The manifest comes first; what this node has then is not missing any more.
+	// The manifest comes first; files that this node turns out to have are no longer missing.
 	for left := recv.Missing(); len(left) > 0; left = recv.Missing() {
 		name := left[0]
 		body, err := k.open(ctx, from, r, name)

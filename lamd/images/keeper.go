@@ -48,11 +48,11 @@ type Keeper struct {
 	peers Peers
 	log   zerolog.Logger
 
-	// owner does with the rights of a job's owner what a request says, and returns the answer.
+	// owner carries out a request with the rights of a job's owner, and returns the answer.
 	owner func(context.Context, nodeapi.SharedRequest) (io.ReadCloser, error)
 
 	copying  keylock.Locks[imageKey] // a repeated copy waits for the first one
-	beating  keylock.Locks[job.ID]   // a file server that hangs has one process of a job wait, not one for each beat
+	beating  keylock.Locks[job.ID]   // a hung file server blocks one process per job, not one per beat
 	dropping sync.Mutex              // held while images are deleted
 }
 

@@ -22,8 +22,8 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// keyName is the file by which a shared directory is known, and the job that it is of. Who
-// does not see it looks into another directory, such as one where nothing is mounted.
+// keyName is the file that identifies a shared directory and its job. A node that does not
+// see this file is looking at a different directory, such as an empty mount point.
 const keyName = "JOB"
 
 // OwnerMain does what a nodeapi.SharedRequest on in says, with the rights of the process, and
@@ -48,7 +48,7 @@ func OwnerMain(ctx context.Context, in io.Reader, out, errs io.Writer) int {
 	return 1
 }
 
-// told is an error as the daemon gets it.
+// told converts an error to the form in which the daemon receives it.
 func told(dir string, err error) *apierror.Error {
 	var e *apierror.Error
 	switch {
@@ -116,8 +116,8 @@ func openShared(r nodeapi.SharedRequest) (*image.JobDir, error) {
 	return dir, nil
 }
 
-// fileSystem names the one that path is on, or would be, by its type and where it is mounted. ""
-// when that is not known.
+// fileSystem names the file system that path is on, or would be, by its type and where it
+// is mounted. "" when that is not known.
 func fileSystem(path string) string {
 	var st unix.Statfs_t
 	err := unix.Statfs(path, &st)
@@ -145,7 +145,7 @@ func mountOf(path string) (uint64, error) {
 	return st.Mnt_id, err
 }
 
-// inShared does an op that has a reply.
+// inShared carries out an op that has a reply.
 func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (out nodeapi.SharedReply, err error) {
 	switch r.Op {
 	case nodeapi.SharedClaim:
@@ -203,7 +203,7 @@ func enter(dir *image.JobDir, r nodeapi.SharedRequest) ([]job.Epoch, error) {
 	return all, err
 }
 
-// own makes sure that the directory is still that of a life, which then has silentFor for
+// own makes sure that the directory still belongs to a life, which then has silentFor for
 // what it writes there.
 //
 // Expected errors: apierror.Busy.
@@ -243,7 +243,7 @@ func seal(dir *image.JobDir, r nodeapi.SharedRequest) error {
 	return nil
 }
 
-// claim makes dir the one of a job. One in which there is anything else stays as it is.
+// claim makes dir the shared directory of a job. A directory that contains anything else is left unchanged.
 func claim(dir, key string) error {
 	path := filepath.Join(dir, keyName)
 	entries, err := os.ReadDir(dir)
@@ -278,7 +278,7 @@ func known(dir, key string) error {
 	return nil
 }
 
-// tidy removes all but those of some epochs that became whole, and lists these.
+// tidy keeps those of the given epochs that are complete, removes all others, and lists the kept ones.
 func tidy(dir *image.JobDir, of []job.Epoch) ([]job.Epoch, error) {
 	all, err := whole(dir, of)
 	if err != nil {
@@ -287,8 +287,8 @@ func tidy(dir *image.JobDir, of []job.Epoch) ([]job.Epoch, error) {
 	return all, removeBut(dir, all)
 }
 
-// newestOnly makes room: it removes what is older than the newest of some epochs that is
-// whole. Another one may be on its way.
+// newestOnly makes room: it removes everything older than the newest complete one of the
+// given epochs. Another epoch may still be being written.
 func newestOnly(dir *image.JobDir, of []job.Epoch) error {
 	there, err := whole(dir, of)
 	if err != nil || len(there) == 0 {
@@ -303,7 +303,7 @@ func newestOnly(dir *image.JobDir, of []job.Epoch) error {
 	return err
 }
 
-// whole lists those of some epochs that are committed, ascending.
+// whole lists those of the given epochs that are committed, ascending.
 func whole(dir *image.JobDir, of []job.Epoch) (out []job.Epoch, err error) {
 	all, err := dir.Epochs()
 	for _, e := range all {
@@ -327,8 +327,8 @@ func removeBut(dir *image.JobDir, keep []job.Epoch) error {
 	return err
 }
 
-// look lists the epochs that the job can go on from. All of it must be its owner's: whoever
-// else could write there would have his code run with the owner's rights.
+// look lists the epochs that the job can go on from. All files must belong to the job's
+// owner: any other user who could write there could run code with the owner's rights.
 func look(dir *image.JobDir) ([]nodeapi.HeldEpoch, error) {
 	uid, _, err := dir.Owner()
 	if err != nil {

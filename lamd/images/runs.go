@@ -17,19 +17,19 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// runsName is the file of a shared directory from which other clusters know whether a job
-// runs, and from where it can go on. So no second run begins beside the first, and one that
-// was out of touch while another began ends.
+// runsName is the file in a shared directory that tells other clusters whether a job runs,
+// and from which epochs it can continue. It prevents a second run beside the first, and
+// ends a run that was out of touch while another began.
 const runsName = "RUNS"
 
-// running is what that file says.
+// running is the content of that file.
 type running struct {
 	Life   string      `json:"life"`   // scheduler.Job.Life, the newest one
 	Next   string      `json:"next"`   // what follows it, "" while it goes on
 	Epochs []job.Epoch `json:"epochs"` // of the job's past, not of a future that was given up
 	At     time.Time   `json:"at"`     // differs from one note to the next, for as long as the life goes on
 
-	// Before is the note that this one replaced, until the life is heard of again. None of its
+	// Before is the note that this one replaced, kept until the life's next beat. None of its
 	// ranks has computed so far.
 	Before *running `json:"before,omitempty"`
 }
@@ -42,12 +42,12 @@ const (
 	refused  = "refused"  // it did not begin: what was noted before holds again
 )
 
-// Times of the notes. A run that says nothing for so long has ended, or lost its storage.
+// Timing of the notes. A run that writes no note for that long has ended, or lost its storage.
 const (
 	beatEvery = 4 * time.Second
 	beatMax   = 10 * time.Second // of one node; then another one is asked
 	silentFor = time.Minute
-	noticed   = 2 * beatEvery       // by then, who still beats has seen what replaced its note
+	noticed   = 2 * beatEvery       // by then, a life that still beats has seen that its note was replaced
 	endingFor = silentFor - heldFor // leases run out, as none is granted any more
 )
 
@@ -76,7 +76,7 @@ func readRuns(f *os.File) (running, error) {
 	return r, nil
 }
 
-// text has one length, so that notes of two nodes at a time leave one of them whole.
+// text has a fixed length, so that concurrent writes of two nodes leave one of the notes intact.
 func (r running) text() ([]byte, error) {
 	r.At = time.Now().UTC()
 	b, err := json.Marshal(r)
@@ -95,7 +95,7 @@ func (r running) write(f *os.File) error {
 // another reports whether a life other than this one began there.
 func (r running) another(life string) bool { return r.Life != "" && r.Life != life }
 
-// taken reports whether another life began after one.
+// taken reports whether another life began after the given one.
 //
 // Expected errors: apierror.Busy while that is not certain.
 func (r running) taken(life string) (bool, error) {
@@ -105,9 +105,9 @@ func (r running) taken(life string) (bool, error) {
 	return r.another(life), nil
 }
 
-// beat notes that a life goes on, or what follows it, and which epochs the job's past has. It
-// returns what running.taken does. It writes in place, as clients of a file server see that
-// soonest, and only into the file that it has read: take replaces that.
+// beat notes that a life goes on, or what follows it, and which epochs the job's past has.
+// It returns what running.taken does. It writes in place, as clients of a file server see
+// that soonest, and only into the file that it has read, because take replaces the file.
 func beat(dir, life, next string, epochs []job.Epoch) (taken bool, err error) {
 	f, err := os.OpenFile(filepath.Join(dir, runsName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -126,7 +126,7 @@ func beat(dir, life, next string, epochs []job.Epoch) (taken bool, err error) {
 		return false, f.Close()
 	case next == refused:
 		note = *is.Before
-	case is.Next == finished: // for good, whatever is late
+	case is.Next == finished: // final; late beats do not change it
 		note.Next = finished
 	}
 	if err := note.write(f); err != nil {
@@ -138,9 +138,9 @@ func beat(dir, life, next string, epochs []job.Epoch) (taken bool, err error) {
 	return is.taken(life)
 }
 
-// take begins a life, once nobody says any more that an earlier one goes on. former is one
-// that is known to be over, of the one whose images the job goes on from, "" if they are there.
-// Files that went on with another life do not fit these images.
+// take begins a life once no earlier life is reported as running. former is a life that is known to
+// be over. The parameter of is the life whose images the job continues from, "" if they are in the
+// directory. Files that another life has changed since do not match these images.
 //
 // Expected errors: apierror.Busy.
 func take(ctx context.Context, dir, former, of, life string) error {
@@ -170,8 +170,9 @@ func take(ctx context.Context, dir, former, of, life string) error {
 	return err
 }
 
-// replace writes a new file, which who has read the former one does not overwrite. Where that has
-// no room, the former one has: then a late beat can end the new life, and nothing worse.
+// replace writes a new file, so that a process that has read the old file cannot overwrite the
+// note. If there is no room for a new file, the old one is used: a late beat can then end the new
+// life, but nothing worse.
 func replace(dir string, r running) error {
 	path := filepath.Join(dir, runsName)
 	text, err := r.text()
@@ -220,8 +221,8 @@ func silence(ctx context.Context, dir, former string) (running, error) {
 	return was, err
 }
 
-// settle has a life that was not bound to a directory begin there, unless another one has left
-// checkpoints.
+// settle has a life that was not bound to a directory begin there, unless another life has
+// left checkpoints.
 //
 // Expected errors: apierror.Busy.
 func settle(dir *image.JobDir, life string) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// claimMax bounds what a file server needs little time for.
+// claimMax bounds operations that a file server completes quickly.
 const claimMax = 30 * time.Second
 
 // saving is an epoch on its way to a shared directory.
@@ -28,9 +28,9 @@ type saving struct {
 	sealed bool         // as far as is known, other clusters may restart it
 }
 
-// Save stores a committed epoch of a job in a shared directory as well, and then removes all
-// older ones there but one. It returns how many bytes were written; the rest was there. After
-// a failure the directory has what it had.
+// Save stores a committed epoch of a job in a shared directory as well, and then removes
+// all older ones there but one. It returns how many bytes were written; the rest was there
+// already. After a failure the directory is as before.
 //
 // Expected errors: *apierror.Error, naming node and cause.
 func (s *Stores) Save(ctx context.Context, id job.ID, epoch job.Epoch, dir string) (int64, error) {
@@ -64,8 +64,8 @@ func (s *Stores) Save(ctx context.Context, id job.ID, epoch job.Epoch, dir strin
 	return 0, err
 }
 
-// claim makes the directory the job's, and has the log say what it will have. From then on
-// the ranks compute only while other clusters hear of it there.
+// claim makes the directory the job's, and records in the log what it will contain. From
+// then on the ranks compute only while other clusters can see the job's beats there.
 func (v *saving) claim(ctx context.Context) error {
 	if s := v.job.Shared; s != nil && s.Dir != v.dir {
 		if _, err := v.do(ctx, v.near(v.job), claimMax, sharedRequest(nodeapi.SharedBeat, s.Dir, v.job)); apierror.CodeOf(err) != apierror.NoSuch {
@@ -100,7 +100,7 @@ func (v *saving) keep() []job.Epoch {
 	return append(slices.Clone(v.before[max(0, len(v.before)-1):]), v.e.Epoch)
 }
 
-// done has the log say that the epoch is there.
+// done records in the log that the epoch is stored.
 func (v *saving) done(ctx context.Context) error {
 	there := false
 	err := v.note(ctx, func(is *scheduler.Shared) *scheduler.Shared {
@@ -135,7 +135,7 @@ func (v *saving) undo(ctx context.Context) error {
 	})
 }
 
-// still returns those of some epochs to which the log did not give up the way back meanwhile.
+// still returns those of the given epochs to which the log still allows a return.
 func (v *saving) still(is *scheduler.Shared, of []job.Epoch) []job.Epoch {
 	return slices.DeleteFunc(slices.Clone(of), func(e job.Epoch) bool {
 		return is != nil && is.Dir == v.dir && !slices.Contains(is.Epochs, e)
@@ -162,8 +162,8 @@ func (v *saving) request(op nodeapi.SharedOp) nodeapi.SharedRequest {
 	return r
 }
 
-// tellNodes has the epoch's record on its nodes name the directory, before other clusters can
-// restart the job from there. Records of later epochs do so anyway.
+// tellNodes writes the directory into the epoch's record on its nodes, before other
+// clusters can restart the job from there. Records of later epochs name it anyway.
 func (v *saving) tellNodes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.ShortMax)
 	defer cancel()
@@ -241,7 +241,7 @@ func (s *Stores) do(ctx context.Context, nodes []job.NodeID, limit time.Duration
 			gone++
 		}
 		if code == apierror.NoSpace || code == apierror.Busy || ctx.Err() != nil {
-			break // another one would meet the same
+			break // another node would get the same error
 		}
 	}
 	if failed.Code == apierror.NoSuch && gone < len(nodes) {

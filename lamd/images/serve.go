@@ -26,8 +26,8 @@ func (k *Keeper) Seal(_ context.Context, r nodeapi.SealRequest) error {
 	return dir.MarkCommitted(r.Commit)
 }
 
-// Drop deletes an epoch of a job, or all of it, then with the journals of its files. The
-// directory of the job stays until these are gone, for another try.
+// Drop deletes an epoch of a job, or the whole job together with the journals of its files.
+// The job's directory stays until the journals are gone, for another try.
 func (k *Keeper) Drop(ctx context.Context, r nodeapi.DropRequest) error {
 	err := k.dropImages(r)
 	if err != nil || r.Epoch != 0 {
@@ -42,8 +42,8 @@ func (k *Keeper) Drop(ctx context.Context, r nodeapi.DropRequest) error {
 	return nil
 }
 
-// dropImages deletes images. Only one runs at a time, as the leader and the sweeper may drop
-// the same ones.
+// dropImages deletes images. Only one call runs at a time, as the leader and the sweeper
+// may drop the same ones.
 func (k *Keeper) dropImages(r nodeapi.DropRequest) error {
 	k.dropping.Lock()
 	defer k.dropping.Unlock()
@@ -78,7 +78,7 @@ func (k *Keeper) serveImage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Length", strconv.FormatInt(st.Size(), 10))
-	_ = image.Send(w, f) // a short answer is seen by its length at the receiver
+	_ = image.Send(w, f) // the receiver detects a short answer by its length
 }
 
 func (k *Keeper) openImage(r *http.Request) (*os.File, error) {
@@ -119,8 +119,8 @@ func (k *Keeper) held(w http.ResponseWriter, r *http.Request) {
 	nodeapi.WriteJSON(w, out)
 }
 
-// heldEpochs lists the committed epochs of a directory. It fails when admit does, which is
-// asked about every image unless it is nil.
+// heldEpochs lists the committed epochs of a directory. admit, unless nil, is called for
+// every image; if it fails, so does heldEpochs.
 func heldEpochs(dir *image.JobDir, admit func(*image.Reader) error) ([]nodeapi.HeldEpoch, error) {
 	out := []nodeapi.HeldEpoch{}
 	epochs, err := dir.Epochs()

@@ -41,7 +41,7 @@ func (k *Keeper) Shared(ctx context.Context, r nodeapi.SharedRequest) (nodeapi.S
 	if err != nil {
 		return out, err
 	}
-	answer, err := io.ReadAll(io.LimitReader(p, nodeapi.MaxBody)) // its owner can have it say anything
+	answer, err := io.ReadAll(io.LimitReader(p, nodeapi.MaxBody)) // the job's owner controls this output
 	if err = errors.Join(err, p.Close()); err != nil {
 		return out, err
 	}
@@ -51,8 +51,8 @@ func (k *Keeper) Shared(ctx context.Context, r nodeapi.SharedRequest) (nodeapi.S
 	return out, nil
 }
 
-// asOwner starts a process with the rights of the job's owner, which does what r says. What
-// it answers is read to its end; then the error tells how it ended.
+// asOwner starts a process with the rights of the job's owner, which does what r says. Once
+// its answer has been read to the end, the error reports how it exited.
 func (k *Keeper) asOwner(ctx context.Context, r nodeapi.SharedRequest) (io.ReadCloser, error) {
 	order, err := json.Marshal(r)
 	if err != nil {
@@ -82,7 +82,7 @@ func (k *Keeper) asOwner(ctx context.Context, r nodeapi.SharedRequest) (io.ReadC
 		return nil, fmt.Errorf("%s in %s: %w", r.Op, r.Dir, err)
 	}
 	p.out = out
-	if _, err := p.in.Write(order); err != nil { // its end tells more
+	if _, err := p.in.Write(order); err != nil { // its exit gives the better error
 		return nil, errors.Join(fmt.Errorf("%s in %s: %w", r.Op, r.Dir, err), p.Close())
 	}
 	return p, nil
@@ -100,7 +100,7 @@ type owned struct {
 	err   error
 }
 
-// lastWords are what a process says on its standard error, as far as anybody reads it.
+// lastWords keeps as much of a process's standard error as is ever read.
 type lastWords struct{ text []byte }
 
 // Write implements io.Writer.
@@ -125,7 +125,7 @@ func (p *owned) Read(b []byte) (int, error) {
 	return n, io.EOF
 }
 
-// wait returns the error that the process told.
+// wait returns the error that the process reported.
 func (p *owned) wait() error {
 	err := p.cmd.Wait()
 	p.ended = true

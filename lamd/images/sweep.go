@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// sweepEvery is how often a node looks for images that the log does not count on any
-// more. The leader has them dropped at once; this is for nodes that did not hear it.
+// sweepEvery is how often a node looks for images that the log does not count on any more.
+// The leader has them dropped at once; this is for nodes that missed that request.
 const sweepEvery = 30 * time.Second
 
 // Sweep deletes, again and again until ctx ends, the images that the replicated
@@ -70,11 +70,11 @@ func (k *Keeper) stored(id job.ID) ([]job.Epoch, error) {
 	return out, nil
 }
 
-// forgotten returns the stored epochs of a job that nobody needs, epoch 0 for the
-// whole job. The state may be old, as the replica of a node that hears little is, so
-// nothing is deleted that a newer state may count on. Jobs that the log does not know
-// belong to earlier clusters, and a restart can bring them back. An epoch of the log
-// stays even if the log knows of no copy: one may just have been made.
+// forgotten returns the stored epochs of a job that nobody needs, epoch 0 for the whole
+// job. The state may be old, as on a poorly connected node, so nothing is deleted that a
+// newer state may count on. Jobs that the log does not know belong to earlier clusters, and
+// a restart can bring them back. An epoch of the log stays even if the log knows of no
+// copy: one may just have been made.
 func forgotten(st *scheduler.State, id job.ID, have []job.Epoch) []job.Epoch {
 	if st == nil {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pace of a keeper. A daemon that ends is back within a second.
+// Timing of restarts. A daemon that ends is back within a second.
 const (
 	restartDelay = 200 * time.Millisecond
 	restartMax   = 900 * time.Millisecond // for a daemon that keeps ending at once
@@ -38,11 +38,11 @@ const (
 )
 
 // Self is the program that keeps the daemon, as it was when it was started: a cluster goes
-// on with the release that it was booted with, also when another one is installed.
+// on with the release that it was booted with, even if another release is installed.
 const Self = "/proc/self/exe"
 
-// Daemon is one daemon and its lives. One goroutine drives it, which alone starts and
-// reaps the processes of this one.
+// Daemon is one daemon and its lives. One goroutine drives it, and only that goroutine
+// starts and reaps the children of this process.
 type Daemon struct {
 	Args    []string // program and arguments, but for --session
 	Env     []string
@@ -56,9 +56,9 @@ type Daemon struct {
 	delay   time.Duration
 }
 
-// Run keeps the daemon running until its status says that the node has ended, or until SIGTERM, SIGINT
-// or ctx end it, and returns its last exit status. It reaps every process that loses its
-// parent to this one.
+// Run keeps the daemon running until its status says that the node has ended, or until
+// SIGTERM, SIGINT or ctx end it, and returns its last exit status. It reaps every process
+// that is reparented to this process.
 func (d *Daemon) Run(ctx context.Context) (status int) {
 	d.delay = restartDelay
 	sigs := make(chan os.Signal, 64)
@@ -117,8 +117,8 @@ func (d *Daemon) start() error {
 	if name == Self {
 		name = "lamd"
 	}
-	// Not bound to a context: the daemon is ended by signals, and reaped by
-	// reap together with everybody else's orphans.
+	// Not bound to a context: the daemon is ended by signals, and reaped by reap together
+	// with all other orphans.
 	cmd := exec.CommandContext(context.Background(), d.Args[0], args...)
 	cmd.Args[0], cmd.Env = name, d.Env
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr

@@ -25,7 +25,7 @@ import (
 // Patience bounds every wait of these tests; a healthy run needs far less.
 const Patience = 30 * time.Second
 
-// Context ends when the test does, or its patience.
+// Context ends when the test ends, or after Patience.
 func Context(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
@@ -53,8 +53,8 @@ func Dir(t *testing.T) string {
 // Nodes are daemons' node APIs, each an httptest server.
 type Nodes map[job.NodeID]http.Handler
 
-// Peers returns a caller of the node API that reaches these Nodes. A node
-// whose handler is nil has an address at which nobody listens.
+// Peers returns a client of the node API that reaches these Nodes. A node whose handler is
+// nil has an address at which nobody listens.
 func Peers(t *testing.T, all Nodes) *nodeapi.Peers {
 	t.Helper()
 	addr := map[job.NodeID]netip.Addr{}
@@ -116,7 +116,7 @@ func Parse(t *testing.T, raw []byte, v any) {
 	}
 }
 
-// Leader is who leads, as a test says.
+// Leader is a leader that the test sets.
 type Leader struct{ id atomic.Value }
 
 // Leading returns a leader; "" is none.

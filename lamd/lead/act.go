@@ -102,15 +102,15 @@ func (a *actor) do(ctx context.Context, act conduct.Action) conduct.Done {
 	return conduct.Done{Failure: &apierror.Error{Code: apierror.Internal, Text: fmt.Sprintf("no such action %T", act)}}
 }
 
-// timed runs do within its time and classes its error.
+// timed runs do within its time and classifies its error.
 func (a *actor) timed(ctx context.Context, ref conduct.Ref, timeout time.Duration, do func(context.Context) error) conduct.Done {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return conduct.Done{Ref: ref, Failure: failure(do(ctx))}
 }
 
-// failure turns err into what the conductor takes. If it is no apierror.Error, nobody
-// answered, and the outcome is not known. An internal error suggests no exit status.
+// failure turns err into the form that the conductor takes. If err is not an apierror.Error, no
+// answer arrived and the outcome is not known. An internal error suggests no exit status.
 func failure(err error) *apierror.Error {
 	if err == nil {
 		return nil

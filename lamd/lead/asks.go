@@ -74,7 +74,7 @@ func sealOf(a conduct.Seal) (nodeapi.SealRequest, error) {
 	return nodeapi.SealRequest{Commit: c}, err
 }
 
-// doneOf turns what became of an action's Ask into the action's Done.
+// doneOf turns the outcome of an action's Ask into the action's Done.
 func doneOf(act conduct.Action, a nodeapi.Done) conduct.Done {
 	done := conduct.Done{Ref: conduct.Ref(a.Ref), Failure: failure(a.Err())}
 	read := func(out any) bool {

@@ -12,10 +12,9 @@ const (
 )
 
 // wakeClock is the time since boot without the time in which the daemon did not run,
-// because it was stopped or the machine slept. Nobody could answer it then, so that
-// time must not count against the deadlines of others. The clock is never ahead of
-// real time: a lease that has run out by this clock has really run out. One goroutine
-// uses it.
+// because it was stopped or the machine slept. The daemon could receive no answers then, so
+// that time must not count against other nodes' deadlines. The clock is never ahead of real
+// time: a lease that has run out by this clock has really run out. One goroutine uses it.
 type wakeClock struct {
 	last time.Duration // newest reading, by the machine's clock
 	at   time.Duration // ... by this one

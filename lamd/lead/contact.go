@@ -13,16 +13,16 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// contacts knows which jobs may go on as far as their mpirun is concerned, for one term
-// (mpirun --no-quorum abort). A minority cannot know whether the others are dead, or have a
-// majority and go on with the job. So it is turned round: such a job gets leases only while
-// its mpirun is in contact with a leader who has a majority. An mpirun that had none for long
-// enough then knows that no rank computes, wherever it is, and that none ever will again.
+// contacts tracks, for one term, which jobs may continue as far as their mpirun is concerned
+// (mpirun --no-quorum abort). A minority cannot know whether the other nodes are dead, or have a
+// majority and continue the job. So the test is reversed: such a job gets leases only while its
+// mpirun is in contact with a leader that has a majority. An mpirun that has had no contact for
+// long enough knows that no rank computes anywhere, and that none ever will again.
 //
-// A leader gives out a word with the time on it, and counts from that time once mpirun has
-// said the word again. So a request that comes late, after mpirun has given up, proves only
-// what was so when mpirun was there. Words of other terms prove nothing. Times are of
-// CLOCK_BOOTTIME: that this daemon stood still gives no job more time. Safe for concurrent use.
+// A leader hands out a timestamped token (a word), and counts from that time once mpirun has echoed
+// it. So a request that arrives late, after mpirun has given up, proves contact only for a time
+// when mpirun was still there. Words of other terms prove nothing. Times are of CLOCK_BOOTTIME, so
+// a pause of this daemon gives no job more time. Safe for concurrent use.
 type contacts struct {
 	term uint64
 	now  func() time.Duration
@@ -53,7 +53,7 @@ const (
 	startOver = 2 * time.Minute // ... and those of a pod whose start was ordered before, which begin with one
 )
 
-// hear takes the word that mpirun heard last, and returns the next one.
+// hear takes the word that mpirun received last, and returns the next one.
 func (c *contacts) hear(j *scheduler.Job, said control.Word) control.Word {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,8 +92,8 @@ func (c *contacts) may(id job.ID, s *job.Spec) bool {
 // asks again.
 var errAway = apierror.New(apierror.Unavailable, "the job's mpirun is out of contact (--no-quorum abort), or a directory with its checkpoints")
 
-// wake is told of every look at the jobs. When the machine slept, mpirun may have slept, too:
-// each job gets its time anew.
+// wake is called at every check of the jobs. If the machine slept, mpirun may have slept
+// too, so each job's timeout restarts.
 func (c *contacts) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,8 +104,8 @@ func (c *contacts) wake() {
 	c.look = now
 }
 
-// over reports whether a job has been without its mpirun for too long. A suspended one waits,
-// and then gets its time anew: Ctrl-Z stops mpirun as well.
+// over reports whether a job has been without its mpirun for too long. A suspended job
+// waits, and its timeout restarts afterwards: Ctrl-Z stops mpirun as well.
 func (c *contacts) over(j *scheduler.Job) bool {
 	return j.Spec.NoQuorum > 0 && c.alone(j) > j.Spec.NoQuorum && !j.State.Final()
 }
@@ -121,8 +121,8 @@ func (c *contacts) alone(j *scheduler.Job) time.Duration {
 	return now - max(c.seen[j.ID], c.last[j.ID])
 }
 
-// Awaited reports whether the mpirun of a job may still wait for it: what it says when it
-// gives up must be true then.
+// Awaited reports whether the mpirun of a job may still wait for it: if so, the message
+// that mpirun prints when it gives up must stay true.
 func (l *Lead) Awaited(j *scheduler.Job) bool {
 	if j.Spec.NoQuorum == 0 {
 		return false
@@ -131,8 +131,8 @@ func (l *Lead) Awaited(j *scheduler.Job) bool {
 	return t == nil || t.contacts.alone(j) <= j.Spec.NoQuorum+leaseOver+contactLook
 }
 
-// Contact takes the word that the mpirun of a job heard last, and returns the next one, once
-// a majority has confirmed this leader.
+// Contact takes the word that the mpirun of a job received last, and returns the next one,
+// once a majority has confirmed this leader.
 //
 // Expected errors: nodeapi.ErrNotLeading.
 func (l *Lead) Contact(ctx context.Context, j *scheduler.Job, said control.Word) (control.Word, error) {

@@ -8,12 +8,12 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// dateLook is how often the wall clock is read while nodes have to be free by a time.
-// It may be set meanwhile.
+// dateLook is how often the wall clock is read while nodes have to be free by a time. The
+// clock may be set meanwhile.
 const dateLook = 5 * time.Second
 
-// keepDates tells the log when ranks have to leave nodes that are to be free by a time, until
-// ctx ends. What follows is decided there, without a clock.
+// keepDates tells the log when ranks have to leave nodes that are to be free by a time,
+// until ctx ends. The consequences are decided in the log, without a clock.
 func (l *Lead) keepDates(ctx context.Context) {
 	for ctx.Err() == nil {
 		if due := l.cfg.Scheduler.State().Due(time.Now()); due != nil {

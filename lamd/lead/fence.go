@@ -13,10 +13,10 @@ import (
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
-// The command that knows whether a node is off.
+// Timing of the command that checks whether a node is off.
 const (
 	fenceMax   = 30 * time.Second       // for one call: a power switch may take its time
-	fenceAgain = 250 * time.Millisecond // after one that was not sure
+	fenceAgain = 250 * time.Millisecond // after an inconclusive call
 	fenceFor   = nodeapi.LeaseTTL + nodeapi.LeaseMargin
 )
 
@@ -56,7 +56,7 @@ func (l *Lead) fence(ctx context.Context, tell func(conduct.Event) bool) {
 
 // waitedFor returns the dead nodes that recoveries wait for, and for each whether it is too
 // late to ask: a recovery that waits for a spare may do so for hours, and somebody may be
-// repairing the node. One that is back already is none of them.
+// repairing the node. A node that is already back is not included.
 func waitedFor(st *scheduler.State) map[scheduler.NodeRef]bool {
 	out := map[scheduler.NodeRef]bool{}
 	for _, j := range st.Jobs {
@@ -73,8 +73,8 @@ func waitedFor(st *scheduler.State) map[scheduler.NodeRef]bool {
 	return out
 }
 
-// isOff calls the command until it is sure that a node is off, or nobody waits for that any
-// more.
+// isOff calls the command until it is sure that a node is off, or no recovery waits for
+// that any more.
 func (l *Lead) isOff(ctx context.Context, ref scheduler.NodeRef) bool {
 	for first := time.Now(); ctx.Err() == nil && time.Since(first) < fenceFor; {
 		began := time.Now()

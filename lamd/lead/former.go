@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
-// serveFormer tells a new leader how long ago this node last confirmed one before it.
+// serveFormer tells a new leader how long ago this node last confirmed an earlier leader.
 func (l *Lead) serveFormer(_ context.Context, term uint64) (time.Duration, error) {
 	age, err := l.cfg.Scheduler.Former(term)
 	if err != nil {
@@ -33,8 +33,8 @@ func (l *Lead) learnFormer(ctx context.Context, t *term) {
 	t.event(conduct.Former{Age: age})
 }
 
-// formerAge learns from most voters how old the leases of former leaders are at least
-// (scheduler.Former has the reasons); false when ctx ends before.
+// formerAge learns from a majority of voters the minimum age of former leaders' leases
+// (scheduler.Former has the reasons); false when ctx ends first.
 func (l *Lead) formerAge(ctx context.Context, term uint64) (newest time.Duration, ok bool) {
 	voters := l.cfg.Scheduler.Electors()
 	var asks sync.WaitGroup
@@ -61,7 +61,7 @@ func (l *Lead) formerAge(ctx context.Context, term uint64) (newest time.Duration
 	return newest, true
 }
 
-// formerAt asks one voter until it answers; false when ctx ends before.
+// formerAt asks one voter until it answers; false when ctx ends first.
 func (l *Lead) formerAt(ctx context.Context, node job.NodeID, term uint64) (age time.Duration, ok bool) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, nodeapi.LeaseTimeout)

@@ -1,4 +1,4 @@
-// Package lead does what the conductor of the jobs decides, while this node leads.
+// Package lead carries out the decisions of the jobs' conductor while this node leads.
 //
 // The decisions are those of scheduler/conduct, a pure core. For each term one
 // goroutine drives it (term.go). Its actions are carried out in goroutines of their
@@ -54,10 +54,10 @@ type Config struct {
 	Conduct   conduct.Config
 	Peers     Peers
 	Relay     Relay                                  // nil: every pod is asked by a request of its own
-	Doubts    func(*scheduler.State) []conduct.Event // what speaks against nodes when a term begins
-	Late      func(scheduler.NodeRef)                // told of nodes with pods that have missed a request for leases
-	Silent    func(scheduler.NodeRef)                // told of nodes with pods that ask for no lease any more
-	Answers   func(scheduler.NodeRef)                // told of nodes with a verdict against them that ask for leases
+	Doubts    func(*scheduler.State) []conduct.Event // evidence against nodes at the start of a term
+	Late      func(scheduler.NodeRef)                // called for nodes with pods that have missed a request for leases
+	Silent    func(scheduler.NodeRef)                // called for nodes with pods that no longer ask for leases
+	Answers   func(scheduler.NodeRef)                // called for nodes that ask for leases despite a verdict against them
 	Fence     []string                               // command that is given a dead node's name, and ends with 0 once the node is certainly off; may be empty
 	Stuck     func(job.NodeID, bool)                 // told whether a node can write its log; may be nil
 	May       func(job.ID) bool                      // whether other clusters leave a job to this one; may be nil
@@ -148,7 +148,7 @@ func (l *Lead) Verb(ctx context.Context, v conduct.Verb) (conduct.Answer, error)
 	return t.verb(ctx, v)
 }
 
-// Idle reports whether another leader would disturb no job now.
+// Idle reports whether a change of leader would disturb no job now.
 func (l *Lead) Idle(ctx context.Context) bool {
 	t := l.term()
 	if t == nil {
@@ -185,14 +185,14 @@ func (l *Lead) Apply(ctx context.Context, c scheduler.Command) error {
 	return err
 }
 
-// promptly is how soon a majority has to answer a leader that declares deaths. A late answer
-// may mean that the network was away until just now, and so may be what speaks against the
-// dead. They are weighed again then.
+// promptly is how soon a majority has to answer a leader that declares deaths. A late
+// answer may mean that the network was down until just now, which may also explain the
+// evidence against the nodes. The evidence is then evaluated again.
 const promptly = 300 * time.Millisecond
 
 // propose puts a command of the conductor into the log. A leader that has lost its majority
-// may still write to its own log, and after an outage of the network that may be the one
-// that counts. So it declares nobody dead before a majority has answered it.
+// may still write to its own log, and after an outage of the network that log may be the
+// one that prevails. So it declares nobody dead before a majority has answered it.
 //
 // Expected errors: those of Apply; apierror.NotNow.
 func (l *Lead) propose(ctx context.Context, c scheduler.Command) error {

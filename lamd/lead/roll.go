@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// silenceMax is how long a node with pods may ask for no lease before the
+// silenceMax is how long a node with pods may go without asking for a lease before the
 // leader has it examined: three renewals in a row did not come.
 const silenceMax = 4 * nodeapi.LeaseRenew
 
@@ -28,8 +28,8 @@ type roll struct {
 	heard map[scheduler.NodeRef]time.Time
 }
 
-// hear notes a request for leases. After one without pods the next is not due soon, even if
-// the log has a pod for the node by then.
+// hear notes a request for leases. After a request without pods the next one is not due
+// soon, even if the log has a pod for the node by then.
 func (r *roll) hear(ref scheduler.NodeRef, pods bool, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,9 +86,9 @@ func withPods(st *scheduler.State) map[scheduler.NodeRef]bool {
 	return busy
 }
 
-// watch tells of nodes with pods that are late with their request for leases, or ask for none any
-// more, until ctx ends. That finds a death sooner than gossip does; what the ranks may do is up to
-// the lease alone.
+// watch reports nodes with pods whose request for leases is late or has stopped coming,
+// until ctx ends. This detects a death sooner than gossip does; the lease alone decides
+// what the ranks may do.
 func (r *roll) watch(ctx context.Context, rest *lull.Lull, state func() *scheduler.State, late, silent func(scheduler.NodeRef)) {
 	tick := time.NewTicker(nodeapi.LeaseRenew / 2)
 	defer tick.Stop()

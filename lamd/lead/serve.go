@@ -65,8 +65,8 @@ func (l *Lead) join(ctx context.Context, c scheduler.Command) error {
 	return l.Apply(ctx, scheduler.Command{Join: j})
 }
 
-// anew prepares the place of a node that comes without a log: it is new, or has lost what
-// it had. Then its former life is over, and so is its vote. A node that has left asks as well, before it ends.
+// anew prepares the place of a node that comes without a log: it is new, or has lost its log. In that case
+// its former life is over, and so is its vote. A node that has left asks as well, before it ends.
 func (l *Lead) anew(ctx context.Context, node job.NodeID) (seat scheduler.Seat, err error) {
 	if err := nodeapi.SpeaksFor(ctx, node); err != nil {
 		return seat, err
@@ -90,8 +90,8 @@ func (l *Lead) anew(ctx context.Context, node job.NodeID) (seat scheduler.Seat, 
 	return seat, nil
 }
 
-// lease renews the leases of a node's pods. Headers name the pods that belong
-// there; Stale those that must be ended.
+// lease renews the leases of a node's pods. Headers name the pods that belong there; Stale
+// names those that must be ended.
 func (l *Lead) lease(ctx context.Context, ask nodeapi.LeaseAsk) (nodeapi.LeaseGrant, error) {
 	if err := nodeapi.SpeaksFor(ctx, ask.Node); err != nil {
 		return nodeapi.LeaseGrant{}, err
@@ -100,7 +100,7 @@ func (l *Lead) lease(ctx context.Context, ask nodeapi.LeaseAsk) (nodeapi.LeaseGr
 	if t == nil {
 		return nodeapi.LeaseGrant{}, nodeapi.ErrNotLeading
 	}
-	if len(ask.Pods) > 0 && l.confirm(ctx) != nil { // who has none is granted nothing, and no voter is woken for it
+	if len(ask.Pods) > 0 && l.confirm(ctx) != nil { // a node without pods is granted nothing, so no voter is woken for it
 		return nodeapi.LeaseGrant{}, nodeapi.ErrNotLeading
 	}
 	if l.cfg.Stuck != nil {
@@ -126,10 +126,10 @@ func rollCall(ask nodeapi.LeaseAsk) conduct.RollCall {
 	return r
 }
 
-// grant works out which of the asked leases are renewed: those of pods that
-// the log places on that life of the node and that were built when it says.
-// The pods of a job that has just ended are left to the conductor, which lets
-// their output be read first; they keep their leases while they may have to put files back.
+// grant works out which of the asked leases are renewed: those of pods that the log places
+// on that life of the node and that were built in the incarnation that the log names. The
+// pods of a job that has just ended are left to the conductor, which lets their output be
+// read first; they keep their leases while they may have to put files back.
 func grant(st *scheduler.State, ask nodeapi.LeaseAsk, term uint64, renew bool, may func(job.ID, *job.Spec) bool) nodeapi.LeaseGrant {
 	g := nodeapi.LeaseGrant{Term: term, Lull: renew && len(ask.Pods) == 0 && !ask.Stuck && jobless(st)}
 	for _, k := range ask.Pods {

@@ -18,9 +18,8 @@ import (
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
-// term drives one conduct.Leader for one term: one goroutine owns the core;
-// everybody else posts functions to it. Actions run in goroutines of their own
-// and post their answers.
+// term drives one conduct.Leader for one term: one goroutine owns the core; all others post
+// functions to it. Actions run in goroutines of their own and post their answers.
 type term struct {
 	number uint64
 	actor  *actor
@@ -68,8 +67,8 @@ func (t *term) event(ev conduct.Event) bool {
 	return t.post(func(c *conduct.Leader) []conduct.Action { return c.Step(t.now(), ev) })
 }
 
-// now is the core's clock. One that cannot be read (Linux has it since 2.6.39)
-// stands still: nothing expires early.
+// now is the core's clock. If it cannot be read (Linux has it since 2.6.39), it does not
+// advance, so nothing expires early.
 func (t *term) now() time.Duration {
 	ns, err := nodeapi.BootTime()
 	if err != nil {
@@ -134,7 +133,7 @@ func (t *term) take() []func(*conduct.Leader) []conduct.Action {
 	return q
 }
 
-// end refuses everything from now on, and tells those who wait.
+// end refuses everything from now on, and notifies the waiters.
 func (t *term) end() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -172,8 +171,8 @@ func (t *term) carryOut(ctx context.Context, jobs *sync.WaitGroup, acts []conduc
 	}
 }
 
-// holdStarts answers the orders to start pods whose ranks may not compute now: those of a new
-// job begin with a lease.
+// holdStarts answers the orders to start pods whose ranks may not compute now: the pods of
+// a new job begin with a lease.
 func (t *term) holdStarts(acts []conduct.Action) []conduct.Action {
 	return slices.DeleteFunc(acts, func(a conduct.Action) bool {
 		s, ok := a.(conduct.StartPod)
@@ -244,7 +243,7 @@ func (t *term) ask(ctx context.Context, make func(conduct.Ticket) conduct.Event)
 
 func newTicket() chan any { return make(chan any, 1) }
 
-// settleNobody forgets a ticket whose asker went away.
+// settleNobody forgets a ticket whose caller has gone.
 func (t *term) settleNobody(id conduct.Ticket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

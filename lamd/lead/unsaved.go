@@ -12,8 +12,8 @@ import (
 )
 
 // unsaved knows for how long each running job has computed without a checkpoint. Every node
-// keeps that by its own clock, from when it saw the entries of the log: it may be the next
-// leader, and the times in the log are those of other clocks. It is safe for concurrent use.
+// measures this by its own clock, from when it saw the entries of the log: it may be the next
+// leader, and the times in the log come from other clocks. It is safe for concurrent use.
 type unsaved struct {
 	mu   sync.Mutex // guards below
 	jobs map[job.ID]stretch
@@ -26,7 +26,7 @@ type stretch struct {
 	since       time.Time
 }
 
-// Saw tells of a state of the log that has just reached this node, whether it leads or not.
+// Saw records a state of the log that has just reached this node, whether it leads or not.
 func (l *Lead) Saw(st *scheduler.State) { l.unsaved.saw(st) }
 
 func (u *unsaved) saw(st *scheduler.State) {
@@ -49,7 +49,7 @@ func (u *unsaved) saw(st *scheduler.State) {
 	u.jobs = jobs
 }
 
-// events returns what a conductor has to know of that when its term begins.
+// events returns these times as events for a conductor whose term begins.
 func (u *unsaved) events() []conduct.Event {
 	u.mu.Lock()
 	defer u.mu.Unlock()

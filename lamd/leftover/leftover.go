@@ -1,7 +1,7 @@
-// Package leftover knows what jobs leave in their owners' directories: the journals by which
-// their files go back. A job that ends removes them, but not on a node that its pods have
-// left, and not when it can be restarted. So every node notes beside the images of a job
-// where it may have journals, and these are removed together with the images.
+// Package leftover tracks what jobs leave in their owners' directories: the journals by which their
+// files are rolled back. A job that ends removes them, but not on a node that its pods have left,
+// and not when it can be restarted. So every node notes beside the images of a job where it may
+// have journals, and these are removed together with the images.
 package leftover
 
 import (
@@ -26,14 +26,14 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// suffix follows the name of a job's directory of images. That is the owner's, this file not:
-// it says whose rights are used.
+// suffix follows the name of a job's directory of images. The directory belongs to the
+// job's owner, but this file does not, because it says whose rights are used.
 const suffix = ".files"
 
 // removeMax bounds one try to remove a job's journals, which may hold very many files.
 const removeMax = 10 * time.Second
 
-// record is what has to be known when nobody knows the job any more.
+// record holds what must still be known once the job itself is forgotten.
 type record struct {
 	Files  journal.Config `json:"files"`
 	UID    uint32         `json:"uid"`
@@ -43,8 +43,8 @@ type record struct {
 	Finished bool `json:"finished,omitempty"` // for Main; no note says so
 }
 
-// Note remembers whose files may go back by journals that are made from here. images is the
-// directory of the job's images.
+// Note remembers whose files may be rolled back by journals that are made from here. images
+// is the directory of the job's images.
 //
 // Expected errors: those of the file system.
 func Note(images string, s *job.Spec) error {
@@ -72,8 +72,8 @@ func Leave(state string) error {
 // errUsed says that a job runs that needs the journals.
 var errUsed = errors.New("they are in use")
 
-// RemoveAll removes the journals of all jobs that have images below a state directory, but for
-// those that other clusters need.
+// RemoveAll removes the journals of all jobs that have images below a state directory,
+// except those that other clusters need.
 //
 // Expected errors: those of Remove, joined.
 func RemoveAll(ctx context.Context, state string) error {
@@ -92,9 +92,9 @@ func RemoveAll(ctx context.Context, state string) error {
 	return errors.Join(errs...)
 }
 
-// Remove removes the journals of a job that has ended, with the rights of its owner, who decides
-// what is in them. Unless it has finished, by itself, they stay if it was ever stored in a shared
-// directory: they are those of its later lives, too. What is gone is fine.
+// Remove removes the journals of a job that has ended, with the rights of its owner, who controls
+// their content. If the job was ever stored in a shared directory and has not finished by itself,
+// they stay, because its later lives use them too. Missing journals are not an error.
 //
 // Expected errors: one that names the directories; the note stays, for another try.
 func Remove(ctx context.Context, images string, finished bool) error {
@@ -126,8 +126,8 @@ func remove(ctx context.Context, in *os.Root, note string, finished bool) error 
 	return in.Remove(note)
 }
 
-// read reads a note. In a user's own cluster he may have written anything there, and root may
-// halt that cluster: so a note gives no more rights than those of who owns it.
+// read reads a note. In a user's own cluster the user may have written anything there, and
+// root may halt that cluster: so a note grants no more rights than its owner has.
 func read(in *os.Root, note string) (r record, err error) {
 	f, err := in.OpenFile(note, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -145,10 +145,10 @@ func read(in *os.Root, note string) (r record, err error) {
 	return r, err
 }
 
-// Command is what a program is called with that must call Main then.
+// Command is the first argument with which a program must call Main.
 const Command = "forget"
 
-// remove has a process do it that may hang as long as a file server does.
+// remove leaves the removal to a separate process, which may hang as long as a file server does.
 func (r *record) remove(ctx context.Context) error {
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -157,7 +157,7 @@ func (r *record) remove(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", Command)
 	cmd.Dir, cmd.Env = "/", []string{}
 	cmd.Stdin = bytes.NewReader(text)
-	if me := os.Geteuid(); me == 0 && r.UID != 0 { // a user's own cluster may have other numbers for him
+	if me := os.Geteuid(); me == 0 && r.UID != 0 { // a user's own cluster may map that user to other ids
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: r.UID, Gid: r.GID, Groups: r.Groups}}
 	}
 	said, err := cmd.CombinedOutput()
@@ -188,7 +188,7 @@ func Main(in io.Reader, out io.Writer) int {
 		err = journal.Remove(r.Files)
 	}
 	if err != nil {
-		_, _ = fmt.Fprintln(out, err) // for the log of who started this
+		_, _ = fmt.Fprintln(out, err) // for the parent process's log
 		return job.ExitInternal
 	}
 	return 0

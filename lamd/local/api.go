@@ -67,7 +67,7 @@ func (h *holder) machineOf(id job.NodeID) (*machine, error) {
 	return nil, refuse(job.ExitUsage, "no node %q; the nodes are %s to %s", id, h.machines[0].id, h.machines[len(h.machines)-1].id)
 }
 
-// fail takes a node's power away.
+// fail powers a node off.
 func (h *holder) fail(id job.NodeID) error {
 	m, err := h.machineOf(id)
 	if err != nil {
@@ -115,8 +115,8 @@ func withPeer(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, peerKey{}, cred)
 }
 
-// authorised lets only the owner in, whose uid is the holder's own in its user
-// namespace. All other users have another one there (user_namespaces(7)).
+// authorised lets only the owner in, whose uid is the holder's own in its user namespace.
+// All other users have a different uid there (user_namespaces(7)).
 func authorised(ctx context.Context) error {
 	cred, ok := ctx.Value(peerKey{}).(*unix.Ucred)
 	if !ok || int(cred.Uid) != os.Getuid() {

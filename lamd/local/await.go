@@ -65,8 +65,8 @@ func askNodes(ctx context.Context, c *Cluster, id job.NodeID) ([]control.Node, e
 	return list, err
 }
 
-// notAlive names the first node with power that is not alive in list, as asked
-// of node from; empty for none.
+// notAlive names the first node with power that is not alive in list, as reported by node
+// from; empty for none.
 func notAlive(c *Cluster, from job.NodeID, list []control.Node) string {
 	for _, n := range c.Nodes {
 		if n.State != NodeUp {

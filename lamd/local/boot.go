@@ -33,7 +33,7 @@ type Options struct {
 
 	Slots   int          // ranks per node, default the number of cores
 	Lamd    string       // the lamd program
-	Network string       // how pods are linked, as of `lamd run --network`, default macvlan
+	Network string       // how pods are linked, as in `lamd run --network`, default macvlan
 	Daemon  []string     // program and first arguments of a node's daemon, default the same run
 	Subnet  netip.Prefix // a /16, default DefaultSubnet
 	MTU     int          // of all links in bytes, default defaultMTU
@@ -106,7 +106,7 @@ func Boot(ctx context.Context, o Options) (*Booted, error) {
 		return nil, err
 	}
 	defer l.close()
-	if err := logind.Outlive(ctx); err != nil { // he may stay
+	if err := logind.Outlive(ctx); err != nil { // the user may stay logged in
 		l.note = strings.TrimPrefix(l.note+"; "+err.Error(), "; ")
 	}
 	h, err := startHolder(ctx, l, holderStart{
@@ -166,10 +166,10 @@ func undoRuntime(d paths.Dirs, l locks) {
 // holderStart is how a holder is started.
 type holderStart struct {
 	lamd, command string // the program and its first argument
-	log           string // file for what it says
+	log           string // file for its output
 	attr          *syscall.SysProcAttr
 	config        any
-	gate          bool // its network is none of the machine's: give it a way out
+	gate          bool // its network is not the machine's: give it a way out
 }
 
 // holderProcess is the holder while the booting command still is its parent.
@@ -231,9 +231,8 @@ func startHolder(ctx context.Context, l locks, o holderStart) (*holderProcess, e
 	return h, nil
 }
 
-// namespaces returns those of the holder: the user namespace U, where an ordinary
-// caller has uid 0 only and root has every id (user_namespaces(7)), and those that U
-// owns.
+// namespaces returns the holder's namespaces: the user namespace U, where an ordinary
+// caller has uid 0 only and root has every id (user_namespaces(7)), and those that U owns.
 func namespaces() *syscall.SysProcAttr {
 	size := 1
 	if os.Geteuid() == 0 {
@@ -249,7 +248,7 @@ func namespaces() *syscall.SysProcAttr {
 	}
 }
 
-// startError words a holder that could not even be started.
+// startError describes the failure to start a holder at all.
 func startError(lamd string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -260,7 +259,7 @@ func startError(lamd string, err error) error {
 	return refuse(job.ExitInternal, "start %s: %w", lamd, err)
 }
 
-// awaitReady waits for the holder's word that all nodes have power.
+// awaitReady waits for the holder's report that all nodes have power.
 func (h *holderProcess) awaitReady(ctx context.Context) error {
 	defer func() { _ = h.reports.Close() }()
 	stop := context.AfterFunc(ctx, func() { _ = h.reports.SetReadDeadline(time.Now()) })
@@ -285,8 +284,8 @@ func (h *holderProcess) awaitReady(ctx context.Context) error {
 
 func (h *holderProcess) kill() { _ = h.cmd.Process.Kill() }
 
-// wait reaps the killed holder. It takes as long as the kernel needs to end
-// the processes of its pid namespace; beyond limit it is given up.
+// wait reaps the killed holder. It takes as long as the kernel needs to end the processes
+// of its pid namespace; beyond limit the wait is abandoned.
 func (h *holderProcess) wait(limit time.Duration) {
 	fd, err := unix.PidfdOpen(h.cmd.Process.Pid, 0)
 	if err != nil {

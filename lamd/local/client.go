@@ -113,8 +113,7 @@ func Find(ctx context.Context, d paths.Dirs) (*Cluster, error) {
 	return &c, nil
 }
 
-// Fail takes the power of a node away, link first, and returns when every
-// process of it is dead.
+// Fail powers a node off, link first, and returns when every process of it is dead.
 //
 // Expected errors: as Find; *apierror.Error for an unknown node or one that is
 // down.

@@ -66,8 +66,8 @@ const (
 // configTimeout bounds the wait for the document on fdConfig.
 const configTimeout = 30 * time.Second
 
-// inherited wraps a pipe that this process was started with. What is no pipe under
-// that number is refused: it belongs to others, such as the Go runtime.
+// inherited wraps a pipe that this process was started with. A descriptor that is not a
+// pipe is refused: it belongs to other code, such as the Go runtime.
 func inherited(fd int, name string) (*os.File, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFIFO {
@@ -83,7 +83,7 @@ func readConfig(into any) error {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	_ = f.SetReadDeadline(time.Now().Add(configTimeout)) // not every pipe can: then EOF ends it
+	_ = f.SetReadDeadline(time.Now().Add(configTimeout)) // not every pipe supports deadlines; EOF then ends the read
 	if err := json.NewDecoder(f).Decode(into); err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}

@@ -76,7 +76,7 @@ func haltNothing(d paths.Dirs, purge bool) (*Halted, error) {
 // endHolder asks the holder to end, and kills it when it does not.
 func endHolder(ctx context.Context, d paths.Dirs, c *Cluster) error {
 	tell := func() error { return askHolder(ctx, d, http.MethodPost, "/v1/halt", nil) }
-	if len(c.Hosts) > 0 { // that of a host listens to signals, if it has not begun to end
+	if len(c.Hosts) > 0 { // a host's holder reacts to signals, unless it is already ending
 		tell = func() error { return signalHolder(c, unix.SIGTERM) }
 	}
 	if err := tell(); err != nil {

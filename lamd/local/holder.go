@@ -121,8 +121,8 @@ func (h *holder) setUp(ctx context.Context) error {
 	return h.saveCluster()
 }
 
-// Nodes get power in waves. Daemons that all begin at once on a few cores answer late, and
-// are examined by each other for that, which takes the cores as well.
+// Nodes are powered on in waves. Daemons that all start at once on a few cores answer late,
+// and then examine each other, which costs even more processor time.
 const (
 	wave     = 16
 	waveWait = 5 * time.Second // for those before to be alive
@@ -249,7 +249,7 @@ func (h *holder) serve(ctx context.Context) error {
 	return err
 }
 
-// stopAll ends every node in order, and the stubborn ones by force.
+// stopAll ends every node in order, and by force if it does not end.
 func (h *holder) stopAll() {
 	var g errgroup.Group
 	for _, m := range h.machines {

@@ -24,9 +24,9 @@ import (
 	"github.com/lampause/lampause/lamd/leftover"
 )
 
-// HostConfig describes this machine as a node of a cluster of hosts: it has its own
-// network, names and files, but processes of their own, so that the end of the holder
-// is the end of everything of the node here as well.
+// HostConfig describes this machine as a node of a cluster of hosts: the node uses the
+// machine's network, names and files, but has its own pid namespace, so that here too
+// everything of the node ends with the holder.
 type HostConfig struct {
 	paths.Dirs
 	Lamd     string          `json:"lamd"`
@@ -38,7 +38,7 @@ type HostConfig struct {
 	Options  []string        `json:"options,omitempty"` // more arguments of lamd run
 	Shipped  string          `json:"shipped,omitempty"` // directory that goes with the node: Lamd was copied there for it
 	Made     bool            `json:"made"`
-	Held     bool            `json:"held,omitempty"` // lasts as long as who starts it, and what jobs stored there goes with it, but for journals of their files
+	Held     bool            `json:"held,omitempty"` // ends with its starter; what jobs stored there is removed too, except journals of their files
 
 	Join    bool `json:"join,omitempty"`    // the cluster is there already
 	Resumes bool `json:"resumes,omitempty"` // set by StartHost: the node was in it, and has its log
@@ -49,7 +49,7 @@ func (c *HostConfig) logOwner() string {
 	return filepath.Join(c.Dirs.Raft(c.Identity.Node), "cluster")
 }
 
-// member returns as which node this host has a log of the cluster, "" for none.
+// member returns the node name under which this host has a log of the cluster, "" for none.
 func (c *HostConfig) member() (job.NodeID, error) {
 	owners, err := filepath.Glob(filepath.Join(c.State, "*", "raft", filepath.Base(c.logOwner())))
 	for _, o := range owners {
@@ -62,7 +62,7 @@ func (c *HostConfig) member() (job.NodeID, error) {
 	return "", err
 }
 
-// freshLog makes place for a new log.
+// freshLog makes room for a new log.
 func (c *HostConfig) freshLog() error {
 	if err := forgetLogs(c.State); err != nil {
 		return err
@@ -80,9 +80,9 @@ type Host struct {
 }
 
 // StartHost starts the node that is this machine, and returns when its daemon is being
-// started. Until Keep it ends, and leaves nothing behind, when the caller does.
+// started. Until Keep is called, the node ends with the caller and leaves nothing behind.
 //
-// Expected errors: *apierror.Error, as of Boot.
+// Expected errors: *apierror.Error, as for Boot.
 func StartHost(ctx context.Context, c HostConfig) (*Host, error) {
 	if err := c.Dirs.CheckSockets(c.Identity.Node); err != nil {
 		return nil, refuse(job.ExitConfig, "%w", err)
@@ -104,7 +104,7 @@ func StartHost(ctx context.Context, c HostConfig) (*Host, error) {
 	c.Made = l.made
 	if c.Join {
 		was, err := c.member()
-		if err == nil && was != "" && was != c.Identity.Node { // its log must not make place for a new one
+		if err == nil && was != "" && was != c.Identity.Node { // its log must not be replaced by a new one
 			err = fmt.Errorf("this host is %s in the cluster: name it so", was)
 		}
 		if err != nil {
@@ -164,7 +164,7 @@ func (h *Host) Nodes(ctx context.Context) ([]control.Node, error) {
 	return list, nil
 }
 
-// throughMode lets others through a directory to what is theirs, but not list it.
+// throughMode lets other users traverse a directory to reach their files, but not list it.
 const throughMode = 0o711
 
 // openTo makes the node's runtime directory. Daemons of root serve every user.
@@ -187,7 +187,7 @@ func (h *Host) Undo() {
 	h.holder.wait(haltLimit)
 }
 
-// kept is what the holder is told once the cluster stands.
+// kept is what the holder is told once the cluster is up.
 type kept struct {
 	Keep bool `json:"keep"`
 }
@@ -217,7 +217,7 @@ func HostMain(ctx context.Context, log zerolog.Logger) int {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err != nil {
-		cancel() // nobody is there who could keep it
+		cancel() // no process is left that could call Keep
 	}
 	go func() {
 		var k kept
@@ -286,7 +286,7 @@ func (h *host) setUp() (*json.Decoder, error) {
 
 // spareFromCleaning locks the node's directories. Where they are beneath /tmp or /var/tmp,
 // a job that runs for weeks would lose them otherwise: systemd-tmpfiles(8) removes what is
-// old, but for directories with a lock (tmpfiles.d(5)).
+// old, except directories with a lock (tmpfiles.d(5)).
 func (h *host) spareFromCleaning() error {
 	for _, dir := range []string{h.cfg.Runtime, h.cfg.State, h.cfg.Shipped} {
 		if dir == "" {
@@ -348,10 +348,10 @@ func (h *host) daemon() *keep.Daemon {
 	return &keep.Daemon{Args: args, Env: append(os.Environ(), "TMPDIR="+h.tmp()), Session: 1, Log: h.log}
 }
 
-// end kills what is left of the node, which is all that this process sees, and removes
-// its files. What it needs to come back stays, unless the last status of its daemon says
-// that it is no member any more: the host may be about to reboot. When the node did not come
-// to be, what was there before stays.
+// end kills what is left of the node, which is all that this process sees, and removes its
+// files. What the node needs in order to return stays, unless the last status of its daemon
+// says that it is no member any more: the host may be about to reboot. If the node never
+// came up, what was there before stays.
 func (h *host) end(status int, was bool) error {
 	if err := unix.Kill(-1, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("end the node's processes: %w", err)
@@ -362,7 +362,7 @@ func (h *host) end(status int, was bool) error {
 			break
 		}
 		if pid == 0 {
-			time.Sleep(time.Millisecond) // the end of this process is that of all others
+			time.Sleep(time.Millisecond) // all other processes end when this one does
 		}
 	}
 	errs := []error{os.RemoveAll(h.tmp()), sweep(&h.cluster)}

@@ -4,12 +4,12 @@
 //
 // # Mechanism
 //
-// `lam boot --local` starts one detached process, the holder (`lamd local`). It is
-// pid 1 of a pid namespace inside a user namespace U, in which the caller's uid is 0
-// (root maps the whole range of ids), and it owns a network namespace with the link
-// that all nodes hang on. Per node it starts a node-init (`lamd node`), pid 1 of a
-// nested pid namespace with its own net, mnt, uts and ipc namespaces, which runs
-// `lamd run` and starts it again when it ends. So:
+// `lam boot --local` starts one detached process, the holder (`lamd local`). It is pid 1 of
+// a pid namespace inside a user namespace U, in which the caller's uid is 0 (root maps the
+// whole range of ids), and it owns a network namespace with the link that all nodes are
+// attached to. Per node it starts a node-init (`lamd node`), pid 1 of a nested pid
+// namespace with its own net, mnt, uts and ipc namespaces, which runs `lamd run` and starts
+// it again when it ends. So:
 //
 //   - When the holder dies, however it dies, the kernel kills everything in
 //     its pid namespace, and links, mounts and namespaces go with the last
@@ -59,8 +59,8 @@ func DefaultSubnet() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, 0, 0}), prefixBits)
 }
 
-// States of a node as the holder knows them: with power or without. Whether
-// its lamd is a member is for the membership to say.
+// States of a node as the holder knows them: with power or without. Whether its lamd is a
+// member is decided by membership.
 const (
 	NodeUp   = "up"
 	NodeDown = "down"
@@ -80,8 +80,8 @@ type Cluster struct {
 	MadeRuntime bool         `json:"made_runtime"` // the runtime directory did not exist before
 	Nodes       []Node       `json:"nodes"`
 
-	// Hosts are all nodes of a cluster of hosts, of which the only one of Nodes is this
-	// machine; empty for a local cluster.
+	// Hosts are all nodes of a cluster of hosts, in which Nodes has this machine as its only
+	// entry; empty for a local cluster.
 	Hosts []job.NodeID `json:"hosts,omitempty"`
 	ID    string       `json:"id,omitempty"` // of a cluster of hosts, as in its certificates
 }

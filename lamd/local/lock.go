@@ -118,7 +118,7 @@ func lockRuntime(ctx context.Context, d paths.Dirs) (*os.File, error) {
 	}
 }
 
-// usedError words a failure to lock dir.
+// usedError describes a failure to lock dir.
 func usedError(d paths.Dirs, dir string, err error) error {
 	if !errors.Is(err, statefile.ErrLocked) {
 		return refuse(job.ExitPermission, "cannot use directory %s: %w", dir, err)
@@ -160,7 +160,7 @@ func clearStale(ctx context.Context, d paths.Dirs) (dead *Cluster, err error) {
 	return c, nil
 }
 
-// readCluster reads cluster.json and checks that it speaks of this directory.
+// readCluster reads cluster.json and checks that it refers to this directory.
 //
 // Expected errors: fs.ErrNotExist; one for content that is not ours.
 func readCluster(d paths.Dirs) (*Cluster, error) {
@@ -216,7 +216,7 @@ func unclaim(d paths.Dirs, made bool) {
 	}
 }
 
-// holderAlive reports whether the very process that c names still runs.
+// holderAlive reports whether the exact process that c names still runs.
 func holderAlive(c *Cluster) bool {
 	fd, ok := openHolder(c)
 	if !ok {
@@ -236,7 +236,7 @@ func openHolder(c *Cluster) (fd int, ok bool) {
 	if err != nil {
 		return -1, false
 	}
-	// Compared after the open: the pid cannot change hands under the fd.
+	// Compared after the open: the pid cannot be reused while the fd is open.
 	start, err := startTime(c.HolderPID)
 	if err != nil || start != c.HolderStart || ended(fd, 0) {
 		_ = unix.Close(fd)
@@ -245,10 +245,9 @@ func openHolder(c *Cluster) (fd int, ok bool) {
 	return fd, true
 }
 
-// ended reports whether the process of a pidfd has ended, all threads of it,
-// waiting at most that long. The state in /proc does not tell: the first
-// thread of a holder is a zombie while another one still ends the processes of
-// the pid namespace.
+// ended reports whether the process of a pidfd has ended, all threads of it, waiting at
+// most that long. The state in /proc is not enough: the first thread of a holder is a
+// zombie while another one still ends the processes of the pid namespace.
 func ended(fd int, wait time.Duration) bool {
 	ready, err := kernel.New(nil).Poll(fd, unix.POLLIN, int(wait.Milliseconds()))
 	return err == nil && ready != 0

@@ -136,9 +136,8 @@ func ownProgram() string {
 	return exe
 }
 
-// watch reaps the node-init and takes its link away, whose hardware address the
-// next boot has again; the kernel would do so some time later. It ends with the
-// node.
+// watch reaps the node-init and takes its link away, because the next boot reuses its
+// hardware address; the kernel would do so some time later. It ends with the node.
 func (m *machine) watch(cmd *exec.Cmd, gone chan struct{}) {
 	err := cmd.Wait()
 	m.h.log.Info().Str("node", string(m.id)).AnErr("status", err).Msg("node without power")
@@ -203,7 +202,7 @@ func (m *machine) connect(ctx context.Context, boot job.Boot, cfg, reports *os.F
 	return nil
 }
 
-// errEnded is the cause when a report pipe closes without a word.
+// errEnded is the cause when a report pipe closes without a report.
 var errEnded = errors.New("ended early")
 
 // follow notes every start of the node's daemon. It ends with the node.
@@ -226,7 +225,7 @@ func (m *machine) follow(lines *bufio.Scanner, reports *os.File, initPID int) {
 	}
 }
 
-// daemonArgs is the command line of the node's lamd, but for --session.
+// daemonArgs is the command line of the node's lamd, except for --session.
 func (m *machine) daemonArgs(n Node, boot job.Boot) []string {
 	c := m.h.cfg
 	args := append([]string{}, c.Daemon...)
@@ -281,7 +280,7 @@ func (m *machine) powerOff() error {
 	if err := forgetConnections(networks, m.h.log); err != nil {
 		m.h.log.Warn().Err(err).Str("node", string(m.id)).Msg("connections of the node may live on for a while")
 	}
-	// What a host's /run would have lost as well. Logs stay to be read.
+	// Remove what a host's /run would lose as well. Logs stay, for reading.
 	_ = os.Remove(m.h.cfg.NodeSocket(m.id))
 	return linkErr
 }

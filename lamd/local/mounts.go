@@ -12,7 +12,7 @@ import (
 // own /proc, /dev/shm and /sys over the shared file tree. Mounts that the host
 // makes later still arrive (mount_namespaces(7), slave).
 //
-// warn is told of mounts that failed and that most programs do not need.
+// warn is called for mounts that failed and that most programs do not need.
 func privateMounts(warn func(string, error)) error {
 	if err := ownProc(); err != nil {
 		return err

@@ -30,7 +30,7 @@ import (
 
 // makeSwitch makes the switch in this process's network namespace.
 func makeSwitch(mtu int) error {
-	// Without IPv6 the links say nothing by themselves.
+	// Without IPv6 the links send nothing on their own.
 	_ = os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0)
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = switchName, mtu
@@ -88,7 +88,7 @@ func removeLinks(namespace *os.File) error {
 
 // atLink applies f to a link of a node or pod in its network namespace, if there is one.
 func atLink(namespace *os.File, name string, f func(*netlink.Handle, netlink.Link) error) error {
-	// By a name that is right with the host's /proc, too.
+	// This path also works with the host's /proc.
 	here, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return fmt.Errorf("own network namespace: %w", err)
@@ -116,7 +116,7 @@ func routesOf(there, here netns.NsHandle) (h *netlink.Handle, err error) {
 	if err = netns.Set(there); err == nil {
 		h, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		if back := netns.Set(here); back != nil {
-			return nil, errors.Join(err, back) // nobody else may use this thread
+			return nil, errors.Join(err, back) // no other goroutine may use this thread
 		}
 	}
 	runtime.UnlockOSThread()
@@ -174,10 +174,10 @@ func configureNodeNet(addr netip.Prefix, known []netip.Addr) error {
 	return nil
 }
 
-// shutOutPods has a node take packets only from addresses that it reaches over its link.
-// The links of pods hang on the same switch, and a rank that binds a socket to its link
-// would reach the daemon, which believes whoever is on that network.
-// Source: rp_filter in the kernel's ip-sysctl.rst; the larger of the two values counts.
+// shutOutPods makes a node accept packets only from addresses that it reaches over its
+// link. The links of pods hang on the same switch, and a rank that binds a socket to its
+// link would reach the daemon, which trusts any peer on that network. Source: rp_filter in
+// the kernel's ip-sysctl.rst; the larger of the two values counts.
 func shutOutPods() error {
 	const conf = "/proc/sys/net/ipv4/conf/"
 	return errors.Join(os.WriteFile(conf+"all/rp_filter", []byte("0"), 0), os.WriteFile(conf+nodeLinkName+"/rp_filter", []byte("1"), 0))

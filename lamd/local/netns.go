@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 )
 
-// namespacesBelow opens the network namespaces of all processes below pid, a
-// pid of the host, which it includes, each once. What ends meanwhile is passed
-// over. There are none below pid 0.
+// namespacesBelow opens the network namespaces of all processes below pid, a pid of the
+// host, which it includes, each once. Processes that end meanwhile are skipped. There are
+// none below pid 0.
 func namespacesBelow(pid int) ([]*os.File, error) {
 	if pid == 0 {
 		return nil, nil

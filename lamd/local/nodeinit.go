@@ -83,5 +83,5 @@ func (n *nodeInit) setUp() error {
 	return nil
 }
 
-// report tells the holder; when the holder is gone, so are we in a moment.
+// report reports to the holder; if the holder is gone, this process is about to end too.
 func (n *nodeInit) report(r report) { _ = n.rep.Encode(r) }

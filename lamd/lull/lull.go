@@ -1,9 +1,9 @@
 // Package lull lets a daemon rest while its cluster has no job.
 //
 // An idle daemon costs processor time mainly by waking up, as it has next to no work. So
-// the loops that look several times a second whether something is amiss wait here, and
-// wake together, with the one request that the node sends its leader all the same.
-// Safety does not depend on it: in a lull a lost node is only found a second later.
+// the loops that check several times a second for problems wait here, and wake together,
+// with the one request that the node sends its leader anyway. Safety does not depend on it:
+// in a lull a lost node is only found a second later.
 package lull
 
 import (
@@ -11,17 +11,17 @@ import (
 	"sync"
 )
 
-// Lull is safe for concurrent use. The zero value is no lull, and nil never is one.
+// Lull is safe for concurrent use. The zero value is not in a lull, and a nil Lull never is.
 type Lull struct {
-	// Turn is told when a lull begins or ends, in their order; may be nil. Set before use.
+	// Turn is called when a lull begins or ends, in order; may be nil. Set before use.
 	Turn func(on bool)
 
 	mu   sync.Mutex    // guards below
 	next chan struct{} // closed by the next Set; nil when there is no lull
 }
 
-// Set says whether there is a lull, and wakes all who rest. Whoever says that there is one
-// has to call it, or Keep, again within seconds.
+// Set records whether there is a lull, and wakes all resting goroutines. A caller that
+// declares a lull must call Set or Keep again within seconds.
 func (l *Lull) Set(on bool) { l.set(func() bool { return on }) }
 
 // Keep is a Set that changes nothing.

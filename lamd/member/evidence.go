@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// sourceOf classes the failure of a request to another daemon as evidence against its
-// node; false when it says nothing of the node. Membership examines every accusation
-// with probes of its own, so a daemon that is only slow or restarting is not harmed.
+// sourceOf classifies the failure of a request to another daemon as evidence against its
+// node; false when it says nothing of the node. Membership examines every accusation with
+// probes of its own, so a daemon that is only slow or restarting is not harmed.
 func sourceOf(err error) (membership.Source, bool) {
 	var timeout net.Error
 	var op *net.OpError
@@ -40,12 +40,12 @@ func (m *Member) accuse(node job.NodeID, err error) {
 	}
 }
 
-// Answers has membership examine a node anew that it holds dead, and that speaks.
+// Answers has membership re-examine a node that it considers dead but that is sending requests.
 func (m *Member) Answers(ref scheduler.NodeRef) { m.gossip.Reconsider(ref.Node, ref.Boot) }
 
-// Late has membership probe a node that has missed one request for leases, or as the leader one
-// heartbeat. That counts no more than a ping of gossip without an answer, which may come much
-// later: others have to agree.
+// Late has membership probe a node that has missed one request for leases, or, if it is the
+// leader, one heartbeat. That counts no more than an unanswered gossip ping, which may come
+// much later: others have to agree.
 func (m *Member) Late(ref scheduler.NodeRef) {
 	m.gossip.Report(membership.Evidence{Node: ref.Node, Boot: ref.Boot, Source: membership.SourceProbe, Detail: "it is late"})
 }

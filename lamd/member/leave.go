@@ -35,8 +35,8 @@ func (m *Member) ServeLeave(w http.ResponseWriter, r *http.Request) {
 	m.once.Do(func() { close(m.left) })
 }
 
-// leave takes the node out of the log, waits until nobody counts on its vote, and takes it
-// out of gossip. After an error the node is a member, perhaps with a new boot.
+// leave takes the node out of the log, waits until its vote is no longer counted on, and
+// takes it out of gossip. After an error the node is a member, perhaps with a new boot.
 //
 // Expected errors: *apierror.Error when it has pods, or holds the only image of some
 // ranks, or the others cannot do without its vote, or there is no leader.
@@ -59,7 +59,7 @@ func (m *Member) leave(ctx context.Context) error {
 	return nil
 }
 
-// ask asks another node that leads, until it has answered for good or ctx ends.
+// ask asks the leader, which must be another node, until it gives a final answer or ctx ends.
 func (m *Member) ask(ctx context.Context, path string, in any) error {
 	for {
 		var err error

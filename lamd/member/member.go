@@ -42,7 +42,7 @@ type Member struct {
 	left    chan struct{} // closed by once: it has left
 }
 
-// New returns a member that nobody knows yet. Run must follow.
+// New returns a member that the cluster does not know yet. Run must follow.
 //
 // Expected errors: those of membership.New.
 func New(cfg Config) (*Member, error) {
@@ -80,7 +80,7 @@ func (m *Member) Run(ctx context.Context) error {
 	}
 }
 
-// watch passes what gossip says on.
+// watch forwards the events of gossip.
 func (m *Member) watch(ctx context.Context) error {
 	for {
 		select {
@@ -128,9 +128,9 @@ func eventOf(e membership.Event) conduct.Event {
 	return nil
 }
 
-// Doubts returns what gossip has against nodes, as events for a leader that has just
-// begun. A verdict from a time when nobody could reach anybody proves nothing. So gossip
-// examines anew whom it holds dead since then, and the log alive.
+// Doubts returns gossip's evidence against nodes, as events for a new leader. A verdict
+// from a time when no node could reach any other proves nothing. So gossip re-examines the
+// nodes that it has considered dead since then and that the log considers alive.
 func (m *Member) Doubts(st *scheduler.State) []conduct.Event {
 	var out []conduct.Event
 	for _, o := range m.gossip.Members() {
@@ -158,7 +158,7 @@ func doubtOf(o membership.Member, age time.Duration, st *scheduler.State) (ev co
 	return eventOf(e), again
 }
 
-// Absent maps every node that gossip knows to whether gossip does not find it alive.
+// Absent maps every node that gossip knows to true if gossip does not find it alive.
 func (m *Member) Absent() map[job.NodeID]bool {
 	out := map[job.NodeID]bool{}
 	for _, o := range m.gossip.Members() {

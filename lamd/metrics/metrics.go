@@ -2,8 +2,8 @@
 // the cluster and its jobs. Everything is read from what the daemon knows anyway, at each
 // scrape: nothing runs in between, and what has ended is not reported.
 //
-// Only the leader speaks of the cluster, so that sums over all nodes are right. The metrics
-// are listed in docs/metrics.md.
+// Only the leader reports on the cluster, so that sums over all nodes are right. The
+// metrics are listed in docs/metrics.md.
 package metrics
 
 import (
@@ -54,7 +54,7 @@ func New(cfg Config) *Metrics {
 	return m
 }
 
-// ForCaller answers whoever the request's context names; he learns of his jobs.
+// ForCaller answers the caller in the request's context, with that caller's jobs.
 func (m *Metrics) ForCaller() http.Handler {
 	return m.handler(func(r *http.Request, j *scheduler.Job) bool {
 		c, ok := control.CallerOf(r.Context())
@@ -62,12 +62,12 @@ func (m *Metrics) ForCaller() http.Handler {
 	})
 }
 
-// ForAll answers everybody, of all jobs. No names are in the answer but those of nodes.
+// ForAll answers any client, with all jobs. The answer contains no names except those of nodes.
 func (m *Metrics) ForAll() http.Handler {
 	return m.handler(func(*http.Request, *scheduler.Job) bool { return true })
 }
 
-// Bounds of a handler: whoever asks without end costs the daemon little.
+// Bounds of a handler, so that a client that scrapes incessantly costs the daemon little.
 const (
 	scrapesMax = 4               // at the same time; others wait
 	turnMax    = 5 * time.Second // for them. Prometheus gives up after 10 s
@@ -94,20 +94,20 @@ func (m *Metrics) handler(known func(*http.Request, *scheduler.Job) bool) http.H
 	})
 }
 
-// fill writes the metrics for somebody to whom some jobs are known.
+// fill writes the metrics for a caller who may see only some jobs.
 func (m *Metrics) fill(p *page, r *http.Request, known func(*scheduler.Job) bool) {
 	now := prometheus.NewRegistry()
 	now.MustRegister(sample{m.cfg, known})
 	var said complaints
 	promhttp.HandlerFor(prometheus.Gatherers{m.self, now}, promhttp.HandlerOpts{
 		ErrorLog:      &said,
-		ErrorHandling: promhttp.ContinueOnError, // what can be told is
+		ErrorHandling: promhttp.ContinueOnError, // report the metrics that are available
 	}).ServeHTTP(p, r)
 	m.tell(strings.Join(said, "; "))
 }
 
-// tell logs what is missing in an answer when that is news: how often somebody asks is not for
-// the log.
+// tell logs what is missing in an answer only when that changes, so that repeated scrapes
+// do not fill the log.
 func (m *Metrics) tell(missing string) {
 	m.mu.Lock()
 	news := missing != m.missing
@@ -118,7 +118,7 @@ func (m *Metrics) tell(missing string) {
 	}
 }
 
-// complaints are which metrics are missing in an answer, and why.
+// complaints lists the metrics that are missing in an answer, and why.
 type complaints []string
 
 // Println implements promhttp.Logger.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// page is an answer that is complete before any of it is sent. So a reader who is slow, or
-// goes away in the middle, is no failure of the metrics.
+// page is an answer that is complete before any of it is sent. So a slow reader, or one
+// that disconnects midway, does not count as a failure of the metrics.
 type page struct {
 	http.ResponseWriter // has the header
 
@@ -27,7 +27,7 @@ func (p *page) Write(b []byte) (int, error) {
 	return p.body.Write(b)
 }
 
-// send sends the page. Whether somebody is still there to read it is of no interest.
+// send sends the page. It does not matter whether the client is still reading.
 func (p *page) send() {
 	if p.status != 0 {
 		p.ResponseWriter.WriteHeader(p.status)

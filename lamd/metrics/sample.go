@@ -7,7 +7,7 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// labels of a series. That of a job is not "job", which Prometheus uses itself.
+// labels of a series. The label for a job is not "job", which Prometheus uses itself.
 type labels = prometheus.Labels
 
 // sheet takes the series of one answer.
@@ -21,7 +21,7 @@ func (s sheet) counter(name, help string, value float64, l labels) {
 	s <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, l), prometheus.CounterValue, value)
 }
 
-// sample is what one scrape collects, for somebody to whom some jobs are known.
+// sample is what one scrape collects, for a caller who may see only some jobs.
 type sample struct {
 	cfg   Config
 	known func(*scheduler.Job) bool
@@ -42,7 +42,7 @@ func (s sample) Collect(out chan<- prometheus.Metric) {
 	jobs(out, st, s.known)
 }
 
-// node tells of this node, and returns whether it leads.
+// node reports on this node, and returns whether it leads.
 func (s sample) node(out sheet) (leads bool) {
 	self := labels{"node": string(s.cfg.Self)}
 	leader, known := s.cfg.Leader()
@@ -62,7 +62,7 @@ func (s sample) node(out sheet) (leads bool) {
 	return leads
 }
 
-// nodes tells of all nodes.
+// nodes reports on all nodes.
 func nodes(out sheet, st *scheduler.State) {
 	type kind struct {
 		role  scheduler.Role
@@ -106,7 +106,7 @@ func nodes(out sheet, st *scheduler.State) {
 	}
 }
 
-// jobs tells of the jobs that have not ended.
+// jobs reports on the jobs that have not ended.
 func jobs(out sheet, st *scheduler.State, known func(*scheduler.Job) bool) {
 	count := map[job.State]int{}
 	for _, id := range st.JobIDs() {
@@ -120,7 +120,7 @@ func jobs(out sheet, st *scheduler.State, known func(*scheduler.Job) bool) {
 	}
 }
 
-// one tells of a job.
+// one reports on a job.
 func one(out sheet, st *scheduler.State, j *scheduler.Job) {
 	id := labels{"job_id": j.ID.String()}
 	out.gauge("lam_job_ranks", "Ranks of the job.", float64(j.Spec.Processes()), id)
@@ -140,13 +140,13 @@ func one(out sheet, st *scheduler.State, j *scheduler.Job) {
 	}
 }
 
-// phases are those that docs/events.md explains. The pods of a job tell of others, and its owner
-// can have them say anything.
+// phases are those that docs/events.md explains. The pods of a job report other phases too,
+// and the job's owner can make them report anything.
 func phases() []string {
 	return []string{"detect", "agree", "fence", "stop", "files", "rollback", "restore", "rewire", "refill"}
 }
 
-// recovery tells what the newest one of a job cost.
+// recovery reports the cost of a job's newest recovery.
 func recovery(out sheet, id labels, b scheduler.Bill) {
 	seconds := func(phase string) float64 { return b.MS[phase] / 1000 }
 	out.gauge("lam_job_recovery_seconds", "How long the newest recovery took, from the first sign of the loss until all ranks went on.", seconds("detect")+seconds("total"), id)

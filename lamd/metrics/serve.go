@@ -15,15 +15,15 @@ import (
 // Path of the metrics, which Prometheus expects there.
 const Path = "/metrics"
 
-// again is how long a server whose port is taken waits before it tries anew.
+// again is how long a server whose port is taken waits before it retries.
 const again = 10 * time.Second
 
-// connectionsMax bounds what strangers take of the daemon's descriptors. Further ones wait until
-// others end.
+// connectionsMax bounds how many of the daemon's descriptors outside clients can use.
+// Further connections wait until others end.
 const connectionsMax = 16
 
-// Serve answers everybody who reaches an address, until ctx ends. The node does without when
-// that cannot be had, and tries again: no rank is lost for a port.
+// Serve answers any client that reaches an address, until ctx ends. If the address cannot
+// be bound, the node runs without it and retries: a port must not cost any rank.
 //
 // Expected errors: ctx's.
 func (m *Metrics) Serve(ctx context.Context, at netip.AddrPort) error {

@@ -105,7 +105,7 @@ func readSpec(dir string) (podapi.PodSpec, error) {
 	return spec, nil
 }
 
-// greet asks a supervisor who it is.
+// greet asks a supervisor to identify itself.
 func (p *localPod) greet(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.ShortMax)
 	defer cancel()

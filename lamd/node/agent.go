@@ -25,7 +25,7 @@ type agent struct {
 	boot   job.Boot
 	pods   *pods
 	leader *nodeapi.Leader
-	stuck  func() bool // as of Config
+	stuck  func() bool // as in Config
 	lull   *lull.Lull
 	led    *lull.Lull
 	log    zerolog.Logger
@@ -178,8 +178,8 @@ func (a *agent) renewLeases(ctx context.Context) error {
 	}
 }
 
-// renewSoon has the leases renewed now: a pod that was just built may not stand in for
-// another one without.
+// renewSoon has the leases renewed now: a pod that was just built may not replace another
+// pod until it has a lease.
 func (a *agent) renewSoon() {
 	a.rouse()
 	select {
@@ -188,18 +188,18 @@ func (a *agent) renewSoon() {
 	}
 }
 
-// rouse ends the rest of the daemon's other parts.
+// rouse wakes the daemon's other parts from their rest.
 func (a *agent) rouse() {
 	a.lull.Set(false)
 	a.led.Set(false)
 }
 
-// idleRenew is how often a node without pods says so.
+// idleRenew is how often a node without pods reports that it has none.
 const idleRenew = time.Second
 
-// renewOnce renews once: the lease counts from before the leader was asked.
-// The request is a roll call, too: a pod that is missing in it is gone. It
-// returns the pods that have no business here any more.
+// renewOnce renews once: the lease counts from before the leader was asked. The request is
+// a roll call, too: a pod that is missing from it is gone. It returns the pods that no
+// longer belong here.
 func (a *agent) renewOnce(ctx context.Context, all []*localPod) (stale []*localPod, err error) {
 	sent, err := nodeapi.BootTime()
 	if err != nil {
@@ -233,8 +233,8 @@ func (a *agent) renewOnce(ctx context.Context, all []*localPod) (stale []*localP
 	return stale, a.passOn(ctx, grant, sent)
 }
 
-// passOn renews the leases at all supervisors at the same time, so that one that
-// hangs does not cost the others theirs. It has a deadline of its own, so that a slow
+// passOn renews the leases at all supervisors at the same time, so that a hung supervisor
+// does not cost the others their leases. It has a deadline of its own, so that a slow
 // leader does not make supervisors look deaf.
 func (a *agent) passOn(ctx context.Context, grant nodeapi.LeaseGrant, sent int64) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.LeaseTimeout)
@@ -258,8 +258,8 @@ func (a *agent) passOn(ctx context.Context, grant nodeapi.LeaseGrant, sent int64
 	return errors.Join(errs...)
 }
 
-// listen asks supervisors for a sign of life while there is no leader to renew
-// their leases: one that hangs has to be found all the same.
+// listen asks supervisors for a sign of life while there is no leader to renew their
+// leases: a hung supervisor must still be detected.
 func (a *agent) listen(ctx context.Context, all []*localPod) {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.LeaseTimeout)
 	defer cancel()
@@ -274,9 +274,9 @@ func (a *agent) listen(ctx context.Context, all []*localPod) {
 }
 
 // deafMax is how many renewals in a row a supervisor may leave unanswered, each for
-// nodeapi.LeaseTimeout at most. A supervisor that runs answers, also while its ranks stand
-// still for want of a lease. Renewals are counted instead of time, as there are none while
-// the machine sleeps.
+// nodeapi.LeaseTimeout at most. A supervisor that runs answers, even while its ranks are
+// stopped for lack of a lease. Renewals are counted instead of time, as there are none
+// while the machine sleeps.
 const deafMax = 24
 
 // heard takes the outcome of a renewal.

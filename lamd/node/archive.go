@@ -197,10 +197,10 @@ func (a *archive) serve(w http.ResponseWriter, r *http.Request, id job.PodID) bo
 	}
 }
 
-// newest returns where the newest bytes of each stream of an archive begin, or where the
-// reader goes on (cur) if that is later, and moves the file back to its start. What a reader
-// has of an incarnation before that of the archive may have been taken back, and nobody knows
-// any more from where on: the frames in back take all of it.
+// newest returns where the newest bytes of each stream of an archive begin, or the reader's
+// position (cur) if that is later, and rewinds the file. Output that a reader has from an
+// incarnation before the archive's may have been taken back, from an offset that is no
+// longer known, so the frames in back retract all of it.
 func newest(f *os.File, bytes int64, cur control.Cursor, had job.Incarnation) (at control.Cursor, back []job.Output, err error) {
 	at = control.Cursor{}
 	for dec := json.NewDecoder(f); ; {

@@ -43,9 +43,8 @@ func (n *Node) RelayBarrier(w http.ResponseWriter, r *http.Request) {
 	nodeapi.WriteJSON(w, out)
 }
 
-// mayBarrier checks the one who posts a barrier: the job's owner or the user who
-// runs this daemon, for a pod that is on this node. Supervisors run as one of
-// the two.
+// mayBarrier checks the caller that posts a barrier: it must be the job's owner or the user
+// who runs this daemon, for a pod that is on this node. Supervisors run as one of the two.
 //
 // Expected errors: apierror.Forbidden, apierror.NoSuch.
 func (a *agent) mayBarrier(r *http.Request, f podapi.Barrier) error {

@@ -1,8 +1,8 @@
-// Package node has the pods of a node. It builds and ends them on the leader's orders
-// (serve.go, pods.go), passes requests on to their supervisors, reports from them to
-// the leader and renews their leases (agent.go), and keeps the output of those that
-// have ended (archive.go). It never touches a rank: the supervisor does, and outlives
-// this daemon, whose successor finds it by its socket (adopt.go).
+// Package node manages the pods of a node. It builds and ends them on the leader's orders
+// (serve.go, pods.go), passes requests on to their supervisors, reports from them to the
+// leader and renews their leases (agent.go), and keeps the output of those that have ended
+// (archive.go). It never touches a rank: the supervisor does, and outlives this daemon,
+// whose successor finds it by its socket (adopt.go).
 //
 // Lock order: pods.busy is held, per pod, while a request to its supervisor is
 // under way; pods.mu is a leaf.
@@ -27,7 +27,7 @@ import (
 type Config struct {
 	Node   job.NodeID
 	Boot   job.Boot
-	Dir    string              // of what does not outlive the machine: pods, ended
+	Dir    string              // for what does not outlive the machine: pods, ended
 	Tmp    string              // has the $TMPDIR of each job
 	Images func(job.ID) string // directory of a job's images
 	Leader *nodeapi.Leader
@@ -41,7 +41,7 @@ type Config struct {
 	Log     zerolog.Logger
 }
 
-// Node has the pods of one life of a node. It is safe for concurrent use.
+// Node manages the pods of one life of a node. It is safe for concurrent use.
 type Node struct {
 	cfg     Config
 	pods    *pods
@@ -51,7 +51,7 @@ type Node struct {
 
 	found []claimed      // by Claim, for Run
 	up    chan *localPod // pods to watch
-	over  chan struct{}  // closed when nobody watches any more
+	over  chan struct{}  // closed when pods are no longer watched
 }
 
 // New returns a node without pods. Claim and Run must follow.
@@ -64,7 +64,7 @@ func New(cfg Config) *Node {
 		n.agent.renewSoon()
 		select {
 		case n.up <- p:
-		case <-n.over: // the next daemon meets it
+		case <-n.over: // the next daemon adopts it
 		}
 	}
 	n.agent = &agent{node: cfg.Node, boot: cfg.Boot, pods: n.pods, leader: cfg.Leader, stuck: cfg.Stuck, lull: cfg.Lull, led: cfg.Led, soon: make(chan struct{}, 1), log: log("agent")}
@@ -101,7 +101,7 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // adopt takes over the pods that were found, and tells the leader of those that ended
-// meanwhile. It meets all at the same time, as one may not answer.
+// meanwhile. It contacts all of them concurrently, as some may not answer.
 func (n *Node) adopt(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, c := range n.found {

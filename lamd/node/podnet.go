@@ -13,9 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 )
 
-// met takes what a supervisor says of its pod, as far as the job's owner may speak for
-// these processes: they are killed when the pod does not end. Precondition: the pod is
-// busy.
+// met records what a supervisor reports of its pod, limited to processes of the job's
+// owner, because they are killed if the pod does not end. Precondition: the pod is busy.
 func (p *localPod) met(st podapi.Status) {
 	owner, err := ownerOf(p.dir)
 	if err != nil {

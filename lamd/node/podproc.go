@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 )
 
-// process is a process of a pod. Its start time tells it from a later one that
+// process is a process of a pod. Its start time distinguishes it from a later process that
 // got the same number.
 type process struct {
 	pid   int
@@ -30,8 +30,8 @@ func processOf(pid int) (process, bool) {
 	return process{pid, start}, ok
 }
 
-// processesOf identifies those of pids that exist and are the owner's: he may have said
-// the number of another one, or it has changed hands.
+// processesOf identifies those of pids that exist and belong to the owner, who may have
+// reported another user's pid, or a pid may have been reused.
 func processesOf(owner int, pids ...int) []process {
 	var out []process
 	for _, pid := range pids {
@@ -105,9 +105,9 @@ func children(pid int) []int {
 	return out
 }
 
-// processes returns the processes to wait for when the pod ends. Those of a
-// supervisor that never said who it is are found by its socket: the kernel
-// knows who listens there, also when it does not answer.
+// processes returns the processes to wait for when the pod ends. If a supervisor never
+// identified itself, they are found through its socket: the kernel knows which process
+// listens there, even if it does not answer.
 func (p *localPod) processes(ctx context.Context) []process {
 	if len(p.procs) > 0 {
 		return p.procs

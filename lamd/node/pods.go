@@ -65,8 +65,8 @@ type pods struct {
 	over map[job.PodID]job.Incarnation
 }
 
-// localPod is a supervisor of this node. Its fields but procs do not change
-// once it is in the manager.
+// localPod is a supervisor of this node. Once it is in the manager, only procs, net, ending and
+// deaf change.
 type localPod struct {
 	id     job.PodID
 	dir    string
@@ -93,8 +93,8 @@ func podClient(dir string) *http.Client {
 	}}
 }
 
-// dialPod connects to the supervisor of a pod. The owner of the job can put another
-// socket there, or a link to one: only his own processes are spoken to.
+// dialPod connects to the supervisor of a pod. The owner of the job can put another socket
+// there, or a link to one, so the daemon talks only to that user's own processes.
 func dialPod(ctx context.Context, dir string) (net.Conn, error) {
 	d := net.Dialer{Timeout: nodeapi.DialTimeout}
 	conn, err := d.DialContext(ctx, "unix", filepath.Join(dir, podapi.Socket))
@@ -114,7 +114,7 @@ func dialPod(ctx context.Context, dir string) (net.Conn, error) {
 	return conn, nil
 }
 
-// ownerOf returns whose a pod's directory is: that of the job's owner.
+// ownerOf returns the owner of a pod's directory, who is the job's owner.
 func ownerOf(dir string) (int, error) {
 	fi, err := os.Lstat(dir)
 	if err != nil {
@@ -196,16 +196,16 @@ func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
 	return nil
 }
 
-// idOf names the pod that a specification is of.
+// idOf names the pod that a specification describes.
 func idOf(spec podapi.PodSpec) job.PodID { return job.PodID{Job: spec.Job, Pod: spec.Placement.Pod} }
 
-// throughMode lets the owner of a job get to the pod's directories, which are his; what
-// else is in between he cannot list.
+// throughMode lets the owner of a job reach the pod's directories, which that user owns,
+// without listing the directories in between.
 const throughMode = 0o711
 
 // writePodDir makes a fresh runtime directory with the pod's specification, and an empty
-// temporary directory: a pod that is rebuilt has all that was in it in its image, and
-// what an earlier build of it left here is of an abandoned future.
+// temporary directory: the image of a rebuilt pod has that directory's whole content, and
+// what an earlier build left here belongs to an abandoned future.
 func writePodDir(dir string, spec podapi.PodSpec) error {
 	if err := removePod(dir, spec); err != nil {
 		return err
@@ -313,7 +313,7 @@ func (p *localPod) awaitStatus(ctx context.Context) (podapi.Status, error) {
 	}
 }
 
-// add makes a running pod known and tells onUp of it.
+// add makes a running pod known and calls onUp for it.
 func (m *pods) add(p *localPod) {
 	m.put(p)
 	m.tellUp(p)
@@ -331,9 +331,9 @@ func (m *pods) tellUp(p *localPod) {
 	}
 }
 
-// kill ends a pod, if which is true of it, and returns when none of its processes is
-// left: a positive fence. It waits for one that is being built. A pod that is not here is
-// fenced already.
+// kill ends a pod, if the predicate which accepts it, and returns when none of its
+// processes is left: a positive fence. It waits for a pod that is being built. A pod that
+// is not here is fenced already.
 func (m *pods) kill(ctx context.Context, id job.PodID, which func(*localPod) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.KillMax)
 	defer cancel()
@@ -361,10 +361,9 @@ func (m *pods) end(ctx context.Context, p *localPod) error {
 	return nil
 }
 
-// reap takes a pod whose supervisor has ended out of the manager, so that roll
-// calls do not name it any more, and makes sure that its processes are gone.
-// False when the supervisor lives, or that cannot be told now. The directory
-// stays, for its log.
+// reap takes a pod whose supervisor has ended out of the manager, so that roll calls do not
+// name it any more, and makes sure that its processes are gone. False when the supervisor
+// lives, or that cannot be determined now. The directory stays, for its log.
 func (m *pods) reap(ctx context.Context, p *localPod) bool {
 	unlock, err := m.busy.Lock(ctx, p.id)
 	if err != nil {
@@ -445,7 +444,7 @@ func (m *pods) shoot(ctx context.Context, p *localPod) error {
 	return m.awaitEnd(ctx, p, procs)
 }
 
-// supervisorGone reports whether err says that nobody serves the socket.
+// supervisorGone reports whether err means that no process serves the socket.
 func supervisorGone(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
 }

@@ -114,9 +114,9 @@ func (n *Node) proxyPod(w http.ResponseWriter, r *http.Request) {
 	rp.ServeHTTP(w, r)
 }
 
-// podDown classes a failed call to a supervisor: one whose socket refuses is
-// gone for good, as if it had never been here. (410 is what a supervisor says
-// of a stdin that nobody reads any more.)
+// podDown classifies a failed call to a supervisor: if its socket refuses connections, it
+// is gone for good, as if it had never been here. (410 is a supervisor's answer for a stdin
+// that is no longer read.)
 func podDown(id job.PodID, err error) error {
 	if supervisorGone(err) {
 		return apierror.New(apierror.NoSuch, "supervisor of pod %v is gone", id).WithExit(job.ExitNoNodes)

@@ -23,23 +23,23 @@ const (
 
 // Ask is a request to one node, among requests to many.
 type Ask struct {
-	Ref     uint64 // tells it from the others
+	Ref     uint64 // distinguishes it from the others
 	Node    job.NodeID
-	Pod     job.PodID // whose this is about; its number is of use to Phase and Barriers
+	Pod     job.PodID // the pod concerned; Phase and Barriers use its number
 	Kind    Kind
 	Step    string // of a Phase: its op. Asks that travel together have the same
 	Body    any
 	Timeout time.Duration
 }
 
-// Done is what became of an Ask.
+// Done is the outcome of an Ask.
 type Done struct {
 	Ref     uint64          `json:"ref"`
 	Reply   json.RawMessage `json:"reply,omitempty"`   // empty after a failure, except for a Phase
 	Failure *apierror.Error `json:"failure,omitempty"` // why it was not carried out
 }
 
-// Err is d.Failure as an error, which is nil when that is.
+// Err returns d.Failure as an error, nil if d.Failure is nil.
 func (d Done) Err() error {
 	if d.Failure == nil {
 		return nil

@@ -36,8 +36,8 @@ var ErrNotLeading = apierror.New(apierror.Unavailable, "this daemon does not lea
 // without power and never answer.
 var errLeaderChanged = errors.New("another node leads now")
 
-// WhileLeader returns a context that ends when another node than id is known
-// to lead. The caller calls cancel.
+// WhileLeader returns a context that ends when a node other than id is known to lead. The
+// caller calls cancel.
 func WhileLeader(ctx context.Context, leader func() (job.NodeID, bool), id job.NodeID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {

@@ -14,7 +14,7 @@ type KillRequest struct {
 	Pod   job.PodIndex    `json:"pod"`
 	UpTo  job.Incarnation `json:"up_to"`
 	Drain bool            `json:"drain"`
-	Final bool            `json:"final,omitempty"` // nobody goes on from an image of the job
+	Final bool            `json:"final,omitempty"` // the job will not be continued from any image
 }
 
 // SealRequest asks a holder for the COMMITTED record of an epoch.
@@ -26,7 +26,7 @@ type SealRequest struct {
 type DropRequest struct {
 	Job      job.ID    `json:"job"`
 	Epoch    job.Epoch `json:"epoch"`
-	Finished bool      `json:"finished,omitempty"` // by itself: nobody goes back to its files, wherever it is stored
+	Finished bool      `json:"finished,omitempty"` // ended by itself: its files are never rolled back, wherever it is stored
 }
 
 // CopyRequest asks a node to hold a pod's image, fetched from one of From: nodes, or shared
@@ -83,7 +83,7 @@ type HeldEpoch struct {
 	Pods   map[job.PodIndex]string `json:"pods"`  // digest of each image held here
 	Last   job.Epoch               `json:"last"`  // newest number of the job that was ever used here
 	Stdio  []image.StdioCount      `json:"stdio"` // how far the ranks of these images had come
-	UID    uint32                  `json:"uid"`   // whose the store's directory of the job is
+	UID    uint32                  `json:"uid"`   // owner of the job's directory in the store
 	GID    uint32                  `json:"gid"`
 }
 
@@ -106,16 +106,16 @@ type LeaseAsk struct {
 	Stuck bool `json:"stuck,omitempty"` // the disk of the node's log does not take writes: it cannot vote
 }
 
-// LeaseGrant lists the pods whose leases are renewed; the others run out.
-// Stale pods have no business on the node any more and are ended: that is how
-// the pods of ended and moved jobs die on nodes that could not be reached.
+// LeaseGrant lists the pods whose leases are renewed; the others run out. Stale pods no
+// longer belong on the node and are ended: that is how the pods of ended and moved jobs die
+// on nodes that could not be reached.
 type LeaseGrant struct {
 	Term    uint64      `json:"term"` // of the leader
 	Headers []PodHeader `json:"headers"`
 	Waiting []PodHeader `json:"waiting,omitempty"` // get no lease now, and shall wait for one
 	Stale   []PodKey    `json:"stale"`
 
-	Lull bool `json:"lull,omitempty"` // the cluster has no job, and nothing against this node
+	Lull bool `json:"lull,omitempty"` // the cluster has no job, and no evidence against this node
 }
 
 // PodHeader is the header of a lease, and for which pod of the job it is.

@@ -27,12 +27,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Port is where a node serves its node API as a rule, on its own address.
+// Port is where a node serves its node API by default, on its own address.
 const Port = 7948
 
-// Bounds of one request between daemons. Ranks may spin on every core, so a
-// healthy daemon can take a while to answer; a dead node is found by gossip,
-// not by these.
+// Bounds of one request between daemons. Ranks may spin on every core, so a healthy daemon
+// can take a while to answer; a dead node is found by gossip, not by these timeouts.
 const (
 	DialTimeout = 2 * time.Second
 	ShortMax    = 5 * time.Second // for what needs no work
@@ -59,8 +58,8 @@ type Peers struct {
 	addr map[job.NodeID]netip.Addr
 }
 
-// NewPeers returns a caller that knows the addresses of these nodes, and shows them
-// who it is.
+// NewPeers returns a client that knows the addresses of these nodes, and authenticates
+// itself to them.
 func NewPeers(known map[job.NodeID]netip.Addr, self *trust.Identity) *Peers {
 	p := &Peers{Port: Port, self: self, addr: maps.Clone(known)} // not nil
 	p.Client = &http.Client{Transport: &http.Transport{
@@ -155,8 +154,8 @@ func (p *Peers) tell(node job.NodeID, err error) {
 // Close drops idle connections.
 func (p *Peers) Close() { p.Client.CloseIdleConnections() }
 
-// URL returns what Client calls path on node's node API. Its scheme is http whether the
-// connection is encrypted or not.
+// URL returns the URL under which Client reaches path on node's node API. Its scheme is
+// http whether the connection is encrypted or not.
 //
 // Expected errors: ErrUnknownNode.
 func (p *Peers) URL(node job.NodeID, path string) (string, error) {
@@ -265,7 +264,7 @@ func (p *Peers) SendRaw(ctx context.Context, node job.NodeID, path string, data 
 	return nil
 }
 
-// PodPath is what a node's API calls path of a supervisor (podapi).
+// PodPath returns the path in a node's API for path of a supervisor (podapi).
 func PodPath(id job.PodID, path string) string { return "/v1/pods/" + id.String() + path }
 
 // PostPhase sends an op to a pod's supervisor. A refusal may come with a reply: the

@@ -6,8 +6,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// PortUse says what a daemon with the usual ports has one for, "" when that is free for
-// others.
+// PortUse returns what a daemon with the default ports uses a port for, "" if the port is
+// free for other uses.
 func PortUse(port int) string {
 	switch port {
 	case membership.DefaultPort:

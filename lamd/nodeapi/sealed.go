@@ -9,7 +9,7 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// Sealed makes the COMMITTED record of an epoch out of the replicated one of its job.
+// Sealed makes the COMMITTED record of an epoch out of the replicated record of its job.
 func Sealed(j *scheduler.Job, e scheduler.Epoch) (image.Commit, error) {
 	record, err := json.Marshal(j)
 	if err != nil {

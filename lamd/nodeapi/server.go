@@ -56,9 +56,9 @@ type handlers struct {
 	idle  chan struct{} // closed when ended and n is 0
 }
 
-// count wraps a handler. If the request's context has ended when the handler returns,
-// its answer may not be whole, so the connection is cut: an orderly end would say
-// that this is all.
+// count wraps a handler. If the request's context has ended when the handler returns, its
+// answer may not be whole, so the connection is cut: an orderly end would make the answer
+// look complete.
 func (h *handlers) count(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.mu.Lock()
@@ -103,7 +103,7 @@ func (h *handlers) wait(limit time.Duration) int {
 }
 
 // ServeTCP serves h at an address of the node until ctx ends, to members of the cluster
-// that self is of.
+// that self belongs to.
 func ServeTCP(ctx context.Context, at netip.AddrPort, self *trust.Identity, h http.Handler, log zerolog.Logger) error {
 	lc := net.ListenConfig{KeepAlive: 5 * time.Second}
 	raw, err := lc.Listen(ctx, "tcp", at.String())
@@ -120,8 +120,8 @@ func ServeTCP(ctx context.Context, at netip.AddrPort, self *trust.Identity, h ht
 	}, ln)
 }
 
-// strangers takes what the standard library says of connections that came to nothing:
-// anybody on the network can make it write, so it is not in the log unless asked for.
+// strangers takes the standard library's messages about failed connections. Anybody on the
+// network can trigger them, so they are logged only on request.
 type strangers struct{ log zerolog.Logger }
 
 func (s strangers) Write(line []byte) (int, error) {
@@ -132,7 +132,7 @@ func (s strangers) Write(line []byte) (int, error) {
 // callerKey is where a request's context has the node that it comes from.
 type callerKey struct{}
 
-// named makes the other end of a connection known to handlers.
+// named makes the peer of a connection known to handlers.
 func named(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if caller := trust.Caller(r.TLS); caller != "" {

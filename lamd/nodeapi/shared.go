@@ -7,8 +7,8 @@ import (
 )
 
 // SharedOp is what a node does in a shared directory, one that all nodes see. A process of
-// the job's owner does it: nobody writes there with other rights than his own, and no daemon
-// waits for a file server.
+// the job's owner does it: every user writes there with that user's own rights only, and no
+// daemon waits for a file server.
 type SharedOp string
 
 // The ops.
@@ -23,7 +23,7 @@ const (
 	SharedTake  SharedOp = "take"  // begin a life, once no other goes on
 )
 
-// Owner is who a process belongs to.
+// Owner is the user that a process belongs to.
 type Owner struct {
 	UID    uint32   `json:"uid"`
 	GID    uint32   `json:"gid"`
@@ -52,7 +52,7 @@ type SharedRequest struct {
 	FS      string        `json:"on,omitempty"`     // scheduler.Shared.FS
 	Digests bool          `json:"digests,omitempty"`
 
-	Files  journal.Config `json:"files,omitzero"`   // claim, save: by these the job's files go back
+	Files  journal.Config `json:"files,omitzero"`   // claim, save: the journals by which the job's files are rolled back
 	Images string         `json:"images,omitempty"` // where this node has the images of the job; it says so itself
 }
 

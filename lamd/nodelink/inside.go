@@ -12,24 +12,22 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// PrefixBits is the length of the pods' network prefix: all pods of a cluster
-// share one /16 with its nodes.
+// PrefixBits is the length of the pods' network prefix: the pods of a job share one /16.
 const PrefixBits = 16
 
-// Buffer limits of the pod's sockets, in bytes: least, default, most. All
-// buffers are large from the start, so that what was in flight at a checkpoint
-// always fits when it is put back, and bounded, so that a checkpoint is. They
-// are sysctls of the network namespace because raising one socket's buffer
-// over them needs a privilege that S does not have (socket(7),
-// SO_SNDBUFFORCE).
+// Buffer limits of the pod's sockets, in bytes: least, default, most. All buffers are large
+// from the start, so that what was in flight at a checkpoint always fits when it is put
+// back, and bounded, so that the size of a checkpoint is bounded too. They are sysctls of
+// the network namespace because raising one socket's buffer over them needs a privilege
+// that S does not have (socket(7), SO_SNDBUFFORCE).
 const (
 	tcpWmem = "4096 4194304 4194304"
 	tcpRmem = "4096 2097152 2097152"
 )
 
-// The kernel sends lost bytes again after pauses that double, up to two minutes. When the
+// The kernel retransmits lost bytes after pauses that double, up to two minutes. When the
 // network comes back after an outage, ranks would wait as long again as it lasted. So a
-// pause is 4 s at most (Linux 6.15), and there are more of them: a connection stands an
+// pause is 4 s at most (Linux 6.15), and there are more of them: a connection survives an
 // outage of 17 minutes, as it does by default.
 const (
 	tcpPauseMaxMS = "4000"
@@ -69,7 +67,7 @@ func Inside(self job.PodAddress, book []job.PodAddress) error {
 		return fmt.Errorf("nodelink: pod's link: %w", err)
 	}
 	if link.Attrs().MTU > maxEthernetMTU {
-		// Every kernel has it; without, the default does as well.
+		// Every kernel has it; without it, the default works too.
 		_ = os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(congestion), 0)
 	}
 	if err := identify(link, self); err != nil {
@@ -135,7 +133,7 @@ func limits() error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("nodelink: limit: %w", err)
 	}
-	// Silence on the link; the kernel may be without IPv6.
+	// Keep the link silent; the kernel may lack IPv6.
 	err = os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("nodelink: no IPv6: %w", err)
@@ -179,10 +177,9 @@ func identify(link netlink.Link, self job.PodAddress) error {
 	return nil
 }
 
-// neighbours makes a permanent entry for every other pod, so that nothing is
-// ever asked on the network and a stale pod, whose hardware address is in no
-// entry, completes no handshake. Permanent entries of pods that are not in
-// book go.
+// neighbours makes a permanent entry for every other pod, so that nothing is ever resolved
+// over the network and a stale pod, whose hardware address is in no entry, completes no
+// handshake. Permanent entries of pods that are not in book are removed.
 func neighbours(link netlink.Link, self job.PodAddress, book []job.PodAddress) error {
 	if err := forward(link, self, book); err != nil {
 		return err

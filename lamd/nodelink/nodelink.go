@@ -1,5 +1,5 @@
-// Package nodelink gives a pod its network: one link, called eth0 inside the
-// pod, that hangs on the link of the node.
+// Package nodelink gives a pod its network: one link, called eth0 inside the pod, that is
+// attached to the link of the node.
 //
 // # Who does what
 //
@@ -11,7 +11,7 @@
 // PodLink. Everything inside, addresses, neighbours, limits, is done by the
 // supervisor with Inside, which needs no more than being uid 0 of S.
 //
-// # Two kinds of links
+// # Kinds of links
 //
 // A pod needs a hardware address of its own, so that address and neighbour
 // entries can move together.

@@ -11,23 +11,23 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Tap is what a supervisor is told instead of Name when nobody can hang its pod on the
-// host's network: it makes the link itself, with MakeTap, and has package frames carry
-// what goes over it. Inside the pod that link is called Name, too.
+// Tap is what a supervisor is told instead of Name when its pod cannot be attached to the
+// host's network: it makes the link itself, with MakeTap, and has package frames carry what
+// goes over it. Inside the pod that link is called Name, too.
 const Tap = "tap"
 
 // TapPort is the TCP port over which the hosts carry the frames of such links.
 const TapPort = 7949
 
-// How a TAP link is made. The frames are as large as they can be: what costs is each
-// frame, not its bytes.
+// How a TAP link is made. The frames are as large as they can be: the cost is per frame,
+// not per byte.
 const (
 	tapMTU = 65520 // bytes; the most that fits a frame, rounded
 	// tapQueue is how many frames may wait for the switch. A full queue drops them, and
 	// TCP inside the pod takes that for a slow network.
 	tapQueue = 20000
-	// tapSpeed is what the link says of itself, in Mb/s. UCX reads it; TUN's own 10
-	// would have it avoid the link.
+	// tapSpeed is the speed that the link reports, in Mb/s. UCX reads it; TUN's own 10 would
+	// have it avoid the link.
 	tapSpeed = 10000
 	tunClone = "/dev/net/tun"
 )

@@ -32,11 +32,11 @@ const (
 // socket on the node's side, for as long as the link lives, and the link dies with the
 // pod's network namespace: nothing of a pod stays on the node, however it ends.
 //
-// Every build of a pod has a network identifier (VNI) of its own, the last three bytes
-// of its hardware address. So pods of one node reach each other, which two links with
-// the same VNI could not, and what a stale pod sends reaches nobody. Nothing is learnt
-// or flooded: a pod sends only to the pods that Inside and Neighbours name, at the hosts
-// in the address book.
+// Every build of a pod has a network identifier (VNI) of its own, the last three bytes of
+// its hardware address. So pods of one node reach each other, which two links with the same
+// VNI could not, and what a stale pod sends reaches no pod. Nothing is learnt or flooded: a
+// pod sends only to the pods that Inside and Neighbours name, at the hosts in the address
+// book.
 //
 // UDP checksums are on: the sender computes them from the inner ones, and the receiver
 // then need not look at those.
@@ -47,8 +47,8 @@ const (
 // (1.2). A stream had 0.8 of the host's bandwidth, give or take 0.2, with and without UDP
 // checksums. The 2 us are what a real network will see, too.
 //
-// Nobody proves on this port who he is: on a network where others than the cluster's
-// users can send, a firewall has to keep them from it.
+// Senders on this port are not authenticated: on a network where outsiders can send, a
+// firewall has to keep them from it.
 type Vxlan struct {
 	made
 	addr netip.Addr
@@ -90,10 +90,10 @@ const localBypass = 31
 
 // add makes the link.
 //
-// What netlink.Vxlan cannot say is that packets for the same host go the way of all
-// others, through UDP. The kernel would hand them over directly, with the sender's route
-// still on them, and the pod that gets them would drop them. Kernels before 6.5 do not
-// know the attribute and pass over it (VxlanApart).
+// netlink.Vxlan cannot ask that packets for the same host go through UDP like all others.
+// The kernel would hand them over directly, with the sender's route still on them, and the
+// pod that gets them would drop them. Kernels before 6.5 do not know the attribute and
+// ignore it (VxlanApart).
 func (v *Vxlan) add(attrs netlink.LinkAttrs) error {
 	local := nl.NewRtAttr(nl.IFLA_VXLAN_LOCAL, v.addr.AsSlice())
 	if v.addr.Is6() {

@@ -11,20 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WayOut is the link over which a pod sends what is for nobody in its network. It has no
-// address: MPI libraries would publish that.
+// WayOut is the link over which a pod sends packets for destinations outside its network.
+// It has no address: MPI libraries would publish that.
 const WayOut = "out0"
 
-// wayOutMTU is the largest packet of IPv4 in bytes: none is ever sent in parts.
+// wayOutMTU is the largest packet of IPv4 in bytes: none is ever fragmented.
 const wayOutMTU = 1<<16 - 1
 
 // MakeWayOut makes the link WayOut in this process' network namespace, of which self is the
 // address, and returns the end where its packets are read and written. It lasts until every
 // copy of the file is closed.
 //
-// Precondition: as of MakeTap; Inside has given the pod its address.
+// Precondition: as for MakeTap; Inside has given the pod its address.
 //
-// Expected errors: as of MakeTap.
+// Expected errors: as for MakeTap.
 func MakeWayOut(self netip.Addr) (*os.File, error) {
 	fd, err := openTun()
 	if err != nil {

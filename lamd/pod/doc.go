@@ -1,6 +1,6 @@
-// Package pod is what holds the ranks of one job on one node, and what runs
-// beside them: the supervisor (`lamd pod DIR`), and pod-init (`lamd podinit`),
-// which is pid 1 of the pod.
+// Package pod holds the ranks of one job on one node. It implements the two processes that run
+// beside them: the supervisor (`lamd pod DIR`), and pod-init (`lamd podinit`), which is pid 1 of the
+// pod.
 //
 //	lamd --Starter--> lamd pod DIR        launcher: maps the owner, ends at once
 //	                     `-> supervisor   uid 0 of user namespace S, which owns
@@ -25,9 +25,9 @@
 //
 // # Parts
 //
-// The supervisor is the wiring between parts. Each part is a package that sees
-// neither the supervisor nor another part (internal/policy): what it needs of them
-// is given to it, and its tests build it alone.
+// The supervisor wires the parts together. Each part is a package that imports neither the
+// supervisor nor another part (internal/policy): its dependencies are passed in, and its tests build
+// it alone.
 //
 //	phase     which op of the leader may run now, and for how long
 //	engine    checkpoint, rollback and rebuilding of the ranks
@@ -36,19 +36,19 @@
 //	network   the pod's link; what it keeps from leaving the pod
 //	mpi       what is known of the ranks' MPI library
 //	lease     whether the ranks may compute
-//	record    what is told of the ranks: events, exits
+//	record    what is reported of the ranks: events, exits
 //	consent   programs that take part in their checkpoints
 //
-// Here is how a supervisor is started (start.go, main.go), what each op does to the
-// parts (ops.go, extra.go), what their events lead to (events.go), and the protocol
-// (httpapi.go, httpoutput.go).
+// This package has the start of a supervisor (start.go, main.go), what each op does to the parts
+// (ops.go, extra.go), the handling of their events (events.go), and the protocol (httpapi.go,
+// httpoutput.go).
 //
 // # Goroutines and locks
 //
-// supervisor.run owns all goroutines in one errgroup. Each part has locks of its own,
-// and holds none while it calls what it was given; the one exception is mpi.Events.
-// The supervisor has no lock: ops run one at a time, and what others read of it is
-// atomic. pod-init is one goroutine on one thread, plus a reader of its socket.
+// supervisor.run owns all goroutines in one errgroup. Each part has its own locks, and holds none
+// while it calls its dependencies; the one exception is mpi.Events. The supervisor has no lock: ops
+// run one at a time, and the fields that other goroutines read are atomic. pod-init is one goroutine
+// on one thread, plus a reader of its socket.
 //
 // # Files in DIR
 //

@@ -28,7 +28,7 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 	s.mpi.Gone(exit.Rank)
 }
 
-// mpiEvents hears of what the ranks do in MPI.
+// mpiEvents receives the MPI events of the ranks.
 type mpiEvents struct{ s *supervisor }
 
 // Ready implements mpi.Events.
@@ -56,8 +56,8 @@ func (e mpiEvents) Unserved(r job.Rank, text string) {
 	e.s.events.Add(podapi.Event{Kind: record.Unserved, Rank: r, Text: text})
 }
 
-// tellNoWayOut says once, where the user sees it, that ranks reach nothing outside of their
-// job, if one tries.
+// tellNoWayOut warns the user once that ranks cannot reach anything outside their job, if a rank
+// tries to.
 func (s *supervisor) tellNoWayOut(ctx context.Context) {
 	why := s.link.Missed(ctx)
 	if why == "" {
@@ -79,18 +79,17 @@ func (s *supervisor) keepLease(ctx context.Context) error {
 	return err
 }
 
-// errLeaseLost ends a supervisor whose lease was not renewed. This leader and every
-// later one see by the missing supervisor that the pod is gone.
+// errLeaseLost ends a supervisor whose lease was not renewed. The missing supervisor shows the
+// current leader, and every later one, that the pod is gone.
 var errLeaseLost = errors.New("the lease was not renewed")
 
-// applyLease carries one action out. A freeze that fails ends the pod: without a
-// lease it must not compute. A pod whose ranks have all ended does not compute, and
-// stays: it alone has their last output and knows how they ended, and the leases of
-// ended jobs are not renewed.
+// applyLease carries out one action. A failed freeze ends the pod, which must not compute without a
+// lease. A pod whose ranks have all ended does not compute, and is kept: only it has their last
+// output and exits, and the leases of ended jobs are not renewed.
 func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 	switch a {
 	case lease.Freeze:
-		if s.files.Playing() { // another pod begins anew with them, and nobody may be in its way
+		if s.files.Playing() { // another pod will put the files back from the start; do not interfere
 			return errors.Join(errLeaseLost, s.endPod())
 		}
 		s.log.Warn().Msg("lease ran out; ranks are stopped")
@@ -114,7 +113,7 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 	return nil
 }
 
-// takingPart says what becomes of programs that take part in their checkpoints.
+// takingPart returns the configuration for programs that take part in their checkpoints.
 func (s *supervisor) takingPart() consent.Config {
 	tell := func(kind string) func(string) {
 		return func(text string) {
@@ -135,8 +134,8 @@ func (s *supervisor) takingPart() consent.Config {
 	}
 }
 
-// askCheckpoint asks the leader for a checkpoint that a program wants, and returns when it is
-// there, or when nobody takes one.
+// askCheckpoint asks the leader for a checkpoint on behalf of a program. It returns when the
+// checkpoint has been taken, or will not be.
 func (s *supervisor) askCheckpoint(ctx context.Context) {
 	sock := s.lamdSocket()
 	c := control.NewClient(func() []string { return []string{sock} }, filepath.Dir(sock))

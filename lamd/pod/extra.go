@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/lamd/pod/stdio"
 )
 
-// extra is what an epoch holds besides processes, memory and connections: where
-// the ranks' output and input stood, their PMI state, and who had ended. It
-// travels in the image as one opaque field.
+// extra is what an epoch holds besides processes, memory and connections: the positions of the
+// ranks' output and input, their PMI state, and which ranks had ended. The image stores it as one
+// opaque field.
 type extra struct {
 	Version int             `json:"version"`
 	Epoch   job.Epoch       `json:"epoch"`
@@ -24,7 +24,7 @@ type extra struct {
 	PIDs  map[job.Rank]int      `json:"pids"`           // in the pod
 	CPUs  map[job.Rank]cpus.Set `json:"cpus,omitempty"` // that each rank could run on; nil in older images
 
-	TakesPart bool `json:"takes_part,omitempty"` // there are programs that want to hear of a way back
+	TakesPart bool `json:"takes_part,omitempty"` // some programs want to be notified of a recovery
 }
 
 const extraVersion = 1
@@ -63,7 +63,7 @@ func (s *supervisor) capture(e job.Epoch) (*extra, error) {
 	if x.PMI, err = s.mpi.Export(); err != nil {
 		return nil, err
 	}
-	x.Exits = s.procs.Exits() // what the freeze went by: every rank is either here or among the processes
+	x.Exits = s.procs.Exits() // as the freeze saw them: every rank is either here or among the processes
 	for _, e := range x.Exits {
 		if e.Status() != 0 { // a recovery follows, and must not return to this epoch
 			return nil, fmt.Errorf("rank %d has ended with status %d: %w", e.Rank, e.Status(), podapi.ErrRetry)
@@ -72,9 +72,9 @@ func (s *supervisor) capture(e job.Epoch) (*extra, error) {
 	return x, nil
 }
 
-// putBack sets output, input, PMI and exits to an epoch's; inc is the incarnation
-// that begins. rebuilt says that this supervisor has not seen that epoch: the past
-// of the streams is in x. Precondition: as for capture.
+// putBack sets output, input, PMI and exits to their state at an epoch; inc is the new incarnation.
+// rebuilt means that this supervisor has not seen that epoch, so the history of the streams comes
+// from x. Precondition: as for capture.
 func (s *supervisor) putBack(x *extra, inc job.Incarnation, rebuilt bool) error {
 	exits := map[job.Rank]job.Exit{}
 	for _, e := range x.Exits {
@@ -88,7 +88,7 @@ func (s *supervisor) putBack(x *extra, inc job.Incarnation, rebuilt bool) error 
 	}
 	s.shield.Again()
 	for r := range exits {
-		s.mpi.Gone(r) // may not have come to PMI before the epoch
+		s.mpi.Gone(r) // it may not have used PMI before the epoch
 	}
 	if err := s.exits.Reset(exits); err != nil {
 		s.log.Error().Err(err).Msg("exits are recorded in memory only")

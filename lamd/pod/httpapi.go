@@ -48,7 +48,7 @@ func (s *supervisor) serve(ctx context.Context, l net.Listener) error {
 		return fmt.Errorf("pod: serve: %w", err)
 	case <-ctx.Done():
 	}
-	// A moment for the answer of the request that ended us; streams are cut.
+	// Allow a moment to answer the request that ended the pod; streams are cut.
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 300*time.Millisecond)
 	defer cancel()
 	err := srv.Shutdown(grace)
@@ -64,9 +64,9 @@ func (s *supervisor) serve(ctx context.Context, l net.Listener) error {
 	return ctx.Err()
 }
 
-// authorised lets in the owner (uid 0 of S) and root. Root has no number in S
-// unless it is the owner; it then shows as the overflow uid. Any other user
-// would show so, too, but cannot open the socket: its mode is 0600.
+// authorised admits the owner (uid 0 of S) and root. Unless root is the owner, it has no uid in S
+// and appears as the overflow uid. So would any other user, but other users cannot open the socket:
+// its mode is 0600.
 func (s *supervisor) authorised(next http.Handler) http.Handler {
 	const overflow = 65534 // /proc/sys/kernel/overflowuid
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -106,7 +106,7 @@ func answerJSON(w http.ResponseWriter, v any) {
 	_ = json.NewEncoder(w).Encode(v) // the status line is out: too late for an error
 }
 
-// decode reads the body into v; on failure it has answered.
+// decode reads the body into v; on failure it sends the error response itself.
 func decode(w http.ResponseWriter, r *http.Request, v any) bool {
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(v); err != nil {
 		apierror.Write(w, apierror.New(apierror.Malformed, "malformed request: %w", err))
@@ -115,8 +115,8 @@ func decode(w http.ResponseWriter, r *http.Request, v any) bool {
 	return true
 }
 
-// stale reports whether a header is of an older term or incarnation than the
-// pod has seen; then it has answered.
+// stale reports whether a header is of an older term or incarnation than the pod has seen. If so, it
+// sends the response itself.
 func (s *supervisor) stale(w http.ResponseWriter, h podapi.Header) bool {
 	st := s.phases.Look()
 	cur := s.currentHeader()
@@ -182,7 +182,7 @@ func (s *supervisor) postSignal(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var err error
-	if unix.Signal(x.Signal) == unix.SIGKILL { // as endPod: other pods shall not hear of it
+	if unix.Signal(x.Signal) == unix.SIGKILL { // as in endPod: other pods must not notice
 		err = s.link.Cut()
 	}
 	if err := errors.Join(err, s.procs.Signal(unix.Signal(x.Signal))); err != nil {
@@ -202,7 +202,7 @@ func (s *supervisor) postStdin(w http.ResponseWriter, r *http.Request) {
 		apierror.Write(w, apierror.New(apierror.Malformed, "offset=%q: not a number", r.URL.Query().Get("offset")))
 		return
 	}
-	if !s.phases.Look().Restored() { // what it has read by then is in the image
+	if !s.phases.Look().Restored() { // the input read up to the epoch is in the image
 		apierror.Write(w, apierror.New(apierror.Unavailable, "rank 0 is not restored yet"))
 		return
 	}
@@ -211,7 +211,7 @@ func (s *supervisor) postStdin(w http.ResponseWriter, r *http.Request) {
 		var gap *stdio.OffsetError
 		switch {
 		case errors.As(err, &gap):
-			err = apierror.New(apierror.Stale, "%w", err) // Status.StdinOffset tells where to go on
+			err = apierror.New(apierror.Stale, "%w", err) // Status.StdinOffset says where to continue
 		case errors.Is(err, stdio.ErrClosed):
 			err = apierror.New(apierror.Unavailable, "%w", err)
 		}

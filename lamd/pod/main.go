@@ -36,7 +36,7 @@ func Main(ctx context.Context, args []string, stderr io.Writer) int {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return 0
 	}
-	_, _ = fmt.Fprintln(stderr, err) // nowhere else to say it
+	_, _ = fmt.Fprintln(stderr, err) // nowhere else to report it
 	return job.ExitInternal
 }
 
@@ -69,7 +69,7 @@ func inside(ctx context.Context, args []string, log zerolog.Logger) error {
 	}
 	err = runSupervisor(ctx, args[2], launch.Owner{UID: uid, GID: gid}, ready, os.NewFile(gateFD, "gate"), log)
 	if err != nil && !errors.Is(err, os.ErrClosed) {
-		// If the launcher still waits, it says so to lamd.
+		// If the launcher still waits, it passes the error on to lamd.
 		_, _ = fmt.Fprintln(ready, err)
 	}
 	return err

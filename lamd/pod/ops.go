@@ -57,7 +57,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpLoad:
 		s.engine.Load(q.Epoch, s.procs.Launched)
 	case podapi.OpFiles:
-		if err = s.procs.Launched(ctx); err == nil { // the witness is there with pod-init
+		if err = s.procs.Launched(ctx); err == nil { // the witness starts with pod-init
 			r.Notes, err = s.files.Back(ctx, q.Epoch, q.Claim)
 		}
 	case podapi.OpRollback:
@@ -76,15 +76,15 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	return r, err
 }
 
-// goOn lets PMI and input go on after the ranks do, and programs that waited for the
-// checkpoint.
+// goOn resumes PMI, input, and the programs that waited for the checkpoint, after the ranks have
+// resumed.
 func (s *supervisor) goOn() {
 	s.consent.Continue()
 	s.mpi.Resume()
 	s.stdio.Resume()
 }
 
-// thawed follows the end of a checkpoint's freeze, however that came.
+// thawed is called when a checkpoint's freeze has ended, for whatever reason.
 func (s *supervisor) thawed(ctx context.Context) error {
 	return s.procs.Holds.Settle(context.WithoutCancel(ctx), false)
 }
@@ -95,8 +95,8 @@ func (s *supervisor) standStill() {
 	s.stdio.Pause()
 }
 
-// held says why the ranks stand still, or may do so at any moment; nil when they run. No
-// checkpoint begins then.
+// held returns why the ranks are stopped, or may be at any moment; nil when they run. No checkpoint
+// begins while they are held.
 //
 // Expected errors: podapi.ErrRetry.
 func (s *supervisor) held() error {
@@ -109,7 +109,7 @@ func (s *supervisor) held() error {
 	return nil
 }
 
-// prepare asks the programs that take part. Stopped ones cannot answer, and are not to blame.
+// prepare asks the programs that take part. Stopped programs cannot answer, and are not blamed for it.
 func (s *supervisor) prepare(ctx context.Context) error {
 	if err := s.held(); err != nil {
 		return err
@@ -121,7 +121,7 @@ func (s *supervisor) prepare(ctx context.Context) error {
 	return nil
 }
 
-// errUnasked refuses a checkpoint that not all programs know of which take part.
+// errUnasked refuses a checkpoint because a program that takes part was not asked.
 var errUnasked = errors.New("a program wants to be asked before")
 
 func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply, error) {
@@ -132,7 +132,7 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply
 	switch {
 	case len(s.procs.Exits()) > len(s.exits.All()):
 		return podapi.PhaseReply{}, fmt.Errorf("a rank is ending: %w", podapi.ErrRetry)
-	case s.consent.Unasked(): // the leader is about to hear of it
+	case s.consent.Unasked(): // the leader is about to learn of the program
 		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
 	}
 	if err := s.procs.Calm(); err != nil && s.kept.Load() != nil { // any first epoch is better than none
@@ -145,7 +145,7 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply
 	if err != nil {
 		return r, errors.Join(err, s.thawed(ctx))
 	}
-	if err = s.mpi.Started(ends); err == nil && s.consent.Unasked() { // it came while others were being stopped
+	if err = s.mpi.Started(ends); err == nil && s.consent.Unasked() { // it appeared while others were being stopped
 		err = errUnasked
 	}
 	if err == nil && (heldSince() || !s.lease.Valid()) {
@@ -158,8 +158,8 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply
 	return r, nil
 }
 
-// captureSend also captures what the supervisor holds, while memory is being
-// copied, and has the files kept that go back with the job.
+// captureSend also captures the supervisor's own state while memory is being copied, and preserves
+// the files that are rolled back with the job.
 func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch) (podapi.PhaseReply, error) {
 	writers, err := s.writers()
 	if err != nil {
@@ -180,7 +180,7 @@ func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch) (poda
 	return r, err
 }
 
-// resume ends the stall. A pod that is torn says so in an event, which every leader hears.
+// resume ends the stall. A torn pod reports that in an event, which reaches every leader.
 func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	r, err := s.engine.Resume(ctx, q.Peers, q.Promote)
 	switch {
@@ -241,8 +241,8 @@ func total(w job.Written) int64 {
 	return n
 }
 
-// commit makes e the epoch to return to. The log may still return to some before it, down to
-// oldest, as this pod cannot know.
+// commit makes e the epoch to return to. The log may still return to an earlier epoch, down to
+// oldest, which this pod cannot know.
 func (s *supervisor) commit(ctx context.Context, e, oldest job.Epoch) (r podapi.PhaseReply, err error) {
 	if err := s.engine.Commit(ctx, e); err != nil {
 		return r, err
@@ -277,9 +277,8 @@ func (s *supervisor) Renamed(h podapi.Header) {
 	s.events.SetIncarnation(h.Incarnation)
 }
 
-// stop freezes the ranks of a survivor. Ranks that a user suspended are let go
-// for that: their memory goes back anyway, and they stand still again after
-// the release.
+// stop freezes the ranks of a survivor. Ranks that a user suspended are continued first: their
+// memory is rolled back anyway, and they are stopped again after the release.
 func (s *supervisor) stop(ctx context.Context) (podapi.PhaseReply, error) {
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
@@ -373,9 +372,9 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	return r, s.putBack(x, q.Incarnation, true)
 }
 
-// release lets the ranks go on. Those of a suspended job stand still from the
-// first moment on: a rebuilt pod has not heard of the suspension yet, and a
-// survivor's ranks were let go for the rollback.
+// release lets the ranks go on. Those of a suspended job are stopped from the first moment: a
+// rebuilt pod does not know of the suspension yet, and a survivor's ranks were continued for the
+// rollback.
 func (s *supervisor) release(ctx context.Context, suspended bool) (podapi.PhaseReply, error) {
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)

@@ -134,7 +134,7 @@ func launchSupervisor(ctx context.Context, dir string) error {
 	if err != nil {
 		return errors.Join(err, w.Close())
 	}
-	// It stays in the network that the supervisor leaves.
+	// The gate stays in the network namespace that the supervisor leaves.
 	out, err := gate.Start(ctx, "/proc/self/exe", logTo)
 	if err != nil {
 		return errors.Join(err, w.Close())
@@ -180,8 +180,8 @@ func supervisorEnv() []string {
 	return env
 }
 
-// ownID returns the caller's numbers as the users of the machine know them: in
-// a user namespace, those of its parent (user_namespaces(7)).
+// ownID returns the caller's uid and gid as the users of the machine know them: in a user namespace,
+// those of the parent namespace (user_namespaces(7)).
 func ownID() (launch.Owner, error) {
 	uid, err := outside("/proc/self/uid_map", os.Geteuid())
 	if err != nil {

@@ -64,7 +64,7 @@ type supervisor struct {
 	header    atomic.Pointer[podapi.Header] // of the newest incarnation
 	kept      atomic.Pointer[extra]         // of the newest committed epoch, nil before the first
 	tentative *extra                        // of the checkpoint under way; only ops use it, which run one at a time
-	stay      job.Stay                      // likewise: files that a return to it leaves as they are
+	stay      job.Stay                      // likewise: files that a recovery to that epoch leaves unchanged
 	back      wishes.Event                  // likewise: how the ranks came back to an epoch
 }
 
@@ -125,7 +125,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	return s, nil
 }
 
-// filesOf says which files go back with the job.
+// filesOf returns the files that are rolled back with the job.
 func filesOf(spec *podapi.PodSpec) launch.Files {
 	if !spec.Spec.Undoes() {
 		return launch.Files{}
@@ -186,8 +186,7 @@ func (s *supervisor) makeParts() error {
 	return nil
 }
 
-// holdForMemory has the ranks stand still while an image is written and memory is
-// short.
+// holdForMemory stops the ranks while an image is written and memory is short.
 func (s *supervisor) holdForMemory(ctx context.Context, stand bool) error {
 	if stand {
 		return s.procs.Holds.Take(ctx, launch.ByMemory)
@@ -195,7 +194,7 @@ func (s *supervisor) holdForMemory(ctx context.Context, stand bool) error {
 	if err := s.procs.Holds.Drop(ctx, launch.ByMemory); !errors.Is(err, launch.ErrGone) {
 		return err
 	}
-	return nil // there is nobody to let go any more
+	return nil // no ranks are left to continue
 }
 
 func (s *supervisor) lamdSocket() string {
@@ -229,7 +228,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.procs.Watch(ctx, s.tellEnd) })
 	if s.spec.LinkReady {
 		g.Go(func() error {
-			_ = s.build(ctx, "") // logged, and the answer to a later POST /v1/link
+			_ = s.build(ctx, "") // an error is logged, and returned to a later POST /v1/link
 			return nil
 		})
 	}
@@ -253,9 +252,9 @@ func (s *supervisor) build(ctx context.Context, link string) error {
 	return s.procs.Launch(ctx, func() error { return s.link.Connect(link) }, started)
 }
 
-// leavingMax is how long a pod whose ranks have ended stays for what they said last to
-// servers outside of the job: on a host the kernel would see to that. It is less than
-// lamd waits for the end of a pod.
+// leavingMax is how long a pod stays after its ranks have ended, to deliver their last bytes to
+// servers outside of the job; on a host the kernel would do that. It is shorter than lamd's wait for
+// the end of a pod.
 const leavingMax = 3 * time.Second
 
 func (s *supervisor) awaitLeaving() {
@@ -280,14 +279,14 @@ func (s *supervisor) endPod() error {
 	if err := s.procs.Kill(s.engine.Close); err != nil {
 		return err
 	}
-	// Orphans of killed ranks would hold memory and the namespace for minutes.
+	// Orphaned sockets of killed ranks would hold memory and the namespace for minutes.
 	if err := stream.New(kernel.New(nil), -1, s.log).Forget(); err != nil {
 		s.log.Warn().Err(err).Msg("connections of the pod live on for a while")
 	}
 	return nil
 }
 
-// watchDir ends the pod when its directory is gone: nobody can find it again.
+// watchDir ends the pod when its directory is gone, as the pod cannot be found without it.
 func (s *supervisor) watchDir(ctx context.Context) error {
 	t := time.NewTicker(5 * time.Second)
 	defer t.Stop()

@@ -1,5 +1,5 @@
-// Package quorum knows who leads the cluster, and what it lacks when nobody does.
-// Members of raft learn that from raft; other nodes ask their peers.
+// Package quorum knows which node leads the cluster, and what the cluster lacks when there
+// is no leader. Members of raft learn that from raft; other nodes ask their peers.
 package quorum
 
 import (
@@ -35,7 +35,7 @@ type Config struct {
 	Leads  func() bool                // this node works as the leader
 	Absent func() map[job.NodeID]bool // for every node that gossip knows, whether it is not found alive
 	Peers  *nodeapi.Peers
-	Led    *lull.Lull // while it lasts, the leader that is known answers
+	Led    *lull.Lull // while it lasts, the known leader is answering
 	Log    zerolog.Logger
 }
 
@@ -66,7 +66,7 @@ func (q *Quorum) Leader() (job.NodeID, bool) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	// What others remember of us from before a restart does not make us lead.
+	// Other nodes' memory of this node from before a restart does not make it the leader.
 	return q.last, q.last != "" && q.last != q.cfg.Self
 }
 
@@ -113,11 +113,11 @@ func Ask(ctx context.Context, peers *nodeapi.Peers, self job.NodeID) job.NodeID 
 	return askEach(ctx, peers, others, len(others))
 }
 
-// unlikelyMax is for how many nodes that are probably not there one round waits. Most of a
-// cluster may still be without power, and the leader is elected meanwhile.
+// unlikelyMax is how many probably absent nodes one pass waits for. Most of a cluster may
+// still be without power, and the leader is elected meanwhile.
 const unlikelyMax = 2
 
-// ask is Ask, which begins with the nodes that gossip finds alive, but for a doubted one.
+// ask is like Ask; it begins with the nodes that gossip finds alive, except a doubted one.
 func (q *Quorum) ask(ctx context.Context, doubted job.NodeID) job.NodeID {
 	var likely, unlikely []job.NodeID
 	gossip := q.cfg.Absent()
@@ -138,7 +138,7 @@ func (q *Quorum) ask(ctx context.Context, doubted job.NodeID) job.NodeID {
 	return askEach(ctx, q.cfg.Peers, unlikely, unlikelyMax)
 }
 
-// askEach asks one after the other until a leader is named, or so many have not answered.
+// askEach asks one after the other until a leader is named, or the given number of nodes have not answered.
 func askEach(ctx context.Context, peers *nodeapi.Peers, nodes []job.NodeID, silent int) job.NodeID {
 	for _, n := range nodes {
 		var id job.NodeID
@@ -171,7 +171,7 @@ func (q *Quorum) voters() []job.NodeID {
 	return out
 }
 
-// Roles maps nodes to their part in raft, for display.
+// Roles maps nodes to their role in raft, for display.
 func (q *Quorum) Roles() map[job.NodeID]string {
 	out := map[job.NodeID]string{}
 	for _, id := range q.voters() {
@@ -183,7 +183,7 @@ func (q *Quorum) Roles() map[job.NodeID]string {
 	return out
 }
 
-// Lacks says why nobody leads.
+// Lacks reports why there is no leader.
 func (q *Quorum) Lacks() error {
 	there := map[job.NodeID]bool{}
 	for id, absent := range q.cfg.Absent() {
@@ -193,8 +193,8 @@ func (q *Quorum) Lacks() error {
 	return lacks(q.voters(), there)
 }
 
-// lacks says what a cluster without a leader lacks: of its voting nodes
-// more than half must be there.
+// lacks says what a cluster without a leader lacks: more than half of its voters must be
+// present.
 func lacks(voters []job.NodeID, there map[job.NodeID]bool) error {
 	var missing []string
 	for _, v := range voters {

@@ -19,9 +19,9 @@ import (
 	"github.com/lampause/lampause/membership/tree"
 )
 
-// ackMax is how long a node may take to acknowledge a message of the tree. A node
-// that does not is passed over, and what it should have passed on goes to others,
-// while there is time. How long a node then works is up to the message.
+// ackMax is how long a node may take to acknowledge a message of the tree. A node that does
+// not is skipped, and what it should have passed on goes to others, while there is time.
+// How long a node then works is up to the message.
 const ackMax = 2 * time.Second
 
 var errNoAck = errors.New("node did not take the message")
@@ -30,8 +30,8 @@ var errNoAck = errors.New("node did not take the message")
 // concurrent use.
 type httpLink struct {
 	peers *nodeapi.Peers
-	// overdue returns a channel that tells when a node had its time to take a
-	// message; nil means after ackMax.
+	// overdue returns a channel that fires when a node's time to accept a message is up; nil
+	// means after ackMax.
 	overdue func(job.NodeID) <-chan time.Time
 }
 

@@ -30,8 +30,8 @@ type part struct {
 	Common []string        `json:"common,omitempty"` // fields of Body that are to be taken from the load
 }
 
-// commonMin is the size of the smallest field, in bytes of JSON, that is worth
-// being told only once.
+// commonMin is the size of the smallest field, in bytes of JSON, that is worth sending only
+// once.
 const commonMin = 32
 
 // pack makes the payload out of asks, of which there is at least one.
@@ -120,7 +120,7 @@ func unpack(payload json.RawMessage, node job.NodeID) ([]part, error) {
 	return parts, nil
 }
 
-// complete fills in the fields that were told once.
+// complete fills in the fields that were sent once.
 func (p *part) complete(common map[string]json.RawMessage) error {
 	if len(p.Common) == 0 {
 		return nil

@@ -1,7 +1,7 @@
-// Package relay sends requests to many nodes along a tree, whose root is the sender:
-// each node passes the message on to its children, does its own part, and answers for
-// all behind it. What is the same for all nodes is in the message once (load.go). A
-// node that does not take the message is passed over (link.go).
+// Package relay sends requests to many nodes along a tree, whose root is the sender: each
+// node passes the message on to its children, does its own part, and answers for all behind
+// it. What is the same for all nodes is in the message once (load.go). A node that does not
+// take the message is skipped (link.go).
 //
 // Few nodes are asked directly, all at once; Wide reports whether there are enough for a
 // tree.
@@ -29,8 +29,8 @@ import (
 // asksKind is the kind of messages that carry what nodes are asked for.
 const asksKind = "ops"
 
-// Perform does what this node is asked for; body is what the kind says. What
-// failed may have a reply, too.
+// Perform does what this node is asked for; body is what the kind says. A failed request
+// may have a reply, too.
 type Perform func(ctx context.Context, kind nodeapi.Kind, id job.PodID, body json.RawMessage) (reply any, err error)
 
 // Relay is a node of such trees. It is safe for concurrent use and keeps no state
@@ -102,9 +102,9 @@ func (r *Relay) Wide(asks []nodeapi.Ask) [][]int {
 // Width is the number of nodes up to which all are asked directly.
 func (r *Relay) Width() int { return cmp.Or(r.arity, tree.Arity) }
 
-// Call sends a group that Wide made, and returns what became of each ask, in their
-// order. It returns when the last node has answered or was given up, at the latest
-// when the asks' time is over.
+// Call sends a group that Wide made, and returns the outcome of each ask, in their order.
+// It returns when the last node has answered or was given up, at the latest when the asks'
+// time is over.
 func (r *Relay) Call(ctx context.Context, asks []nodeapi.Ask) []nodeapi.Done {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, asks[0].Timeout)

@@ -163,11 +163,11 @@ func (n *Network) dial(from, to string, timeout time.Duration) (net.Conn, error)
 	}
 }
 
-// conn is one end of a stream. What is written into a cut way is lost; readers
-// notice by their deadlines.
+// conn is one end of a stream. Data written while the path is cut is lost; readers notice through their
+// deadlines.
 type conn struct {
 	net.Conn
-	other    net.Conn // the end that nobody serves, of a frozen node
+	other    net.Conn // the unserved end, at a frozen node
 	net      *Network
 	from, to string
 	delay    time.Duration

@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Message travels from the root to every live member of a view. Its fields but
-// Kind and Payload belong to this package.
+// Message travels from the root to every live member of a view. All fields except Kind and Payload belong to
+// this package.
 type Message struct {
 	ID      uint64          `json:"id"` // given by the root; repetitions have the same
 	View    View            `json:"view"`
@@ -29,8 +29,8 @@ type Answer struct {
 	Error   string          `json:"error,omitempty"`
 }
 
-// Reply gathers a subtree: an answer of every member that the message reached,
-// and those whom it did not.
+// Reply gathers the results of a subtree: the answer of every member that the message reached, and the
+// members that it did not reach.
 type Reply struct {
 	Answers map[job.NodeID]Answer `json:"answers"`
 	Missing []job.NodeID          `json:"missing,omitempty"`
@@ -115,8 +115,8 @@ func (g *gathering) answer(n job.NodeID, a Answer) {
 	g.reply.Answers[n] = a
 }
 
-// pass sends m to the head of iv. When that does not answer, the next live member
-// gets the rest of the interval, and so on.
+// pass sends m to the head of iv. If the head does not answer, the next live member gets the rest of the
+// interval, and so on.
 func (g *gathering) pass(ctx context.Context, s Sender, t *Tree, m Message, iv interval) {
 	for h := t.head(iv); h >= 0; h = t.head(iv) {
 		to := t.nodes[h]

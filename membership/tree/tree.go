@@ -9,22 +9,22 @@
 // from a root, the numbers are rotated so that the root has number 0. An interval
 // of numbers has a head, its lowest live member; the rest of the interval is cut
 // into at most Arity intervals of equal, power-of-Arity size, whose heads are the
-// children of the head. So nobody has more than Arity children, the depth is
-// ceil(log_Arity n), everybody computes the same shape from the same view without
+// children of the head. So no member has more than Arity children, the depth is
+// ceil(log_Arity n), all members compute the same shape from the same view without
 // a message, and a death changes only the intervals that the dead member headed.
-// A view of at most Arity+1 members is flat: the root's children are all.
+// A view of at most Arity+1 members is flat: all others are children of the root.
 //
 // # Failures
 //
 // A sender that cannot reach the head of an interval counts it as missing and
 // takes the next live member as head, for this one message; the message carries
-// what was found missing, so that nobody tries it twice. If a head dies after it
+// what was found missing, so that no member is tried twice. If a head dies after it
 // has passed the message on, its successor passes it on again: handlers must be
 // idempotent (repetitions have the same Message.ID). The reply names all members
 // that the message did not reach. A missing member is evidence for the membership
 // table, not a verdict.
 //
-// The package is pure but for Relay, which sends through the caller's Sender. It
+// The package is pure except for Relay, which sends through the caller's Sender. It
 // keeps no state and starts goroutines only for the duration of a call.
 package tree
 
@@ -87,8 +87,8 @@ func New(v View, root job.NodeID, skip ...job.NodeID) (*Tree, bool) {
 // Root returns the member from which t is seen.
 func (t *Tree) Root() job.NodeID { return t.nodes[0] }
 
-// Children lists the children of n, in the order of their numbers; nil for a
-// leaf, for a dead member and for a stranger.
+// Children lists the children of n, in the order of their numbers; nil for a leaf, a dead member or a
+// non-member.
 func (t *Tree) Children(n job.NodeID) []job.NodeID {
 	path, iv := t.descend(n)
 	if path == nil {
@@ -103,8 +103,7 @@ func (t *Tree) Children(n job.NodeID) []job.NodeID {
 	return out
 }
 
-// Parent returns the parent of n; false for the root, dead members and
-// strangers.
+// Parent returns the parent of n; false for the root, dead members and non-members.
 func (t *Tree) Parent(n job.NodeID) (job.NodeID, bool) {
 	path, _ := t.descend(n)
 	if len(path) < 2 {
@@ -113,8 +112,8 @@ func (t *Tree) Parent(n job.NodeID) (job.NodeID, bool) {
 	return path[len(path)-2], true
 }
 
-// Route lists the members that a message from the root to n passes, both
-// included; nil for dead members and strangers.
+// Route lists the members that a message from the root to n passes, both included; nil for dead members and
+// non-members.
 func (t *Tree) Route(n job.NodeID) []job.NodeID {
 	path, _ := t.descend(n)
 	return path

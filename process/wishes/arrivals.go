@@ -1,6 +1,6 @@
 package wishes
 
-// Here is the name at which programs say that they take part from now on, when name is that
-// of their [Requests]: whoever has [Hear] receive that need not look for such programs
-// before there is one. A rebuilt program does not say it again.
+// Here returns the socket name at which programs announce that they take part from now on; name is
+// that of their [Requests]. A caller that listens there with [Hear] need not look for such
+// programs before the first announcement. A restarted program does not announce itself again.
 func Here(name string) string { return name + ".here" }

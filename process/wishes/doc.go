@@ -1,13 +1,13 @@
-// Package wishes is what programs say of their checkpoints, and how they are asked:
-// callbacks, critical sections, memory that need not be kept. Programs use
-// include/lampause.h or include/lampause.py for that.
+// Package wishes lets programs take part in their checkpoints, through callbacks, critical
+// sections and memory that need not be saved. Programs use include/lampause.h or
+// include/lampause.py for that.
 //
 // # Mechanism
 //
-// Such a program has a page of memory, a memfd named "lampause" that it maps shared.
-// [Find] maps it, too, and both sides write words and wake each other by futexes: nobody
-// is stopped, no signal is sent, and a critical section costs the program one atomic
-// addition. The layout is in page.go.
+// Such a program has a page of memory, a memfd named "lampause" that it maps shared. [Find] maps
+// it, too, and both sides write words and wake each other by futexes: no process is stopped, no
+// signal is sent, and a critical section costs the program one atomic addition. The layout is in
+// page.go.
 //
 // # A checkpoint, a way back
 //
@@ -26,25 +26,25 @@
 //	err = p.Answers(ctx)
 //	p.Close()
 //
-// The contexts bound the waits: [Patience] is what users are told. Who is to blame is in
-// a *[Refusal].
+// The contexts bound the waits; [Patience] is the limit documented for users. A *[Refusal] names
+// the programs at fault.
 //
-// What [Unkept] finds is left out of images by package pause, which reads it from the
-// frozen process; nobody else has to do anything for that.
+// Package pause calls [Unkept] on the frozen process and leaves the memory that it finds out of
+// images; other callers need not do anything for that.
 //
 // # What the page says after a way back
 //
-// It is memory of the program like any other, so it says what it said at the checkpoint:
-// that one is under way. Tell ends that. If nobody does, since lampause was killed in
-// the middle, the program finds out by itself: as long as somebody is at work there is a
+// The page is ordinary program memory, so it says what it said at the checkpoint: that a
+// checkpoint is under way. Tell ends that state. If Tell is never called, because lampause was
+// killed in the middle, the program detects that by itself: while lampause is at work it holds a
 // lock on the memfd, which [Find] takes and Close releases.
 //
-// A forked child begins without callbacks and sections; its parent's page, which it may
-// still have mapped, is told from its own by the pid in there. execve(2) ends all of it.
+// A forked child starts without callbacks and sections. It may still have its parent's page mapped; the
+// pid in the page distinguishes that from its own. execve(2) discards all of this state.
 //
 // # Trust
 //
-// The program may write anything to the page at any time. What is read from there is
-// checked, names are made printable, and the size of the memfd is sealed. A program can
-// delay its own checkpoints, and leave out its own memory; nothing else.
+// The program may write anything to the page at any time. Values read from it are checked, names
+// are made printable, and the size of the memfd is sealed. A program can delay its own
+// checkpoints, and leave out its own memory; nothing else.
 package wishes

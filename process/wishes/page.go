@@ -16,9 +16,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Layout of the page, as in include/lampause.h. Numbers are little-endian words of 32
-// bits unless it says otherwise. The program writes all but order and closed; of these
-// it only ends what lampause began.
+// Layout of the page, as in include/lampause.h. Numbers are little-endian 32-bit words unless
+// stated otherwise. The program writes all fields except order and closed; in these two it only
+// ends what lampause began.
 const (
 	atMagic    = 0 // 8 bytes
 	atVersion  = 8
@@ -27,7 +27,7 @@ const (
 	atInside   = 20 // threads in critical sections
 	atAttended = 24 // 1: there are callbacks
 	atDone     = 28 // the last order that was carried out
-	atStatus   = 32 // signed: what the callback returned that failed
+	atStatus   = 32 // signed: the result of the callback that failed
 	atName     = 64 // 64 bytes: the callback that runs, or failed
 	atOrder    = 128
 	atClosed   = 132 // 1: no section is entered
@@ -43,9 +43,9 @@ const (
 	seals      = unix.F_SEAL_SEAL | unix.F_SEAL_SHRINK | unix.F_SEAL_GROW
 )
 
-// page is that of one process.
+// page is the shared page of one process.
 type page struct {
-	pid   int // ours
+	pid   int // in our pid namespace
 	file  *os.File
 	mem   *kernel.Shared
 	order uint32 // the last one that we gave
@@ -56,14 +56,14 @@ func isPage(m *proc.Map) bool {
 	return m.Path == mappedPath && m.Shared && m.Offset == 0 && m.Len() == pageSize
 }
 
-// valid reports whether the head of a page says that it is one, of the process that
-// calls itself inner.
+// valid reports whether head is the head of a page, and belongs to the process whose pid in its
+// own namespace is inner.
 func valid(head []byte, inner int) bool {
 	return bytes.HasPrefix(head, []byte(magic)) && word(head, atVersion) == version && word(head, atPID) == uint32(inner) //nolint:gosec // a pid
 }
 
-// pagesOf opens the pages of process pid: none of most, more than one when parts of the
-// program brought headers of their own. closed are those that cannot be reached.
+// pagesOf opens the pages of process pid. Most processes have none; there are several when parts
+// of the program were built with their own headers. closed lists the pages that cannot be reached.
 func pagesOf(pid int) (out []*page, closed []Objection, err error) {
 	maps, err := proc.Maps(pid)
 	if err != nil {
@@ -87,7 +87,7 @@ func pagesOf(pid int) (out []*page, closed []Objection, err error) {
 		switch there, lerr := still(pid, &maps[i], err); {
 		case lerr != nil:
 			return out, nil, errors.Join(err, lerr)
-		case !there: // as execve(2) ends all of it
+		case !there: // e.g. after execve(2), which discards the page
 		case errors.As(err, &r):
 			closed = append(closed, r.Objections...)
 		case err != nil:
@@ -99,8 +99,8 @@ func pagesOf(pid int) (out []*page, closed []Objection, err error) {
 	return out, closed, nil
 }
 
-// still reports whether a process has the mapping m yet, in which something failed with err.
-// The kernel takes memory away before descriptors.
+// still reports whether the process still has mapping m, after an operation on it failed with err.
+// The kernel removes a process' memory before its descriptors.
 func still(pid int, m *proc.Map, err error) (bool, error) {
 	if err == nil {
 		return true, nil
@@ -111,8 +111,8 @@ func still(pid int, m *proc.Map, err error) (bool, error) {
 	}), err
 }
 
-// open returns the page that is mapped at m, nil for one of the parent, or not ready yet.
-// head is room for its head.
+// open returns the page that is mapped at m, or nil if it is the parent's or not ready yet. head
+// is a buffer for its head.
 func open(pid int, m *proc.Map, head []byte) (*page, error) {
 	st, err := proc.ReadStatus(pid)
 	if err == nil {
@@ -136,7 +136,7 @@ func reach(pid int, ino uint64) (*page, error) {
 		if link, err := os.Readlink(path); err != nil || !strings.HasPrefix(link, mappedPath) {
 			continue
 		}
-		// Anew, so that a lock of ours is not the program's.
+		// Open a new description, so that the program does not share our lock.
 		f, err := os.OpenFile(path, os.O_RDWR|unix.O_NONBLOCK|unix.O_NOCTTY, 0)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -164,7 +164,7 @@ func reach(pid int, ino uint64) (*page, error) {
 	return nil, &Refusal{[]Objection{{PID: pid, Program: nameOf(pid), Why: "has closed the descriptor by which lampause reaches its callbacks"}}}
 }
 
-// attach maps the memory, whose size nobody can change any more.
+// attach maps the memory, whose size can no longer change.
 func (p *page) attach(size int64) (err error) {
 	has, err := unix.FcntlInt(p.file.Fd(), unix.F_GET_SEALS, 0)
 	if err != nil || has&seals != seals || size != pageSize {
@@ -177,7 +177,7 @@ func (p *page) attach(size int64) (err error) {
 // close also releases the lock.
 func (p *page) close() error { return errors.Join(p.mem.Close(), p.file.Close()) }
 
-// callback is the name of the one that runs, or failed.
+// callback returns the name of the callback that is running, or failed.
 func (p *page) callback() string { return printable(p.mem.Copy(atName, nameSize)) }
 
 // nameOf is the name of a process, "" when it is gone.
@@ -186,7 +186,7 @@ func nameOf(pid int) string {
 	return printable(bytes.TrimSpace(b))
 }
 
-// printable is text of a program up to its first zero, for messages.
+// printable returns a program's text up to its first zero byte, made fit for messages.
 func printable(b []byte) string {
 	b, _, _ = bytes.Cut(b, []byte{0})
 	return strings.Map(func(r rune) rune {

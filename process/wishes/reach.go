@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Reachable reports whether a process has a descriptor by which it can be told of checkpoints.
-// Programs may close it, as daemons do with all that they have.
+// Reachable reports whether a process has the descriptor through which it is notified of
+// checkpoints. Programs may close it, as daemons do with all their descriptors.
 //
 // Expected errors: those of reading /proc, also when the process has ended.
 func Reachable(pid int) (bool, error) {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Around is the value of [Env] for programs that are checkpointed on request: name is that
-// of their [Requests], "" when there are none.
+// Around returns the value of [Env] for programs that are checkpointed on request. name is the
+// name of their [Requests], or "" if there are none.
 func Around(name string) string {
 	if name == "" {
 		return "1"
@@ -25,7 +25,7 @@ func Environ(env []string, name string) []string {
 	return append(env, Env+"="+Around(name))
 }
 
-// Requests are what programs say when they ask for a checkpoint (lampause_checkpoint).
+// Requests receives the checkpoint requests of programs (lampause_checkpoint).
 type Requests struct {
 	fd   int
 	come chan struct{}
@@ -34,11 +34,11 @@ type Requests struct {
 	done chan struct{}
 }
 
-// Hear receives requests sent to an abstract unix socket, which belongs to the network
-// namespace of the calling thread, and no file system. Those of other users than uid are
-// not heard; with -1 all are. A restarted program still has the name of its first life.
+// Hear receives requests on an abstract unix socket, which belongs to the network namespace of the
+// calling thread and to no file system. Requests from users other than uid are ignored; -1 accepts
+// all. A restarted program still uses the name from its first run.
 //
-// Expected errors: EADDRINUSE when somebody hears that name.
+// Expected errors: EADDRINUSE when the name already has a listener.
 func Hear(name string, uid int) (*Requests, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err == nil {
@@ -58,7 +58,7 @@ func Hear(name string, uid int) (*Requests, error) {
 	return r, nil
 }
 
-// Come has a value when a checkpoint was asked for since the last one was taken from it.
+// Come returns a channel that holds a value if a checkpoint was requested since the last receive.
 func (r *Requests) Come() <-chan struct{} {
 	if r == nil {
 		return nil
@@ -66,7 +66,7 @@ func (r *Requests) Come() <-chan struct{} {
 	return r.come
 }
 
-// Close ends the receipt.
+// Close stops receiving requests.
 func (r *Requests) Close() error {
 	if r == nil {
 		return nil
@@ -90,11 +90,11 @@ func (r *Requests) receive(uid int) {
 			return
 		}
 		if err != nil || uid >= 0 && sender(oob[:n]) != uid {
-			continue // a signal of the runtime, or somebody else
+			continue // a signal of the runtime, or another user
 		}
 		select {
 		case r.come <- struct{}{}:
-		default: // one is waiting already
+		default: // a request is waiting already
 		}
 	}
 }

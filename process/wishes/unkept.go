@@ -8,9 +8,9 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Unkept returns the memory that the frozen process pid does not want to have kept: whole
-// pages, ascending. maps are its mappings, read reads its memory. What callbacks fill again
-// counts only when they were asked before this checkpoint.
+// Unkept returns the memory that the frozen process pid does not want saved, as whole pages in
+// ascending order. maps are its mappings, read reads its memory. Memory that callbacks refill
+// counts only if the callbacks were called before this checkpoint.
 //
 // Expected errors: those of read and of reading /proc.
 func Unkept(pid int, maps []proc.Map, read func(addr uint64, b []byte) error) ([]kernel.Range, error) {

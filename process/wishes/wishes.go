@@ -14,34 +14,34 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Env is the environment variable by which a program knows that lampause is there; it
-// must have a value. [Around] says which.
+// Env is the environment variable from which a program learns that it runs under lampause. It must
+// not be empty; [Around] returns its value.
 const Env = "LAMPAUSE"
 
 // Patience is how long a checkpoint waits for critical sections and callbacks, unless
 // the user says otherwise.
 const Patience = 10 * time.Second
 
-// Event is what programs are told.
+// Event is what programs are notified of.
 type Event uint32
 
-// The events; before is told by Prepare. Source: include/lampause.h.
+// The events; Prepare sends before. Source: include/lampause.h.
 const (
 	before     Event = 1
 	Continued  Event = 2 // the checkpoint is over, or was given up
 	RolledBack Event = 3 // the same processes are back at a checkpoint
-	Restarted  Event = 4 // they are new
+	Restarted  Event = 4 // the processes are new
 )
 
 // Objection says which program is not ready, and why.
 type Objection struct {
-	PID      int    // ours
+	PID      int    // in our pid namespace
 	Program  string // its name
-	Callback string // as the program calls it; "" when it is not about one
+	Callback string // the program's name for it; "" if no callback is involved
 	Why      string
 }
 
-// String is a line for people.
+// String returns one line for messages.
 func (o Objection) String() string {
 	who := fmt.Sprintf("process %d (%s)", o.PID, o.Program)
 	if o.Callback != "" {
@@ -50,11 +50,11 @@ func (o Objection) String() string {
 	return who + " " + o.Why
 }
 
-// Refusal is the error of programs that are not ready for a checkpoint, or did not get
-// over one as they should. It may pass.
+// Refusal is the error for programs that are not ready for a checkpoint, or did not resume
+// properly after one. It may be temporary.
 type Refusal struct{ Objections []Objection } // at least one
 
-// Error has all of them.
+// Error lists all objections.
 func (r *Refusal) Error() string {
 	lines := make([]string, len(r.Objections))
 	for i, o := range r.Objections {
@@ -63,18 +63,17 @@ func (r *Refusal) Error() string {
 	return strings.Join(lines, "; ")
 }
 
-// Programs are those of some processes that take part in their checkpoints. Its methods
-// are called one at a time, but for Inside.
+// Programs is a set of processes that take part in their checkpoints. Its methods must be called
+// one at a time, except for Inside.
 type Programs struct {
 	pages  []*page
-	closed []Objection // against those that cannot be reached any more
+	closed []Objection // for programs that can no longer be reached
 }
 
-// Find looks among processes, by our pids, for those that take part, and makes sure that
-// nobody else asks them until Close. Processes that end meanwhile are passed over. It
-// neither stops them nor waits for anything but another lampause at work. Programs that have
-// closed their descriptor are there, too, and cannot be told anything: Prepare and Answers
-// name them.
+// Find looks among pids (of our pid namespace) for processes that take part, and reserves them for
+// the caller until Close. Processes that end meanwhile are skipped. It does not stop them, and
+// waits only for another lampause that is at work on them. Programs that have closed their
+// descriptor are included but cannot be notified: Prepare and Answers name them.
 //
 // Expected errors: *Refusal; those of reading /proc; ctx's.
 func Find(ctx context.Context, pids []int) (_ *Programs, err error) {
@@ -102,14 +101,14 @@ func Find(ctx context.Context, pids []int) (_ *Programs, err error) {
 	return p, nil
 }
 
-// Len is how many there are: with 0 all other methods do nothing.
+// Len returns the number of programs; if it is 0, all other methods do nothing.
 func (p *Programs) Len() int { return len(p.pages) + len(p.closed) }
 
-// Prepare waits until no thread is in a critical section, keeps all others out, and has
-// the callbacks called. Nothing is stopped. Whatever it returns, Tell has to follow: at
-// once after an error, which is no reason not to take other checkpoints.
+// Prepare waits until no thread is in a critical section, keeps threads from entering one, and has
+// the callbacks called. Nothing is stopped. Whatever it returns, Tell must follow, and after an
+// error immediately. An error does not rule out other checkpoints.
 //
-// Expected errors: *Refusal with all who are not ready when ctx ends, or failed.
+// Expected errors: *Refusal with all programs that failed, or are not ready when ctx ends.
 func (p *Programs) Prepare(ctx context.Context) error {
 	if err := p.answers(ctx, "has not returned since the last checkpoint"); err != nil {
 		return err
@@ -130,10 +129,10 @@ func (p *Programs) Prepare(ctx context.Context) error {
 	return p.answers(ctx, "has not returned")
 }
 
-// Tell has callbacks called and critical sections entered again, and does not wait for
-// that. Frozen processes do so when they go on. Callbacks that have yet to hear of a way
-// back, as their processes were stopped since, are not told Continued instead: they have
-// memory to fill.
+// Tell triggers the callbacks and reopens the critical sections, without waiting for either.
+// Frozen processes react when they resume. A rollback or restart event that callbacks have not
+// handled yet, because their process has been stopped since then, is not replaced by Continued:
+// they have memory to refill.
 func (p *Programs) Tell(e Event) {
 	p.give(e)
 	for _, g := range p.pages {
@@ -144,8 +143,8 @@ func (p *Programs) Tell(e Event) {
 	}
 }
 
-// Answers waits until the callbacks that Tell called have returned. Those that have not
-// when ctx ends go on, and keep others out of the critical sections until they are done.
+// Answers waits until the callbacks that Tell triggered have returned. Callbacks that are still
+// running when ctx ends continue, and keep the critical sections closed until they are done.
 //
 // Expected errors: *Refusal with those that have not returned, or failed.
 func (p *Programs) Answers(ctx context.Context) error { return p.answers(ctx, "has not returned") }
@@ -162,7 +161,7 @@ func (p *Programs) Inside() []Objection {
 	return r.Objections
 }
 
-// Close lets go of the programs. Callbacks that are being called go on.
+// Close releases the programs. Running callbacks continue.
 func (p *Programs) Close() error {
 	var err error
 	for _, g := range p.pages {
@@ -209,7 +208,7 @@ func (r *Refusal) add(g *page, callback, why string) {
 	r.Objections = append(r.Objections, Objection{PID: g.pid, Program: nameOf(g.pid), Callback: callback, Why: why})
 }
 
-// err returns r, or nil when nobody objects.
+// err returns r, or nil if it has no objections.
 func (r *Refusal) err() error {
 	if len(r.Objections) == 0 {
 		return nil
@@ -223,11 +222,11 @@ func stopped(pid int) bool {
 	return err == nil && s.State == 'T'
 }
 
-// slice is how soon a wait notices that its context has ended, or the process.
+// slice is how soon a wait notices that its context or the process has ended.
 const slice = 50 * time.Millisecond
 
-// until waits for a word to be as wanted, and reports whether it is. What a process that
-// has ended says does not matter any more; a stopped one is not waited for.
+// until waits for a word to have a wanted value, and reports whether it has. The word no longer
+// matters once the process has ended; a stopped process is not waited for.
 func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool {
 	for {
 		n := p.mem.Load(at)
@@ -241,7 +240,7 @@ func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool
 	}
 }
 
-// lock tells the program that lampause is at work, and waits for others who are.
+// lock shows the program that lampause is at work, and waits for any other holder of the lock.
 func (p *page) lock(ctx context.Context) error {
 	whole := unix.Flock_t{Type: unix.F_WRLCK}
 	for {

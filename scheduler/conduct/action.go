@@ -14,9 +14,9 @@ import (
 // be carried out in parallel, in any order.
 type Action interface{ action() }
 
-// Propose puts a command into the log. Done: success when it was applied,
-// the refusal of the scheduler, or apierror.Unavailable when its fate is not
-// known. The driver sends the Committed with the new state BEFORE Done.
+// Propose puts a command into the log. Its Done carries success when the command was applied, the scheduler's
+// refusal, or apierror.Unavailable when the outcome is unknown. The driver sends the Committed with the new
+// state BEFORE Done.
 type Propose struct {
 	Ref     Ref
 	Command scheduler.Command
@@ -48,7 +48,7 @@ type KillPod struct {
 	Node    job.NodeID
 	UpTo    job.Incarnation
 	Drain   bool // the job ended: let the output be read first, as far as Timeout allows
-	Final   bool // ... and nobody goes on from its images: its files stay as they are
+	Final   bool // ... and it will not be restarted from its images: its files stay as they are
 	Timeout time.Duration
 }
 
@@ -101,11 +101,11 @@ type Drop struct {
 	Node     job.NodeID
 	Job      job.ID
 	Epoch    job.Epoch
-	Finished bool // the job, by itself
+	Finished bool // the job ended by itself
 }
 
-// PullBarriers asks a pod for all barriers at which it ever arrived (Done.Barriers):
-// a new leader, or a new incarnation, must learn those again.
+// PullBarriers asks a pod for all barriers at which it ever arrived (Done.Barriers): a new leader, or a new
+// incarnation, must learn them again.
 type PullBarriers struct {
 	Ref     Ref
 	Job     job.ID
@@ -114,8 +114,8 @@ type PullBarriers struct {
 	Timeout time.Duration
 }
 
-// AskSilence asks a pod which others it does not reach (Done.Silence), after it has tried
-// for some seconds.
+// AskSilence asks a pod which other pods it cannot reach (Done.Silence). The pod tries for some seconds
+// before it answers.
 type AskSilence struct {
 	Ref     Ref
 	Job     job.ID
@@ -133,8 +133,8 @@ type Answer struct {
 	StallMS float64
 }
 
-// BarrierAnswer ends Barriers of these tickets. With Stale set they are answered
-// 409: the pod posts again in its present incarnation.
+// BarrierAnswer answers the Barriers with these tickets. With Stale set the answer is 409, and the pod posts
+// again in its current incarnation.
 type BarrierAnswer struct {
 	Job     job.ID
 	Tickets []Ticket

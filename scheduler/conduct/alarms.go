@@ -2,14 +2,14 @@ package conduct
 
 import "time"
 
-// alarm is when a request is due, unless something else has become of it since.
+// alarm is the time at which a request is due, unless the request has changed state since.
 type alarm struct {
 	at  time.Duration
 	ref Ref
 }
 
-// alarms is a heap, the earliest first. With a request to every node on its way, each answer
-// would otherwise have all of them looked at.
+// alarms is a heap, earliest first. Without it, with a request in flight to every node, each answer would
+// cause a scan of all requests.
 type alarms []alarm
 
 // Len implements heap.Interface.

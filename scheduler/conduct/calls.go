@@ -14,7 +14,7 @@ import (
 // Answers that come after its end are ignored.
 type scope struct{ over bool }
 
-// call is a request on its way, or waiting to be repeated.
+// call is a request in flight, or waiting to be repeated.
 type call struct {
 	ref     Ref // of the newest try
 	first   Ref // orders calls by their age
@@ -31,12 +31,12 @@ type call struct {
 	always  bool          // repeat after every failure
 }
 
-// slack is how much later than its time-out an answer may come.
+// slack is how long after its timeout an answer may still arrive.
 const slack = time.Second
 
-// request sends an action within a scope and calls done exactly once with its
-// outcome, unless the scope ends before. While it cannot be delivered it is
-// repeated, for limit at most (0 = for ever); one try takes each at most.
+// request sends an action within a scope and calls done exactly once with its outcome, unless the scope ends
+// first. An action that cannot be delivered is repeated for at most limit (0 = for ever). The parameter each
+// bounds a single try.
 func (l *Leader) request(s *scope, limit, each time.Duration, mk func(Ref, time.Duration) Action, done func(Done)) *call {
 	c := &call{scope: s, make: mk, done: done, each: each}
 	if limit > 0 {
@@ -131,8 +131,8 @@ func (l *Leader) nextCall(d *deadline) {
 // due is when the call is repeated, or overdue.
 func (c *call) due() time.Duration { return cmp.Or(c.retryAt, c.late) }
 
-// soonest returns the call that is due first, nil when there is none. Its alarm is the first
-// one then: those before it, which mean nothing any more, are dropped with the calls of ended scopes.
+// soonest returns the call that is due first, nil when there is none. Afterwards its alarm is at the top of
+// the heap: obsolete alarms before it are dropped, along with the calls of ended scopes.
 func (l *Leader) soonest() *call {
 	for ; len(l.alarms) > 0; heap.Pop(&l.alarms) {
 		switch c := l.calls[l.alarms[0].ref]; {

@@ -15,9 +15,9 @@ import (
 //
 //	begin -> prepare -> freeze -> capture-send -> capture-recv -> resume -> write+copy -> commit -> seal
 //
-// with a barrier of all pods at every arrow but the one from write to copy. Only programs
-// that want to be asked are prepared (consent.go).
-// Any failure abandons it without harm to the ranks.
+// with a barrier of all pods at every arrow except the one from write to copy. Only programs that take part
+// in their checkpoints are prepared (consent.go). Any failure abandons the checkpoint without harm to the
+// ranks.
 type checkpoint struct {
 	scope    *scope
 	attempt  uint64
@@ -31,13 +31,13 @@ type checkpoint struct {
 	marks    map[job.PodIndex]json.RawMessage
 	images   map[job.PodIndex]*imageCopies
 	full     bool // a node has no room for an image
-	late     bool // the user was told that the images take long
+	late     bool // the user was told that the images are late
 	left     int  // pods whose image is not on enough nodes yet
 	times    map[string]float64
 	stallMS  float64
 	bytes    int64
 	backing  string // how the pod with the most memory kept it
-	kept     int64  // how much that was
+	kept     int64  // the size of that pod's memory
 	copies   int64  // memory that copies take on all nodes
 	promoted int    // ends of connections that are on the hosts' own network
 	verbs    []Verb // waiting for this checkpoint
@@ -66,8 +66,8 @@ func (c *conductor) planCheckpoint(from time.Duration) {
 	}
 }
 
-// planAfter plans the next one after a checkpoint that began at a time: it may have taken
-// longer than the interval.
+// planAfter plans the checkpoint that follows one begun at the given time, which may have taken longer than
+// the interval.
 func (c *conductor) planAfter(begun time.Duration) {
 	c.planCheckpoint(begun)
 	if c.schedule.at > 0 {
@@ -75,11 +75,11 @@ func (c *conductor) planAfter(begun time.Duration) {
 	}
 }
 
-// catchUp brings the first checkpoint of a term forward by what has passed of the interval
-// under former leaders.
+// catchUp brings the first checkpoint of a term forward by the part of the interval that passed under former
+// leaders.
 func (c *conductor) catchUp(u Unsaved) {
 	if e := c.j.Newest(); u.Incarnation != c.j.Incarnation || e != nil && e.Epoch != u.Epoch {
-		return // there was news since
+		return // u is out of date
 	}
 	if every := c.j.Interval(); every > 0 && c.schedule.at > 0 {
 		c.schedule.at = min(c.schedule.at, c.l.now+max(every-u.For, c.l.cfg.CkptRetry))
@@ -97,7 +97,7 @@ func (c *conductor) maybeCheckpoint() {
 		c.planCheckpoint(c.l.now)
 		return
 	}
-	if c.followSuspend(); c.suspend.sending { // it stood still until this try
+	if c.followSuspend(); c.suspend.sending { // the job was suspended until this try
 		return
 	}
 	c.begin()
@@ -281,7 +281,7 @@ func (c *conductor) committedCheckpoint(r *checkpoint) {
 		c.spread()
 	}
 	c.moreCheckpoints()
-	c.followRunning() // it may have gone on for this checkpoint alone
+	c.followRunning() // the job may have been resumed only for this checkpoint
 }
 
 // vacated ends the job with its images kept. The request has a scope of its own,
@@ -295,12 +295,11 @@ func (c *conductor) vacated(v Verb, r *checkpoint) {
 	})
 }
 
-// verbMax is how long a checkpoint that a user asked for is tried again.
+// verbMax is how long a checkpoint that a user asked for is retried.
 const verbMax = 30 * time.Second
 
-// failCheckpoint abandons a checkpoint: the log forgets its epoch, the pods resume if
-// they are frozen and drop what they had. Verbs wait for the next try when the
-// cause may pass.
+// failCheckpoint abandons a checkpoint: the log forgets its epoch, and the pods resume if they are frozen and
+// drop what they captured. Verbs wait for the next try when the cause may be transient.
 func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 	if c.ckpt != r {
 		return
@@ -308,7 +307,7 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 	verbs := r.verbs
 	c.voidCheckpoint(r, reason, retry)
 	if e := c.j.Newest(); e != nil && r.phase == podapi.OpWrite && r.full {
-		c.collectBefore(e.Epoch) // a newer checkpoint is worth more than a second way back
+		c.collectBefore(e.Epoch) // a newer checkpoint is worth more than a fallback epoch
 	}
 	stood := time.Duration(0)
 	if r.frozen {
@@ -324,7 +323,7 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 		c.answer(v, Answer{Failure: &apierror.Error{Code: apierror.Refused, Text: "checkpoint abandoned: " + reason}})
 	}
 	c.wanted = append(again, c.wanted...)
-	defer c.followRunning() // it may have gone on for this checkpoint alone
+	defer c.followRunning() // the job may have been resumed only for this checkpoint
 	if c.unproven() && !retry {
 		c.finish(scheduler.End{Code: job.ExitUsage, Reason: "it cannot be checkpointed (--preflight): " + scheduler.Plain(reason)})
 		return
@@ -342,13 +341,13 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 // one begins at once, and decides whether the job may go on.
 func (c *conductor) unproven() bool { return c.j.Spec.Preflight && c.j.Newest() == nil }
 
-// hasty is the longest wait after a checkpoint that failed for a cause that may pass
-// at any moment, such as a connection that was being set up.
+// hasty is the longest wait after a checkpoint that failed for a transient cause, such as a connection that
+// was being set up.
 const hasty = 4 * time.Second
 
-// longestDelay bounds the wait after a failed checkpoint that stalled the ranks
-// for stood. It allows ten times that, so that ranks stand still for no more than a
-// tenth of the time when checkpoints keep failing.
+// longestDelay bounds the wait after a failed checkpoint that stalled the ranks for the duration stood. It
+// allows ten times the stall, so that ranks are frozen for at most a tenth of the time when checkpoints keep
+// failing.
 func (c *conductor) longestDelay(retry bool, stood time.Duration) time.Duration {
 	d := c.l.cfg.CkptRetryMax
 	if i := c.j.Spec.CkptInterval; i > 0 {
@@ -378,9 +377,9 @@ func (c *conductor) voidCheckpoint(r *checkpoint, reason string, passing bool) {
 	}
 }
 
-// tell repeats a commit or an abandon until every pod has heard it. No checkpoint
-// begins before: a pod that has not heard would refuse it. each gets the reply of a pod
-// that agreed; done is told whether all did.
+// tell repeats a commit or an abandon until every pod has received it. No checkpoint begins until then,
+// because a pod that has not received it would refuse. each gets the reply of every pod that accepted; done
+// is told whether all did.
 func (c *conductor) tell(ph phase, each func(*podapi.PhaseReply), done func(all bool)) {
 	ph.scope, ph.limit, ph.forever, ph.again = c.scope, c.l.cfg.SealMax, true, true
 	pods := c.pods()
@@ -407,9 +406,8 @@ func (c *conductor) abandon(attempt uint64, epoch job.Epoch, reason string, pass
 	c.tell(phase{op: podapi.OpAbandon, attempt: attempt, epoch: epoch}, func(*podapi.PhaseReply) {}, func(bool) {})
 }
 
-// dropCheckpoint forgets a checkpoint when the job's mode changes. The log has
-// abandoned it already, and the next op tells the pods as much. Verbs wait until
-// the job runs again.
+// dropCheckpoint forgets a checkpoint when the job's mode changes. The log has abandoned it already, and the
+// pods learn of that from the next op. Verbs wait until the job runs again.
 func (c *conductor) dropCheckpoint(reason string) {
 	r := c.ckpt
 	if r == nil {

@@ -23,20 +23,20 @@ const (
 	ending          // the job ended, its pods are killed
 )
 
-// conductor leads one job. It follows the replicated record (j) and does what
-// the record's state calls for; its own fields may be lost at any time.
+// conductor leads one job. It follows the replicated record (j) and does what the record's state requires;
+// its own fields may be lost at any time.
 type conductor struct {
 	l       *Leader
 	id      job.ID
 	j       *scheduler.Job
 	mode    mode
 	inc     job.Incarnation // of the mode
-	adopted bool            // the job was there when this leader's term began
+	adopted bool            // the job already existed when this leader's term began
 	scope   *scope          // requests that belong to mode and incarnation
 	attempt uint64          // of the recovery or launch; checkpoints have their own
 
-	// What follows from the record, worked out once and not for every pod. Requests share
-	// layout and book, so these are replaced and never changed.
+	// Derived from the record once, not for every pod. Requests share layout and book, so these are replaced
+	// and never modified.
 	layout []job.PodPlacement
 	book   []job.PodAddress
 	podsAt map[scheduler.NodeRef][]job.PodIndex
@@ -47,35 +47,35 @@ type conductor struct {
 	bad     []job.Rank     // ended with an error, in order of arrival
 	gone    []job.PodIndex // vanished on living nodes
 	goneWhy string
-	why     string                         // what an abort said
-	alien   map[job.Rank]string            // ranks with an MPI that is not served, and what their pod said
-	absent  map[job.PodIndex]time.Duration // missing in roll calls since
+	why     string                         // the message of an abort
+	alien   map[job.Rank]string            // ranks with an unsupported MPI, and what their pod reported
+	absent  map[job.PodIndex]time.Duration // since when each pod has been missing from roll calls
 	hold    time.Duration                  // when bad or gone is judged; 0 = nothing to judge
 	since   time.Duration                  // when that began
 	busy    bool                           // an End or Recover is proposed
 	pause   time.Duration                  // no End or Recover before this: the last one was refused
 
 	ckpt     *checkpoint
-	telling  int // pods that still have to hear of a commit or an abandoned checkpoint
+	telling  int // pods not yet told of a commit or an abandoned checkpoint
 	schedule schedule
 	writing  time.Duration // how long the images of the last checkpoint took
 	suspend  suspension
-	spreads  int    // how many times in a row spread had the same to do
+	spreads  int    // how many times in a row spread chose the same pods
 	wanted   []Verb // checkpoint and vacate verbs that wait for a checkpoint
 	healing  map[healKey]bool
 	late     map[job.NodeID]time.Duration // nodes whose disks were late, and until when that counts
 	rec      *recovery
 	places   []scheduler.OldPod // where pods of ended recoveries were
 	holders  []job.NodeID       // nodes that held images
-	parted   []job.PodIndex     // those that spread moved last
+	parted   []job.PodIndex     // the pods that spread moved last
 	leaving  departing
 	broker   broker
 	silence  silence
 
 	promotion promotion
-	asks      map[job.PodIndex]bool // pods with programs that want to be asked before a checkpoint
+	asks      map[job.PodIndex]bool // pods with programs that take part in their checkpoints
 	closing   closing
-	freezeAt  map[job.Epoch]time.Duration // when the freeze for it began
+	freezeAt  map[job.Epoch]time.Duration // when the freeze of each epoch began
 	costMS    float64                     // run time that a checkpoint takes, 0 = not known yet
 }
 
@@ -172,7 +172,7 @@ func (c *conductor) enter(m mode, adopted bool) {
 	c.healing, c.rec = map[healKey]bool{}, nil
 	c.broker.pulling = map[job.PodIndex]bool{}
 	c.silence.asking, c.silence.again = false, 0
-	if c.j.Silent != "" { // what the pods say of it now has to come first
+	if c.j.Silent != "" { // wait for fresh reports from the pods first
 		c.silence.again = c.l.now + silenceHeard
 	}
 	if fresh {
@@ -321,7 +321,7 @@ func (c *conductor) pods() []job.PodIndex {
 	return out
 }
 
-// where returns the life of the node that a pod is on.
+// where returns the node that a pod is on, with its boot.
 func (c *conductor) where(p job.PodIndex) scheduler.NodeRef {
 	return scheduler.NodeRef{Node: c.j.Pods[p].Node, Boot: c.j.Pods[p].Boot}
 }
@@ -363,8 +363,8 @@ func (c *conductor) redo(r scheduler.Recover) {
 	})
 }
 
-// refused allows another End or Recover after one without effect. An End or
-// Recover that takes effect changes the mode, and its answer is dropped.
+// refused allows another End or Recover after one that had no effect. An End or Recover that takes effect
+// changes the mode, and its answer is dropped.
 func (c *conductor) refused() {
 	c.busy, c.pause = false, c.l.now+c.l.cfg.Retry
 }

@@ -27,15 +27,15 @@ type Config struct {
 	// default: SHA-256 over the lines "POD DIGEST".
 	SetDigest func(map[job.PodIndex]string) string
 
-	Lease       time.Duration // of a pod, from sending the renewal; default 1 s
+	Lease       time.Duration // of a pod, counted from the request for renewal; default 1 s
 	LeaseMargin time.Duration // added before the leader believes a lease expired; default 250 ms
 
 	Silence time.Duration // of a node with pods that renews no lease, before it counts as dead; default 10 s
 	Absence time.Duration // of a pod in its node's roll calls, before it counts as gone; default 3 s
 
-	Outage    time.Duration // that most nodes may be out of reach together before they count as dead; default 1 min
-	Settle    time.Duration // between the first verdict on a node and the entry in the log, for others to join; default 100 ms
-	CrashHold time.Duration // a crash waits this long, for it may be the echo of a node's death; default 250 ms
+	Outage    time.Duration // how long most nodes may be unreachable together before they count as dead; default 1 min
+	Settle    time.Duration // from the first verdict on a node to the log entry, to batch further verdicts; default 100 ms
+	CrashHold time.Duration // a crash is held this long, as a node's death may have caused it; default 250 ms
 	CrashMax  time.Duration // ... and this long at most while a node of the job is under suspicion; default 6 s
 
 	Retry      time.Duration // before an undelivered request is repeated; default 100 ms
@@ -44,9 +44,9 @@ type Config struct {
 	FreezeMax  time.Duration // each op between freeze and resume; default 5 s
 	WriteMax   time.Duration // OpWrite; default 10 min
 	CopyMax    time.Duration // Copy; default 10 min
-	CopyTries  time.Duration // a node that cannot be reached for so long is given up for another one; default 20 s
+	CopyTries  time.Duration // after a node was unreachable this long, another one gets the copy; default 20 s
 	RestoreMax time.Duration // each op of a recovery, and more for large images and for locks; default 60 s
-	FilesMax   time.Duration // ... but OpFiles; default 30 min
+	FilesMax   time.Duration // ... except OpFiles; default 30 min
 	ProposeMax time.Duration // Propose; default 10 s
 	KillMax    time.Duration // KillPod; default 15 s
 	SealMax    time.Duration // Seal, OpCommit, OpAbandon, OpSuspend; default 10 s

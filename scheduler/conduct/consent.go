@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// prepare has programs asked that take part in their checkpoints. All pods with such ones are
-// ready before any is frozen, so that no rank stands still for the callback of another one.
+// prepare runs the callbacks of programs that take part in their checkpoints. All pods with such programs are
+// ready before any pod is frozen, so that no rank is stalled by another rank's callback.
 func (c *conductor) prepare(r *checkpoint) {
 	pods := slices.DeleteFunc(c.pods(), func(p job.PodIndex) bool { return !c.asks[p] })
 	if len(pods) == 0 {
@@ -19,7 +19,7 @@ func (c *conductor) prepare(r *checkpoint) {
 	c.stepOf(r, pods, phase{op: podapi.OpPrepare, limit: c.l.cfg.PrepareMax}, nil, func() { c.freeze(r) })
 }
 
-// hearProgram takes what a pod says of such programs.
+// hearProgram handles a pod's report about such programs.
 func (c *conductor) hearProgram(p job.PodIndex, ev podapi.Event) {
 	switch r := c.ckpt; {
 	case ev.Kind == "takes-part":

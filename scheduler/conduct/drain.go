@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// mayLeave reports whether a VerbDrain has something to wait for. Otherwise it answers it:
-// there is nothing to move, or nowhere to go.
+// mayLeave reports whether a VerbDrain has something to wait for. If not, it answers the verb: there is
+// nothing to move, or nowhere to go.
 func (c *conductor) mayLeave(v Verb) bool {
 	switch c.mode {
 	case waiting:
@@ -29,32 +29,32 @@ func (c *conductor) mayLeave(v Verb) bool {
 // spreadMax is how many times in a row the same pods are moved from nodes that they share.
 const spreadMax = 3
 
-// spread gives pods that share a node with others of the job nodes of their own, from the
-// checkpoint that was just committed, as soon as there are some.
+// spread moves pods that share a node with other pods of the job to nodes of their own, as soon as nodes are
+// free. They restart from the checkpoint that was just committed.
 func (c *conductor) spread() {
 	pods := c.l.st.Spread(c.j)
 	if !slices.Equal(pods, c.parted) {
 		c.parted, c.spreads = pods, 0
 	}
-	if c.spreads++; len(pods) > 0 && c.spreads <= spreadMax { // else the free nodes are of no use
+	if c.spreads++; len(pods) > 0 && c.spreads <= spreadMax { // beyond that, the free nodes are evidently unusable
 		r := scheduler.Recover{Job: c.id, Incarnation: c.inc, Why: scheduler.WhySpread, Cause: "there are free nodes for ranks that share one"}
 		c.l.propose(c.scope, scheduler.Command{Recover: &r}, func(Done) {})
 	}
 }
 
-// departMax is how many times in a row the same pods are rebuilt elsewhere without being asked
-// for, when they are still on drained nodes after that.
+// departMax is how many times in a row the conductor tries on its own to rebuild the same pods elsewhere,
+// when they keep ending up on drained nodes.
 const departMax = 3
 
-// departing is what a conductor did for pods on drained nodes.
+// departing records a conductor's attempts to move pods off drained nodes.
 type departing struct {
 	pods  []job.PodIndex
-	now   bool // they have to leave, not only may
+	now   bool // the move is mandatory, not optional
 	tries int
 }
 
-// departs returns whether pods leave drained nodes after the next checkpoint, and whether that
-// has to be taken now.
+// departs returns whether pods leave drained nodes after the next checkpoint, and whether that checkpoint
+// must be taken now.
 func (c *conductor) departs() (after, now bool) {
 	pods, now := c.l.st.Departing(c.j)
 	if d := &c.leaving; !slices.Equal(pods, d.pods) || now != d.now {
@@ -71,8 +71,8 @@ func (c *conductor) hurry() {
 	}
 }
 
-// mustLeave reports whether the checkpoint with which pods leave drained nodes is under way or
-// due, not put off after one that failed.
+// mustLeave reports whether the checkpoint with which pods leave drained nodes is under way or due, and not
+// postponed after a failure.
 func (c *conductor) mustLeave() bool {
 	if c.mode != running || c.ckpt == nil && c.schedule.delay > 0 && c.schedule.at > c.l.now {
 		return false
@@ -81,8 +81,8 @@ func (c *conductor) mustLeave() bool {
 	return now
 }
 
-// depart has pods leave drained nodes, from the checkpoint that was just committed; false when
-// there are none that can.
+// depart moves pods off drained nodes, from the checkpoint that was just committed. It returns false when no
+// pod can leave.
 func (c *conductor) depart() bool {
 	after, _ := c.departs()
 	if after {
@@ -92,15 +92,14 @@ func (c *conductor) depart() bool {
 	return after
 }
 
-// departed says so in the log when pods are back on drained nodes, and do not try to leave them
-// any more.
+// departed records in the log that pods are back on drained nodes and have stopped trying to leave.
 func (c *conductor) departed() {
 	if after, _ := c.departs(); !after && len(c.leaving.pods) > 0 {
 		c.stays(fmt.Sprintf("its ranks could not be rebuilt elsewhere (`lam job %v` says why)", c.id))
 	}
 }
 
-// stays says in the log why pods are still on nodes that they have to leave.
+// stays records in the log why pods are still on nodes that they have to leave.
 func (c *conductor) stays(why string) {
 	if c.j.Stays != why {
 		c.l.propose(c.scope, scheduler.Command{Stay: &scheduler.Stay{Job: c.id, Reason: why}}, func(Done) {})

@@ -11,7 +11,7 @@ import (
 // closing is the removal of an ended job's pods.
 type closing struct {
 	left  int           // pods whose end is not known yet
-	at    time.Duration // not retired before
+	at    time.Duration // the job is not retired before this time
 	asked bool
 }
 
@@ -58,10 +58,10 @@ func (c *conductor) end(rec *recovery) {
 	}
 }
 
-// killLast kills a pod of an ended job, again and again while its node lives.
+// killLast kills a pod of an ended job, and retries as long as its node is alive.
 func (c *conductor) killLast(o scheduler.OldPod) {
 	drain := o.Place == c.where(o.Pod)
-	final := !c.j.KeepImages || c.j.Unheard // once its mpirun has heard of the end, no pod is left to remove journals
+	final := !c.j.KeepImages || c.j.Unheard // by the time mpirun learns of the end, no pod is left to remove journals
 	if s := c.j.Shared; s != nil && len(s.Epochs) > 0 && c.j.State != job.Done {
 		final = false // it can be restarted from there
 	}

@@ -70,7 +70,7 @@ func (c *conductor) exited(x job.Exit) {
 	}
 }
 
-// podGone takes the news that a pod vanished on a living node.
+// podGone handles the report that a pod vanished on a living node.
 func (c *conductor) podGone(ev PodGone) {
 	if int(ev.Pod) >= len(c.j.Pods) || ev.Pod < 0 {
 		return
@@ -115,14 +115,14 @@ func (c *conductor) holdOn() {
 	}
 }
 
-// judge decides what the ends of ranks mean. It holds them for a moment first: they
-// may be the echo of a node's death, which makes the programs of its peers fail too.
+// judge decides what the exits of ranks mean. It waits a moment first, because they may be caused by the
+// death of a node, which makes the programs on its peers fail too.
 func (c *conductor) judge() {
 	if c.busy || c.l.now < c.pause {
 		return
 	}
 	if c.mode == launching && len(c.gone) > 0 && c.hold <= c.l.now {
-		// The answer to StartPod, which knows the reason, had time to come.
+		// The answer to StartPod, which carries the reason, has had time to arrive.
 		c.finish(scheduler.End{Code: job.ExitNoNodes, Reason: c.lossText()})
 	}
 	if c.mode != running {
@@ -143,8 +143,8 @@ func (c *conductor) judge() {
 	}
 	if c.l.now < c.since+c.l.cfg.CrashMax {
 		for _, p := range c.pods() {
-			// A daemon that is just being restarted may yet tell of a rank that
-			// was killed. A pod that is missing may have vanished under a former leader.
+			// A daemon that is being restarted may still report a killed rank. A missing pod may have vanished
+			// under a former leader.
 			_, missing := c.absent[p]
 			if missing && len(c.gone) == 0 || c.l.guard.suspected(c.where(p)) || !c.l.guard.heardSince(c.where(p), c.since) {
 				c.hold = c.l.now + c.l.cfg.CrashHold
@@ -188,8 +188,8 @@ func (c *conductor) verdict() {
 	}
 }
 
-// killed reports whether somebody else ended a rank. A launcher ends with the status of
-// the process that was.
+// killed reports whether a rank was killed from outside. A launcher exits with the status of the killed
+// process.
 func (c *conductor) killed(x job.Exit) bool {
 	return x.Signal == int(syscall.SIGKILL) || c.j.Spec.Launcher != "" && x.Code == 128+int(syscall.SIGKILL)
 }
@@ -218,7 +218,7 @@ func (c *conductor) lossText() string {
 	if n := len(c.bad) - 1; n > 0 {
 		more = fmt.Sprintf(" (and %d more ranks)", n)
 	}
-	if c.j.Spec.Launcher != "" && r == 0 { // what became of the ranks it has said itself
+	if c.j.Spec.Launcher != "" && r == 0 { // the launcher has already reported what happened to the ranks
 		return fmt.Sprintf("%s on %s exited with status %d", filepath.Base(c.j.Spec.Argv[0]), on, x.Status())
 	}
 	if x.Signal != 0 {

@@ -27,7 +27,7 @@ type Committed struct {
 	State *scheduler.State
 }
 
-// Tick says that time went by.
+// Tick says that time has passed.
 type Tick struct{}
 
 // Done answers the action with that Ref. Failure is nil on success. After
@@ -43,8 +43,8 @@ type Done struct {
 	Damaged  []job.NodeID       // of a Copy: nodes in From that turned out not to have the image intact, also on success
 }
 
-// Suspect says that somebody doubts a node: gossip, a reset or timed out
-// connection to its lamd, an operator. Repeating it is harmless.
+// Suspect reports a suspicion against a node, from gossip, a reset or timed-out connection to its lamd, or an
+// operator. Repeating it is harmless.
 type Suspect struct {
 	Node   scheduler.NodeRef
 	Source string  // "gossip", "pod-connection", ...; the first one is named in events
@@ -56,10 +56,9 @@ type Cleared struct {
 	Node scheduler.NodeRef
 }
 
-// Evidence says that a life of a node is over as far as the informant can
-// tell: gossip's verdict "dead", an operator, the local cluster. Certain means
-// that its processes cannot run any more (the local cluster killed them, or
-// the node came back with a higher boot): that is a positive fence.
+// Evidence says that a boot of a node is dead as far as the source can tell: gossip's verdict "dead", an
+// operator, the local cluster. Certain means that its processes cannot run any more (the local cluster killed
+// them, or the node came back with a higher boot), which is a positive fence.
 type Evidence struct {
 	Node    scheduler.NodeRef
 	Source  string
@@ -67,16 +66,15 @@ type Evidence struct {
 	Certain bool
 }
 
-// Former says that no lease of a former leader was asked for in the last Age, and none of
-// them will be granted any more (scheduler.Former). Until that is known, the term may have
-// begun right after such a lease.
+// Former says that no lease of a former leader was requested within the last Age, and that former leaders
+// will grant no more (scheduler.Former). Until this event, the leader must assume that such a lease began
+// just before its term.
 type Former struct {
 	Age time.Duration
 }
 
-// Unsaved tells a new leader for how long an incarnation of a job has run since the commit of
-// Epoch, or since it began if that was later. Without it the interval would begin anew with
-// every term.
+// Unsaved tells a new leader how long an incarnation of a job has run since the commit of Epoch, or since its
+// start if that was later. Without it the checkpoint interval would restart with every term.
 type Unsaved struct {
 	Job         job.ID
 	Incarnation job.Incarnation
@@ -129,10 +127,10 @@ const (
 	VerbResume     VerbKind = "resume"
 	VerbVacate     VerbKind = "vacate" // checkpoint, then end with job.ExitCheckpoint and keep the images
 	VerbKill       VerbKind = "kill"   // end with Code
-	VerbDrain      VerbKind = "drain"  // checkpoint, then have the ranks on drained nodes leave these
-	VerbSave       VerbKind = "save"   // checkpoint for a job that is about to end, also while it stands still
+	VerbDrain      VerbKind = "drain"  // checkpoint, then move the ranks off drained nodes
+	VerbSave       VerbKind = "save"   // checkpoint a job that is about to end, even while it yields
 
-	verbYield VerbKind = "yield" // the conductor's own: checkpoint a job that is to yield
+	verbYield VerbKind = "yield" // internal: checkpoint a job before it yields
 )
 
 // Verb is a user's request; an Answer with the same Ticket follows.
@@ -143,7 +141,7 @@ type Verb struct {
 	Code   int    // VerbKill: exit code, e.g. 130 after Ctrl-C
 	Reason string // VerbKill
 
-	since time.Duration // when the leader heard of it
+	since time.Duration // when the leader received it
 }
 
 // Barrier is a pod's arrival at a PMI barrier; BarrierAnswer follows with the same

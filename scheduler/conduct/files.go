@@ -10,22 +10,22 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// filesStep is where a recovery is with the files that go back with the job. They do so
-// when nobody writes them: every survivor stands still, and every former build of a lost
-// pod is known dead, as it may share a directory with the others. All pods take part,
-// rebuilt ones too, since only their nodes may have some of the files.
+// filesStep is a recovery's progress in rolling back the job's files. They are rolled back only when nothing
+// can write them: every survivor is stopped, and every former build of a lost pod is known dead, as it may
+// share a directory with the others. All pods take part, rebuilt ones too, since some files may exist only on
+// their nodes.
 type filesStep struct {
-	still   bool          // the survivors are
+	still   bool          // the survivors are stopped
 	unbuilt int           // lost pods without a supervisor
 	loading int           // pods that have not answered OpLoad yet
-	since   time.Duration // when only the fence was missing, 0 = not yet
+	since   time.Duration // since when only the fence is missing, 0 = not yet
 	asked   bool
-	ask     phase // how
-	done    bool  // also when no files go back
+	ask     phase // how OpFiles was sent
+	done    bool  // also set when no files are rolled back
 }
 
-// load has pods put their memory back while the fence is waited for. One that does not is only
-// slower afterwards, so failures are left to the ops that follow.
+// load has pods restore their memory while the leader waits for the fence. A pod that fails to is only slower
+// afterwards, so failures are left to the ops that follow.
 func (c *conductor) load(pods ...job.PodIndex) {
 	f := &c.rec.files
 	if f.done || f.asked || c.fenced() {
@@ -39,7 +39,7 @@ func (c *conductor) load(pods ...job.PodIndex) {
 	}
 }
 
-// filesOn has the pods put the files back as soon as that may be.
+// filesOn has the pods roll back the files as soon as that is safe.
 func (c *conductor) filesOn() {
 	r := c.rec
 	f := &r.files
@@ -65,15 +65,15 @@ func (c *conductor) filesOn() {
 	}, func() {
 		f.done = true
 		r.ms["files"] = ms(c.l.now - begun)
-		r.stopped = c.l.now // from here on rollbacks count
+		r.stopped = c.l.now // rollback time counts from here
 		c.rollback()
 		c.restoreReady()
 	})
 }
 
-// afterFiles calls then once no pod puts files back any more. The job has ended meanwhile,
-// but a pod that is killed in the middle of that leaves some of them old and others new, and
-// who removes the journals then loses what is only in there.
+// afterFiles calls then once no pod is rolling back files any more. The job has ended meanwhile, but killing
+// a pod in the middle would leave some files old and others new, and removing the journals then would lose
+// data that exists only in them.
 func (c *conductor) afterFiles(r *recovery, then func()) {
 	left := len(c.pods())
 	if r == nil || !r.files.asked || r.files.done || left == 0 {
@@ -81,10 +81,10 @@ func (c *conductor) afterFiles(r *recovery, then func()) {
 		return
 	}
 	ph := r.files.ask
-	ph.scope, ph.again = c.scope, false // one that refuses has not begun
+	ph.scope, ph.again = c.scope, false // a pod that refuses has not begun
 	for _, p := range c.pods() {
 		place := c.where(p)
-		c.call(ph, p, func(Done) { // the answer to the first request, as soon as there is one
+		c.call(ph, p, func(Done) { // gets the answer to the first request, once that is ready
 			if left--; left == 0 {
 				then()
 			}
@@ -92,8 +92,8 @@ func (c *conductor) afterFiles(r *recovery, then func()) {
 	}
 }
 
-// claim names this attempt to put files back, and no other one ever: in another cluster
-// the same numbers come again, but no address of a pod that was just built.
+// claim returns a globally unique name for this attempt to roll back files. The numbers can recur in another
+// cluster, but the address of a newly built pod cannot.
 func (c *conductor) claim() string {
 	mac := strings.ReplaceAll(c.j.Pods[0].MAC, ":", "")
 	return fmt.Sprintf("%d-%d-%d-%s", c.inc, c.l.term, c.attempt, mac)

@@ -11,13 +11,12 @@ import (
 // guard watches the nodes: it batches verdicts into one DeclareDead, keeps
 // the times of leases, and knows when a dead node is fenced.
 //
-// The fence: a lease that this leader grants at t lets ranks compute until t+Lease
-// at most, since the supervisor counts from when it asked. A former leader granted
-// none that was asked for after this term began, because a majority confirms the leader
-// between request and grant. Voters soon tell how long before that the last one was
-// (Former). Pods that replace others are released only with a lease that they asked for.
-// A new job's run from the start of their supervisor on: that counts as granted when the
-// start is answered. So a life of a node is fenced at
+// The fence: a lease that this leader grants at t lets ranks compute until t+Lease at most, since the
+// supervisor counts from its request. A former leader granted no lease that was requested after this term
+// began, because a majority confirms the leader between request and grant. The voters soon report how long
+// before the term the last such request was (Former). Replacement pods are released only with a lease that
+// they requested. The pods of a new job run from the start of their supervisor; that lease counts as granted
+// when the start is answered. So a boot of a node is fenced at
 //
 //	max(last lease of former leaders, last grant) + Lease + LeaseMargin
 //
@@ -27,13 +26,13 @@ type guard struct {
 	l       *Leader
 	scope   *scope
 	doubts  map[scheduler.NodeRef]*doubt
-	former  time.Duration                       // no lease of a former leader was asked for later
+	former  time.Duration                       // no lease of a former leader was requested after this
 	grants  map[scheduler.NodeRef]time.Duration // last renewal
 	certain map[scheduler.NodeRef]bool
-	heard   map[scheduler.NodeRef]time.Duration // of nodes with pods: last renewal asked for, or since when it has pods
-	silent  *deadline                           // none of heard is silent for too long before that; nil = to be worked out
-	leases  bool                                // some node renews: then all do
-	away    time.Duration                       // until when verdicts are not believed, as most nodes vanished together
+	heard   map[scheduler.NodeRef]time.Duration // per node with pods: its last request for renewal, or when it got pods
+	silent  *deadline                           // no node in heard times out before this; nil = to be recomputed
+	leases  bool                                // some node renews leases, so all are expected to
+	away    time.Duration                       // verdicts are held until then, because most nodes vanished together
 	awayMax time.Duration                       // ... at the latest
 	settle  time.Duration                       // when the verdicts so far are put into the log; 0 = none
 	latest  time.Duration                       // ... at the latest
@@ -45,9 +44,9 @@ type guard struct {
 type doubt struct {
 	source  string
 	since   time.Duration
-	ageMS   float64 // age of the last sign of life at since
+	ageMS   float64 // age of the last sign of life at the time since
 	verdict bool    // evidence, not only suspicion
-	silent  bool    // ... which is only that it asks for no lease
+	silent  bool    // ... and the only evidence is that it requests no lease
 }
 
 func newGuard(l *Leader) *guard {
@@ -64,7 +63,7 @@ func (g *guard) suspect(ev Suspect) {
 	}
 }
 
-// backAfter is how long others may take to be back after one of those that vanished together.
+// backAfter is how long the other nodes get to return, once one of those that vanished together is back.
 const backAfter = 5 * time.Second
 
 // cleared drops the doubt about a node, unless its death is certain.
@@ -77,7 +76,7 @@ func (g *guard) cleared(ref scheduler.NodeRef) {
 	g.back()
 }
 
-// back says that a node is back which may have vanished with others.
+// back records the return of a node that may have vanished with others.
 func (g *guard) back() {
 	if g.l.now < g.away {
 		g.away = min(g.awayMax, g.l.now+backAfter)
@@ -104,8 +103,7 @@ func (g *guard) evidence(ev Evidence) {
 	}
 }
 
-// committed forgets doubts about lives that are over, and learns which nodes
-// have pods.
+// committed forgets doubts about boots that have ended, and learns which nodes have pods.
 func (g *guard) committed() {
 	g.silent = nil
 	busy := map[scheduler.NodeRef]bool{}
@@ -129,7 +127,7 @@ func (g *guard) committed() {
 	for ref := range g.doubts {
 		if !g.l.st.IsAlive(ref) {
 			delete(g.doubts, ref)
-			if g.l.st.Nodes[ref.Node].State == scheduler.Alive { // in a later life
+			if g.l.st.Nodes[ref.Node].State == scheduler.Alive { // with a later boot
 				g.back()
 			}
 		}
@@ -181,7 +179,7 @@ func (g *guard) tick() {
 	g.l.propose(g.scope, scheduler.Command{DeclareDead: c}, func(Done) {
 		g.asking = false
 		for ref, d := range g.doubts {
-			if d.verdict && g.l.st.IsAlive(ref) { // came meanwhile, or was refused
+			if d.verdict && g.l.st.IsAlive(ref) { // the verdict came meanwhile, or was refused
 				g.settle = g.l.now + g.l.cfg.Settle
 				g.latest = g.settle
 			}
@@ -189,10 +187,10 @@ func (g *guard) tick() {
 	})
 }
 
-// believed returns the nodes that may be declared dead now, of those with a verdict. Two
-// nodes may well die at once. When most of a larger cluster vanishes, it is more likely the
-// network, and nobody could replace them all anyway: each gets Config.Outage to come back,
-// and those that are late backAfter more than the others.
+// believed returns those nodes with a verdict that may be declared dead now. Two nodes may well die at once.
+// But when most of a larger cluster vanishes, a network outage is more likely, and the nodes could not all be
+// replaced anyway. Each then gets Config.Outage to come back, and stragglers get backAfter longer than the
+// others.
 func (g *guard) believed(nodes []scheduler.NodeRef) []scheduler.NodeRef {
 	over := func(ref scheduler.NodeRef) time.Duration { return g.doubts[ref].since + g.l.cfg.Outage }
 	var vanished int
@@ -211,8 +209,8 @@ func (g *guard) believed(nodes []scheduler.NodeRef) []scheduler.NodeRef {
 	return slices.DeleteFunc(nodes, func(ref scheduler.NodeRef) bool { return !g.certain[ref] && g.l.now < over(ref) })
 }
 
-// tickSilence takes a node with pods for dead when it has asked for no lease for
-// Config.Silence, in case gossip does not notice. Its ranks stand still by then.
+// tickSilence treats a node with pods as dead when it has requested no lease for Config.Silence, in case
+// gossip does not notice. Its ranks are stopped by then.
 func (g *guard) tickSilence() {
 	if d := g.firstSilent(); !d.set || d.at > g.l.now {
 		return
@@ -226,8 +224,8 @@ func (g *guard) tickSilence() {
 	}
 }
 
-// firstSilent returns a time before which tickSilence has nothing to do. It is kept while nodes
-// renew their leases, which only puts that off: each of them does so five times a second.
+// firstSilent returns a time before which tickSilence has nothing to do. The value stays cached across lease
+// renewals, which can only postpone it and come five times a second from each node.
 func (g *guard) firstSilent() deadline {
 	if !g.leases {
 		return deadline{}
@@ -273,12 +271,12 @@ func (g *guard) renew(ref scheduler.NodeRef) bool {
 	return true
 }
 
-// started counts the lease that a supervisor has from its start, asked for or
-// not: a spare that just took over may never have renewed one.
+// started records the lease that a supervisor has from its start, requested or not: a spare that just took
+// over may never have renewed one.
 func (g *guard) started(ref scheduler.NodeRef) { g.grants[ref] = g.l.now }
 
-// heardSince reports whether a node with pods asked for its leases since t; true
-// when nobody asks for leases.
+// heardSince reports whether a node with pods has requested its leases since t. It is true when no node
+// requests leases.
 func (g *guard) heardSince(ref scheduler.NodeRef, t time.Duration) bool {
 	at, ok := g.heard[ref]
 	return !g.leases || !ok || at >= t
@@ -287,8 +285,8 @@ func (g *guard) heardSince(ref scheduler.NodeRef, t time.Duration) bool {
 // suspected reports whether there is a doubt about a node.
 func (g *guard) suspected(ref scheduler.NodeRef) bool { return g.doubts[ref] != nil }
 
-// fenced reports whether no rank of that life of a node can compute any more. If
-// a lease still has to run out, it asks for a Tick at that time.
+// fenced reports whether no rank of that boot of a node can compute any more. If a lease still has to expire,
+// it asks for a Tick at that time.
 func (g *guard) fenced(ref scheduler.NodeRef) bool {
 	if g.l.st.IsAlive(ref) {
 		return false
@@ -304,7 +302,7 @@ func (g *guard) fenced(ref scheduler.NodeRef) bool {
 	return false
 }
 
-// over is when a lease that was asked for at a time has run out for certain.
+// over returns when a lease requested at the given time has certainly expired.
 func (g *guard) over(asked time.Duration) time.Duration {
 	return asked + g.l.cfg.Lease + g.l.cfg.LeaseMargin
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// lateAfter is how long images may be on their way to the disks before the user hears that
-// the job has no new checkpoint. Large ones have three times what the last ones took.
+// lateAfter is how long images may take to reach the disks before the user is warned that the job has no new
+// checkpoint. Large images get three times as long as the previous ones took.
 const lateAfter = 30 * time.Second
 
-// lateAt is when the next disk is late with an image of the checkpoint under way, 0 for never.
-// As long as none can be, it is the earliest time at which one might: that takes no look at every pod.
+// lateAt returns when the next disk becomes late with an image of the checkpoint under way, 0 for never.
+// While no disk can be late yet, it returns the earliest possible time, which avoids a scan of all pods.
 func (c *conductor) lateAt() time.Duration {
 	if r := c.ckpt; r != nil && r.left > 0 && c.l.now < r.wrote+c.latest() {
 		return r.wrote + c.latest()
@@ -27,8 +27,8 @@ func (c *conductor) lateAt() time.Duration {
 // latest is how long a disk may take for an image.
 func (c *conductor) latest() time.Duration { return max(lateAfter, 3*c.writing) }
 
-// tellLate notes in the log that a checkpoint is late: a disk may hang, and says nothing.
-// Copies to such a disk are not waited for where another node can take one.
+// tellLate records in the log that a checkpoint is late, because a hanging disk reports no error. The
+// checkpoint does not wait for a copy to such a disk if another node can take one.
 func (c *conductor) tellLate() {
 	at := c.lateAt()
 	if at == 0 || at > c.l.now {
@@ -56,7 +56,7 @@ func (c *conductor) tellLate() {
 	}
 }
 
-// lateUntil is when a node gets copies as others do again, 0 when it does.
+// lateUntil returns when a late node becomes a normal target for copies again, 0 if it is one now.
 func (c *conductor) lateUntil(n job.NodeID) time.Duration {
 	if until := c.late[n]; until > c.l.now {
 		return until
@@ -64,8 +64,8 @@ func (c *conductor) lateUntil(n job.NodeID) time.Duration {
 	return 0
 }
 
-// slowest returns the node whose disk has been writing an image of the checkpoint under way for
-// the longest time, and since when, but for those that are known to be late.
+// slowest returns the node whose disk has been writing an image of the checkpoint under way for the longest
+// time, and since when. It skips nodes that are already known to be late.
 func (c *conductor) slowest() (node job.NodeID, since time.Duration) {
 	r := c.ckpt
 	if r == nil || r.left == 0 {

@@ -9,8 +9,7 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// launch starts all pods of a new job. A new leader does so again: a pod that is
-// there already answers at once.
+// launch starts all pods of a new job. A new leader repeats this; a pod that already exists answers at once.
 func (c *conductor) launch() {
 	c.l.attempt++
 	c.attempt = c.l.attempt
@@ -40,11 +39,11 @@ func (c *conductor) launch() {
 	}
 }
 
-// The nodes of a local cluster share the cores of one machine. If there are very many, and
-// all pods were built at once, the leader would get too little of them to stay that.
+// The nodes of a local cluster share the cores of one machine. If very many of them built their pods at once,
+// the leader would get too little processor time to keep its leadership.
 const (
 	crowd     = 16 // nodes on one machine
-	crowdWave = 2  // ... among more, so many pods are built at a time
+	crowdWave = 2  // ... with more nodes than that, pods are built this many at a time
 )
 
 // startsAtOnce returns how many pods of a new job are started without waiting for others.

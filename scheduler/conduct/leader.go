@@ -184,12 +184,12 @@ func (l *Leader) Renew(now time.Duration, node scheduler.NodeRef) bool {
 	return l.st != nil && l.guard.renew(node)
 }
 
-// calm is how long no checkpoint may be due for a leader to hand over.
+// calm is how far away the next checkpoint must be for a leader to hand over.
 const calm = time.Second
 
-// Idle reports whether a change of the leader disturbs no job: each runs, and is not being
-// stored now or in a moment. No node is under suspicion either: another leader would not know how
-// old its lease is, and wait longer.
+// Idle reports whether a change of leader would disturb no job: every job is running, and none is being
+// stored or about to be. No node may be under suspicion either, because a new leader would not know the age
+// of its lease and would wait longer.
 func (l *Leader) Idle(now time.Duration) bool {
 	for _, c := range l.jobs {
 		stored := c.j.Shared != nil && c.j.Shared.Storing != 0 && c.j.Shared.Term == l.term

@@ -8,21 +8,21 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// What a job gets that leaves the time between its checkpoints to the cluster.
+// Parameters for jobs that let the cluster choose their checkpoint interval.
 const (
 	paceShare = 0.02 // of its run time may go into checkpoints
 	paceMax   = time.Hour
 
-	// A node is expected to die once a year until deaths were seen. That counts as little as
-	// a tenth of a death in a tenth of a year: what really happens soon outweighs it.
+	// Until deaths are observed, a node is assumed to die once a year. This prior has the weight of a tenth of
+	// a death in a tenth of a year, so observations soon outweigh it.
 	nodeLife   = 365 * 24 * time.Hour
 	lifeWeight = 0.1
 )
 
-// paceFor returns the time between checkpoints of which each takes cost from the run time, for
-// a job that loses a node once in life. It is long enough for them to take no more than
-// paceShare. But past sqrt(2 cost life) the work that deaths throw away costs more than the
-// checkpoints that are saved. Below usual nobody notices them, and it stays there.
+// paceFor returns the checkpoint interval for a job whose checkpoints each take cost from its run time, and
+// which loses a node every life on average. The interval is long enough for checkpoints to take at most
+// paceShare, but no longer than sqrt(2 cost life), beyond which the lost work costs more than the checkpoints
+// saved. It is never shorter than usual: such cheap checkpoints go unnoticed.
 func paceFor(usual, cost, life time.Duration) time.Duration {
 	affordable := cost.Seconds() / paceShare
 	best := math.Sqrt(2 * cost.Seconds() * life.Seconds())
@@ -30,8 +30,7 @@ func paceFor(usual, cost, life time.Duration) time.Duration {
 	return max(usual, every.Round(time.Second))
 }
 
-// life estimates how long it takes until one of so many nodes dies, from what happened in
-// this term.
+// life estimates the mean time until one of the given number of nodes dies, from the deaths in this term.
 func (l *Leader) life(nodes int) time.Duration {
 	seen := (l.now - l.start).Seconds() * float64(len(l.st.AliveNodes()))
 	each := (lifeWeight*nodeLife.Seconds() + seen) / (lifeWeight + float64(l.deaths))
@@ -48,8 +47,8 @@ func deaths(from, to *scheduler.State) (n int) {
 	return n
 }
 
-// keepPace adapts the time between checkpoints to what the one of e took from the ranks:
-// its stall, and lost after that.
+// keepPace adapts the checkpoint interval to what the checkpoint of e cost the ranks: its stall, plus the run
+// time lost afterwards (lost).
 func (c *conductor) keepPace(e *scheduler.Epoch, lost float64) {
 	begun, ours := c.freezeAt[e.Epoch]
 	if !c.j.Spec.CkptAuto || c.j.Spec.CkptInterval == 0 || !ours {
@@ -60,13 +59,13 @@ func (c *conductor) keepPace(e *scheduler.Epoch, lost float64) {
 		c.costMS = c.j.Pace.CostMS
 	}
 	if c.costMS > 0 {
-		cost = (cost + c.costMS) / 2 // one of them may have met a busy disk
+		cost = (cost + c.costMS) / 2 // smoothed, as one checkpoint may have met a busy disk
 	}
 	c.costMS = cost
 	usual, now := c.j.Spec.CkptInterval, c.j.Interval()
 	every := paceFor(usual, time.Duration(cost*float64(time.Millisecond)), c.l.life(len(c.j.Pods)))
 	if every == now || every != usual && 2*every < 3*now && 3*every > 2*now {
-		return // a small change is worth no entry in the log
+		return // a small change is not worth a log entry
 	}
 	cmd := scheduler.SetPace{Job: c.id, Pace: job.Pace{Every: every, CostMS: cost}}
 	c.l.propose(c.scope, scheduler.Command{SetPace: &cmd}, func(d Done) {

@@ -17,8 +17,8 @@ import (
 //	lost pods:  kill old builds -> start pod, stage image   >  barrier, fence -> release all -> log
 //	            -> restore                                 /
 //
-// If files go back with the job, they do so before any rollback or restore, which open
-// them. Meanwhile pods load their memory (files.go).
+// If files are rolled back with the job, that happens before any rollback or restore of a pod, since those
+// open the files. Meanwhile pods load their memory (files.go).
 //
 // Pods never resume by themselves in between. After any failure the leader proposes
 // a new recovery with all losses so far, in a new incarnation. A new leader does the
@@ -43,8 +43,8 @@ type recovery struct {
 // survivor, or one that it started.
 func (r *recovery) began(p job.PodIndex) bool { return r != nil && (!r.r.IsLost(p) || r.building[p]) }
 
-// recover begins to carry out the record's recovery. One that an earlier leader
-// began starts anew, since nobody knows how far its pods got.
+// recover begins to carry out the record's recovery. A recovery that an earlier leader began starts over,
+// since the progress of its pods is unknown.
 func (c *conductor) recover(adopted bool) {
 	if adopted && c.mode == recovering {
 		c.redo(scheduler.Recover{Why: scheduler.WhyRedo, Cause: c.j.Recovery.Cause + " (again: the leader was lost)"})
@@ -67,7 +67,7 @@ func (c *conductor) recover(adopted bool) {
 	if c.l.decided > 0 && c.l.now-c.l.decided < c.l.cfg.ProposeMax {
 		r.ms["agree"] = ms(c.l.now - c.l.decided)
 	}
-	if c.j.Spec.Promote { // no link keeps the end of a pod from ranks that still run
+	if c.j.Spec.Promote { // promoted connections have no link that hides a pod's death from running ranks
 		c.stopSurvivors(c.replaceLost)
 		return
 	}
@@ -75,8 +75,8 @@ func (c *conductor) recover(adopted bool) {
 	c.replaceLost()
 }
 
-// replaceLost ends the old builds of the lost pods and begins the new ones, unless one
-// still waits for a node.
+// replaceLost ends the old builds of the lost pods and begins the new ones, unless a pod still waits for a
+// node.
 func (c *conductor) replaceLost() {
 	if c.mode == waiting {
 		return
@@ -197,7 +197,7 @@ func (c *conductor) stage(lp scheduler.LostPod) {
 		}
 		r.killed[here] = true
 		c.build(lp.Pod, func() {
-			if held { // while the image is checked: no rank runs before that, and a load checks what it reads
+			if held { // during the check of the image: no rank runs before it ends, and a load verifies what it reads
 				c.load(lp.Pod)
 			}
 			ready()
@@ -283,7 +283,7 @@ func (c *conductor) fenced() bool {
 	all := true
 	for _, o := range c.rec.r.Old {
 		if !c.rec.killed[o] && !c.l.guard.fenced(o.Place) {
-			all = false // the others are asked, too: the guard wakes us for them
+			all = false // keep checking the others, so that the guard sets timers for them
 		}
 	}
 	return all

@@ -20,7 +20,7 @@ type imageCopies struct {
 	bytes   int64
 	holders []job.NodeID // the first is the pod's own node
 	tried   []job.NodeID
-	copying []copying // on their way
+	copying []copying // in flight
 	reason  string
 	done    bool
 }
@@ -39,14 +39,13 @@ type healKey struct {
 	node  scheduler.NodeRef
 }
 
-// smallCluster is the most nodes among which a copy goes to the very next. Among more, neighbours
-// by name are likely to share a chassis and its power, and it goes half way round.
+// smallCluster is the largest cluster in which a copy goes to the next node by name. In a larger one, such
+// neighbours are likely to share a chassis and its power, so the copy goes half-way round the list.
 const smallCluster = 8
 
-// targets returns where copies of a pod's image may go, the best first: the
-// spare meant for the pod, then the nodes after the pod's own in the order of
-// names, so that load and risk are spread. Those whose disks were late come last.
-// Callers seldom need more than the first, so the others are not worked out before.
+// targets returns where copies of a pod's image may go, best first: the pod's intended spare, then the nodes
+// after the pod's own in the order of names, so that load and risk are spread. Nodes whose disks were late
+// come last. Callers seldom need more than the first target, so the others are computed lazily.
 func (c *conductor) targets(p job.PodIndex) iter.Seq[job.NodeID] {
 	return func(yield func(job.NodeID) bool) {
 		var late []job.NodeID
@@ -75,9 +74,8 @@ func (c *conductor) targets(p job.PodIndex) iter.Seq[job.NodeID] {
 	}
 }
 
-// replicate copies an image until Spec.Replicas nodes that are not drained hold it, or all
-// when there are fewer. A failed copy goes to another node; when none is left the checkpoint is
-// abandoned.
+// replicate copies an image until Spec.Replicas undrained nodes hold it, or all of them when there are fewer.
+// A failed copy goes to another node; when none is left the checkpoint is abandoned.
 func (c *conductor) replicate(r *checkpoint, im *imageCopies) {
 	if im.done || c.ckpt != r {
 		return
@@ -140,9 +138,8 @@ func (c *conductor) copyTo(s *scope, epoch job.Epoch, p job.PodIndex, from []job
 	}
 }
 
-// publish tells every holder of a committed epoch, and with pods set every pod,
-// about the commit; when all know, older epochs are collected. Pods that came
-// back to that epoch know already.
+// publish announces a commit to every holder of the epoch and, with pods set, to every pod. When all know of
+// it, older epochs are collected. Pods that were rolled back to that epoch know already.
 func (c *conductor) publish(e *scheduler.Epoch, pods bool) {
 	if e == nil {
 		return

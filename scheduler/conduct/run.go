@@ -9,9 +9,9 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// suspension follows stands, which only says what the record calls for.
+// suspension is the actual state of the pods. It follows stands, which gives only the desired state.
 type suspension struct {
-	known   bool // now is what the pods do; a new leader has to tell them first
+	known   bool // the field now matches the pods; a new leader must send them an op first
 	now     bool
 	ever    bool // some pod may have been suspended, which a rollback does not undo
 	sending bool
@@ -19,9 +19,9 @@ type suspension struct {
 	exposed bool // the job yields without a checkpoint, as it could not have one
 }
 
-// stands says why the ranks shall stand still, "" when they shall not. A job that yields for
-// long would be lost with any of its nodes if it had no checkpoint, so that comes first. So
-// does one with which it leaves the nodes that are needed.
+// stands returns why the ranks should be suspended, "" when they should run. A job that yields for long
+// without a checkpoint would be lost with any of its nodes, so it takes a checkpoint first. A checkpoint that
+// it needs to vacate nodes that are wanted also comes first.
 func (c *conductor) stands() string {
 	switch {
 	case c.j.Suspended:
@@ -36,7 +36,7 @@ func (c *conductor) unsaved() bool {
 	return c.j.Newest() == nil && c.j.Spec.CkptInterval > 0 && !c.suspend.exposed
 }
 
-// asked reports whether somebody waits for a checkpoint for one of these reasons.
+// asked reports whether a verb of one of these kinds waits for a checkpoint.
 func (c *conductor) asked(kinds ...VerbKind) bool {
 	why := func(v Verb) bool { return slices.Contains(kinds, v.Kind) }
 	return slices.ContainsFunc(c.wanted, why) || c.ckpt != nil && slices.ContainsFunc(c.ckpt.verbs, why)
@@ -88,9 +88,9 @@ func (c *conductor) followRunning() {
 	c.hurry()
 }
 
-// followSuspend suspends or continues the pods as the record says, but not from the
-// beginning of a checkpoint to the end of its stall: callbacks could not run. No checkpoint
-// begins meanwhile: its attempt would be newer, and pods would refuse a repetition of this op.
+// followSuspend suspends or continues the pods as the record says, except between the beginning of a
+// checkpoint and the end of its stall, when callbacks must be able to run. No checkpoint begins while the op
+// is in flight: its attempt would be newer, and pods would refuse a repetition of the op.
 func (c *conductor) followSuspend() {
 	s := &c.suspend
 	if s.sending || c.ckpt != nil && (c.ckpt.frozen || c.ckpt.epoch == 0 || c.ckpt.phase == podapi.OpPrepare) {
@@ -164,7 +164,7 @@ func (c *conductor) verb(v Verb) {
 		if c.mode == running && c.ckpt == nil {
 			c.schedule.at = c.l.now
 		}
-		c.followRunning() // it may stand still
+		c.followRunning() // the job may be suspended
 	case VerbSuspend, VerbResume:
 		cmd := scheduler.Suspend{Job: c.id, On: v.Kind == VerbSuspend}
 		c.l.propose(&scope{}, scheduler.Command{Suspend: &cmd}, func(d Done) {

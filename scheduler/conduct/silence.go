@@ -11,25 +11,25 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// Asking a pod whether others are still silent.
+// Times for asking a pod whether other pods are still silent.
 const (
-	silenceMax   = 30 * time.Second // for an answer: a supervisor may get little of its processor
-	silenceAgain = time.Second      // after one that decided nothing
-	silenceHeard = 5 * time.Second  // since when nodes must have been heard to be asked about
+	silenceMax   = 30 * time.Second // for an answer: a supervisor may get little processor time
+	silenceAgain = time.Second      // after an inconclusive answer
+	silenceHeard = 5 * time.Second  // a node must have been heard this recently to be asked about
 )
 
-// silence follows what pods say of the network between them. The daemons of a job may
-// reach each other while its ranks do not, and would show a job as running that waits for
-// ever. A pod cannot know whether another one is there at all; the leader does, so it
-// takes what a pod says for a hint, and asks it again when all are there.
+// silence tracks the pods' reports about the network between them. The daemons of a job may reach each other
+// while its ranks do not, and would then show a job that hangs as running. A pod cannot know whether another
+// pod exists at all, but the leader can. So the leader treats a report as a hint, and asks the pod again when
+// all pods are known to be up.
 type silence struct {
 	c      *conductor
-	said   map[job.PodIndex]podapi.Silence // newest word of each pod that misses others
+	said   map[job.PodIndex]podapi.Silence // latest report of each pod that cannot reach others
 	asking bool
 	again  time.Duration // do not ask before
 }
 
-// hear takes a pod's word.
+// hear records a pod's report.
 func (s *silence) hear(p job.PodIndex, w *podapi.Silence) {
 	if w == nil || len(w.Pods) == 0 {
 		delete(s.said, p)
@@ -41,8 +41,8 @@ func (s *silence) hear(p job.PodIndex, w *podapi.Silence) {
 	s.said[p] = *w
 }
 
-// tick asks a pod that misses others, or takes the warning back when none does. Nodes
-// that are suspected are silent for another reason.
+// tick asks a pod that cannot reach others, or withdraws the warning when there is no such pod. The silence
+// of suspected nodes has another cause.
 func (s *silence) tick() {
 	c := s.c
 	if c.mode != running || c.busy || s.asking || c.l.now < s.again {
@@ -55,7 +55,7 @@ func (s *silence) tick() {
 		return
 	}
 	if c.j.Silent != "" {
-		return // said already; the pods tell when it is over
+		return // already recorded; the pods report when it is over
 	}
 	for _, p := range slices.Sorted(maps.Keys(s.said)) {
 		heard := func(o job.PodIndex) bool { return s.alive(o, c.l.now-silenceHeard) }
@@ -67,14 +67,14 @@ func (s *silence) tick() {
 	s.again = c.l.now + silenceAgain
 }
 
-// next is when tick has something to do.
+// next adds to d the time at which tick has work to do.
 func (s *silence) next(d *deadline) {
 	if s.c.mode == running && !s.c.busy && !s.asking && (len(s.said) == 0) == (s.c.j.Silent != "") {
 		d.by(s.again)
 	}
 }
 
-// alive reports whether the node of a pod is there beyond doubt, and was heard since t.
+// alive reports whether the node of a pod is alive beyond doubt, and was heard since t.
 func (s *silence) alive(p job.PodIndex, t time.Duration) bool {
 	if p < 0 || int(p) >= len(s.c.j.Pods) {
 		return false
@@ -92,7 +92,7 @@ func (s *silence) ask(p job.PodIndex) {
 		return AskSilence{Ref: ref, Job: c.id, Pod: p, Node: node, Timeout: timeout}
 	}, func(d Done) {
 		s.asking, s.again = false, c.l.now+silenceAgain
-		if _, still := s.said[p]; d.Failure != nil || d.Silence == nil || !still { // it has said since that all is well
+		if _, still := s.said[p]; d.Failure != nil || d.Silence == nil || !still { // the pod has since reported that all is well
 			return
 		}
 		s.hear(p, d.Silence)
@@ -103,9 +103,9 @@ func (s *silence) ask(p job.PodIndex) {
 	})
 }
 
-// judge ends a job some of whose pods never reached each other since they were built: it
-// cannot begin, or cannot go on after a recovery. It warns of one whose ranks have lost a
-// path: whether they need it, and whether it comes back, nobody knows.
+// judge ends a job if some of its pods have never reached each other since they were built: the job cannot
+// start, or cannot continue after a recovery. If ranks have lost a path, judge only warns, since it is
+// unknown whether they need the path and whether it will come back.
 func (s *silence) judge(p job.PodIndex, missed []job.PodIndex, w *podapi.Silence) {
 	c := s.c
 	var nodes []job.NodeID
@@ -120,7 +120,7 @@ func (s *silence) judge(p job.PodIndex, missed []job.PodIndex, w *podapi.Silence
 	switch {
 	case w.Never && e == nil:
 		c.finish(scheduler.End{Code: job.ExitNoNodes, Reason: text})
-	case w.Never && c.j.Incarnation > 1: // in the first, ranks that have an epoch did talk
+	case w.Never && c.j.Incarnation > 1: // in the first incarnation, an epoch proves that the ranks communicated
 		c.finish(scheduler.End{
 			Code: job.ExitCheckpoint, Keep: true,
 			Reason: fmt.Sprintf("%s; then `lam restart %v` goes on from epoch %d", text, c.id, e.Epoch),

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// ahead is the room that the file has beyond what is in use, in bytes. Between two
-	// snapshots a log of a busy cluster takes a few MB.
+	// ahead is the space preallocated beyond what is in use, in bytes. Between two snapshots the log of a busy
+	// cluster takes a few MB.
 	ahead = 16 << 20
 
-	// reserveAgain is the pause before room that was not there is asked for again.
+	// reserveAgain is the pause before a failed preallocation is retried.
 	reserveAgain = time.Minute
 
 	// retryWrite is the pause before a write that failed is repeated.
@@ -29,22 +29,22 @@ type disk struct {
 	file *os.File // bbolt's own
 
 	// Of the transaction that writes:
-	allocated int64     // bytes of file that have their place on the disk
-	refused   time.Time // when there was no room for more
+	allocated int64     // bytes of file that are allocated on the disk
+	refused   time.Time // when an allocation failed for lack of space
 
 	readOnly atomic.Bool // file cannot be written
 
-	obstacle atomic.Pointer[func() error] // of tests
+	obstacle atomic.Pointer[func() error] // set by tests
 
 	mu      sync.Mutex // guards below
 	writers int
 	idle    *sync.Cond // on mu: no writer is left
 	since   time.Time  // when the write that is under way began
-	why     error      // of the newest try, nil while it lasts
+	why     error      // of the latest try, nil while that is under way
 }
 
-// Waiting tells for how long a write has been waiting for the disk, 0 for none, and the
-// error that it meets, nil for a disk that does not answer.
+// Waiting returns how long a write has been waiting for the disk, 0 for none, and the error of the write, nil
+// if the disk does not respond.
 func (s *Store) Waiting() (time.Duration, error) {
 	d := &s.disk
 	d.mu.Lock()
@@ -55,9 +55,9 @@ func (s *Store) Waiting() (time.Duration, error) {
 	return time.Since(d.since), d.why
 }
 
-// update writes, however long that takes. Raft has no answer to a disk that fails: it
-// panics when it cannot store its term, and every other error leaves it in doubt about
-// what is stored. A node that waits is for the others a voter that does not answer.
+// update runs a write transaction, however long that takes. Raft cannot cope with a failing disk: it panics
+// when it cannot store its term, and every other error leaves it in doubt about what is stored. To the other
+// nodes, a node that waits is just a voter that does not answer.
 //
 // Repeating is safe after a failed fdatasync, too, which the kernel reports once: bbolt
 // has forgotten the pages of that transaction, and writes all of them again.
@@ -84,7 +84,7 @@ func (s *Store) update(change func(*bbolt.Tx) error) error {
 	}
 }
 
-// open opens the file of bbolt, which only reads it at first when it exists.
+// open opens bbolt's file. If the file exists, bbolt only reads it at first.
 func (d *disk) open(name string, flag int, mode os.FileMode) (f *os.File, err error) {
 	f, err = os.OpenFile(name, flag, mode)
 	if errors.Is(err, unix.EROFS) {
@@ -95,9 +95,9 @@ func (d *disk) open(name string, flag int, mode os.FileMode) (f *os.File, err er
 	return f, err
 }
 
-// reopen makes the file one that can be written, under its number, when it was opened on a
-// disk that was read-only. The lock stays with the former file, which is open for as long as
-// it is mapped: until the log outgrows mapBytes, or is closed.
+// reopen makes the file writable, under the same descriptor number, if it was opened on a read-only disk. The
+// lock stays with the former open file, which remains open as long as it is mapped: until the log outgrows
+// mapBytes, or is closed.
 func (d *disk) reopen() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,8 +116,8 @@ func (d *disk) reopen() error {
 	return nil
 }
 
-// Obstruct puts f before every write, as a disk that hangs or fails, for tests. Writes whose
-// f returns nil are carried out.
+// Obstruct runs f before every write, so that tests can simulate a disk that hangs or fails. A write is
+// carried out when f returns nil.
 func (s *Store) Obstruct(f func() error) { s.disk.obstacle.Store(&f) }
 
 func (d *disk) obstructed() error {
@@ -138,13 +138,13 @@ func (d *disk) begin() {
 func (d *disk) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.since, d.why = time.Now(), nil // the disk works: others begin to wait now
+	d.since, d.why = time.Now(), nil // the disk works: the wait of other writers counts from now
 	if d.writers--; d.writers == 0 {
 		d.idle.Broadcast()
 	}
 }
 
-// settle waits until nobody writes.
+// settle waits until no write is under way.
 func (d *disk) settle() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -159,8 +159,8 @@ func (d *disk) met(err error) {
 	d.why = err
 }
 
-// reserve allocates room beyond the first size bytes of the file, which are in use. Where
-// that is not possible, the log takes its room when it needs it.
+// reserve preallocates space beyond the first size bytes of the file, which are in use. If that fails, the
+// log allocates space when it needs it.
 func (d *disk) reserve(size int64) {
 	if size+ahead/2 <= d.allocated || !d.refused.IsZero() && time.Since(d.refused) < reserveAgain {
 		return

@@ -22,9 +22,8 @@
 // Thread-safety: a Store may be used by any number of goroutines. It does not
 // compact; raft calls DeleteRange after a snapshot and bbolt reuses the pages.
 //
-// A disk that fails is treated as one that is slow (disk.go): a write is repeated until
-// the disk takes it, and Waiting tells for how long. Room is allocated ahead, so that a
-// disk that others fill does not stop the log.
+// A failing disk is treated like a slow one (disk.go): a write is repeated until it succeeds, and Waiting
+// reports for how long. Space is preallocated, so that the log keeps working when others fill the disk.
 package raftlog
 
 import (
@@ -59,7 +58,7 @@ type Store struct {
 
 // Open opens or makes the file at path, with mode 0600.
 //
-// A file on a disk that is read-only is opened, too: writes wait until it is not.
+// It also opens a file on a read-only disk; writes then wait until the disk is writable.
 //
 // Expected errors: the file is locked by another process for more than five
 // seconds, or cannot be made or read.
@@ -263,7 +262,7 @@ func encode(l *raft.Log) ([]byte, error) {
 	return raw, nil
 }
 
-// decode fills in log but for its index. It copies: raw belongs to bbolt.
+// decode fills in log, except for its index. It copies, because raw belongs to bbolt.
 func decode(raw []byte, log *raft.Log) error {
 	if len(raw) < headLen {
 		return fmt.Errorf("%d bytes: %w", len(raw), ErrCorrupt)

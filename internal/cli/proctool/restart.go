@@ -124,8 +124,8 @@ func detached(cmd *cobra.Command, arg string, o *restartOptions) error {
 	return report(cmd, got, strconv.Itoa(got.PID))
 }
 
-// endedEarly turns the end of a detached restart that did not report into an
-// error; it sends its own as text instead of a report.
+// endedEarly returns the error of a detached restart that exited without a report; such a process sends its
+// own error as text instead.
 func endedEarly(c *exec.Cmd, text string, err error) error {
 	waitErr := c.Wait()
 	var exit *exec.ExitError

@@ -51,7 +51,7 @@ they were. The image is verified before anything is touched.`,
 	return cmd
 }
 
-// filesHelp says what the words of --files do to a program that goes back.
+// filesHelp says what the values of --files mean for a program that is rolled back.
 const filesHelp = "undo: all files in its directory as at the checkpoint; of open files only: truncate (offset and length back), seek, verify, save (contents back)"
 
 // filesWord checks the value of --files.

@@ -5,11 +5,10 @@
 //
 // # Unix sockets
 //
-// A socketpair is made anew as one. A connection that came about through a
-// listener is made by connecting to that listener, or to a temporary one. Names
-// are bound again; a file that a name left behind is replaced. Queued messages
-// are sent again by the socket that sent them, or by one that nobody can tell
-// from it, with their descriptors.
+// A socketpair is recreated as a socketpair. A connection that was made through a listener is
+// recreated by connecting to that listener, or to a temporary one. Names are bound again; a stale
+// socket file is replaced. Queued messages are sent again, with their descriptors, by the socket
+// that sent them or by an indistinguishable one.
 //
 // # UDP
 //
@@ -18,15 +17,15 @@
 //
 // # Netlink
 //
-// A socket gets its port, groups and peer again. Nobody can send in the kernel's
-// name, so one with unread messages is refused.
+// A socket gets its port, groups and peer again. Messages from the kernel cannot be sent again, so a
+// socket with unread messages is refused.
 //
 // # What it does not do
 //
-// Messages with credentials (SO_PASSCRED) are refused: the kernel cannot be told
-// whose they are. SO_PEERCRED of a connection made anew tells who restored it. A
-// socket that hears only chosen senders of a multicast group is refused. An empty
-// datagram that was seen at one checkpoint is not seen at the next.
+// Messages with credentials (SO_PASSCRED) are refused: their credentials cannot be set. SO_PEERCRED
+// of a recreated connection reports the process that restored it. A socket that receives only from
+// chosen senders of a multicast group is refused. An empty datagram that was seen at one checkpoint
+// is not seen at the next.
 //
 // # Concurrency
 //

@@ -160,7 +160,7 @@ func (x *Unix) roomy(fd, total int, fn func() error) (err error) {
 	return fn()
 }
 
-// bufferSlack is what the kernel's bookkeeping of messages takes, about.
+// bufferSlack is roughly the kernel's bookkeeping overhead for messages.
 const bufferSlack = 64 << 10
 
 // finish ends streams that had ended, and sets the options.

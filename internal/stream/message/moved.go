@@ -13,9 +13,9 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// locate asks the kernel for the file of socket fd, whose name does not lead there from the
-// working directory, and completes u: with the directory that it was bound in, or as one that
-// was deleted. It reports whether that worked; the kernel tells only root, and pods.
+// locate asks the kernel for the file of socket fd, whose name does not resolve to it from the
+// working directory. It records in u the directory that the socket was bound in, or that the file
+// was deleted. It reports whether that worked; the kernel answers only root, and pods.
 // Source: SIOCUNIXFILE in linux/un.h.
 func locate(fd int, u *image.UnixEnd, root string) (bool, error) {
 	const unixFile = 0x89e0
@@ -45,8 +45,8 @@ func locate(fd int, u *image.UnixEnd, root string) (bool, error) {
 	return true, nil
 }
 
-// bindAside is bindAndDelete for a name that cannot be had where it was. The socket only keeps
-// its text, so it is bound in a file tree that lasts for the moment.
+// bindAside is bindAndDelete for a name that cannot be bound in its original place. A socket keeps
+// only the text of its name, so it is bound in a temporary file tree.
 func (x *Unix) bindAside(k *UnixSocket) error {
 	tree, err := os.MkdirTemp("", "lam-socket-")
 	if err != nil {

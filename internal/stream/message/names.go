@@ -50,9 +50,9 @@ func (x *Unix) bindPath(k *UnixSocket) error {
 	return x.taken(x.sys.UnixBind(k.FD, k.Want.Name))
 }
 
-// bindAndDelete binds a socket to a path that did not lead to it any more, and removes the
-// file again, with the directories that had to be made for it. The file stays open, so
-// that others can still connect to the socket, also when another one gets the path.
+// bindAndDelete binds a socket to a path that no longer led to it, then removes the file and the
+// directories that it had to create. The file stays open, so that others can still connect to the
+// socket, even when another socket gets the path.
 func (x *Unix) bindAndDelete(k *UnixSocket) (err error) {
 	path := string(k.Want.Name)
 	made, err := makeDirs(filepath.Dir(path))
@@ -106,9 +106,9 @@ func (x *Unix) dial(fd int, k *UnixSocket) error {
 	return nil
 }
 
-// where runs fn where name, relative to dir, leads to what it does for the processes.
-// They may have mounts of their own; what these do not change is reached without them,
-// as an ordinary user may not enter the root of a program.
+// where runs fn in a context in which name, relative to dir, resolves as it does for the processes.
+// They may have mounts of their own. A path that those mounts do not affect is reached directly, as
+// an ordinary user may not enter the root of a program.
 func (x *Unix) where(name []byte, dir string, fn func() error) error {
 	if len(name) == 0 || name[0] == 0 {
 		return fn()
@@ -137,8 +137,7 @@ func (x *Unix) taken(err error) error {
 	return err
 }
 
-// clear removes the file that a socket left behind, unless somebody answers
-// there.
+// clear removes the file that a socket left behind, unless a live socket answers there.
 func (x *Unix) clear(path string) error {
 	var st unix.Stat_t
 	if err := unix.Lstat(path, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFSOCK {

@@ -29,10 +29,10 @@ func DescribeNetlink(sys *kernel.Sys, fd int) (n *image.NetlinkEnd, why string, 
 	}
 	switch n.Protocol {
 	case unix.NETLINK_ROUTE, unix.NETLINK_SOCK_DIAG, unix.NETLINK_KOBJECT_UEVENT, unix.NETLINK_RDMA, unix.NETLINK_USERSOCK:
-	default: // the kernel keeps more for such a port, or numbers its services anew at each boot
+	default: // the kernel keeps more state for such a port, or renumbers its services at each boot
 		return n, fmt.Sprintf("netlink sockets of protocol %d are not supported", n.Protocol), nil
 	}
-	// Only the kernel can send in its name. While it sends a list, a part of that is always queued.
+	// Messages from the kernel cannot be sent again. While it sends a list, part of the list is always queued.
 	ready, err := sys.Poll(fd, unix.POLLIN, 0)
 	if ready&(unix.POLLIN|unix.POLLERR) != 0 {
 		why = "a netlink socket has messages that were not read"
@@ -51,8 +51,8 @@ func netlinkOptions(sys *kernel.Sys, fd int) sockopt.Socket {
 	return sockopt.Socket{Sys: sys, FD: fd, Kind: sockopt.Netlink, Family: unix.AF_NETLINK}
 }
 
-// MakeNetlink makes a netlink socket with the port of want: programs compare it with
-// that in every answer. ResetNetlink does the rest.
+// MakeNetlink makes a netlink socket with the port of want, because programs check the port in every
+// answer. ResetNetlink does the rest.
 //
 // Expected errors: EADDRINUSE (another program has the port).
 func MakeNetlink(sys *kernel.Sys, want *image.NetlinkEnd) (int, error) {
@@ -75,7 +75,7 @@ func ResetNetlink(sys *kernel.Sys, fd int, want *image.NetlinkEnd) error {
 	if err != nil {
 		return err
 	}
-	// It leaves all groups first, so that the queue has an end.
+	// Leave all groups first, so that the queue stops growing.
 	if err := changeGroups(sys, fd, unix.NETLINK_DROP_MEMBERSHIP, have.Groups); err != nil {
 		return err
 	}

@@ -153,7 +153,7 @@ func unixName(sa unix.Sockaddr) []byte {
 	return []byte(a.Name)
 }
 
-// address is the reverse.
+// address is the inverse of unixName.
 func address(name []byte) unix.Sockaddr { return &unix.SockaddrUnix{Name: string(name)} }
 
 // options returns the handle through which the options of a socket are read and

@@ -17,16 +17,16 @@ import (
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
-// Raw and packet sockets have no address that only one socket can have. So they are always
-// made anew, also for a process that goes back in place. Source: raw(7), packet(7).
+// Raw and packet sockets have no exclusive address. So they are always recreated, even for a process
+// that is rolled back in place. Source: raw(7), packet(7).
 
 // IsRaw reports whether DescribeRaw describes sockets of a family and a type.
 func IsRaw(family, typ int) bool {
 	return family == unix.AF_PACKET || typ == unix.SOCK_RAW && (family == unix.AF_INET || family == unix.AF_INET6)
 }
 
-// DescribeRaw describes a raw or packet socket with the inode ino. why is not empty when it
-// cannot come back; whether it can is tried. What it has not read is left to the caller.
+// DescribeRaw describes a raw or packet socket with the inode ino. why is not empty when the socket
+// cannot come back, which is found out by trying. Unread packets are left to the caller.
 func DescribeRaw(sys *kernel.Sys, fd int, ino uint64) (r *image.RawEnd, why string, err error) {
 	r = &image.RawEnd{}
 	var errs [3]error
@@ -80,7 +80,7 @@ func describeIP(sys *kernel.Sys, fd int, ino uint64, r *image.RawEnd) (why strin
 		return "a datagram was begun and not sent yet (MSG_MORE)", err
 	}
 	if alert, _ := sys.SockInt(fd, unix.IPPROTO_IPV6, unix.IPV6_ROUTER_ALERT); alert > 0 { //nolint:errcheck // IPv4 and old kernels do not know it
-		return "IPV6_ROUTER_ALERT is not supported", nil // the kernel does not tell its value
+		return "IPV6_ROUTER_ALERT is not supported", nil // the kernel does not report its value
 	}
 	if routes, err := mayRoute(r); err != nil || routes {
 		return "a raw socket that may be the host's multicast router (MRT_INIT) is not supported", err
@@ -88,8 +88,8 @@ func describeIP(sys *kernel.Sys, fd int, ino uint64, r *image.RawEnd) (why strin
 	return "", nil
 }
 
-// mayRoute reports whether a socket could be the one that holds the kernel's table of
-// multicast routes. The kernel only tells whether there is one.
+// mayRoute reports whether a socket could be the one that holds the kernel's table of multicast
+// routes. The kernel reports only whether such a socket exists.
 func mayRoute(r *image.RawEnd) (bool, error) {
 	version := "ipv4"
 	if r.Family == unix.AF_INET6 && r.Protocol == unix.IPPROTO_ICMPV6 {
@@ -139,7 +139,7 @@ func rawOptions(sys *kernel.Sys, fd int, r *image.RawEnd) sockopt.Socket {
 	return s
 }
 
-// MakeRaw makes a raw or packet socket that is as want, and empty.
+// MakeRaw makes an empty raw or packet socket as described by want.
 //
 // Expected errors: EPERM (it takes CAP_NET_RAW); EADDRNOTAVAIL, ENETUNREACH, ENODEV (this
 // host lacks its address, a route or its interface).
@@ -155,7 +155,7 @@ func MakeRaw(sys *kernel.Sys, want *image.RawEnd) (int, error) {
 	if err = rawOptions(sys, fd, want).All(want.SocketOptions); err == nil {
 		err = bind(sys, fd, want)
 	}
-	if err == nil { // it has heard everything before it had its filter and its address
+	if err == nil { // it received everything until it had its filter and address
 		err = sys.DropPackets(fd)
 	}
 	if err != nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
-// DescribeUDP describes a UDP socket with its queue. why is not empty when the
-// socket cannot come back as it is now; a later checkpoint may succeed. Unread datagrams
-// from where outside says yes are left out: after a recovery they are lost on their way.
+// DescribeUDP describes a UDP socket with its queue. why is not empty when the socket cannot come
+// back as it is now; a later checkpoint may succeed. Unread datagrams from addresses for which
+// outside returns true are left out: after a recovery they appear lost in transit.
 func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *image.UDPEnd, why string, err error) {
 	u = &image.UDPEnd{}
 	if u.Family, err = sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil {
@@ -46,7 +46,7 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	if err != nil {
 		return nil, "", err
 	}
-	if u.Away && (u.Remote != "" || len(q.Messages) > 0) { // no route leads from there, or there
+	if u.Away && (u.Remote != "" || len(q.Messages) > 0) { // no route leads from or to that address
 		return u, fmt.Sprintf("it is bound to %s, which this host does not have, and is connected or has unread datagrams", u.Local), nil
 	}
 	for i, m := range q.Messages {
@@ -65,8 +65,8 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	return u, "", nil
 }
 
-// addressGone reports whether a new socket could not be bound to the address of u: the host
-// has lost it, or the program has taken IP_FREEBIND back.
+// addressGone reports whether a new socket could not be bound to the address of u: the host has lost
+// the address, or the program has cleared IP_FREEBIND.
 func addressGone(sys *kernel.Sys, u *image.UDPEnd) (_ bool, err error) {
 	a, _ := netip.ParseAddrPort(u.Local) //nolint:errcheck // empty without an address
 	if !a.Addr().IsGlobalUnicast() || u.Options["freebind"] != 0 || u.Options["transparent"] != 0 {
@@ -84,9 +84,9 @@ func addressGone(sys *kernel.Sys, u *image.UDPEnd) (_ bool, err error) {
 	return false, err
 }
 
-// HoldsBack reports whether a UDP socket has the begin of a datagram that it was told
-// to hold back. The kernel counts it as unsent, with datagrams that the network device
-// has not taken yet: those are given some time to go.
+// HoldsBack reports whether a UDP socket holds the start of a datagram that it was told to hold
+// back. The kernel counts those bytes as unsent, together with datagrams that the network device has
+// not taken yet, so the latter are given some time to leave.
 func HoldsBack(sys *kernel.Sys, fd int) (bool, error) {
 	for deadline := time.Now().Add(5 * time.Millisecond); ; time.Sleep(50 * time.Microsecond) {
 		n, err := sys.SockIoctl(fd, unix.SIOCOUTQ)
@@ -96,8 +96,8 @@ func HoldsBack(sys *kernel.Sys, fd int) (bool, error) {
 	}
 }
 
-// UDPName returns the address that a UDP socket is bound to, empty for none, and
-// which directions are shut down. That only writing is can be told of connected sockets only.
+// UDPName returns the address that a UDP socket is bound to, empty for none, and which directions
+// are shut down. A shutdown of writing alone can be detected only on connected sockets.
 func UDPName(sys *kernel.Sys, fd int) (name string, shutR, shutW bool, err error) {
 	sa, err := sys.SockName(fd)
 	if err != nil {
@@ -162,7 +162,7 @@ type udpSocket struct {
 
 // NewUDP returns the maker of the UDP sockets among descs.
 //
-// Expected errors: image.ErrCorrupt for an address that is none.
+// Expected errors: image.ErrCorrupt for an invalid address.
 func NewUDP(sys *kernel.Sys, descs []image.Description) (*UDP, error) {
 	x := &UDP{sys: sys, sockets: map[int]*udpSocket{}, shared: map[string]bool{}}
 	for i := range descs {
@@ -193,8 +193,8 @@ func NewUDP(sys *kernel.Sys, descs []image.Description) (*UDP, error) {
 // place of a description.
 func (x *UDP) Keep(desc, fd int) { x.sockets[desc].fd, x.sockets[desc].kept = fd, true }
 
-// Yield lets the live socket fd, which is bound to an address and about to be closed,
-// share that with the one that takes its place.
+// Yield lets the live socket fd, which is bound and about to be closed, share its address with the
+// socket that replaces it.
 func (x *UDP) Yield(address string, fd int) error {
 	x.shared[address] = true
 	return x.sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
@@ -209,7 +209,7 @@ func (x *UDP) FD(desc int) int {
 	return -1
 }
 
-// Make makes every socket that is not there, and empties those that are.
+// Make creates the sockets that are missing, and empties those that exist.
 //
 // Expected errors: kernel errors with EADDRINUSE (another program has the
 // address), EADDRNOTAVAIL.

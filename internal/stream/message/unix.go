@@ -79,7 +79,7 @@ type UnixSocket struct {
 	// FD is our descriptor of a live socket that stays, or -1; Make fills it
 	// in. It is the caller's.
 	FD    int
-	stand int  // our other end, where nobody has one; -1 for none
+	stand int  // our stand-in for an other end that no process has; -1 for none
 	kept  bool // FD was given
 }
 
@@ -125,7 +125,7 @@ func (x *Unix) Keep(desc, fd int) {
 	k.FD, k.kept = fd, true
 }
 
-// Make makes every socket that is not there, and empties those that are.
+// Make creates the sockets that are missing, and empties those that exist.
 //
 // Expected errors: kernel errors with EADDRINUSE (another program has the
 // name), ENOENT (the directory of a path is gone), ECONNREFUSED (nobody answers
@@ -142,7 +142,7 @@ func (x *Unix) Make() error {
 	return nil
 }
 
-// name is for people.
+// name describes the socket for messages.
 func (k *UnixSocket) name() string {
 	switch n := k.Want.Name; {
 	case len(n) == 0 && len(k.Want.Remote) == 0:
@@ -179,8 +179,8 @@ func (x *Unix) empty(k *UnixSocket) error {
 	}
 }
 
-// deleted is unconnected for sockets whose names were deleted. They come first, as another
-// socket may have the same name since.
+// deleted is the variant of unconnected for sockets whose names were deleted. They come first, as
+// another socket may have taken the name since then.
 func (x *Unix) deleted(k *UnixSocket) error {
 	if !k.Want.Deleted {
 		return nil

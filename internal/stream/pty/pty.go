@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// ErrBusy says that there is something on its way that cannot be had just now.
+// ErrBusy says that data is in flight that cannot be captured right now.
 var ErrBusy = errors.New("what was typed or written there was not read yet")
 
 // Identify returns the file of the terminal that belongs to master.
@@ -45,11 +45,11 @@ func HungUp(terminal int) bool {
 	return errors.Is(err, unix.EIO)
 }
 
-// mostNumbers is how many numbers Make takes from others for a moment.
+// mostNumbers bounds how many pseudo-terminal numbers Make occupies temporarily.
 const mostNumbers = 512
 
-// Make opens a master through open. The pseudo-terminal gets the given number if
-// nobody has that, and else the lowest there is; so it does when that is far below.
+// Make opens a master through open. The pseudo-terminal gets the given number if it is free. If it
+// is taken, or far above the lowest free number, the pseudo-terminal gets the lowest.
 //
 // Expected errors: those of open.
 func Make(number int, open func() (int, error)) (master int, err error) {
@@ -57,7 +57,7 @@ func Make(number int, open func() (int, error)) (master int, err error) {
 	if err != nil {
 		return -1, err
 	}
-	// The kernel gives the lowest number that is free: those below are taken meanwhile.
+	// The kernel assigns the lowest free number, so occupy the lower ones meanwhile.
 	taken := []int{master}
 	defer func() {
 		for _, fd := range taken {
@@ -84,7 +84,7 @@ func Make(number int, open func() (int, error)) (master int, err error) {
 	}
 }
 
-// Describe completes e, the master's end, and returns how the terminal is set.
+// Describe completes e, the master's end, and returns the settings of the terminal.
 // terminal is a descriptor of the other end, -1 when no process has one.
 //
 // Expected errors: ErrBusy.
@@ -119,8 +119,8 @@ func Describe(sys *kernel.Sys, master, terminal int, e *image.PtyEnd) (_ *image.
 	if terminal < 0 && ready&unix.POLLIN == 0 {
 		return t, nil
 	}
-	// What packet mode has to tell cannot be told again; and a terminal that nobody
-	// has opened yet would seem closed when we have been there.
+	// A status of packet mode cannot be queued again once it is read; and a terminal that was never
+	// opened would look closed after we had opened it.
 	if ready&unix.POLLPRI != 0 || terminal < 0 && !e.Ended {
 		return nil, ErrBusy
 	}
@@ -130,14 +130,13 @@ func Describe(sys *kernel.Sys, master, terminal int, e *image.PtyEnd) (_ *image.
 	}
 	defer func() { err = errors.Join(err, p.leave()) }()
 	err = p.take(e)
-	if back := p.give(e); back != nil { // worse than whatever kept us from taking all
+	if back := p.give(e); back != nil { // worse than any error of take
 		return nil, back
 	}
 	return t, err
 }
 
-// Restore gives a pseudo-terminal the state of an old one. terminal is as of
-// Describe.
+// Restore gives a pseudo-terminal the state of an old one. terminal is as in Describe.
 func Restore(sys *kernel.Sys, master, terminal int, e *image.PtyEnd, t *image.Terminal) (err error) {
 	now := image.PtyEnd{Locked: true, Packet: true}
 	if terminal >= 0 {
@@ -195,7 +194,7 @@ func own(sys *kernel.Sys, master int, e *image.PtyEnd) error {
 	return nil
 }
 
-// modes sets what forbids or changes the use of a pseudo-terminal.
+// modes sets the modes that restrict or change the use of a pseudo-terminal.
 func modes(master, terminal int, e *image.PtyEnd) error {
 	packet, lock, exclusive := 0, 0, uint(unix.TIOCNXCL)
 	if e.Packet {
@@ -217,8 +216,8 @@ func modes(master, terminal int, e *image.PtyEnd) error {
 	return nil
 }
 
-// Permit permits to open the terminal of master, also when it is exclusive. terminal is
-// as of Describe.
+// Permit allows the terminal of master to be opened, even if it is exclusive. terminal is as in
+// Describe.
 func Permit(master, terminal int) error {
 	if terminal >= 0 {
 		if err := unix.IoctlSetInt(terminal, unix.TIOCNXCL, 0); err != nil {
@@ -228,7 +227,7 @@ func Permit(master, terminal int) error {
 	return Unlock(master)
 }
 
-// Unlock permits to open the terminal of master.
+// Unlock allows the terminal of master to be opened.
 func Unlock(master int) error {
 	if err := unix.IoctlSetPointerInt(master, unix.TIOCSPTLCK, 0); err != nil {
 		return fmt.Errorf("unlock a pseudo-terminal: %w", err)
@@ -267,7 +266,7 @@ func set(fd int, want *image.Terminal) error {
 	return nil
 }
 
-// poll asks what is the case just now.
+// poll returns the current events of fd without waiting.
 func poll(fd int, events int16) (int16, error) {
 	p := []unix.PollFd{{Fd: int32(fd), Events: events}} //nolint:gosec // a descriptor
 	for {

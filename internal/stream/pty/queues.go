@@ -13,16 +13,16 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// pair is a pseudo-terminal that we are at both sides of for a moment.
+// pair is a pseudo-terminal of which we temporarily hold both sides.
 type pair struct {
 	master int
 	side   int          // the terminal, opened by us
-	set    unix.Termios // how it is to be set
+	set    unix.Termios // the settings that it must end up with
 	back   []func() error
 }
 
-// enter opens the terminal of master, whatever forbids that: back permits it no
-// longer. e tells what there is; terminal is as of Describe.
+// enter opens the terminal of master, lifting the modes that forbid that; back restores them. e says
+// which modes are set; terminal is as in Describe.
 func enter(sys *kernel.Sys, master, terminal int, e *image.PtyEnd) (_ *pair, err error) {
 	p := &pair{master: master, side: -1}
 	defer func() {
@@ -35,7 +35,7 @@ func enter(sys *kernel.Sys, master, terminal int, e *image.PtyEnd) (_ *pair, err
 		return nil, fmt.Errorf("settings of a pseudo-terminal: %w", err)
 	}
 	p.set = *now
-	// Without packet mode nothing that we do is told.
+	// With packet mode off, the master is not notified of what we do.
 	for _, m := range []struct {
 		is        bool
 		fd        int
@@ -60,7 +60,7 @@ func enter(sys *kernel.Sys, master, terminal int, e *image.PtyEnd) (_ *pair, err
 	return p, err
 }
 
-// leave closes our side and forbids again what was forbidden.
+// leave closes our side and restores the modes that enter lifted.
 func (p *pair) leave() error {
 	var errs []error
 	if p.side >= 0 {
@@ -72,15 +72,15 @@ func (p *pair) leave() error {
 	return errors.Join(errs...)
 }
 
-// most is what is read of a side that can be written again with certainty: the
-// kernel keeps 4095 bytes, and what is behind them was not looked at yet.
+// most is how many bytes can be read from a side and safely written again: the kernel keeps 4095
+// bytes, and has not yet processed those that follow.
 const most = 4000
 
 // lines reports whether the terminal hands out lines.
 func (p *pair) lines() bool { return p.set.Lflag&(unix.ICANON|unix.EXTPROC) == unix.ICANON }
 
-// take reads both queues into e, the input first: what is looked at now may be
-// echoed. They are empty afterwards, and output is not stopped.
+// take reads both queues into e, the input first, because input that is processed now may be echoed.
+// The queues are empty afterwards, and output is not stopped.
 func (p *pair) take(e *image.PtyEnd) error {
 	n, err := p.unread()
 	if err != nil || n > most || p.lines() && n > most/2 {
@@ -90,7 +90,7 @@ func (p *pair) take(e *image.PtyEnd) error {
 		if e.Lines, err = p.takeLines(); err != nil {
 			return err
 		}
-		// What is no line yet can be read when there are none.
+		// An incomplete line can be read only in non-canonical mode.
 		plain := p.set
 		plain.Lflag &^= unix.ICANON
 		if err := p.with(&plain); err != nil {
@@ -115,8 +115,8 @@ func (p *pair) take(e *image.PtyEnd) error {
 	return nil
 }
 
-// unread returns how many bytes can be read. None are on their way when it is 0: the
-// kernel looks for them when there is nothing that poll(2) could tell of.
+// unread returns how many bytes can be read. If it is 0, none are in flight either: the kernel
+// checks for those when poll(2) has nothing to report.
 func (p *pair) unread() (int, error) {
 	if _, err := poll(p.side, unix.POLLIN); err != nil {
 		return 0, err
@@ -205,7 +205,7 @@ func (p *pair) start() (by string, err error) {
 	if stopped, err := p.stopped(); err != nil || !stopped {
 		return image.StoppedCall, err
 	}
-	// Whoever takes the meaning from the key undoes what it did: termios(3), IXON.
+	// Turning off the stop key also undoes its effect: termios(3), IXON.
 	plain := p.set
 	plain.Iflag &^= unix.IXON
 	return image.StoppedKey, errors.Join(p.with(&plain), p.with(&p.set))
@@ -216,7 +216,7 @@ func (p *pair) stopped() (bool, error) {
 	return ready&unix.POLLOUT == 0, err
 }
 
-// with sets the terminal for the moment.
+// with applies temporary settings to the terminal.
 func (p *pair) with(t *unix.Termios) error {
 	if err := unix.IoctlSetTermios(p.master, unix.TCSETS, t); err != nil {
 		return fmt.Errorf("set a pseudo-terminal: %w", err)
@@ -224,7 +224,7 @@ func (p *pair) with(t *unix.Termios) error {
 	return nil
 }
 
-// give fills both queues, which are empty, and leaves the terminal set as it is to be.
+// give fills both queues, which are empty, and leaves the terminal with its final settings.
 func (p *pair) give(e *image.PtyEnd) (err error) {
 	defer func() { err = errors.Join(err, p.with(&p.set)) }()
 	if len(e.Lines)+len(e.Typed) > 0 {
@@ -234,7 +234,7 @@ func (p *pair) give(e *image.PtyEnd) (err error) {
 	}
 	if len(e.Output) > 0 {
 		plain := p.set
-		plain.Oflag &^= unix.OPOST // it has been through that
+		plain.Oflag &^= unix.OPOST // the output was processed already
 		if err := p.with(&plain); err != nil {
 			return err
 		}
@@ -254,8 +254,8 @@ func (p *pair) give(e *image.PtyEnd) (err error) {
 	return nil
 }
 
-// typeAgain puts input back as it is: the master types it, to a terminal that knows
-// no keys but those that are needed for that.
+// typeAgain puts input back unchanged: the master types it, while the terminal has all special keys
+// disabled except those needed for that.
 func (p *pair) typeAgain(e *image.PtyEnd) error {
 	plain := unix.Termios{Cflag: p.set.Cflag, Line: p.set.Line, Lflag: p.set.Lflag & unix.EXTPROC}
 	if !p.lines() {
@@ -273,7 +273,7 @@ func (p *pair) typeAgain(e *image.PtyEnd) error {
 	plain.Iflag, plain.Lflag = unix.IXON, unix.ICANON|unix.IEXTEN
 	plain.Cc[unix.VEOL], plain.Cc[unix.VEOL2] = k.ends[1], k.ends[2]
 	plain.Cc[unix.VEOF], plain.Cc[unix.VLNEXT], plain.Cc[unix.VSTOP] = k.eof, k.next, k.stop
-	// That output is stopped tells that all before it was taken.
+	// Once output is stopped, all input before the stop key has been processed.
 	if err := errors.Join(p.with(&plain), write(p.master, append(k.encode(e.Lines, e.Typed), k.stop)), await(p.stopped)); err != nil {
 		return fmt.Errorf("input: %w", err)
 	}
@@ -281,7 +281,7 @@ func (p *pair) typeAgain(e *image.PtyEnd) error {
 	return p.with(&plain)
 }
 
-// keys are what is typed beside text.
+// keys are the special characters that are typed besides text.
 type keys struct {
 	ends            [3]byte // '\n', VEOL, VEOL2; 0: none
 	eof, next, stop byte
@@ -301,7 +301,7 @@ func keysFor(set *unix.Termios) keys {
 	return k
 }
 
-// encode returns what has to be typed for lines, and for text behind them.
+// encode returns what has to be typed for lines, and for the text that follows them.
 func (k *keys) encode(lines [][]byte, rest []byte) []byte {
 	var out []byte
 	text := func(b []byte) {
@@ -342,7 +342,7 @@ func await(done func() (bool, error)) error {
 // write writes all of data to one end. It never waits for room that the other end
 // would have to make.
 func write(fd int, data []byte) error {
-	const room = 256 // there is that much when there is any
+	const room = 256 // a side that has any room has at least this much
 	for len(data) > 0 {
 		err := await(func() (bool, error) {
 			ready, err := poll(fd, unix.POLLOUT)

@@ -31,9 +31,9 @@ func parseGroup(s string) (group, error) {
 	return group{a, device}, nil
 }
 
-// groups returns the multicast groups that the socket is a member of, separated
-// by blanks. The kernel lists groups by interface only, so it is asked about each
-// of them. why is not empty when the socket hears only chosen senders of one.
+// groups returns the multicast groups that the socket is a member of, separated by blanks. The
+// kernel lists groups only by interface, so the socket is queried for each of them. why is not empty
+// when the socket receives only from chosen senders of a group.
 func (s Socket) groups() (list, why string, err error) {
 	all, err := interfaceGroups(s.Family)
 	if err != nil {
@@ -115,8 +115,8 @@ func interfaceGroups(family int) ([]group, error) {
 	return append(list, more...), err
 }
 
-// parseIGMP reads /proc/net/igmp: a line for each interface, below it an indented one
-// for each group, of which the address is in hexadecimal and in network order.
+// parseIGMP reads /proc/net/igmp: a line for each interface, followed by an indented line for each
+// group, with its address in hexadecimal and in network order.
 func parseIGMP(text string) ([]group, error) {
 	var list []group
 	device := ""

@@ -9,7 +9,7 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// rawOptions are those of raw and packet sockets alone. Source: raw(7), packet(7), RFC 3542.
+// rawOptions are the options that only raw and packet sockets have. Source: raw(7), packet(7), RFC 3542.
 func rawOptions() []option {
 	packet := func(name string, opt int) option {
 		return option{name: "packet_" + name, level: unix.SOL_PACKET, opt: opt, on: Packet}
@@ -41,8 +41,8 @@ func rawOptions() []option {
 	}
 }
 
-// byteOptions are the options of raw sockets whose values are bytes, with how many at most.
-// They are settings, in hexadecimal.
+// byteOptions returns the options of raw sockets whose values are bytes, with their maximum lengths.
+// They are stored as settings, in hexadecimal.
 func (s Socket) byteOptions() map[option]int {
 	const icmpFilter, header = 1, 2048
 	switch {
@@ -74,7 +74,7 @@ func (s Socket) readBytes(to map[string]string) error {
 	return nil
 }
 
-// writeBytes is for new sockets: it takes nothing off.
+// writeBytes is for new sockets: it clears no option.
 func (s Socket) writeBytes(want map[string]string) error {
 	for o := range s.byteOptions() {
 		b, err := hex.DecodeString(want[o.name])
@@ -91,5 +91,5 @@ func (s Socket) writeBytes(want map[string]string) error {
 	return nil
 }
 
-// onlyIPv6 reports whether the socket lacks the options of IPv4, which others of IPv6 have.
+// onlyIPv6 reports whether the socket lacks the IPv4 options that other IPv6 sockets have.
 func (s Socket) onlyIPv6() bool { return s.Kind == Raw && s.Family == unix.AF_INET6 }

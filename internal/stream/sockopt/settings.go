@@ -161,8 +161,8 @@ func (s Socket) setNamed(o *option, want string) error {
 	return s.Sys.SetSockInt(s.FD, o.level, o.opt, o.index(n))
 }
 
-// index converts between the number of an interface and the value of an option: two
-// have it in network order.
+// index converts between the number of an interface and the value of an option: two options hold it
+// in network order.
 func (o *option) index(n int) int {
 	if o.opt == unix.IPV6_MULTICAST_IF {
 		return n

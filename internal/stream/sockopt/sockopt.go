@@ -36,8 +36,8 @@ func (s Socket) Read() (o image.SocketOptions, why string, err error) {
 	return o, why, err
 }
 
-// Numbers returns the options of Read that are set to exactly what they were: not the sizes of
-// buffers, which a host may limit, nor times, which it rounds to its ticks.
+// Numbers returns the options of Read that are restored exactly. It omits buffer sizes, which a host
+// may limit, and times, which a host rounds to its ticks.
 func (s Socket) Numbers() (map[string]int, error) {
 	list, now := options(), map[string]int{}
 	for i := range list {
@@ -112,8 +112,8 @@ func (s Socket) Write(want image.SocketOptions) error {
 		return err
 	}
 	if v, ok := want.Options[maxSeg]; ok && s.Kind == Listen && v > 0 {
-		// The default is the kernel's own and cannot be told from a choice: a
-		// value that it will not take is one that nobody set.
+		// The kernel's default cannot be distinguished from a value that the program set. A value that
+		// the kernel rejects cannot have been set by the program.
 		_ = s.set(&option{name: maxSeg, level: unix.IPPROTO_TCP, opt: unix.TCP_MAXSEG}, v)
 	}
 	if v, ok := want.Options[linger]; ok {
@@ -170,7 +170,7 @@ func (s Socket) write(want map[string]int, late bool) error {
 	return nil
 }
 
-// set sets an option when it differs: many need no privilege then.
+// set sets an option only when it differs, which avoids the need for privilege in many cases.
 func (s Socket) set(o *option, want int) error {
 	if have, err := s.number(o); err == nil && have == want {
 		return nil

@@ -17,8 +17,8 @@ const (
 	UDP
 	Unix
 	Netlink
-	Raw    // has the options of UDP sockets too, but for those of UDP itself
-	Packet // has those of SOL_SOCKET among them
+	Raw    // also has the options of UDP sockets, except those of the UDP level
+	Packet // has the SOL_SOCKET options among those
 
 	tcp  = Conn | Listen
 	inet = tcp | UDP
@@ -32,10 +32,10 @@ type option struct {
 	opt   int
 	on    Kind
 	v6    bool // IPv6 sockets only
-	// late options change what is sent or received: they are set when the queues
-	// are full again. Until then they are as if nobody had set them.
+	// late options change what is sent or received: they are set when the queues are full again. Until
+	// then they have their defaults.
 	late  bool
-	plain int // value of a late option that nobody set
+	plain int // default value of a late option
 	// byteWide values are signed bytes that the kernel returns without their sign.
 	byteWide bool
 }
@@ -44,7 +44,7 @@ type option struct {
 // as repair mode and the size of queues depend on them.
 const (
 	ReuseAddr = "reuseaddr"
-	SndBuf    = "sndbuf"   // as getsockopt tells: twice what was asked for
+	SndBuf    = "sndbuf"   // as getsockopt reports it: twice what was asked for
 	RcvBuf    = "rcvbuf"   // likewise
 	BufLock   = "buf_lock" // SOCK_SNDBUF_LOCK 1, SOCK_RCVBUF_LOCK 2: set by the program, not tuned
 	Cork      = "cork"

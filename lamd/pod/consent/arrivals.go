@@ -11,9 +11,9 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// arrivals counts the programs that say they take part from now on. The kernel keeps their
-// word until somebody reads it, so count reads first: it has everybody who spoke before the
-// call, however busy the machine is.
+// arrivals counts the programs that announce that they take part in checkpoints. The kernel queues
+// the announcements until they are read, so count reads first: it includes every announcement sent
+// before the call, however busy the machine is.
 type arrivals struct {
 	conn *net.UnixConn
 	raw  syscall.RawConn
@@ -23,7 +23,7 @@ type arrivals struct {
 	n  int
 }
 
-// hearArrivals hears from the programs of a network namespace: that of the caller.
+// hearArrivals listens for the programs in the caller's network namespace.
 func hearArrivals() (*arrivals, error) {
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: "@" + wishes.Here(Name)})
 	if err != nil {
@@ -36,7 +36,7 @@ func hearArrivals() (*arrivals, error) {
 	return &arrivals{conn: conn, raw: raw}, nil
 }
 
-// next waits until there are more than it has reported, and returns false after close.
+// next waits until more programs have arrived than it has reported. It returns false after close.
 func (a *arrivals) next() bool {
 	err := a.raw.Read(func(fd uintptr) bool {
 		n := a.read(fd)
@@ -47,7 +47,7 @@ func (a *arrivals) next() bool {
 	return err == nil
 }
 
-// count returns how many have come.
+// count returns how many programs have arrived.
 func (a *arrivals) count() (n int) {
 	if err := a.raw.Control(func(fd uintptr) { n = a.read(fd) }); err != nil { // closed: the pod ends
 		return 0
@@ -55,7 +55,7 @@ func (a *arrivals) count() (n int) {
 	return n
 }
 
-// read takes what is there, and returns how many have come.
+// read consumes the queued announcements, and returns how many programs have arrived.
 func (a *arrivals) read(fd uintptr) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -1,6 +1,6 @@
-// Package consent asks the programs of a pod that take part in their checkpoints
-// (process/wishes): it calls them before a checkpoint, while all ranks still run, after
-// it, and after a recovery. Where there are no such programs it does nothing.
+// Package consent calls back the programs of a pod that take part in their checkpoints
+// (process/wishes): before a checkpoint, while all ranks still run, after it, and after a recovery.
+// It does nothing in a pod without such programs.
 package consent
 
 import (
@@ -22,28 +22,27 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Name is where programs of a pod are heard: it belongs to the network namespace of the
-// pod, and so is the same wherever that is rebuilt.
+// Name is the address at which a pod listens for its programs. It belongs to the pod's network
+// namespace, so it is the same wherever the pod is rebuilt.
 const Name = "lampause"
 
 // Config is what Programs need. All fields but Patience are required.
 type Config struct {
-	// Processes returns the processes of the ranks, by their number in /proc, and whose
-	// they are: "rank 3".
+	// Processes maps the processes of the ranks, by their number in /proc, to their owner: "rank 3".
 	Processes func() map[int]string
-	// Patience is for all callbacks and critical sections of a checkpoint together; default
-	// wishes.Patience.
+	// Patience is the timeout for all callbacks and critical sections of a checkpoint together;
+	// default wishes.Patience.
 	Patience time.Duration
 
 	Here   func()                // the first program takes part
-	Asked  func(context.Context) // one asks for a checkpoint; it waits until this returns
-	Waits  func(text string)     // a checkpoint has been waiting for half of Patience, and for whom
-	Failed func(text string)     // a callback failed or hangs after a checkpoint or a way back; the ranks run on
+	Asked  func(context.Context) // a program asks for a checkpoint, and waits until this returns
+	Waits  func(text string)     // a checkpoint has waited for half of Patience; text says for what
+	Failed func(text string)     // a callback failed or hangs after a checkpoint or recovery; the ranks run on
 	Log    zerolog.Logger
 }
 
-// Programs are those of a pod that take part. Prepare, Continue and Back are called one at
-// a time.
+// Programs are the programs of a pod that take part in checkpoints. Prepare, Continue and Back are
+// called one at a time.
 type Programs struct {
 	cfg      Config
 	requests *wishes.Requests
@@ -55,28 +54,28 @@ type Programs struct {
 	last *aftermath
 }
 
-// asked are programs that were found at some moment, and whose they are.
+// asked holds the programs that were found at some moment, and their ranks.
 type asked struct {
 	*wishes.Programs
 	whose   map[int]string
-	came    int   // how many had said by then that they take part
-	reached []int // processes that can be told what becomes of the checkpoint
+	came    int   // how many programs had announced themselves by then
+	reached []int // processes that can be notified of the checkpoint's outcome
 }
 
-// aftermath is the time in which callbacks run after a checkpoint or a way back.
+// aftermath is the time in which callbacks run after a checkpoint or a recovery.
 type aftermath struct {
 	stop context.CancelFunc
 	over chan struct{}
 }
 
-// New returns the programs of a pod that has none yet, and hears from them from now on.
+// New returns the Programs of a pod that has none yet, and starts to listen for them.
 //
 // Precondition: the caller is in the network namespace of the pod.
 func New(cfg Config) (*Programs, error) {
 	cfg.Patience = cmp.Or(cfg.Patience, wishes.Patience)
 	p := &Programs{cfg: cfg}
 	var err error
-	if p.requests, err = wishes.Hear(Name, -1); err != nil { // nobody else is in that namespace
+	if p.requests, err = wishes.Hear(Name, -1); err != nil { // no other listener is in that namespace
 		return nil, err
 	}
 	if p.arrivals, err = hearArrivals(); err != nil {
@@ -85,7 +84,7 @@ func New(cfg Config) (*Programs, error) {
 	return p, nil
 }
 
-// Run passes on what programs say, until ctx ends.
+// Run passes on the messages of programs until ctx ends.
 func (p *Programs) Run(ctx context.Context) error {
 	var passing sync.WaitGroup
 	passing.Go(func() {
@@ -113,16 +112,16 @@ func (p *Programs) Run(ctx context.Context) error {
 // Known reports whether any program has taken part.
 func (p *Programs) Known() bool { return p.known.Load() }
 
-// Expect says that there are programs which take part: rebuilt ones do not say so.
+// Expect records that programs take part: rebuilt programs do not announce themselves again.
 func (p *Programs) Expect() {
 	if !p.known.Swap(true) {
 		p.cfg.Here()
 	}
 }
 
-// Unasked reports whether there are programs that were not asked before this checkpoint, or
-// that closed the descriptor by which they would hear of a way back to it. Once the ranks are
-// frozen the answer is final.
+// Unasked reports whether a program was not asked before this checkpoint, or has closed the
+// descriptor by which it would be notified of a recovery to it. The answer is final once the ranks
+// are frozen.
 func (p *Programs) Unasked() bool {
 	came := p.arrivals.count()
 	if p.ready == nil {
@@ -134,16 +133,16 @@ func (p *Programs) Unasked() bool {
 	})
 }
 
-// Prepare returns once no critical section is entered and all callbacks have agreed to a
-// checkpoint; Continue has to follow. After an error all go on as if nobody had asked.
+// Prepare returns once no program is in a critical section and all callbacks have agreed to a
+// checkpoint; Continue must follow. After an error all programs go on as if they had not been asked.
 //
-// Expected errors: one that names who is not ready; with podapi.ErrRetry if that is only a
-// critical section.
+// Expected errors: one that names the programs that are not ready; with podapi.ErrRetry if the only
+// obstacle is a critical section.
 func (p *Programs) Prepare(ctx context.Context) error {
 	p.settle()
 	ready := &asked{came: p.arrivals.count(), whose: p.cfg.Processes()}
 	for pid := range ready.whose {
-		if ok, err := wishes.Reachable(pid); ok || err != nil { // not understood: looked at again
+		if ok, err := wishes.Reachable(pid); ok || err != nil { // state unknown: checked again later
 			ready.reached = append(ready.reached, pid)
 		}
 	}
@@ -161,7 +160,7 @@ func (p *Programs) Prepare(ctx context.Context) error {
 	return nil
 }
 
-// await is Prepare of the programs, and says whom it waits for when that takes long.
+// await calls Prepare of the programs, and reports which ones it waits for when that takes long.
 func (p *Programs) await(ctx context.Context, a *asked) error {
 	done := make(chan struct{})
 	var telling sync.WaitGroup
@@ -179,8 +178,8 @@ func (p *Programs) await(ctx context.Context, a *asked) error {
 	return a.Prepare(ctx)
 }
 
-// Continue says that the checkpoint is over, or was given up. It does not wait for the
-// callbacks.
+// Continue notifies the programs that the checkpoint is over or was abandoned. It does not wait for
+// the callbacks.
 func (p *Programs) Continue() {
 	if p.ready != nil {
 		p.tell(p.ready, wishes.Continued, false)
@@ -188,18 +187,19 @@ func (p *Programs) Continue() {
 	}
 }
 
-// Back says to frozen ranks that they are back at a checkpoint: callbacks run as soon as they
-// go on. still says that they do not, for now. After an error nobody was told, and the ranks must
-// not go on: they would compute with memory that no callback has filled again. A program that had
-// closed its descriptor by then is named, and no obstacle: nobody had asked it, as Unasked sees
-// to, so its memory is complete.
+// Back notifies frozen ranks that they are back at a checkpoint; callbacks run as soon as the ranks
+// go on. still means that they stay stopped for now. After an error no program was notified, and the
+// ranks must not go on: they would compute with memory that no callback has refilled. A program that
+// had closed its descriptor by that checkpoint is named, but is no obstacle: Unasked ensures that it
+// was not asked, so its memory is complete.
 //
-// Expected errors: one that names who cannot be told; with podapi.ErrRetry if that may pass.
+// Expected errors: one that names the programs that cannot be notified; with podapi.ErrRetry if that
+// may be temporary.
 func (p *Programs) Back(ctx context.Context, e wishes.Event, still bool) error {
 	if !p.Known() {
 		return nil
 	}
-	p.cfg.Here() // the recovery voided what was told before
+	p.cfg.Here() // the recovery voided the earlier report
 	p.settle()
 	whose := p.cfg.Processes()
 	all, err := wishes.Find(ctx, slices.Collect(maps.Keys(whose)))
@@ -210,7 +210,7 @@ func (p *Programs) Back(ctx context.Context, e wishes.Event, still bool) error {
 	return nil
 }
 
-// tell has callbacks run, and watches how they end unless the ranks stand still.
+// tell triggers the callbacks, and watches how they end unless the ranks stay stopped.
 func (p *Programs) tell(a *asked, e wishes.Event, still bool) {
 	a.Tell(e)
 	if still || a.Len() == 0 {
@@ -240,8 +240,8 @@ func (p *Programs) close(a *asked) {
 	}
 }
 
-// settle ends the watch over the callbacks that run after the last checkpoint. Who hangs is
-// named at the next one.
+// settle stops watching the callbacks that run after the last checkpoint. A program that hangs is
+// named at the next checkpoint.
 func (p *Programs) settle() {
 	p.mu.Lock()
 	last := p.last
@@ -253,7 +253,7 @@ func (p *Programs) settle() {
 	}
 }
 
-// refusal words an error for users. An order that is not wanted any more says why.
+// refusal words an error for users. If the request was cancelled, the error gives the cause.
 func refusal(ctx context.Context, err error, whose map[int]string) error {
 	var no *wishes.Refusal
 	switch {

@@ -1,7 +1,6 @@
-// Package engine captures the ranks of a pod and puts them back. It combines pause,
-// which handles processes that live, migrate, which rebuilds lost ones, and
-// internal/stream, which handles the connections between them. The order of the
-// operations is podapi's.
+// Package engine captures the ranks of a pod and puts them back. It combines pause, which handles
+// live processes, migrate, which rebuilds lost ones, and internal/stream, which handles the
+// connections between them. podapi defines the order of the operations.
 package engine
 
 import (
@@ -32,7 +31,7 @@ type Config struct {
 	Pod       podapi.PodSpec
 	Ranks     func() []Rank
 	Processes Processes
-	Hold      func(ctx context.Context, stand bool) error // as of pause.Config
+	Hold      func(ctx context.Context, stand bool) error // as in pause.Config
 	Undone    func(path string) bool                      // likewise
 	Hosts     stream.Hosts                                // for a job whose connections are promoted
 	Log       zerolog.Logger
@@ -49,13 +48,13 @@ type Rank struct {
 	Given map[string]*os.File
 }
 
-// Processes starts what the engine builds ranks from, and lists what was left
-// behind in the pod and belongs to no rank.
+// Processes starts the seeds from which the engine builds ranks, and lists the processes left behind
+// in the pod that belong to no rank.
 type Processes interface {
 	Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error)
 	SetClocks(ctx context.Context, to pid1.Clocks) (note string, err error)
 	Strays() ([]int, error)
-	Moved(r job.Rank, affinity []uint64) []uint64 // processors elsewhere -> here
+	Moved(r job.Rank, affinity []uint64) []uint64 // translates an affinity to this node
 }
 
 // Engine captures and puts back the ranks of a pod. It is used by one goroutine at
@@ -73,7 +72,7 @@ type Engine struct {
 	rebuilt *rebuilding             // between Restore and Release
 }
 
-// private is the directory that every pod has of its own, with $TMPDIR of the ranks.
+// private is the pod's private directory, which contains $TMPDIR of the ranks.
 const private = "/dev/shm"
 
 // New returns the engine of the pod whose network namespace the caller is in.
@@ -109,8 +108,8 @@ func New(cfg Config) (*Engine, error) {
 	}, nil
 }
 
-// setRanks tells pause who the ranks are. Ranks that have ended are not part
-// of a checkpoint; the supervisor remembers how they ended.
+// setRanks passes the list of ranks to pause. Ranks that have ended are not part of a checkpoint;
+// the supervisor remembers how they ended.
 func (e *Engine) setRanks(ranks []Rank) error {
 	var list []pause.Rank
 	var given []pause.External
@@ -213,9 +212,8 @@ func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote boo
 	return outcome(e.pod.Resume(ctx, e.epoch, peers))
 }
 
-// Write stores what was captured, with what else the pod has at the epoch: extra,
-// and counts of the standard streams. It runs while the ranks do, and ends early
-// when ctx does.
+// Write stores what was captured, and the pod's other state at the epoch: extra, and the counts of
+// the standard streams. It runs concurrently with the ranks, and stops early when ctx ends.
 func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, counts []image.StdioCount) (job.Written, error) {
 	w, err := e.pod.Write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory}, pause.Extra{Stdio: counts, PMI: extra})
 	if err != nil {
@@ -224,14 +222,13 @@ func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, count
 	return *w, nil
 }
 
-// Leaving reports whether bytes of ranks that have ended are on their way to the
-// outside.
+// Leaving reports whether ranks that have ended still have bytes in flight to the outside.
 func (e *Engine) Leaving() (bool, error) { return e.streams.Leaving() }
 
-// Streams returns the connections of the pod, for what they do while the ranks run.
+// Streams returns the connections of the pod, for use while the ranks run.
 func (e *Engine) Streams() *stream.Streams { return e.streams }
 
-// Copies returns how much memory the copies of the ranks' take, in bytes.
+// Copies returns the size of the copies of the ranks' memory, in bytes.
 func (e *Engine) Copies() int64 { return e.pod.Copies() }
 
 // Commit makes what was captured the state to return to.
@@ -271,8 +268,8 @@ func (e *Engine) Rollback(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	return outcome(e.pod.Rollback(ctx, q.Epoch, uint64(q.Incarnation)))
 }
 
-// Release lets rolled back or restored ranks go on; with stopped they stand still,
-// as by SIGSTOP, and execute nothing before.
+// Release lets rolled back or restored ranks go on. With stopped, they are left stopped as by
+// SIGSTOP, without executing anything first.
 func (e *Engine) Release(ctx context.Context, stopped bool) (podapi.PhaseReply, error) {
 	if e.rebuilt == nil && stopped {
 		return outcome(e.pod.ReleaseStopped(ctx))
@@ -287,7 +284,7 @@ func (e *Engine) Release(ctx context.Context, stopped bool) (podapi.PhaseReply, 
 	return podapi.PhaseReply{}, nil
 }
 
-// Close lets go of every process, frozen copies included, so that the pod can end.
+// Close detaches from every process, frozen copies included, so that the pod can end.
 func (e *Engine) Close() error {
 	err := e.loading.Swap(nil).drop()
 	if e.rebuilt != nil {
@@ -300,11 +297,11 @@ func (e *Engine) Close() error {
 // maxSeeds bounds the processes that are rebuilt at the same time.
 const maxSeeds = 4
 
-// Restore rebuilds ranks from the image of an epoch, and returns them with their new
-// process numbers. accept gets extra of Write before the ranks get their descriptors.
+// Restore rebuilds ranks from the image of an epoch, and returns them with their new process numbers.
+// accept receives the extra that was passed to Write, before the ranks get their descriptors.
 func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func(extra []byte) error) (podapi.PhaseReply, []Rank, error) {
 	var reply podapi.PhaseReply
-	if e.rebuilt != nil { // of an attempt that failed elsewhere
+	if e.rebuilt != nil { // left from an attempt that failed elsewhere
 		if err := e.rebuilt.undo(); err != nil {
 			return reply, nil, err
 		}

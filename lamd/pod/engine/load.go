@@ -16,17 +16,17 @@ import (
 type loading struct {
 	epoch  job.Epoch
 	cancel context.CancelFunc
-	until  atomic.Pointer[time.Time] // deadline of the op that waits for it; nil before
-	orders chan order                // capacity 1: Restore has come
+	until  atomic.Pointer[time.Time] // deadline of the op that waits for the load; nil until one does
+	orders chan order                // capacity 1: Restore was called
 	done   chan struct{}             // closed at the end, after built and err are set
 	built  *rebuilding               // nil unless the ranks of an empty pod were built
-	err    error                     // of a Restore that need not be tried again
+	err    error                     // the result of a Restore that need not be retried
 }
 
 // callMax is how long one call in a rank may take while no op waits for a load.
 const callMax = time.Minute
 
-// loadContext gives calls in ranks their deadline, which is all that they heed.
+// loadContext supplies the deadline for calls in ranks, which ignore the rest of a context.
 type loadContext struct {
 	context.Context //nolint:containedctx // it is one
 	l               *loading
@@ -40,9 +40,9 @@ func (c loadContext) Deadline() (time.Time, bool) {
 	return time.Now().Add(callMax), true
 }
 
-// Load begins to put memory back to an epoch, and returns at once. It changes no file of the
-// job, so it need not wait for the fence. Rollback and Restore do the rest, or all if it has
-// failed. launched returns when processes can be started in the pod.
+// Load starts to put memory back to an epoch, and returns at once. It changes no file of the job, so
+// it need not wait for the fence. Rollback and Restore do the rest of the work, or all of it if the
+// load failed. launched returns when processes can be started in the pod.
 func (e *Engine) Load(epoch job.Epoch, launched func(context.Context) error) {
 	if e.loading.Load() != nil || e.rebuilt != nil {
 		return
@@ -66,8 +66,8 @@ func (e *Engine) Load(epoch job.Epoch, launched func(context.Context) error) {
 	}()
 }
 
-// build builds the ranks of an empty pod, and waits for the order half-way. It returns an error
-// when the pod is empty again, and Restore may begin anew.
+// build builds the ranks of an empty pod, and waits half-way for the order to restore. It returns an
+// error when the pod is empty again, so that Restore may start over.
 func (l *loading) build(ctx context.Context, e *Engine) error {
 	b := &rebuilding{engine: e, orders: l.orders}
 	why := b.build(ctx, l.epoch)
@@ -77,7 +77,7 @@ func (l *loading) build(ctx context.Context, e *Engine) error {
 	}
 	seeds := b.seeds
 	err := b.undo()
-	for _, s := range seeds { // the next ones need their numbers
+	for _, s := range seeds { // the next seeds need these process numbers
 		err = errors.Join(err, proc.AwaitReaped(ctx, s.Outer))
 	}
 	if err != nil || b.order != nil && !errors.Is(why, migrate.ErrAhead) {
@@ -87,7 +87,7 @@ func (l *loading) build(ctx context.Context, e *Engine) error {
 	return why
 }
 
-// wait returns at the end of the work, which it gives up when ctx ends. l may be nil.
+// wait waits for the load to finish, and cancels it when ctx ends. l may be nil.
 func (l *loading) wait(ctx context.Context) {
 	if l == nil {
 		return
@@ -100,7 +100,7 @@ func (l *loading) wait(ctx context.Context) {
 	<-l.done
 }
 
-// drop gives the work up, and ends the processes that it has built. l may be nil.
+// drop cancels the load, and ends the processes that it has built. l may be nil.
 func (l *loading) drop() error {
 	if l == nil {
 		return nil
@@ -112,7 +112,7 @@ func (l *loading) drop() error {
 	return l.built.undo()
 }
 
-// rebuild builds the ranks as ordered, going on from where Load is.
+// rebuild builds the ranks as ordered, continuing the work of Load.
 func (e *Engine) rebuild(ctx context.Context, o order) (*rebuilding, error) {
 	l := e.loading.Swap(nil)
 	if l != nil && l.epoch == o.Epoch {

@@ -6,8 +6,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// classed gives the notes of pause and migrate their kinds, as these packages tell
-// texts only. It is the one place that reads such a text; from here on the kind travels.
+// classed assigns kinds to the notes of pause and migrate, which return only text. No other code
+// interprets that text; from here on the kind is passed along.
 func classed(notes []string) []job.Note {
 	var out []job.Note
 	for _, text := range notes {

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/migrate"
 )
 
-// order is a request to restore, with what takes the supervisor's part of the image.
+// order is a request to restore, with the callback that takes the supervisor's part of the image.
 type order struct {
 	podapi.PhaseRequest
 	accept func(extra []byte) error
@@ -24,16 +24,16 @@ type order struct {
 // rebuilding is a pod between load or restore and release.
 type rebuilding struct {
 	engine *Engine
-	order  *order        // nil until it has come
-	orders <-chan order  // where it comes from then
-	image  *image.Reader // until pause has it, at the end of build
+	order  *order        // nil until it has arrived
+	orders <-chan order  // delivers it in that case
+	image  *image.Reader // handed over to pause at the end of build
 	from   sources
 	procs  *migrate.Restored
 	seeds  []pid1.Process
 	notes  []job.Note // beside those of procs
 }
 
-// connect waits for the order, and makes what the processes get from outside of the image.
+// connect waits for the order, and creates the resources that the processes get from outside the image.
 func (b *rebuilding) connect(ctx context.Context) (err error) {
 	if b.order == nil {
 		select {
@@ -77,7 +77,7 @@ func (b *rebuilding) build(ctx context.Context, epoch job.Epoch) error {
 	if err := e.pod.Adopt(ctx, r, b.from.socks.Record()); err != nil {
 		return err
 	}
-	b.image = nil // pause's now
+	b.image = nil // owned by pause now
 	return b.endSeeds()
 }
 
@@ -138,8 +138,7 @@ func (b *rebuilding) endSeeds() error {
 	return errors.Join(errs...)
 }
 
-// release lets connections, then processes go on; stopped leaves the processes
-// stopped.
+// release releases the connections, then the processes; stopped leaves the processes stopped.
 func (b *rebuilding) release(ctx context.Context, stopped bool) error {
 	if err := b.from.socks.Release(ctx); err != nil {
 		return err
@@ -176,8 +175,8 @@ type sources struct {
 	socks    *stream.Restored
 }
 
-// move puts the threads of the image on processors of this node. It changes the
-// manifest itself: a later rollback in place to this epoch goes by it, too.
+// move assigns the threads of the image to processors of this node. It changes the manifest itself,
+// because a later rollback in place to this epoch uses the manifest too.
 func (s *sources) move(moved func(job.Rank, []uint64) []uint64) {
 	for i := range s.manifest.Processes {
 		p := &s.manifest.Processes[i]
@@ -241,8 +240,8 @@ func (s *sources) rankOf(p *image.Process) (job.Rank, bool) {
 	return 0, false
 }
 
-// startSeed starts a seed in the pod, with a number above those of the image:
-// what ranks start later goes on from there, clear of pod-init's threads.
+// startSeed starts a seed in the pod, with a process number above those of the image. Processes that
+// ranks start later are numbered from there, clear of pod-init's threads.
 func (e *Engine) startSeed(ctx context.Context, pid int) (pid1.Process, error) {
 	program, err := migrate.SeedFile()
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// roomAfter is how long after MPI_Init or a release room is made for the next copy
-// of memory: the programs allocate what they work on first.
+// roomAfter is the delay from MPI_Init or a release until room is made for the next copy of memory:
+// the programs first allocate their working memory.
 const roomAfter = time.Second
 
 // WantRoom asks Run for room for the next copy of memory, so that the stall of the
@@ -22,11 +22,11 @@ func (e *Engine) WantRoom() {
 	}
 }
 
-// relieveAgain is how long Run waits when copies could not be given up, which will mostly last.
+// relieveAgain is how long Run waits after it failed to free the copies; the failure usually persists.
 const relieveAgain = time.Minute
 
-// Run makes room when asked, and gives it back when the ranks need it, until ctx ends.
-// idle calls a function while the ranks run and nobody uses the engine, or not at all.
+// Run makes room on request, and frees it when the ranks need the memory, until ctx ends. idle calls
+// its function only if the ranks run and the engine is not in use.
 func (e *Engine) Run(ctx context.Context, idle func(context.Context, func() error) error) error {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()

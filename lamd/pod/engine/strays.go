@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// refuseStrays is the refusal of a checkpoint that would miss processes.
+// refuseStrays refuses a checkpoint that would miss processes.
 func (e *Engine) refuseStrays() error {
 	list, err := e.cfg.Processes.Strays()
 	if err != nil || len(list) == 0 {
@@ -27,8 +27,7 @@ func (e *Engine) refuseStrays() error {
 	return no
 }
 
-// endStrays kills strays for a rollback: no epoch has any, so they were started
-// since.
+// endStrays kills strays for a rollback: no epoch contains any, so they were started after it.
 func (e *Engine) endStrays() error {
 	list, err := e.cfg.Processes.Strays()
 	for _, pid := range list {

@@ -23,23 +23,23 @@ import (
 type Config struct {
 	Spec    *job.Spec
 	Node    job.NodeID
-	First   bool // the first pod of the job, which has files wherever it is
+	First   bool // the first pod of the job, which has the files on whatever node it runs
 	Witness func(context.Context, witness.Order) (witness.Answer, error)
 	Leased  func() bool // the pod may stand in for others at this moment
 	Log     zerolog.Logger
 }
 
-// Files are those that go back with a job. The orders come one at a time, but for Final;
-// Undone may be called at any time.
+// Files are the files that are rolled back with a job. The methods are called one at a time, except
+// Final; Undone may be called at any time.
 type Files struct {
 	cfg  Config
-	back atomic.Bool // they are as at the epoch that the pod returns to
+	back atomic.Bool // the files are as at the epoch that the pod returns to
 
 	playing atomic.Bool // Back is under way
 
-	begun  job.Epoch // the first that was begun here, 0 = none
+	begun  job.Epoch // the first epoch that was begun here, 0 = none
 	claim  string    // of the newest Back
-	failed error     // how that ended, nil = well
+	failed error     // the result of that Back, nil = success
 
 	final   sync.Once
 	removed chan struct{} // closed when no journal is left; made by final
@@ -48,12 +48,11 @@ type Files struct {
 // New returns the files of a pod, which may be none.
 func New(cfg Config) *Files { return &Files{cfg: cfg} }
 
-// Begin keeps from now on how files are at this moment, an epoch's. The ranks stand still,
-// those of other pods too. The job returns to no epoch before oldest. stay is what a return
-// to this one leaves as it is; without a witness these are all files, which is said there and
-// is no error.
+// Begin preserves the current state of the files as that of epoch e. The ranks of all pods are
+// frozen. The job returns to no epoch before oldest. stay lists the files that a recovery to e
+// leaves unchanged. Without a witness that is all files; stay then says so, and it is no error.
 //
-// Expected errors: what keeps the job from being protected now, by name.
+// Expected errors: one that names what keeps the job from being protected now.
 func (f *Files) Begin(ctx context.Context, e, oldest job.Epoch, writers []witness.Writer) (stay job.Stay, err error) {
 	if !f.cfg.Spec.Undoes() {
 		return stay, nil
@@ -69,9 +68,9 @@ func (f *Files) Begin(ctx context.Context, e, oldest job.Epoch, writers []witnes
 }
 
 const (
-	// dropMax bounds how long a checkpoint waits for what nobody needs any more to be removed.
+	// dropMax bounds how long a checkpoint waits for the removal of obsolete journals.
 	dropMax = 5 * time.Second
-	// finalMax bounds how long the end of a pod waits for that, and finalWait one request.
+	// finalMax bounds that wait at the end of a pod, and finalWait bounds it for one request.
 	finalMax  = 30 * time.Minute
 	finalWait = 2 * time.Second
 )
@@ -83,12 +82,12 @@ func (f *Files) Committed(ctx context.Context, oldest job.Epoch) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dropMax)
 	defer cancel()
-	_ = f.tell(ctx, witness.Order{Op: witness.Drop, Epoch: oldest}) // logged, and the next one drops them, too
+	_ = f.tell(ctx, witness.Order{Op: witness.Drop, Epoch: oldest}) // logged; the next commit drops these epochs too
 }
 
-// Final removes the way back. It may be called at any time, and again.
+// Final removes the journals. It may be called at any time, and repeatedly.
 //
-// Expected errors: podapi.ErrRetry while that goes on; the pod must not end before.
+// Expected errors: podapi.ErrRetry while the removal is under way; the pod must not end until it is done.
 func (f *Files) Final(ctx context.Context) error {
 	if !f.cfg.Spec.Undoes() {
 		return nil
@@ -100,7 +99,7 @@ func (f *Files) Final(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalMax)
 			defer cancel()
 			for errors.Is(f.tell(ctx, witness.Order{Op: witness.End}), journal.ErrPlaying) && ctx.Err() == nil {
-				time.Sleep(finalWait) // another pod does, for a leader that was lost
+				time.Sleep(finalWait) // another pod is putting files back, for a leader that was lost
 			}
 		}()
 	})
@@ -113,7 +112,7 @@ func (f *Files) Final(ctx context.Context) error {
 	return fmt.Errorf("the journals of the job's files are being removed: %w", podapi.ErrRetry)
 }
 
-// tell gives an order on which nothing depends but room on the disk.
+// tell sends the witness an order that affects only disk space.
 func (f *Files) tell(ctx context.Context, o witness.Order) error {
 	_, err := f.cfg.Witness(ctx, o)
 	if err != nil && !errors.Is(err, witness.ErrNone) {
@@ -122,8 +121,8 @@ func (f *Files) tell(ctx context.Context, o witness.Order) error {
 	return err
 }
 
-// Flush has the servers of files know all that the ranks wrote before they were stopped. Each
-// pod has to do so before any calls Back.
+// Flush sends the file servers everything that the ranks wrote before they were stopped. Every pod
+// must flush before any pod calls Back.
 //
 // Expected errors: podapi.ErrRetry when a server takes too long.
 func (f *Files) Flush(ctx context.Context) error {
@@ -136,9 +135,9 @@ func (f *Files) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Back puts all files as they were at an epoch. It returns only when that is over, as
-// nobody else may begin before; it is soon after the end of ctx. notes are what is not as it
-// was. A repeated claim gets the same error again: the work would count as done.
+// Back puts all files back to their state at an epoch. It returns only when the work has stopped, as
+// no other pod may start earlier; the work stops soon after ctx ends. notes list what was not put
+// back. Repeating a failed claim returns the same error, as the work would otherwise count as done.
 //
 // Expected errors: podapi.ErrRetry without a lease, and nothing was done; those of the file
 // system, after which another claim may succeed.
@@ -159,7 +158,7 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	case errors.Is(err, journal.ErrUnknownEpoch) && (f.cfg.First || f.begun > 0 && f.begun <= e):
 		return job.Notes(job.NoteDirectory, fmt.Sprintf("the files of %s did not go back with the job (%s: %v)", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
 	case errors.Is(err, witness.ErrNone), errors.Is(err, journal.ErrUnknownEpoch):
-		// The node has no such files, or never kept them, which was said then.
+		// The node has no such files, or never kept them; that was reported at the time.
 		return job.Notes(job.NoteFile, fmt.Sprintf("%s on %s: only lengths were put back: %v", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
 	case err != nil:
 		f.failed = err
@@ -169,8 +168,8 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	return job.Notes(job.NoteFile, a.Notes...), nil
 }
 
-// awaitLease gives a pod that was just built the time to get its first lease: to refuse would
-// cost a recovery more.
+// awaitLease gives a newly built pod time to get its first lease: a refusal would cost one more
+// recovery.
 func (f *Files) awaitLease(ctx context.Context) {
 	const long, short = 100 * time.Millisecond, 2 * time.Millisecond
 	for begin := time.Now(); !f.cfg.Leased() && ctx.Err() == nil && time.Since(begin) < long; {

@@ -10,13 +10,12 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// When a process of a job with a launcher of its own fails, the launcher takes a second
-// or two to end the others. From outside nothing is wrong meanwhile, and an epoch of it
-// would lead every recovery into the same end. So no checkpoint is taken soon after a
-// process has ended.
+// When a process fails in a job with its own launcher, the launcher takes a second or two to end the
+// others. The job looks healthy meanwhile, but every recovery to an epoch taken then would run into
+// the same failure. So no checkpoint is taken soon after a process has ended.
 const (
-	calmAfter = 2 * time.Second // of the last end
-	calmMax   = 6 * time.Second // of refusals: then it is what the program always does
+	calmAfter = 2 * time.Second // after the last exit
+	calmMax   = 6 * time.Second // of refusals; after that, exits count as normal for the program
 )
 
 // calm remembers which processes there were.
@@ -24,10 +23,10 @@ type calm struct {
 	seen  []int
 	ended time.Time // when the last end was noticed
 	since time.Time // of the first refusal since a commit that found calm
-	found bool      // calm, at the last look
+	found bool      // the last check found calm
 }
 
-// look takes the processes of now and reports whether a checkpoint may be taken.
+// look takes the current processes and reports whether a checkpoint may be taken.
 func (c *calm) look(pids []int, now time.Time) bool {
 	gone := missing(c.seen, pids)
 	c.seen = pids
@@ -43,10 +42,10 @@ func (c *calm) look(pids []int, now time.Time) bool {
 	return now.Sub(c.since) >= calmMax
 }
 
-// Calm reports whether a checkpoint may be taken as far as the job's own launcher is
-// concerned. Every pod of a job has to be calm at the same try; so a calm moment of one
-// does not let it refuse for calmMax anew before a checkpoint came through. It is used by
-// one goroutine at a time, like Resumed, Committed and Recovered.
+// Calm reports whether a checkpoint may be taken as far as the job's own launcher is concerned. All
+// pods of a job must be calm at the same attempt, so a calm moment in one pod does not restart its
+// calmMax period until a checkpoint has succeeded. Calm, Resumed, Committed and Recovered are used
+// by one goroutine at a time.
 //
 // Expected errors: one that says why not; a later try may succeed.
 func (p *Processes) Calm() error {
@@ -59,8 +58,8 @@ func (p *Processes) Calm() error {
 	return fmt.Errorf("a process of the job has just ended, and its launcher may be ending the others")
 }
 
-// Committed says that a checkpoint came through, and returns how much run time the ranks
-// lost to it since Resumed.
+// Committed records that a checkpoint succeeded, and returns how much run time the ranks lost to it
+// since Resumed.
 func (p *Processes) Committed() time.Duration {
 	if p.calm.found {
 		p.calm.since = time.Time{}
@@ -69,16 +68,16 @@ func (p *Processes) Committed() time.Duration {
 	return p.over()
 }
 
-// Recovered says that the processes of an epoch begin to run: those that are there now.
+// Recovered records that the processes of an epoch start to run; they are the current ones.
 func (p *Processes) Recovered() {
 	p.calm = calm{seen: p.pids()}
 	p.Mourns()
 	p.over()
 }
 
-// Mourns reports whether a launcher or daemon of Open MPI may have the end of a process to
-// tell: one is gone since the last call, commit or recovery, and the keeper is not alone. Safe
-// for concurrent use.
+// Mourns reports whether a launcher or daemon of Open MPI may be about to report the exit of a
+// process: one has disappeared since the last call, commit or recovery, and the keeper is not the
+// only process left. Safe for concurrent use.
 func (p *Processes) Mourns() bool {
 	if p.cfg.Spec.Launcher != job.LauncherOpenMPI {
 		return false
@@ -93,17 +92,17 @@ func missing(before, now []int) bool {
 	return slices.ContainsFunc(before, func(pid int) bool { return !slices.Contains(now, pid) })
 }
 
-// pids returns those of Everybody.
+// pids returns the process numbers that Everybody lists.
 func (p *Processes) pids() []int { return slices.Collect(maps.Keys(p.Everybody())) }
 
-// Everybody returns the processes of the ranks that run, with all below them, by their
-// number in this process' /proc.
+// Everybody returns the processes of the running ranks and all their descendants, by their number in
+// this process' /proc.
 func (p *Processes) Everybody() map[int]job.Rank {
 	all := map[int]job.Rank{}
 	for r, pid := range p.Running() {
 		tree, err := proc.Tree(pid)
 		if err != nil {
-			continue // it ends: whoever looks at the ranks tells
+			continue // the rank is exiting, which is reported elsewhere
 		}
 		for _, pid := range tree {
 			if !proc.Ending(pid) {

@@ -17,11 +17,11 @@ const pmiFD = 3
 // /dev/shm, so that it has the same name wherever the pod is built.
 const podTmp = "/dev/shm/tmp"
 
-// rankEnv returns the environment of a rank: its program's, without what another
-// launcher may have left in it, with what MPICH needs to find its PMI server, and
-// with the variables by which scripts choose a GPU or a file: they have the names of
-// MPICH's and of Open MPI's launcher. There is no OMPI_UNIVERSE_SIZE: with it, Open
-// MPI's mpirun refuses to run inside of a rank. local are the ranks of the pod.
+// rankEnv returns the environment of a rank: that of its program, minus variables that another
+// launcher may have left, plus those that MPICH needs to find its PMI server and those by which
+// scripts choose a GPU or a file. The latter are named as by the launchers of MPICH and Open MPI.
+// OMPI_UNIVERSE_SIZE is not set, because Open MPI's mpirun would then refuse to run inside a rank.
+// local are the ranks of the pod.
 func rankEnv(spec *job.Spec, r job.Rank, local []job.Rank, tmp string) []string {
 	set := job.FixedEnv()
 	set["PMI_FD"] = strconv.Itoa(pmiFD)
@@ -68,15 +68,15 @@ func values(env []string) map[string]string {
 	return out
 }
 
-// launcherEnv returns the environment of a keeper, and so of the job's own launcher and
-// of what that starts: the launcher finds the hosts of the job and reaches them through
-// package remote, whatever else the machine has.
+// launcherEnv returns the environment of a keeper, which the job's own launcher and its children
+// inherit. It makes the launcher find the hosts of the job and reach them through package remote,
+// whatever else is installed on the machine.
 func launcherEnv(spec *job.Spec, tmp string) []string {
 	set, own := job.FixedEnv(), values(spec.Env)
 	maps.Copy(set, map[string]string{
 		"TMPDIR": tmp, "LAM_HOSTFILE": remote.Hostfile,
 		job.TransportsKey: job.Transports(own[job.TransportsKey]),
-		// Not the launcher of a batch system, which would go to its nodes.
+		// Do not launch through a batch system, which would use its own nodes.
 		"OMPI_MCA_plm": "rsh", "OMPI_MCA_ras": "^slurm,tm,gridengine,loadleveler",
 		"OMPI_MCA_plm_rsh_agent": remote.Agent, "OMPI_MCA_orte_default_hostfile": remote.Hostfile,
 		"OMPI_ALLOW_RUN_AS_ROOT": "1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1",

@@ -9,14 +9,14 @@ import (
 	"github.com/lampause/lampause/journal/witness"
 )
 
-// Files are those that go back with the job: all below Dirs. Without any there is no witness.
+// Files are the files that are rolled back with the job: all below Dirs. Without Dirs there is no witness.
 type Files struct {
 	Dirs []string // absolute
 	Key  string   // names the job's journals, the same on all nodes and after a restart; letters and digits
 }
 
-// watchFiles has pod-init witness the changes of files, from the first process on. A pod runs
-// without, too: Files says why.
+// watchFiles makes pod-init witness changes to files, from the first process on. A pod can also run
+// without a witness; Files then returns the reason.
 //
 // Expected errors: context.DeadlineExceeded. A file server that is slow for a moment must not
 // cost a job its witness for good.
@@ -46,7 +46,7 @@ func noAnswer(what string) error {
 	return fmt.Errorf("the file system of %s did not answer in %v; try again when it does: %w", what, launchTimeout, context.DeadlineExceeded)
 }
 
-// Files gives the witness of the files an order. Others do not wait for it.
+// Files sends an order to the witness of the files. It does not block other calls.
 //
 // Expected errors: witness.ErrNone, with the reason; those of witness.Ask; ErrGone.
 func (p *Processes) Files(ctx context.Context, o witness.Order) (witness.Answer, error) {

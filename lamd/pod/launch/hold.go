@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Holder names a reason why the ranks must stand still outside of a
-// checkpoint or recovery.
+// Holder names a reason to keep the ranks stopped outside of a checkpoint or recovery.
 type Holder string
 
 // The reasons.
@@ -34,14 +33,14 @@ type Holds struct {
 
 	mu     sync.Mutex               // guards below, and the order of signals
 	set    map[Holder]time.Time     // since when
-	stood  map[Holder]time.Duration // altogether, by those that have let go
-	lately bool                     // somebody has let go since Freezing or Settle
-	// asleep says that nothing runs in the pod yet, so pod-init is not asked for signals. It
-	// could not answer while it waits for a file server, for a program or its directory.
+	stood  map[Holder]time.Duration // total time, of holders that were dropped
+	lately bool                     // a holder was dropped since Freezing or Settle
+	// asleep means that nothing runs in the pod yet, so pod-init is not asked to send signals. It
+	// could not answer while it waits for the file server of a program or its directory.
 	asleep bool
 }
 
-// signalTimeout bounds a signal by way of pod-init.
+// signalTimeout bounds the sending of a signal through pod-init.
 const signalTimeout = 2 * time.Second
 
 // Take stops the ranks; repeating it is harmless and stops late children.
@@ -52,7 +51,7 @@ func (h *Holds) Take(ctx context.Context, who Holder) error {
 	return h.send(ctx, unix.SIGSTOP)
 }
 
-// Drop lets the ranks go on when nobody else holds them.
+// Drop removes a holder, and lets the ranks go on if it was the last.
 func (h *Holds) Drop(ctx context.Context, who Holder) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -71,9 +70,9 @@ func (h *Holds) Drop(ctx context.Context, who Holder) error {
 	return nil
 }
 
-// admit has the first processes of the pod begin, which were started stopped. While the ranks are
-// held they stay so, and go on with them: they must not see the pod without its network, nor
-// compute without a lease.
+// admit lets the first processes of the pod run; they were started stopped. If there are holders,
+// the processes stay stopped until the last is dropped: they must not see the pod without its
+// network, nor compute without a lease.
 func (h *Holds) admit(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -92,7 +91,7 @@ func (h *Holds) add(who Holder) {
 	}
 }
 
-// Stood returns how long the ranks were held for a reason, altogether.
+// Stood returns the total time for which the ranks were held for a reason.
 func (h *Holds) Stood(who Holder) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,15 +113,15 @@ func (h *Holds) Lift(ctx context.Context) error {
 	return h.send(ctx, unix.SIGCONT)
 }
 
-// Note adds a holder without a signal: the ranks stand still already, or will before
-// they execute anything.
+// Note adds a holder without a signal: the ranks are stopped already, or will be before they execute
+// anything.
 func (h *Holds) Note(who Holder) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.add(who)
 }
 
-// Again stops the ranks if anybody holds them.
+// Again stops the ranks if there is a holder.
 func (h *Holds) Again(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -132,8 +131,8 @@ func (h *Holds) Again(ctx context.Context) error {
 	return h.send(ctx, unix.SIGSTOP)
 }
 
-// Freezing is called before the ranks are frozen for a checkpoint. What it returns tells whether
-// anybody has held them since: an image would keep them stopped, and nobody would let them go.
+// Freezing is called before the ranks are frozen for a checkpoint. The returned function reports whether
+// they were held since then: an image would keep them stopped, and nothing would continue them.
 func (h *Holds) Freezing() (held func() bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -145,9 +144,9 @@ func (h *Holds) Freezing() (held func() bool) {
 	}
 }
 
-// Settle has ranks that were frozen, and were left stopped or not, do as the holders want now:
-// these may have changed meanwhile. A tracer passes a SIGSTOP on when it lets go, which may be
-// after the SIGCONT that was to end it.
+// Settle stops or continues the ranks after a freeze, according to the current holders, which may
+// have changed meanwhile; stopped means that they were left stopped. A tracer passes a SIGSTOP on
+// when it detaches, possibly after the SIGCONT that was meant to end the stop.
 func (h *Holds) Settle(ctx context.Context, stopped bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -161,7 +160,7 @@ func (h *Holds) Settle(ctx context.Context, stopped bool) error {
 	return nil
 }
 
-// Any reports whether somebody holds the ranks.
+// Any reports whether there is a holder.
 func (h *Holds) Any() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,16 +18,16 @@ import (
 // or all that the pod may use.
 type homes struct {
 	of     map[job.Rank]cpus.Set
-	before map[job.Rank]cpus.Set // those of rebuilt ranks on the node that they come from
+	before map[job.Rank]cpus.Set // of rebuilt ranks, on their previous node
 	claims *os.File              // nil: none
 	where  cpus.Topology         // nil: not needed
 }
 
-// find gives every rank its processors. The ranks stay unbound, and why says so, when
-// not every one can have free cores: two that take turns on one core, while others
-// are idle, are worse off than unbound ones.
+// find assigns processors to every rank. If there are not enough free cores for all, the ranks stay
+// unbound and why gives the reason: two ranks that share a core while other cores are idle run
+// slower than unbound ranks.
 func (h *homes) find(b job.Binding, ranks []job.Rank) (why string) {
-	_ = h.claims.Close() // of an attempt before; nil is no file, either
+	_ = h.claims.Close() // left from an earlier attempt; closing nil is harmless
 	usable, err := cpus.Usable()
 	if err != nil {
 		return err.Error()
@@ -63,9 +63,9 @@ func (h *homes) find(b job.Binding, ranks []job.Rank) (why string) {
 	return ""
 }
 
-// reserve gives the ranks seats that no pod of this machine has: nodes of a local
-// cluster have the same processors, and a node may have several jobs. When there are
-// not enough for all, none is kept.
+// reserve gives the ranks seats that no other pod of this machine holds: nodes of a local cluster
+// share their processors, and a node may run several jobs. If there are not enough for all ranks, it
+// reserves none.
 //
 // Expected errors: those of fcntl(2).
 func (h *homes) reserve(ranks []job.Rank, seats []cpus.Set) (map[job.Rank]cpus.Set, error) {
@@ -93,8 +93,8 @@ func (h *homes) reserve(ranks []job.Rank, seats []cpus.Set) (map[job.Rank]cpus.S
 	return own, nil
 }
 
-// claimsAt is where the lock for processor 0 is. Nobody else locks that far behind
-// the end of a file.
+// claimsAt is the offset of the lock for processor 0. No other program locks that far beyond the end
+// of a file.
 const claimsAt = 1 << 40
 
 // claim locks a byte for each processor of s, and reports whether all were free;
@@ -130,8 +130,8 @@ func lock(f *os.File, how int16, cpu int) error {
 	return nil
 }
 
-// settle finds processors for the ranks; before has those of ranks that are rebuilt,
-// and may lack some.
+// settle finds processors for the ranks; before has the previous processors of rebuilt ranks, and
+// may be incomplete.
 func (p *Processes) settle(before map[job.Rank]cpus.Set) (why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,8 +142,8 @@ func (p *Processes) settle(before map[job.Rank]cpus.Set) (why string) {
 	return why
 }
 
-// Resettle finds processors on this node for ranks that are about to be rebuilt, and
-// had those in before on another. note is for the user, "" when all is as it was.
+// Resettle finds processors on this node for ranks that are about to be rebuilt; before has their
+// processors on the previous node. note is for the user, "" when nothing has changed.
 func (p *Processes) Resettle(before map[job.Rank]cpus.Set) (note string) {
 	if why := p.settle(before); why != "" {
 		return fmt.Sprintf("ranks %v are not bound to processors any more: %s", p.cfg.Local, why)
@@ -151,8 +151,8 @@ func (p *Processes) Resettle(before map[job.Rank]cpus.Set) (note string) {
 	return ""
 }
 
-// Moved returns what becomes here of the affinity that a thread of rank r had on the
-// node that it comes from, both as bits.
+// Moved translates the affinity that a thread of rank r had on its previous node to this node. Both
+// are bit masks.
 func (p *Processes) Moved(r job.Rank, affinity []uint64) []uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -169,8 +169,8 @@ func (p *Processes) Homes() map[job.Rank]cpus.Set {
 	return maps.Clone(p.homes.of)
 }
 
-// reportBinding tells the user, on the standard error of rank r, where it is bound, in
-// the form of Open MPI's launcher. why is told whether it was asked for or not.
+// reportBinding prints the binding of rank r on its standard error, in the format of Open MPI's
+// launcher. why is printed even if no report was requested.
 func (p *Processes) reportBinding(r job.Rank, why string, to io.Writer) error {
 	p.mu.Lock()
 	text := ""

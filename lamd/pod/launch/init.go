@@ -35,9 +35,8 @@ func initArgs() []string { return []string{"podinit"} }
 // Owner is the job's owner, as the ranks see it.
 type Owner struct{ UID, GID int }
 
-// startInit starts pod-init in new namespaces and returns when they are
-// complete. log takes its output. The process is killed when ctx ends, and by
-// the kernel when this process does.
+// startInit starts pod-init in new namespaces and returns when they are set up. log takes its
+// output. pod-init is killed when ctx ends, and by the kernel when this process ends.
 func startInit(ctx context.Context, conf initConf, id Owner, log *os.File) (*initClient, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -90,13 +89,13 @@ func (c *initClient) launch() error {
 		if err != nil {
 			return
 		}
-		_ = c.cmd.Wait() // its status says nothing: it is killed
+		_ = c.cmd.Wait() // its status is meaningless: it is killed
 		close(c.gone)
 	}()
 	return <-started
 }
 
-// receive takes what pod-init says until it is gone.
+// receive reads the messages of pod-init until it is gone.
 func (c *initClient) receive() {
 	defer close(c.exits)
 	c.peer.Receive(func(pid int, status unix.WaitStatus) { c.exits <- ended{pid: pid, status: status} })
@@ -107,9 +106,8 @@ func (c *initClient) receive() {
 // ErrGone says that pod-init, and so the pod, has ended.
 var ErrGone = errors.New("pod-init is gone")
 
-// start starts a process with descriptors fds as its 0, 1, 2, ... When a
-// thread has the wanted number, the next ones are tried: what counts is that
-// the number is high and known.
+// start starts a process with descriptors fds as its 0, 1, 2, ... If a thread has the wanted process
+// number, the next ones are tried: the number only has to be high and known.
 //
 // Expected errors: ErrGone; ctx.Err(); *pid1.Error with what pod-init said.
 func (c *initClient) start(ctx context.Context, spec pid1.Spec, fds ...*os.File) (pid1.Process, error) {
@@ -120,7 +118,7 @@ func (c *initClient) start(ctx context.Context, spec pid1.Spec, fds ...*os.File)
 
 // signal sends a signal to every process of the pod but pod-init.
 func (c *initClient) signal(ctx context.Context, sig unix.Signal) error {
-	_ = c.cmd.Process.Signal(unix.SIGCONT) // somebody may have stopped it; if it has ended, the call says so
+	_ = c.cmd.Process.Signal(unix.SIGCONT) // it may have been stopped; if it has ended, the call reports that
 	return initFailure(c.peer.Signal(ctx, sig))
 }
 
@@ -133,8 +131,7 @@ func (c *initClient) stopAt(ctx context.Context, alarm func() (*os.File, error))
 	return initFailure(c.peer.StopAt(ctx, timer))
 }
 
-// initFailure words an error of the client; what pod-init itself says stays as
-// it is.
+// initFailure words an error of the client; errors that pod-init itself reported are left unchanged.
 func initFailure(err error) error {
 	var said *pid1.Error
 	switch {
@@ -150,10 +147,9 @@ func initFailure(err error) error {
 // process of its pid namespace.
 const initGone = 8 * time.Second
 
-// kill ends pod-init and with it every process of the pod; letGo is called in
-// between. It returns when they are gone. The order matters: processes that
-// are traced when they are killed do not run again, and they count as gone
-// when their tracer has let go of them.
+// kill ends pod-init and with it every process of the pod, then calls letGo, and returns when they
+// are gone. The order matters: processes that are killed while traced do not run again, and they
+// count as gone once their tracer has detached.
 func (c *initClient) kill(letGo func() error) error {
 	if err := c.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("kill pod-init: %w", err)

@@ -6,24 +6,24 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// meter measures the run time that ranks lose to a checkpoint while they run: others use
-// processors for its image meanwhile. The kernel counts how long each process waited for one.
+// meter measures the run time that running ranks lose to a checkpoint, because other processes use
+// processors for its image. The kernel counts how long each process waited for a processor.
 type meter struct {
 	quiet reading // when the ranks began, or the last checkpoint was over
 	begun reading // when the ranks went on after the stall
 }
 
-// reading is how long processes had waited for a processor, and stood still for lack of
-// memory, at a time.
+// reading is a sample of how long processes have waited for a processor, and have been stopped for
+// lack of memory.
 type reading struct {
 	at     time.Time
 	waited map[int]time.Duration
 	stood  time.Duration
 }
 
-// lost compares a reading at the end of a checkpoint with those before. On a busy machine
-// processes always wait: only what is more than usual counts. Ranks wait for each other, so
-// the one that lost most stands for all.
+// lost compares a reading at the end of a checkpoint with the earlier ones. On a busy machine
+// processes always wait, so only the excess over the usual wait counts. Ranks wait for each other,
+// so the largest loss counts for all.
 func (m *meter) lost(end reading) time.Duration {
 	if m.begun.at.IsZero() {
 		return 0
@@ -43,7 +43,7 @@ func (m *meter) lost(end reading) time.Duration {
 	return most + end.stood - m.begun.stood
 }
 
-// read takes a reading of everybody.
+// read takes a reading of all processes of the ranks.
 func (p *Processes) read() reading {
 	r := reading{at: time.Now(), waited: map[int]time.Duration{}, stood: p.Holds.Stood(ByMemory)}
 	for _, pid := range p.pids() {
@@ -62,7 +62,7 @@ func (p *Processes) Resumed() {
 	p.meter.begun = now
 }
 
-// over begins anew after a checkpoint or a start, and returns what the ranks lost to it.
+// over restarts the meter after a checkpoint or a start, and returns the run time that the ranks lost.
 func (p *Processes) over() time.Duration {
 	now := p.read()
 	p.mu.Lock()

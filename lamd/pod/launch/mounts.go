@@ -15,7 +15,7 @@ import (
 // and temporary directory, and takes away every capability that the ranks must not
 // inherit. Everything else of the file tree is the node's.
 func completeNamespaces(c initConf) error {
-	_ = kernel.WithoutIoUring() // where that is refused, a checkpoint names the rings that it meets
+	_ = kernel.WithoutIoUring() // if this is refused, a checkpoint names the rings that it finds
 	if err := unix.Sethostname([]byte(c.Hostname)); err != nil {
 		return fmt.Errorf("set hostname: %w", err)
 	}
@@ -42,7 +42,7 @@ func completeNamespaces(c initConf) error {
 	if err := kernel.HoldQueues(); err != nil {
 		return err
 	}
-	// Pseudo-terminals of its own have the same numbers wherever the pod is rebuilt.
+	// With a private devpts, pseudo-terminals have the same numbers wherever the pod is rebuilt.
 	// Source: devpts, Documentation/filesystems in the kernel.
 	err := unix.Mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")
 	if err != nil && !errors.Is(err, unix.ENOENT) {
@@ -76,15 +76,14 @@ func nameHosts(c initConf) error {
 	}
 	err := unix.Mount(remote.Names, "/etc/hosts", "", unix.MS_BIND, "")
 	if errors.Is(err, unix.ENOENT) {
-		return nil // a machine without the file finds names otherwise
+		return nil // a machine without the file resolves names in another way
 	}
 	return err
 }
 
-// limitCapabilities leaves CAP_CHECKPOINT_RESTORE as the only capability that
-// a child can have, also when it is uid 0 of R: the bounding set is what an
-// execve gives to root (capabilities(7)). The thread keeps its own; the caller
-// is locked to it, and all children are forked there.
+// limitCapabilities leaves CAP_CHECKPOINT_RESTORE as the only capability that a child can have, even
+// as uid 0 of R: execve gives root the bounding set (capabilities(7)). The calling thread keeps its
+// own capabilities; the caller is locked to that thread, and forks all children on it.
 func limitCapabilities() error {
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
 		return fmt.Errorf("clear ambient capabilities: %w", err)

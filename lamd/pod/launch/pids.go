@@ -8,11 +8,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Process numbers of ranks. They are high, so that what the pod starts besides
-// (pod-init's threads, frozen copies of ranks) stays clear of them, and fixed,
-// so that a rank comes back under its old number.
+// Process numbers of ranks. They are high, so that they do not collide with the pod's other tasks
+// (pod-init's threads, frozen copies of ranks), and fixed, so that a rank comes back under its old
+// number.
 const (
-	pidBase  = 1024 // ranks have numbers above
+	pidBase  = 1024 // ranks have higher numbers
 	pidSpace = 512  // between ranks, for their threads
 )
 

@@ -42,8 +42,7 @@ func RunInit(ctx context.Context, log zerolog.Logger) error {
 	return nil
 }
 
-// completePod reads the configuration that pod-init inherited, and does as it
-// says.
+// completePod reads and applies the configuration that pod-init inherited.
 func completePod() error {
 	conf := os.NewFile(initConfFD, "conf")
 	var c initConf

@@ -29,32 +29,32 @@ type Config struct {
 	Owner    Owner
 	Hostname string
 	TmpDir   string        // becomes $TMPDIR of the ranks; empty for none
-	LogPath  string        // file for what pod-init says
+	LogPath  string        // file for the output of pod-init
 	Hosts    []remote.Host // the pods of the job
 	// Given returns what a rank inherits, by name: "stdin" (or none), "stdout",
 	// "stderr", "pmi".
 	Given func(job.Rank) map[string]*os.File
-	// Alarm returns a timerfd at which pod-init stops the ranks, without anybody's help.
+	// Alarm returns a timerfd; when it fires, pod-init stops the ranks by itself.
 	Alarm func() (*os.File, error)
 	Files Files
-	Hears string // the name at which the pod hears programs that take part in checkpoints
+	Hears string // the name at which the pod listens for programs that take part in checkpoints
 	Log   zerolog.Logger
 }
 
 // Processes are pod-init and the ranks. Safe for concurrent use.
 type Processes struct {
-	Holds *Holds // makes the ranks stand still
+	Holds *Holds // stops the ranks
 
 	cfg      Config
 	calm     calm
 	known    atomic.Pointer[[]int] // the processes that Mourns saw last
-	launched chan struct{}         // closed when Launch is through, whether it succeeded or not
+	launched chan struct{}         // closed when Launch has finished, successfully or not
 
 	mu     sync.Mutex // guards below
 	begun  bool       // Launch was called
 	err    error      // of Launch
 	init   *initClient
-	ending bool // Kill was called: the end of pod-init is no surprise
+	ending bool // Kill was called: the end of pod-init is expected
 	ranks  map[job.Rank]*rank
 	blind  error // why there is no witness of the files
 	homes  homes
@@ -118,7 +118,7 @@ func (p *Processes) Launch(ctx context.Context, prepare func() error, started fu
 	return p.err
 }
 
-// Launched waits until Launch is through, whether it succeeded or not.
+// Launched waits until Launch has finished, successfully or not.
 //
 // Expected errors: ctx.Err().
 func (p *Processes) Launched(ctx context.Context) error {
@@ -167,7 +167,7 @@ func (p *Processes) launch(ctx context.Context, prepare func() error, started fu
 	return p.startRanks(ctx, started)
 }
 
-// startRanks lets no rank begin before all are there.
+// startRanks starts the ranks, and lets none run until all exist.
 func (p *Processes) startRanks(ctx context.Context, started func(job.Rank)) error {
 	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 	defer cancel()
@@ -194,7 +194,7 @@ func (p *Processes) startRanks(ctx context.Context, started func(job.Rank)) erro
 	}
 	for i, r := range p.cfg.Local {
 		p.mu.Lock()
-		p.ranks[r].proc = procs[i] // from here on it may be checkpointed, and must not be so while it waits to begin
+		p.ranks[r].proc = procs[i] // makes it eligible for checkpoints, which it must not be while it waits to begin
 		p.mu.Unlock()
 		p.cfg.Log.Info().Int("rank", int(r)).Int("pid", procs[i].Outer).Int("inner_pid", procs[i].Inner).Msg("rank started")
 		started(r)
@@ -203,7 +203,7 @@ func (p *Processes) startRanks(ctx context.Context, started func(job.Rank)) erro
 	return nil
 }
 
-// defaultUmask is that of ranks when the job does not say one.
+// defaultUmask is the umask of ranks when the job specifies none.
 const defaultUmask = 0o022
 
 // startRank starts the program of one rank, stopped.
@@ -218,8 +218,8 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 	wanted, home := p.ranks[id].proc.Inner, p.homes.of[id]
 	p.mu.Unlock()
 	files := []*os.File{cmp.Or(given["stdin"], null), given["stdout"], given["stderr"]}
-	// The kernel shares the processors among sessions (sched(7), autogroup): in one, all
-	// ranks of a node together would get no more than each other process of the machine.
+	// The kernel shares the processors among sessions (sched(7), autogroup): in a single session, all
+	// ranks of a node together would get no more than any other process of the machine.
 	spec := pid1.Spec{
 		PID: wanted, Path: prog.Argv[0], Argv: prog.Words(), Env: rankEnv(p.cfg.Spec, id, p.cfg.Local, tmp), Dir: prog.Dir, CPUs: home,
 		Session: true, Umask: defaultUmask, Stopped: true,
@@ -239,7 +239,7 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 	return p.Start(ctx, spec, files...)
 }
 
-// keeper makes the keeper of the pod (package remote) of a rank: the first one runs the
+// keeper turns a rank into the keeper of its pod (package remote). The first keeper runs the
 // launcher.
 func keeper(spec *pid1.Spec, id job.Rank) error {
 	program, err := os.Executable()
@@ -289,8 +289,8 @@ func (p *Processes) client() (*initClient, error) {
 	return p.init, nil
 }
 
-// Start starts a process in the pod that is no rank, with files as its descriptors
-// 0, 1, 2, ...; they stay the caller's, who also closes its Pidfd.
+// Start starts a process in the pod that is not a rank, with files as its descriptors 0, 1, 2, ...
+// The caller keeps ownership of the files, and closes the Pidfd of the process.
 //
 // Expected errors: ErrGone; ctx.Err(); *pid1.Error with what pod-init said.
 func (p *Processes) Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error) {
@@ -313,8 +313,8 @@ func (p *Processes) SetClocks(ctx context.Context, to pid1.Clocks) (note string,
 	return note, initFailure(err)
 }
 
-// Kill ends every process of the pod; it may be repeated. letGo has to let go of
-// those that are traced, see initClient.kill.
+// Kill ends every process of the pod; it may be repeated. letGo must detach from the traced
+// processes, see initClient.kill.
 //
 // Expected errors: those of letGo; one that says that pod-init does not end.
 func (p *Processes) Kill(letGo func() error) error {

@@ -47,7 +47,7 @@ func (p *Processes) Running() map[job.Rank]int {
 	return out
 }
 
-// Exits returns how the ranks ended that have, in the order of Config.Local.
+// Exits returns the exits of the ranks that have ended, in the order of Config.Local.
 func (p *Processes) Exits() []job.Exit {
 	var out []job.Exit
 	for _, r := range p.Ranks() {
@@ -61,7 +61,7 @@ func (p *Processes) Exits() []job.Exit {
 // AllEnded reports whether every rank has ended.
 func (p *Processes) AllEnded() bool { return len(p.Exits()) == len(p.cfg.Local) }
 
-// PutBack sets the ranks back to an epoch, at which those of exits had ended.
+// PutBack sets the ranks back to an epoch; exits lists the ranks that had ended by then.
 func (p *Processes) PutBack(exits []job.Exit) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,8 +73,7 @@ func (p *Processes) PutBack(exits []job.Exit) {
 	}
 }
 
-// Adopt takes over rebuilt ranks, which have PID and Inner, and how the others had
-// ended.
+// Adopt takes over rebuilt ranks, whose PID and Inner are set, and the exits of the other ranks.
 //
 // Expected errors: those of pidfd_open(2).
 func (p *Processes) Adopt(ranks []Rank, exits []job.Exit) error {

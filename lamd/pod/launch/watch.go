@@ -64,8 +64,7 @@ func (p *Processes) Watch(ctx context.Context, tell func(job.Exit)) error {
 	}
 }
 
-// ended records the end of a process of the pod, if it is a rank, and returns
-// which one it is, and how it ended.
+// ended records the end of a process of the pod if it is a rank, and returns its exit.
 func (p *Processes) ended(e ended) *job.Exit {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,8 +144,8 @@ func (p *Processes) awaitReaders(ctx context.Context, exit job.Exit) {
 	}
 }
 
-// input names the pipe of the rank that gets the job's input, as /proc/PID/fd
-// does; "" when it is not here.
+// input returns the name, as in /proc/PID/fd, of the pipe that carries the job's input; "" when the
+// rank that reads it is in another pod.
 func (p *Processes) input() string {
 	for _, r := range p.cfg.Local {
 		if in := p.cfg.Given(r)["stdin"]; in != nil {

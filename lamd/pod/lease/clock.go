@@ -18,13 +18,12 @@ func Now() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// timer fires by the same clock: at once when the machine wakes up late.
-// Go's timers stand still while it sleeps, and would let ranks without a lease
-// run on.
+// timer uses CLOCK_BOOTTIME too, so it fires at once when the machine wakes up late. Go's timers
+// pause while the machine sleeps, and would let ranks run on without a lease.
 type timer struct {
 	c    chan struct{} // capacity 1: it fired
 	file *os.File      // a timerfd
-	done chan struct{} // closed when nobody reads the file any more
+	done chan struct{} // closed when the reader of the file has ended
 }
 
 // newTimer returns a timer that is not set. The caller closes it.
@@ -46,7 +45,7 @@ func newTimerFile() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "timerfd"), nil
 }
 
-// run passes on what the file says until it is closed.
+// run forwards the expirations of the timerfd until it is closed.
 func (t *timer) run() {
 	defer close(t.done)
 	for buf := make([]byte, 8); ; {
@@ -63,7 +62,7 @@ func (t *timer) run() {
 // set has the timer fire once, after d.
 func (t *timer) set(d time.Duration) error { return setTimerFile(t.file, Now()+d) }
 
-// setTimerFile has a timerfd fire once, when Now is at.
+// setTimerFile sets a timerfd to fire once, when Now reaches at.
 func setTimerFile(file *os.File, at time.Duration) error {
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(at.Nanoseconds())}
 	var err error

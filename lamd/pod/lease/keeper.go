@@ -26,15 +26,14 @@ const alarmAfter = 100 * time.Millisecond
 // than it takes to replace a switch, or to boot a machine.
 const Orphan = 10 * time.Minute
 
-// New returns the keeper of a lease that is good for ttl from now on; 0 is a
-// lease that never ends. Once it has run out, the pod waits for a renewal for as long as
-// orphan; 0 is Orphan.
+// New returns the keeper of a lease that is valid for ttl from now; with ttl 0 it never expires.
+// orphan is how long the pod waits for a renewal after the lease has run out; 0 means Orphan.
 func New(ttl, orphan time.Duration) *Keeper {
 	return &Keeper{wake: make(chan struct{}, 1), state: newState(Now(), ttl, cmp.Or(orphan, Orphan))}
 }
 
-// Renew takes a renewal that was asked for at sent, by Now, and is good for ttl
-// from then on.
+// Renew applies a renewal that was requested at sent (a value of Now) and is valid for ttl from
+// then.
 func (k *Keeper) Renew(sent, ttl time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -42,7 +41,7 @@ func (k *Keeper) Renew(sent, ttl time.Duration) {
 	old := k.state
 	k.state, a = old.renew(Now(), sent, ttl)
 	if k.alarm != nil && k.state.deadline != old.deadline {
-		_ = setTimerFile(k.alarm, k.state.deadline+alarmAfter) // it took a time in Alarm, so it takes this one
+		_ = setTimerFile(k.alarm, k.state.deadline+alarmAfter) // cannot fail: the same call succeeded in Alarm
 		if a == Nothing && Now() >= old.deadline+alarmAfter {
 			k.due = append(k.due, Freeze, Thaw) // the alarm went off before Run could act
 		}
@@ -56,9 +55,9 @@ func (k *Keeper) Renew(sent, ttl time.Duration) {
 	}
 }
 
-// Alarm returns a timerfd(2) that goes off soon after the lease has run out, whatever this
-// process does then. Whoever stops the ranks for it need not let them go on: a renewal is
-// followed by a Thaw. It is called once, and the file stays the keeper's.
+// Alarm returns a timerfd(2) that fires soon after the lease has run out, whatever this process is
+// doing. A process that stops the ranks on this alarm need not continue them: a renewal is followed
+// by a Thaw. Alarm is called once, and the Keeper keeps ownership of the file.
 func (k *Keeper) Alarm() (*os.File, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -69,9 +68,8 @@ func (k *Keeper) Alarm() (*os.File, error) {
 	return alarm, setTimerFile(alarm, k.state.deadline+alarmAfter)
 }
 
-// Valid reports whether ranks may begin to stand in for others: with a lease that was
-// granted, and has not run out. That of the start does not count, as a leader that leads no
-// more may have ordered the start.
+// Valid reports whether ranks may begin to replace others: the lease was granted and has not run
+// out. The initial lease does not count, as a deposed leader may have ordered the start.
 func (k *Keeper) Valid() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

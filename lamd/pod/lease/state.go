@@ -14,21 +14,21 @@ const (
 // ends. Times are CLOCK_BOOTTIME, which goes on while the machine sleeps. A
 // zero ttl means that there is no lease and nothing ever expires.
 //
-// A frozen pod does no harm, and goes on when the network is back. Whether its job
-// runs elsewhere is for lamd to learn from the log. The pod ends by itself only when
-// nobody has renewed its lease for so long that its cluster is gone: orphan after the
-// freeze was due *and noticed*, as nobody could renew while the machine slept.
+// A frozen pod does no harm, and goes on when the network is back. lamd learns from the log whether
+// the job runs elsewhere. The pod ends by itself only when its lease has not been renewed for so
+// long that its cluster must be gone. That time, orphan, counts from when the freeze was due *and
+// noticed*, as no renewal was possible while the machine slept.
 type state struct {
 	phase    phase
 	deadline time.Duration
-	asked    bool          // the lease was asked for; else it is that of the start
+	asked    bool          // the lease was requested; else it is the initial one
 	death    time.Duration // when an expired lease ends the pod
 	ttl      time.Duration
-	orphan   time.Duration // how long an expired lease is waited for
+	orphan   time.Duration // how long to wait for the renewal of an expired lease
 }
 
-// newState starts a lease of length ttl at now. Nobody has granted it: it is for the ranks
-// of a new job, which stand in for no others. See Keeper.Valid.
+// newState starts the initial lease, of length ttl, at now. No leader has granted it: it is for the
+// ranks of a new job, which replace no others. See Keeper.Valid.
 func newState(now, ttl, orphan time.Duration) state {
 	return state{deadline: now + ttl, ttl: ttl, orphan: orphan}
 }
@@ -44,9 +44,8 @@ const (
 	End            // end the pod unless all its ranks have ended; due again and again
 )
 
-// renew takes a renewal that was asked for at sent and is good for ttl. An
-// older one than is known changes nothing; neither does one that has run out
-// on its way.
+// renew applies a renewal that was requested at sent and is valid for ttl. It ignores a renewal that
+// is older than the known one, or that ran out in transit.
 func (l state) renew(now, sent, ttl time.Duration) (state, Action) {
 	if ttl == 0 && l.phase == expired { // no lease, but its cluster is there
 		l.death = now + l.orphan

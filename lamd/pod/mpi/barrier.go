@@ -29,7 +29,7 @@ type others struct {
 	pod    job.PodIndex
 }
 
-// message turns a barrier into the words of podapi.
+// message converts a barrier to its podapi form.
 func (f *others) message(x pmi.Barrier) podapi.Barrier {
 	return podapi.Barrier{Header: f.header(), Pod: f.pod, Seq: x.Seq, Puts: x.Puts, Early: x.Early, Ask: x.Ask}
 }

@@ -1,6 +1,6 @@
-// Package mpi is what a pod knows of the MPI library of its ranks. The library does
-// not know the pod: it speaks PMI (package pmi) when it starts and ends, and all else
-// is seen from outside.
+// Package mpi is what a pod knows of the MPI library of its ranks. The library is unaware of the
+// pod: it speaks PMI (package pmi) when it starts and ends, and everything else is observed from
+// outside.
 //
 //	barrier.go  the ranks meet those of other pods, through lamd
 //	mesh.go     whether MPI_Init is over, so that a checkpoint can be taken

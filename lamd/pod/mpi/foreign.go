@@ -26,11 +26,11 @@ import (
 // library says for certain whether MPI_Init was called, so a library that is only
 // loaded does not count, and one that is used late is found.
 
-// A program may end right after MPI_Init, which takes Open MPI 4 several tenths of
-// a second and Open MPI 5 one: looks have to come more often than that.
+// A program may end right after MPI_Init, which takes several tenths of a second in Open MPI 4 and
+// one in Open MPI 5. The checks must be more frequent than that.
 const (
 	lookAfter = 50 * time.Millisecond
-	lookShare = 100 // looks may take this part of a core
+	lookShare = 100 // checks may use 1/lookShare of a core
 )
 
 // watchForeign looks for ranks that use Open MPI, until all ranks have spoken to the
@@ -69,14 +69,13 @@ func (l *Library) watchForeign(ctx context.Context) error {
 			if wait = lookAfter; !loaded {
 				wait = max(wait, lookShare*(threadTime()-began))
 			}
-			break // any one: the ranks of a job mostly do the same
+			break // one is enough: the ranks of a job mostly do the same
 		}
 	}
 }
 
-// threadTime returns the time that a core has spent on the calling thread. Time on
-// the clock would count waiting for a core, and put the next look off when the
-// machine is busy.
+// threadTime returns the CPU time of the calling thread. Wall-clock time would include waiting for a
+// core, and delay the next check on a busy machine.
 func threadTime() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t); err != nil {
@@ -96,10 +95,9 @@ type initFlag struct {
 	there  bool
 }
 
-// rank returns the file with which a rank, or a process that it started, called
-// MPI_Init of Open MPI; "" when none did. loaded says that one of them could soon.
-// Processes that end meanwhile, or that a launcher of Open MPI started inside the
-// pod, do not count.
+// rank returns the Open MPI library whose MPI_Init was called by a rank or by a process that it
+// started; "" for none. loaded means that one of these processes could call it soon. Processes that
+// end meanwhile, or that a launcher of Open MPI started inside the pod, do not count.
 func (l *mpiLook) rank(pid int) (called string, loaded bool) {
 	pids, _ := proc.Tree(pid) // none: it has ended
 	for _, pid := range pids {
@@ -125,7 +123,7 @@ func (l *mpiLook) process(pid int) (lib string, begun bool) {
 	}
 	text, err := os.ReadFile(dir + "maps")
 	if err != nil || !l.flag(dir+"exe", program).there && !bytes.Contains(text, []byte("/libmpi")) {
-		return "", false // as most; the rest costs more
+		return "", false // the usual case; the remaining checks cost more
 	}
 	maps, err := proc.ParseMaps(text)
 	if err != nil {
@@ -151,8 +149,8 @@ func (l *mpiLook) process(pid int) (lib string, begun bool) {
 	return lib, false
 }
 
-// flag looks into a file that a process calls name, and remembers the answer: files
-// do not change while a job starts.
+// flag inspects the file that a process knows as name, and caches the result: files do not change
+// while a job starts.
 func (l *mpiLook) flag(path, name string) initFlag {
 	f, known := l.flags[name]
 	if !known {

@@ -27,8 +27,8 @@ type Config struct {
 	Log     zerolog.Logger
 }
 
-// Events hears of what the ranks do in MPI. Its methods are called with a lock of
-// the Library held: they must not call it, and not wait for anybody.
+// Events receives the MPI events of the ranks. Its methods are called with a lock of the Library
+// held: they must not call the Library, and must not block.
 type Events interface {
 	// Ready says that MPI_Init of the job is about to end.
 	Ready()

@@ -9,17 +9,16 @@ import (
 	"github.com/lampause/lampause/pmi"
 )
 
-// MeshPatience is how long after the ranks learned their addresses MPI_Init may take. An
-// MPI library that connects later than MPICH does is checkpointed all the same then.
+// MeshPatience is how long MPI_Init may take after the ranks have learned their addresses. After
+// that, an MPI library that connects later than MPICH does is checkpointed anyway.
 const MeshPatience = 5 * time.Second
 
-// Started reports what keeps the ranks from a checkpoint: MPI_Init is not over. There may
-// be an epoch from before it.
-// No message tells when it is. But each rank connects to every rank of the other pods
-// when it knows their addresses, so that it has as many ends at least; those of its own
-// pod may be reached through shared memory. Open files of /proc are a sign, too: UCX
-// looks there for its network while it connects, and for the memory of ranks of its
-// pod. ends counts the TCP ends of each rank. Precondition: the ranks are frozen.
+// Started returns an error if the ranks cannot be checkpointed because MPI_Init is not over. An
+// epoch from before MPI_Init may exist. No message marks the end of MPI_Init. But once a rank knows
+// the addresses it connects to every rank of the other pods, so it has at least that many TCP ends;
+// ranks of its own pod may be reached through shared memory. Open files in /proc are another sign:
+// while UCX connects, it looks there for its network and for the memory of the pod's other ranks.
+// ends counts the TCP ends of each rank. Precondition: the ranks are frozen.
 //
 // Expected errors: one that names a rank still in MPI_Init; a later try may succeed.
 func (l *Library) Started(ends map[job.Rank]int) error {

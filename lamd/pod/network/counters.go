@@ -21,12 +21,12 @@ func counter(snmp, protocol, name string) (n uint64) {
 	return n
 }
 
-// closings counts the pod's sockets that are being closed. To list them the kernel walks through
-// its table for all networks, and takes a core from a rank for milliseconds: so it is asked only
-// when a connection may have changed. Safe for concurrent use.
+// closings counts the pod's sockets that are being closed. To list them, the kernel walks its table
+// for all networks, which takes a core from a rank for milliseconds. So the list is read only when a
+// connection may have changed. Safe for concurrent use.
 type closings struct {
 	mu   sync.Mutex // guards below
-	calm *[3]uint64 // the counters of TCP before the last list, if that had none
+	calm *[3]uint64 // the TCP counters before the last listing, if it found no closing socket
 }
 
 func (c *closings) count() int {
@@ -47,7 +47,7 @@ func (c *closings) count() int {
 	}
 	defer func() { _ = f.Close() }() // read only
 	n, half := closingSockets(f)
-	if n == 0 && !half { // older kernels count nothing when such a one is closed
+	if n == 0 && !half { // older kernels change no counter when a half-closed socket is closed
 		c.calm = &now
 	}
 	return n

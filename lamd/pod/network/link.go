@@ -20,22 +20,22 @@ type Link struct {
 	self  job.PodAddress
 	ready bool
 	carry frames.Config
-	gate  *os.File // held: the way to the outside ends with it; nil for none
+	gate  *os.File // kept open: closing it ends the way to the outside; nil for none
 
 	made chan *frames.Keeper // the switch of a TAP link, for Run
 
 	mu     sync.Mutex // guards below, and the order of changes
 	book   []job.PodAddress
 	keeper *frames.Keeper
-	opened bool  // the gate was, or it cannot be
-	shut   error // why it cannot be
-	// state numbers what the link went through: negative while it is down.
+	opened bool  // the gate was opened, or cannot be
+	shut   error // why it cannot be opened
+	// state numbers the changes of the link; it is negative while the link is down.
 	state int
 }
 
-// NewLink returns the link of pod self among those of book. One that is ready was
-// made and configured elsewhere, and can only be cut. carry is for a TAP link, out for
-// the way to the outside (gate.Open), nil for none.
+// NewLink returns the link of pod self among the pods of book. With ready, the link was made and
+// configured elsewhere, and can only be cut. carry configures a TAP link; out is the way to the
+// outside (gate.Open), nil for none.
 func NewLink(self job.PodAddress, book []job.PodAddress, ready bool, carry frames.Config, out *os.File) *Link {
 	return &Link{self: self, book: book, ready: ready, carry: carry, gate: out, made: make(chan *frames.Keeper, 1)}
 }
@@ -107,7 +107,7 @@ func (l *Link) openGate() {
 	l.shut = err
 }
 
-// changed notes that the link is as it was not before. Precondition: mu is held.
+// changed records a change of the link. Precondition: mu is held.
 func (l *Link) changed(up bool) {
 	l.state = max(l.state, -l.state) + 1
 	if !up {
@@ -115,8 +115,8 @@ func (l *Link) changed(up bool) {
 	}
 }
 
-// place returns where this pod and the others are. state is positive while the pod is
-// connected, and another number after every change.
+// place returns the addresses of this pod and the others. state is positive while the pod is
+// connected, and differs after every change.
 func (l *Link) place() (self job.PodAddress, book []job.PodAddress, state int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,8 +125,8 @@ func (l *Link) place() (self job.PodAddress, book []job.PodAddress, state int) {
 
 // Join implements stream.Hosts.
 //
-// Expected errors: those of frames.Keeper; one that says that the link is no TAP link: others
-// are nearly as fast as the hosts' own network.
+// Expected errors: those of frames.Keeper; one that says that the link is not a TAP link (other
+// links are nearly as fast as the hosts' own network).
 func (l *Link) Join(ctx context.Context, pod netip.Addr, name string) (int, error) {
 	l.mu.Lock()
 	keeper := l.keeper
@@ -137,7 +137,7 @@ func (l *Link) Join(ctx context.Context, pod netip.Addr, name string) (int, erro
 	return keeper.Join(ctx, pod, name)
 }
 
-// Cut keeps everything of the pod from leaving it, whatever its processes do.
+// Cut stops all packets from leaving the pod, whatever its processes do.
 //
 // Expected errors: those of nodelink.CutOff.
 func (l *Link) Cut() error {

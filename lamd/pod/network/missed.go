@@ -8,9 +8,9 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
-// Missed waits until somebody in a pod without a way to the outside wants to get there,
-// and returns why there is none: most jobs never do, and nobody is to be bothered then. It
-// returns "" when ctx ends, or when the kernel does not tell.
+// Missed waits until a process tries to reach the outside from a pod that has no way there, and
+// returns why there is none. Most jobs never try, and their users need no warning. It returns ""
+// when ctx ends, or when the kernel does not report such tries.
 func (l *Link) Missed(ctx context.Context) (why string) {
 	t := time.NewTicker(calm)
 	defer t.Stop()

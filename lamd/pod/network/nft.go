@@ -21,10 +21,10 @@ import (
 //
 //	tcp flags & (fin|rst) != 0 ip protocol tcp oifname "eth0" queue to 0
 //
-// Every segment of every rank passes this rule, so the test that ends it for most
-// comes first, although that byte holds flags in TCP only. Measured, one way of an
-// 8-byte message between two pods: 4.49 us without, 4.63 us with two tables of which
-// each asks for the protocol first.
+// Every segment of every rank passes this rule, so the test that rules out most segments comes
+// first, although that byte holds flags only in TCP. Measured one-way latency of an 8-byte message
+// between two pods: 4.49 us without rules, 4.63 us with two tables that each test the protocol
+// first.
 //
 // Source: nft(8), linux/netfilter/nf_tables.h.
 
@@ -58,7 +58,7 @@ func queueEnds(table string) error {
 	return putRule(table, tcpFIN|tcpRST, compare(unix.NFT_CMP_EQ, linkName(nodelink.Name)...), target)
 }
 
-// linkName is a name as loadLink has it.
+// linkName encodes a name as loadLink loads it.
 func linkName(name string) []byte {
 	b := make([]byte, unix.IFNAMSIZ)
 	copy(b, name)
@@ -68,7 +68,7 @@ func linkName(name string) []byte {
 // putRule makes a table with one rule.
 func putRule(table string, flags byte, link, action []byte) error {
 	b := &nftBatch{}
-	// Made, deleted and made again: so it is new whether it was there or not.
+	// Create, delete and create again: the table is then new whether or not it existed.
 	b.table(unix.NFT_MSG_NEWTABLE, table)
 	b.table(unix.NFT_MSG_DELTABLE, table)
 	b.table(unix.NFT_MSG_NEWTABLE, table)
@@ -175,13 +175,13 @@ func loadLink() []byte {
 	return expr("meta", number(unix.NFTA_META_DREG, unix.NFT_REG_1), number(unix.NFTA_META_KEY, unix.NFT_META_OIFNAME))
 }
 
-// compare goes on with the rule if register 1 compares so.
+// compare continues the rule if the comparison op of register 1 with value holds.
 func compare(op uint32, value ...byte) []byte {
 	return expr("cmp", number(unix.NFTA_CMP_SREG, unix.NFT_REG_1), number(unix.NFTA_CMP_OP, op),
 		nested(unix.NFTA_CMP_DATA, attr(unix.NFTA_DATA_VALUE, value)))
 }
 
-// rule does action to TCP segments with one of the flags, if their link compares so.
+// rule applies action to TCP segments that have one of the flags and match link.
 func (b *nftBatch) rule(table string, flags byte, link, action []byte) {
 	const ipProtocol, tcpFlags = 9, 13 // offsets in the headers
 	mask := expr("bitwise", number(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1), number(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1),
@@ -209,7 +209,7 @@ func (b *nftBatch) run() (err error) {
 	return b.exchange(fd, want)
 }
 
-// exchange sends the messages over a socket and waits for so many acknowledgements.
+// exchange sends the messages over a socket and waits for want acknowledgements.
 func (b *nftBatch) exchange(fd int, want uint32) error {
 	limit := unix.NsecToTimeval(int64(2 * time.Second))
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit); err != nil {

@@ -7,17 +7,17 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Whom a pod asks, and when silence counts.
+// Which pods a pod probes, and when a path counts as silent.
 const (
 	patience  = 4  // turns in a row without an answer until a path is silent
-	allUpTo   = 16 // pods of a job in which every one asks every other
-	maxDoubts = 4  // paths that are asked at every turn for want of an answer
+	allUpTo   = 16 // up to this many pods in a job, each probes all others
+	maxDoubts = 4  // unanswered paths that are probed at every turn
 )
 
-// near returns whom pod self of n asks, the next one first: all others in a small job,
-// else those at distances 1, 2, 4 and so on. So everyone is asked by several, a job of
-// 1,000 pods has 10,000 paths to look after and not a million, and a host or a rack that
-// is cut off from others is seen.
+// near returns the pods that pod self of n probes, the next pod first: all others in a small job,
+// else those at distances 1, 2, 4 and so on. So every pod is probed by several, a job of 1,000 pods
+// has 10,000 paths to watch instead of a million, and a host or rack that is cut off from the others
+// is detected.
 func near(self job.PodIndex, n int) []job.PodIndex {
 	var out []job.PodIndex
 	for d := 1; d < n; {
@@ -31,15 +31,15 @@ func near(self job.PodIndex, n int) []job.PodIndex {
 	return out
 }
 
-// path is what is known of the way to another pod and back.
+// path is what is known about the connectivity to another pod and back.
 type path struct {
-	missed int  // questions in a row that were not answered
+	missed int  // unanswered probes in a row
 	worked bool // there was an answer once
 }
 
-// paths decides whom to ask and whose silence matters. It is pure, and counts turns
-// instead of time: a supervisor that gets no processor for a while has missed nothing,
-// as answers wait for it in the kernel.
+// paths decides which pods to probe and which count as silent. It is pure, and counts turns instead
+// of time: a supervisor that is not scheduled for a while misses nothing, as the kernel queues the
+// answers.
 type paths struct {
 	near  []job.PodIndex
 	known map[job.PodIndex]*path
@@ -66,8 +66,8 @@ func (p *paths) inherit(old *paths, same func(job.PodIndex) bool) {
 	}
 }
 
-// turn takes who answered since the last one, and returns whom to ask now: all at the
-// first turn, then the next pod, another one in turns, and those that did not answer.
+// turn takes the pods that answered since the last turn, and returns those to probe now: all at the
+// first turn; later the next pod, one other in rotation, and those that did not answer.
 func (p *paths) turn(answered map[job.PodIndex]bool) []job.PodIndex {
 	for o := range answered {
 		if s := p.known[o]; s != nil {
@@ -99,14 +99,13 @@ func (p *paths) turn(answered map[job.PodIndex]bool) []job.PodIndex {
 	return p.asked
 }
 
-// notAsked takes back that a pod was asked: this pod is cut off itself.
+// notAsked withdraws the probe of a pod, because this pod is cut off itself.
 func (p *paths) notAsked(o job.PodIndex) {
 	p.asked = slices.DeleteFunc(slices.Clone(p.asked), func(a job.PodIndex) bool { return a == o })
 	p.known[o].missed = 0
 }
 
-// silent returns the pods that do not answer, ascending, and whether one of them never
-// did.
+// silent returns the pods that do not answer, ascending, and whether one of them has never answered.
 func (p *paths) silent() (pods []job.PodIndex, never bool) {
 	for _, o := range slices.Sorted(maps.Keys(p.known)) {
 		if s := p.known[o]; s.missed >= patience {
@@ -116,7 +115,7 @@ func (p *paths) silent() (pods []job.PodIndex, never bool) {
 	return pods, never
 }
 
-// unclear reports whether a path may be silent, or has not been so for long.
+// unclear reports whether a path may be silent, or became silent only recently.
 func (p *paths) unclear() bool {
 	for _, s := range p.known {
 		if s.missed > 0 && s.missed <= 3*patience {

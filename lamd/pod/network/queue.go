@@ -22,9 +22,9 @@ const (
 	queueVerdicts = unix.NFNL_SUBSYS_QUEUE<<8 | 3 // NFQNL_MSG_VERDICT_BATCH
 )
 
-// queue is where packets wait in the kernel for a verdict. The kernel drops them while
-// nobody has it open. When it is full they pass: a RST is not sent again, and its loss
-// could hang a job.
+// queue is where packets wait in the kernel for a verdict. The kernel drops them while no process
+// has the queue open. When it is full they pass: a RST is not retransmitted, and its loss could hang
+// a job.
 type queue struct{ socket *os.File }
 
 // openQueue opens the queue of the caller's network namespace; serve closes it.
@@ -53,8 +53,8 @@ func openQueue() (*queue, error) {
 	return &queue{os.NewFile(uintptr(fd), "queue of packets")}, nil
 }
 
-// serve lets packets go on until ctx ends, or drops them if keep says so. That is asked
-// after they have come, once for all that wait.
+// serve accepts packets until ctx ends, or drops them if keep returns true. keep is called after
+// packets have arrived, once for all that are waiting.
 func (q *queue) serve(ctx context.Context, keep func() bool) error {
 	const verdictHeader, drop, accept = 2, 0, 1 // NFQA_VERDICT_HDR, NF_DROP, NF_ACCEPT
 
@@ -99,9 +99,8 @@ func newest(socket syscall.RawConn, buf []byte) (last uint32, err error) {
 	return last, cmp.Or(waited, err)
 }
 
-// packetID returns the number of the packet that a datagram tells of; its first attribute
-// has it. Other datagrams say that a verdict found no packet: a change of the rules
-// empties the queue.
+// packetID returns the number of the packet that a datagram announces, from its first attribute.
+// Other datagrams report that a verdict found no packet: a change of the rules empties the queue.
 func packetID(b []byte) (uint32, bool) {
 	const at = unix.SizeofNlMsghdr + 4 + unix.SizeofNlAttr // behind nfgenmsg
 	if len(b) < at+4 || binary.NativeEndian.Uint16(b[4:]) != queuePacket {

@@ -51,7 +51,7 @@ func shieldFor(v shieldView) shieldState {
 	return shieldState{rst: true, fin: v.died || v.closing == 0}
 }
 
-// Shield keeps the death of a rank from the other ranks of the job.
+// Shield hides the death of a rank from the other ranks of the job.
 //
 // When a process is killed, the kernel ends its connections with FIN or RST,
 // and MPICH in the ranks at the other ends aborts the job, or crashes, within
@@ -66,16 +66,15 @@ func shieldFor(v shieldView) shieldState {
 //     whose FIN is not acknowledged; the shield sees it within Look, and lets
 //     its next retransmission out.
 //
-// At the end of MPI_Finalize both are let out again: a rank may wait for just
-// that (package pmi, the hang in MPI_Finalize).
+// At the end of MPI_Finalize both are let out again: a rank may be waiting for exactly these packets
+// (package pmi, the hang in MPI_Finalize).
 //
-// Where no rank speaks PMI, as under a launcher of the job's own, programs close
-// connections all the time and wait for the other end to hear of it. There each FIN and
-// RST waits in a queue of the kernel, and the shield lets it out at once, unless a rank or
-// pod-init was killed. Without the supervisor nobody does.
+// Where no rank speaks PMI, as under the job's own launcher, programs close connections all the time
+// and wait for the other end to notice. In such a pod each FIN and RST waits in a kernel queue, and
+// the shield lets it out at once, unless a rank or pod-init was killed. Without the supervisor none
+// gets out.
 //
-// Connections to the outside of the job are not shielded: whoever is there has to hear
-// that they end.
+// Connections to the outside of the job are not shielded: their peers must see them end.
 //
 // Promoted connections pass no rules of the pod. Their guards (stream.Streams.Guard) follow the
 // same decisions, but last no longer than the supervisor.
@@ -94,10 +93,10 @@ type Shield struct {
 
 	mu       sync.Mutex // guards below, and the kernel's tables
 	now      shieldState
-	finished bool // MPI_Finalize: down for good
-	broken   bool // the kernel has no nftables: said once, not tried again
+	finished bool // MPI_Finalize: the shield stays down
+	broken   bool // the kernel has no nftables: logged once, not tried again
 	queued   bool // the queue was opened
-	noQueue  bool // the kernel has none: likewise said once
+	noQueue  bool // the kernel has no queue: also logged once
 }
 
 // Ranks is what a shield asks about the ranks of its pod. No lock is held.
@@ -107,7 +106,7 @@ type Ranks struct {
 	Exits     func() []job.Exit             // of those that have ended
 	Phases    func() map[job.Rank]pmi.Phase // where they are in MPI
 	Init      func() int                    // the process number of pod-init
-	Mourns    func() bool                   // a launcher may be about to hear that a process has ended
+	Mourns    func() bool                   // a launcher may be about to learn that a process has ended
 }
 
 // Guards keep promoted connections from ending with their ranks, as stream.Streams do.
@@ -139,12 +138,12 @@ func (s *Shield) Run(ctx context.Context) error {
 	}
 }
 
-// headStart is how long the daemon of a launcher has to tell of the end of a process, before
-// the peers of that hear of it. Those of Open MPI 5 abort at once, and a launcher that hears of
-// them first ends with their status: the job would fail where it has to be recovered.
+// headStart is how long a launcher's daemon gets to report the end of a process before the peers of
+// that process notice. In Open MPI 5 the peers abort at once, and a launcher that learns of their
+// abort first exits with their status: the job would fail instead of being recovered.
 const headStart = 250 * time.Millisecond
 
-// keep decides on the ends of connections that wait.
+// keep reports whether the queued FINs and RSTs must be dropped.
 func (s *Shield) keep() bool {
 	if s.ranks.Mourns() {
 		time.Sleep(headStart)
@@ -152,8 +151,8 @@ func (s *Shield) keep() bool {
 	return s.killed()
 }
 
-// endKnown bounds the wait to hear how a rank has ended. Then it counts as not killed: an
-// end that is let out costs a rebuild at worst, one that is kept may hang the job.
+// endKnown bounds the wait for the exit status of a rank. After that the rank counts as not killed:
+// a FIN or RST that is let out costs a rebuild at worst, while one that is dropped may hang the job.
 const endKnown = time.Second
 
 // killed reports whether pod-init or a rank was killed, so that the pod is lost. A process
@@ -171,10 +170,10 @@ func (s *Shield) killed() bool {
 	}
 }
 
-// Update decides anew. After a commit and before a release it is called at once, not
-// only every Look: from then on the death of a rank must be survived.
+// Update re-evaluates the shield. Besides every Look, it is called right after a commit and before a
+// release: from then on the job must survive the death of a rank.
 func (s *Shield) Update() {
-	closed := s.guards.Closed() // before the look at the ranks, as the closing sockets there
+	closed := s.guards.Closed() // before the ranks are checked, like the closing sockets in look
 	v := s.look(len(closed) > 0)
 	err := s.set(shieldFor(v))
 	if !v.died {
@@ -222,7 +221,7 @@ func (s *Shield) Again() {
 	s.finished = false
 }
 
-// change makes want of now in the kernel. Precondition: mu is held.
+// change takes the kernel's rules from the current state to want. Precondition: mu is held.
 func (s *Shield) change(want shieldState) error {
 	if s.now == want {
 		return nil
@@ -242,7 +241,7 @@ func (s *Shield) change(want shieldState) error {
 	return err
 }
 
-// ask has the ends of connections wait for Run. Precondition: mu is held.
+// ask queues FINs and RSTs for a verdict by Run. Precondition: mu is held.
 func (s *Shield) ask() error {
 	if !s.queued {
 		q, err := openQueue()
@@ -267,14 +266,14 @@ func (s shieldState) flags() byte {
 	return f
 }
 
-// look gathers what shieldFor needs. closed says that promoted connections were.
+// look gathers what shieldFor needs. closed means that promoted connections were closed.
 func (s *Shield) look(closed bool) shieldView {
 	v := shieldView{protected: s.ranks.Protected()}
 	if !v.protected {
 		return v
 	}
-	// The running ranks come first: the connections of a killed rank are closed some
-	// time before its end is known, and would look like those of one that lives.
+	// List the running ranks first: the connections of a killed rank are closed some time before its
+	// end is known, and would look like those of a live rank.
 	running := s.ranks.Running()
 	v.closing = s.closings.count()
 	var ended []job.Rank
@@ -296,9 +295,9 @@ func (s *Shield) look(closed bool) shieldView {
 	return v
 }
 
-// closingSockets counts the sockets in states FIN_WAIT1, LAST_ACK and CLOSING
-// of /proc/net/tcp (proc_pid_net(5)), but for those with an end outside of the job.
-// half says that the other end of one has closed (CLOSE_WAIT).
+// closingSockets counts the sockets in states FIN_WAIT1, LAST_ACK and CLOSING of /proc/net/tcp
+// (proc_pid_net(5)), except those with an end outside of the job. half means that the peer of some
+// socket has closed (CLOSE_WAIT).
 func closingSockets(r io.Reader) (n int, half bool) {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {

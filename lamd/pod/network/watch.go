@@ -18,19 +18,19 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
-// How often a Watch asks: soon again while it is not clear whether a path is silent.
+// How often a Watch probes: more often while it is unclear whether a path is silent.
 const (
 	calm  = time.Second
 	hurry = 500 * time.Millisecond
 )
 
-// Watch finds out that ranks cannot reach those of other pods, which their daemons, on
-// another network or port, would never notice: a firewall, a switch that refuses a
-// hardware address, a missing route.
+// Watch detects that ranks cannot reach those of other pods, because of a firewall, a switch that
+// refuses a hardware address, or a missing route. The daemons use another network or port, and would
+// never notice.
 //
-// It pings a few other pods, a few times a second at most. Their kernels answer, also for
-// ranks that are frozen or leave no processor to anybody, and the answers wait until the
-// Watch gets one itself: silence means that nothing comes through.
+// It pings a few other pods, a few times a second at most. Their kernels answer even when the ranks
+// are frozen or occupy all processors, and the answers are queued until the Watch is scheduled. So
+// silence means that nothing gets through.
 type Watch struct {
 	link *Link
 	tell func(podapi.Silence)
@@ -42,8 +42,8 @@ type Watch struct {
 	next  chan struct{} // closed and replaced after every turn
 }
 
-// NewWatch returns a watch over the paths of a link, which tells every change of what is
-// silent.
+// NewWatch returns a watch over the paths of a link. It calls tell whenever the set of silent pods
+// changes.
 func NewWatch(l *Link, tell func(podapi.Silence), log zerolog.Logger) *Watch {
 	return &Watch{link: l, tell: tell, log: log, next: make(chan struct{})}
 }
@@ -84,12 +84,12 @@ func (w *Watch) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(wait): // not a ticker: every question has its time for an answer
+		case <-time.After(wait): // not a ticker: every probe gets the full time for its answer
 		}
 	}
 }
 
-// macOf returns the hardware address of a pod: another one every time that it is built.
+// macOf returns the hardware address of a pod, which changes every time the pod is built.
 func macOf(book []job.PodAddress, o job.PodIndex) string {
 	for _, a := range book {
 		if a.Pod == o {
@@ -99,7 +99,7 @@ func macOf(book []job.PodAddress, o job.PodIndex) string {
 	return ""
 }
 
-// turn asks once, and tells what has changed.
+// turn probes once, and reports what has changed.
 func (w *Watch) turn(p *pinger, paths *paths, book []job.PodAddress) {
 	of := func(o job.PodIndex) netip.Addr {
 		i := slices.IndexFunc(book, func(a job.PodAddress) bool { return a.Pod == o })
@@ -141,8 +141,8 @@ func ints(pods []job.PodIndex) []int {
 	return out
 }
 
-// Confirm returns which pods are silent although they were asked often enough from now
-// on: whoever knows that all are there now, learns whether they are reached.
+// Confirm returns the pods that stay silent after enough new probes. A caller that knows that all
+// pods exist now learns whether they are reachable.
 //
 // Expected errors: the context's.
 func (w *Watch) Confirm(ctx context.Context) (podapi.Silence, error) {
@@ -219,7 +219,7 @@ func checksum(b []byte) uint16 {
 	return ^uint16(sum + sum>>16)
 }
 
-// heard returns who has answered since the last call. It does not wait.
+// heard returns the addresses that have answered since the last call. It does not wait.
 func (p *pinger) heard() map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for buf := make([]byte, 256); ; {

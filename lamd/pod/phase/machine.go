@@ -17,7 +17,7 @@ import (
 
 // Work is what the ops do to a pod. They run one at a time.
 type Work interface {
-	// Do carries one op out. An error that wraps podapi.ErrRetry may be repeated.
+	// Do carries out one op. After an error that wraps podapi.ErrRetry the op may be repeated.
 	Do(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error)
 	// GiveUp abandons the checkpoint of epoch e; the ranks run on.
 	GiveUp(ctx context.Context, e job.Epoch) error
@@ -33,7 +33,7 @@ type Machine struct {
 	now  func() time.Duration
 	log  zerolog.Logger
 
-	turn chan struct{} // holds the one token that permits to work and to change the stage
+	turn chan struct{} // holds the one token needed to run an op or change the stage
 
 	mu      sync.Mutex // guards below
 	state   State
@@ -119,8 +119,8 @@ func same(a, b podapi.PhaseRequest) bool {
 	return a.Op == b.Op && a.Header == b.Header && a.Epoch == b.Epoch
 }
 
-// mayInterrupt reports whether the running op gives way to q, because q abandons its
-// attempt or begins a newer one.
+// mayInterrupt reports whether q preempts the running op, because q abandons its attempt or begins a
+// newer one.
 func (p *Machine) mayInterrupt(cur, q podapi.PhaseRequest) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -143,9 +143,8 @@ func (r *running) wait(ctx context.Context) (podapi.PhaseReply, error) {
 	}
 }
 
-// begin starts an op and carries it out. last is the op that had ended when the
-// caller looked. again says that another op came first, and the caller has to look
-// again.
+// begin starts an op and carries it out. last is the most recently finished op that the caller saw.
+// again means that another op came first, and the caller must check again.
 func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *running) (reply podapi.PhaseReply, again bool, err error) {
 	select {
 	case <-p.turn:
@@ -171,8 +170,8 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 		return reply, false, v.refusal
 	}
 	epoch := p.state.Epoch
-	// The op is the pod's own from here on: a leader that goes away does
-	// not leave it half done, its deadline does.
+	// From here on the op is independent of the request: the loss of the leader does not interrupt it,
+	// but its deadline does.
 	opCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	run := &running{q: q, cancel: cancel, done: make(chan struct{})}
 	p.running = run
@@ -226,7 +225,7 @@ func (p *Machine) perform(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	return reply, failure(err)
 }
 
-// unanswered is the error of a request that ended before its op did, or before that began.
+// unanswered is the error of a request that ended before its op finished or began.
 func unanswered(ctx context.Context) error {
 	return apierror.New(apierror.Unavailable, "%w", ctx.Err())
 }

@@ -5,9 +5,9 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// stage is where a pod is in an attempt of the leader: the position of the steps that
-// were answered, and what pause does not hear of. The engine may be further, as an op can
-// fail in another part of the supervisor.
+// stage is where a pod is in an attempt of the leader: the position after the steps that were
+// answered, plus state that pause does not know. The engine may be further ahead, as an op can fail
+// in another part of the supervisor.
 type stage struct {
 	pause.Position
 	prepared bool // the ranks run, and some programs wait for the checkpoint
@@ -48,19 +48,19 @@ func (s stage) String() string {
 	return "running"
 }
 
-// stalled reports whether the ranks stand still for a checkpoint, or some programs wait
-// for one, with a deadline.
+// stalled reports whether the ranks are frozen for a checkpoint, or some programs wait for one, with
+// a deadline.
 func (s stage) stalled() bool { return s.prepared || s.Phase.Stalled() }
 
-// recovering reports whether the ranks stand still for a recovery. They never go on by
-// themselves then.
+// recovering reports whether the ranks are frozen for a recovery. They never go on by themselves
+// then.
 func (s stage) recovering() bool { return s.Phase == pause.Stopped || s.Phase == pause.RolledBack }
 
 // rebuildable reports whether the ranks may be built from an image.
 func (s stage) rebuildable() bool { return s.ranks != whole || s.Phase == pause.RolledBack }
 
-// permits reports whether a step may be done. pause would also write and commit while the
-// ranks stand still, for `lam proc`. A leader may not: its stall has a deadline.
+// permits reports whether a step may be done. pause also allows write and commit while the ranks are
+// frozen, for `lam proc`. A leader may not do that, because its stall has a deadline.
 func (s stage) permits(op podapi.Op) bool {
 	if (op == podapi.OpWrite || op == podapi.OpCommit) && s.Phase != pause.Running {
 		return false
@@ -84,9 +84,9 @@ func (s stage) after(op podapi.Op) stage {
 	return stage{Position: next}
 }
 
-// failed is the stage after an op that did not succeed. A failed prepare, freeze
-// or stop left the ranks as they were. A failed capture stays frozen until the
-// leader abandons the attempt or the deadline does.
+// failed is the stage after an op that did not succeed. A failed prepare, freeze or stop left the
+// ranks as they were. After a failed capture they stay frozen until the leader abandons the attempt
+// or the deadline passes.
 func (s stage) failed(op podapi.Op) stage {
 	switch op {
 	case podapi.OpPrepare, podapi.OpFreeze:

@@ -32,7 +32,7 @@ type State struct {
 	Epoch    job.Epoch // of the current attempt
 	Seen     job.Epoch // newest committed epoch that this pod knows
 	Void     attempt   // this attempt and all before it are void
-	Switch   attempt   // of the newest suspend or continue: an older one comes late
+	Switch   attempt   // of the newest suspend or continue; an older one is stale
 	Deadline time.Duration
 	Replies  map[podapi.Op]podapi.PhaseReply // of the current attempt
 }
@@ -41,7 +41,7 @@ type State struct {
 // a restore, nor after one that failed.
 func (p State) Restored() bool { return p.Stage.ranks == whole }
 
-// verdict is what the core says to a request.
+// verdict is the core's decision on a request.
 type verdict struct {
 	run     bool               // carry it out
 	cached  *podapi.PhaseReply // answer this instead
@@ -88,8 +88,8 @@ func (p State) admit(q podapi.PhaseRequest) verdict {
 	return v
 }
 
-// permit judges an op of an attempt that may command. Whether a step may follow the one
-// before is asked of pause.
+// permit judges an op of an attempt that is entitled to run. pause decides whether a step may follow
+// the previous one.
 func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 	at, current := p.Stage, r == p.Attempt
 	ok, preempt := false, false

@@ -23,11 +23,11 @@ const (
 	Unserved    = "unserved"     // a rank uses an MPI that is not served here
 	LeaseFrozen = "lease-frozen" // the lease ran out; ranks are stopped
 	LeaseThawed = "lease-thawed" // it was renewed
-	Silent      = "silent"       // what other pods the pod does not reach has changed
-	Torn        = "torn"         // promoted connections were left half-way; the ranks stand still until a recovery
+	Silent      = "silent"       // the set of unreachable pods has changed
+	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint
 	Waits       = "waits"        // a checkpoint waits for such a program
-	Objects     = "objects"      // such a program did not get over a checkpoint or a recovery as it should
+	Objects     = "objects"      // such a program did not handle a checkpoint or a recovery properly
 )
 
 // Events is the stream of what a supervisor reports upwards. Safe for
@@ -54,7 +54,7 @@ func (l *Events) Add(e podapi.Event) {
 	l.changed = make(chan struct{})
 }
 
-// SetIncarnation is for the events from now on.
+// SetIncarnation sets the incarnation of subsequent events.
 func (l *Events) SetIncarnation(inc job.Incarnation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,8 +96,7 @@ func NewExits(path string) *Exits {
 	return &Exits{path: path, exits: map[job.Rank]job.Exit{}}
 }
 
-// Add records the end of a rank. The record in memory holds even when the disk
-// does not take it.
+// Add records the end of a rank. The record in memory is kept even if the write to disk fails.
 func (b *Exits) Add(e job.Exit) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

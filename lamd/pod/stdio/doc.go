@@ -3,7 +3,7 @@
 //
 //	outputs.go  a pipe and a file for each output; rollbacks cut the file
 //	spool.go    which bytes of the file are still needed
-//	reader.go   who reads output, from any offset, over rollbacks
+//	reader.go   readers of output, from any offset, across rollbacks
 //	stdin.go    input that was given is kept while it may be read again
 //	state.go    where all of them stand at an epoch: part of the image
 //

@@ -36,16 +36,16 @@ type outStream struct {
 	file  *os.File
 	base  int64  // offset of the file's first byte
 	low   int64  // offset of the first byte that is kept, base or higher
-	seen  int64  // the highest offset that a reader came to
+	seen  int64  // the highest offset that a reader has reached
 	size  int64  // offset of the next byte
 	eof   bool   // the rank has ended and everything was read
-	last  bool   // the rank has ended: the stream does when everything was read
-	held  []byte // read from the pipe, and not in the file yet: that is full
+	last  bool   // the rank has ended: the stream ends once everything was read
+	held  []byte // read from the pipe, but not yet written because the disk is full
 	told  bool   // the full file was logged
 }
 
-// rewind says that the bytes from offset at on are new ones: a recovery, in
-// incarnation gen, took the old ones back.
+// rewind says that the bytes from offset at on are new: a recovery, in incarnation gen, discarded
+// the old ones.
 type rewind struct {
 	gen job.Incarnation
 	at  map[streamKey]int64
@@ -63,7 +63,7 @@ type outputs struct {
 	rewinds []rewind
 	gen     job.Incarnation     // of the last rewind
 	covered map[streamKey]int64 // what the newest committed epoch covers, see cursor.covered; nil before the first
-	readers map[*cursor]bool    // that follow now
+	readers map[*cursor]bool    // the readers that are following now
 }
 
 func newOutputs(dir string, ranks []job.Rank, log zerolog.Logger) (*outputs, error) {
@@ -100,8 +100,8 @@ func (o *outputs) open(k streamKey) (*outStream, error) {
 	return &outStream{key: k, read: r, raw: raw, write: w, file: file}, nil
 }
 
-// newPipe makes a pipe whose ends are non-blocking as asked; os.Pipe makes
-// both so, and a program does not expect that of its stdout.
+// newPipe makes a pipe with each end non-blocking as requested. os.Pipe makes both ends
+// non-blocking, which a program does not expect of its stdout.
 func newPipe(readNonblock, writeNonblock bool) (r, w *os.File, err error) {
 	var p [2]int
 	if err := unix.Pipe2(p[:], unix.O_CLOEXEC); err != nil {
@@ -149,7 +149,7 @@ func (o *outputs) notify() {
 	o.changed = make(chan struct{})
 }
 
-// storeRetry is the pause before what the file did not take is written again.
+// storeRetry is the delay before a failed write to the file is retried.
 const storeRetry = 100 * time.Millisecond
 
 // collect moves one stream from its pipe to its file until the pipe is closed.
@@ -168,8 +168,8 @@ func (o *outputs) collect(s *outStream) {
 	}
 }
 
-// collectOne moves one buffer; false when there is nothing to do before the pipe
-// or the deadline says so.
+// collectOne moves one buffer. It returns false when there is nothing to do until the pipe is
+// readable or the deadline passes.
 func (o *outputs) collectOne(s *outStream, buf []byte) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -190,8 +190,8 @@ func (o *outputs) collectOne(s *outStream, buf []byte) bool {
 	return err == nil
 }
 
-// take moves one buffer from the pipe to the file. What the file does not take
-// is held, and comes first the next time. Precondition: mu is held.
+// take moves one buffer from the pipe to the file. Bytes that cannot be written are held, and
+// written first the next time. Precondition: mu is held.
 //
 // Expected errors: unix.EAGAIN when the pipe is empty.
 func (s *outStream) take(buf []byte) (int, error) {
@@ -251,9 +251,9 @@ func (o *outputs) drain(ranks ...job.Rank) (map[streamKey]int64, error) {
 	return at, nil
 }
 
-// ended marks the streams of an ended rank: what is in its pipes is the last. A
-// child of the rank that still holds them loses what it writes later. After an
-// error the streams end when the file has taken the rest.
+// ended marks the streams of an ended rank: they end with what is in the pipes now. Later output of
+// a child that still holds the pipes is lost. After an error the streams end once the rest has been
+// written to the file.
 func (o *outputs) ended(r job.Rank) error {
 	_, err := o.drain(r)
 	o.mu.Lock()
@@ -269,9 +269,8 @@ func (o *outputs) ended(r job.Rank) error {
 	return err
 }
 
-// rewindTo takes back what was written since the offsets: pipes are emptied,
-// files cut, and readers told. It needs no room on the disk. Precondition: the
-// ranks are frozen or gone.
+// rewindTo discards what was written after the offsets: it empties the pipes, truncates the files,
+// and notifies the readers. It needs no disk space. Precondition: the ranks are frozen or gone.
 func (o *outputs) rewindTo(at map[streamKey]int64, gen job.Incarnation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -322,8 +321,8 @@ func (o *outputs) tail(k streamKey, from, to int64) (int64, []byte, error) {
 	return from, b, nil
 }
 
-// seed gives the streams of a rebuilt pod their past. A reader may have come further
-// while the pod was elsewhere: it is told, as after a rollback.
+// seed gives the streams of a rebuilt pod their history. A reader may have read further while the
+// pod was elsewhere; it is notified, as after a rollback.
 func (o *outputs) seed(past State, gen job.Incarnation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -348,18 +347,17 @@ func (o *outputs) seed(past State, gen job.Incarnation) error {
 // maxFrame bounds the data of one frame, in bytes.
 const maxFrame = 32 << 10
 
-// cursor is the place of one reader.
+// cursor is the position of one reader.
 type cursor struct {
 	gen     job.Incarnation // the newest whose rewinds it has seen
 	pos     map[streamKey]int64
 	eof     map[streamKey]bool
 	covered bool  // it gets only what no rollback takes back; the rest is in the archive of the ended job
-	tail    int64 // of an onlooker: it gets the newest bytes of each stream, and nothing is kept for it; 0 = it reads all
+	tail    int64 // of an onlooker, which gets the newest bytes of each stream and has none kept for it; 0 = read all
 }
 
-// next returns the frames that a reader has not seen, at most one per stream,
-// and a channel that tells when there may be more; done says that every stream
-// that it follows has ended.
+// next returns the frames that a reader has not seen, at most one per stream, and a channel that
+// signals when there may be more. done means that every stream that the reader follows has ended.
 func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, done bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -402,8 +400,8 @@ func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, do
 	return frames, o.changed, done, nil
 }
 
-// rewound moves a reader back over the rewinds that it has not seen, and says
-// so to it. Precondition: mu is held.
+// rewound moves a reader back over the rewinds that it has not seen, and returns the frames that
+// announce them. Precondition: mu is held.
 func (o *outputs) rewound(c *cursor) []job.Output {
 	var out []job.Output
 	for _, rw := range o.rewinds {

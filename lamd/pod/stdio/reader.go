@@ -19,13 +19,12 @@ type Reader struct {
 	follow bool
 }
 
-// Reader returns the reader that the query of a request to podapi.PathOutput asks
-// for: of one stream with rank, fd and from; of all without, from the places in
-// at=RANK.FD:OFFSET,... (others from the start). gen is Output.Gen of the last
-// data that the reader has: what recoveries took back since, it gets anew. With
-// follow=0 it ends at what there is now; with committed=1 it gets only what a
-// committed epoch covers, and does not end before the pod does. With tail=BYTES it is
-// an onlooker: who is further behind than that is moved on.
+// Reader returns a reader for the query of a request to podapi.PathOutput. With rank, fd and from it
+// reads one stream. Without them it reads all, from the positions in at=RANK.FD:OFFSET,... (other
+// streams from the start). gen is Output.Gen of the last data that the reader has; what recoveries
+// have taken back since then is sent again. With follow=0 it stops at the current end; with
+// committed=1 it gets only what a committed epoch covers, and does not end before the pod does. With
+// tail=BYTES it is an onlooker, which skips ahead when it falls further behind than that.
 //
 // Expected errors: one that says what is wrong with the query.
 func (s *Streams) Reader(q url.Values) (*Reader, error) {
@@ -36,8 +35,8 @@ func (s *Streams) Reader(q url.Values) (*Reader, error) {
 	return &Reader{out: s.out, at: c, follow: q.Get("follow") != "0"}, nil
 }
 
-// Copy sends what the reader asked for, until ctx ends, send fails, or all streams
-// have ended and over says that the ranks have, too.
+// Copy sends what the reader asked for, until ctx ends, send fails, or all streams have ended and
+// over reports that the ranks have ended too.
 //
 // Expected errors: those of the file system, not those of send.
 func (r *Reader) Copy(ctx context.Context, send func([]job.Output) error, over func() bool) error {
@@ -49,7 +48,7 @@ func (r *Reader) Copy(ctx context.Context, send func([]job.Output) error, over f
 		}
 		if len(frames) > 0 {
 			if send(frames) != nil {
-				return nil // it went away
+				return nil // the client went away
 			}
 			continue
 		}

@@ -8,14 +8,14 @@ import (
 	"github.com/lampause/lampause/internal/pid1"
 )
 
-// Bounds of what is kept of a stream that its readers have.
+// Bounds on how much of a stream is kept after its readers have received it.
 const (
 	// spoolKeep is what is kept in any case, in bytes, for three reasons: what
 	// a reader was sent may not have arrived when a daemon on the way dies; the
 	// next image takes the newest bytes along (maxTail); people like to see
 	// where a job is when they attach.
 	spoolKeep = 16 << 20
-	// spoolStep is how much is given back at a time, in bytes.
+	// spoolStep is how much space is freed at a time, in bytes.
 	spoolStep = 1 << 20
 )
 
@@ -29,10 +29,9 @@ func (o *outputs) cover(at map[streamKey]int64) {
 	o.notify()
 }
 
-// trim gives back the space of bytes that every reader has and that no rollback
-// takes back: those below the newest committed epoch or, before the first one,
-// below what was read. Bytes that nobody has read stay: if they fill the disk,
-// the ranks wait in their pipes. Precondition: mu is held.
+// trim frees the space of bytes that every reader has and that no rollback takes back: those below
+// the newest committed epoch or, before the first epoch, those that were read. Unread bytes are
+// kept: if they fill the disk, the ranks block on their pipes. Precondition: mu is held.
 func (o *outputs) trim() {
 	for k, s := range o.streams {
 		to := s.seen
@@ -50,14 +49,14 @@ func (o *outputs) trim() {
 		}
 		err := unix.Fallocate(pid1.FD(s.file), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, s.low-s.base, to-s.low)
 		if errors.Is(err, unix.EOPNOTSUPP) || err == nil {
-			s.low = to // the same on all file systems, also where the space is not given back
+			s.low = to // the same on all file systems, even those that do not free the space
 		}
 	}
 }
 
-// follow keeps what a reader has not read from being trimmed, until the returned
-// function is called. An onlooker keeps nothing: a page that nobody reads must not fill
-// the disk on which the ranks write.
+// follow protects what a reader has not read from being trimmed, until the returned function is
+// called. An onlooker protects nothing: an unattended page must not fill the disk to which the ranks
+// write.
 func (o *outputs) follow(c *cursor) (leave func()) {
 	if c.tail > 0 {
 		return func() {}

@@ -13,9 +13,9 @@ type State struct {
 	Stdin   *stdinState   `json:"stdin,omitempty"`
 }
 
-// outputState is one output stream at an epoch. Tail are the bytes just before
-// Offset, so that a reader who lost them with a node finds them in the rebuilt
-// pod: what came since the epoch before, and minTail at least.
+// outputState is one output stream at an epoch. Tail holds the bytes just before Offset: those
+// written since the previous epoch, and at least minTail. A reader that lost them with a node finds
+// them in the rebuilt pod.
 type outputState struct {
 	Rank   job.Rank `json:"rank"`
 	FD     int      `json:"fd"`
@@ -23,9 +23,8 @@ type outputState struct {
 	Tail   []byte   `json:"tail,omitempty"`
 }
 
-// Bounds of the tail of one stream, in bytes. More than maxTail since the last
-// epoch is kept only on the node that has it; of most programs, minTail is all
-// that they ever write.
+// Bounds of the tail of one stream, in bytes. Output beyond maxTail since the last epoch is kept
+// only on its node. Most programs never write more than minTail.
 const (
 	minTail = job.OutputTail
 	maxTail = 4 << 20
@@ -105,10 +104,9 @@ func (s *Streams) WithTails(x, before State) (State, error) {
 	return x, nil
 }
 
-// Commit makes x the state to go back to. What no rollback will want again is
-// forgotten.
+// Commit makes x the state to go back to, and discards what no rollback will need.
 //
-// Expected errors: those of the file system; more is kept then than must be.
+// Expected errors: those of the file system; more than necessary is kept then.
 func (s *Streams) Commit(x State) error {
 	s.out.cover(x.at())
 	if s.in == nil || x.Stdin == nil {
@@ -117,16 +115,16 @@ func (s *Streams) Commit(x State) error {
 	return s.in.committed(x.Stdin)
 }
 
-// Abandon says that the state taken last becomes no epoch.
+// Abandon discards the state taken last; it does not become an epoch.
 func (s *Streams) Abandon() {
 	if s.in != nil {
 		s.in.abandon()
 	}
 }
 
-// PutBack sets the streams to an epoch's state, at which the ranks of ended had
-// ended; inc is the incarnation that begins. rebuilt says that these Streams have
-// not seen that epoch: their past is in x. Precondition: as for State.
+// PutBack sets the streams to their state at an epoch; ended lists the ranks that had ended by then,
+// and inc is the new incarnation. rebuilt means that these Streams have not seen that epoch, so
+// their history comes from x. Precondition: as for State.
 func (s *Streams) PutBack(x State, inc job.Incarnation, rebuilt bool, ended []job.Rank) error {
 	past := func() error { return s.out.rewindTo(x.at(), inc) }
 	if rebuilt {

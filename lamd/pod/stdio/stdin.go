@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// maxAhead bounds what stdin takes beyond what the pipe has: the sender waits.
+// maxAhead bounds the input that stdin accepts beyond what is in the pipe; then the sender waits.
 const maxAhead = 1 << 20
 
 // stdin feeds rank 0. What it was given is kept in a file from the newest
@@ -68,7 +68,7 @@ type stdinMark struct {
 // ErrClosed says that the pod ends.
 var ErrClosed = errors.New("stdin: the pod is being ended")
 
-// OffsetError says that bytes were sent for another place than the next one.
+// OffsetError says that bytes were sent for an offset other than the next one.
 type OffsetError struct{ want int64 }
 
 // Error implements error.
@@ -76,8 +76,8 @@ func (e *OffsetError) Error() string {
 	return fmt.Sprintf("stdin: offset %d is next", e.want)
 }
 
-// add takes data at offset off. What was given before is skipped. It waits
-// while too much is on its way.
+// add accepts data at offset off, skipping bytes that it already has. It waits while too much input
+// is buffered.
 //
 // Expected errors: *OffsetError for a gap; ctx.Err().
 func (s *stdin) add(ctx context.Context, off int64, data []byte, eof bool) error {
@@ -208,7 +208,7 @@ func (s *stdin) resume() {
 	s.cond.Broadcast()
 }
 
-// state returns the place of rank 0. Precondition: paused, rank 0 is frozen.
+// state returns the position of rank 0 in its input. Precondition: paused, rank 0 is frozen.
 func (s *stdin) state() (stdinState, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,7 +225,7 @@ func (s *stdin) state() (stdinState, error) {
 	return st, nil
 }
 
-// abandon says that the state taken last becomes no epoch.
+// abandon discards the state taken last; it does not become an epoch.
 func (s *stdin) abandon() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +248,7 @@ func (s *stdin) restore(st stdinState) error {
 			return fmt.Errorf("stdin: %w", err)
 		}
 		s.base, s.received, s.eof = st.Consumed, end, st.EOF
-		s.newest, s.older = st.mark(), &stdinMark{} // what the epoch before had is not known here
+		s.newest, s.older = st.mark(), &stdinMark{} // the mark of the previous epoch is not known here
 	}
 	s.written, s.tentative = st.Consumed, nil
 	if s.shut {
@@ -309,7 +309,7 @@ func (s *stdin) taken() podapi.StdinTaken {
 		safe = s.newest
 	case s.tentative != nil:
 		safe = s.tentative
-	case s.paused: // a checkpoint is taking the state: what it has is not known yet
+	case s.paused: // a checkpoint is taking the state, so its mark is not known yet
 		safe = &stdinMark{}
 	}
 	return podapi.StdinTaken{Offset: s.received, Safe: safe.end, SafeEOF: safe.eof}
@@ -332,7 +332,7 @@ func (s *stdin) committed(st *stdinState) error {
 	return err
 }
 
-// offset is where the sender goes on.
+// offset is where the sender continues.
 func (s *stdin) offset() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -60,7 +60,7 @@ func (s *Streams) RankEnds(r job.Rank) map[string]*os.File {
 	return m
 }
 
-// End says that rank r has ended: what is in its pipes is the last.
+// End records that rank r has ended: its streams end with what is in the pipes now.
 //
 // Expected errors: those of a full disk; the rest is stored when there is room.
 func (s *Streams) End(r job.Rank) error { return s.out.ended(r) }
@@ -68,7 +68,7 @@ func (s *Streams) End(r job.Rank) error { return s.out.ended(r) }
 // TakesInput reports whether the rank that gets the input is here.
 func (s *Streams) TakesInput() bool { return s.in != nil }
 
-// InputOffset returns where the sender of input goes on.
+// InputOffset returns the offset at which the sender of input continues.
 func (s *Streams) InputOffset() int64 {
 	if s.in == nil {
 		return 0
@@ -82,7 +82,7 @@ func (s *Streams) InputOffset() int64 {
 // Expected errors: *OffsetError for a gap; ErrClosed; ctx.Err(); those of from.
 func (s *Streams) Take(ctx context.Context, off int64, from io.Reader, eof bool) (podapi.StdinTaken, error) {
 	buf := make([]byte, 64<<10)
-	for { // in pieces, so that a long one is fed as it comes
+	for { // in pieces, so that long input is fed as it arrives
 		n, err := from.Read(buf)
 		end := errors.Is(err, io.EOF)
 		if n > 0 {
