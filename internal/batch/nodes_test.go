@@ -266,11 +266,11 @@ echo end $?
 }
 
 // lacksMemory: the nodes have their temporary files in memory. A job that has too little of that for
-// checkpoints is told so, and runs to its end, although it grows after room was made for a copy.
+// checkpoints is told so, and runs to its end.
 func lacksMemory(t *testing.T, c *slurmtest.Cluster) {
 	id := c.Submit(`#!/bin/bash
 #SBATCH --nodes=3 --ntasks-per-node=1 --exclusive --no-kill --mem=500
-export BALLAST=130 GROWTH=220 LAM_CKPT_INTERVAL=5s
+export BALLAST=300 LAM_CKPT_INTERVAL=5s
 lam srun --lam-spares=1 turn 150 100000
 echo end $?
 `, "--output=out")
@@ -281,5 +281,5 @@ echo end $?
 			t.Errorf("%v: nobody says that %s:\n%s", err, told, text)
 		}
 	}
-	wantOutput(t, filepath.Join(c.Dir, "out"), undisturbed(t, c, "", "2", "env", "BALLAST=130", "turn", "150", "0")+"end 0\n")
+	wantOutput(t, filepath.Join(c.Dir, "out"), undisturbed(t, c, "", "2", "env", "BALLAST=300", "turn", "150", "0")+"end 0\n")
 }

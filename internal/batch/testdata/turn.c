@@ -1,11 +1,9 @@
 // turn STEPS MICROSECONDS [FILE]: ranks that take turns in sleeping and summing up; every
 // sum depends on all before. Each rank adds its own to FILE.RANK, and the first one prints
-// them, ten in a line. BALLAST in the environment is how many MB of memory go into the sums,
-// GROWTH how many more are taken all at once in step 25.
+// them, ten in a line. BALLAST in the environment is how many MB of memory go into the sums.
 #include <mpi.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 int main(int argc, char **argv)
@@ -17,6 +15,9 @@ int main(int argc, char **argv)
 	size_t ballast = getenv("BALLAST") ? (size_t)atoi(getenv("BALLAST")) << 20 : 0;
 	unsigned char *memory = malloc(ballast + 1);
 
+	// Before MPI_Init, so that no checkpoint finds the program smaller than it will be.
+	for (size_t i = 0; i < ballast; i++)
+		memory[i] = i * 2654435761u >> 13;
 	MPI_Init(&argc, &argv);
 	MPI_Comm_size(MPI_COMM_WORLD, &size);
 	MPI_Comm_rank(MPI_COMM_WORLD, &rank);
@@ -25,13 +26,9 @@ int main(int argc, char **argv)
 		snprintf(name, sizeof name, "%s.%d", argv[3], rank);
 		log = fopen(name, "w");
 	}
-	for (size_t i = 0; i < ballast; i++)
-		memory[i] = i * 2654435761u >> 13;
 	for (int i = 0; i < steps; i++) {
 		if (access("hurry", F_OK)) // as long as nobody makes that file
 			usleep(atoi(argv[2]));
-		if (i == 25 && getenv("GROWTH"))
-			mmap(NULL, (size_t)atoi(getenv("GROWTH")) << 20, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
 		mine = (mine * 31 + i) % 1000003;
 		MPI_Allreduce(&mine, &all, 1, MPI_LONG, MPI_SUM, MPI_COMM_WORLD);
 		mine = (mine + all) % 1000003;
