@@ -179,9 +179,10 @@ func overflows(m, peer Mark) bool { return m.Promoted && m.WriteSeq != peer.RcvN
 // inFlight returns how many bytes m has written that the peer's process has not read.
 func inFlight(m, peer Mark) int { return int(m.WriteSeq-peer.RcvNxt) + peer.RecvLen }
 
-// returnable checks that the bytes in flight from m can be taken out and written again.
+// returnable checks that the bytes in flight from m can be taken out and written again. It allows more
+// than holds: these very buffers had them, and each may exceed its size by segments of 64 KB.
 func returnable(m, peer Mark) string {
-	if n := inFlight(m, peer); n > holds(m.Room) {
+	if n := inFlight(m, peer); n > holds(m.Room)+m.Room/8 {
 		return fmt.Sprintf("%d bytes wait for their receiver, more than a promoted connection can take back", n)
 	}
 	if finSent(m.State) || finReceived(peer.State) {

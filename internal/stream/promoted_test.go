@@ -287,3 +287,13 @@ func TestSettleFails(t *testing.T) {
 		})
 	}
 }
+
+// TestFullestIsReturnable: after some checkpoints the default buffers held 523792 bytes in about
+// one run of sixty, and every further checkpoint was refused.
+func TestFullestIsReturnable(t *testing.T) {
+	for bytes, want := range map[uint32]bool{523792: true, 2 * defaultRoom: false} {
+		if why := returnable(Mark{WriteSeq: bytes, Room: defaultRoom}, Mark{}); (why == "") != want {
+			t.Errorf("%d bytes: %q", bytes, why)
+		}
+	}
+}
