@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
@@ -12,12 +13,22 @@ import (
 // PauseMS returns what a recovery took, in milliseconds, once the loss was
 // known and without the wait for the fence: the part that a whole-job restart
 // is compared with. The total of a bill counts from the decision, so detection
-// is not in it; the fence is what was waited for once all ranks were whole.
+// is not in it; work that was done during the wait for the fence is.
 func PauseMS(bill map[string]float64) float64 {
 	if total, ok := bill["total"]; ok {
-		return max(0, total-bill["fence"])
+		return max(0, total-bill["fence"]+LoadedMS(bill))
 	}
 	return bill["stop"] + max(bill["rollback"], bill["restore"]) + bill["rewire"] + bill["refill"]
+}
+
+// LoadedMS estimates how much of the wait for the fence was used to build the lost ranks. A restart
+// has no such wait to hide its work in, so a comparison has to count it.
+func LoadedMS(bill map[string]float64) float64 {
+	var serial float64
+	for part := range strings.FieldsSeq("agree start skeleton layout fill files state release") {
+		serial += bill[part]
+	}
+	return min(bill["fence"], max(0, serial-max(0, bill["total"]-bill["fence"])))
 }
 
 // retryAfter is the pause before a refused checkpoint is tried again.

@@ -71,6 +71,8 @@ func TestPauseMS(t *testing.T) {
 	}{
 		{map[string]float64{"total": 2100, "detect": 900, "fence": 2000}, 100},
 		{map[string]float64{"total": 10, "detect": 900, "fence": 11}, 0},
+		{map[string]float64{"total": 500, "fence": 300, "start": 120, "fill": 240, "restore": 20, "release": 30}, 390}, // loaded meanwhile
+		{map[string]float64{"total": 800, "fence": 300, "start": 120, "fill": 240, "restore": 260, "release": 30}, 500},
 		{map[string]float64{"stop": 1, "rollback": 90, "restore": 80, "rewire": 2, "refill": 3}, 96},
 	} {
 		if got := PauseMS(tt.bill); got != tt.want {

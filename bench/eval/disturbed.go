@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -129,10 +130,13 @@ func (t *trial) enter(bill map[string]float64) {
 	if t.Recovery == nil {
 		t.Recovery = map[string]bench.Sample{}
 	}
+	t.PauseMS.Add(bench.PauseMS(bill))
+	loaded := bench.LoadedMS(bill)
+	bill = maps.Clone(bill)
+	bill["restore"], bill["fence"] = bill["restore"]+loaded, bill["fence"]-loaded
 	for _, phase := range strings.Fields("detect agree stop files rollback restore rewire refill fence total") {
 		t.Recovery[phase] = bench.Summarize(append(t.Recovery[phase].Values, bill[phase]))
 	}
-	t.PauseMS.Add(bench.PauseMS(bill))
 }
 
 // errLeft starts an error that the user must always see, even after Ctrl-C.
