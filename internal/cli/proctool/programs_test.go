@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -177,7 +178,8 @@ func (w *world) killTwice(argv []string, pause time.Duration) (kills int) {
 		time.Sleep(pause) // any moment will do
 		out, code := w.tryLam("checkpoint", "--kill", "--pid", pidArg(l), "--out", "ckpt")
 		if code != 0 {
-			if !strings.Contains(out, "no such process") && !strings.Contains(out, "has ended") {
+			gone := []string{"no such process", "has ended", "/proc/" + pidArg(l) + "/task: no such file"}
+			if !slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(out, text) }) {
 				w.t.Fatalf("checkpoint: exit code %d: %s", code, out)
 			}
 			break // it was faster

@@ -19,7 +19,8 @@ func TestOwnStandardOutput(t *testing.T) {
 			w := newWorld(t)
 			w.file = file
 			l := w.start("run", "bash", "-c", `mkfifo tick; exec 9<>tick > >(tee log; sleep 0.1; tail -n 1 log) 2>&1
-				for i in $(seq 1 40); do echo "step $i ok"; echo "error $i" >&2; [ -e gate ] || read -t 0.01 -u 9; done; true`)
+				for i in $(seq 1 40); do echo "step $i ok"; echo "error $i" >&2; [ -e gate ] || read -t 0.01 -u 9
+					while [ $i = 39 ] && [ ! -e gate ]; do read -t 0.01 -u 9; done; done; true`)
 			w.until("step 3 ")
 			var c Checkpoint
 			w.lam(&c, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
