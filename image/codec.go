@@ -130,8 +130,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if sum := manifestSum(b); string(sum[:]) != string(b[40:manifestHeader]) {
 		return nil, fmt.Errorf("%w: manifest checksum", ErrCorrupt)
 	}
-	if v := le.Uint32(b[8:]); v != Version {
-		return nil, versionError("manifest", uint64(v))
+	if err := checkVersion("manifest", int(le.Uint32(b[8:]))); err != nil {
+		return nil, err
 	}
 	if le.Uint32(b[12:]) != 0 {
 		return nil, fmt.Errorf("%w: manifest header", ErrCorrupt)
@@ -143,8 +143,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, fmt.Errorf("%w: manifest lengths", ErrCorrupt)
 	}
 	m := new(Manifest)
-	if err := json.Unmarshal(rest[:textLen], m); err != nil {
-		return nil, fmt.Errorf("%w: manifest: %w", ErrCorrupt, err)
+	if err := Decode("manifest", rest[:textLen], m); err != nil {
+		return nil, err
 	}
 	if err := takeBlobs(m, rest[textLen:textLen+8*count], rest[textLen+8*count:]); err != nil {
 		return nil, err

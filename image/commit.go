@@ -115,11 +115,11 @@ func parseCommit(b []byte) (Commit, error) {
 		return Commit{}, fmt.Errorf("%w: checksum of the COMMITTED record", ErrCorrupt)
 	}
 	var c Commit
-	if err := json.Unmarshal(text, &c); err != nil {
-		return Commit{}, fmt.Errorf("%w: COMMITTED record: %w", ErrCorrupt, err)
+	if err := Decode("COMMITTED record", text, &c); err != nil {
+		return Commit{}, err
 	}
-	if c.Version != Version {
-		return Commit{}, versionError("COMMITTED record", uint64(c.Version)) //nolint:gosec // only for the message
+	if err := checkVersion("COMMITTED record", c.Version); err != nil {
+		return Commit{}, err
 	}
 	if c.SetDigest != SetDigest(c.Pods) {
 		return Commit{}, fmt.Errorf("%w: digests of the COMMITTED record", ErrCorrupt)

@@ -16,7 +16,7 @@ var (
 	// ErrMismatch: the image is sound, but this host, user or file tree is
 	// not the one it needs.
 	ErrMismatch = errors.New("image does not fit here")
-	// ErrVersion: the image was written in another version of the format.
+	// ErrVersion: the image has a version of the format, or a part, that this program does not know.
 	ErrVersion = errors.New("image of another format version")
 	// ErrExists: there is an image of that pod and epoch already.
 	ErrExists = errors.New("image exists")

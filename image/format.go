@@ -222,8 +222,8 @@ func decodeHeader(b []byte) (partID, Compression, uint64, error) {
 	if xxh3.Hash(b[:headerSize-8]) != sum {
 		return partID{}, 0, 0, fmt.Errorf("%w: header checksum", ErrCorrupt)
 	}
-	if v := le.Uint32(b[8:]); v != Version {
-		return partID{}, 0, 0, versionError("page file", uint64(v))
+	if err := checkVersion("page file", int(le.Uint32(b[8:]))); err != nil {
+		return partID{}, 0, 0, err
 	}
 	if le.Uint32(b[12:]) != headerSize || le.Uint32(b[56:]) != pageSize {
 		return partID{}, 0, 0, fmt.Errorf("%w: header or page size", ErrCorrupt)
@@ -244,10 +244,7 @@ func decodeHeader(b []byte) (partID, Compression, uint64, error) {
 	return p, c, sum, nil
 }
 
-// versionError refuses another format version by name.
-func versionError(what string, v uint64) error {
-	return fmt.Errorf("%w: %s of version %d; this program reads and writes version %d", ErrVersion, what, v, Version)
-}
+
 
 // trailer is the end of a page file, decoded.
 type trailer struct {

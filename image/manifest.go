@@ -10,11 +10,6 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Version of the format that this package writes, and the only one it reads. A newer version must
-// still read this one: programs outlive an upgrade, and a test restarts images of the release
-// before (internal/cli/proctool).
-const Version = 2
-
 // ManifestName is the file name of the manifest in a pod directory.
 const ManifestName = "manifest"
 
@@ -169,8 +164,8 @@ func (m *Manifest) Description(id int) *Description {
 //
 // Expected errors: ErrCorrupt, ErrIncomplete or ErrVersion, naming the part.
 func (m *Manifest) Validate() error {
-	if m.Version != Version {
-		return versionError("manifest", uint64(m.Version)) //nolint:gosec // only for the message
+	if err := checkVersion("manifest", m.Version); err != nil {
+		return err
 	}
 	pids := map[int]bool{}
 	for i := range m.Processes {

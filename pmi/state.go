@@ -1,6 +1,7 @@
 package pmi
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -167,7 +168,9 @@ func decodeBlob(b []byte) (blob, error) {
 	if len(b) > maxBlob {
 		return x, fmt.Errorf("pmi: state of %d bytes is too large", len(b))
 	}
-	if err := json.Unmarshal(b, &x); err != nil {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields() // of a newer release: ranks would go on without them
+	if err := d.Decode(&x); err != nil {
 		return x, fmt.Errorf("pmi: decode state: %w", err)
 	}
 	switch met := min(x.State.Size, 2); {

@@ -25,7 +25,7 @@ func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 		if err := readProcess(f, have); err != nil {
 			return err
 		}
-		if err := cmp.Or(sameBirth(have, want), checkRoot(f.PID, have, want)); err != nil {
+		if err := cmp.Or(CheckKnown(want), sameBirth(have, want), checkRoot(f.PID, have, want)); err != nil {
 			return err
 		}
 		if err := CheckFree(ctx, f); err != nil { // before the rights: a user of Landlock has to drop some of them, too

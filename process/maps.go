@@ -10,6 +10,26 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
+// isKept reports whether a flag of VmFlags is stored in Mapping.Advice.
+func isKept(flag string) bool {
+	on, _ := advice(flag)
+	return on >= 0 || slices.Contains([]string{"lo", "lf", "nr", "sl"}, flag)
+}
+
+// CheckKnown refuses a process whose mappings have flags that only a newer release knows.
+//
+// Expected errors: image.ErrVersion.
+func CheckKnown(want *image.Process) error {
+	for i := range want.Maps {
+		for _, flag := range want.Maps[i].Advice {
+			if !isKept(flag) {
+				return image.Unknown("flag %q of the mapping at %#x", flag, want.Maps[i].Start)
+			}
+		}
+	}
+	return nil
+}
+
 // Describe converts a mapping to its form in an image, or says why it cannot be restored. Shared
 // memory gets its object later.
 func Describe(m *proc.Map) (v image.Mapping, why string) {
@@ -18,7 +38,7 @@ func Describe(m *proc.Map) (v image.Mapping, why string) {
 		if f == "gd" {
 			v.Grows = true
 		}
-		if on, _ := advice(f); on >= 0 || slices.Contains([]string{"lo", "lf", "nr", "sl"}, f) {
+		if isKept(f) {
 			v.Advice = append(v.Advice, f)
 		}
 	}

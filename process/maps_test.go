@@ -1,6 +1,7 @@
 package process
 
 import (
+	"errors"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -70,4 +71,15 @@ func TestDiffMaps(t *testing.T) {
 			t.Fatalf("after %v: %v, want %v", steps, have, want)
 		}
 	})
+}
+
+func TestFlagOfANewerRelease(t *testing.T) {
+	p := &image.Process{Maps: []image.Mapping{{Advice: []string{"hg", "lo"}}}}
+	if err := CheckKnown(p); err != nil {
+		t.Error(err)
+	}
+	p.Maps[0].Advice[1] = "zz"
+	if err := CheckKnown(p); !errors.Is(err, image.ErrVersion) {
+		t.Error(err)
+	}
 }

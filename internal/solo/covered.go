@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
@@ -34,9 +35,7 @@ type covered struct {
 // coveredBy reads the state in an image.
 func coveredBy(state []byte) (c covered, err error) {
 	if len(state) > 0 {
-		if err = json.Unmarshal(state, &c); err != nil {
-			err = fmt.Errorf("which files go back with the image: %w", err)
-		}
+		err = image.Decode("which files go back", state, &c)
 	}
 	return c, err
 }

@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -13,6 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -367,4 +371,22 @@ func TestHangingFileServer(t *testing.T) {
 		}
 		synctest.Wait()
 	})
+}
+
+// TestDirectoryOfANewerRelease: its epochs are refused by name, not skipped like damaged ones.
+func TestDirectoryOfANewerRelease(t *testing.T) {
+	l := stored(t)
+	text := `{"version":3,"newer":1}`
+	record := fmt.Appendf(nil, "%s\n%016x\n", text, xxh3.HashString(text))
+	if err := os.WriteFile(filepath.Join(l.dir, "3", "COMMITTED"), record, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	dir, err := image.OpenJob(l.dir, 7)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = dir.Close() }()
+	if _, err := look(dir); !errors.Is(err, image.ErrVersion) {
+		t.Error(err)
+	}
 }

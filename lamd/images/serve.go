@@ -137,12 +137,18 @@ func heldEpochs(dir *image.JobDir, admit func(*image.Reader) error) ([]nodeapi.H
 	}
 	for _, e := range epochs {
 		c, err := dir.Committed(e.Epoch)
+		if errors.Is(err, image.ErrVersion) {
+			return nil, err
+		}
 		if err != nil {
 			continue // not committed, or its record is damaged: not for a restart
 		}
 		h := nodeapi.HeldEpoch{Commit: c, Pods: map[job.PodIndex]string{}, Last: next - 1, UID: uid, GID: gid}
 		for _, p := range e.Pods {
 			rd, err := dir.Open(e.Epoch, p)
+			if errors.Is(err, image.ErrVersion) { // all holders have the same
+				return nil, err
+			}
 			if err != nil {
 				continue // damaged: another holder may have it whole
 			}

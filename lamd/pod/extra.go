@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
@@ -40,8 +41,8 @@ func (x *extra) encode() ([]byte, error) {
 // decodeExtra decodes what encode wrote.
 func decodeExtra(b []byte) (*extra, error) {
 	var x extra
-	if err := json.Unmarshal(b, &x); err != nil {
-		return nil, fmt.Errorf("decode state of the pod: %w", err)
+	if err := image.Decode("state of the pod", b, &x); err != nil {
+		return nil, err
 	}
 	if x.Version != extraVersion {
 		return nil, fmt.Errorf("decode state of the pod: version %d, want %d", x.Version, extraVersion)

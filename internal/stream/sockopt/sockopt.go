@@ -3,6 +3,8 @@ package sockopt
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -108,6 +110,9 @@ func (s Socket) readTimes(to map[string]int) error {
 // Write sets what the socket must have before its queues are filled. Sizes of buffers,
 // SO_REUSEADDR and what depends on repair mode are left to the caller.
 func (s Socket) Write(want image.SocketOptions) error {
+	if err := s.checkNames(want); err != nil {
+		return err
+	}
 	if err := s.write(want.Options, false); err != nil {
 		return err
 	}
@@ -129,6 +134,20 @@ func (s Socket) Write(want image.SocketOptions) error {
 		}
 	}
 	return s.writeDevice(want.Settings)
+}
+
+// checkNames refuses options that only a newer release knows.
+func (s Socket) checkNames(want image.SocketOptions) error {
+	known := map[string]bool{linger: true, rcvTimeo: true, sndTimeo: true, device: true, filter: true, groups: true}
+	for _, o := range slices.Concat(options(), others(), interfaces(), slices.Collect(maps.Keys(s.byteOptions()))) {
+		known[o.name] = true
+	}
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(want.Options)), maps.Keys(want.Settings)) {
+		if !known[name] {
+			return image.Unknown("socket option %q", name)
+		}
+	}
+	return nil
 }
 
 // Quiet resets, until Finish, the options that would change or hold back messages
