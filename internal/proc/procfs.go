@@ -79,18 +79,29 @@ func readMaps(pid int, name string) ([]Map, error) {
 // readProc reads a file of /proc/PID, a long one in large pieces: the kernel hands out
 // whole lines of a seq_file, so big reads mean few calls and a steadier view.
 func readProc(pid int, name string) ([]byte, error) {
-	dir := "/proc/" + strconv.Itoa(pid)
-	b, err := readWhole(dir + "/" + name)
-	if errors.Is(err, os.ErrNotExist) {
-		if _, gone := os.Stat(dir); errors.Is(gone, os.ErrNotExist) {
-			return nil, errorf(pid, "has ended: %w", err)
-		}
-	}
+	b, err := readWhole("/proc/" + strconv.Itoa(pid) + "/" + name)
 	if err != nil {
-		return nil, errorf(pid, "%w", err)
+		return nil, readError(pid, err)
 	}
 	return b, nil
 }
+
+// readError wraps an error of reading below /proc/PID. If the process is gone, it says so in place
+// of naming a file.
+func readError(pid int, err error) error {
+	if errors.Is(err, os.ErrNotExist) {
+		if _, gone := os.Stat("/proc/" + strconv.Itoa(pid)); errors.Is(gone, os.ErrNotExist) {
+			err = noProcess{err}
+		}
+	}
+	return errorf(pid, "%w", err)
+}
+
+// noProcess gives the error of a file in /proc the text of ESRCH.
+type noProcess struct{ error }
+
+func (noProcess) Error() string   { return unix.ESRCH.Error() }
+func (e noProcess) Unwrap() error { return e.error }
 
 func readWhole(path string) ([]byte, error) {
 	f, err := os.Open(path)
@@ -236,12 +247,12 @@ func FDs(pid int) ([]int, error) {
 func listNumbers(pid int, dir string) ([]int, error) {
 	d, err := os.Open("/proc/" + strconv.Itoa(pid) + "/" + dir)
 	if err != nil {
-		return nil, errorf(pid, "%w", err)
+		return nil, readError(pid, err)
 	}
 	defer func() { _ = d.Close() }() // read only
 	names, err := d.Readdirnames(-1)
 	if err != nil {
-		return nil, errorf(pid, "%w", err)
+		return nil, readError(pid, err)
 	}
 	out := make([]int, 0, len(names))
 	for _, name := range names {

@@ -16,10 +16,13 @@ func TestReadingAfterTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := ReadStatus(cmd.Process.Pid)
-	if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "has ended") {
+	if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "no such process") {
 		t.Errorf("%v", err)
 	}
-	if _, err := readProc(os.Getpid(), "nothing"); err == nil || strings.Contains(err.Error(), "has ended") {
+	if _, err := Tree(cmd.Process.Pid); !errors.Is(err, os.ErrNotExist) || !strings.HasSuffix(err.Error(), ": no such process") {
+		t.Errorf("its tree: %v", err)
+	}
+	if _, err := readProc(os.Getpid(), "nothing"); err == nil || strings.Contains(err.Error(), "no such process") {
 		t.Errorf("a file that is not there, of a process that is: %v", err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -178,8 +177,7 @@ func (w *world) killTwice(argv []string, pause time.Duration) (kills int) {
 		time.Sleep(pause) // any moment will do
 		out, code := w.tryLam("checkpoint", "--kill", "--pid", pidArg(l), "--out", "ckpt")
 		if code != 0 {
-			gone := []string{"no such process", "has ended", "/proc/" + pidArg(l) + "/task: no such file"}
-			if !slices.ContainsFunc(gone, func(text string) bool { return strings.Contains(out, text) }) {
+			if !strings.Contains(out, "no such process") && !strings.Contains(out, "has ended") {
 				w.t.Fatalf("checkpoint: exit code %d: %s", code, out)
 			}
 			break // it was faster
