@@ -2,11 +2,12 @@ package image
 
 import (
 	"errors"
-	"fmt"
 	"math"
 
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
 )
 
 // FileLock is a lock on a file. Those of kind "posix" belong to a process and
@@ -111,34 +112,34 @@ func readSome(fd int, p []byte, at int64, cached bool) (int, error) {
 	return unix.Pread(fd, p, at)
 }
 
-// Overwritten describes for the user what happened to the file behind fd since the epoch, "" when
-// it is as it was or was only appended to. If its size and times are unchanged, so is the file;
+// Overwritten describes for the user what happened to the file behind fd since the epoch. The text is
+// empty when it is as it was or was only appended to. If its size and times are unchanged, so is the file;
 // otherwise the contents decide.
 //
 // Expected errors: those of reading the file.
-func (f *FileState) Overwritten(fd int) (string, error) {
+func (f *FileState) Overwritten(fd int) (job.Note, error) {
 	if f.Stamp == nil || f.Mode&unix.S_IFMT != unix.S_IFREG {
-		return "", nil
+		return job.Note{}, nil
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
-		return "", err
+		return job.Note{}, err
 	}
 	switch {
 	case st.Size < f.Size:
-		return fmt.Sprintf("it was cut from %d to %d bytes", f.Size, st.Size), nil
+		return job.Notef(job.NoteFile, "it was cut from %d to %d bytes", f.Size, st.Size), nil
 	case st.Size == f.Size && st.Mtim.Nano() == f.Stamp.MtimeNS && st.Ctim.Nano() == f.Stamp.CtimeNS:
-		return "", nil
+		return job.Note{}, nil
 	case !f.Stamp.Summed && f.Stamp.Append:
-		return "", nil // nothing else could be done through those descriptors
+		return job.Note{}, nil // nothing else could be done through those descriptors
 	case !f.Stamp.Summed:
-		return "it was written; whether only at its end is not known", nil
+		return job.Notef(job.NoteDoubt, "it was written; whether only at its end is not known"), nil
 	}
 	sum, err := SumFile(fd, f.Size, false)
 	if err != nil || sum == f.Stamp.Sum {
-		return "", err
+		return job.Note{}, err
 	}
-	return fmt.Sprintf("it was overwritten: its first %d bytes are not what they were", f.Size), nil
+	return job.Notef(job.NoteOverwritten, "it was overwritten: its first %d bytes are not what they were", f.Size), nil
 }
 
 // PtyEnd is an end of a pseudo-terminal that the program made itself.

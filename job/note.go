@@ -1,12 +1,16 @@
 package job
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"fmt"
+)
 
 // NoteKind says what a Note is about. Programs rely on the kind, never on the text.
 type NoteKind string
 
 // The kinds, worst first.
 const (
+	NoteState       NoteKind = "state"       // a process differs from its image although it was restored: the result may be wrong
 	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
 	NoteFile        NoteKind = "file"        // a file is not as it was
 	NoteOverwritten NoteKind = "overwritten" // the same, and a journal of its directory would have put it back
@@ -31,8 +35,10 @@ func (k NoteKind) Severity() int {
 		return 4
 	case NoteDirectory:
 		return 5
+	case NoteState:
+		return 6
 	}
-	return 6
+	return 7
 }
 
 // Note tells the user of something that a recovery did not put back, or of a callback
@@ -51,6 +57,11 @@ func (n *Note) UnmarshalJSON(b []byte) error {
 	}
 	type fields Note // without this method
 	return json.Unmarshal(b, (*fields)(n))
+}
+
+// Notef returns a note with a formatted text.
+func Notef(kind NoteKind, format string, a ...any) Note {
+	return Note{Kind: kind, Text: fmt.Sprintf(format, a...)}
 }
 
 // Notes turns every non-empty text into a note of the given kind.

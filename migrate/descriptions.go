@@ -55,7 +55,7 @@ func (b *builder) newDescriptions() *process.Descriptions {
 	return &process.Descriptions{
 		Sys: b.cfg.Sys, Want: want, Procs: procs, Root: b.root, Files: b.cfg.Files, Undone: b.cfg.Undone, Open: b.openDescription, Object: b.openObject,
 		Find: func(_ int, path string) (int, error) { return b.openPath(path, unix.O_PATH|unix.O_NOFOLLOW, 0) },
-		PID:  b.pidOf, Note: func(text string) { b.noteFile("%s", text) },
+		PID:  b.pidOf, Note: b.note,
 	}
 }
 

@@ -33,7 +33,7 @@ func (b *builder) descriptors(ctx context.Context) error {
 func (b *builder) verify(ctx context.Context) error {
 	left, err := b.descs.Verify(ctx)
 	for _, l := range left {
-		b.noteFile("%s", l.What)
+		b.note(l.Note(""))
 	}
 	return err
 }

@@ -89,7 +89,7 @@ func (b *builder) fill(ctx context.Context, p *rebuilt) error {
 func (b *builder) lockMemory(ctx context.Context, p *rebuilt) error {
 	left, err := process.LockMemory(ctx, p.f, p.img)
 	for _, n := range left {
-		b.note(p.img.PID, "%s", n)
+		b.noteAttribute(p.img.PID, n)
 	}
 	return err
 }

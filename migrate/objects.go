@@ -23,7 +23,10 @@ func (b *builder) buildObjects(ctx context.Context) error {
 	for i := range b.m.Objects {
 		o := &b.m.Objects[i]
 		if o.Kind == image.ObjectAbsent {
-			if err := b.moveAway(o.Name); err != nil {
+			if !b.puts() {
+				continue
+			}
+			if err := process.MoveAway(b.root, o.Name, b.note); err != nil {
 				return err
 			}
 			continue
@@ -69,22 +72,6 @@ func (b *builder) makeObject(o *image.Object) (*os.File, error) {
 func (b *builder) puts() bool {
 	return b.cfg.Files != job.FilesSeek && b.cfg.Files != job.FilesVerify
 }
-
-// moveAway renames a journal that was not there at the epoch: its program would replay it as its own.
-func (b *builder) moveAway(name string) error {
-	path := filepath.Join(b.root, name)
-	if _, err := os.Lstat(path); err != nil || !b.puts() {
-		return nil //nolint:nilerr // nothing to move
-	}
-	if err := os.Rename(path, path+movedSuffix); err != nil {
-		return err
-	}
-	b.noteFile("%s did not exist at the epoch: renamed to %s", name, name+movedSuffix)
-	return nil
-}
-
-// movedSuffix is appended to the name of a file that must not be where it is.
-const movedSuffix = ".lam-moved"
 
 // compareObject refuses a file whose contents are not those of the image.
 func (b *builder) compareObject(ctx context.Context, f *os.File, pages *image.PageReader, o *image.Object) error {

@@ -55,7 +55,7 @@ type Restored struct {
 	Bytes int64
 	// Notes lists differences from the checkpoint that do not keep the program from running, such as a
 	// scheduling priority that is no longer permitted.
-	Notes []string
+	Notes []job.Note
 
 	// LeaveStopped, set before Release, leaves the processes stopped as by SIGSTOP: they execute nothing
 	// until they get SIGCONT.
@@ -126,24 +126,19 @@ func (b *builder) timed(name string, start time.Time) {
 	b.out.Times[name] += time.Since(start)
 }
 
-// note records a difference from the checkpoint.
-func (b *builder) note(pid int, format string, args ...any) {
-	text := fmt.Sprintf("process %d: ", pid) + fmt.Sprintf(format, args...)
-	b.cfg.Log.Warn().Int("pid", pid).Msg(text)
+// note records a difference from the checkpoint, once.
+func (b *builder) note(n job.Note) {
+	b.cfg.Log.Warn().Msg(n.Text)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.out.Notes = append(b.out.Notes, text)
+	if !slices.Contains(b.out.Notes, n) {
+		b.out.Notes = append(b.out.Notes, n)
+	}
 }
 
-// noteFile records a difference from the checkpoint that concerns a file.
-func (b *builder) noteFile(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	b.cfg.Log.Warn().Msg(text)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !slices.Contains(b.out.Notes, text) {
-		b.out.Notes = append(b.out.Notes, text)
-	}
+// noteAttribute records an attribute of process pid that the restart cannot set.
+func (b *builder) noteAttribute(pid int, text string) {
+	b.note(job.Notef(job.NoteAttribute, "process %d: %s", pid, text))
 }
 
 func (b *builder) run(ctx context.Context) (err error) {

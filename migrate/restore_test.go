@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
 
@@ -127,7 +128,7 @@ func restore(t *testing.T, dir string, out *os.File) (*nsinit.Namespace, *migrat
 	if err != nil {
 		t.Fatal(err)
 	}
-	if notes := strings.Join(r.Notes, "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
+	if notes := strings.Join(job.Texts(r.Notes), "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
 		t.Errorf("the restart was not whole: %s", notes)
 	}
 	t.Logf("restored %d bytes: %v %v", r.Bytes, r.Times, r.Notes)

@@ -250,7 +250,7 @@ func (k *family) groupOfNobody(ctx context.Context, group int, list []*rebuilt) 
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ESRCH) {
 		h, err = first.f.CloneProcess(ctx, proc.CloneArgs{SetTID: []int{group}})
 		if errors.Is(err, unix.EEXIST) {
-			k.b.note(first.img.PID, "its process group %d belongs to another session now", group)
+			k.b.noteAttribute(first.img.PID, fmt.Sprintf("its process group %d belongs to another session now", group))
 			return nil
 		}
 		if err == nil {

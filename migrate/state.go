@@ -59,11 +59,11 @@ func (b *builder) kept(ctx context.Context, p *rebuilt) error {
 	}
 	want, notes := process.Permitted(have, p.img, os.Geteuid() == 0)
 	left, err := process.Restore(ctx, p.f, want)
-	for _, l := range left {
-		notes = append(notes, l.What)
+	for _, text := range notes {
+		b.noteAttribute(p.img.PID, text)
 	}
-	for _, n := range notes {
-		b.note(p.img.PID, "%s", n)
+	for _, l := range left {
+		b.note(l.Note(fmt.Sprintf("process %d: ", p.img.PID)))
 	}
 	return err
 }

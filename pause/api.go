@@ -123,7 +123,7 @@ type Report struct {
 	LostRanks []job.Rank         // Rollback: ranks that must be restored from their images
 	Obstacles []string           // Preflight
 	Unfit     []string           // Preflight: the obstacles that also prevent a rollback: all but descriptors
-	Notes     []string           // Rollback: files whose contents are not those of the epoch, one per line
+	Notes     []job.Note         // Rollback: what is not as it was at the epoch
 }
 
 // Extra is what the supervisor adds to a manifest: its own state at the epoch.

@@ -167,11 +167,11 @@ func (n *ownNames) undo(at *image.Place) error {
 // elsewhere; whatever remains of it is removed at the end.
 func (n *ownNames) moveAside(path string) error {
 	err := process.InPlace(n.open, path, func(dir int, name string) error {
-		return unix.Renameat2(dir, name, dir, name+movedSuffix, unix.RENAME_NOREPLACE)
+		return unix.Renameat2(dir, name, dir, name+process.MovedSuffix, unix.RENAME_NOREPLACE)
 	})
 	for key, now := range n.where {
 		if isBelow(now, []string{path}) {
-			n.where[key] = path + movedSuffix + now[len(path):]
+			n.where[key] = path + process.MovedSuffix + now[len(path):]
 		}
 	}
 	return err

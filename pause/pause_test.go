@@ -225,7 +225,7 @@ func rollback(t testing.TB, pod *Pod, e job.Epoch, gen uint64) *Report {
 	if err != nil {
 		t.Fatalf("rollback: %v", err)
 	}
-	if notes := strings.Join(r.Notes, "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
+	if notes := strings.Join(job.Texts(r.Notes), "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
 		t.Errorf("the rollback was not whole: %s", notes)
 	}
 	if _, err := pod.Release(ctx); err != nil {

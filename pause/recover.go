@@ -136,8 +136,7 @@ func (p *Pod) files(ctx context.Context, plan *filePlan, jobs []*undo, lost *los
 		return err
 	}
 	each(jobs, lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, snap.sysv, &j.c.image) })
-	moved, err := p.undoObjects(ctx, plan, jobs, lost)
-	plan.notes = append(plan.notes, moved...)
+	err := p.undoObjects(ctx, plan, jobs, lost)
 	if err == nil && len(lost.ranks) == 0 {
 		err = p.finishNames(plan)
 	}

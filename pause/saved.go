@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -151,22 +150,6 @@ func (p *Pod) undoKept(ctx context.Context, snap *snapshot, o *object) error {
 	return p.undoObject(ctx, o, a)
 }
 
-// movedSuffix is appended to the name of a file that the epoch did not have and
-// that must not stay.
-const movedSuffix = ".lam-moved"
-
-// moveAway renames a journal that the epoch did not have. It returns a note.
-func moveAway(root, name string) (string, error) {
-	var st unix.Stat_t
-	if err := unix.Lstat(root+name, &st); errors.Is(err, unix.ENOENT) {
-		return "", nil
-	}
-	if err := os.Rename(root+name, root+name+movedSuffix); err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%s did not exist at the epoch: renamed to %s", name, name+movedSuffix), nil
-}
-
 // checkFiles refuses a rollback, before anything is changed, if a file of the epoch is gone, has lost
 // bytes that cannot be restored or, under the policy "verify", has changed.
 func (p *Pod) checkFiles(snap *snapshot) error {
@@ -234,8 +217,8 @@ func (p *Pod) checkFile(pid, num int, d *image.Description) (why string, err err
 	if err != nil {
 		return "", err
 	}
-	why, err = f.Overwritten(fd)
-	return why, errors.Join(err, unix.Close(fd))
+	n, err := f.Overwritten(fd)
+	return n.Text, errors.Join(err, unix.Close(fd))
 }
 
 // noteSince reports the files that were opened for writing since the epoch and
@@ -260,15 +243,14 @@ func (pl *filePlan) noteSince() {
 		if used[d] || !writes || o.stat.Mode&unix.S_IFMT != unix.S_IFREG || o.stat.Nlink == 0 || shmPath(o.link) || kept[o.link] || pl.undone(o.link) {
 			continue
 		}
-		pl.note("%s was opened for writing since the epoch: what was written to it stays", o.link)
+		pl.note(job.Notef(job.NoteFile, "%s was opened for writing since the epoch: what was written to it stays", o.link))
 	}
 }
 
 // note records a difference that the rollback leaves, once.
-func (pl *filePlan) note(format string, a ...any) {
-	text := fmt.Sprintf(format, a...)
-	if !slices.Contains(pl.notes, text) {
-		pl.notes = append(pl.notes, text)
+func (pl *filePlan) note(n job.Note) {
+	if !slices.Contains(pl.notes, n) {
+		pl.notes = append(pl.notes, n)
 	}
 }
 

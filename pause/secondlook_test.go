@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
 )
 
 // TestSecondLook: we share the program's input, and change it all through a rollback. Other
@@ -44,7 +45,7 @@ func TestSecondLook(t *testing.T) {
 	}
 	flags.Store(false)
 	offset.Store(true)
-	if r, err := pod.Rollback(testCtx(t), 1, 2); err != nil || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "offset 3, not 0") {
+	if r, err := pod.Rollback(testCtx(t), 1, 2); err != nil || len(r.Notes) != 1 || r.Notes[0].Kind != job.NoteFile || !strings.Contains(r.Notes[0].Text, "offset 3, not 0") {
 		t.Errorf("another offset: %+v, %v", r, err)
 	}
 }

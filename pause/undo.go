@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
 
@@ -25,7 +26,7 @@ type undo struct {
 	workers int
 	times   map[string]float64
 	bytes   int64
-	notes   []string // what is not as it was
+	notes   []job.Note // what is not as it was
 
 	ahead   bool           // for Load: only anonymous pages are written, and live is nil
 	loaded  []kernel.Range // what Load has written
@@ -168,7 +169,7 @@ func (u *undo) finish(ctx context.Context) error {
 	left, err := process.Restore(ctx, u.p.frozen, &u.c.image)
 	for _, l := range left {
 		if l.Speed {
-			u.notes = append(u.notes, fmt.Sprintf("process %d: %s", u.c.image.PID, l.What))
+			u.notes = append(u.notes, l.Note(fmt.Sprintf("process %d: ", u.c.image.PID)))
 		} else {
 			err = errors.Join(err, errors.New(l.What))
 		}

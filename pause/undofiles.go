@@ -27,7 +27,7 @@ type filePlan struct {
 	ours  *process.Descriptions
 	descs []planned    // of snap.descs
 	made  map[int]bool // objects that were made anew, with their contents
-	notes []string     // what is not as it was
+	notes []job.Note   // what is not as it was
 }
 
 // planned is one description of the epoch.
@@ -58,7 +58,7 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 	pl := &filePlan{snap: snap, live: live, back: back, files: cfg.Files, other: cfg.Undone, descs: make([]planned, len(snap.descs)), made: map[int]bool{}}
 	pl.ours = &process.Descriptions{
 		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, Open: pl.openAgain, Object: pl.openObjectOf, PID: pl.pidOf, Find: pl.find,
-		Note: func(text string) { pl.note("%s", text) }, Bound: live.bound(), MakeWay: pl.makeWay,
+		Note: pl.note, Bound: live.bound(), MakeWay: pl.makeWay,
 	}
 	holders := make([][]holder, len(snap.descs))
 	var first holder // stands in for those that are only in flight
@@ -245,7 +245,7 @@ func (pl *filePlan) verify(ctx context.Context) error {
 	left, err := pl.ours.Verify(ctx)
 	for _, l := range left {
 		if l.Shared {
-			pl.note("%s", l.What)
+			pl.note(l.Note(""))
 		} else {
 			err = errors.Join(err, errors.New(l.What))
 		}

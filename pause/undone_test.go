@@ -68,8 +68,13 @@ while [ ! -e go ]; do :; done; exec 6>>later; echo changed >&6; : >on; while [ !
 			t.Fatal(err)
 		}
 		notes := rollback(t, pod, 1, 1).Notes
-		if got := strings.Join(notes, "\n"); undone != (got == "") || !undone && (!strings.Contains(got, "data: it was overwritten") || !strings.Contains(got, "later was opened")) {
+		if got := strings.Join(job.Texts(notes), "\n"); undone != (got == "") || !undone && (!strings.Contains(got, "data: it was overwritten") || !strings.Contains(got, "later was opened")) {
 			t.Errorf("undone %t: %q", undone, got)
+		}
+		for _, n := range notes {
+			if (n.Kind == job.NoteOverwritten) != strings.Contains(n.Text, "/data: ") {
+				t.Errorf("kind of %v", n)
+			}
 		}
 		if _, err := pod.Freeze(ctx, 2); err != nil {
 			t.Fatal(err)

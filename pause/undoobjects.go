@@ -15,18 +15,14 @@ import (
 )
 
 // undoObjects puts shared memory, deleted files and kept files back. When one
-// cannot be put back, the ranks that had it are lost. notes name the files that had
-// to be moved out of the way.
-func (p *Pod) undoObjects(ctx context.Context, pl *filePlan, jobs []*undo, lost *losses) (notes []string, err error) {
+// cannot be put back, the ranks that had it are lost.
+func (p *Pod) undoObjects(ctx context.Context, pl *filePlan, jobs []*undo, lost *losses) (err error) {
 	snap := pl.snap
 	for i, o := range snap.objects {
 		ranks := users(snap, jobs, lost, i+1)
-		var note string
 		switch {
 		case o.Kind == image.ObjectAbsent:
-			if note, err = moveAway(snap.root(p.group), o.Name); note != "" {
-				notes = append(notes, note)
-			}
+			err = process.MoveAway(snap.root(p.group), o.Name, pl.note)
 		case pl.made[i+1]: // with its contents
 		case len(ranks) > 0 || o.Kind == image.ObjectSysV:
 			err = p.undoHeld(ctx, pl, i+1, lost)
@@ -41,7 +37,7 @@ func (p *Pod) undoObjects(ctx context.Context, pl *filePlan, jobs []*undo, lost 
 			err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
 		}
 		if err != nil && len(ranks) == 0 {
-			return notes, err
+			return err
 		}
 		for _, r := range ranks {
 			if err != nil {
@@ -50,7 +46,7 @@ func (p *Pod) undoObjects(ctx context.Context, pl *filePlan, jobs []*undo, lost 
 		}
 		err = nil
 	}
-	return notes, nil
+	return nil
 }
 
 // users returns the ranks that had the object at the epoch and are not lost.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 )
 
 // RestoreDeleted obtains the deleted entries of want, and keeps them for Make and EnterDeleted. If
@@ -126,7 +127,7 @@ func (x *Descriptions) makeDeleted(root string, want []image.DeletedEntry) (err 
 		}
 		if errors.Is(err, unix.EEXIST) {
 			name = name[:min(len(name), 200)] + ".lam-" + rand.Text()[:8]
-			x.Note(e.Path + " was deleted, and another file has that name: /proc shows it with .lam- and some letters behind")
+			x.Note(job.Notef(job.NoteFile, "%s was deleted, and another file has that name: /proc shows it with .lam- and some letters behind", e.Path))
 			err = makeEntry(dir, name, e)
 		}
 		if err != nil {

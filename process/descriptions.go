@@ -41,7 +41,7 @@ type Descriptions struct {
 	// PID returns the process of a pidfd, as we see it.
 	PID func(d *image.Description) (pid int, err error)
 	// Note is called for state that is not as it was.
-	Note func(text string)
+	Note func(job.Note)
 	// Bound are the names of the unix sockets that the processes have now: their files
 	// may be replaced.
 	Bound map[message.Bound]bool

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 )
 
 // takeLeases makes process p retake the read leases that it has lost. A lease signals every change
@@ -33,7 +34,7 @@ func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.
 			return fmt.Errorf("lease of %s: %w", l.Path, err)
 		}
 		if now.Size() != l.Size || now.ModTime().UnixNano() != l.MtimeNS {
-			x.Note(l.Path + " changed since the epoch, and the program, which has a lease on it, is not told")
+			x.Note(job.Notef(job.NoteFile, "%s changed since the epoch, and the program, which has a lease on it, is not told", l.Path))
 		}
 	}
 	return nil

@@ -3,12 +3,14 @@ package process
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
 )
 
 // MakeObject creates the memory or file that o describes, without contents, in the file tree root.
@@ -134,4 +136,23 @@ func WriteFile(fd int, size int64, kept []kernel.Range, each func(fn func(off ui
 		}
 		return nil
 	})
+}
+
+// MovedSuffix is appended to the name of a file that must not be where it is.
+const MovedSuffix = ".lam-moved"
+
+// MoveAway renames a file of the tree root that was not there at the epoch, and tells note: a
+// program would replay such a journal as its own.
+//
+// Expected errors: those of rename(2).
+func MoveAway(root, name string, note func(job.Note)) error {
+	var st unix.Stat_t
+	if err := unix.Lstat(root+name, &st); errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) {
+		return nil
+	}
+	if err := os.Rename(root+name, root+name+MovedSuffix); err != nil {
+		return err
+	}
+	note(job.Notef(job.NoteFile, "%s did not exist at the epoch: renamed to %s", name, name+MovedSuffix))
+	return nil
 }

@@ -74,21 +74,21 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	if f.Mode&unix.S_IFMT != unix.S_IFREG || w.Object != 0 || w.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 		return nil
 	}
-	why := ""
+	var why job.Note
 	if x.Undone == nil || !x.Undone(f.Path) {
 		var err error
 		if why, err = overwritten(f, fd); err != nil {
 			return err
 		}
 	}
-	if why == "" && size < f.Size && x.Files != job.FilesSeek || x.Files == job.FilesVerify && size != f.Size {
-		why = fmt.Sprintf("it had %d bytes, and has %d", f.Size, size)
+	if why.Text == "" && size < f.Size && x.Files != job.FilesSeek || x.Files == job.FilesVerify && size != f.Size {
+		why = job.Notef(job.NoteFile, "it had %d bytes, and has %d", f.Size, size)
 	}
 	switch {
-	case x.Files == job.FilesVerify && why != "", x.Files != job.FilesSeek && size < f.Size:
-		return fmt.Errorf("%w: %s: %s", image.ErrMismatch, f.Path, why)
-	case why != "":
-		x.Note(f.Path + ": " + why)
+	case x.Files == job.FilesVerify && why.Text != "", x.Files != job.FilesSeek && size < f.Size:
+		return fmt.Errorf("%w: %s: %s", image.ErrMismatch, f.Path, why.Text)
+	case why.Text != "":
+		x.Note(job.Notef(why.Kind, "%s: %s", f.Path, why.Text))
 	}
 	if size == f.Size || x.Files == job.FilesSeek {
 		return nil
@@ -99,15 +99,14 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	return nil
 }
 
-// overwritten says what happened since the epoch to a file that may be open for
-// writing only, "" for nothing.
-func overwritten(f *image.FileState, fd int) (why string, err error) {
+// overwritten is image.FileState.Overwritten for a file that may be open for writing only.
+func overwritten(f *image.FileState, fd int) (why job.Note, err error) {
 	if f.Stamp == nil {
-		return "", nil
+		return why, nil
 	}
 	again, err := unix.Open(self(fd), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return fmt.Sprintf("whether it was overwritten since the epoch is not known: %v", err), nil
+		return job.Notef(job.NoteDoubt, "whether it was overwritten since the epoch is not known: %v", err), nil
 	}
 	why, err = f.Overwritten(again)
 	return why, errors.Join(err, unix.Close(again))
@@ -219,7 +218,7 @@ func (x *Descriptions) resetTimerfd(fd int, t *image.TimerState) error {
 // resetNetlink puts a netlink socket back, and says so if it has missed announcements.
 func (x *Descriptions) resetNetlink(fd int, n *image.NetlinkEnd) error {
 	if len(n.Groups) > 0 {
-		x.Note(fmt.Sprintf("netlink socket of protocol %d: changes that were announced to its groups %v since the checkpoint are not told", n.Protocol, n.Groups))
+		x.Note(job.Notef(job.NoteFile, "netlink socket of protocol %d: changes that were announced to its groups %v since the checkpoint are not told", n.Protocol, n.Groups))
 	}
 	return message.ResetNetlink(x.Sys, fd, n)
 }

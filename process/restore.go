@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 )
 
 // Left is a difference that could not be removed.
@@ -21,6 +23,20 @@ type Left struct {
 	// Shared means that outside processes may have changed it, for example the offset of a file
 	// that they write through the same description.
 	Shared bool
+	// Denied means that the kernel refused the change, as it does without a privilege.
+	Denied bool
+}
+
+// Note returns l as a note for the user, with prefix before its text.
+func (l Left) Note(prefix string) job.Note {
+	kind := job.NoteState
+	switch {
+	case l.Shared:
+		kind = job.NoteFile
+	case l.Speed, l.Denied:
+		kind = job.NoteAttribute
+	}
+	return job.Note{Kind: kind, Text: prefix + l.What}
 }
 
 // errUnsettled is the reason of a difference that only a second look has shown.
@@ -83,10 +99,7 @@ func settle(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, w
 		if round == 2 {
 			for _, c := range list {
 				why := failed[c.what]
-				if why == nil {
-					why = errUnsettled
-				}
-				left = append(left, Left{What: fmt.Sprintf("%s: %v", c.what, why), Speed: c.speed})
+				left = append(left, Left{What: fmt.Sprintf("%s: %v", c.what, cmp.Or(why, errUnsettled)), Speed: c.speed, Denied: why != nil})
 			}
 			return left, nil
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/job"
 )
 
 // state is a process as Look finds it, with two threads.
@@ -92,6 +93,17 @@ func TestDifferences(t *testing.T) {
 		}
 		if s := strings.Join(got, ", "); s != c.first {
 			t.Errorf("%s: %s, want %s", c.what, s, c.first)
+		}
+	}
+}
+
+// TestKindOfWhatIsLeft: only what has a known, harmless cause is reported as harmless.
+func TestKindOfWhatIsLeft(t *testing.T) {
+	for l, want := range map[Left]job.NoteKind{
+		{}: job.NoteState, {Shared: true}: job.NoteFile, {Speed: true}: job.NoteAttribute, {Denied: true}: job.NoteAttribute,
+	} {
+		if got := l.Note("").Kind; got != want {
+			t.Errorf("%+v: %s, want %s", l, got, want)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/pty"
+	"github.com/lampause/lampause/job"
 )
 
 // makePty makes an end of a pseudo-terminal and all its other missing ends. If the master
@@ -32,7 +33,7 @@ func (x *Descriptions) makePty(id int) error {
 			return err
 		}
 		if n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN); err == nil && n != m.Pty.Number && m.Pty.Mode != 0 {
-			x.Note(fmt.Sprintf("pseudo-terminal /dev/pts/%d is /dev/pts/%d now", m.Pty.Number, n))
+			x.Note(job.Notef(job.NoteFile, "pseudo-terminal /dev/pts/%d is /dev/pts/%d now", m.Pty.Number, n))
 		}
 	}
 	if err := pty.Permit(x.FD(master), x.Terminal(p.ID)); err != nil { // Reset forbids it again

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 )
 
 // Descriptions of restored, and the descriptors of its first process that have the same numbers.
@@ -53,7 +54,7 @@ func restored(t *testing.T) *Descriptions {
 		},
 		Procs: []*image.Process{first, {PID: 2, FDs: []image.FD{{Num: 9, Desc: aFile, CloExec: true}}}},
 		Open:  func(_, flags int) (int, error) { return unix.Open(path, flags, 0) },
-		Note:  func(text string) { t.Error(text) },
+		Note:  func(n job.Note) { t.Error(n) },
 	}
 	t.Cleanup(func() { _ = x.Close() })
 	frozen := map[*image.Process]*proc.Frozen{first: frozenProgram(t), x.Procs[1]: frozenProgram(t)}

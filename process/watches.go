@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/job"
 )
 
 // Watch adds the watches to the recreated inotify instances, each under its old number. Call it
@@ -90,7 +91,7 @@ func (x *Descriptions) tellChange(file int, w *image.Watch) error {
 	default:
 		return nil
 	}
-	x.Note(w.Path + " changed since the epoch, and the program, which watches it, is not told")
+	x.Note(job.Notef(job.NoteFile, "%s changed since the epoch, and the program, which watches it, is not told", w.Path))
 	return nil
 }
 

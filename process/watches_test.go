@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 )
 
 // TestWatch: watches get their numbers and masks whether or not the kernel lets us
@@ -52,7 +53,7 @@ func TestWatch(t *testing.T) {
 				Find: func(_ int, path string) (int, error) {
 					return unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 				},
-				Note: func(text string) { t.Error(text) },
+				Note: func(n job.Note) { t.Error(n) },
 			}
 			defer x.Close()
 			if err := x.Make(1); err != nil {

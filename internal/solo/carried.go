@@ -128,7 +128,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	if err = errors.Join(err, built.Close()); err != nil {
 		return nil, nil, errors.Join(err, requests.Close(), n.Close())
 	}
-	return c, slices.Concat(stay, built.Notes, late), nil
+	return c, slices.Concat(stay, job.Texts(built.Notes), late), nil
 }
 
 // newCarried makes the pod of a program that does not run yet.

@@ -84,7 +84,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	defer func() { err = errors.Join(err, built.Close()) }()
 	m := img.Manifest()
 	root := m.Ranks[0]
-	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Bytes, Notes: slices.Concat(way.notes, built.sockets.Notes, built.Notes), TimesMS: map[string]float64{}}
+	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Bytes, Notes: slices.Concat(way.notes, built.sockets.Notes, job.Texts(built.Notes)), TimesMS: map[string]float64{}}
 	for name, d := range built.Times {
 		r.TimesMS[name] = float64(d.Microseconds()) / 1000
 	}
@@ -196,7 +196,7 @@ func Rebuild(ctx context.Context, sys *kernel.Sys, n *nsinit.Namespace, img *ima
 		return nil, errors.Join(err, sockets.Close())
 	}
 	if note != "" {
-		built.Notes = append(built.Notes, note)
+		built.Notes = append(built.Notes, job.Note{Kind: job.NoteAttribute, Text: note})
 	}
 	return &Rebuilt{Restored: built, sockets: sockets}, nil
 }

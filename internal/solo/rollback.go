@@ -76,7 +76,7 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 		return nil, errors.Join(fmt.Errorf("process %d is lost; restart it from the image: %w", pid, err), killTree(pid))
 	}
 	took := msSince(begin)
-	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(way.notes, r.Notes, part.end(ctx, false))}, nil
+	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(way.notes, job.Texts(r.Notes), part.end(ctx, false))}, nil
 }
 
 // release tells the program of process pid that it was rolled back, and lets it go on.

@@ -121,6 +121,7 @@ func notesText(j *scheduler.Job) []string {
 		head string
 	}{
 		{"", "a recovery did not put everything back"}, // kinds of another release
+		{job.NoteState, "the result may be wrong, as these processes are not as they were at the checkpoint"},
 		{job.NoteDirectory, "the result may be wrong, as a recovery rolled the ranks back but not their files"},
 		{job.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},
 		{job.NoteDoubt, "whether a recovery put these files back is not known"},

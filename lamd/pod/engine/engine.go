@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"sync/atomic"
 
 	"github.com/rs/zerolog"
@@ -134,7 +135,7 @@ func (e *Engine) setRanks(ranks []Rank) error {
 func outcome(r *pause.Report, err error) (podapi.PhaseReply, error) {
 	var out podapi.PhaseReply
 	if r != nil {
-		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: classed(r.Notes), Promoted: r.Promoted}
+		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: r.Notes, Promoted: r.Promoted}
 	}
 	return out, markRetry(err)
 }
@@ -314,7 +315,7 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 	e.rebuilt = b
 	reply.TimesMS = map[string]float64{}
 	if b.procs != nil {
-		reply.Bytes, reply.Notes = b.procs.Bytes, append(classed(b.procs.Notes), b.notes...)
+		reply.Bytes, reply.Notes = b.procs.Bytes, slices.Concat(b.procs.Notes, b.notes)
 		for name, d := range b.procs.Times {
 			reply.TimesMS[name] = float64(d.Microseconds()) / 1000
 		}
