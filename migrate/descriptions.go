@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -38,24 +37,17 @@ func (b *builder) watchFiles() error {
 	return b.descs.Watch()
 }
 
-// newDescriptions prepares the descriptions of the image. Files that buildPlaces made have no stamp to
-// compare: nothing has written to them.
+// newDescriptions prepares the descriptions of the image. Files that buildPlaces made count as
+// restored: nothing has written to them.
 func (b *builder) newDescriptions() *process.Descriptions {
-	want := slices.Clone(b.m.Descriptions)
-	for i := range want {
-		if d := &want[i]; d.File != nil && b.placed(d.Path) {
-			f := *d.File
-			f.Stamp, d.File = nil, &f
-		}
-	}
 	procs := make([]*image.Process, len(b.m.Processes))
 	for i := range procs {
 		procs[i] = &b.m.Processes[i]
 	}
 	return &process.Descriptions{
-		Sys: b.cfg.Sys, Want: want, Procs: procs, Root: b.root, Files: b.cfg.Files, Undone: b.cfg.Undone, Open: b.openDescription, Object: b.openObject,
-		Find: func(_ int, path string) (int, error) { return b.openPath(path, unix.O_PATH|unix.O_NOFOLLOW, 0) },
-		PID:  b.pidOf, Note: b.note,
+		Sys: b.cfg.Sys, Want: b.m.Descriptions, Procs: procs, Root: b.root, Files: b.cfg.Files,
+		Undone: func(path string) bool { return b.placed(path) || b.cfg.Undone != nil && b.cfg.Undone(path) },
+		Object: b.openObject, PID: b.pidOf, Note: b.note,
 	}
 }
 
@@ -81,18 +73,9 @@ func (b *builder) buildDescriptions(ctx context.Context) error {
 	return b.descs.ResetAll(ctx)
 }
 
-// openDescription opens the file of a description by its path.
-func (b *builder) openDescription(id, flags int) (int, error) {
-	d := b.m.Description(id)
-	fd, err := b.openPath(d.Path, flags, 0)
-	writes := d.File != nil && d.File.Mode&unix.S_IFMT == unix.S_IFREG && flags&unix.O_ACCMODE != unix.O_RDONLY
-	if err != nil || !writes || !b.puts() || b.placed(d.Path) || b.cfg.Undone != nil && b.cfg.Undone(d.Path) {
-		return fd, err
-	}
-	if err := checkSame(fd, d.File); err != nil {
-		return -1, errors.Join(err, unix.Close(fd))
-	}
-	return fd, nil
+// openPath opens a file of the pod.
+func (b *builder) openPath(path string, flags int, mode uint32) (int, error) {
+	return process.OpenNoted(b.root, path, flags, mode)
 }
 
 // openObject opens a file that exists only in the image, as a separate description.

@@ -57,7 +57,7 @@ func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Resto
 	cfg := live.cfg
 	pl := &filePlan{snap: snap, live: live, back: back, files: cfg.Files, other: cfg.Undone, descs: make([]planned, len(snap.descs)), made: map[int]bool{}}
 	pl.ours = &process.Descriptions{
-		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, Open: pl.openAgain, Object: pl.openObjectOf, PID: pl.pidOf, Find: pl.find,
+		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, NowIs: snap.nowIs, Object: pl.openObjectOf, PID: pl.pidOf,
 		Note: pl.note, Bound: live.bound(), MakeWay: pl.makeWay,
 	}
 	holders := make([][]holder, len(snap.descs))

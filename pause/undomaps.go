@@ -28,7 +28,7 @@ func (u *undo) sameFile(f *image.MappedFile) error {
 		return err
 	}
 	if st.Ino != f.Ino || birth != f.Birth { // mappings report other devices than stat(2) on some file systems
-		return errReplaced
+		return process.ErrReplaced
 	}
 	return nil
 }

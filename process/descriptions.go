@@ -31,13 +31,11 @@ type Descriptions struct {
 	// Undone reports whether another component has already restored a file. Nil: no such files.
 	Undone func(path string) bool
 
-	// Open opens the file of description id by its path.
-	Open func(id, flags int) (fd int, err error)
+	// NowIs is set for a rollback in place, where a path must lead to the very file of the epoch. It is
+	// told where the file of d is when that was restored, and so may be a new one. A restart accepts a copy.
+	NowIs func(d *image.Description, at string) error
 	// Object opens the memory or file of description id, which exists only in the image.
 	Object func(id int) (fd int, err error)
-	// Find opens path, as with O_PATH, in the file tree of the processes that had description id. A
-	// link is not followed.
-	Find func(id int, path string) (fd int, err error)
 	// PID returns the process of a pidfd, as we see it.
 	PID func(d *image.Description) (pid int, err error)
 	// Note is called for state that is not as it was.
@@ -159,7 +157,7 @@ func (x *Descriptions) named(id int, err error) error { return fmt.Errorf("%s: %
 // Make recreates description id, together with the other descriptions of the same pipe or
 // pseudo-terminal. Reset restores their state.
 //
-// Expected errors: those of Open, Object and PID; of the calls that make it.
+// Expected errors: those of OpenSame, Object and PID; of the calls that make it.
 func (x *Descriptions) Make(id int) error {
 	d := &x.Want[id-1]
 	if d.Object != 0 {
@@ -201,7 +199,7 @@ func (x *Descriptions) Make(id int) error {
 	case image.FDDeleted:
 		fd, err = x.openDeleted(d)
 	case image.FDNamespace:
-		fd, err = x.openNamespace(id)
+		fd, err = x.openNamespace(d)
 	case image.FDNetlink:
 		fd, err = message.MakeNetlink(x.Sys, d.Netlink)
 	case image.FDRaw:
@@ -218,11 +216,11 @@ func (x *Descriptions) Make(id int) error {
 func (x *Descriptions) openFile(id int) (int, error) {
 	want := &x.Want[id-1]
 	flags := want.OpenFlags()
-	fd, denied := x.Open(id, flags)
+	fd, denied := x.open(id, flags)
 	if !errors.Is(denied, unix.EACCES) {
 		return fd, denied
 	}
-	at, err := x.Open(id, unix.O_PATH|unix.O_CLOEXEC)
+	at, err := x.open(id, unix.O_PATH|unix.O_CLOEXEC)
 	if err != nil {
 		return -1, denied
 	}
@@ -231,7 +229,7 @@ func (x *Descriptions) openFile(id int) (int, error) {
 	if unix.Fstat(at, &st) != nil || want.File == nil || want.File.Mode&0o600&^st.Mode != 0 || unix.Chmod(self(at), st.Mode&0o7777|0o600) != nil {
 		return -1, denied
 	}
-	fd, err = x.Open(id, flags)
+	fd, err = x.open(id, flags)
 	if back := unix.Chmod(self(at), st.Mode&0o7777); back != nil && err == nil {
 		return -1, errors.Join(back, unix.Close(fd))
 	}
@@ -240,7 +238,7 @@ func (x *Descriptions) openFile(id int) (int, error) {
 
 // openDevice opens a device. The file now at its path must still be a device.
 func (x *Descriptions) openDevice(id int) (int, error) {
-	fd, err := x.Open(id, x.Want[id-1].OpenFlags())
+	fd, err := x.open(id, x.Want[id-1].OpenFlags())
 	if err != nil {
 		return -1, err
 	}
@@ -303,7 +301,7 @@ func (x *Descriptions) makePipe(pipe uint64) (err error) {
 // so that no open blocks.
 func (x *Descriptions) openFifo(id int) (err error) {
 	first := &x.Want[id-1]
-	open := x.Open
+	open := x.open
 	if first.Pipe.Deleted {
 		dir, err := os.MkdirTemp("", "lam-fifo-")
 		if err != nil {

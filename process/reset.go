@@ -75,7 +75,7 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 		return nil
 	}
 	var why job.Note
-	if x.Undone == nil || !x.Undone(f.Path) {
+	if !x.undone(f.Path) {
 		var err error
 		if why, err = overwritten(f, fd); err != nil {
 			return err

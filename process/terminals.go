@@ -28,7 +28,7 @@ func (x *Descriptions) makePty(id int) error {
 	}
 	m := &x.Want[master-1]
 	if x.FD(master) < 0 {
-		fd, err := pty.Make(m.Pty.Number, func() (int, error) { return x.Open(master, m.OpenFlags()) })
+		fd, err := pty.Make(m.Pty.Number, func() (int, error) { return x.open(master, m.OpenFlags()) })
 		if err := x.keep(master, fd, err); err != nil {
 			return err
 		}

@@ -53,7 +53,6 @@ func restored(t *testing.T) *Descriptions {
 			end(itsPeer), end(aSocket),
 		},
 		Procs: []*image.Process{first, {PID: 2, FDs: []image.FD{{Num: 9, Desc: aFile, CloExec: true}}}},
-		Open:  func(_, flags int) (int, error) { return unix.Open(path, flags, 0) },
 		Note:  func(n job.Note) { t.Error(n) },
 	}
 	t.Cleanup(func() { _ = x.Close() })

@@ -48,7 +48,7 @@ func (x *Descriptions) watchAll(id int) error {
 func (x *Descriptions) watch(id, instance int, w *image.Watch) (err error) {
 	file := x.FD(w.Desc)
 	if file < 0 {
-		if file, err = x.Find(id, w.Path); err != nil {
+		if file, err = x.find(w.Path); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, unix.Close(file)) }()

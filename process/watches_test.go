@@ -50,9 +50,6 @@ func TestWatch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			x := &Descriptions{
 				Sys: sys, Want: []image.Description{{Kind: image.FDInotify, Watches: want}},
-				Find: func(_ int, path string) (int, error) {
-					return unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-				},
 				Note: func(n job.Note) { t.Error(n) },
 			}
 			defer x.Close()
