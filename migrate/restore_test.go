@@ -128,9 +128,7 @@ func restore(t *testing.T, dir string, out *os.File) (*nsinit.Namespace, *migrat
 	if err != nil {
 		t.Fatal(err)
 	}
-	if notes := strings.Join(job.Texts(r.Notes), "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
-		t.Errorf("the restart was not whole: %s", notes)
-	}
+	progtest.WantSettled(t, job.Texts(r.Notes)...)
 	t.Logf("restored %d bytes: %v %v", r.Bytes, r.Times, r.Notes)
 	return n, r
 }

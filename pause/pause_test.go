@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -225,9 +224,7 @@ func rollback(t testing.TB, pod *Pod, e job.Epoch, gen uint64) *Report {
 	if err != nil {
 		t.Fatalf("rollback: %v", err)
 	}
-	if notes := strings.Join(job.Texts(r.Notes), "\n"); strings.Contains(notes, "does not stay as it was set") { // found by a second look
-		t.Errorf("the rollback was not whole: %s", notes)
-	}
+	progtest.WantSettled(t, job.Texts(r.Notes)...)
 	if _, err := pod.Release(ctx); err != nil {
 		t.Fatalf("release: %v", err)
 	}

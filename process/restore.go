@@ -39,7 +39,8 @@ func (l Left) Note(prefix string) job.Note {
 	return job.Note{Kind: kind, Text: prefix + l.What}
 }
 
-// errUnsettled is the reason of a difference that only a second look has shown.
+// errUnsettled is the reason of a difference that only a second look has shown. Tests search
+// for its text: see progtest.WantSettled.
 var errUnsettled = errors.New("it does not stay as it was set")
 
 // Restore changes the state of a frozen process to want. Its memory and descriptors must be in

@@ -52,6 +52,7 @@ func wantOutput(t *testing.T, path, want string) {
 		t.Error(err)
 		return
 	}
+	progtest.WantSettled(t, string(got))
 	if clean := notes.ReplaceAllString(string(got), ""); clean != want {
 		t.Errorf("%s:\n%s\nwant\n%s", filepath.Base(path), got, want)
 	}

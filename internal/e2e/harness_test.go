@@ -200,8 +200,13 @@ func (c *cluster) showLogs() {
 	}
 }
 
-// command prepares a command of the cluster's user, bounded in time.
+// command prepares a command of the cluster's user, bounded in time. Before a halt it searches the
+// events for what a second look has found.
 func (c *cluster) command(limit time.Duration, name string, args ...string) *exec.Cmd {
+	if name == "lam" && len(args) > 0 && args[0] == "halt" {
+		events, _ := c.command(3*time.Second, "lam", "events", "-o", "json").Output() // none without a majority
+		progtest.WantSettled(c.t, string(events))
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	context.AfterFunc(ctx, cancel)
 	path := name
@@ -228,6 +233,7 @@ func (c *cluster) must(name string, args ...string) string {
 	if err := cmd.Run(); err != nil {
 		c.t.Fatalf("%s %s: %v\n%s%s", name, strings.Join(args, " "), err, out.String(), errs.String())
 	}
+	progtest.WantSettled(c.t, errs.String())
 	return out.String()
 }
 
@@ -306,9 +312,10 @@ func (c *cluster) follow(cmd *exec.Cmd) *run {
 		r.waited = r.cmd.Wait()
 		close(r.done)
 	}()
-	c.t.Cleanup(func() { // of a test that failed before its end
-		_ = r.cmd.Process.Kill()
+	c.t.Cleanup(func() {
+		_ = r.cmd.Process.Kill() // of a test that failed before its end
 		<-r.done
+		progtest.WantSettled(c.t, r.err.String())
 	})
 	return r
 }

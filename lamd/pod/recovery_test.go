@@ -19,6 +19,7 @@ import (
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -188,7 +189,7 @@ func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
 	if h.meanwhile != nil {
 		h.meanwhile()
 	}
-	_, err := h.each(all, func(p *testPod) podapi.PhaseRequest {
+	replies, err := h.each(all, func(p *testPod) podapi.PhaseRequest {
 		q := podapi.PhaseRequest{Op: podapi.OpRollback, Epoch: h.epoch, Lost: lost, Book: h.book, Placement: h.layout}
 		if slices.Contains(lost, p.index) {
 			q.Op = podapi.OpRestore
@@ -197,6 +198,9 @@ func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
 	})
 	if err != nil {
 		h.t.Fatal(err)
+	}
+	for _, r := range replies {
+		progtest.WantSettled(h.t, job.Texts(r.Notes)...)
 	}
 	for _, p := range rebuilt {
 		p.wantClocks()

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -194,8 +193,8 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 // runOn lets a program that was restarted run to its end, which has to be that of
 // an undisturbed run.
 func runOn(t *testing.T, w *world, n *nsinit.Namespace, built *solo.Rebuilt, root int, x fixture, want, hit string) {
-	if notes := strings.Join(job.Texts(built.Notes), "\n"); hit == "" && strings.Contains(notes, unsettled) {
-		t.Errorf("the restart was not whole: %s", notes)
+	if hit == "" {
+		progtest.WantSettled(t, job.Texts(built.Notes)...)
 	}
 	if _, err := built.Release(t.Context()); err != nil {
 		t.Fatalf("after %q: %v", hit, err)

@@ -123,9 +123,6 @@ type writer struct{ f *os.File }
 
 func (w writer) Write(b []byte) (int, error) { return w.f.Write(b) }
 
-// unsettled is in every note of what a second look has found.
-const unsettled = "does not stay as it was set"
-
 // end waits for the life's own end and returns the exit code.
 func (l *life) end() int {
 	l.w.t.Helper()
@@ -138,9 +135,7 @@ func (l *life) end() int {
 		<-done
 		l.w.t.Fatalf("the program did not end; it has written %q", l.w.text())
 	}
-	if s := l.errs.String(); strings.Contains(s, unsettled) {
-		l.w.t.Errorf("the restart was not whole: %s", s)
-	}
+	progtest.WantSettled(l.w.t, l.errs.String())
 	return l.cmd.ProcessState.ExitCode()
 }
 
@@ -192,9 +187,7 @@ func (w *world) tryLam(args ...string) (string, int) {
 	if err != nil {
 		return string(b) + stderr.String(), cmd.ProcessState.ExitCode()
 	}
-	if s := string(b) + stderr.String(); strings.Contains(s, unsettled) {
-		w.t.Errorf("lam %v was not whole: %s", args, s)
-	}
+	progtest.WantSettled(w.t, string(b), stderr.String())
 	return string(b), 0
 }
 
