@@ -16,40 +16,40 @@ import (
 
 // checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
 // them to lost. Every error is a *Refusal, because the processes are untouched.
-func (p *Pod) checkBack(ctx context.Context, snap *snapshot, lost *losses) error {
-	err := errors.Join(p.checkLocks(snap), p.checkFiles(snap))
+func (rb *podRollback) checkBack(ctx context.Context) error {
+	err := errors.Join(rb.checkLocks(), rb.checkFiles())
 	if no := new(Refusal); err != nil && !errors.As(err, &no) {
 		return errors.Join(err, &Refusal{Obstacles: []string{err.Error()}})
 	}
 	if err != nil {
 		return err
 	}
-	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) == 0 {
-		checkMapped(snap, lost)
-		checkUnmapped(snap, lost)
-		checkPidfds(snap, lost)
+	if rb.checkProcesses(ctx); len(rb.lost.ranks) == 0 {
+		checkMapped(rb.snap, rb.lost)
+		checkUnmapped(rb.snap, rb.lost)
+		checkPidfds(rb.snap, rb.lost)
 	}
-	if len(lost.ranks) == 0 {
-		err = p.endAllAgain(ctx, snap, lost)
+	if len(rb.lost.ranks) == 0 {
+		err = rb.endAllAgain(ctx)
 	}
-	if len(lost.ranks) == 0 {
+	if len(rb.lost.ranks) == 0 {
 		return nil
 	}
 	no := &Refusal{}
-	for _, why := range lost.errs {
+	for _, why := range rb.lost.errs {
 		no.Obstacles = append(no.Obstacles, why.Error())
 	}
-	return errors.Join(lost.err(), no, err)
+	return errors.Join(rb.lost.err(), no, err)
 }
 
 // checkProcesses finds the processes of the epoch that have ended, lost their terminal, or made another
 // irreversible change since then.
-func (p *Pod) checkProcesses(ctx context.Context, snap *snapshot, lost *losses) {
+func (rb *podRollback) checkProcesses(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, c := range snap.procs {
-		q := p.group.procs[c.pid]
+	for _, c := range rb.snap.procs {
+		q := rb.group.procs[c.pid]
 		if q == nil || q.frozen == nil {
-			lost.add(c.rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.pid, kernel.ErrGone))
+			rb.lost.add(c.rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.pid, kernel.ErrGone))
 			continue
 		}
 		wg.Go(func() {
@@ -58,7 +58,7 @@ func (p *Pod) checkProcesses(ctx context.Context, snap *snapshot, lost *losses) 
 				err = c.keepsTerminal()
 			}
 			if err != nil {
-				lost.add(c.rank, fmt.Errorf("process %d: %w", c.pid, err))
+				rb.lost.add(c.rank, fmt.Errorf("process %d: %w", c.pid, err))
 			}
 		})
 	}
@@ -127,15 +127,15 @@ func leadsTo(pid, fd int) (fileKey, error) {
 // endAllAgain recreates the zombies of the epoch that have been reaped since; only trying shows whether
 // that is permitted. If it fails for a rank, the rank is lost and all new zombies are reaped again. The
 // returned error is from that reaping.
-func (p *Pod) endAllAgain(ctx context.Context, snap *snapshot, lost *losses) (err error) {
+func (rb *podRollback) endAllAgain(ctx context.Context) (err error) {
 	var undo []func(context.Context) error
-	for _, c := range snap.procs {
-		forget, why := p.group.procs[c.pid].endAgain(ctx, c.image.Zombies)
+	for _, c := range rb.snap.procs {
+		forget, why := rb.group.procs[c.pid].endAgain(ctx, c.image.Zombies)
 		undo = append(undo, forget)
 		if why == nil {
 			continue
 		}
-		lost.add(c.rank, fmt.Errorf("process %d has waited for a child since: %w", c.pid, why))
+		rb.lost.add(c.rank, fmt.Errorf("process %d has waited for a child since: %w", c.pid, why))
 		for _, fn := range undo {
 			err = errors.Join(err, fn(context.WithoutCancel(ctx)))
 		}

@@ -29,6 +29,8 @@
 //
 // # Order of a rollback
 //
+// A podRollback (recover.go) carries it out; the Pod only decides when, and keeps the sockets until Release.
+//
 // stop -> end threads created since the epoch -> flush signals -> brk and mappings -> pages ->
 // descriptors -> signal handlers and timers -> threads that ended since -> per-thread state -> pending
 // signals -> unmap the stub -> registers -> a second look at descriptors.

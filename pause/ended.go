@@ -96,9 +96,9 @@ func without(list, other []image.Zombie) []image.Zombie {
 }
 
 // forgetEnded has the processes reap the zombies that the epoch does not have.
-func (p *Pod) forgetEnded(ctx context.Context, snap *snapshot) error {
-	for _, c := range snap.procs {
-		q := p.group.procs[c.pid]
+func (rb *podRollback) forgetEnded(ctx context.Context) error {
+	for _, c := range rb.snap.procs {
+		q := rb.group.procs[c.pid]
 		if q == nil || q.frozen == nil {
 			continue
 		}

@@ -108,7 +108,7 @@ func (p *Pod) keep(ctx context.Context, q *tracee, c *captured, m *memory, wante
 	if len(now) == 0 {
 		return
 	}
-	p.tentative.copies.Go(func() error { return q.copyNow(p.tentative.copyCtx, c, m, now, p.workers(procs)) })
+	p.tentative.copies.Go(func() error { return q.copyNow(p.tentative.copyCtx, c, m, now, p.cfg.workers(procs)) })
 }
 
 // copyNow copies ranges of the frozen process into m, which must contain them.

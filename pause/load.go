@@ -36,9 +36,9 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	if snap == nil || !snap.whole || snap.epoch != epoch || len(p.group.list()) != len(snap.procs) {
 		return nil
 	}
-	lost := &losses{}
-	if p.checkProcesses(ctx, snap, lost); len(lost.ranks) > 0 {
-		return lost.err()
+	rb := newRollback(&p.cfg, p.group, snap)
+	if rb.checkProcesses(ctx); len(rb.lost.ranks) > 0 {
+		return rb.lost.err()
 	}
 	for _, c := range snap.procs {
 		// Shared memory that one process must map again may survive only in a mapping that another must drop.
@@ -47,8 +47,8 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 			return err
 		}
 	}
-	jobs := p.rollbackJobs(snap, nil)
-	each(jobs, lost, func(j *undo) error {
+	rb.plan(nil)
+	each(rb.jobs, rb.lost, func(j *undo) error {
 		if j.c.image.SharesFile(covered) {
 			return nil
 		}
@@ -56,12 +56,12 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 		return errors.Join(j.layout(ctx), j.waitPages())
 	})
 	p.loaded = loaded{snap: snap, ranges: map[int][]kernel.Range{}}
-	for _, j := range jobs {
-		if !lost.has(j.c.rank) {
+	for _, j := range rb.jobs {
+		if !rb.lost.has(j.c.rank) {
 			p.loaded.ranges[j.c.pid] = j.written
 		}
 	}
-	return lost.err()
+	return rb.lost.err()
 }
 
 // withoutFile lists the private mappings of p that have no file. Pages of file mappings may lie beyond

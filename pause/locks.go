@@ -54,22 +54,22 @@ func (t *fileTable) processLocks(pid int) []image.FileLock {
 
 // checkLocks refuses a rollback, before anything is changed, if a process outside the pod holds a lock
 // that a rank had.
-func (p *Pod) checkLocks(snap *snapshot) error {
-	if !snap.hasLocks() {
+func (rb *podRollback) checkLocks() error {
+	if !rb.snap.hasLocks() {
 		return nil
 	}
-	live, err := liveLocks(p.group.list())
+	live, err := liveLocks(rb.group.list())
 	if err != nil {
 		return err
 	}
 	obs := &obstacles{}
-	for _, c := range snap.procs {
-		q := p.group.procs[c.pid]
+	for _, c := range rb.snap.procs {
+		q := rb.group.procs[c.pid]
 		if q == nil {
 			continue
 		}
-		for fd, l := range process.LocksOf(&c.image, snap.descs) {
-			d := &snap.descs[fd.Desc-1]
+		for fd, l := range process.LocksOf(&c.image, rb.snap.descs) {
+			d := &rb.snap.descs[fd.Desc-1]
 			who, err := lockedBy(q.pid, fd.Num, d, l, live)
 			if err != nil {
 				return err

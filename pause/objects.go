@@ -323,7 +323,7 @@ func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) err
 	}
 	m := newMemory(runs, buf)
 	o.pages = m
-	return spread(ctx, p.workers(1), len(runs), func(i int) error {
+	return spread(ctx, p.cfg.workers(1), len(runs), func(i int) error {
 		return a.read(runs[i], m.view(runs[i]))
 	})
 }

@@ -15,11 +15,13 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// The directories of Config.Own are rolled back as a whole, to what a restart would create: a program that
-// continues from the epoch finds all the names that it had, and can create again those that it created later.
+// ownDirs are the directories of Config.Own. They are rolled back as a whole, to what a restart would
+// create: a program that continues from the epoch finds all the names that it had, and can create again
+// those that it created later.
+type ownDirs []string
 
-// owns reports whether path is in a directory of Config.Own, or is one.
-func (p *Pod) owns(path string) bool { return isBelow(path, p.cfg.Own) }
+// owns reports whether path is in one of them, or is one.
+func (own ownDirs) owns(path string) bool { return isBelow(path, own) }
 
 func isBelow(path string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool {
@@ -27,10 +29,10 @@ func isBelow(path string, dirs []string) bool {
 	})
 }
 
-// walkOwn calls fn for the directories of Config.Own in the file tree root and everything in them, each
+// walk calls fn for the directories of Config.Own in the file tree root and everything in them, each
 // directory before its contents.
-func (p *Pod) walkOwn(root string, fn func(path string, st *unix.Stat_t)) error {
-	for _, dir := range p.cfg.Own {
+func (own ownDirs) walk(root string, fn func(path string, st *unix.Stat_t)) error {
+	for _, dir := range own {
 		if err := walk(root, dir, fn); err != nil {
 			return err
 		}
@@ -59,12 +61,6 @@ func walk(root, path string, fn func(path string, st *unix.Stat_t)) error {
 	return nil
 }
 
-// ownPlaces adds everything in the directories of Config.Own: a program that closed a file opens it
-// again by its name.
-func (p *Pod) ownPlaces(root string, places map[string]bool) error {
-	return p.walkOwn(root, func(path string, _ *unix.Stat_t) { places[path] = true })
-}
-
 // ownNames puts the names in the directories of Config.Own back.
 type ownNames struct {
 	root  string
@@ -76,12 +72,12 @@ type ownNames struct {
 // undoNames makes what is missing in the directories of Config.Own, and removes what the epoch did not
 // have. An existing file keeps its inode, whatever its current name; contents are restored with the
 // other objects. A missing file that a process had open is left to the code that reopens it.
-func (p *Pod) undoNames(snap *snapshot) error {
-	n := &ownNames{snap.root(p.group), snap, map[string]unix.Stat_t{}, map[fileKey]string{}}
-	if n.root == "" || len(p.cfg.Own) == 0 {
+func (own ownDirs) undoNames(root string, snap *snapshot) error {
+	n := &ownNames{root, snap, map[string]unix.Stat_t{}, map[fileKey]string{}}
+	if n.root == "" || len(own) == 0 {
 		return nil
 	}
-	err := p.walkOwn(n.root, func(path string, st *unix.Stat_t) {
+	err := own.walk(n.root, func(path string, st *unix.Stat_t) {
 		n.have[path] = *st
 		if st.Mode&unix.S_IFMT == unix.S_IFREG {
 			n.where[fileKey{st.Dev, st.Ino}] = path
@@ -92,7 +88,7 @@ func (p *Pod) undoNames(snap *snapshot) error {
 	}
 	wanted := map[string]bool{}
 	for i := range snap.places {
-		if at := &snap.places[i]; p.owns(at.Path) {
+		if at := &snap.places[i]; own.owns(at.Path) {
 			wanted[at.Path] = true
 			if err := n.undo(at); err != nil {
 				return fmt.Errorf("%s: %w", at.Path, err)
@@ -101,7 +97,7 @@ func (p *Pod) undoNames(snap *snapshot) error {
 	}
 	var since []string
 	kinds := map[string]uint32{}
-	err = p.walkOwn(n.root, func(path string, st *unix.Stat_t) {
+	err = own.walk(n.root, func(path string, st *unix.Stat_t) {
 		if !wanted[path] {
 			since, kinds[path] = append(since, path), st.Mode&unix.S_IFMT
 		}
@@ -180,16 +176,15 @@ func (n *ownNames) moveAside(path string) error {
 // finishNames restores owner and permissions of everything in the directories of Config.Own, once the
 // files have their contents. It is an error if a file that processes hold has lost its name since the
 // epoch: it cannot get the name back.
-func (p *Pod) finishNames(pl *filePlan) error {
-	root := pl.snap.root(p.group)
-	if root == "" || len(p.cfg.Own) == 0 {
+func (own ownDirs) finishNames(root string, pl *filePlan) error {
+	if root == "" || len(own) == 0 {
 		return nil
 	}
 	open := func(path string, flags int, mode uint32) (int, error) { return image.OpenPath(root, path, flags, mode) }
 	for i := range pl.descs {
 		d := &pl.descs[i]
 		named := d.want.Kind == image.FDFifo && !strings.HasSuffix(d.want.Path, deleted) || d.want.Kind == image.FDFile && !d.want.File.Deleted
-		if !named || d.fd() < 0 || !p.owns(d.want.Path) {
+		if !named || d.fd() < 0 || !own.owns(d.want.Path) {
 			continue
 		}
 		var st unix.Stat_t
@@ -201,7 +196,7 @@ func (p *Pod) finishNames(pl *filePlan) error {
 		}
 	}
 	for _, at := range slices.Backward(pl.snap.places) {
-		if !p.owns(at.Path) {
+		if !own.owns(at.Path) {
 			continue
 		}
 		if at.Object != 0 {

@@ -44,7 +44,7 @@ func (p *Pod) look(ctx context.Context, obs *obstacles) (_ *inventory, err error
 	r := &inventory{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.hidden(err), r.close())
+			err = errors.Join(err, p.group.hidden(err), r.close())
 		}
 	}()
 	procs := p.group.list()
@@ -56,7 +56,7 @@ func (p *Pod) look(ctx context.Context, obs *obstacles) (_ *inventory, err error
 			obs.list, obs.retry = append(obs.list, o.String()), obs.retry && o.Retry
 		}
 	}
-	if err := errors.Join(checkSessions(procs, obs), checkSurroundings(procs, obs), p.checkDirs(procs, obs), p.group.checkShares(procs, obs)); err != nil {
+	if err := errors.Join(checkSessions(procs, obs), checkSurroundings(procs, obs), checkDirs(&p.cfg, procs, obs), p.group.checkShares(procs, obs)); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -261,9 +261,9 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 }
 
 // workers is how many goroutines copy the memory of one of n processes.
-func (p *Pod) workers(n int) int {
-	if p.cfg.Workers > 0 {
-		return p.cfg.Workers
+func (c *Config) workers(n int) int {
+	if c.Workers > 0 {
+		return c.Workers
 	}
 	return max(1, 4/max(1, n))
 }

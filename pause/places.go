@@ -25,7 +25,7 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 	}
 	places := map[string]bool{}
 	use := func(path string) {
-		for ; p.isTemporary(path); path = filepath.Dir(path) {
+		for ; isBelow(path, p.cfg.Temporary); path = filepath.Dir(path) {
 			places[path] = true
 		}
 	}
@@ -59,15 +59,11 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 	for _, dir := range p.cfg.Own {
 		use(dir)
 	}
-	if err := p.ownPlaces(root, places); err != nil {
+	// A program that closed a file of its own directories opens it again by its name.
+	if err := ownDirs(p.cfg.Own).walk(root, func(path string, _ *unix.Stat_t) { places[path] = true }); err != nil {
 		return err
 	}
 	return p.notePlaces(root, snap, places, object)
-}
-
-// isTemporary reports whether path is in a temporary directory, or is one.
-func (p *Pod) isTemporary(path string) bool {
-	return isBelow(path, p.cfg.Temporary)
 }
 
 // notePlaces describes the given paths, directories first.
@@ -88,7 +84,7 @@ func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, ob
 		case unix.S_IFREG:
 			key := fileKey{st.Dev, st.Ino}
 			at.Object = object(key, image.Object{})
-			whole := p.cfg.Whole && p.owns(path)
+			whole := p.cfg.Whole && ownDirs(p.cfg.Own).owns(path)
 			if size := st.Blocks * 512; at.Object == 0 && (whole || size <= left) {
 				if !whole {
 					left -= size

@@ -91,10 +91,10 @@ func (t *fileTable) captureQueues() ([]image.Queue, error) {
 }
 
 // undoQueues restores the queues to their state at the epoch.
-func (p *Pod) undoQueues(ctx context.Context, snap *snapshot, ours *process.Descriptions) error {
-	procs := p.group.list()
-	if snap.queues == nil || len(procs) == 0 || procs[0].frozen == nil {
+func (rb *podRollback) undoQueues(ctx context.Context, ours *process.Descriptions) error {
+	procs := rb.group.list()
+	if rb.snap.queues == nil || len(procs) == 0 || procs[0].frozen == nil {
 		return nil
 	}
-	return ours.RestoreQueues(ctx, procs[0].frozen, snap.queues)
+	return ours.RestoreQueues(ctx, procs[0].frozen, rb.snap.queues)
 }

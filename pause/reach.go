@@ -89,7 +89,7 @@ func isQueue(o *openFile) bool {
 }
 
 // checkDirs finds working directories that a restart could not enter.
-func (p *Pod) checkDirs(procs []*tracee, obs *obstacles) error {
+func checkDirs(cfg *Config, procs []*tracee, obs *obstacles) error {
 	for _, q := range procs {
 		link := "/proc/" + strconv.Itoa(q.pid) + "/cwd"
 		dir, err := os.Readlink(link)
@@ -100,7 +100,7 @@ func (p *Pod) checkDirs(procs []*tracee, obs *obstacles) error {
 		if err := unix.Stat(link, &st); err != nil {
 			return &os.PathError{Op: "stat", Path: link, Err: err}
 		}
-		if why := missing(p.cfg.tree(q), dir, &st); why != "" && !isDeletedEntry(dir, &st) {
+		if why := missing(cfg.tree(q), dir, &st); why != "" && !isDeletedEntry(dir, &st) {
 			obs.add(q, "working directory %s: %s", dir, why)
 		}
 	}

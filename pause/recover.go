@@ -9,9 +9,24 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
+
+// podRollback is one return of a pod's processes to an epoch. It lives for one step, and knows nothing
+// of the phases or the other epochs of the Pod.
+type podRollback struct {
+	cfg   *Config
+	group *group
+	snap  *snapshot
+	lost  *losses
+	jobs  []*undo // one for each process, since plan
+}
+
+func newRollback(cfg *Config, g *group, snap *snapshot) *podRollback {
+	return &podRollback{cfg: cfg, group: g, snap: snap, lost: &losses{}}
+}
 
 // rollback puts all processes back to the committed epoch.
 func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
@@ -26,26 +41,12 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	if err := p.endRecovery(); err != nil { // of a recovery that failed half-way
 		return err
 	}
-	lost := &losses{}
-	if err := p.checkBack(ctx, snap, lost); err != nil {
-		r.LostRanks = lost.ranks
+	rb := newRollback(&p.cfg, p.group, snap)
+	if err := rb.clear(ctx); err != nil {
+		r.LostRanks = rb.lost.ranks
 		return err
 	}
-	if p.cfg.Undo != nil {
-		if err := p.cfg.Undo(ctx); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(p.endStrangers(ctx, snap), p.forgetEnded(ctx, snap)); err != nil {
-		return err
-	}
-	if err := p.undoNames(snap); err != nil {
-		lost.all(snap, err)
-		r.LostRanks = lost.ranks
-		return lost.err()
-	}
-	obs := &obstacles{}
-	inv, err := p.look(ctx, obs) // obstacles are ignored: the rollback discards their cause
+	inv, err := p.look(ctx, &obstacles{}) // obstacles are ignored: the rollback discards their cause
 	if err != nil {
 		return err
 	}
@@ -53,66 +54,104 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	if err := inv.files.endLeases(snap); err != nil {
 		return err
 	}
+	rb.plan(inv.files)
+	if p.back, err = rb.layout(ctx, inv, ahead, a.generation, r); err == nil {
+		err = rb.settle(ctx, inv.files, p.back, r)
+	}
+	// Wait in any case, because the copy is about to be freed. These errors concern only lost ranks.
+	if werr := waitAll(rb.jobs); err != nil {
+		return errors.Join(err, werr)
+	}
+	if p.back != nil {
+		snap.follow(p.back.Record())
+	}
+	return rb.report(r)
+}
+
+// clear checks that the way back is open, and then removes what the epoch did not have: changes to
+// files, processes, and names in the program's own directories.
+func (rb *podRollback) clear(ctx context.Context) error {
+	if err := rb.checkBack(ctx); err != nil {
+		return err
+	}
+	if rb.cfg.Undo != nil {
+		if err := rb.cfg.Undo(ctx); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(rb.endStrangers(ctx), rb.forgetEnded(ctx)); err != nil {
+		return err
+	}
+	if err := ownDirs(rb.cfg.Own).undoNames(rb.snap.root(rb.group), rb.snap); err != nil {
+		rb.lost.all(rb.snap, err)
+	}
+	return rb.lost.err()
+}
+
+// plan matches the processes of the snapshot with the live ones.
+func (rb *podRollback) plan(live *fileTable) {
+	for _, c := range rb.snap.procs {
+		rb.jobs = append(rb.jobs, &undo{
+			p: rb.group.procs[c.pid], c: c, snap: rb.snap, live: live, workers: rb.cfg.workers(len(rb.snap.procs)), times: map[string]float64{},
+		})
+	}
+}
+
+// layout puts the mappings back and, meanwhile, the connections. Pages are still being written when it returns.
+func (rb *podRollback) layout(ctx context.Context, inv *inventory, ahead loaded, generation uint64, r *Report) (back *stream.Restored, err error) {
 	var wg sync.WaitGroup
-	var backErr error
 	begin := time.Now()
-	if p.cfg.Streams != nil && snap.record != nil {
+	if rb.cfg.Streams != nil && rb.snap.record != nil {
 		wg.Go(func() {
-			p.back, backErr = p.cfg.Streams.Restore(ctx, snap.record, inv.set, a.generation)
+			back, err = rb.cfg.Streams.Restore(ctx, rb.snap.record, inv.set, generation)
 			inv.set = nil // Restored closes it
 		})
 	}
-	jobs := p.rollbackJobs(snap, inv.files)
-	each(jobs, lost, func(j *undo) error {
+	each(rb.jobs, rb.lost, func(j *undo) error {
 		j.loaded = ahead.ranges[j.c.pid]
 		return j.layout(ctx)
 	})
 	wg.Wait()
 	r.TimesMS["layout"] = ms(time.Since(begin))
-	if backErr != nil {
-		return errors.Join(backErr, waitAll(jobs))
-	}
-	if err := p.settle(ctx, snap, jobs, lost, r); err != nil {
-		return errors.Join(err, waitAll(jobs))
-	}
-	_ = waitAll(jobs) // errors concern only lost ranks; wait because the copy is about to be freed
-	if p.back != nil {
-		snap.follow(p.back.Record())
-	}
-	for _, j := range jobs {
+	return back, err
+}
+
+// report adds what each process took to r, and returns why ranks were lost.
+func (rb *podRollback) report(r *Report) error {
+	for _, j := range rb.jobs {
 		r.Bytes += j.bytes
 		r.Notes = append(r.Notes, j.notes...)
 		r.merge(j.times)
 	}
-	r.LostRanks = lost.ranks
-	return lost.err()
+	r.LostRanks = rb.lost.ranks
+	return rb.lost.err()
 }
 
 // settle puts everything back that comes after the mappings. Ranks share descriptions, so if one rank
 // is lost before the descriptions are restored, all are.
-func (p *Pod) settle(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses, r *Report) (err error) {
-	if len(lost.ranks) > 0 {
-		lost.all(snap, errors.New("it does not go back without the others"))
+func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream.Restored, r *Report) (err error) {
+	if len(rb.lost.ranks) > 0 {
+		rb.lost.all(rb.snap, errors.New("it does not go back without the others"))
 		return nil
 	}
 	begin := time.Now()
-	plan := planFiles(snap, jobs, p.inventory.files, p.back)
+	plan := planFiles(rb.snap, rb.jobs, live, back)
 	defer func() {
 		r.Notes, err = plan.notes, errors.Join(err, plan.ours.Close())
 	}()
 	plan.noteSince()
-	if err := p.files(ctx, plan, jobs, lost); err != nil {
-		lost.all(snap, err)
+	if err := rb.files(ctx, plan); err != nil {
+		rb.lost.all(rb.snap, err)
 		return nil
 	}
 	r.TimesMS["descriptors"] = ms(time.Since(begin))
 	begin = time.Now()
-	each(jobs, lost, func(j *undo) error { return j.finish(ctx) })
-	p.groups(ctx, jobs, lost)
-	foreground(ctx, snap, jobs, lost)
-	if len(lost.ranks) == 0 {
+	each(rb.jobs, rb.lost, func(j *undo) error { return j.finish(ctx) })
+	rb.groups(ctx)
+	foreground(ctx, rb.snap, rb.jobs, rb.lost)
+	if len(rb.lost.ranks) == 0 {
 		if err := plan.verify(ctx); err != nil {
-			lost.all(snap, err)
+			rb.lost.all(rb.snap, err)
 		}
 	}
 	r.TimesMS["finish"] = ms(time.Since(begin))
@@ -120,25 +159,24 @@ func (p *Pod) settle(ctx context.Context, snap *snapshot, jobs []*undo, lost *lo
 }
 
 // files puts descriptors, System V objects and contents back.
-func (p *Pod) files(ctx context.Context, plan *filePlan, jobs []*undo, lost *losses) error {
-	snap := plan.snap
-	if err := p.undoQueues(ctx, snap, plan.ours); err != nil {
+func (rb *podRollback) files(ctx context.Context, plan *filePlan) error {
+	if err := rb.undoQueues(ctx, plan.ours); err != nil {
 		return err
 	}
-	if err := plan.ours.RestoreDeleted(snap.root(p.group), snap.deleted, p.group.pids()); err != nil {
+	if err := plan.ours.RestoreDeleted(rb.snap.root(rb.group), rb.snap.deleted, rb.group.pids()); err != nil {
 		return err
 	}
-	each(jobs, lost, func(j *undo) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
-	if err := plan.descriptors(ctx, jobs); err != nil {
+	each(rb.jobs, rb.lost, func(j *undo) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
+	if err := plan.descriptors(ctx, rb.jobs); err != nil {
 		return err
 	}
-	if err := p.undoSysV(ctx, snap); err != nil {
+	if err := rb.undoSysV(ctx); err != nil {
 		return err
 	}
-	each(jobs, lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, snap.sysv, &j.c.image) })
-	err := p.undoObjects(ctx, plan, jobs, lost)
-	if err == nil && len(lost.ranks) == 0 {
-		err = p.finishNames(plan)
+	each(rb.jobs, rb.lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, rb.snap.sysv, &j.c.image) })
+	err := rb.undoObjects(ctx, plan)
+	if err == nil && len(rb.lost.ranks) == 0 {
+		err = ownDirs(rb.cfg.Own).finishNames(rb.snap.root(rb.group), plan)
 	}
 	if err != nil {
 		return err
@@ -185,17 +223,6 @@ func (l *losses) err() error {
 	return errors.Join(append([]error{ErrLost}, l.errs...)...)
 }
 
-// rollbackJobs matches the processes of the snapshot with the live ones.
-func (p *Pod) rollbackJobs(snap *snapshot, live *fileTable) []*undo {
-	var jobs []*undo
-	for _, c := range snap.procs {
-		jobs = append(jobs, &undo{
-			p: p.group.procs[c.pid], c: c, snap: snap, live: live, workers: p.workers(len(snap.procs)), times: map[string]float64{},
-		})
-	}
-	return jobs
-}
-
 // each runs fn for all jobs of ranks that are not lost, at the same time.
 func each(jobs []*undo, lost *losses, fn func(j *undo) error) {
 	var wg sync.WaitGroup
@@ -223,12 +250,12 @@ func waitAll(jobs []*undo) error {
 }
 
 // endStrangers ends processes that were forked after the epoch, and has their parents reap them.
-func (p *Pod) endStrangers(ctx context.Context, snap *snapshot) error {
+func (rb *podRollback) endStrangers(ctx context.Context) error {
 	known := map[int]bool{}
-	for _, c := range snap.procs {
+	for _, c := range rb.snap.procs {
 		known[c.pid] = true
 	}
-	procs := p.group.list()
+	procs := rb.group.list()
 	for i := len(procs) - 1; i >= 0; i-- { // children before parents
 		q := procs[i]
 		if known[q.pid] || q.frozen == nil {
@@ -241,8 +268,8 @@ func (p *Pod) endStrangers(ctx context.Context, snap *snapshot) error {
 		if err := q.frozen.Kill(); err != nil {
 			return err
 		}
-		parent := p.group.procs[q.parent]
-		p.group.forget(q)
+		parent := rb.group.procs[q.parent]
+		rb.group.forget(q)
 		if parent == nil || parent.frozen == nil || !known[parent.pid] {
 			continue
 		}

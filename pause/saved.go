@@ -141,29 +141,29 @@ func openKept(root string, o *object, flags int) (*objectAccess, error) {
 }
 
 // undoKept restores a kept file that no process has open or mapped any more.
-func (p *Pod) undoKept(ctx context.Context, snap *snapshot, o *object) error {
-	a, err := openKept(snap.root(p.group), o, unix.O_RDWR|unix.O_CREAT)
+func (rb *podRollback) undoKept(ctx context.Context, o *object) error {
+	a, err := openKept(rb.snap.root(rb.group), o, unix.O_RDWR|unix.O_CREAT)
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	return p.undoObject(ctx, o, a)
+	return rb.undoObject(ctx, o, a)
 }
 
 // checkFiles refuses a rollback, before anything is changed, if a file of the epoch is gone, has lost
 // bytes that cannot be restored or, under the policy "verify", has changed.
-func (p *Pod) checkFiles(snap *snapshot) error {
+func (rb *podRollback) checkFiles() error {
 	against := map[int]string{} // by description; "" when a process that had it still finds it
-	for _, c := range snap.procs {
-		if p.group.procs[c.pid] == nil {
+	for _, c := range rb.snap.procs {
+		if rb.group.procs[c.pid] == nil {
 			continue
 		}
 		for _, fd := range c.image.FDs {
-			d := &snap.descs[fd.Desc-1]
-			if why, seen := against[fd.Desc]; d.Kind != image.FDFile || d.Object != 0 || seen && why == "" || p.willBeBack(d.Path) {
+			d := &rb.snap.descs[fd.Desc-1]
+			if why, seen := against[fd.Desc]; d.Kind != image.FDFile || d.Object != 0 || seen && why == "" || rb.willBeBack(d.Path) {
 				continue
 			}
-			why, err := p.checkFile(c.pid, fd.Num, d)
+			why, err := rb.checkFile(c.pid, fd.Num, d)
 			if err != nil {
 				return fmt.Errorf("descriptor %d (%s): %w", fd.Num, d.Path, err)
 			}
@@ -171,25 +171,25 @@ func (p *Pod) checkFiles(snap *snapshot) error {
 		}
 	}
 	obs := &obstacles{}
-	if err := p.checkWatches(snap, obs); err != nil {
+	if err := rb.checkWatches(obs); err != nil {
 		return err
 	}
-	for i := range snap.descs {
+	for i := range rb.snap.descs {
 		if why := against[i+1]; why != "" {
-			obs.list = append(obs.list, fmt.Sprintf("file %s changed since the epoch: %s", snap.descs[i].Path, why))
+			obs.list = append(obs.list, fmt.Sprintf("file %s changed since the epoch: %s", rb.snap.descs[i].Path, why))
 		}
 	}
 	return obs.err()
 }
 
 // willBeBack reports whether the file at path is put back before the ranks are.
-func (p *Pod) willBeBack(path string) bool {
-	return p.cfg.Undo != nil && p.cfg.Undone != nil && p.cfg.Undone(path)
+func (rb *podRollback) willBeBack(path string) bool {
+	return rb.cfg.Undo != nil && rb.cfg.Undone != nil && rb.cfg.Undone(path)
 }
 
 // checkFile returns why the file of d prevents a rollback, or "". It was descriptor num of process pid
 // at the epoch.
-func (p *Pod) checkFile(pid, num int, d *image.Description) (why string, err error) {
+func (rb *podRollback) checkFile(pid, num int, d *image.Description) (why string, err error) {
 	at, done, err := whereIs(pid, num, d.File)
 	if isGone(err) {
 		return "it was deleted or replaced", nil
@@ -204,13 +204,13 @@ func (p *Pod) checkFile(pid, num int, d *image.Description) (why string, err err
 	}
 	f, writes := d.File, d.Flags&unix.O_ACCMODE != unix.O_RDONLY && d.File.Mode&unix.S_IFMT == unix.S_IFREG
 	switch {
-	case p.cfg.Files == job.FilesSeek || !writes:
+	case rb.cfg.Files == job.FilesSeek || !writes:
 		return "", nil
-	case p.cfg.Files == job.FilesVerify && st.Size != f.Size:
+	case rb.cfg.Files == job.FilesVerify && st.Size != f.Size:
 		return fmt.Sprintf("its length is %d, it was %d", st.Size, f.Size), nil
 	case st.Size < f.Size:
 		return fmt.Sprintf("it had %d bytes, and only %d are left", f.Size, st.Size), nil
-	case p.cfg.Files != job.FilesVerify || f.Stamp == nil:
+	case rb.cfg.Files != job.FilesVerify || f.Stamp == nil:
 		return "", nil
 	}
 	fd, err := unix.Open(at, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)

@@ -57,10 +57,10 @@ func checkSessions(procs []*tracee, obs *obstacles) error {
 }
 
 // groups puts the processes back into their process groups, group leaders first.
-func (p *Pod) groups(ctx context.Context, jobs []*undo, lost *losses) {
+func (rb *podRollback) groups(ctx context.Context) {
 	pass := func(fn func(j *undo, st *proc.Status) error) {
-		for _, j := range jobs {
-			if lost.has(j.c.rank) {
+		for _, j := range rb.jobs {
+			if rb.lost.has(j.c.rank) {
 				continue
 			}
 			st, err := proc.ReadStatus(j.p.pid)
@@ -68,7 +68,7 @@ func (p *Pod) groups(ctx context.Context, jobs []*undo, lost *losses) {
 				err = fn(j, st)
 			}
 			if err != nil {
-				lost.add(j.c.rank, fmt.Errorf("process group: %w", err))
+				rb.lost.add(j.c.rank, fmt.Errorf("process group: %w", err))
 			}
 		}
 	}

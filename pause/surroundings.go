@@ -47,9 +47,9 @@ func checkSurroundings(procs []*tracee, obs *obstacles) error {
 
 // hidden explains a permission error by naming the processes that cause it: the /proc files of a
 // process that is not dumpable belong to root. Source: proc_pid(5).
-func (p *Pod) hidden(err error) error {
+func (g *group) hidden(err error) error {
 	obs := &obstacles{}
-	for _, q := range p.group.list() {
+	for _, q := range g.list() {
 		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(fmt.Sprintf("/proc/%d/fd", q.pid), unix.R_OK), unix.EACCES) {
 			obs.add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, or a program that its user may not read)")
 		}

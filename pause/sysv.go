@@ -126,9 +126,9 @@ func (s *snapshot) adoptSysV(v *image.SysV) {
 
 // undoSysV restores the System V objects to their state at the epoch. Contents of segments follow with
 // the other objects.
-func (p *Pod) undoSysV(ctx context.Context, snap *snapshot) error {
-	procs := p.group.list()
-	if snap.sysv == nil || len(procs) == 0 || procs[0].frozen == nil {
+func (rb *podRollback) undoSysV(ctx context.Context) error {
+	procs := rb.group.list()
+	if rb.snap.sysv == nil || len(procs) == 0 || procs[0].frozen == nil {
 		return nil
 	}
 	f := procs[0].frozen
@@ -136,5 +136,5 @@ func (p *Pod) undoSysV(ctx context.Context, snap *snapshot) error {
 	if err != nil {
 		return fmt.Errorf("system V objects: %w", err)
 	}
-	return process.RestoreSysV(ctx, f, live, snap.sysv)
+	return process.RestoreSysV(ctx, f, live, rb.snap.sysv)
 }

@@ -16,22 +16,21 @@ import (
 
 // undoObjects puts shared memory, deleted files and kept files back. When one
 // cannot be put back, the ranks that had it are lost.
-func (p *Pod) undoObjects(ctx context.Context, pl *filePlan, jobs []*undo, lost *losses) (err error) {
-	snap := pl.snap
-	for i, o := range snap.objects {
-		ranks := users(snap, jobs, lost, i+1)
+func (rb *podRollback) undoObjects(ctx context.Context, pl *filePlan) (err error) {
+	for i, o := range rb.snap.objects {
+		ranks := users(rb.snap, rb.jobs, rb.lost, i+1)
 		switch {
 		case o.Kind == image.ObjectAbsent:
-			err = process.MoveAway(snap.root(p.group), o.Name, pl.note)
+			err = process.MoveAway(rb.snap.root(rb.group), o.Name, pl.note)
 		case pl.made[i+1]: // with its contents
 		case len(ranks) > 0 || o.Kind == image.ObjectSysV:
-			err = p.undoHeld(ctx, pl, i+1, lost)
-		case o.Kind == image.ObjectSpare && p.owns(o.Name):
-			if err := p.undoHeld(ctx, pl, i+1, lost); err != nil {
-				lost.all(snap, fmt.Errorf("%s: %w", o.Name, err))
+			err = rb.undoHeld(ctx, pl, i+1)
+		case o.Kind == image.ObjectSpare && ownDirs(rb.cfg.Own).owns(o.Name):
+			if err := rb.undoHeld(ctx, pl, i+1); err != nil {
+				rb.lost.all(rb.snap, fmt.Errorf("%s: %w", o.Name, err))
 			}
-		case o.Kind == image.ObjectMapped && p.cfg.Files == job.FilesSave:
-			err = p.undoKept(ctx, snap, o)
+		case o.Kind == image.ObjectMapped && rb.cfg.Files == job.FilesSave:
+			err = rb.undoKept(ctx, o)
 		}
 		if err != nil {
 			err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
@@ -41,7 +40,7 @@ func (p *Pod) undoObjects(ctx context.Context, pl *filePlan, jobs []*undo, lost 
 		}
 		for _, r := range ranks {
 			if err != nil {
-				lost.add(r, err)
+				rb.lost.add(r, err)
 			}
 		}
 		err = nil
@@ -64,16 +63,16 @@ func users(snap *snapshot, jobs []*undo, lost *losses, id int) []job.Rank {
 }
 
 // undoHeld puts an object back that ranks have open or mapped.
-func (p *Pod) undoHeld(ctx context.Context, pl *filePlan, id int, lost *losses) error {
+func (rb *podRollback) undoHeld(ctx context.Context, pl *filePlan, id int) error {
 	a, err := pl.openObject(id)
 	if err == nil && a == nil {
-		a, err = openClosed(p.group, pl.snap, id, lost)
+		a, err = openClosed(rb.group, pl.snap, id, rb.lost)
 	}
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	return p.undoObject(ctx, pl.snap.objects[id-1], a)
+	return rb.undoObject(ctx, pl.snap.objects[id-1], a)
 }
 
 // openObject finds a way to write to object id through the descriptions that
@@ -123,7 +122,7 @@ func borrow(fd int) (*objectAccess, error) {
 }
 
 // undoObject puts the contents back to what they were.
-func (p *Pod) undoObject(ctx context.Context, o *object, a *objectAccess) error {
+func (rb *podRollback) undoObject(ctx context.Context, o *object, a *objectAccess) error {
 	if a.fd >= 0 {
 		return o.undoFile(ctx, a.fd)
 	}
@@ -142,7 +141,7 @@ func (p *Pod) undoObject(ctx context.Context, o *object, a *objectAccess) error 
 			return fmt.Errorf("remove pages: %w", err)
 		}
 	}
-	return o.pages.each(ctx, p.workers(1), nil, func(off uint64, data []byte) error {
+	return o.pages.each(ctx, rb.cfg.workers(1), nil, func(off uint64, data []byte) error {
 		r := kernel.Range{Start: off, End: off + uint64(len(data))}
 		err := a.walk(r, func(s *segment, addr uint64, at, n int) error {
 			return s.f.WriteMem(addr, data[at:at+n])

@@ -122,11 +122,11 @@ func (p *Pod) watchedBefore() []string {
 }
 
 // checkWatches finds watched files that a rollback would not find again.
-func (p *Pod) checkWatches(snap *snapshot, obs *obstacles) error {
-	root := snap.root(p.group)
-	for i := range snap.descs {
-		for _, w := range snap.descs[i].Watches {
-			if w.Desc != 0 || p.willBeBack(w.Path) {
+func (rb *podRollback) checkWatches(obs *obstacles) error {
+	root := rb.snap.root(rb.group)
+	for i := range rb.snap.descs {
+		for _, w := range rb.snap.descs[i].Watches {
+			if w.Desc != 0 || rb.willBeBack(w.Path) {
 				continue // checked like other open files
 			}
 			fd, err := image.OpenPath(root, w.Path, unix.O_PATH|unix.O_NOFOLLOW, 0)
