@@ -55,9 +55,10 @@ func startBrake(hold func(context.Context, bool) error, available func() int64, 
 	return b
 }
 
-// startBrake starts a brake at the end of the stall if the tentative epoch is written from forked copies.
+// startBrake starts a brake at the end of the stall if the tentative epoch is lean, or is written from
+// forked copies.
 func (p *Pod) startBrake() {
-	if p.cfg.Hold == nil || !slices.ContainsFunc(p.tentative.contents(), isSource) {
+	if p.cfg.Hold == nil || !p.tentative.lean && !slices.ContainsFunc(p.tentative.contents(), isSource) {
 		return
 	}
 	pids := p.group.pids()

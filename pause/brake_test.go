@@ -123,13 +123,13 @@ func TestPressure(t *testing.T) {
 		crowds           bool
 		again            time.Duration
 	}{
-		{500, 20000, 1, false, lookMost},
-		{500, 2048, 1, false, 250 * ms},
-		{500, 2048, 4, false, 125 * ms},
+		{500, 40000, 1, false, lookMost},
+		{500, 8192, 1, false, 250 * ms},
+		{500, 8192, 4, false, 125 * ms},
 		{140, 300, 1, false, lookLeast},
 		{140, 130, 1, true, lookLeast}, // a rank takes that between two looks
-		{5, 130, 1, false, lookLeast},
-		{64000, 8192, 16, true, 125 * ms},
+		{5, 130, 1, false, lookSmall},
+		{256000, 32768, 64, true, 125 * ms},
 	} {
 		if crowds, again := pressure(c.inUse*mb, c.available*mb, c.ranks); crowds != c.crowds || again != c.again {
 			t.Errorf("%+v: %v, %v", c, crowds, again)

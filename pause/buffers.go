@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -51,33 +49,17 @@ func (g *group) dropSpares() {
 	g.releaseSpares()
 }
 
-// A program may grow at any time, and the kernel kills it if our copies hold the memory that it needs.
-// So the copies leave more memory free than the program can fill before the next check.
-const (
-	headroom  = 256 << 20 // bytes
-	growth    = 4 << 30   // bytes a second that one process can fill
-	lookLeast = 50 * time.Millisecond
-	lookMost  = time.Second
-	lookNone  = 250 * time.Millisecond // without copies; a checkpoint may make some
-)
-
-// pressure reports whether copies of inUse bytes leave too little memory to the ranks, and when to
-// check again if the copies are kept. They must leave a quarter of their size free, and headroom unless
-// they are too small to matter.
-func pressure(inUse, available int64, ranks int) (crowds bool, again time.Duration) {
-	lasts := time.Duration(float64(available) / float64(growth*max(2, ranks)) * float64(time.Second))
-	return available < max(inUse/4, min(2*inUse, headroom)), min(max(lasts, lookLeast), lookMost)
-}
-
-// crowds returns the result of pressure for the current copies.
-func (g *group) crowds() (_ bool, again time.Duration) {
-	pids := g.pids()
+// wipe gives the memory of a buffer back although it may still be read; readers find zeroes. The buffer
+// is unmapped when it is given. b may be nil.
+func (g *group) wipe(b *buffer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.inUse == 0 {
-		return false, lookNone
+	if b == nil || b.wiped {
+		return
 	}
-	return pressure(g.inUse, g.available(pids...), min(len(pids), runtime.NumCPU()))
+	if unix.Madvise(b.mem, unix.MADV_DONTNEED) == nil { // otherwise it is freed when its readers are done
+		g.inUse, b.wiped = g.inUse-int64(len(b.mem)), true
+	}
 }
 
 // makeBuffer maps a new buffer within the budget. g.mu is held.
@@ -188,6 +170,10 @@ func (g *group) giveBuffer(b *buffer) {
 func (g *group) give(b *buffer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if b.wiped {
+		b.release()
+		return
+	}
 	if g.closed || g.cfg.Backing == BackingDisk { // nothing is kept for a next copy
 		g.inUse -= int64(len(b.mem))
 		b.release()

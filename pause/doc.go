@@ -26,6 +26,7 @@
 //
 // With BackingDisk, or where there is no room for a copy, none is made: Write reads a frozen copy-on-write fork
 // of the process, or the process itself, which is held until then. Afterwards a rollback reads the image.
+// [Pod.Relieve] frees copies when the ranks need the memory, and gives up an unwritten epoch if it must.
 //
 // # Order of a rollback
 //

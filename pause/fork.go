@@ -58,6 +58,9 @@ func (p *Pod) retain(ctx context.Context, q *tracee, c *captured, s *scanned, pr
 		p.leave(ctx, q, c, s, obs)
 		return nil
 	}
+	if p.tentative.lean && p.leaveForked(ctx, q, c, s) {
+		return nil
+	}
 	begin := time.Now()
 	m, wanted, err := p.group.place(ctx, q, s)
 	c.times["buffer"] = ms(time.Since(begin))
@@ -191,9 +194,11 @@ func (g *group) room() int64 {
 	return g.available(pids...) / 2
 }
 
-// learn notes how fast memory was copied during the stall.
+// learn notes how fast memory was copied during the stall, and how many threads there are.
 func (s *snapshot) learn(g *group) {
+	g.threads = 0
 	for _, c := range s.procs {
+		g.threads += len(c.image.Threads)
 		if q := g.procs[c.pid]; q != nil && c.child == nil && c.copyTook > 0 {
 			q.habits.copyRate = rate(q.habits.copyRate, c.copied, c.copyTook)
 			q.habits.after /= 2 // it decays, so that a fork is eventually tried again

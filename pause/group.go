@@ -54,6 +54,7 @@ type group struct {
 	spares       []*buffer // for the next snapshot
 	inUse        int64     // bytes of all buffers
 	limit        int64     // of inUse during a stall; 0 outside of one
+	threads      int       // of all processes, at the last checkpoint
 	closed       bool
 	leaveStopped bool // the next thaw leaves the processes stopped; set within a step
 }

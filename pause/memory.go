@@ -338,8 +338,9 @@ func total(ranges []kernel.Range) int64 {
 // buffer is anonymous memory in our process, in huge pages where the kernel provides them, prefaulted
 // before use.
 type buffer struct {
-	mem []byte
-	of  *memory // older copy that it holds; nil for none
+	mem   []byte
+	of    *memory // older copy that it holds; nil for none
+	wiped bool    // its memory was given back, and it is not used again
 }
 
 // newBuffer maps size bytes or more, which take no memory before they are written.

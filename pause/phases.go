@@ -135,7 +135,8 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	snap := p.tentative
 	obs := &obstacles{retry: true}
 	procs := p.group.list()
-	if p.cfg.Backing != BackingCopy {
+	snap.lean = p.cfg.Backing != BackingDisk && (p.thrift.left > 0 || !p.group.copiesFit())
+	if p.cfg.Backing != BackingCopy || snap.lean {
 		begin := time.Now()
 		if err := p.group.askReapers(ctx); err != nil {
 			return err
@@ -378,6 +379,7 @@ func (p *Pod) commit() {
 	if p.committed != nil {
 		p.committed.release(p.group)
 	}
+	p.thrift.committed()
 	p.committed, p.tentative = p.tentative, nil
 	p.state.Committed, p.state.Tentative, p.state.Written = p.committed.epoch, 0, false
 }

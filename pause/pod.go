@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
@@ -30,6 +29,7 @@ type Pod struct {
 	stamps    stamps                // of files that ranks write
 	sought    sought                // watched files
 	netlinks  netlinks              // that the last checkpoint met
+	thrift    thrift                // after a checkpoint that gave way
 }
 
 // New returns a pod without ranks.
@@ -74,25 +74,6 @@ func (p *Pod) Copies() int64 {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
 	return p.group.inUse
-}
-
-// Relieve frees copies of memory when memory is short, so that the ranks can use it. A rollback then
-// reads the image of the committed epoch in dir, and the next checkpoint copies more. It returns when
-// to call it again: the less memory is left, the sooner.
-func (p *Pod) Relieve(dir *image.JobDir) (again time.Duration, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	crowds, again := p.group.crowds()
-	if p.state.Phase != Running || !crowds {
-		return again, nil
-	}
-	p.group.dropSpares()
-	if crowds, again = p.group.crowds(); p.committed == nil || p.committed.used() || !crowds {
-		return again, nil
-	}
-	err = p.lighten(p.committed, dir, true)
-	p.group.dropSpares()
-	return again, err
 }
 
 // Preflight stops the ranks for a moment and reports every obstacle to a
@@ -170,7 +151,7 @@ func (p *Pod) ResumeStopped(ctx context.Context, epoch job.Epoch, peers []stream
 // before Resume when no connection leaves the pod. If dir also has the image of the committed epoch,
 // the two images share the memory that is unchanged.
 //
-// Expected errors: ErrOrder; those of image.Writer (disk full, ...).
+// Expected errors: ErrOrder; *Refusal, also after Relieve; those of image.Writer (disk full, ...).
 func (p *Pod) Write(ctx context.Context, epoch job.Epoch, dir *image.JobDir, o image.Options, x Extra) (*job.Written, error) {
 	return p.write(ctx, epoch, x, dir, o)
 }

@@ -2,11 +2,10 @@ package pause
 
 import (
 	"os"
-	"path/filepath"
-	"strconv"
 	"testing"
 	"testing/fstest"
-	"time"
+
+	"github.com/lampause/lampause/internal/progtest"
 )
 
 // TestAvailable goes through what limits memory.
@@ -70,35 +69,10 @@ func TestAvailable(t *testing.T) {
 // TestDiskLimited has a program in a control group with a limit: where both versions
 // of its memory fit, it is forked, otherwise it stands still.
 func TestDiskLimited(t *testing.T) {
-	dir, limit := "/sys/fs/cgroup/memory", "memory.limit_in_bytes"
-	if _, err := os.Stat(filepath.Join(dir, limit)); err != nil {
-		dir, limit = "/sys/fs/cgroup", "memory.max"
-	}
-	dir = filepath.Join(dir, "lam-test-"+strconv.Itoa(os.Getpid()))
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Skipf("no control group of our own: %v", err)
-	}
-	t.Cleanup(func() { // the program has ended by then; the group notices a little later
-		for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(time.Millisecond) {
-			if err := os.Remove(dir); err == nil || time.Now().After(deadline) {
-				if err != nil {
-					t.Error(err)
-				}
-				return
-			}
-		}
-	})
-	set := func(bytes int) error {
-		return os.WriteFile(filepath.Join(dir, limit), []byte(strconv.Itoa(bytes)), 0)
-	}
-	if err := set(256 << 20); err != nil {
-		t.Skipf("the group cannot limit memory: %v", err)
-	}
-	p := start(t, "/bin/sh", "-c", `echo $$ > "$0/cgroup.procs" && exec "$1" 48 0`, dir, build(t, "big"))
+	group := progtest.NewMemoryGroup(t, 256<<20)
+	p := start(t, "/bin/sh", "-c", `echo $$ > "$0/cgroup.procs" && exec "$1" 48 0`, group.Dir, build(t, "big"))
 	pod, img := newPodBacked(t, nil, BackingDisk, p)
 	diskCheckpoint(t, pod, img, 1, &diskCase{})
-	if err := set(72 << 20); err != nil {
-		t.Fatal(err)
-	}
+	group.Limit(72 << 20)
 	diskCheckpoint(t, pod, img, 2, &diskCase{held: "budget"})
 }

@@ -34,10 +34,12 @@ type snapshot struct {
 	sysv    *image.SysV   // nil: not ours to look at
 	queues  []image.Queue // likewise
 	whole   bool          // everything was captured, and is kept
+	lean    bool          // memory is short: processes are copied only if they cannot be forked
 	reader  *image.Reader // of the image, when memory is kept there
 
-	later   *background // copying after the stall; nil for none
-	brake   *brake      // while an image is written from a fork; nil for none
+	later   *background               // copying after the stall; nil for none
+	brake   *brake                    // while an image is written from a fork, or is lean; nil for none
+	writes  []context.CancelCauseFunc // end the Writes; guarded by Pod.mu
 	copies  *errgroup.Group
 	copyCtx context.Context //nolint:containedctx // of copies
 	cancel  context.CancelFunc

@@ -192,19 +192,11 @@ func (s *source) fill(b *batch) error {
 // process itself, which then has to wait. In a job the other ranks would have to wait too, so there
 // waiting is an obstacle.
 func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs *obstacles) {
-	src := &source{runs: s.present}
-	if src.of = q; q.tracker.fd >= 0 {
-		src.scan = q.tracker.seq
+	if p.leaveForked(ctx, q, c, s) {
+		return
 	}
+	src := sourceOf(q, s)
 	c.pages = src
-	if c.choice = p.tentative.mayFork(q, total(s.present)); c.choice.fork {
-		err := p.leaveFork(ctx, q, c, src)
-		if err == nil {
-			c.choice = choice{fork: true, disk: true, reason: fmt.Sprintf("no copy is kept of %d MB", total(s.present)>>20)}
-			return
-		}
-		c.choice = choice{reason: fmt.Sprintf("no fork: %v", err)}
-	}
 	if p.cfg.Backing != BackingDisk || p.cfg.Hold != nil {
 		obs.add(q, "there is no room for a copy of its %d MB: %s", total(s.present)>>20, c.choice.reason)
 		return
@@ -213,6 +205,31 @@ func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs
 	src.held = true
 	f := q.frozen
 	src.read = func(r kernel.Range, dst []byte) error { return f.ReadForce(r.Start, dst) }
+}
+
+// sourceOf returns a source of what a scan of q found, which cannot be read yet.
+func sourceOf(q *tracee, s *scanned) *source {
+	src := &source{runs: s.present}
+	if src.of = q; q.tracker.fd >= 0 {
+		src.scan = q.tracker.seq
+	}
+	return src
+}
+
+// leaveForked keeps the memory of q in a forked copy, and reports whether that was possible. If not,
+// c.choice has the reason.
+func (p *Pod) leaveForked(ctx context.Context, q *tracee, c *captured, s *scanned) bool {
+	if c.choice = p.tentative.mayFork(q, total(s.present)); !c.choice.fork {
+		return false
+	}
+	src := sourceOf(q, s)
+	if err := p.leaveFork(ctx, q, c, src); err != nil {
+		c.choice = choice{reason: fmt.Sprintf("no fork: %v", err)}
+		return false
+	}
+	c.pages = src
+	c.choice = choice{fork: true, disk: true, reason: fmt.Sprintf("no copy is kept of %d MB", total(s.present)>>20)}
+	return true
 }
 
 // leaveFork keeps the memory of q in a fork; what the fork does not inherit is copied. After an error q
@@ -350,8 +367,6 @@ func (s *snapshot) settle(g *group, all bool) error {
 		}
 		o.pages = g.settled(o.pages, pr, all)
 	}
-	s.brake.release()
-	s.brake = nil
 	return nil
 }
 

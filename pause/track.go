@@ -308,6 +308,9 @@ func (t *tracker) since(seq int) (list []kernel.Range, ok bool) {
 	return kernel.Joined(list), true
 }
 
+// lookEvery is after how many pieces prefill checks whether memory is short.
+const lookEvery = 16
+
 // prefill makes a second copy of what is kept, where there is none yet, so that even the second
 // checkpoint copies only what changed.
 func (g *group) prefill(ctx context.Context, snap *snapshot) error {
@@ -326,6 +329,11 @@ func (g *group) prefill(ctx context.Context, snap *snapshot) error {
 		second := newMemory(m.runs, buf)
 		list := pieces(m.runs)
 		err = spread(ctx, 2, len(list), func(i int) error {
+			if i%lookEvery == lookEvery-1 { // Relieve has to wait meanwhile
+				if crowds, _ := g.crowds(0); crowds {
+					return fmt.Errorf("the ranks need the memory of the spare copy: %w", ErrBudget)
+				}
+			}
 			copy(second.view(list[i]), m.view(list[i]))
 			return nil
 		})

@@ -23,35 +23,52 @@ import (
 // write stores the tentative epoch while the ranks run. The mutex is not held meanwhile: a reference
 // count keeps the memory alive.
 func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.JobDir, o image.Options) (*job.Written, error) {
-	snap, done, again, err := p.beginWrite(ctx, epoch)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	snap, done, again, err := p.beginWrite(ctx, epoch, cancel)
 	if err != nil || again != nil {
 		return again, err
 	}
-	defer done()
-	id := image.Identity{Job: p.cfg.Job, Pod: p.cfg.Pod, Epoch: epoch, Incarnation: p.cfg.Incarnation}
-	if err := snap.finish(ctx); err != nil {
-		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
-	}
-	inc := p.increment(snap)
-	p.compareObjects(snap, &inc)
-	written, err := snap.store(ctx, p.cfg, x, &p.group.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
-	if err != nil {
-		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
-	}
-	if snap.record != nil {
-		written.Outside = snap.record.Outside
-	}
+	written, err := p.store(ctx, snap, x, dir, o)
+	done()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state.Tentative != epoch {
+	switch {
+	case epoch == p.thrift.last:
+		err = gaveWay()
+	case err == nil && p.state.Tentative != epoch:
 		return nil, fmt.Errorf("pause: write: epoch %d was given up: %w", epoch, ErrUnknownEpoch)
+	case err == nil:
+		err = p.lighten(snap, dir, p.cfg.Backing == BackingDisk)
 	}
-	if err := p.lighten(snap, dir, p.cfg.Backing == BackingDisk); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
 	}
 	p.state.Written = true
 	p.written = &written
+	if snap.brake != nil {
+		if _, err := p.relieve(dir); err != nil { // before the ranks go on
+			p.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
+		}
+		snap.brake.release()
+		snap.brake = nil
+	}
 	return &written, nil
+}
+
+// store completes the copy of an epoch, and writes what the committed image does not have.
+func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.JobDir, o image.Options) (job.Written, error) {
+	id := image.Identity{Job: p.cfg.Job, Pod: p.cfg.Pod, Epoch: snap.epoch, Incarnation: p.cfg.Incarnation}
+	if err := snap.finish(ctx); err != nil {
+		return job.Written{}, err
+	}
+	inc := p.increment(snap)
+	p.compareObjects(snap, &inc)
+	written, err := snap.store(ctx, p.cfg, x, &p.group.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
+	if snap.record != nil {
+		written.Outside = snap.record.Outside
+	}
+	return written, err
 }
 
 // lighten has an epoch use its image for memory that is kept nowhere else, or, with
@@ -71,8 +88,8 @@ func (p *Pod) lighten(snap *snapshot, dir *image.JobDir, all bool) error {
 }
 
 // beginWrite checks that the epoch can be written, and keeps its memory until done is called; again is
-// the earlier result if the epoch is already written.
-func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch) (_ *snapshot, done func(), again *job.Written, err error) {
+// the earlier result if the epoch is already written. cancel is called if the epoch has to give way.
+func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch, cancel context.CancelCauseFunc) (_ *snapshot, done func(), again *job.Written, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, acts, err := step(p.state, Event{podapi.OpWrite, epoch})
@@ -81,6 +98,9 @@ func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch) (_ *snapshot, don
 	}
 	if len(acts) == 0 {
 		return nil, nil, p.written, nil
+	}
+	if epoch == p.thrift.last {
+		return nil, nil, nil, fmt.Errorf("pause: write epoch %d: %w", epoch, gaveWay())
 	}
 	if p.tentative == nil || !p.tentative.whole {
 		return nil, nil, nil, fmt.Errorf("pause: write: epoch %d is not whole: %w", epoch, ErrOrder)
@@ -94,6 +114,7 @@ func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch) (_ *snapshot, don
 		}
 		p.tentative.copyLater(ctx, p.group)
 	}
+	p.tentative.writes = append(p.tentative.writes, cancel)
 	return p.tentative, p.tentative.use(), nil, nil
 }
 
@@ -128,7 +149,7 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 	if err := eg.Wait(); err != nil {
 		return job.Written{}, err
 	}
-	return w.Commit(ctx, m)
+	return w.Commit(ctx, m) // it fails if ctx has ended, so a copy that giveWay wiped never becomes an image
 }
 
 // storePages writes one page file, without what is the same as in the base.

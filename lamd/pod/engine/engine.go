@@ -67,6 +67,7 @@ type Engine struct {
 	streams *stream.Streams
 	images  *image.JobDir
 	room    chan struct{} // capacity 1: WantRoom was called
+	look    chan struct{} // capacity 1: lookNow was called
 
 	epoch   job.Epoch               // of the checkpoint under way
 	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
@@ -99,7 +100,7 @@ func New(cfg Config) (*Engine, error) {
 		}
 	}
 	return &Engine{
-		cfg: cfg, streams: streams, images: images, room: make(chan struct{}, 1),
+		cfg: cfg, streams: streams, images: images, room: make(chan struct{}, 1), look: make(chan struct{}, 1),
 		pod: pause.New(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
@@ -207,6 +208,7 @@ func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote boo
 	if err != nil {
 		return podapi.PhaseReply{}, err
 	}
+	defer e.lookNow()
 	if promote {
 		return outcome(e.pod.ResumePromoting(ctx, e.epoch, peers))
 	}
@@ -258,6 +260,9 @@ func (e *Engine) Stop(ctx context.Context) (podapi.PhaseReply, error) {
 	r, err := outcome(e.pod.Stop(ctx))
 	if err == nil {
 		err = e.endStrays()
+	}
+	if _, kept := e.pod.Relieve(e.images); kept != nil { // the ranks may have been larger at the epoch
+		e.cfg.Log.Warn().Err(kept).Msg("copies of memory are kept although it is short")
 	}
 	return r, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/lampause/lampause/pause"
@@ -22,35 +23,59 @@ func (e *Engine) WantRoom() {
 	}
 }
 
-// relieveAgain is how long Run waits after it failed to free the copies; the failure usually persists.
-const relieveAgain = time.Minute
+// lookNow has Run check at once whether memory is short: there are new copies, so the time that it
+// planned to wait may be too long.
+func (e *Engine) lookNow() {
+	select {
+	case e.look <- struct{}{}:
+	default: // asked for already
+	}
+}
+
+// warnAgain is how long a failure to free the copies is not logged again; it usually persists.
+const warnAgain = time.Minute
+
+// relieve frees copies of memory when the ranks need it, until ctx ends. It never waits for an op:
+// ranks grow while an image is written, too.
+func (e *Engine) relieve(ctx context.Context) {
+	t := time.NewTimer(0)
+	defer t.Stop()
+	var warned time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-e.look:
+		case <-t.C:
+		}
+		next, err := e.pod.Relieve(e.images)
+		if err != nil && time.Since(warned) > warnAgain {
+			e.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
+			warned = time.Now()
+		}
+		t.Reset(next)
+	}
+}
 
 // Run makes room on request, and frees it when the ranks need the memory, until ctx ends. idle calls
 // its function only if the ranks run and the engine is not in use.
 func (e *Engine) Run(ctx context.Context, idle func(context.Context, func() error) error) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { e.relieve(ctx) })
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
-	look := time.NewTimer(0)
-	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-look.C:
-			next, err := e.pod.Relieve(e.images)
-			if err != nil {
-				e.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
-				next = relieveAgain
-			}
-			look.Reset(next)
-			continue
 		case <-e.room:
 			t.Reset(roomAfter)
 			continue
 		case <-t.C:
 		}
 		err := idle(ctx, func() error { return e.makeRoom(ctx) })
-		look.Reset(0)
+		e.lookNow()
 		switch {
 		case errors.Is(err, pause.ErrBudget):
 			e.cfg.Log.Debug().Err(err).Msg("no room for a spare copy of memory")

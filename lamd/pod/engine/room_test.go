@@ -39,3 +39,23 @@ func TestRoomIsMadeOnce(t *testing.T) {
 		<-done
 	})
 }
+
+// Memory is watched while room for a copy waits for an op, such as a write.
+func TestLooksDuringOps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &Engine{room: make(chan struct{}, 1), look: make(chan struct{}, 1), pod: pause.New(pause.Config{})}
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error, 1)
+		go func() {
+			done <- e.Run(ctx, func(ctx context.Context, _ func() error) error { <-ctx.Done(); return nil })
+		}()
+		e.WantRoom()
+		time.Sleep(2 * roomAfter)
+		e.lookNow()
+		if synctest.Wait(); len(e.look) > 0 {
+			t.Error("nobody looks")
+		}
+		cancel()
+		<-done
+	})
+}

@@ -1,0 +1,183 @@
+package pause
+
+import (
+	"errors"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/job"
+)
+
+// A program may grow at any time, and the kernel kills it if our copies hold the memory that it needs.
+// So the copies leave more memory free than the program can fill before the next check.
+const (
+	headroom  = 256 << 20 // bytes
+	growth    = 16 << 30  // bytes a second that a thread fills; one alone did up to 25 GB, so at least two count
+	growers   = 16        // more threads than these are limited by the bandwidth of memory
+	lookLeast = 10 * time.Millisecond
+	lookSmall = 50 * time.Millisecond // the least for copies that would free little
+	lookMost  = time.Second
+	lookNone  = 250 * time.Millisecond // without copies; a checkpoint may make some
+)
+
+// pressure reports whether copies of inUse bytes leave too little memory to the ranks, and when to
+// check again if the copies are kept. They must leave a quarter of their size free, and headroom unless
+// they are too small to matter. threads is how many can fill memory at the same time.
+func pressure(inUse, available int64, threads int) (crowds bool, again time.Duration) {
+	lasts := time.Duration(float64(available) / float64(growth*min(max(2, threads), growers)) * float64(time.Second))
+	if inUse < headroom/8 {
+		lasts = max(lasts, lookSmall)
+	}
+	return available < max(inUse/4, min(2*inUse, headroom)), min(max(lasts, lookLeast), lookMost)
+}
+
+// crowds returns the result of pressure for the current copies, once the ranks have taken due more bytes.
+func (g *group) crowds(due int64) (_ bool, again time.Duration) {
+	pids := g.pids()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.inUse == 0 {
+		return false, lookNone
+	}
+	return pressure(g.inUse, g.available(pids...)-due, min(max(len(pids), g.threads), runtime.NumCPU()))
+}
+
+// copiesFit reports whether all processes can be copied within half of the available memory, and the
+// copies would not have to be freed as soon as they are made.
+func (g *group) copiesFit() bool {
+	pids := g.pids()
+	more := ownMemoryOf(pids)
+	more += more / 8 // as in makeBuffer
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, b := range g.spares {
+		more -= int64(len(b.mem))
+	}
+	more = max(0, more)
+	available := g.available(pids...)
+	crowds, _ := pressure(g.inUse+more, available-more, 1)
+	return more <= available/2 && !crowds
+}
+
+// ownMemoryOf adds up the anonymous memory of processes, in bytes. Those that have ended have none.
+func ownMemoryOf(pids []int) int64 {
+	var sum int64
+	for _, pid := range pids {
+		if n, err := ownMemory(pid); err == nil {
+			sum += int64(n)
+		}
+	}
+	return sum
+}
+
+// Relieve frees copies of memory when memory is short, so that the ranks can use it. A rollback then
+// reads the image of its epoch in dir, and the next checkpoint copies more. If that is not enough, an
+// epoch that is not written yet is given up: its Write fails with a *Refusal that can be retried.
+// Between Stop and Rollback, the memory that the ranks will get back counts as taken.
+//
+// It returns when to call it again, also after an error: the less memory is left, the sooner. Call it
+// after Resume and after Stop as well.
+//
+// Expected errors: those of image.JobDir.Open; the copy of that epoch stays.
+func (p *Pod) Relieve(dir *image.JobDir) (again time.Duration, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.relieve(dir)
+}
+
+// relieve frees copies in the order of what their loss costs. p.mu is held.
+func (p *Pod) relieve(dir *image.JobDir) (again time.Duration, err error) {
+	if p.state.Phase.Stalled() || p.state.Phase == Torn { // copies may be under way
+		return lookNone, nil
+	}
+	due := p.due()
+	for _, free := range []func() error{
+		func() error { return nil }, // only the spares
+		func() error { return p.toImage(p.committed, dir) },
+		func() error {
+			if p.state.Written {
+				return p.toImage(p.tentative, dir)
+			}
+			p.giveWay()
+			return nil
+		},
+	} {
+		var crowds bool
+		if crowds, again = p.group.crowds(due); !crowds {
+			break
+		}
+		err = errors.Join(err, free())
+		p.group.dropSpares()
+	}
+	return again, err
+}
+
+// due returns how much more memory stopped ranks will have after their rollback.
+func (p *Pod) due() int64 {
+	snap := p.committed
+	if p.state.Phase != Stopped || snap == nil {
+		return 0
+	}
+	var then int64
+	for _, c := range snap.procs {
+		then += c.pages.bytes()
+	}
+	return max(0, then-ownMemoryOf(p.group.pids()))
+}
+
+// toImage frees the copy of an epoch that is written, unless a Write reads it. snap may be nil.
+func (p *Pod) toImage(snap *snapshot, dir *image.JobDir) error {
+	if snap == nil || snap.used() {
+		return nil
+	}
+	return p.lighten(snap, dir, true)
+}
+
+// giveWay gives up the tentative epoch, which is not written yet, and frees its copy at once, even if
+// a Write is waiting for a disk. A lean epoch stays: its retry would need as much memory, and its
+// brake holds the ranks instead.
+func (p *Pod) giveWay() {
+	snap := p.tentative
+	if snap == nil || snap.lean || !slices.ContainsFunc(snap.procs, func(c *captured) bool { return !isSource(c.pages) }) {
+		return
+	}
+	for _, cancel := range snap.writes { // before the copy is wiped: see store
+		cancel(gaveWay())
+	}
+	snap.endForks()
+	for _, c := range snap.contents() {
+		if m, ok := c.(*memory); ok {
+			p.group.wipe(m.buf)
+		}
+	}
+	p.group.dropSpares() // before a brake lets the ranks go on
+	snap.release(p.group)
+	p.tentative = nil
+	p.thrift.gaveWay(snap.epoch)
+	p.cfg.Log.Info().Uint64("epoch", uint64(snap.epoch)).Msg("the checkpoint is given up, as the ranks need the memory of its copy")
+}
+
+// gaveWay is the error of a Write whose epoch was given up for lack of memory.
+func gaveWay() error {
+	return &Refusal{Retry: true, Obstacles: []string{"the ranks needed the memory of their copy before it was written; the next try keeps no copy"}}
+}
+
+// thrift decides how many epochs are lean after one was given up: twice as many each time, so that a
+// program that grows again and again loses few checkpoints.
+type thrift struct {
+	last  job.Epoch // the latest that was given up
+	spell int       // how many lean epochs followed it
+	left  int       // how many of them are still to be committed
+}
+
+// longestSpell is the most lean epochs that follow one that was given up.
+const longestSpell = 16
+
+func (t *thrift) gaveWay(e job.Epoch) {
+	t.last, t.spell = e, min(max(1, 2*t.spell), longestSpell)
+	t.left = t.spell
+}
+
+func (t *thrift) committed() { t.left = max(0, t.left-1) }

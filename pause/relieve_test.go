@@ -1,0 +1,187 @@
+package pause
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
+)
+
+// scarce returns the pod of a job, and the memory that it finds available: 1 GB at first.
+func scarce(t *testing.T, b Backing, p *program) (*Pod, *image.JobDir, *atomic.Int64) {
+	t.Helper()
+	pod, dir := newPodBacked(t, nil, b, p)
+	pod.cfg.Hold = func(context.Context, bool) error { return nil }
+	pod.group.cfg = pod.cfg
+	left := &atomic.Int64{}
+	left.Store(1 << 30)
+	pod.group.available = func(...int) int64 { return left.Load() }
+	return pod, dir, left
+}
+
+// short lets a pod find no memory left for a moment.
+func short(t *testing.T, pod *Pod, dir *image.JobDir, left *atomic.Int64) {
+	t.Helper()
+	defer left.Store(left.Swap(0))
+	if _, err := pod.Relieve(dir); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func mustCapture(t *testing.T, pod *Pod, e job.Epoch, backing string) {
+	t.Helper()
+	r, err := capture(testCtx(t), pod, e)
+	if err != nil || !strings.HasPrefix(r.Backing, backing) {
+		t.Fatalf("epoch %d: %+v, %v; want %s", e, r, err, backing)
+	}
+}
+
+// TestGiveWay: a program grows while a Write hangs. The copy of that epoch once stayed, and the
+// kernel killed the program.
+func TestGiveWay(t *testing.T) {
+	for _, b := range []Backing{BackingCopy, BackingFork} {
+		t.Run(string(b), func(t *testing.T) {
+			p := start(t, build(t, "big"), "48", "1")
+			pod, dir, left := scarce(t, b, p)
+			checkpoint(t, pod, dir, 1)
+			mustCapture(t, pod, 2, string(b))
+			snap := pod.tentative
+			mem := snap.procs[0].pages.(*memory).buf.mem
+			pod.group.files.mu.Lock() // a Write needs it before it reads the copy
+			failed := make(chan error, 1)
+			go func() {
+				_, err := pod.Write(testCtx(t), 2, dir, image.Options{}, Extra{})
+				failed <- err
+			}()
+			for !snap.used() {
+				runtime.Gosched()
+			}
+			done := snap.use() // keeps mem mapped, wherever the Write is
+			short(t, pod, dir, left)
+			if n, forks := len(mem)-bytes.Count(mem, []byte{0}), copies(t, p); n > 0 || len(forks) > 0 || pod.Copies() != 0 {
+				t.Errorf("%d bytes of the copy, the forks %v and buffers of %d bytes are left", n, forks, pod.Copies())
+			}
+			done()
+			pod.group.files.mu.Unlock()
+			wantGivenUp(t, pod, dir, 2, <-failed)
+			rollbackCompared(t, pod, 1)
+			mustCapture(t, pod, 3, "disk")
+			keepEpoch(t, pod, dir, 3)
+			rollbackCompared(t, pod, 3)
+			mustCapture(t, pod, 4, string(b))
+			keepEpoch(t, pod, dir, 4)
+			rollbackCompared(t, pod, 4)
+		})
+	}
+}
+
+// wantGivenUp checks that a Write failed for lack of memory, fails again, and left nothing.
+func wantGivenUp(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, first error) {
+	t.Helper()
+	_, second := pod.Write(testCtx(t), e, dir, image.Options{}, Extra{})
+	for _, err := range []error{first, second} {
+		var no *Refusal
+		if !errors.As(err, &no) || !no.Retry || !strings.Contains(err.Error(), "needed the memory") {
+			t.Errorf("write: %v", err)
+		}
+	}
+	if r, err := dir.Open(e, 0); err == nil {
+		t.Errorf("there is an image of the wiped copy: %v", r.Close())
+	}
+	if err := pod.Commit(testCtx(t), e); !errors.Is(err, ErrUnknownEpoch) {
+		t.Errorf("commit: %v", err)
+	}
+	if err := pod.Abandon(testCtx(t), e); err != nil || pod.Copies() != 0 {
+		t.Errorf("%v; %d bytes are kept", err, pod.Copies())
+	}
+}
+
+// TestRelieveWritten: an epoch that waits for its replicas loses its copy, and nothing else.
+func TestRelieveWritten(t *testing.T) {
+	pod, dir, left := scarce(t, BackingCopy, start(t, build(t, "big"), "48", "1"))
+	mustCapture(t, pod, 1, "copy")
+	if _, err := pod.Write(testCtx(t), 1, dir, image.Options{}, Extra{}); err != nil {
+		t.Fatal(err)
+	}
+	if short(t, pod, dir, left); pod.Copies() != 0 {
+		t.Errorf("%d bytes are kept", pod.Copies())
+	}
+	keepEpoch(t, pod, dir, 1)
+	rollbackCompared(t, pod, 1)
+}
+
+// TestLean: no copy is made that would be given up at once. A program that cannot be forked is copied
+// all the same, and held instead: otherwise it would never be protected.
+func TestLean(t *testing.T) {
+	pod, dir, left := scarce(t, BackingAuto, start(t, build(t, "big"), "48", "1"))
+	left.Store(140 << 20)
+	mustCapture(t, pod, 1, "disk")
+	keepEpoch(t, pod, dir, 1)
+
+	pod, dir, left = scarce(t, BackingAuto, start(t, build(t, "reaper")))
+	pod.thrift.left = 1
+	held := make(chan bool, 2)
+	pod.cfg.Hold = func(_ context.Context, stand bool) error {
+		if !stand && pod.Copies() != 0 {
+			t.Error("the program goes on before its copy is freed")
+		}
+		held <- stand
+		return nil
+	}
+	mustCapture(t, pod, 1, "copy")
+	left.Store(0)
+	if _, err := pod.Relieve(dir); err != nil || !<-held {
+		t.Fatal(err)
+	}
+	keepEpoch(t, pod, dir, 1)
+	if len(held) != 1 || <-held {
+		t.Error("the program is still held")
+	}
+}
+
+// TestRoomForRollback: a program was larger at the epoch, and the memory that it has freed since is
+// taken. Its rollback needs that of the copy.
+func TestRoomForRollback(t *testing.T) {
+	pod, dir, left := scarce(t, BackingCopy, start(t, build(t, "big"), "48", "0"))
+	checkpoint(t, pod, dir, 1)
+	left.Store(2*pod.Copies() + 8<<20)
+	if _, err := pod.Stop(testCtx(t)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := pod.Relieve(dir); err != nil || pod.Copies() == 0 {
+		t.Fatalf("%v; the copy of a program that has kept its size takes %d bytes", err, pod.Copies())
+	}
+	for _, r := range pod.committed.procs[0].pages.ranges() {
+		if r.Len() > 32<<20 {
+			if err := pod.group.list()[0].advise(testCtx(t), []kernel.Range{r}, unix.MADV_DONTNEED); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if _, err := pod.Relieve(dir); err != nil || pod.Copies() != 0 {
+		t.Errorf("%v; %d bytes are kept", err, pod.Copies())
+	}
+	rollbackCompared(t, pod, 1)
+}
+
+func TestThrift(t *testing.T) {
+	var th thrift
+	for e, want := range []int{1, 2, 4, 8, 16, 16} {
+		lean := 0
+		for th.gaveWay(job.Epoch(e + 1)); th.left > 0; th.committed() {
+			lean++
+		}
+		if lean != want {
+			t.Errorf("%d lean epochs after loss %d, want %d", lean, e+1, want)
+		}
+	}
+}
