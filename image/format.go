@@ -244,8 +244,6 @@ func decodeHeader(b []byte) (partID, Compression, uint64, error) {
 	return p, c, sum, nil
 }
 
-
-
 // trailer is the end of a page file, decoded.
 type trailer struct {
 	indexOff  int64
