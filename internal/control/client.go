@@ -244,7 +244,11 @@ func (c *Client) round(ctx context.Context, r request) (*http.Response, error) {
 		return nil, c.noSocket()
 	}
 	var last error
-	for _, s := range sockets {
+	for i, s := range sockets {
+		if !r.again && i < len(sockets)-1 && !c.met() && c.isHung(ctx, s) { // it cannot be sent to another afterwards
+			c.remember(s, false)
+			continue
+		}
 		resp, err := c.ask(ctx, s, r)
 		c.remember(s, err == nil)
 		if err == nil {
@@ -261,6 +265,16 @@ func (c *Client) round(ctx context.Context, r request) (*http.Response, error) {
 		}
 	}
 	return nil, last
+}
+
+// isHung reports whether a lamd takes connections and says nothing. Any answer will do, so it is
+// asked for a page that takes no work: one that does not exist.
+func (c *Client) isHung(ctx context.Context, socket string) bool {
+	resp, err := c.ask(ctx, socket, request{method: http.MethodGet, path: "/v1/awake", again: true, silence: dialTimeout})
+	if err == nil {
+		_ = resp.Body.Close()
+	}
+	return hangs(err)
 }
 
 // tells orders errors by how much they say, whichever lamd was asked last: one

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -74,6 +75,30 @@ func TestAHangingLamdIsLeft(t *testing.T) {
 		if o := c.order(); o[2] != hung {
 			t.Fatalf("asked in the order %q", o)
 		}
+	}
+}
+
+// `lam checkpoint` waited for ever when it happened to ask a lamd that was stopped.
+func TestAnOrderAvoidsAHangingLamd(t *testing.T) {
+	dir := t.TempDir()
+	hung, awake := filepath.Join(dir, "1"), filepath.Join(dir, "2")
+	for _, socket := range []string{hung, awake} {
+		ln, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", socket)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = ln.Close() })
+		if socket == awake {
+			srv := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) })}
+			go func() { _ = srv.Serve(ln) }()
+		}
+	}
+	c := NewClient(func() []string { return []string{hung, awake} }, dir)
+	c.remember(awake, false) // so it is asked last
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if _, err := c.Checkpoint(ctx, 1); err != nil {
+		t.Error(err)
 	}
 }
 
