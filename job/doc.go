@@ -49,6 +49,7 @@
 //   - fence: the proof that a lost node cannot compute any more, because its pod was
 //     killed or its lease has run out.
 //   - lease: the time for which a pod may let its ranks compute. The leader renews it.
+//   - overrun: ranks that were replaced could still write files after these had gone back.
 //   - note: a line for the user about what a recovery did not put back.
 //   - to drain: to move all ranks off a node that lives.
 //   - view: the agreed, numbered list of members.

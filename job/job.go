@@ -130,7 +130,7 @@ func (e Exit) Status() int {
 const (
 	ExitUsage      = 64 // wrong usage, or an unknown program
 	ExitNoNodes    = 69 // no nodes or slots, or a node was lost and not replaced
-	ExitInternal   = 70 // a fault of lampause itself
+	ExitInternal   = 70 // a fault of lampause itself, or a result that it cannot vouch for
 	ExitCheckpoint = 75 // stopped, and a usable checkpoint is kept
 	ExitPermission = 77 // not permitted, or not executable
 	ExitConfig     = 78 // host file, or a stale or used runtime directory

@@ -10,6 +10,7 @@ type NoteKind string
 
 // The kinds, worst first.
 const (
+	NoteOverrun     NoteKind = "overrun"     // see Overrun; it was not undone, and the job does not end with 0
 	NoteState       NoteKind = "state"       // a process differs from its image although it was restored: the result may be wrong
 	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
 	NoteFile        NoteKind = "file"        // a file is not as it was
@@ -37,8 +38,10 @@ func (k NoteKind) Severity() int {
 		return 5
 	case NoteState:
 		return 6
+	case NoteOverrun:
+		return 7
 	}
-	return 7
+	return 8
 }
 
 // Note tells the user of something that a recovery did not put back, or of a callback

@@ -21,12 +21,12 @@ const played = ".played"
 func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
 	v.forget()
 	v.inUse.Store(false)
-	v.claim = "claim-" + claim
-	err = v.j.disk.symlink(epochName(to), v.place.fd, v.claim)
-	if err == unix.EEXIST {
-		return nil, nil
+	v.claim = claimed + claim
+	taken := v.j.disk.symlink(epochName(to), v.place.fd, v.claim)
+	if taken != nil && taken != unix.EEXIST {
+		return nil, taken
 	}
-	if err != nil {
+	if err := v.joined(to); err != nil || taken != nil {
 		return nil, err
 	}
 	mark, err := v.markPlaying(ctx)
@@ -40,7 +40,9 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 		}
 		return v.stay(to)
 	}
+	overruns, _ := v.overruns() // those that cannot be read stay
 	if notes, err = v.playTo(ctx, mark, to); err == nil {
+		v.undone(overruns, to)
 		_ = unix.Symlinkat("-", v.place.fd, v.claim+played) // without it a node frees room only after its next change
 	}
 	return notes, err

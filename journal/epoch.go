@@ -16,6 +16,7 @@ import (
 // first change. DESIGN.md explains the records.
 type epoch struct {
 	v     *volume
+	n     job.Epoch
 	dir   folder
 	lock  *os.File // the volume's lock, while changes are noted here
 	users int
@@ -74,7 +75,7 @@ func (v *volume) make(n job.Epoch) (err error) {
 }
 
 func (v *volume) open(n job.Epoch) (*epoch, error) {
-	e := &epoch{v: v, noted: map[string]bool{}, fresh: map[fileID]bool{}, parts: map[fileID]*parts{}, astray: map[fileID]bool{}, users: 1}
+	e := &epoch{v: v, n: n, noted: map[string]bool{}, fresh: map[fileID]bool{}, parts: map[fileID]*parts{}, astray: map[fileID]bool{}, users: 1}
 	var err error
 	if e.dir, err = openFolder(v.place.fd, epochName(n)); err != nil {
 		return nil, err

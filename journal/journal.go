@@ -107,6 +107,7 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 	for _, v := range j.volumes {
 		v.oldest = oldest
 		v.inUse.Store(true)
+		v.begun(writers)
 		if j.found {
 			notes = append(notes, v.lostByOthers()...)
 		}
@@ -171,6 +172,9 @@ type answer struct {
 
 func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
 	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.has(to) }) {
+		for _, v := range j.volumes {
+			_ = v.joined(to) // else a playback of others may be mistaken for an overrun
+		}
 		return nil, fmt.Errorf("journal: epoch %d: %w", to, ErrUnknownEpoch)
 	}
 	for _, v := range j.volumes {

@@ -24,7 +24,10 @@ func (v *volume) change(do func(e *epoch) error, spots ...*spot) error {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()
 	v.inUse.Store(true)
-	err := v.apart(do, spots...)
+	err := v.apart(func(e *epoch) error {
+		v.did.changed(e)
+		return do(e)
+	}, spots...)
 	if v.added.isNotable() {
 		v.ease()
 	}

@@ -52,6 +52,7 @@ type volume struct {
 	known  bool       // e is what the place says
 	lock   *os.File   // as long as it is not retired
 	losses []string   // since the last epoch, for people
+	did    activity
 
 	cloneless bool // the file system cannot share blocks between files
 	clones    bool // it was seen to share blocks
@@ -107,6 +108,9 @@ func (j *Journal) cover() error {
 		v.shared = append(v.shared, v.untried()...)
 		f, err := look(v.place.fd, "") // its owner is the user that the file server maps us to
 		if err != nil {
+			return fmt.Errorf("journal: %s: %w", v.place.path, err)
+		}
+		if v.did.claims, err = v.links(claimed); err != nil {
 			return fmt.Errorf("journal: %s: %w", v.place.path, err)
 		}
 		v.quota = quota.New(v.roots[0].fd, mountOf(v.mount), f.st.Uid, f.st.Gid)
@@ -216,10 +220,8 @@ func (v *volume) epochs() ([]job.Epoch, error) {
 	}
 	var all []job.Epoch
 	for _, n := range names {
-		if n, ok := strings.CutPrefix(n, "epoch-"); ok {
-			if e, err := strconv.ParseUint(n, 10, 64); err == nil {
-				all = append(all, job.Epoch(e))
-			}
+		if e, ok := epochNamed(n); ok {
+			all = append(all, e)
 		}
 	}
 	slices.Sort(all)
@@ -227,6 +229,13 @@ func (v *volume) epochs() ([]job.Epoch, error) {
 }
 
 func epochName(e job.Epoch) string { return fmt.Sprintf("epoch-%d", e) }
+
+// epochNamed is the inverse of epochName.
+func epochNamed(name string) (job.Epoch, bool) {
+	number, ok := strings.CutPrefix(name, "epoch-")
+	e, err := strconv.ParseUint(number, 10, 64)
+	return job.Epoch(e), ok && err == nil
+}
 
 func (v *volume) has(e job.Epoch) bool {
 	all, err := v.epochs()
@@ -250,7 +259,7 @@ func (v *volume) begin(ctx context.Context, n job.Epoch) error {
 		return err
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, "claim-") { // of recoveries that are over
+		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, played) { // the claims stay, for nodes that missed them
 			_ = v.j.disk.unlink(v.place.fd, name)
 		}
 	}

@@ -34,6 +34,7 @@ type Command struct {
 
 	Recover   *Recover   `json:"recover,omitempty"`
 	Recovered *Recovered `json:"recovered,omitempty"`
+	Overrun   *Overrun   `json:"overrun,omitempty"`
 
 	Note    *Note    `json:"note,omitempty"`
 	Silence *Silence `json:"silence,omitempty"`
@@ -256,6 +257,14 @@ type Recovered struct {
 	Incarnation job.Incarnation    `json:"incarnation"`
 	MS          map[string]float64 `json:"ms"`
 	Notes       []job.Note         `json:"notes,omitempty"` // what could not be put back, for people
+}
+
+// Overrun passes on the report of ranks that ran after they were replaced. It begins a recovery if one
+// can undo that.
+type Overrun struct {
+	Job         job.ID          `json:"job"`
+	Incarnation job.Incarnation `json:"incarnation"`
+	Report      job.Overrun     `json:"report"`
 }
 
 // Note records an event that changes nothing.

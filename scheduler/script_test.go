@@ -318,6 +318,8 @@ func parse(t *testing.T, words []string) Command {
 			Job: id, Incarnation: inc, Pods: a.pods("pods"), Move: a.pods("move"),
 			Cause: a.str("cause", "test"), Why: Why(a.str("why", "killed")),
 		}}
+	case "overrun": // overrun n2 id=a epoch=1
+		return Command{Overrun: &Overrun{Job: id, Incarnation: inc, Report: job.Overrun{ID: a.str("id", "a"), Node: job.NodeID(pos[0]), Dir: "/work", Epoch: epoch}}}
 	case "recovered":
 		return Command{Recovered: &Recovered{Job: id, Incarnation: inc, MS: map[string]float64{"total": 80}}}
 	}

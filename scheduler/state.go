@@ -96,6 +96,7 @@ type Job struct {
 	Crashes    int       `json:"crashes"`             // crash retries used
 	Failed     job.Epoch `json:"failed,omitempty"`    // the newest epoch after which the program failed by itself
 	FellBack   job.Epoch `json:"fell_back,omitempty"` // the epoch it continued from when such an epoch was given up
+	Undone     []string  `json:"undone,omitempty"`    // the IDs of the overruns for which it went back
 
 	Unprotected string     `json:"unprotected,omitempty"` // why the newest checkpoint failed, "" when it did not
 	Missed      int        `json:"missed,omitempty"`      // checkpoints that failed since the newest commit

@@ -97,6 +97,8 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return t.late(c.Late)
 	case c.Stay != nil:
 		return t.stay(c.Stay)
+	case c.Overrun != nil:
+		return t.overrun(c.Overrun)
 	case c.Object != nil:
 		return t.object(c.Object)
 	case c.Note != nil:

@@ -138,6 +138,9 @@ func (t *txn) end(c *End) *apierror.Error {
 func (t *txn) finish(j *Job, c *End) {
 	t.voidCheckpoint(j, "the job ended")
 	code := c.Code
+	if code == 0 && j.overran() {
+		code = job.ExitInternal
+	}
 	j.Unheard = !c.Keep && j.Spec.NoQuorum > 0 && len(j.Epochs) > 0
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages = &code, c.Reason, c.Exits, c.Own, c.Keep || j.Unheard
 	j.State, j.Recovery, j.Suspended, j.YieldsTo, j.Silent = job.Done, nil, false, 0, ""

@@ -67,6 +67,8 @@ func TestJudge(t *testing.T) {
 		{"before the blow that excuses it", 2, twoNodes, End{Blows: 1, Code: 69}, Lost},
 		{"no excuse for a crash", 2, twoNodes, End{Blows: 2, Code: 139, Same: true}, Lost},
 		{"none for other results", 2, twoNodes, End{Blows: 2}, Wrong},
+		{"an overrun after a sleep", 2, of(Fault{Kind: Sleep, Target: first}), End{Blows: 2, Code: 70, Overrun: true}, Warned},
+		{"an overrun without a cause", 2, oneNode, End{Blows: 2, Code: 70, Overrun: true}, Lost},
 		{"none for a hang", 2, twoNodes, End{Blows: 2, Hung: true}, Hung},
 	} {
 		if got := (Plan{Replicas: c.replicas, Blows: []Blow{oneNode, c.second}}).Judge(c.end); got != c.want {
@@ -82,7 +84,7 @@ func TestSummary(t *testing.T) {
 		{Plan: Plan{Seed: 9, Program: "habits"}, Verdict: Skipped},
 	}, 5*time.Minute)
 	for _, want := range []string{
-		"| 5 | 3 | 3 | 2 | 1 | 0 | 1 | 0 | 1 | 0 | 0 |\n", "Programs: pairs 2.", "Faults: SIGKILL of a rank 1, power 2.\n\nhung: ./run chaos --seed 8",
+		"| 5 | 3 | 3 | 2 | 1 | 0 | 0 | 1 | 0 | 1 | 0 | 0 |\n", "Programs: pairs 2.", "Faults: SIGKILL of a rank 1, power 2.\n\nhung: ./run chaos --seed 8",
 	} {
 		if !strings.Contains(got, want) || strings.Count(got, "--seed") != 1 {
 			t.Errorf("no %q, or not one seed to replay, in\n%s", want, got)

@@ -17,7 +17,8 @@ type Verdict string
 const (
 	Equal   Verdict = "equal"
 	GivenUp Verdict = "given up beyond the promise"
-	Skipped Verdict = "skipped" // the machine lacks the program
+	Warned  Verdict = "warned of an overrun" // a node woke up too late for another rollback, and mpirun said so
+	Skipped Verdict = "skipped"              // the machine lacks the program
 	Wrong   Verdict = "wrong"
 	Hung    Verdict = "hung"
 	Lost    Verdict = "lost within the promise"
@@ -25,7 +26,7 @@ const (
 )
 
 // Failed reports whether the round is one to look into.
-func (v Verdict) Failed() bool { return v != Equal && v != GivenUp && v != Skipped }
+func (v Verdict) Failed() bool { return v != Equal && v != GivenUp && v != Warned && v != Skipped }
 
 // End is how a job ended.
 type End struct {
@@ -33,6 +34,8 @@ type End struct {
 	Hung  bool // it did not end, or was not protected again, long after the last fault was over
 	Code  int  // of mpirun
 	Same  bool // output and files are those of the undisturbed run
+
+	Overrun bool // mpirun has warned of a job.Overrun
 }
 
 // Judge compares an end with the promise.
@@ -46,8 +49,17 @@ func (p Plan) Judge(e End) Verdict {
 		return Wrong
 	case !p.Promised(e.Blows) && (e.Code == job.ExitNoNodes || e.Code == job.ExitCheckpoint):
 		return GivenUp
+	case e.Overrun && e.Code == job.ExitInternal && p.stops(e.Blows):
+		return Warned
 	}
 	return Lost
+}
+
+// stops reports whether one of the first blows kept a supervisor from stopping its ranks in time.
+func (p Plan) stops(blows int) bool {
+	return slices.ContainsFunc(p.Blows[:blows], func(b Blow) bool {
+		return slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Kind == Sleep || f.Kind == Stop && f.Process == Supervisor })
+	})
 }
 
 // Round is what became of a plan.
@@ -78,7 +90,7 @@ func Summary(rounds []Round, took time.Duration) string {
 	}
 	head := "| minutes | rounds | faults | recoveries |"
 	row := fmt.Sprintf("| %.0f | %d | %d | %d |", took.Minutes(), len(rounds), dealt, recoveries)
-	for _, v := range []Verdict{Equal, GivenUp, Skipped, Wrong, Hung, Lost, Broken} {
+	for _, v := range []Verdict{Equal, GivenUp, Warned, Skipped, Wrong, Hung, Lost, Broken} {
 		head, row = fmt.Sprintf("%s %s |", head, v), fmt.Sprintf("%s %d |", row, verdicts[v])
 	}
 	return fmt.Sprintf("%s\n%s|\n%s\n\nPrograms: %s.\n\nFaults: %s.\n%s", head, strings.Repeat("|---", strings.Count(head, "|")-1), row,

@@ -128,7 +128,7 @@ func (r *round) judge(end chaos.End, want result) {
 	var got result
 	if !end.Hung {
 		end.Code, got = r.resultOf(r.client, "work")
-		end.Same = got == want
+		end.Same, end.Overrun = got == want, overran(r.client.err.String())
 	}
 	r.Verdict = r.Plan.Judge(end)
 	r.t.Logf("%s: exit code %d after %d blows and %d recoveries", r.Verdict, end.Code, end.Blows, r.Recoveries)

@@ -215,6 +215,7 @@ type Event struct {
 	Exit        *job.Exit       `json:"exit,omitempty"`
 	Text        string          `json:"text,omitempty"`
 	Silence     *Silence        `json:"silence,omitempty"` // kind silent: replaces the previous report
+	Overrun     *job.Overrun    `json:"overrun,omitempty"` // kind overrun
 }
 
 // Silence says which other pods a pod cannot reach on the job's network.

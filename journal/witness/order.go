@@ -18,17 +18,22 @@ const (
 	Back  Op = "back"  // to Epoch, with Claim
 	End   Op = "end"   // the job's files are final
 	Stop  Op = "stop"  // stops a running Back where it is: another Back will start over
+
+	Overtaken Op = "overtaken" // once the processes are stopped
+	Confess   Op = "confess"   // as Node; it flushes first
+	Overruns  Op = "overruns"
 )
 
 // Order is a request to the witness of a pod.
 type Order struct {
-	Op      Op        `json:"op"`
-	Dirs    []string  `json:"dirs,omitempty"`
-	Key     string    `json:"key,omitempty"`
-	Epoch   job.Epoch `json:"epoch,omitempty"`
-	Oldest  job.Epoch `json:"oldest,omitempty"` // Begin: to which the job may return
-	Claim   string    `json:"claim,omitempty"`
-	Writers []Writer  `json:"writers,omitempty"`
+	Op      Op         `json:"op"`
+	Dirs    []string   `json:"dirs,omitempty"`
+	Key     string     `json:"key,omitempty"`
+	Epoch   job.Epoch  `json:"epoch,omitempty"`
+	Oldest  job.Epoch  `json:"oldest,omitempty"` // Begin: to which the job may return
+	Claim   string     `json:"claim,omitempty"`
+	Writers []Writer   `json:"writers,omitempty"`
+	Node    job.NodeID `json:"node,omitempty"`
 }
 
 // Writer is a descriptor that is open for writing at an epoch.
@@ -56,4 +61,7 @@ func (w *Writer) File(proc string) string {
 type Answer struct {
 	Notes   []string `json:"notes,omitempty"`   // lines for people: what does not go back, and why
 	Outside []string `json:"outside,omitempty"` // Begin: files outside of Dirs that were changed since the last one, some of them
+
+	Overtaken bool          `json:"overtaken,omitempty"`
+	Overruns  []job.Overrun `json:"overruns,omitempty"`
 }

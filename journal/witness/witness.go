@@ -32,6 +32,8 @@ type Witness struct {
 	moving moving
 	giving sync.Mutex // serialises finding a free number and filling it
 
+	looking sync.Mutex // for overruns: a file server that hangs takes one thread, however often it is asked
+
 	// mixed says that processes may have other rights, or another file tree, than those that init
 	// starts; confined, that some may have fewer rights because of Landlock.
 	mixed, confined atomic.Bool
@@ -132,6 +134,18 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Notes, err = w.files.Back(ctx, o.Epoch, o.Claim)
 		_, unseen := w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
+	case Overtaken:
+		a.Overtaken, err = w.files.Overtaken()
+	case Confess:
+		if err = w.files.Flush(ctx); err == nil {
+			err = w.files.Confess(o.Node, writing("/proc", func(int) bool { return true }))
+		}
+	case Overruns:
+		if !w.looking.TryLock() {
+			return a, errors.New("files: the file server has not answered the last look yet")
+		}
+		defer w.looking.Unlock()
+		a.Overruns, err = w.files.Overruns()
 	case End:
 		err = w.files.End()
 	default:

@@ -77,14 +77,19 @@ func sharedFiles(procDir string) (map[inode]bool, error) {
 
 // Unseen lists the descriptors through which processes can change files in place unannounced, for
 // journal.Journal.Suspect. Their /proc is at procDir. What cannot be looked at is left out.
-func Unseen(procDir string) (out []journal.Writer) {
+func Unseen(procDir string) []journal.Writer {
+	return writing(procDir, func(fd int) bool { return !isSeen(fd) })
+}
+
+// writing lists the descriptors that are open for writing, among some numbers.
+func writing(procDir string, among func(fd int) bool) (out []journal.Writer) {
 	pids, _ := programs(procDir)
 	for _, pid := range pids {
 		dir := fmt.Sprintf("%s/%d/fd", procDir, pid)
 		all, _ := os.ReadDir(dir)
 		for _, e := range all {
 			fd, _ := strconv.Atoi(e.Name())
-			if to, _ := os.Readlink(dir + "/" + e.Name()); isSeen(fd) || !strings.HasPrefix(to, "/") {
+			if to, _ := os.Readlink(dir + "/" + e.Name()); !among(fd) || !strings.HasPrefix(to, "/") {
 				continue
 			}
 			text, _ := os.ReadFile(dir + "info/" + e.Name())

@@ -121,6 +121,7 @@ func notesText(j *scheduler.Job) []string {
 		head string
 	}{
 		{"", "a recovery did not put everything back"}, // kinds of another release
+		{job.NoteOverrun, "the result may be wrong, as ranks that were replaced ran on for a moment; check their files"},
 		{job.NoteState, "the result may be wrong, as these processes are not as they were at the checkpoint"},
 		{job.NoteDirectory, "the result may be wrong, as a recovery rolled the ranks back but not their files"},
 		{job.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},

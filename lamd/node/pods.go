@@ -397,9 +397,10 @@ func (m *pods) forget(p *localPod) {
 }
 
 // endProcesses asks the supervisor to end the pod; a supervisor that does not
-// answer is killed, and its pod with it.
+// answer is killed, and its pod with it. It gets its time even if ctx ends, as it does when the node
+// learns that it was declared dead: just then the supervisor may have an overrun to report.
 func (m *pods) endProcesses(ctx context.Context, p *localPod) error {
-	ctx, cancel := context.WithTimeout(ctx, nodeapi.PodGoneMax)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeapi.PodGoneMax)
 	defer cancel()
 	procs := p.processes(ctx)
 	half, cancelHalf := context.WithTimeout(ctx, nodeapi.PodGoneMax/2)

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/lamd/pod/consent"
+	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/lease"
 	"github.com/lampause/lampause/lamd/pod/record"
@@ -23,6 +24,9 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 	}
 	if err := s.exits.Add(exit); err != nil {
 		s.log.Error().Err(err).Msg("exit is recorded in memory only")
+	}
+	if len(s.exits.All()) == len(s.spec.Placement.Ranks) {
+		s.files.Check(context.Background()) // the job may end with this exit
 	}
 	s.events.Add(podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit})
 	s.mpi.Gone(exit.Rank)
@@ -95,7 +99,7 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 		s.log.Warn().Msg("lease ran out; ranks are stopped")
 		err := errors.Join(s.procs.Holds.Take(ctx, launch.ByLease), s.link.Cut())
 		s.events.Add(podapi.Event{Kind: record.LeaseFrozen})
-		go func() { _ = s.files.Flush(ctx) }() // ends with ctx; other pods may soon put back what was written here
+		s.files.Stopped(ctx, files.ByLease)
 		return err
 	case lease.Thaw:
 		if err := s.link.Connect(nodelink.Name); err != nil {
@@ -103,6 +107,7 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 		}
 		s.log.Info().Msg("lease renewed; ranks go on")
 		s.events.Add(podapi.Event{Kind: record.LeaseThawed})
+		s.files.GoOn(files.ByLease)
 		return s.procs.Holds.Drop(ctx, launch.ByLease)
 	case lease.End:
 		if s.procs.AllEnded() {

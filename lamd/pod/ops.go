@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
@@ -292,7 +293,15 @@ func (s *supervisor) stop(ctx context.Context) (podapi.PhaseReply, error) {
 	}
 	s.standStill()
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
-	return r, s.files.Flush(ctx)
+	if err := s.files.Flush(ctx); err != nil {
+		return r, err
+	}
+	select {
+	case <-s.files.Stopped(ctx, files.ByRecovery): // or the look would find the playback of this recovery
+		return r, nil
+	case <-ctx.Done():
+		return r, fmt.Errorf("wait for the file server: %w: %w", ctx.Err(), podapi.ErrRetry)
+	}
 }
 
 // endedSince lists the ranks that have ended since the newest epoch: there is
@@ -387,6 +396,7 @@ func (s *supervisor) release(ctx context.Context, suspended bool) (podapi.PhaseR
 	if err := s.consent.Back(ctx, s.back, still); err != nil {
 		return podapi.PhaseReply{}, err // the ranks stay frozen, and the leader has the pod rebuilt
 	}
+	s.files.GoOn(files.ByRecovery)
 	r, err := s.engine.Release(ctx, still)
 	if err != nil {
 		return r, err

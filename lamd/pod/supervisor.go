@@ -118,6 +118,8 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
+		Replaces: spec.Restore, Overdue: func() bool { return s.lease.Overdue() },
+		Overrun: func(o job.Overrun) { s.events.Add(podapi.Event{Kind: record.Overrun, Overrun: &o}) },
 	})
 	if err := s.makeParts(); err != nil {
 		return nil, err
@@ -216,6 +218,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.phases.Watch(ctx) })
 	g.Go(func() error { return s.keepLease(ctx) })
 	g.Go(func() error { return s.watchDir(ctx) })
+	g.Go(func() error { return s.files.Watch(ctx) })
 	g.Go(func() error { return s.link.Run(ctx) })
 	g.Go(func() error {
 		s.tellNoWayOut(ctx)
@@ -266,6 +269,26 @@ func (s *supervisor) awaitLeaving() {
 	s.log.Warn().Msg("a server outside of the job has not taken all that ranks sent before they ended")
 }
 
+// confessMax is how long the end of a pod waits for its file servers. It is shorter than lamd's wait.
+const confessMax = time.Second
+
+// stopWriting stops the ranks of a pod that ends. Its node may just have woken up, and learnt that it
+// was replaced before it noticed the end of its lease.
+func (s *supervisor) stopWriting() {
+	if !s.spec.Spec.Undoes() || s.procs.InitPID() == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), confessMax)
+	defer cancel()
+	if s.procs.Holds.Take(ctx, launch.ByEnd) != nil {
+		return // pod-init is gone, and its ranks with it
+	}
+	select {
+	case <-s.files.Stopped(ctx, files.ByEnd):
+	case <-ctx.Done():
+	}
+}
+
 // endPod ends every process of the pod; it may be repeated.
 func (s *supervisor) endPod() error {
 	if s.procs.AllEnded() {
@@ -276,6 +299,7 @@ func (s *supervisor) endPod() error {
 	if err := s.link.Cut(); err != nil {
 		s.log.Warn().Err(err).Msg("link not taken down")
 	}
+	s.stopWriting()
 	if err := s.procs.Kill(s.engine.Close); err != nil {
 		return err
 	}

@@ -42,18 +42,19 @@ type conductor struct {
 	podsAt map[scheduler.NodeRef][]job.PodIndex
 
 	// Ends of ranks in this incarnation.
-	seen    map[podKey]uint64 // newest event of each supervisor
-	exits   map[job.Rank]job.Exit
-	bad     []job.Rank     // ended with an error, in order of arrival
-	gone    []job.PodIndex // vanished on living nodes
-	goneWhy string
-	why     string                         // the message of an abort
-	alien   map[job.Rank]string            // ranks with an unsupported MPI, and what their pod reported
-	absent  map[job.PodIndex]time.Duration // since when each pod has been missing from roll calls
-	hold    time.Duration                  // when bad or gone is judged; 0 = nothing to judge
-	since   time.Duration                  // when that began
-	busy    bool                           // an End or Recover is proposed
-	pause   time.Duration                  // no End or Recover before this: the last one was refused
+	seen     map[podKey]uint64 // newest event of each supervisor
+	exits    map[job.Rank]job.Exit
+	bad      []job.Rank     // ended with an error, in order of arrival
+	gone     []job.PodIndex // vanished on living nodes
+	goneWhy  string
+	why      string                         // the message of an abort
+	alien    map[job.Rank]string            // ranks with an unsupported MPI, and what their pod reported
+	absent   map[job.PodIndex]time.Duration // since when each pod has been missing from roll calls
+	overruns []job.Overrun                  // not yet in the log
+	hold     time.Duration                  // when bad or gone is judged; 0 = nothing to judge
+	since    time.Duration                  // when that began
+	busy     bool                           // an End or Recover is proposed
+	pause    time.Duration                  // no End or Recover before this: the last one was refused
 
 	ckpt     *checkpoint
 	telling  int // pods not yet told of a commit or an abandoned checkpoint
@@ -218,7 +219,7 @@ func (c *conductor) next(d *deadline) {
 	if c.mode == launching && !c.busy && len(c.gone) > 0 {
 		d.by(max(c.hold, c.pause))
 	}
-	if c.mode == running && !c.busy && (c.hold > 0 || len(c.exits) == c.j.Spec.Ranks || c.unserved()) {
+	if c.mode == running && !c.busy && (c.hold > 0 || len(c.exits) == c.j.Spec.Ranks || c.unserved() || len(c.overruns) > 0) {
 		d.by(max(c.hold, c.pause))
 	}
 	if c.mayBegin() {

@@ -15,7 +15,7 @@ import (
 func (c *conductor) forgetEnds() {
 	c.exits, c.bad, c.gone, c.why, c.goneWhy, c.hold = map[job.Rank]job.Exit{}, nil, nil, "", "", 0
 	c.alien, c.silence.said = map[job.Rank]string{}, nil
-	c.promotion.torn = false
+	c.promotion.torn, c.overruns = false, nil
 }
 
 // report takes an event of a pod's stream.
@@ -38,6 +38,10 @@ func (c *conductor) report(ev PodReport) {
 		}
 	case "torn":
 		c.tornPod(ev)
+	case "overrun":
+		if o := ev.Event.Overrun; o != nil && !slices.ContainsFunc(c.overruns, func(p job.Overrun) bool { return p.ID == o.ID }) {
+			c.overruns = append(c.overruns, *o)
+		}
 	case "silent":
 		c.silence.hear(ev.Pod, ev.Event.Silence)
 	case "takes-part", "waits", "objects":
@@ -128,6 +132,10 @@ func (c *conductor) judge() {
 	if c.mode != running {
 		return
 	}
+	if len(c.overruns) > 0 { // before any end: it may have caused one, and it changes what an end means
+		c.passOverrun()
+		return
+	}
 	if c.unserved() {
 		c.finish(scheduler.End{Code: job.ExitUsage, Reason: c.alien[slices.Min(slices.Collect(maps.Keys(c.alien)))]})
 		return
@@ -153,6 +161,16 @@ func (c *conductor) judge() {
 		}
 	}
 	c.verdict()
+}
+
+// passOverrun puts the first report into the log, which decides what becomes of the job.
+func (c *conductor) passOverrun() {
+	c.busy = true
+	c.l.propose(c.scope, scheduler.Command{Overrun: &scheduler.Overrun{Job: c.id, Incarnation: c.inc, Report: c.overruns[0]}}, func(d Done) {
+		if c.refused(); d.Failure == nil {
+			c.overruns = c.overruns[1:]
+		}
+	})
 }
 
 // unserved reports whether ranks use an MPI in which they do not find each other:

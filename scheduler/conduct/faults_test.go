@@ -155,6 +155,9 @@ func (w *world) kill(id job.NodeID, what string) {
 		p.settle(w.now)
 		p.ended = true
 		w.emit(p, "exit", &job.Exit{Rank: p.spec.Placement.Ranks[0], Signal: 9})
+	case "overrun": // no kill: the pod has found a report that no rollback can undo
+		w.emit(p, "overrun", nil)
+		p.events[len(p.events)-1].Overrun = &job.Overrun{ID: "a", Node: "n9", Dir: "/work"}
 	case "segv":
 		p.settle(w.now)
 		p.ended = true

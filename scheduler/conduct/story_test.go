@@ -123,6 +123,8 @@ func (w *world) strike(t *testing.T, what string, args []string) {
 		w.revive(id)
 	case "kill-rank":
 		w.kill(id, "rank")
+	case "overrun":
+		w.kill(id, "overrun")
 	case "segv":
 		w.kill(id, "segv")
 	case "kill-pod":

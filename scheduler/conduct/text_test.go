@@ -76,6 +76,8 @@ func commandText(c scheduler.Command) string {
 		return "object: " + c.Object.Reason
 	case c.Damaged != nil:
 		return fmt.Sprintf("damaged epoch %d pod %d on %v", c.Damaged.Epoch, c.Damaged.Pod, c.Damaged.Nodes)
+	case c.Overrun != nil:
+		return "overrun of " + string(c.Overrun.Report.Node)
 	}
 	return "?"
 }

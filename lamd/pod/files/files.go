@@ -26,16 +26,23 @@ type Config struct {
 	First   bool // the first pod of the job, which has the files on whatever node it runs
 	Witness func(context.Context, witness.Order) (witness.Answer, error)
 	Leased  func() bool // the pod may stand in for others at this moment
-	Log     zerolog.Logger
+
+	Replaces bool              // the pod is built in a recovery
+	Overdue  func() bool       // its lease ran out so long ago that files may have gone back without it
+	Overrun  func(job.Overrun) // tells the leader
+
+	Log zerolog.Logger
 }
 
 // Files are the files that are rolled back with a job. The methods are called one at a time, except
-// Final; Undone may be called at any time.
+// Final; Undone and those of overrun.go may be called at any time.
 type Files struct {
 	cfg  Config
 	back atomic.Bool // the files are as at the epoch that the pod returns to
 
 	playing atomic.Bool // Back is under way
+	halts   halts
+	reports reports
 
 	begun  job.Epoch // the first epoch that was begun here, 0 = none
 	claim  string    // of the newest Back
@@ -46,7 +53,13 @@ type Files struct {
 }
 
 // New returns the files of a pod, which may be none.
-func New(cfg Config) *Files { return &Files{cfg: cfg} }
+func New(cfg Config) *Files {
+	f := &Files{cfg: cfg}
+	if cfg.Replaces {
+		f.halts.why = ByRecovery
+	}
+	return f
+}
 
 // Begin preserves the current state of the files as that of epoch e. The ranks of all pods are
 // frozen. The job returns to no epoch before oldest. stay lists the files that a recovery to e
@@ -153,6 +166,7 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 		return nil, fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
 	}
 	f.claim, f.failed = claim, nil
+	f.reports.forget()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Back, Epoch: e, Claim: claim})
 	switch {
 	case errors.Is(err, journal.ErrUnknownEpoch) && (f.cfg.First || f.begun > 0 && f.begun <= e):

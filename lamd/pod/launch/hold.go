@@ -17,6 +17,7 @@ const (
 	ByLease  Holder = "lease"
 	ByUser   Holder = "user"
 	ByMemory Holder = "memory"
+	ByEnd    Holder = "end"
 )
 
 // Holds stops the ranks for as long as there is a Holder.

@@ -76,6 +76,13 @@ func (k *Keeper) Valid() bool {
 	return k.state.ttl == 0 || k.state.phase == held && k.state.asked && Now() < k.state.deadline
 }
 
+// Overdue reports whether the lease ran out so long ago that the leader is about to count on it.
+func (k *Keeper) Overdue() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.state.ttl != 0 && Now() >= k.state.deadline+alarmAfter
+}
+
 // Run has apply carry out what the lease demands, one action after the other,
 // until ctx ends or apply fails; it returns that error.
 func (k *Keeper) Run(ctx context.Context, apply func(context.Context, Action) error) error {

@@ -25,6 +25,7 @@ const (
 	LeaseThawed = "lease-thawed" // it was renewed
 	Silent      = "silent"       // the set of unreachable pods has changed
 	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
+	Overrun     = "overrun"      // ranks that were replaced have run on, and may have changed files
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint
 	Waits       = "waits"        // a checkpoint waits for such a program
 	Objects     = "objects"      // such a program did not handle a checkpoint or a recovery properly

@@ -1,0 +1,229 @@
+package journal
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// A node that was taken for dead may wake up and write after a playback. Its clock need not show
+// that, as that of a paused virtual machine stands still, and it need not reach its cluster. But a
+// node that can change the files can reach their journal. So it looks there for a playback that it
+// took no part in, and leaves its report there.
+
+// Prefixes of links beside the journals.
+const (
+	claimed = "claim-"   // a playback; leads to its epoch
+	overrun = "overrun-" // holds a job.Overrun
+)
+
+// A link holds 1024 bytes on XFS.
+const (
+	overrunMax   = 1000
+	overrunFiles = 3
+)
+
+// activity is what the programs of this node have done on a volume. Guarded by volume.mu.
+type activity struct {
+	claims []string    // playbacks that were there when the programs last began to run
+	writes bool        // they have changed files since the newest epoch, or had some open for writing at it
+	epochs []job.Epoch // in whose journals their changes were noted since the last playback
+}
+
+// changed records a change that is noted in e, which is nil before the first epoch.
+func (a *activity) changed(e *epoch) {
+	if a.writes = true; e != nil && !slices.Contains(a.epochs, e.n) {
+		a.epochs = append(a.epochs, e.n)
+	}
+}
+
+// begun records a new epoch, at which the programs have some files open for writing.
+func (v *volume) begun(writers []Writer) {
+	v.did.epochs = slices.DeleteFunc(v.did.epochs, func(n job.Epoch) bool { return n < v.oldest })
+	v.did.writes = len(v.written(writers, 1)) > 0
+}
+
+// joined records that the programs stand still, and will go on from epoch n. They get their files
+// back without a call that the journal sees, so any file that the job wrote then may be theirs.
+func (v *volume) joined(n job.Epoch) (err error) {
+	v.did = activity{writes: !isEmpty(v.place.fd, path.Join(epochName(n), inodes))}
+	v.did.claims, err = v.links(claimed)
+	return err
+}
+
+// isEmpty is false when that is not known.
+func isEmpty(dir int, name string) bool {
+	_, _ = fresh(dir, name)
+	fd, err := unix.Openat(dir, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return vanished(err)
+	}
+	f := os.NewFile(uintptr(fd), name)
+	defer func() { _ = f.Close() }()
+	_, err = f.Readdirnames(1)
+	return errors.Is(err, io.EOF)
+}
+
+// written returns the paths of the writers' files on this volume, up to most.
+func (v *volume) written(writers []Writer, most int) (paths []string) {
+	for _, w := range writers {
+		p, err := readLink(unix.AT_FDCWD, w.File)
+		if err != nil {
+			p = w.File // no descriptor
+		}
+		if v.covers(p) && !slices.Contains(paths, p) {
+			if paths = append(paths, p); len(paths) == most {
+				break
+			}
+		}
+	}
+	return paths
+}
+
+// links lists the links with a prefix. Journals that were removed have none.
+func (v *volume) links(prefix string) ([]string, error) {
+	all, err := list(v.place.fd, "")
+	if vanished(err) {
+		return nil, nil
+	}
+	return slices.DeleteFunc(all, func(n string) bool { return !strings.HasPrefix(n, prefix) || strings.HasSuffix(n, played) }), err
+}
+
+// Overtaken reports whether other nodes have begun to roll back files that the programs of this node
+// may write. The programs must be frozen. If they still ran after that playback, Confess must follow.
+//
+// Expected errors: those of the file system.
+func (j *Journal) Overtaken() (bool, error) {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	for _, v := range j.volumes {
+		if missed, err := v.missed(); err != nil || len(missed) > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// missed lists the playbacks that the programs of this node may have spoilt.
+func (v *volume) missed() ([]string, error) {
+	v.mu.Lock()
+	did := v.did
+	v.mu.Unlock()
+	if !did.writes {
+		return nil, nil
+	}
+	all, err := v.links(claimed)
+	return slices.DeleteFunc(all, func(n string) bool { return slices.Contains(did.claims, n) }), err
+}
+
+// Confess leaves a report for the other nodes wherever this one was overtaken. It follows Flush: a
+// playback that begins after the report must not be overtaken in turn. writers are the files that
+// the programs have open.
+//
+// Expected errors: those of the file system.
+func (j *Journal) Confess(node job.NodeID, writers []Writer) error {
+	defer j.standStill()()
+	var errs []error
+	for _, v := range j.volumes {
+		missed, err := v.missed()
+		if err == nil && len(missed) > 0 {
+			err = v.report(job.Overrun{Node: node, Dir: v.roots[0].path, Files: v.written(writers, overrunFiles), Epoch: v.cure(missed)})
+		}
+		if err == nil {
+			v.did.claims = append(v.did.claims, missed...)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// cure returns the epoch whose journal covers all that the programs did after some playbacks, 0 for
+// none. A playback keeps the records of its own epoch. It removes later journals, so a file that was
+// opened under one of those has no record any more.
+func (v *volume) cure(playbacks []string) (to job.Epoch) {
+	for i, claim := range playbacks {
+		name, err := readLink(v.place.fd, claim)
+		n, ok := epochNamed(name)
+		if err != nil || !ok {
+			return 0
+		}
+		if i == 0 || n < to {
+			to = n
+		}
+	}
+	if slices.ContainsFunc(v.did.epochs, func(n job.Epoch) bool { return n > to && !v.has(n) }) {
+		return 0
+	}
+	return to
+}
+
+// report stores an overrun, with as many of its paths as a link holds.
+func (v *volume) report(o job.Overrun) error {
+	for {
+		text, err := json.Marshal(o)
+		switch {
+		case err != nil:
+			return err
+		case len(text) <= overrunMax || o.Dir == "":
+			return v.withRoom(func() error { return v.j.disk.symlink(string(text), v.place.fd, overrun+rand.Text()) })
+		case len(o.Files) > 0:
+			o.Files = o.Files[:len(o.Files)-1]
+		default:
+			o.Dir = ""
+		}
+	}
+}
+
+// Overruns returns what nodes have confessed, and no playback has undone since.
+//
+// Expected errors: those of the file system.
+func (j *Journal) Overruns() (all []job.Overrun, err error) {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	for _, v := range j.volumes {
+		more, failed := v.overruns()
+		all, err = append(all, more...), errors.Join(err, failed)
+	}
+	return all, err
+}
+
+func (v *volume) overruns() (all []job.Overrun, err error) {
+	names, err := v.links(overrun)
+	for _, name := range names {
+		text, err := readLink(v.place.fd, name)
+		if vanished(err) {
+			continue
+		}
+		var o job.Overrun
+		if err == nil {
+			err = json.Unmarshal([]byte(text), &o)
+		}
+		if err != nil {
+			return all, fmt.Errorf("%s/%s: %w", v.place.path, name, err)
+		}
+		if o.ID = name; o.Dir == "" {
+			o.Dir = v.roots[0].path
+		}
+		all = append(all, o)
+	}
+	return all, err
+}
+
+// undone removes the reports that a playback to an epoch has dealt with. They were made before it began.
+func (v *volume) undone(before []job.Overrun, to job.Epoch) {
+	for _, o := range before {
+		if to <= o.Epoch {
+			_ = v.j.disk.unlink(v.place.fd, o.ID) // else it is found again, and the user is warned
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/job"
+)
+
+// overrun deals with ranks that wrote to files after they were replaced. They are stopped by now, so
+// the same rollback once more undoes that. Where it cannot be made, the job goes on: its results are
+// likely to be right, and only its user can tell. But it will not end with 0.
+func (t *txn) overrun(c *Overrun) *apierror.Error {
+	j, r := t.live(c.Job, c.Incarnation)
+	if r != nil {
+		return r
+	}
+	if j.State != job.Running {
+		return refuse(apierror.Busy, job.ExitInternal, "job %v is %s", c.Job, j.State)
+	}
+	note := job.Note{Kind: job.NoteOverrun, Text: c.Report.String()}
+	to := j.cure(c.Report)
+	if to == nil && slices.Contains(j.Notes, note) {
+		return nil
+	}
+	t.event(Event{Name: "job.overrun", Job: j.ID, Node: c.Report.Node, Data: map[string]any{"reason": note.Text, "undone": to != nil}})
+	if to == nil {
+		j.Notes = WorstNotes(j.Notes, []job.Note{note})
+		t.changed(j.ID)
+		return nil
+	}
+	j.Undone = append(slices.Clip(j.Undone), c.Report.ID)
+	l := loss{id: j.ID, pods: allPods(j), why: WhyRedo, cause: note.Text}
+	t.fallBack(j, to, l)
+	t.recover(l)
+	t.poolChanged()
+	return nil
+}
+
+// cure returns the epoch from which a job can go on as if an overrun had not happened, nil for none.
+// A report that is still there after its rollback was not undone by it. Committed output is never
+// taken back.
+func (j *Job) cure(o job.Overrun) *Epoch {
+	if slices.Contains(j.Undone, o.ID) {
+		return nil
+	}
+	for i, e := range slices.Backward(j.Epochs) {
+		if e.Epoch <= o.Epoch && e.whole() {
+			return &j.Epochs[i]
+		}
+		if j.Spec.Output == job.OutputCommitted {
+			break
+		}
+	}
+	return nil
+}
+
+// overran reports whether files of the job may be wrong because of an overrun.
+func (j *Job) overran() bool {
+	return slices.ContainsFunc(j.Notes, func(n job.Note) bool { return n.Kind == job.NoteOverrun })
+}
