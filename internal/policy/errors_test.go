@@ -26,7 +26,6 @@ func TestTextsDecideNothing(t *testing.T) {
 		"internal/batch/slurm.go Over":          "scontrol has one exit status for all its errors",
 		"internal/cli/root.go flagError":        "rewords what the parser of flags says",
 		"lamd/hosts/examine.go finding":         "prints the cure on a line of its own",
-		"lamd/pod/engine/notes.go classed":      "pause and migrate give their notes no kind",
 	})
 	defer ex.check(t)
 	for _, f := range source(t) {
