@@ -114,6 +114,22 @@ func TestKillNamesAPod(t *testing.T) {
 	}
 }
 
+// A node that learnt of its own death shot the supervisor that it had just begun to end, and the
+// report of an overrun was lost.
+func TestSupervisorIsAskedAlthoughTheDaemonEnds(t *testing.T) {
+	m, s := testPods(t)
+	f := startOne(t, m, s, specOf(7, 1))
+	p, _ := m.get(podOf(7))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := m.end(ctx, p)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil || f.kills != 1 {
+		t.Errorf("asked %d times: %v", f.kills, err)
+	}
+}
+
 func TestKillOfASupervisorThatDoesNotAnswer(t *testing.T) {
 	m, s := testPods(t)
 	f := startOne(t, m, s, specOf(7, 1))
