@@ -42,7 +42,9 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 	}
 	overruns, _ := v.overruns() // those that cannot be read stay
 	if notes, err = v.playTo(ctx, mark, to); err == nil {
-		v.undone(overruns, to)
+		if len(notes) == 0 { // else what was overrun may be among the files that stay
+			v.undone(overruns, to)
+		}
 		_ = unix.Symlinkat("-", v.place.fd, v.claim+played) // without it a node frees room only after its next change
 	}
 	return notes, err

@@ -174,6 +174,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.has(to) }) {
 		for _, v := range j.volumes {
 			_ = v.joined(to) // else a playback of others may be mistaken for an overrun
+			v.did.claims = append(v.did.claims, claimed+claim)
 		}
 		return nil, fmt.Errorf("journal: epoch %d: %w", to, ErrUnknownEpoch)
 	}

@@ -128,16 +128,21 @@ func (v *volume) missed() ([]string, error) {
 
 // Confess leaves a report for the other nodes wherever this one was overtaken. It follows Flush: a
 // playback that begins after the report must not be overtaken in turn. writers are the files that
-// the programs have open.
+// the programs have open. inPlayback says that this node was in a playback of its own, which changes
+// journals, too: no rollback undoes that.
 //
 // Expected errors: those of the file system.
-func (j *Journal) Confess(node job.NodeID, writers []Writer) error {
+func (j *Journal) Confess(node job.NodeID, writers []Writer, inPlayback bool) error {
 	defer j.standStill()()
 	var errs []error
 	for _, v := range j.volumes {
 		missed, err := v.missed()
 		if err == nil && len(missed) > 0 {
-			err = v.report(job.Overrun{Node: node, Dir: v.roots[0].path, Files: v.written(writers, overrunFiles), Epoch: v.cure(missed)})
+			o := job.Overrun{Node: node, Dir: v.roots[0].path, Files: v.written(writers, overrunFiles)}
+			if !inPlayback {
+				o.Epoch = v.cure(missed)
+			}
+			err = v.report(o)
 		}
 		if err == nil {
 			v.did.claims = append(v.did.claims, missed...)

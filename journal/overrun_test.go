@@ -56,7 +56,7 @@ func TestOverrunIsUndone(t *testing.T) {
 		t.Fatalf("overtaken: the late node %v, its heir %v", late.overtaken(), heir.overtaken())
 	}
 	for range 2 {
-		late.ok(late.j.Confess("n1", []Writer{w}))
+		late.ok(late.j.Confess("n1", []Writer{w}, false))
 	}
 	heir.back(2, "b")
 	all := heir.overruns()
@@ -84,7 +84,7 @@ func TestOverrunWithoutCure(t *testing.T) {
 	}
 	heir := &rig{t, late.dir, journalOf(t, late.dir)}
 	heir.back(1, "a")
-	late.ok(late.j.Confess("n1", open))
+	late.ok(late.j.Confess("n1", open, false))
 	heir.back(1, "b")
 	if all := heir.overruns(); len(all) != 1 || all[0].Epoch != 0 {
 		t.Errorf("%+v", all)

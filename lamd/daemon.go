@@ -122,6 +122,7 @@ func runOnce(ctx context.Context, cfg Config, log zerolog.Logger) error {
 	if err := d.node.Claim(ctx); err != nil { // before anybody can ask for its pods
 		return fmt.Errorf("lamd: %w", err)
 	}
+	life := ctx
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return d.halt.Run(ctx) })
 	g.Go(func() error { return d.member.Run(ctx) })
@@ -137,6 +138,7 @@ func runOnce(ctx context.Context, cfg Config, log zerolog.Logger) error {
 	d.lull.Set(false) // the next life of the node does not begin at rest
 	var stale *member.StaleBoot
 	if errors.As(err, &stale) {
+		d.node.Settle(life)
 		return errors.Join(err, d.node.End())
 	}
 	return err

@@ -234,6 +234,8 @@ type Silence struct {
 //	                 its own puts; asked by a new leader
 //	POST /v1/final   the job has ended and will not be restarted from its images: the
 //	                 rollback data of its files is removed; comes before the kill
+//	POST /v1/settle  the pod was replaced: stops its ranks for good and looks for an overrun;
+//	                 NotNow while a file server does not answer; comes before the kill
 //	POST /v1/kill    ends the pod: answers once pod-init has been reaped, that
 //	                 is when no process of the pod is left
 const (
@@ -249,6 +251,7 @@ const (
 	PathSignal   = "/v1/signal"
 	PathStdin    = "/v1/stdin"
 	PathFinal    = "/v1/final"
+	PathSettle   = "/v1/settle"
 	PathKill     = "/v1/kill"
 )
 

@@ -20,7 +20,7 @@ const (
 	Stop  Op = "stop"  // stops a running Back where it is: another Back will start over
 
 	Overtaken Op = "overtaken" // once the processes are stopped
-	Confess   Op = "confess"   // as Node; it flushes first
+	Confess   Op = "confess"   // as Node, with Playing; it flushes first
 	Overruns  Op = "overruns"
 )
 
@@ -34,6 +34,7 @@ type Order struct {
 	Claim   string     `json:"claim,omitempty"`
 	Writers []Writer   `json:"writers,omitempty"`
 	Node    job.NodeID `json:"node,omitempty"`
+	Playing bool       `json:"playing,omitempty"`
 }
 
 // Writer is a descriptor that is open for writing at an epoch.

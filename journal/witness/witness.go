@@ -138,7 +138,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Overtaken, err = w.files.Overtaken()
 	case Confess:
 		if err = w.files.Flush(ctx); err == nil {
-			err = w.files.Confess(o.Node, writing("/proc", func(int) bool { return true }))
+			err = w.files.Confess(o.Node, writing("/proc", func(int) bool { return true }), o.Playing)
 		}
 	case Overruns:
 		if !w.looking.TryLock() {

@@ -299,11 +299,34 @@ func (a *agent) endDeaf(ctx context.Context, p *localPod) {
 	}
 }
 
+const (
+	// settleMax is how long a replaced pod is kept for its file server. After an outage, an NFS client
+	// may take two minutes to try again.
+	settleMax = 3 * time.Minute
+	// settleCall bounds one request, which a supervisor answers within a second.
+	settleCall = 2 * time.Second
+)
+
+// settle stops the ranks of a pod that was replaced for good, and waits until its last writes have
+// reached their file servers. They arrive even if the pod is killed, but then nobody reports the overrun.
+func (p *localPod) settle(ctx context.Context) {
+	for begin := time.Now(); ctx.Err() == nil && time.Since(begin) < settleMax; {
+		call, cancel := context.WithTimeout(ctx, settleCall)
+		err := p.call(call, http.MethodPost, podapi.PathSettle, nil, nil)
+		if cancel(); apierror.CodeOf(err) != apierror.NotNow {
+			return
+		}
+	}
+}
+
 // endStale ends a pod that the log does not know here. What fails is tried
 // again at the next roll call, also by the next daemon.
 func (a *agent) endStale(ctx context.Context, p *localPod) {
 	defer p.ending.Store(false)
 	a.log.Warn().Uint64("job", uint64(p.id.Job)).Int("pod", int(p.id.Pod)).Msg("pod does not belong here any more; ending it")
+	if p.settle(ctx); ctx.Err() != nil {
+		return
+	}
 	if err := a.pods.kill(ctx, p.id, func(now *localPod) bool { return now == p }); err != nil {
 		a.log.Error().Err(err).Uint64("job", uint64(p.id.Job)).Msg("stale pod not ended")
 	}

@@ -35,6 +35,8 @@ type fakePod struct {
 	onLease func(http.ResponseWriter, *http.Request)
 	hangs   atomic.Bool // GET /v1/status is not answered
 
+	unsettled atomic.Int32 // how often POST /v1/settle is still refused
+
 	mu      sync.Mutex
 	version int
 	deaf    bool // POST /v1/kill is not answered
@@ -158,6 +160,11 @@ func (f *fakePod) routes() http.Handler {
 		w.WriteHeader(http.StatusNoContent)
 	})
 	mux.HandleFunc("POST "+podapi.PathKill, f.kill)
+	mux.HandleFunc("POST "+podapi.PathSettle, func(w http.ResponseWriter, _ *http.Request) {
+		if f.unsettled.Add(-1) >= 0 {
+			apierror.Write(w, apierror.New(apierror.NotNow, "a file server does not answer"))
+		}
+	})
 	mux.HandleFunc("GET "+podapi.PathOutput, func(w http.ResponseWriter, r *http.Request) {
 		if f.output == nil {
 			apierror.Write(w, errors.New("no output"))

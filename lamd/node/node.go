@@ -121,6 +121,15 @@ func (n *Node) adopt(ctx context.Context) {
 // Empty reports whether the node has no pod.
 func (n *Node) Empty() bool { return len(n.pods.list()) == 0 }
 
+// Settle comes before End on a node that was declared dead: its pods may have overruns to report.
+func (n *Node) Settle(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, p := range n.pods.list() {
+		all.Go(func() { p.settle(ctx) })
+	}
+	all.Wait()
+}
+
 // End ends every pod: this life of the node is over.
 func (n *Node) End() error {
 	each := func(*localPod) bool { return true }

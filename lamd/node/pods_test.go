@@ -130,6 +130,17 @@ func TestSupervisorIsAskedAlthoughTheDaemonEnds(t *testing.T) {
 	}
 }
 
+func TestStalePodWaitsForItsFileServer(t *testing.T) {
+	m, s := testPods(t)
+	f := startOne(t, m, s, specOf(7, 1))
+	f.unsettled.Store(3)
+	p, _ := m.get(podOf(7))
+	(&agent{pods: m, log: m.log}).endStale(lamdtest.Context(t), p)
+	if left := f.unsettled.Load(); left != -1 || f.alive() {
+		t.Errorf("%d refusals left, alive %v", left, f.alive())
+	}
+}
+
 func TestKillOfASupervisorThatDoesNotAnswer(t *testing.T) {
 	m, s := testPods(t)
 	f := startOne(t, m, s, specOf(7, 1))

@@ -94,6 +94,7 @@ func (s *supervisor) routes() http.Handler {
 	mux.HandleFunc("POST "+podapi.PathSignal, s.postSignal)
 	mux.HandleFunc("POST "+podapi.PathStdin, s.postStdin)
 	mux.HandleFunc("POST "+podapi.PathFinal, s.postFinal)
+	mux.HandleFunc("POST "+podapi.PathSettle, s.postSettle)
 	mux.HandleFunc("POST "+podapi.PathKill, s.postKill)
 	mux.HandleFunc("GET "+podapi.PathEvents, s.getEvents)
 	mux.HandleFunc("GET "+podapi.PathOutput, s.getOutput)
@@ -224,6 +225,14 @@ func (s *supervisor) postStdin(w http.ResponseWriter, r *http.Request) {
 func (s *supervisor) postFinal(w http.ResponseWriter, r *http.Request) {
 	if err := s.files.Final(r.Context()); err != nil {
 		apierror.Write(w, apierror.New(apierror.NotNow, "%w", err))
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
+func (s *supervisor) postSettle(w http.ResponseWriter, _ *http.Request) {
+	if !s.stopWriting() {
+		apierror.Write(w, apierror.New(apierror.NotNow, "a file server does not answer"))
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)

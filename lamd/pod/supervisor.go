@@ -273,19 +273,21 @@ func (s *supervisor) awaitLeaving() {
 const confessMax = time.Second
 
 // stopWriting stops the ranks of a pod that ends. Its node may just have woken up, and learnt that it
-// was replaced before it noticed the end of its lease.
-func (s *supervisor) stopWriting() {
+// was replaced before it noticed the end of its lease. It reports whether the look for an overrun is over.
+func (s *supervisor) stopWriting() (settled bool) {
 	if !s.spec.Spec.Undoes() || s.procs.InitPID() == 0 {
-		return
+		return true
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), confessMax)
 	defer cancel()
 	if s.procs.Holds.Take(ctx, launch.ByEnd) != nil {
-		return // pod-init is gone, and its ranks with it
+		return true // pod-init is gone, and its ranks with it
 	}
 	select {
 	case <-s.files.Stopped(ctx, files.ByEnd):
+		return true
 	case <-ctx.Done():
+		return false
 	}
 }
 

@@ -41,6 +41,7 @@ type Files struct {
 	back atomic.Bool // the files are as at the epoch that the pod returns to
 
 	playing atomic.Bool // Back is under way
+	lapsed  atomic.Bool // the lease ran out during a Back that has ended since
 	halts   halts
 	reports reports
 
@@ -168,6 +169,7 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	f.claim, f.failed = claim, nil
 	f.reports.forget()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Back, Epoch: e, Claim: claim})
+	f.lapsed.Store(f.cfg.Overdue())
 	switch {
 	case errors.Is(err, journal.ErrUnknownEpoch) && (f.cfg.First || f.begun > 0 && f.begun <= e):
 		return job.Notes(job.NoteDirectory, fmt.Sprintf("the files of %s did not go back with the job (%s: %v)", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil

@@ -41,7 +41,7 @@ func (f *fake) order(ctx context.Context, o witness.Order) (witness.Answer, erro
 
 func newFiles(f *fake, policy job.FilePolicy) *Files {
 	spec := &job.Spec{Files: string(policy), FilesDirs: []string{"/data/run"}, FilesKey: "k"}
-	return New(Config{Spec: spec, Node: "n1", Witness: f.order, Leased: func() bool { return !f.adrift }, Log: zerolog.Nop()})
+	return New(Config{Spec: spec, Node: "n1", Witness: f.order, Leased: func() bool { return !f.adrift }, Overdue: func() bool { return f.adrift }, Log: zerolog.Nop()})
 }
 
 // What a witness keeps is told in the order that the journal needs, and not at all for

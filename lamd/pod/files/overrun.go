@@ -33,7 +33,8 @@ func (f *Files) Stopped(ctx context.Context, why Halt) <-chan struct{} {
 	h := &f.halts
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	ran := h.why == 0
+	playing := f.playing.Load() && why == ByEnd || f.lapsed.Swap(false) // a playback writes, too
+	ran := h.why == 0 || playing
 	if h.why |= why; ran || h.looked == nil {
 		looked := make(chan struct{})
 		h.looked = looked
@@ -42,7 +43,7 @@ func (f *Files) Stopped(ctx context.Context, why Halt) <-chan struct{} {
 			if !ran || !f.cfg.Spec.Undoes() {
 				return
 			}
-			if err := f.lookBack(context.WithoutCancel(ctx), why); err != nil && !errors.Is(err, witness.ErrNone) {
+			if err := f.lookBack(context.WithoutCancel(ctx), why, playing); err != nil && !errors.Is(err, witness.ErrNone) {
 				f.cfg.Log.Error().Err(err).Msg("not known whether ranks wrote to files after these went back")
 			}
 		}()
@@ -57,20 +58,27 @@ func (f *Files) GoOn(why Halt) {
 	f.halts.why &^= why
 }
 
+// heldUp is how long a look takes at least when its file server was out of reach, and not only slow.
+const heldUp = time.Second
+
 // lookBack finds out whether the ranks were stopped too late. A playback that is there already
 // shows that, with one exception: the ranks' writes had arrived in time, and only the look was held
-// up, by a file server that was out of reach.
-func (f *Files) lookBack(ctx context.Context, why Halt) error {
+// up. The clock alone shows nothing, as that of a paused virtual machine stands still.
+func (f *Files) lookBack(ctx context.Context, why Halt, playing bool) error {
+	if playing {
+		_ = f.tell(ctx, witness.Order{Op: witness.Stop}) // logged; the look waits for the playback's end
+	}
 	inTime := false
 	if why == ByLease { // other pods may soon put back what was written here
 		inTime = f.Flush(ctx) == nil && !f.cfg.Overdue()
 	}
+	asked := time.Now()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Overtaken})
-	if err != nil || !a.Overtaken || inTime && f.cfg.Overdue() {
+	if err != nil || !a.Overtaken || inTime && time.Since(asked) >= heldUp {
 		return err
 	}
 	f.cfg.Log.Warn().Msg("ranks ran after their files had gone back; leaving a report")
-	_, err = f.cfg.Witness(ctx, witness.Order{Op: witness.Confess, Node: f.cfg.Node})
+	_, err = f.cfg.Witness(ctx, witness.Order{Op: witness.Confess, Node: f.cfg.Node, Playing: playing})
 	return err
 }
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
@@ -17,7 +19,7 @@ func TestLookBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		why       Halt
 		overtaken bool
-		overdue   witness.Op // from the answer to this order on
+		overdue   witness.Op // this order takes long
 		want      string
 	}{
 		"in time":                         {ByLease, false, never, "flush overtaken"},
@@ -33,14 +35,32 @@ func TestLookBack(t *testing.T) {
 		f := newFiles(&fake{}, job.FilesUndo)
 		f.cfg.Overdue = func() bool { return slices.Contains(orders, string(c.overdue)) }
 		f.cfg.Witness = func(_ context.Context, o witness.Order) (witness.Answer, error) {
-			orders = append(orders, string(o.Op))
+			if orders = append(orders, string(o.Op)); o.Op == c.overdue {
+				time.Sleep(time.Minute)
+			}
 			return witness.Answer{Overtaken: c.overtaken}, nil
 		}
-		<-f.Stopped(t.Context(), c.why)
-		<-f.Stopped(t.Context(), ByEnd) // the ranks have not run since
+		synctest.Test(t, func(t *testing.T) {
+			<-f.Stopped(t.Context(), c.why)
+			<-f.Stopped(t.Context(), ByEnd) // the ranks have not run since
+		})
 		if got := strings.Join(orders, " "); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// A node that stood still in its own playback has written late, although its ranks were stopped.
+func TestLatePlayback(t *testing.T) {
+	w := &fake{answer: witness.Answer{Overtaken: true}}
+	f := newFiles(w, job.FilesUndo)
+	f.halts.why, f.cfg.Overdue = ByRecovery, func() bool { return true }
+	if _, err := f.Back(t.Context(), 1, "a"); err != nil {
+		t.Fatal(err)
+	}
+	<-f.Stopped(t.Context(), ByLease)
+	if last := w.orders[len(w.orders)-1]; last != "confess 0" {
+		t.Errorf("%q", w.orders)
 	}
 }
 
