@@ -2,19 +2,18 @@ package images
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/zeebo/xxh3"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
@@ -376,9 +375,15 @@ func TestHangingFileServer(t *testing.T) {
 // TestDirectoryOfANewerRelease: its epochs are refused by name, not skipped like damaged ones.
 func TestDirectoryOfANewerRelease(t *testing.T) {
 	l := stored(t)
-	text := `{"version":3,"newer":1}`
-	record := fmt.Appendf(nil, "%s\n%016x\n", text, xxh3.HashString(text))
-	if err := os.WriteFile(filepath.Join(l.dir, "3", "COMMITTED"), record, 0o600); err != nil {
+	path := filepath.Join(l.dir, "3", "pod0", image.ManifestName)
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b[8]++ // the version; image/codec.go has the layout
+	sum := sha256.Sum256(slices.Concat(b[:40], b[72:]))
+	copy(b[40:], sum[:])
+	if err := errors.Join(os.Remove(path), os.WriteFile(path, b, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	dir, err := image.OpenJob(l.dir, 7)
