@@ -31,10 +31,11 @@ type witness struct {
 	hear     func(raft.RPC) // called for each request before raft gets it
 	beating  sync.RWMutex   // read-locked while raft handles a heartbeat
 
-	mu    sync.Mutex
-	count uint64 // requests sent and questions asked so far
-	heard map[raft.ServerID]testimony
-	later uint64 // highest term that a follower reported
+	mu     sync.Mutex
+	count  uint64 // requests sent and questions asked so far
+	heard  map[raft.ServerID]testimony
+	failed map[raft.ServerID]uint64 // sequence number of the latest failure
+	later  uint64                   // highest term that a follower reported
 }
 
 // testimony is a request that a follower answered.
@@ -44,7 +45,7 @@ type testimony struct {
 }
 
 func newWitness(t transport, hear func(raft.RPC)) *witness {
-	return &witness{transport: t, requests: make(chan raft.RPC), hear: hear, heard: map[raft.ServerID]testimony{}}
+	return &witness{transport: t, requests: make(chan raft.RPC), hear: hear, heard: map[raft.ServerID]testimony{}, failed: map[raft.ServerID]uint64{}}
 }
 
 // SetHeartbeatHandler implements raft.Transport: heartbeats do not come through Consumer.
@@ -76,6 +77,7 @@ func (w *witness) number() uint64 {
 func (w *witness) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := w.number()
 	if err := w.transport.AppendEntries(id, target, args, resp); err != nil {
+		w.fail(id)
 		return err
 	}
 	if resp.Term == args.Term {
