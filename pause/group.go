@@ -44,7 +44,8 @@ type tracee struct {
 type group struct {
 	cfg       Config
 	sys       *kernel.Sys
-	available func(pids ...int) int64 // availableMemory
+	available func(pids ...int) int64 // that of gauge
+	gauge     *gauge
 	ranks     []Rank
 	externals []External
 	files     identities // of mapped files
@@ -60,7 +61,8 @@ type group struct {
 }
 
 func newGroup(cfg Config) *group {
-	return &group{cfg: cfg, sys: cfg.Sys, available: availableMemory, procs: map[int]*tracee{}}
+	m := &gauge{FS: os.DirFS("/")}
+	return &group{cfg: cfg, sys: cfg.Sys, available: m.available, gauge: m, procs: map[int]*tracee{}}
 }
 
 // setRanks replaces the ranks; tracers of processes that are no longer known

@@ -135,6 +135,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	snap := p.tentative
 	obs := &obstacles{retry: true}
 	procs := p.group.list()
+	p.group.gauge.forget() // a checkpoint goes by the limits of this moment
 	snap.lean = p.cfg.Backing != BackingDisk && (p.thrift.left > 0 || !p.group.copiesFit())
 	if p.cfg.Backing != BackingCopy || snap.lean {
 		begin := time.Now()

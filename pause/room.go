@@ -13,17 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// availableMemory returns how many more bytes can be allocated before the kernel swaps or kills a process:
-// the minimum of what the machine has left and what the control groups' limits leave to us and to pids, whose
-// groups are charged for their copy-on-write pages. It returns 0 if that cannot be determined.
-func availableMemory(pids ...int) int64 {
-	left, _, err := availableIn(os.DirFS("/"), pids)
-	if err != nil {
-		return 0
-	}
-	return max(0, left)
-}
-
 // Memory returns what is available to us, as an image.Memory: size is the machine's memory, or the
 // limit of a control group that would be reached first.
 //
@@ -66,6 +55,10 @@ func availableIn(root fs.FS, pids []int) (least, size int64, err error) {
 		if err != nil {
 			return 0, 0, err
 		}
+		if seen[string(groups)] { // most processes are in the same groups
+			continue
+		}
+		seen[string(groups)] = true
 		for _, g := range memoryGroups(string(mounts), string(groups)) {
 			for dir := g.dir; !seen[dir]; dir = path.Dir(dir) {
 				seen[dir] = true

@@ -58,7 +58,7 @@ func TestAvailable(t *testing.T) {
 			t.Errorf("%s: %d bytes in all", name, size)
 		}
 	}
-	if n := availableMemory(os.Getpid()); n <= 0 {
+	if n := newGroup(Config{}).available(os.Getpid()); n <= 0 {
 		t.Errorf("%d bytes here", n)
 	}
 	if left, size, err := Memory(); err != nil || left <= 0 || size < left {

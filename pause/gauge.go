@@ -1,0 +1,68 @@
+package pause
+
+import (
+	"io/fs"
+	"path"
+	"sync"
+	"time"
+)
+
+// gauge is a file tree that makes frequent looks at the available memory cheap. It reads the counters
+// every time, but mounts, memberships and limits only once in gaugeKeeps. Safe for concurrent use.
+type gauge struct {
+	fs.FS
+
+	mu    sync.Mutex // guards below
+	since time.Time
+	kept  map[string]reading
+}
+
+// reading is the result of reading a file. That a file is missing is kept, too.
+type reading struct {
+	text []byte
+	err  error
+}
+
+// gaugeKeeps is how late a gauge may learn of a new limit, or that a process has moved to another group.
+const gaugeKeeps = time.Second
+
+// available returns how many more bytes can be allocated before the kernel swaps or kills a process:
+// the minimum of what the machine has left and what the control groups' limits leave to us and to pids, whose
+// groups are charged for their copy-on-write pages. It returns 0 if that cannot be determined.
+func (g *gauge) available(pids ...int) int64 {
+	left, _, err := availableIn(g, pids)
+	if err != nil {
+		g.forget() // a group may be gone
+		left, _, err = availableIn(g, pids)
+	}
+	if err != nil {
+		return 0
+	}
+	return max(0, left)
+}
+
+// forget has the next look read all files.
+func (g *gauge) forget() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.kept = nil
+}
+
+// ReadFile implements fs.ReadFileFS, except that the caller must not change the result.
+func (g *gauge) ReadFile(name string) ([]byte, error) {
+	switch path.Base(name) {
+	case "meminfo", "memory.current", "memory.usage_in_bytes", "memory.stat":
+		return fs.ReadFile(g.FS, name)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.kept == nil || time.Since(g.since) > gaugeKeeps {
+		g.kept, g.since = map[string]reading{}, time.Now()
+	}
+	r, ok := g.kept[name]
+	if !ok {
+		r.text, r.err = fs.ReadFile(g.FS, name)
+		g.kept[name] = r
+	}
+	return r.text, r.err
+}
