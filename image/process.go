@@ -81,6 +81,7 @@ type Mapping struct {
 	File       *MappedFile `json:",omitempty"` // file, shared-file, deleted
 	Gone       *MappedFile `json:",omitempty"` // of anonymous ones: the deleted file that it was a private mapping of; all pages are in the image
 	Object     int         `json:",omitempty"` // 1-based index into Manifest.Objects: shared anonymous memory, memfd, deleted files
+	AIO        *AIORing    `json:",omitempty"` // of kind aio
 	Grows      bool        // MAP_GROWSDOWN
 	Advice     []string    `json:",omitempty"` // VmFlags that matter: hg nh dd wf dc lo nr sl ...
 }
@@ -102,6 +103,7 @@ const (
 	MapObject     MapKind = "object"      // shared anonymous, memfd, unlinked shm: contents are in the image
 	MapHeap       MapKind = "heap"
 	MapStack      MapKind = "stack"
+	MapAIO        MapKind = "aio" // the ring of a context of io_setup(2)
 	MapVDSO       MapKind = "vdso"
 	MapVVAR       MapKind = "vvar" // [vvar] and [vvar_vclock]
 	MapVsyscall   MapKind = "vsyscall"
@@ -202,7 +204,7 @@ type FDKind string
 // The kinds of descriptors. Everything else is an obstacle.
 const (
 	FDFile     FDKind = "file"   // regular file or directory
-	FDDevice   FDKind = "device" // /dev/null, zero, full, random, urandom
+	FDDevice   FDKind = "device" // /dev/null, zero, full, random, urandom, console
 	FDPipe     FDKind = "pipe"
 	FDFifo     FDKind = "fifo"
 	FDEventfd  FDKind = "eventfd"

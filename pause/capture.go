@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sort"
 	"time"
@@ -101,25 +100,7 @@ func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (priv
 		}
 	}
 	c.apart = apart(c.image.Maps)
-	return private, maps, errors.Join(checkVDSO(p, maps, obs), noteBirths(p.pid, c.image.Maps))
-}
-
-// checkVDSO reports an obstacle if p has unmapped the vdso or vvar pages: a restart has to move them all.
-func checkVDSO(p *tracee, maps []proc.Map, obs *obstacles) error {
-	for _, name := range []string{"[vdso]", "[vvar]"} {
-		named := func(m proc.Map) bool { return m.Path == name }
-		if slices.ContainsFunc(maps, named) {
-			continue
-		}
-		ours, err := proc.Maps(os.Getpid())
-		if err != nil {
-			return err
-		}
-		if slices.ContainsFunc(ours, named) {
-			obs.add(p, "it has unmapped the kernel's %s, which is not supported", name)
-		}
-	}
-	return nil
+	return private, maps, errors.Join(obs.unsupported(p, process.LookAIO(p.frozen, c.image.Maps)), noteBirths(p.pid, c.image.Maps))
 }
 
 // readable returns the pages of a file mapping that exist: the mapping may be

@@ -291,6 +291,8 @@ func identifyDevice(o *openFile, id identity) (identity, string) {
 	switch {
 	case major == 1 && (minor == 3 || minor == 5 || minor == 7 || minor == 8 || minor == 9):
 		id.kind = image.FDDevice
+	case major == 5 && minor == 1: // the console: its settings are the machine's, not the program's
+		id.kind = image.FDDevice
 	case major == 5 && minor == 0:
 		id.kind = image.FDTTY // whatever terminal the session has
 	case major == 4, major >= 136 && major <= 143:

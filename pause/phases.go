@@ -92,10 +92,14 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	if err != nil {
 		return err
 	}
-	if e.Op != opFreezeCheckpoint {
-		return nil
-	}
 	obs := &obstacles{retry: true}
+	err = p.group.awaitAIO(ctx, obs)
+	if e.Op != opFreezeCheckpoint {
+		return err // a rollback cancels the requests that stay
+	}
+	if err != nil {
+		return errors.Join(err, p.endStall(ctx))
+	}
 	for _, rank := range gone {
 		obs.list = append(obs.list, fmt.Sprintf("rank %d has ended", rank))
 	}

@@ -15,22 +15,17 @@ import (
 
 // moveKernels unmaps everything of the executed program and moves the kernel's
 // own mappings to where the image has them, by way of a place that is free
-// before and after, since old and new places may overlap.
+// before and after, since old and new places may overlap. finish unmaps those that the program had
+// unmapped: injection needs the vdso until the program's code is there.
 // Source: vdso(7); arch/x86/entry/vdso/vma.c, vdso_mremap.
-func moveKernels(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *image.Process) error {
+func moveKernels(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *image.Process) (finish func() error, err error) {
 	now, then := specials(maps), wantedSpecials(want)
-	if len(now) != len(then) {
-		return fmt.Errorf("%w: the kernel maps %d parts, the image has %d", image.ErrMismatch, len(now), len(then))
-	}
-	batch := f.Batch(f.Leader())
 	park, err := parking(maps, want.Maps, now)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	batch := f.Batch(f.Leader())
 	for i, m := range now {
-		if m.Len() != then[i].End-then[i].Start {
-			return fmt.Errorf("%w: part %d has %d bytes, in the image %d", image.ErrMismatch, i, m.Len(), then[i].End-then[i].Start)
-		}
 		batch.Call(unix.SYS_MREMAP, m.Start, m.Len(), m.Len(), unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED, park[i])
 	}
 	for _, m := range maps {
@@ -38,13 +33,38 @@ func moveKernels(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *ima
 			batch.Call(unix.SYS_MUNMAP, m.Start, m.Len())
 		}
 	}
+	var unwanted []kernel.Range
 	for i, m := range now {
-		batch.Call(unix.SYS_MREMAP, park[i], m.Len(), m.Len(), unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED, then[i].Start)
+		if v, _ := Describe(&m); len(then) == 0 || then[0].Kind != v.Kind || then[0].End-then[0].Start != m.Len() {
+			unwanted = append(unwanted, kernel.Range{Start: park[i], End: park[i] + m.Len()})
+			continue
+		}
+		batch.Call(unix.SYS_MREMAP, park[i], m.Len(), m.Len(), unix.MREMAP_MAYMOVE|unix.MREMAP_FIXED, then[0].Start)
+		then = then[1:]
+	}
+	if len(then) > 0 {
+		return nil, fmt.Errorf("%w: the kernel maps no %s of %d bytes", image.ErrMismatch, then[0].Kind, then[0].End-then[0].Start)
 	}
 	if err := batch.Run(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	return f.VDSOMoved()
+	return func() error { return unmapKernels(ctx, f, unwanted) }, f.VDSOMoved()
+}
+
+func unmapKernels(ctx context.Context, f *proc.Frozen, parts []kernel.Range) error {
+	if len(parts) == 0 {
+		return nil
+	}
+	b := f.Batch(f.Leader())
+	for _, r := range parts {
+		b.Call(unix.SYS_MUNMAP, r.Start, r.Len())
+	}
+	return errors.Join(b.Run(ctx), f.VDSOMoved())
+}
+
+// hasVDSO reports whether the program has kept its vdso.
+func hasVDSO(p *image.Process) bool {
+	return slices.ContainsFunc(p.Maps, func(m image.Mapping) bool { return m.Kind == image.MapVDSO })
 }
 
 // specials returns the mappings of the kernel, [vvar]... and [vdso], by address.

@@ -35,6 +35,9 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		if err := f.Avoid(ctx, ranges(want)); err != nil {
 			return err
 		}
+		if err := endAIO(ctx, f); err != nil {
+			return fmt.Errorf("end asynchronous I/O: %w", err)
+		}
 		b := f.Batch(f.Leader())
 		brk := b.Call(unix.SYS_BRK, want.MM.Brk) // undoes any growth of the heap
 		if err := b.Run(ctx); err != nil {
@@ -54,7 +57,13 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		if err != nil || len(steps) == 0 {
 			return err
 		}
-		if err := remap(ctx, f, steps, from, true); err != nil {
+		if err = remap(ctx, f, steps, from, true); !hasVDSO(want) { // injection may have used code that is unmapped now
+			err = errors.Join(err, f.VDSOMoved())
+		}
+		if err != nil {
+			return err
+		}
+		if err := makeAIO(ctx, f, want); err != nil {
 			return err
 		}
 		return lookAgain(f, want.Maps)
@@ -108,9 +117,9 @@ func LayoutAnew(ctx context.Context, f *proc.Frozen, want *image.Process, from B
 		if err != nil {
 			return err
 		}
-		finish := func() error { return nil }
-		if from.VDSO == nil {
-			err = moveKernels(ctx, f, maps, want)
+		var finish func() error
+		if from.VDSO == nil || !hasVDSO(want) {
+			finish, err = moveKernels(ctx, f, maps, want)
 		} else {
 			want, finish, err = redirect(ctx, f, maps, want, from.VDSO)
 		}
@@ -124,6 +133,9 @@ func LayoutAnew(ctx context.Context, f *proc.Frozen, want *image.Process, from B
 			}
 		}
 		if err := errors.Join(remap(ctx, f, steps, from, false), finish()); err != nil {
+			return err
+		}
+		if err := makeAIO(ctx, f, want); err != nil {
 			return err
 		}
 		// Where heap, stack and arguments are. Source: PR_SET_MM_MAP(2const).

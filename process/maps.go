@@ -56,8 +56,8 @@ func Describe(m *proc.Map) (v image.Mapping, why string) {
 		return v, "device memory is not supported"
 	case m.HasFlag("um") || m.HasFlag("ui"):
 		return v, "memory under userfaultfd is not supported"
-	case m.Path == "/[aio]":
-		return v, "contexts of asynchronous I/O (io_setup) are not supported"
+	case m.Path == proc.AIOPath:
+		v.Kind = image.MapAIO
 	case m.Shared && (strings.HasPrefix(m.Path, "[anon_shmem:") || m.Gone || IsSegment(m.Path)):
 		v.Kind, v.File = image.MapObject, file
 	case m.Shared:
@@ -234,6 +234,9 @@ func sameMapping(s *image.Mapping, l *proc.Map) bool {
 	now, why := Describe(l)
 	if why != "" || s.Shared != l.Shared {
 		return false
+	}
+	if s.Kind == image.MapAIO {
+		return now.Kind == image.MapAIO
 	}
 	if s.Gone != nil { // anonymous after a restart
 		return l.Ino == 0 || now.Gone != nil && now.Gone.Ino == s.Gone.Ino && now.Gone.Path == s.Gone.Path && s.Offset-s.Start == l.Offset-l.Start

@@ -14,14 +14,16 @@ import (
 // Expected errors: *Error with EBUSY while a thread waits inside the socket
 // (kernels before 6.7). Source: connect(2), AF_UNSPEC.
 func (s *Sys) Disconnect(fd int) error {
-	return s.do("connect AF_UNSPEC", 0, func() error {
-		sa := unix.RawSockaddr{Family: unix.AF_UNSPEC}
-		_, _, errno := unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&sa)), unsafe.Sizeof(sa))
-		if errno != 0 {
-			return errno
-		}
-		return nil
-	})
+	return s.do("connect AF_UNSPEC", 0, func() error { return disconnect(fd) })
+}
+
+func disconnect(fd int) error {
+	sa := unix.RawSockaddr{Family: unix.AF_UNSPEC}
+	_, _, errno := unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&sa)), unsafe.Sizeof(sa))
+	if errno != 0 {
+		return errno
+	}
+	return nil
 }
 
 // getsockoptBytes reads an option into b; the kernel may fill only its beginning.

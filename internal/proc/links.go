@@ -69,7 +69,7 @@ func rename(pid int, maps []Map) {
 	links := Links{Root: Root(pid)}
 	for i := range maps {
 		m := &maps[i]
-		if !m.Gone || !m.Shared || !strings.HasPrefix(m.Path, "/") || m.Path == "/dev/zero" || strings.HasPrefix(m.Path, "/memfd:") || strings.HasPrefix(m.Path, "/SYSV") {
+		if !m.Gone || !m.Shared || !strings.HasPrefix(m.Path, "/") || m.Path == "/dev/zero" || m.Path == AIOPath || strings.HasPrefix(m.Path, "/memfd:") || strings.HasPrefix(m.Path, "/SYSV") {
 			continue
 		}
 		if path, ok := links.Find(m.Path, m.Dev, m.Ino); ok {

@@ -52,6 +52,9 @@ func (m *Map) Special() bool {
 	return false
 }
 
+// AIOPath is the Path of the ring of a context of io_setup(2).
+const AIOPath = "/[aio]"
+
 // Maps reads /proc/PID/maps.
 func Maps(pid int) ([]Map, error) {
 	return readMaps(pid, "maps")

@@ -120,7 +120,7 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 // TestThings: what a fixture says of each of its things is that it was kept, but
 // for the known faults; and those are still there.
 func TestThings(t *testing.T) {
-	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "leases", "raw", "jail"} {
+	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "leases", "raw", "jail", "aio"} {
 		for name, disturb := range ways() {
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -146,11 +146,12 @@ func alone() map[string][]string {
 			"PR_SET_KEEPCAPS", "PR_SET_TSC", "keyring of a session", "sched policy deadline",
 			"mlockall future", "mlockall future since",
 		},
+		"aio":       {"context that is made later", "context of a parent", "request that is submitted later"},
 		"advice":    {"mseal", "MAP_DROPPABLE"},
 		"children":  {"ended child", "child that is waited for later", "group of an ended child", "SEM_UNDO", "SEM_UNDO that SETVAL clears later"},
 		"deleted":   {"deleted directory that outlives the one above", "deleted directory below one that is replaced later"},
 		"terminals": {"terminal of a session that is closed later"},
-		"owners":    {"O_PATH", "O_TMPFILE", "mode of a file", "epoll of a child's descriptor"},
+		"owners":    {"O_PATH", "O_TMPFILE", "mode of a file", "/dev/console", "epoll of a child's descriptor"},
 	}
 }
 
@@ -207,10 +208,10 @@ func TestRefusedThings(t *testing.T) {
 		{"deleted", map[string]string{"deleted directory in a protected one": "shut/in (deleted)): a restart could not make it again"}},
 		{"deleted", map[string]string{"watch of a deleted directory": "the file of watch 1"}},
 		{"children", map[string]string{"working directory in /proc of an ended child": "working directory /proc/"}},
-		{"children", map[string]string{"unmapped vdso": "has unmapped the kernel's"}},
 		{"advice", map[string]string{"userfaultfd": "[userfaultfd]"}},
 		{"advice", map[string]string{"memfd_secret": "/secretmem"}},
-		{"advice", map[string]string{"io_setup": "io_setup"}},
+		{"aio", map[string]string{"request that stays in flight": "io_submit stay in flight"}},
+		{"aio", map[string]string{"inherited ring": "inherited the ring of io_setup"}},
 		{"attributes", map[string]string{"timer of some thread's clock": "CLOCK_THREAD_CPUTIME_ID"}},
 		{"attributes", map[string]string{"ignored SIGTRAP": "SIGTRAP is ignored"}},
 		{"attributes", map[string]string{"pending SIGTRAP": "SIGTRAP is pending"}},

@@ -46,7 +46,10 @@ func (s Socket) readSettings() (m map[string]string, why string, err error) {
 	if err := s.readBytes(m); err != nil {
 		return nil, "", err
 	}
-	if s.Kind&(UDP|Raw) != 0 {
+	if m[sticky], why, err = s.readSticky(); err != nil {
+		return nil, "", fmt.Errorf("option %s: %w", sticky, err)
+	}
+	if why == "" && s.Kind&(UDP|Raw) != 0 {
 		if m[groups], why, err = s.groups(); err != nil {
 			return nil, "", fmt.Errorf("option %s: %w", groups, err)
 		}
@@ -125,6 +128,9 @@ func (s Socket) writeSettings(want map[string]string) error {
 	}
 	if err := s.join(want[groups]); err != nil {
 		return fmt.Errorf("option %s: %w", groups, err)
+	}
+	if err := s.writeSticky(want[sticky]); err != nil {
+		return fmt.Errorf("option %s to %q: %w", sticky, want[sticky], err)
 	}
 	for _, o := range interfaces() {
 		if err := s.setNamed(&o, want[o.name]); err != nil {

@@ -1,5 +1,5 @@
 // What is said of memory beside its contents: madvise(2), mlock(2), mbind(2),
-// mseal(2), prctl(2) PR_SET_VMA, and asynchronous input and output of io_setup(2).
+// mseal(2), prctl(2) PR_SET_VMA.
 #include "things.h"
 #include <errno.h>
 #include <sys/mman.h>
@@ -72,7 +72,6 @@ static void *m[32];
 int main(int argc, char **argv) {
   (void)argc;
   for (int i = 0; i < 32; i++) m[i] = i >= 30 ? 0 : map(i == 10 ? MAP_SHARED : i == 11 ? MAP_NORESERVE : i == 12 ? MAP_GROWSDOWN : 0), mmap(0, 4096, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  static unsigned long aio;
   struct thing things[] = {
 #define ADVISE(name, i, yes, no, flag) {name, FN(!madvise(m[i], SIZE, first ? yes : no)), FN(vm_flag(m[i], " " flag) == first)}
     ADVISE("MADV_HUGEPAGE", 0, MADV_HUGEPAGE, MADV_NOHUGEPAGE, "hg"),
@@ -95,8 +94,6 @@ int main(int argc, char **argv) {
     {"PR_SET_VMA_ANON_NAME", FN(!prctl(PR_SET_VMA, PR_SET_VMA_ANON_NAME, m[15], SIZE, first ? "one" : "two")), FN(named(m[15], first ? "[anon:one]" : "[anon:two]"))},
     {"mseal", FN(!first || !syscall(462, m[16], SIZE, 0)), FN(munmap(m[16], SIZE) == -1 && errno == EPERM), ALONE},
     {"pkey_mprotect", FN(({ static int key; if (!key) key = pkey_alloc(0, 0); key > 0 && !pkey_mprotect(m[17], SIZE, 3, first ? key : 0); })), FN(1)},
-    {"io_setup", FN(({ int r = first ? syscall(SYS_io_setup, 8, &aio) : syscall(SYS_io_destroy, aio); r == 0; })),
-     FN((syscall(SYS_io_getevents, aio, 0, 1, m[18], 0) == 0) == first), ALONE},
     {"userfaultfd", FN(({ static int fd; if (first) fd = syscall(SYS_userfaultfd, O_CLOEXEC | 1); else close(fd); fd > 0; })), FN(1), ALONE},
     {"MAP_HUGETLB", FN(({ void *p = mmap(0, 1 << 21, 3, MAP_PRIVATE | MAP_ANONYMOUS | MAP_HUGETLB, -1, 0); p != MAP_FAILED; })), FN(1), ALONE},
     {"memfd_secret", FN(({ static int fd; if (first) fd = syscall(447, O_CLOEXEC); fd > 0; })), FN(1), ALONE},

@@ -10,6 +10,7 @@
 #include <sys/resource.h>
 #include <sys/sem.h>
 #include <sys/stat.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
@@ -163,17 +164,34 @@ static pid_t follower(pid_t *group) {
 
 static pid_t job, job_group, suspended;
 
-// without_vdso starts a child that unmaps it.
-static int without_vdso(void) {
-  int p[2];
+// kernels counts the mappings of process pid whose names begin with prefix; with drop we unmap them.
+static int kernels(pid_t pid, const char *prefix, int drop) {
   char line[256];
   unsigned long a, b;
-  need(!pipe(p));
-  if ((kids[nkids++] = fork())) return !close(p[1]) && read(p[0], line, 1) == 1;
-  for (FILE *maps = fopen("/proc/self/maps", "r"); fgets(line, sizeof line, maps);)
-    if (strstr(line, "[vdso]") && sscanf(line, "%lx-%lx", &a, &b) == 2 && !munmap((void *)a, b - a)) need(write(p[1], "x", 1) == 1);
-  close(p[1]);
-  for (;;) pause();
+  int n = 0;
+  sprintf(line, "/proc/%d/maps", pid);
+  FILE *maps = fopen(line, "r");
+  while (fgets(line, sizeof line, maps))
+    if (strstr(line, prefix) && sscanf(line, "%lx-%lx", &a, &b) == 2) n += !drop || !munmap((void *)a, b - a);
+  fclose(maps);
+  return n;
+}
+
+static struct bare { pid_t pid; int talk[2]; } no_vdso, no_vvar;
+
+// without starts a child that unmaps those, and then echoes.
+static int without(struct bare *c, const char *prefix) {
+  char x;
+  need(!socketpair(AF_UNIX, SOCK_STREAM, 0, c->talk));
+  if ((c->pid = kids[nkids++] = fork())) return 1;
+  kernels(getpid(), prefix, 1);
+  for (;;) need(read(c->talk[1], &x, 1) == 1 && write(c->talk[1], &x, 1) == 1);
+}
+
+static int lacks(struct bare *c, const char *prefix) {
+  char x;
+  return write(c->talk[0], "x", 1) == 1 && read(c->talk[0], &x, 1) == 1 && !kernels(c->pid, prefix, 0) &&
+         kernels(c->pid, " [v", 0) == kernels(getpid(), " [v", 0) - kernels(getpid(), prefix, 0);
 }
 
 int main(int argc, char **argv) {
@@ -215,7 +233,8 @@ int main(int argc, char **argv) {
     {"working directory in /proc of an ended child", FN(({ char p[32]; pid_t pid = ended(0); sprintf(p, "/proc/%d", pid);
        if (!(kids[nkids++] = fork())) { need(!chdir(p)); raise(SIGSTOP), idle(0); }
        waitpid(kids[nkids - 1], 0, WUNTRACED) > 0 && waitpid(pid, 0, 0) == pid; })), FN(1), ALONE},
-    {"unmapped vdso", FN(without_vdso()), FN(1), ALONE},
+    {"unmapped vdso", FN(!first || without(&no_vdso, "[vdso]")), FN(lacks(&no_vdso, "[vdso]"))},
+    {"unmapped vvar", FN(!first || without(&no_vvar, "[vvar]")), FN(lacks(&no_vvar, "[vvar]"))},
     {"unshare CLONE_FILES of a thread", FN(!first || begin(&own_files)), FN(differs(&own_files, 2)), ALONE},
     {"unshare CLONE_FS of a thread", FN(!first || begin(&own_fs)), FN(differs(&own_fs, 3)), ALONE},
     {"ended first thread of a child", FN(!first || behead()), FN(state(headless) == 'Z' && tasks(headless) == 2), ALONE},

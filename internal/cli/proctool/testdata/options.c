@@ -191,6 +191,25 @@ static void connect_udp(void) {
   need(!bind(receiver, (void *)&a, n) && !getsockname(receiver, (void *)&a, &n) && !connect(sender, (void *)&a, n));
 }
 
+static int set_sticky(int fd, int index) {
+  struct in6_pktinfo v = {.ipi6_ifindex = index};
+  return !setsockopt(fd, IPPROTO_IPV6, IPV6_PKTINFO, &v, sizeof v);
+}
+
+// sticky tells whether a socket has the loopback as its interface: it rejects datagrams that name
+// another one. 0x10 sends nothing.
+static int sticky(int fd) {
+  struct sockaddr_in6 to = {.sin6_family = AF_INET6, .sin6_port = htons(9), .sin6_addr = IN6ADDR_LOOPBACK_INIT};
+  struct { struct cmsghdr h; struct in6_pktinfo v; } c = {{CMSG_LEN(sizeof c.v), IPPROTO_IPV6, IPV6_PKTINFO}, {.ipi6_ifindex = 999999}};
+  struct msghdr m = {&to, sizeof to, 0, 0, &c, sizeof c, 0};
+  return sendmsg(fd, &m, 0x10) < 0 && errno == EINVAL && (c.v.ipi6_ifindex = 1, !sendmsg(fd, &m, 0x10));
+}
+
+static int port(int fd) {
+  struct sockaddr_in6 a;
+  return getsockname(fd, (void *)&a, &(socklen_t){sizeof a}) ? -1 : a.sin6_port;
+}
+
 int main(int argc, char **argv) {
   (void)argc;
   open_sockets();
@@ -199,7 +218,12 @@ int main(int argc, char **argv) {
   group = socket(AF_INET, SOCK_DGRAM, 0), quiet = socket(AF_INET, SOCK_DGRAM, 0), bound = socket(AF_INET, SOCK_DGRAM, 0), half = socket(AF_INET, SOCK_DGRAM, 0);
   struct sockaddr_in a = {.sin_family = AF_INET, .sin_port = htons(9), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
   need(!connect(half, (void *)&a, sizeof a));
+  static int fixed, fixed_later, portless;
+  fixed = socket(AF_INET6, SOCK_DGRAM, 0), fixed_later = socket(AF_INET6, SOCK_DGRAM, 0), portless = socket(AF_INET6, SOCK_DGRAM, 0);
   struct thing things[400] = {
+    {"IPV6_PKTINFO", FN(set_sticky(fixed, first)), FN(sticky(fixed) == first)},
+    {"IPV6_PKTINFO since", FN(set_sticky(fixed_later, !first)), FN(sticky(fixed_later) != first)},
+    {"udp socket without a port", FN(set_sticky(portless, first)), FN(port(portless) == 0)},
     {"SO_RCVTIMEO", FN(set_time(fds[UDP], SO_RCVTIMEO, first ? 3 : 5)), FN(time_of(fds[UDP], SO_RCVTIMEO) == (first ? 3 : 5))},
     {"SO_SNDTIMEO", FN(set_time(fds[PAIR], SO_SNDTIMEO, first ? 3 : 5)), FN(time_of(fds[PAIR], SO_SNDTIMEO) == (first ? 3 : 5))},
     {"SO_LINGER", FN(({ struct linger v = {first, 3}; !setsockopt(fds[CONN], SOL_SOCKET, SO_LINGER, &v, sizeof v); })),

@@ -167,6 +167,7 @@ static int open_of_thread(long to) {
 
 int main(int argc, char **argv) {
   (void)argc;
+  static int console;
   signal(SIGIO, SIG_IGN);
   signal(SIGUSR1, SIG_IGN);
   static int told_by[2], p[2], q[2], s[2], tmp, del, own, old, mem, sealed, dir, ep, one, file, path;
@@ -248,6 +249,8 @@ int main(int argc, char **argv) {
     {"packet mode of a pipe", FN(({ int d[2]; !pipe2(d, O_DIRECT); })), FN(1), ALONE},
     {"notification pipe", FN(({ int d[2]; !pipe2(d, O_EXCL); })), FN(1), ALONE},
     {"fanotify", OPEN(fanotify_init(0, O_RDONLY))},
+    {"/dev/console", FN(({ if (first) console = open("/dev/console", O_WRONLY | O_NOCTTY); first ? console >= 0 : !close(console); })),
+     FN(({ struct stat st; (!fstat(console, &st) && st.st_rdev == (5 << 8 | 1)) == first; })), ALONE},
     {"io_uring", OPEN(({ char v[256] = {0}; syscall(425, 4, v); }))},
     {"perf_event_open", OPEN(({ char v[128] = {1, 0, 0, 0, 112}; syscall(SYS_perf_event_open, v, 0, -1, -1, 0); }))},
     {"landlock ruleset", OPEN(({ uint64_t v = 1; syscall(444, &v, 8, 0); }))},
