@@ -28,13 +28,26 @@ func (l *FileLock) End() int64 {
 	return l.Start + l.Length - 1
 }
 
-// Lease is a lease for reading (F_SETLEASE), with the state of its file.
+// Lease is a lease (F_SETLEASE), with the state of its file.
 type Lease struct {
 	FD      int    `json:"fd"`
 	Path    string `json:"path"`
 	Size    int64  `json:"size"`
 	MtimeNS int64  `json:"mtime_ns"`
+	Write   bool   `json:"write,omitempty"`
+	// Yields is set while the lease is being broken: it is the access that somebody has asked for.
+	Yields string `json:"yields,omitempty"`
 }
+
+// What a lease that is being broken yields to.
+const (
+	ToReader = "reader" // the holder may keep a lease for reading
+	ToWriter = "writer" // the holder has to give it up
+)
+
+// Plain reports whether it is a lease for reading that nobody is breaking. Any other lease forbids
+// us to open its file.
+func (l *Lease) Plain() bool { return !l.Write && l.Yields == "" }
 
 // FileStamp is the state at the epoch of a file that is open for writing, to detect later whether
 // it was overwritten.

@@ -71,6 +71,7 @@ type Writer struct {
 	File   string // leads to the open file, such as /proc/123/fd/5
 	Append bool   // opened with O_APPEND, by all that have it open for writing
 	Update bool   // may well be changed in place: it can be read, too, or is not written at its end
+	Leased bool   // has a lease, which any other open would break: its contents are not kept
 
 	Announced bool        // each write through it comes to NoteWrite
 	Mapped    func() bool // some process has the file in shared memory; asked only of large files. Nil: none has

@@ -84,8 +84,12 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 		}
 		e.keepName(s)
 		f, ok := e.ofEpoch(s)
-		if !ok || !f.is(unix.S_IFREG) || w.Append && !again || !e.mustCopy(f.id) {
+		if !ok || !f.is(unix.S_IFREG) || w.Append && !again && !w.Leased || !e.mustCopy(f.id) {
 			return nil
+		}
+		if w.Leased {
+			note = s.path() + " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
+			return e.note(record(losses, f.id), note)
 		}
 		size := int64(f.st.Size)
 		if !again && w.Announced && size > min(fewBlocks*j.cfg.Block, *left) && (w.Mapped == nil || !w.Mapped()) {
@@ -113,7 +117,7 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 	late = map[int]bool{}
 	sent := make(chan int, len(writers))
 	for i, w := range writers {
-		if !j.isRemote(w) {
+		if w.Leased || !j.isRemote(w) {
 			continue
 		}
 		late[i] = true

@@ -132,7 +132,9 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 		}
 	}
 	for _, d := range t.descs { // before we open any file
-		checkLease(d, obs)
+		if err := t.checkLease(d, obs); err != nil {
+			return nil, err
+		}
 	}
 	t.noteNameless()
 	return t, nil

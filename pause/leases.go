@@ -1,6 +1,8 @@
 package pause
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -9,47 +11,129 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process"
 )
 
-// lease returns state and kind of the lease of a descriptor, as "ACTIVE READ"; "" for none.
-func (o *openFile) lease() string {
+// lease returns the lease of a descriptor, nil for none. Of one that yields to a writer the kernel
+// does not tell the kind; only a description that cannot write can have had one for reading.
+func (o *openFile) lease() *image.Lease {
 	for _, line := range o.info.Locks {
-		if f := strings.Fields(line); len(f) > 3 && f[1] == "LEASE" {
-			return f[2] + " " + f[3]
+		f := strings.Fields(line)
+		if len(f) < 4 || f[1] != "LEASE" {
+			continue
 		}
+		l := &image.Lease{FD: o.num, Path: o.link, Size: o.stat.Size, MtimeNS: o.stat.Mtim.Nano(), Write: f[3] == "WRITE"}
+		switch {
+		case f[2] == "ACTIVE":
+		case f[3] == "READ":
+			l.Write, l.Yields = true, image.ToReader
+		default:
+			l.Write, l.Yields = o.info.Flags&unix.O_ACCMODE != unix.O_RDONLY, image.ToWriter
+		}
+		return l
 	}
-	return ""
+	return nil
 }
 
-const leaseForReading = "ACTIVE READ"
+// exclusive reports whether the description has a lease that forbids us to open its file: we would
+// break it, or wait for its holder.
+func (d *description) exclusive() bool {
+	l := d.holders[0].lease()
+	return l != nil && !l.Plain()
+}
 
-// checkLease finds file leases that cannot be kept. A write lease is broken by any open of the file, and a
-// checkpoint opens it. For a lease that is being broken, the kernel does not report the time left.
-func checkLease(d *description, obs *obstacles) {
+// exclusiveFiles returns the files of such descriptions.
+func (t *fileTable) exclusiveFiles() map[fileKey]bool {
+	files := map[fileKey]bool{}
+	for _, d := range t.descs {
+		if st := &d.holders[0].stat; d.exclusive() {
+			files[fileKey{st.Dev, st.Ino}] = true
+		}
+	}
+	return files
+}
+
+// checkLease finds file leases that cannot be kept.
+func (t *fileTable) checkLease(d *description, obs *obstacles) error {
 	o, why := d.holders[0], ""
-	switch lease := o.lease(); {
-	case lease == "":
-		return
-	case lease != leaseForReading:
-		why = "that is for writing, or being broken,"
+	switch l := o.lease(); {
+	case slices.ContainsFunc(o.info.Locks, func(line string) bool { return strings.Contains(line, " DELEG ") }):
+		why = "that is a delegation (F_SETDELEG)"
+	case l == nil:
+		return nil
 	case d.Kind != image.FDFile || o.stat.Nlink == 0 || shmPath(o.link):
 		why = "on a file that is deleted or in memory" // we open those for writing
-	case slices.ContainsFunc(d.holders, func(h *openFile) bool { return h.num != o.num || h.p.pid == os.Getpid() }):
-		why = "of several descriptors" // its signal names one of them
+	case slices.ContainsFunc(d.holders, func(h *openFile) bool { return h.p.pid == os.Getpid() }): // in a message
+		why = "of a descriptor that is on its way"
+	case l.Yields != image.ToWriter && slices.ContainsFunc(d.holders, func(h *openFile) bool { return h.num != o.num }):
+		why = "of several descriptors" // its next signal names one of them
+	case l.Plain():
+		return nil
+	case isBelow(o.link, t.cfg.Own), (t.cfg.Files == job.FilesSave || t.cfg.Files == job.FilesVerify) && d.id.mode != unix.O_RDONLY:
+		why = "that is for writing, or being broken, on a file that is to be saved or verified,"
 	default:
-		return
+		if opened, err := t.needsOpening(d); !opened {
+			return err
+		}
+		why = "that is for writing, or being broken, on a file that is also mapped or locked,"
 	}
 	obs.add(o.p, "descriptor %d (%s): a lease (F_SETLEASE) %s is not supported", o.num, o.link, why)
+	return nil
+}
+
+// needsOpening reports whether we would have to open the file of d for the sake of locks or mappings.
+func (t *fileTable) needsOpening(d *description) (bool, error) {
+	st := &d.holders[0].stat
+	if slices.ContainsFunc(t.files, func(o *openFile) bool { return len(o.locks) > 0 && o.stat.Dev == st.Dev && o.stat.Ino == st.Ino }) {
+		return true, nil
+	}
+	for _, q := range t.procs {
+		maps, err := proc.Maps(q.pid)
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(maps, func(m proc.Map) bool { return m.Ino == st.Ino && (m.Dev == st.Dev || m.Path == d.holders[0].link) }) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // leases returns the file leases of process pid. A lease that processes share is assigned to the first of them.
 func (t *fileTable) leases(pid int) (list []image.Lease) {
 	for _, d := range t.descs {
-		if o := d.holders[0]; o.p.pid == pid && o.lease() != "" {
-			list = append(list, image.Lease{FD: o.num, Path: o.link, Size: o.stat.Size, MtimeNS: o.stat.Mtim.Nano()})
+		if l := d.holders[0].lease(); l != nil && d.holders[0].p.pid == pid {
+			list = append(list, *l)
 		}
 	}
 	return list
+}
+
+// leasesExclusively reports whether a process of the snapshot has a lease that is not plain.
+func (s *snapshot) leasesExclusively() bool {
+	return s != nil && slices.ContainsFunc(s.procs, func(c *captured) bool {
+		return c != nil && slices.ContainsFunc(c.image.Leases, func(l image.Lease) bool { return !l.Plain() })
+	})
+}
+
+// freeFiles releases all leases of frozen processes whose epoch has exclusive ones, which would
+// block whoever puts the files back. Only a rollback may follow: it takes them again.
+func (g *group) freeFiles(ctx context.Context, epochs ...*snapshot) error {
+	if !slices.ContainsFunc(epochs, (*snapshot).leasesExclusively) {
+		return nil
+	}
+	for _, q := range g.list() {
+		if q.frozen == nil {
+			continue
+		}
+		if err := process.EndLeases(ctx, q.frozen); err != nil && !errors.Is(err, kernel.ErrGone) {
+			return fmt.Errorf("rank %d: give up leases: %w", q.rank, err)
+		}
+	}
+	return nil
 }
 
 // endLeases releases the file leases that the epoch does not have; they would also block us when we
@@ -58,9 +142,9 @@ func (t *fileTable) endLeases(snap *snapshot) error {
 	for _, d := range t.descs {
 		o := d.holders[0]
 		had := func(c *captured) bool {
-			return c.pid == o.p.pid && slices.ContainsFunc(c.image.Leases, func(l image.Lease) bool { return l.FD == o.num && l.Path == o.link })
+			return c.pid == o.p.pid && slices.ContainsFunc(c.image.Leases, func(l image.Lease) bool { return l.Plain() && l.FD == o.num && l.Path == o.link })
 		}
-		if lease := o.lease(); lease == "" || lease == leaseForReading && slices.ContainsFunc(snap.procs, had) {
+		if l := o.lease(); l == nil || l.Plain() && slices.ContainsFunc(snap.procs, had) {
 			continue
 		}
 		err := t.withDup(d, func(fd int) error {

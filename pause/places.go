@@ -63,11 +63,11 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 	if err := ownDirs(p.cfg.Own).walk(root, func(path string, _ *unix.Stat_t) { places[path] = true }); err != nil {
 		return err
 	}
-	return p.notePlaces(root, snap, places, object)
+	return p.notePlaces(root, snap, places, t.exclusiveFiles(), object)
 }
 
-// notePlaces describes the given paths, directories first.
-func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, object func(fileKey, image.Object) int) error {
+// notePlaces describes the given paths, directories first. Files in leased get no spare copy.
+func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, leased map[fileKey]bool, object func(fileKey, image.Object) int) error {
 	left := int64(image.SpareLimit)
 	for _, path := range slices.Sorted(maps.Keys(places)) {
 		var st unix.Stat_t
@@ -85,7 +85,7 @@ func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, ob
 			key := fileKey{st.Dev, st.Ino}
 			at.Object = object(key, image.Object{})
 			whole := p.cfg.Whole && ownDirs(p.cfg.Own).owns(path)
-			if size := st.Blocks * 512; at.Object == 0 && (whole || size <= left) {
+			if size := st.Blocks * 512; at.Object == 0 && !leased[key] && (whole || size <= left) {
 				if !whole {
 					left -= size
 				}

@@ -176,7 +176,13 @@ func (p *Pod) Abandon(ctx context.Context, epoch job.Epoch) error {
 // Stop begins a recovery: every rank is stopped, a checkpoint under way is abandoned. Report.Marks has
 // the live TCP ends; Report.LostRanks has ranks that are gone.
 func (p *Pod) Stop(ctx context.Context) (*Report, error) {
-	return p.do(ctx, Event{Op: podapi.OpStop}, args{})
+	r, err := p.do(ctx, Event{Op: podapi.OpStop}, args{})
+	if err != nil || p.cfg.Undone == nil || p.cfg.Undo != nil {
+		return r, err
+	}
+	p.mu.Lock() // the caller puts the files back before the rollback
+	defer p.mu.Unlock()
+	return r, p.group.freeFiles(ctx, p.committed, p.tentative)
 }
 
 // Rollback puts every rank back to the epoch and leaves it frozen. generation numbers the recoveries of the

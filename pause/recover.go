@@ -74,6 +74,9 @@ func (rb *podRollback) clear(ctx context.Context) error {
 	if err := rb.checkBack(ctx); err != nil {
 		return err
 	}
+	if err := rb.group.freeFiles(ctx, rb.snap); err != nil {
+		return err
+	}
 	if rb.cfg.Undo != nil {
 		if err := rb.cfg.Undo(ctx); err != nil {
 			return err

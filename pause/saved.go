@@ -49,10 +49,10 @@ func (t *fileTable) stamp(s *stamps) {
 			old, known := s.known[key]
 			if known && old.stamp.Summed && old.size == v.size && old.stamp.MtimeNS == v.stamp.MtimeNS && old.stamp.CtimeNS == v.stamp.CtimeNS {
 				v.stamp.Sum, v.stamp.Summed = old.stamp.Sum, true
-			} else if fd, err := unix.Open(d.holders[0].path(), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0); err == nil {
+			} else if fd, err := t.openToSum(d); err == nil {
 				sum, err := image.SumFile(fd, v.size, true)
 				v.stamp.Sum, v.stamp.Summed = sum, err == nil // else a note says that nothing is known
-				_ = unix.Close(fd)                            // read only
+				_ = unix.Close(fd)                            // nothing is written through it
 			}
 		}
 		v.stamp.Append = v.stamp.Append && d.Flags&unix.O_APPEND != 0
@@ -65,6 +65,15 @@ func (t *fileTable) stamp(s *stamps) {
 		}
 	}
 	s.known = next
+}
+
+// openToSum returns a descriptor of ours for the file of d. If a lease forbids us to open the file, it
+// is the program's own description, which may not permit reading.
+func (t *fileTable) openToSum(d *description) (int, error) {
+	if d.exclusive() {
+		return t.dup(d.holders[0])
+	}
+	return unix.Open(d.holders[0].path(), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 }
 
 // journals returns the suffixes of the files that SQLite keeps beside a database. A journal begun after

@@ -257,10 +257,12 @@ func (t *fileTable) lookPassed(fd int, through *openFile, obs *obstacles) (int, 
 	if err == nil {
 		err = t.join(o, found)
 	}
+	if err == nil {
+		err = t.checkLease(t.descs[o.desc-1], found)
+	}
 	if err != nil {
 		return 0, err
 	}
-	checkLease(t.descs[o.desc-1], found)
 	if len(found.list) > 0 {
 		obs.add(through.p, "descriptor %d (%s): a descriptor on its way through it, %s, cannot be kept", through.num, through.link, o.link)
 	}

@@ -19,6 +19,7 @@ type Writer struct {
 	Path   string // set if no process has the file: it is in flight in a message
 	Append bool   // nothing but its end can be written
 	Update bool   // may well be changed in place: it can be read, too, or is not written at its end
+	Leased bool   // has a lease that another open of the file would break
 
 	Lowest, Highest int // of the numbers that processes have for it; Lowest is -1 while it is in flight
 }
@@ -38,7 +39,7 @@ func (p *Pod) Writers() ([]Writer, error) {
 		if d.Kind != image.FDFile || d.id.mode&unix.O_PATH != 0 || mode == unix.O_RDONLY || o.stat.Mode&unix.S_IFMT != unix.S_IFREG || o.stat.Nlink == 0 || shmPath(o.link) {
 			continue
 		}
-		w := Writer{Append: o.info.Flags&unix.O_APPEND != 0}
+		w := Writer{Append: o.info.Flags&unix.O_APPEND != 0, Leased: d.exclusive()}
 		w.Update = mode == unix.O_RDWR || !w.Append && o.info.Pos != o.stat.Size
 		w.Lowest, w.Highest = d.numbers()
 		if o.p.pid == os.Getpid() {

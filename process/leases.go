@@ -2,6 +2,7 @@ package process
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -12,20 +13,14 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// takeLeases makes process p retake the read leases that it has lost. A lease signals every change
+// takeLeases makes process p retake the leases that it has lost. A lease signals every change
 // of its file, but only while it is held, so a change since the epoch yields a note. It runs
 // before Restore, as taking a lease sets the receiver of its signal. Source: fcntl(2), F_SETLEASE.
 //
-// Expected errors: EAGAIN (somebody has the file open for writing); those of proc.Batch.Run.
+// Expected errors: EAGAIN (somebody has the file open); those of proc.Batch.Run.
 func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.Process) error {
 	for _, l := range p.Leases {
-		b := f.Batch(f.Leader())
-		has := b.Call(unix.SYS_FCNTL, uint64(l.FD), unix.F_GETLEASE) //nolint:gosec // a descriptor
-		err := b.Run(ctx)
-		if err == nil && has.Ret != unix.F_RDLCK {
-			b.Call(unix.SYS_FCNTL, uint64(l.FD), unix.F_SETLEASE, unix.F_RDLCK) //nolint:gosec // likewise
-			err = b.Run(ctx)
-		}
+		err := takeLease(ctx, f, &l)
 		var now os.FileInfo
 		if err == nil {
 			now, err = os.Stat(fmt.Sprintf("/proc/%d/fd/%d", f.PID, l.FD))
@@ -38,4 +33,53 @@ func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.
 		}
 	}
 	return nil
+}
+
+// takeLease takes one lease. One that was being broken is broken again, without a signal, as the
+// program has had that; its time to yield begins anew, because the kernel does not tell how much was left.
+func takeLease(ctx context.Context, f *proc.Frozen, l *image.Lease) error {
+	fd, kind := uint64(l.FD), int64(unix.F_RDLCK) //nolint:gosec // a descriptor
+	if l.Write {
+		kind = unix.F_WRLCK
+	}
+	b := f.Batch(f.Leader())
+	has := b.Call(unix.SYS_FCNTL, fd, unix.F_GETLEASE)
+	if err := b.Run(ctx); err != nil || l.Plain() && has.Ret == kind {
+		return err
+	}
+	b.Call(unix.SYS_FCNTL, fd, unix.F_SETLEASE, uint64(kind))
+	if l.Yields == "" {
+		return b.Run(ctx)
+	}
+	b.Call(unix.SYS_FCNTL, fd, unix.F_SETOWN, 0)
+	if err := b.Run(ctx); err != nil {
+		return err
+	}
+	mode := unix.O_RDONLY
+	if l.Yields == image.ToWriter {
+		mode = unix.O_WRONLY
+	}
+	ours, err := unix.Open(fmt.Sprintf("/proc/%d/fd/%d", f.PID, l.FD), mode|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	switch {
+	case err == nil:
+		return errors.Join(errUnsettled, unix.Close(ours))
+	case errors.Is(err, unix.EWOULDBLOCK):
+		return nil
+	}
+	return fmt.Errorf("break it again: %w", err)
+}
+
+// EndLeases makes a frozen process give up all its leases.
+//
+// Expected errors: those of proc.Batch.Run.
+func EndLeases(ctx context.Context, f *proc.Frozen) error {
+	fds, err := proc.FDs(f.PID)
+	if err != nil {
+		return err
+	}
+	b := f.Batch(f.Leader())
+	for _, fd := range fds {
+		b.Call(unix.SYS_FCNTL, uint64(fd), unix.F_SETLEASE, unix.F_UNLCK) //nolint:gosec // fails where there is none
+	}
+	return b.RunAll(ctx)
 }

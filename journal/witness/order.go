@@ -44,6 +44,7 @@ type Writer struct {
 	Path   string `json:"path,omitempty"`   // instead, when no process has it
 	Append bool   `json:"append,omitempty"` // O_APPEND
 	Update bool   `json:"update,omitempty"` // O_RDWR
+	Leased bool   `json:"leased,omitempty"` // F_SETLEASE
 
 	// Lowest and Highest bound the descriptor numbers under which processes have it.
 	Lowest  int `json:"lowest,omitempty"`

@@ -20,7 +20,7 @@ func Writers(procDir string, list []Writer) []journal.Writer {
 	out := make([]journal.Writer, len(list))
 	for i, w := range list {
 		file := w.File(procDir)
-		out[i] = journal.Writer{File: file, Append: w.Append, Update: w.Update, Announced: isSeen(w.Lowest) && isSeen(w.Highest)}
+		out[i] = journal.Writer{File: file, Append: w.Append, Update: w.Update, Leased: w.Leased, Announced: isSeen(w.Lowest) && isSeen(w.Highest)}
 		out[i].Mapped = func() bool {
 			var st unix.Stat_t
 			inodes, err := shared()

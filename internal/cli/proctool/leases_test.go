@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLeaseMissesChange: a restart names a file that was written while nobody held its lease.
+// TestLeaseMissesChange: a restart names a file that was written while nobody held its lease,
+// and one whose contents were not kept for the sake of its lease.
 func TestLeaseMissesChange(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -20,7 +21,8 @@ func TestLeaseMissesChange(t *testing.T) {
 	l = w.start("restart", "ckpt")
 	w.order("keep")
 	l.wantEnd(0)
-	if said := l.errs.String() + w.text(); !strings.Contains(said, "/stays changed since") || strings.Count(said, "has a lease") != 1 {
+	if said := l.errs.String() + w.text(); !strings.Contains(said, "/stays changed since") || strings.Count(said, "has a lease on it") != 1 ||
+		!strings.Contains(said, "/writer has a lease (F_SETLEASE) that a copy would break") {
 		t.Errorf("%q", said)
 	}
 }

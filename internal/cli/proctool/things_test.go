@@ -196,7 +196,8 @@ func TestRefusedThings(t *testing.T) {
 		{"owners", map[string]string{"descriptor of a time namespace": "(time:["}},
 		{"owners", map[string]string{"file of a thread of init": "a process that is not captured"}},
 		{"leases", map[string]string{
-			"lease for writing": "writer): a lease", "lease that is being broken": "broken): a lease", "lease of two descriptors": "two): a lease",
+			"lease for writing of a mapped file": "mapped): a lease", "lease for writing of a locked file": "locked): a lease",
+			"lease of two descriptors": "two): a lease", "F_SETDELEG": "F_SETDELEG",
 		}},
 		{"terminals", map[string]string{"locked terminal of a session": "which is locked"}},
 		{"owners", map[string]string{"F_NOTIFY": "F_NOTIFY"}},
