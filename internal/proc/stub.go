@@ -212,6 +212,7 @@ func (f *Frozen) findGadget(maps []Map) error {
 	if f.gadget != 0 {
 		return nil
 	}
+	var unread error
 	for _, vdso := range []bool{true, false} {
 		for _, m := range maps {
 			if (m.Path == "[vdso]") != vdso || m.Prot&unix.PROT_EXEC == 0 || m.Path == "[vsyscall]" {
@@ -219,6 +220,7 @@ func (f *Frozen) findGadget(maps []Map) error {
 			}
 			buf := make([]byte, min(m.Len(), 4<<20))
 			if err := f.ReadMem(m.Start, buf); err != nil {
+				unread = err
 				continue // a part may be unreadable: try the next mapping
 			}
 			if i := bytes.Index(buf, []byte{0x0f, 0x05}); i >= 0 {
@@ -227,7 +229,7 @@ func (f *Frozen) findGadget(maps []Map) error {
 			}
 		}
 	}
-	return errorf(f.PID, "inject: no syscall instruction found: %w", ErrUnsupported)
+	return errorf(f.PID, "inject: no syscall instruction found: %w", errors.Join(ErrUnsupported, unread))
 }
 
 // callRegs prepares the registers of th for a system call of ours.
