@@ -21,7 +21,7 @@ func (g *group) awaitAIO(ctx context.Context, obs *obstacles) error {
 		}
 		err := obs.unsupported(q, q.tracer.Do(func() error { return process.AwaitAIO(ctx, q.frozen) }))
 		if err != nil && !errors.Is(err, kernel.ErrGone) { // the next step reports the loss
-			return fmt.Errorf("rank %d: asynchronous I/O: %w", q.rank, err)
+			return errors.Join(fmt.Errorf("rank %d: asynchronous I/O: %w", q.rank, err), g.hidden(err))
 		}
 	}
 	return nil
