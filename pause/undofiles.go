@@ -226,6 +226,7 @@ func (pl *filePlan) descriptors(ctx context.Context, jobs []*undo) error {
 	}
 	for _, step := range []func() error{
 		pl.keep,
+		func() error { return pl.freeNames(ctx) },
 		func() error { return pl.ours.MakeAll(nil) },
 		func() error { return pl.control(ctx, jobs) },
 		func() error { return pl.ours.Install(ctx, frozen) },

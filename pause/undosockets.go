@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 
@@ -101,6 +102,31 @@ func (t *fileTable) bound() map[message.Bound]bool {
 		}
 	}
 	return names
+}
+
+// freeNames closes the live unix sockets that are not kept and have the abstract name of one that has
+// to be made. Unlike a path, such a name is free only when its socket is closed.
+func (pl *filePlan) freeNames(ctx context.Context) error {
+	stays, needed := map[*description]bool{}, map[string]bool{}
+	for i := range pl.descs {
+		d := &pl.descs[i]
+		if stays[d.live] = true; d.live == nil && d.want.Unix != nil && len(d.want.Unix.Name) > 0 && d.want.Unix.Name[0] == 0 {
+			needed[string(d.want.Unix.Name)] = true
+		}
+	}
+	for _, l := range pl.live.descs {
+		if l.unix == nil || stays[l] || !needed[string(l.unix.Name)] {
+			continue
+		}
+		for _, o := range l.holders {
+			b := o.p.frozen.Batch(o.p.frozen.Leader())
+			b.Call(unix.SYS_CLOSE, uint64(o.num)) //nolint:gosec // a descriptor
+			if err := b.Run(ctx); err != nil {
+				return fmt.Errorf("rank %d descriptor %d (%s): free its name: %w", o.p.rank, o.num, o.link, err)
+			}
+		}
+	}
+	return nil
 }
 
 // makeWay lets sockets that are about to be closed share their addresses with

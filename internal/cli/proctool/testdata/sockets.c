@@ -206,6 +206,9 @@ int main(int argc, char **argv) {
     {"socket that listens later", FN(({ int fd = first ? socket(AF_UNIX, SOCK_STREAM, 0) : -1;
        first ? !bind(fd, (void *)&(struct sockaddr_un){AF_UNIX, "later"}, sizeof(struct sockaddr_un)) && dup2(fd, 201) == 201 && !close(fd) : !listen(201, 1); })),
      FN(({ int is = -1; getsockopt(201, SOL_SOCKET, SO_ACCEPTCONN, &is, &(socklen_t){sizeof is}); is == !first; }))},
+    {"abstract socket that listens later", FN(({ int fd = first ? socket(AF_UNIX, SOCK_STREAM, 0) : -1; struct name x = abstract(20);
+       first ? !bind(fd, (void *)&x.a, x.n) && dup2(fd, 202) == 202 && !close(fd) : !listen(202, 1); })),
+     FN(({ int is = -1; getsockopt(202, SOL_SOCKET, SO_ACCEPTCONN, &is, &(socklen_t){sizeof is}); is == !first; }))},
     {"close-on-exec of a TCP socket", FN((!first || (listener = inet(SOCK_STREAM, &(struct sockaddr_in){0}, 0)) > 0) && !fcntl(listener, F_SETFD, first)),
      FN(fcntl(listener, F_GETFD) == first)},
     {"epoll set on its way through a socket", FN(!first || send_epoll(pair)), FN(epoll_waits(pair))},
