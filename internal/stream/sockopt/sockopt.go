@@ -138,7 +138,7 @@ func (s Socket) Write(want image.SocketOptions) error {
 
 // checkNames refuses options that only a newer release knows.
 func (s Socket) checkNames(want image.SocketOptions) error {
-	known := map[string]bool{linger: true, rcvTimeo: true, sndTimeo: true, device: true, filter: true, groups: true}
+	known := map[string]bool{linger: true, rcvTimeo: true, sndTimeo: true, device: true, filter: true, groups: true, sticky: true}
 	for _, o := range slices.Concat(options(), others(), interfaces(), slices.Collect(maps.Keys(s.byteOptions()))) {
 		known[o.name] = true
 	}
