@@ -112,39 +112,28 @@ func (t *fileTable) leases(pid int) (list []image.Lease) {
 	return list
 }
 
-// leasesExclusively reports whether a process of the snapshot has a lease that is not plain.
-func (s *snapshot) leasesExclusively() bool {
-	return s != nil && slices.ContainsFunc(s.procs, func(c *captured) bool {
-		return c != nil && slices.ContainsFunc(c.image.Leases, func(l image.Lease) bool { return !l.Plain() })
-	})
-}
-
-// freeFiles releases all leases of frozen processes whose epoch has exclusive ones, which would
-// block whoever puts the files back. Only a rollback may follow: it takes them again.
-func (g *group) freeFiles(ctx context.Context, epochs ...*snapshot) error {
-	if !slices.ContainsFunc(epochs, (*snapshot).leasesExclusively) {
-		return nil
-	}
+// freeFiles makes the frozen processes give up their leases. They cannot answer, so whoever puts their
+// files back would wait for lease-break-time. Only a rollback may follow: it takes those of the epoch again.
+func (g *group) freeFiles(ctx context.Context) error {
 	for _, q := range g.list() {
 		if q.frozen == nil {
 			continue
 		}
-		if err := process.EndLeases(ctx, q.frozen); err != nil && !errors.Is(err, kernel.ErrGone) {
+		if err := process.EndLeases(ctx, q.frozen); err != nil && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, os.ErrNotExist) { // killed meanwhile
 			return fmt.Errorf("rank %d: give up leases: %w", q.rank, err)
 		}
 	}
 	return nil
 }
 
-// endLeases releases the file leases that the epoch does not have; they would also block us when we
-// open their files.
-func (t *fileTable) endLeases(snap *snapshot) error {
+// undoesFirst reports whether the caller puts the files back itself, between Stop and Rollback.
+func (c *Config) undoesFirst() bool { return c.Undone != nil && c.Undo == nil }
+
+// endLeases releases the leases that freeFiles cannot reach: those of descriptors in flight.
+func (t *fileTable) endLeases() error {
 	for _, d := range t.descs {
 		o := d.holders[0]
-		had := func(c *captured) bool {
-			return c.pid == o.p.pid && slices.ContainsFunc(c.image.Leases, func(l image.Lease) bool { return l.Plain() && l.FD == o.num && l.Path == o.link })
-		}
-		if l := o.lease(); l == nil || l.Plain() && slices.ContainsFunc(snap.procs, had) {
+		if o.lease() == nil {
 			continue
 		}
 		err := t.withDup(d, func(fd int) error {

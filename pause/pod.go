@@ -177,12 +177,12 @@ func (p *Pod) Abandon(ctx context.Context, epoch job.Epoch) error {
 // the live TCP ends; Report.LostRanks has ranks that are gone.
 func (p *Pod) Stop(ctx context.Context) (*Report, error) {
 	r, err := p.do(ctx, Event{Op: podapi.OpStop}, args{})
-	if err != nil || p.cfg.Undone == nil || p.cfg.Undo != nil {
+	if err != nil || !p.cfg.undoesFirst() {
 		return r, err
 	}
-	p.mu.Lock() // the caller puts the files back before the rollback
+	p.mu.Lock()
 	defer p.mu.Unlock()
-	return r, p.group.freeFiles(ctx, p.committed, p.tentative)
+	return r, p.group.freeFiles(ctx)
 }
 
 // Rollback puts every rank back to the epoch and leaves it frozen. generation numbers the recoveries of the

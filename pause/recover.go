@@ -51,7 +51,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 		return err
 	}
 	p.inventory = inv
-	if err := inv.files.endLeases(snap); err != nil {
+	if err := inv.files.endLeases(); err != nil {
 		return err
 	}
 	rb.plan(inv.files)
@@ -74,8 +74,10 @@ func (rb *podRollback) clear(ctx context.Context) error {
 	if err := rb.checkBack(ctx); err != nil {
 		return err
 	}
-	if err := rb.group.freeFiles(ctx, rb.snap); err != nil {
-		return err
+	if !rb.cfg.undoesFirst() {
+		if err := rb.group.freeFiles(ctx); err != nil {
+			return err
+		}
 	}
 	if rb.cfg.Undo != nil {
 		if err := rb.cfg.Undo(ctx); err != nil {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -69,17 +71,30 @@ func takeLease(ctx context.Context, f *proc.Frozen, l *image.Lease) error {
 	return fmt.Errorf("break it again: %w", err)
 }
 
-// EndLeases makes a frozen process give up all its leases.
+// EndLeases makes a frozen process give up all its leases. Most have none, and make no call.
 //
-// Expected errors: those of proc.Batch.Run.
+// Expected errors: those of reading /proc, and of proc.Batch.Run.
 func EndLeases(ctx context.Context, f *proc.Frozen) error {
 	fds, err := proc.FDs(f.PID)
 	if err != nil {
 		return err
 	}
-	b := f.Batch(f.Leader())
+	var leased []int
 	for _, fd := range fds {
-		b.Call(unix.SYS_FCNTL, uint64(fd), unix.F_SETLEASE, unix.F_UNLCK) //nolint:gosec // fails where there is none
+		info, err := proc.ReadFDInfo(f.PID, fd)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(info.Locks, func(line string) bool { return strings.Contains(line, " LEASE ") }) {
+			leased = append(leased, fd)
+		}
+	}
+	if len(leased) == 0 {
+		return nil
+	}
+	b := f.Batch(f.Leader())
+	for _, fd := range leased {
+		b.Call(unix.SYS_FCNTL, uint64(fd), unix.F_SETLEASE, unix.F_UNLCK) //nolint:gosec // fails for the second descriptor of a description
 	}
 	return b.RunAll(ctx)
 }
