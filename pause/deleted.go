@@ -23,24 +23,24 @@ func isDeletedEntry(link string, st *unix.Stat_t) bool {
 
 // captureDeleted describes the deleted entries that processes have open or use as working directory,
 // and refuses those that a restart could not recreate.
-func (p *Pod) captureDeleted(snap *snapshot, t *fileTable) error {
+func (pc *podCapture) captureDeleted() error {
 	obs := &obstacles{}
 	add := func(q *tracee, what, path string) int {
-		id, err := snap.addDeleted(p.cfg.tree(q), path)
+		id, err := pc.snap.addDeleted(pc.cfg.tree(q), path)
 		if err != nil {
 			obs.add(q, "%s: a restart could not make it again: %v", what, err)
 		}
 		return id
 	}
-	for _, d := range t.descs {
+	for _, d := range pc.files.descs {
 		if o := d.holders[0]; d.Kind == image.FDDeleted {
 			d.Path = o.link
 			d.Entry = add(o.p, fmt.Sprintf("descriptor %d (%s)", o.num, o.link), o.path())
 		}
 	}
-	for _, c := range snap.procs {
+	for _, c := range pc.snap.procs {
 		if strings.HasSuffix(c.image.Cwd, deleted) {
-			c.image.CwdEntry = add(p.group.procs[c.pid], "working directory "+c.image.Cwd, "/proc/"+strconv.Itoa(c.pid)+"/cwd")
+			c.image.CwdEntry = add(pc.group.procs[c.pid], "working directory "+c.image.Cwd, "/proc/"+strconv.Itoa(c.pid)+"/cwd")
 		}
 	}
 	return obs.err()

@@ -200,27 +200,13 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	if err := errors.Join(eg.Wait(), obs.err()); err != nil {
 		return errors.Join(err, snap.waitCopies())
 	}
-	if err := p.captureShared(ctx, snap, procs, r); err != nil {
+	if err := newCapture(&p.cfg, p.group, snap, p.inventory.files, p.captureObject).run(ctx, procs, r); err != nil {
 		return errors.Join(err, snap.waitCopies())
 	}
 	if p.inventory.set != nil {
 		r.Marks = p.inventory.set.Marks()
 	}
 	return nil
-}
-
-// captureShared captures what belongs to the pod as a whole, once every process is described.
-func (p *Pod) captureShared(ctx context.Context, snap *snapshot, procs []*tracee, r *Report) (err error) {
-	begin := time.Now()
-	if err := p.captureObjects(ctx, snap, p.inventory.files); err != nil {
-		return err
-	}
-	r.TimesMS["objects"] = ms(time.Since(begin))
-	if snap.clock, err = readClock(ctx, procs); err != nil {
-		return err
-	}
-	snap.describe(p.group, p.inventory.files)
-	return p.checkRoots(snap)
 }
 
 // captureOne starts the copy of a process' memory and describes it meanwhile.

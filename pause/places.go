@@ -15,21 +15,19 @@ import (
 )
 
 // capturePlaces notes what the processes use in temporary directories: files,
-// FIFOs, and all directories above them and above sockets. object returns the
-// number of a file's object, which it makes if need be. Given an object without a
-// kind, it only looks, and returns 0 when there is none.
-func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, image.Object) int) error {
-	root := snap.root(p.group)
+// FIFOs, and all directories above them and above sockets.
+func (pc *podCapture) capturePlaces() error {
+	root := pc.snap.root(pc.group)
 	if root == "" {
 		return nil // all processes have ended: no file will be opened
 	}
 	places := map[string]bool{}
 	use := func(path string) {
-		for ; isBelow(path, p.cfg.Temporary); path = filepath.Dir(path) {
+		for ; isBelow(path, pc.cfg.Temporary); path = filepath.Dir(path) {
 			places[path] = true
 		}
 	}
-	for _, d := range t.descs {
+	for _, d := range pc.files.descs {
 		switch {
 		case d.Kind == image.FDFile && !d.File.Deleted, d.Kind == image.FDFifo:
 			use(d.Path)
@@ -44,7 +42,7 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 			use(w.Path)
 		}
 	}
-	for _, c := range snap.procs {
+	for _, c := range pc.snap.procs {
 		use(c.image.Cwd)
 		use(c.image.Root)
 		for i := range c.image.Maps {
@@ -53,21 +51,22 @@ func (p *Pod) capturePlaces(snap *snapshot, t *fileTable, object func(fileKey, i
 			}
 		}
 	}
-	for i := range snap.deleted {
-		use(filepath.Dir(snap.deleted[i].Path))
+	for i := range pc.snap.deleted {
+		use(filepath.Dir(pc.snap.deleted[i].Path))
 	}
-	for _, dir := range p.cfg.Own {
+	for _, dir := range pc.cfg.Own {
 		use(dir)
 	}
 	// A program that closed a file of its own directories opens it again by its name.
-	if err := ownDirs(p.cfg.Own).walk(root, func(path string, _ *unix.Stat_t) { places[path] = true }); err != nil {
+	if err := ownDirs(pc.cfg.Own).walk(root, func(path string, _ *unix.Stat_t) { places[path] = true }); err != nil {
 		return err
 	}
-	return p.notePlaces(root, snap, places, t.exclusiveFiles(), object)
+	return pc.notePlaces(root, places)
 }
 
-// notePlaces describes the given paths, directories first. Files in leased get no spare copy.
-func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, leased map[fileKey]bool, object func(fileKey, image.Object) int) error {
+// notePlaces describes the given paths, directories first. Files with an exclusive lease get no spare copy.
+func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
+	leased := pc.files.exclusiveFiles()
 	left := int64(image.SpareLimit)
 	for _, path := range slices.Sorted(maps.Keys(places)) {
 		var st unix.Stat_t
@@ -83,13 +82,13 @@ func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, le
 		case unix.S_IFDIR, unix.S_IFIFO, unix.S_IFSOCK:
 		case unix.S_IFREG:
 			key := fileKey{st.Dev, st.Ino}
-			at.Object = object(key, image.Object{})
-			whole := p.cfg.Whole && ownDirs(p.cfg.Own).owns(path)
+			at.Object = pc.byKey[key]
+			whole := pc.cfg.Whole && ownDirs(pc.cfg.Own).owns(path)
 			if size := st.Blocks * 512; at.Object == 0 && !leased[key] && (whole || size <= left) {
 				if !whole {
 					left -= size
 				}
-				at.Object = object(key, image.Object{Kind: image.ObjectSpare, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
+				at.Object = pc.add(key, image.Object{Kind: image.ObjectSpare, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
 			}
 		case unix.S_IFLNK:
 			if at.Link, err = os.Readlink(root + path); err != nil {
@@ -98,7 +97,7 @@ func (p *Pod) notePlaces(root string, snap *snapshot, places map[string]bool, le
 		default:
 			continue
 		}
-		snap.places = append(snap.places, at)
+		pc.snap.places = append(pc.snap.places, at)
 	}
 	return nil
 }

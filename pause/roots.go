@@ -12,11 +12,11 @@ import (
 // checkRoots finds chroot(2) directories that a restart would not find, and state that cannot be kept
 // together with a chroot. The name of a unix socket does not show under which root it was bound. For
 // terminals and System V objects, the process itself has to open /dev/tty and /proc.
-func (p *Pod) checkRoots(snap *snapshot) error {
+func (pc *podCapture) checkRoots() error {
 	obs := &obstacles{}
 	path := func(name []byte) bool { return len(name) > 0 && name[0] != 0 }
-	for _, c := range snap.procs {
-		root, q := c.image.Root, p.group.procs[c.pid]
+	for _, c := range pc.snap.procs {
+		root, q := c.image.Root, pc.group.procs[c.pid]
 		if root == "" {
 			continue
 		}
@@ -24,15 +24,15 @@ func (p *Pod) checkRoots(snap *snapshot) error {
 		if err := unix.Stat(fmt.Sprintf("/proc/%d/root", c.pid), &st); err != nil {
 			return fmt.Errorf("root directory %s: %w", root, err)
 		}
-		if why := missing(p.cfg.tree(q), root, &st); why != "" {
+		if why := missing(pc.cfg.tree(q), root, &st); why != "" {
 			obs.add(q, "root directory %s: %s", root, why)
 		}
 		for what, has := range map[string]bool{
-			"unix sockets with paths": slices.ContainsFunc(snap.descs, func(d image.Description) bool {
+			"unix sockets with paths": slices.ContainsFunc(pc.snap.descs, func(d image.Description) bool {
 				return d.Unix != nil && (path(d.Unix.Name) || path(d.Unix.Remote))
 			}),
-			"pseudo-terminals": slices.ContainsFunc(snap.descs, func(d image.Description) bool { return d.Kind == image.FDPty }),
-			"System V objects": snap.sysv != nil && len(snap.sysv.Segments)+len(snap.sysv.Semaphores)+len(snap.sysv.Queues) > 0,
+			"pseudo-terminals": slices.ContainsFunc(pc.snap.descs, func(d image.Description) bool { return d.Kind == image.FDPty }),
+			"System V objects": pc.snap.sysv != nil && len(pc.snap.sysv.Segments)+len(pc.snap.sysv.Semaphores)+len(pc.snap.sysv.Queues) > 0,
 		} {
 			if has {
 				obs.add(q, "a root directory of its own is not supported in a program that has %s", what)

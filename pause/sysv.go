@@ -23,8 +23,8 @@ func privateIPC(pid int) bool {
 }
 
 // captureSysV lists the System V objects of the pod; segments become objects.
-func (p *Pod) captureSysV(ctx context.Context, snap *snapshot, add func(fileKey, image.Object) int) error {
-	procs := p.group.list()
+func (pc *podCapture) captureSysV(ctx context.Context) error {
+	procs := pc.group.list()
 	if len(procs) == 0 || !privateIPC(procs[0].pid) {
 		return nil
 	}
@@ -33,15 +33,15 @@ func (p *Pod) captureSysV(ctx context.Context, snap *snapshot, add func(fileKey,
 		return fmt.Errorf("system V objects: %w", err)
 	}
 	if len(v.Segments)+len(v.Semaphores)+len(v.Queues) == 0 {
-		snap.sysv = &image.SysV{}
+		pc.snap.sysv = &image.SysV{}
 		return nil
 	}
-	snap.sysv = v
+	pc.snap.sysv = v
 	for i := range v.Segments {
 		s := &v.Segments[i]
 		key := fileKey{^uint64(0), uint64(s.ID)}
 		whole := (s.Size + pageSize - 1) &^ (pageSize - 1)
-		for _, c := range snap.procs {
+		for _, c := range pc.snap.procs {
 			for k := range c.image.Maps {
 				m := &c.image.Maps[k]
 				if m.File == nil || !process.IsSegment(m.File.Path) || m.File.Ino != uint64(s.ID) {
@@ -54,26 +54,26 @@ func (p *Pod) captureSysV(ctx context.Context, snap *snapshot, add func(fileKey,
 				key = fileKey{m.File.Dev, m.File.Ino}
 			}
 		}
-		s.Object = add(key, image.Object{Kind: image.ObjectSysV, Size: int64(whole), Mode: s.Mode, Key: s.Key})
+		s.Object = pc.add(key, image.Object{Kind: image.ObjectSysV, Size: int64(whole), Mode: s.Mode, Key: s.Key})
 	}
-	return p.captureSemUndo(ctx, snap)
+	return pc.captureSemUndo(ctx)
 }
 
 // captureSemUndo records the semaphore adjustments (SEM_UNDO) of each process. It refuses processes
 // that share such a list: after a restart each would undo all of it.
-func (p *Pod) captureSemUndo(ctx context.Context, snap *snapshot) (err error) {
+func (pc *podCapture) captureSemUndo(ctx context.Context) (err error) {
 	var holders []*tracee
 	obs := &obstacles{}
-	for _, c := range snap.procs {
-		q := p.group.procs[c.pid]
-		if c.image.SemUndo, err = q.frozen.ReadSemUndo(ctx, snap.sysv.Semaphores); err != nil {
+	for _, c := range pc.snap.procs {
+		q := pc.group.procs[c.pid]
+		if c.image.SemUndo, err = q.frozen.ReadSemUndo(ctx, pc.snap.sysv.Semaphores); err != nil {
 			return fmt.Errorf("rank %d: %w", c.rank, err)
 		}
 		if len(c.image.SemUndo) == 0 {
 			continue
 		}
 		for _, other := range holders {
-			order, err := p.group.sys.Kcmp(q.pid, other.pid, kernel.KcmpSysVSem, 0, 0)
+			order, err := pc.group.sys.Kcmp(q.pid, other.pid, kernel.KcmpSysVSem, 0, 0)
 			if err != nil {
 				return err
 			}

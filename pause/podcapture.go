@@ -1,0 +1,129 @@
+package pause
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/job"
+)
+
+// podCapture is the part of one checkpoint that belongs to no single process: shared memory, files
+// whose contents are kept, System V objects, queues, and names in temporary directories.
+type podCapture struct {
+	cfg   *Config
+	group *group
+	snap  *snapshot
+	files *fileTable
+	keep  keeper
+	byKey map[fileKey]int // numbers of the objects found so far
+}
+
+// keeper keeps the contents of an object, within the pod's budget of memory, and closes the access.
+type keeper func(context.Context, *object, *objectAccess) error
+
+func newCapture(cfg *Config, g *group, snap *snapshot, files *fileTable, keep keeper) *podCapture {
+	return &podCapture{cfg: cfg, group: g, snap: snap, files: files, keep: keep, byKey: map[fileKey]int{}}
+}
+
+// run completes the snapshot, whose processes are captured.
+func (pc *podCapture) run(ctx context.Context, procs []*tracee, r *Report) (err error) {
+	begin := time.Now()
+	if err := pc.findObjects(ctx); err != nil {
+		return err
+	}
+	if err := pc.keepObjects(ctx); err != nil {
+		return err
+	}
+	r.TimesMS["objects"] = ms(time.Since(begin))
+	if pc.snap.clock, err = readClock(ctx, procs); err != nil {
+		return err
+	}
+	pc.snap.describe(pc.group, pc.files)
+	return pc.checkRoots()
+}
+
+// add returns the number of the object of a file, which is o if the file is new.
+func (pc *podCapture) add(key fileKey, o image.Object) int {
+	id, ok := pc.byKey[key]
+	if !ok {
+		pc.snap.objects = append(pc.snap.objects, &object{Object: o, key: key})
+		id = len(pc.snap.objects)
+		pc.byKey[key] = id
+	}
+	x := pc.snap.objects[id-1]
+	x.Size = max(x.Size, o.Size)
+	return id
+}
+
+// findObjects finds the objects of the pod and numbers them. The first use of a file decides its kind.
+func (pc *podCapture) findObjects(ctx context.Context) (err error) {
+	objectsOfDescriptions(pc.files, pc.add)
+	if pc.cfg.Files == job.FilesSave {
+		if err := keepFiles(pc.files, pc.snap.root(pc.group), pc.add); err != nil {
+			return err
+		}
+	}
+	for _, c := range pc.snap.procs {
+		for i := range c.image.Maps {
+			pc.addMapped(&c.image.Maps[i])
+		}
+	}
+	viewObjects(pc.snap, pc.byKey)
+	if err := captureExecuted(pc.snap, pc.add); err != nil {
+		return err
+	}
+	if err := pc.captureSysV(ctx); err != nil {
+		return err
+	}
+	if pc.snap.queues, err = pc.files.captureQueues(); err != nil {
+		return err
+	}
+	if err := pc.captureDeleted(); err != nil {
+		return err
+	}
+	return pc.capturePlaces()
+}
+
+// addMapped gives a mapping its object, if its contents are shared and have to be kept.
+func (pc *podCapture) addMapped(v *image.Mapping) {
+	shm := v.Kind == image.MapSharedFile && shmPath(v.File.Path)
+	file := v.Kind == image.MapSharedFile && !shm && v.Prot&unix.PROT_WRITE != 0 && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify
+	if v.Kind != image.MapObject && !shm && !file {
+		return
+	}
+	obj := image.Object{Kind: mapObjectKind(v, shm), Name: v.File.Path, Mode: 0o600, Size: int64(v.Offset + v.End - v.Start)}
+	if file {
+		obj.Kind, obj.Size = image.ObjectMapped, 0 // the size comes from the file
+	}
+	if obj.Kind == image.ObjectMemfd {
+		obj.Name = strings.TrimPrefix(obj.Name, "/memfd:")
+	}
+	v.Kind, v.Object = image.MapObject, pc.add(fileKey{v.File.Dev, v.File.Ino}, obj)
+}
+
+// keepObjects keeps the contents of all objects.
+func (pc *podCapture) keepObjects(ctx context.Context) error {
+	for i, o := range pc.snap.objects {
+		if o.Kind == image.ObjectAbsent {
+			o.pages = newMemory(nil, nil)
+			continue
+		}
+		a, err := openObject(pc.group, pc.snap, pc.files, i+1)
+		if err == nil {
+			err = pc.keep(ctx, o, a)
+		}
+		if errors.As(err, new(*Refusal)) {
+			return err
+		}
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
+		}
+	}
+	return nil
+}
