@@ -11,7 +11,7 @@ type NoteKind string
 // The kinds, worst first.
 const (
 	NoteOverrun     NoteKind = "overrun"     // see Overrun; it was not undone, and the job does not end with 0
-	NoteState       NoteKind = "state"       // a process differs from its image although it was restored: the result may be wrong
+	NoteState       NoteKind = "state"       // a process differs from its image although it was restored, and the job does not end with 0
 	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
 	NoteFile        NoteKind = "file"        // a file is not as it was
 	NoteOverwritten NoteKind = "overwritten" // the same, and a journal of its directory would have put it back

@@ -321,7 +321,7 @@ func parse(t *testing.T, words []string) Command {
 	case "overrun": // overrun n2 id=a epoch=1
 		return Command{Overrun: &Overrun{Job: id, Incarnation: inc, Report: job.Overrun{ID: a.str("id", "a"), Node: job.NodeID(pos[0]), Dir: "/work", Epoch: epoch}}}
 	case "recovered":
-		return Command{Recovered: &Recovered{Job: id, Incarnation: inc, MS: map[string]float64{"total": 80}}}
+		return Command{Recovered: &Recovered{Job: id, Incarnation: inc, MS: map[string]float64{"total": 80}, Notes: job.Notes(job.NoteKind(a["note"]), pos...)}}
 	}
 	t.Fatalf("unknown command %q", words)
 	return Command{}

@@ -138,7 +138,7 @@ func (t *txn) end(c *End) *apierror.Error {
 func (t *txn) finish(j *Job, c *End) {
 	t.voidCheckpoint(j, "the job ended")
 	code := c.Code
-	if code == 0 && j.overran() {
+	if code == 0 && j.suspect() {
 		code = job.ExitInternal
 	}
 	j.Unheard = !c.Keep && j.Spec.NoQuorum > 0 && len(j.Epochs) > 0

@@ -54,8 +54,3 @@ func (j *Job) cure(o job.Overrun) *Epoch {
 	}
 	return nil
 }
-
-// overran reports whether files of the job may be wrong because of an overrun.
-func (j *Job) overran() bool {
-	return slices.ContainsFunc(j.Notes, func(n job.Note) bool { return n.Kind == job.NoteOverrun })
-}
