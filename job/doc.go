@@ -44,6 +44,7 @@
 //     ones restarted elsewhere, and all released together.
 //   - rollback: a living process returns to an epoch. Restart: one that is gone is
 //     built again from its image.
+//   - undo: what the journal does to files in a rollback or a restart (`--files undo`).
 //   - incarnation: a life of a job; it rises at every recovery. At most one
 //     incarnation of a rank ever computes.
 //   - fence: the proof that a lost node cannot compute any more, because its pod was

@@ -48,7 +48,7 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 		}
 	}
 	rb.plan(nil)
-	each(rb.jobs, rb.lost, func(j *undo) error {
+	each(rb.jobs, rb.lost, func(j *processRollback) error {
 		if j.c.image.SharesFile(covered) {
 			return nil
 		}

@@ -28,17 +28,17 @@ type fileKey struct{ dev, ino uint64 }
 
 // objectAccess gives access to an object's contents: a descriptor of ours, or mappings of frozen processes.
 type objectAccess struct {
-	fd   int // -1: by the mappings
-	segs []segment
-	undo func() // releases the access; may be nil
+	fd      int // -1: by the mappings
+	segs    []segment
+	release func() // may be nil
 }
 
 func (a *objectAccess) close() {
 	if a.fd >= 0 {
 		_ = unix.Close(a.fd) // nothing is buffered
 	}
-	if a.undo != nil {
-		a.undo()
+	if a.release != nil {
+		a.release()
 	}
 }
 

@@ -69,10 +69,10 @@ type ownNames struct {
 	where map[fileKey]string // a name of each regular file that is there
 }
 
-// undoNames makes what is missing in the directories of Config.Own, and removes what the epoch did not
+// rollBackNames makes what is missing in the directories of Config.Own, and removes what the epoch did not
 // have. An existing file keeps its inode, whatever its current name; contents are restored with the
 // other objects. A missing file that a process had open is left to the code that reopens it.
-func (own ownDirs) undoNames(root string, snap *snapshot) error {
+func (own ownDirs) rollBackNames(root string, snap *snapshot) error {
 	n := &ownNames{root, snap, map[string]unix.Stat_t{}, map[fileKey]string{}}
 	if n.root == "" || len(own) == 0 {
 		return nil
@@ -90,7 +90,7 @@ func (own ownDirs) undoNames(root string, snap *snapshot) error {
 	for i := range snap.places {
 		if at := &snap.places[i]; own.owns(at.Path) {
 			wanted[at.Path] = true
-			if err := n.undo(at); err != nil {
+			if err := n.rollBack(at); err != nil {
 				return fmt.Errorf("%s: %w", at.Path, err)
 			}
 		}
@@ -118,8 +118,8 @@ func (n *ownNames) open(path string, flags int, mode uint32) (int, error) {
 	return image.OpenPath(n.root, path, flags, mode)
 }
 
-// undo puts one name back.
-func (n *ownNames) undo(at *image.Place) error {
+// rollBack puts one name back.
+func (n *ownNames) rollBack(at *image.Place) error {
 	st, there := n.have[at.Path]
 	same := there && st.Mode&unix.S_IFMT == at.Mode&unix.S_IFMT
 	o := &object{} // of a regular file

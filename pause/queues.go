@@ -90,8 +90,8 @@ func (t *fileTable) captureQueues() ([]image.Queue, error) {
 	return list, err
 }
 
-// undoQueues restores the queues to their state at the epoch.
-func (rb *podRollback) undoQueues(ctx context.Context, ours *process.Descriptions) error {
+// rollBackQueues restores the queues to their state at the epoch.
+func (rb *podRollback) rollBackQueues(ctx context.Context, ours *process.Descriptions) error {
 	procs := rb.group.list()
 	if rb.snap.queues == nil || len(procs) == 0 || procs[0].frozen == nil {
 		return nil

@@ -21,7 +21,7 @@ type podRollback struct {
 	group *group
 	snap  *snapshot
 	lost  *losses
-	jobs  []*undo // one for each process, since plan
+	jobs  []*processRollback // one for each process, since plan
 }
 
 func newRollback(cfg *Config, g *group, snap *snapshot) *podRollback {
@@ -87,7 +87,7 @@ func (rb *podRollback) clear(ctx context.Context) error {
 	if err := errors.Join(rb.endStrangers(ctx), rb.forgetEnded(ctx)); err != nil {
 		return err
 	}
-	if err := ownDirs(rb.cfg.Own).undoNames(rb.snap.root(rb.group), rb.snap); err != nil {
+	if err := ownDirs(rb.cfg.Own).rollBackNames(rb.snap.root(rb.group), rb.snap); err != nil {
 		rb.lost.all(rb.snap, err)
 	}
 	return rb.lost.err()
@@ -96,7 +96,7 @@ func (rb *podRollback) clear(ctx context.Context) error {
 // plan matches the processes of the snapshot with the live ones.
 func (rb *podRollback) plan(live *fileTable) {
 	for _, c := range rb.snap.procs {
-		rb.jobs = append(rb.jobs, &undo{
+		rb.jobs = append(rb.jobs, &processRollback{
 			p: rb.group.procs[c.pid], c: c, snap: rb.snap, live: live, workers: rb.cfg.workers(len(rb.snap.procs)), times: map[string]float64{},
 		})
 	}
@@ -112,7 +112,7 @@ func (rb *podRollback) layout(ctx context.Context, inv *inventory, ahead loaded,
 			inv.set = nil // Restored closes it
 		})
 	}
-	each(rb.jobs, rb.lost, func(j *undo) error {
+	each(rb.jobs, rb.lost, func(j *processRollback) error {
 		j.loaded = ahead.ranges[j.c.pid]
 		return j.layout(ctx)
 	})
@@ -151,7 +151,7 @@ func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream
 	}
 	r.TimesMS["descriptors"] = ms(time.Since(begin))
 	begin = time.Now()
-	each(rb.jobs, rb.lost, func(j *undo) error { return j.finish(ctx) })
+	each(rb.jobs, rb.lost, func(j *processRollback) error { return j.finish(ctx) })
 	rb.groups(ctx)
 	foreground(ctx, rb.snap, rb.jobs, rb.lost)
 	if len(rb.lost.ranks) == 0 {
@@ -165,21 +165,23 @@ func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream
 
 // files puts descriptors, System V objects and contents back.
 func (rb *podRollback) files(ctx context.Context, plan *filePlan) error {
-	if err := rb.undoQueues(ctx, plan.ours); err != nil {
+	if err := rb.rollBackQueues(ctx, plan.ours); err != nil {
 		return err
 	}
 	if err := plan.ours.RestoreDeleted(rb.snap.root(rb.group), rb.snap.deleted, rb.group.pids()); err != nil {
 		return err
 	}
-	each(rb.jobs, rb.lost, func(j *undo) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
+	each(rb.jobs, rb.lost, func(j *processRollback) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
 	if err := plan.descriptors(ctx, rb.jobs); err != nil {
 		return err
 	}
-	if err := rb.undoSysV(ctx); err != nil {
+	if err := rb.rollBackSysV(ctx); err != nil {
 		return err
 	}
-	each(rb.jobs, rb.lost, func(j *undo) error { return process.RestoreSemUndo(ctx, j.p.frozen, rb.snap.sysv, &j.c.image) })
-	err := rb.undoObjects(ctx, plan)
+	each(rb.jobs, rb.lost, func(j *processRollback) error {
+		return process.RestoreSemUndo(ctx, j.p.frozen, rb.snap.sysv, &j.c.image)
+	})
+	err := rb.rollBackObjects(ctx, plan)
 	if err == nil && len(rb.lost.ranks) == 0 {
 		err = ownDirs(rb.cfg.Own).finishNames(rb.snap.root(rb.group), plan)
 	}
@@ -229,7 +231,7 @@ func (l *losses) err() error {
 }
 
 // each runs fn for all jobs of ranks that are not lost, at the same time.
-func each(jobs []*undo, lost *losses, fn func(j *undo) error) {
+func each(jobs []*processRollback, lost *losses, fn func(j *processRollback) error) {
 	var wg sync.WaitGroup
 	for _, j := range jobs {
 		if lost.has(j.c.rank) {
@@ -246,7 +248,7 @@ func each(jobs []*undo, lost *losses, fn func(j *undo) error) {
 
 // waitAll waits for memory that is still being written, before an error is
 // returned.
-func waitAll(jobs []*undo) error {
+func waitAll(jobs []*processRollback) error {
 	var errs []error
 	for _, j := range jobs {
 		errs = append(errs, j.waitPages())

@@ -149,14 +149,14 @@ func openKept(root string, o *object, flags int) (*objectAccess, error) {
 	return &objectAccess{fd: fd}, nil
 }
 
-// undoKept restores a kept file that no process has open or mapped any more.
-func (rb *podRollback) undoKept(ctx context.Context, o *object) error {
+// rollBackKept restores a kept file that no process has open or mapped any more.
+func (rb *podRollback) rollBackKept(ctx context.Context, o *object) error {
 	a, err := openKept(rb.snap.root(rb.group), o, unix.O_RDWR|unix.O_CREAT)
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	return rb.undoObject(ctx, o, a)
+	return rb.rollBackObject(ctx, o, a)
 }
 
 // checkFiles refuses a rollback, before anything is changed, if a file of the epoch is gone, has lost

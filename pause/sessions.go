@@ -58,7 +58,7 @@ func checkSessions(procs []*tracee, obs *obstacles) error {
 
 // groups puts the processes back into their process groups, group leaders first.
 func (rb *podRollback) groups(ctx context.Context) {
-	pass := func(fn func(j *undo, st *proc.Status) error) {
+	pass := func(fn func(j *processRollback, st *proc.Status) error) {
 		for _, j := range rb.jobs {
 			if rb.lost.has(j.c.rank) {
 				continue
@@ -72,14 +72,14 @@ func (rb *podRollback) groups(ctx context.Context) {
 			}
 		}
 	}
-	pass(func(j *undo, st *proc.Status) error {
+	pass(func(j *processRollback, st *proc.Status) error {
 		im := &j.c.image
 		if im.PGID == im.PID && st.InnerGroup() != im.PGID {
 			return setGroup(ctx, j, 0)
 		}
 		return nil
 	})
-	pass(func(j *undo, st *proc.Status) error {
+	pass(func(j *processRollback, st *proc.Status) error {
 		if st.InnerGroup() == j.c.image.PGID || j.c.image.PGID == 0 {
 			return nil
 		}
@@ -88,7 +88,7 @@ func (rb *podRollback) groups(ctx context.Context) {
 }
 
 // setGroup has a process change its group; 0 creates a new group that it leads.
-func setGroup(ctx context.Context, j *undo, group int) error {
+func setGroup(ctx context.Context, j *processRollback, group int) error {
 	b := j.p.frozen.Batch(j.p.frozen.Leader())
 	b.Call(unix.SYS_SETPGID, 0, uint64(group))
 	return b.Run(ctx)

@@ -63,7 +63,7 @@ func TestChangedOfAnotherLook(t *testing.T) {
 	}{{q, 0}, {&tracee{}, 4 * pageSize}} {
 		m := newMemory(kept, nil)
 		m.scan, m.of = 3, c.of
-		u := &undo{p: q, c: &captured{pages: m}}
+		u := &processRollback{p: q, c: &captured{pages: m}}
 		if got := total(u.changed(&scanned{present: kept})); got != c.want {
 			t.Errorf("%d bytes are put back, want %d", got, c.want)
 		}

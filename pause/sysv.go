@@ -101,7 +101,7 @@ func attachObject(g *group, o *object) (*objectAccess, error) {
 		const rw = unix.PROT_READ | unix.PROT_WRITE
 		return &objectAccess{
 			fd: -1, segs: []segment{{off: kernel.Range{End: uint64(o.Size)}, addr: addr, f: f, prot: rw, write: true}},
-			undo: func() {
+			release: func() {
 				if f.Detach(ctx, addr) != nil {
 					_ = f.Detach(ctx, addr) // a leftover mapping is harmless
 				}
@@ -124,9 +124,9 @@ func (s *snapshot) adoptSysV(v *image.SysV) {
 	}
 }
 
-// undoSysV restores the System V objects to their state at the epoch. Contents of segments follow with
+// rollBackSysV restores the System V objects to their state at the epoch. Contents of segments follow with
 // the other objects.
-func (rb *podRollback) undoSysV(ctx context.Context) error {
+func (rb *podRollback) rollBackSysV(ctx context.Context) error {
 	procs := rb.group.list()
 	if rb.snap.sysv == nil || len(procs) == 0 || procs[0].frozen == nil {
 		return nil

@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// undo is the rollback of one process.
-type undo struct {
+// processRollback returns one process to the epoch.
+type processRollback struct {
 	p       *tracee
 	c       *captured
 	snap    *snapshot
@@ -38,7 +38,7 @@ type undo struct {
 
 // layout puts threads, signals, mappings and memory back; memory is still
 // being written when it returns.
-func (u *undo) layout(ctx context.Context) error {
+func (u *processRollback) layout(ctx context.Context) error {
 	f := u.p.frozen
 	begin := time.Now()
 	err := f.Tracer().Do(func() error {
@@ -62,7 +62,7 @@ func (u *undo) layout(ctx context.Context) error {
 }
 
 // memory drops the pages that did not exist at the epoch and starts to write those that did.
-func (u *undo) memory(ctx context.Context) error {
+func (u *processRollback) memory(ctx context.Context) error {
 	f := u.p.frozen
 	var private []kernel.Range
 	for i := range u.c.image.Maps {
@@ -112,7 +112,7 @@ func (u *undo) memory(ctx context.Context) error {
 
 // findOrphaned determines which mappings are still backed by deleted files; the recreated ones are
 // anonymous and empty.
-func (u *undo) findOrphaned() error {
+func (u *processRollback) findOrphaned() error {
 	u.p.orphaned = nil
 	if !slices.ContainsFunc(u.c.image.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
 		return nil
@@ -131,7 +131,7 @@ func (u *undo) findOrphaned() error {
 
 // changed returns the kept pages that may differ from what the process has:
 // written since the epoch, or not there.
-func (u *undo) changed(live *scanned) []kernel.Range {
+func (u *processRollback) changed(live *scanned) []kernel.Range {
 	kept := u.c.pages.ranges()
 	at := u.c.pages.from()
 	if at.scan == 0 || at.of != u.p { // the scans are those of another tracker
@@ -146,7 +146,7 @@ func (u *undo) changed(live *scanned) []kernel.Range {
 }
 
 // waitPages waits until memory is written.
-func (u *undo) waitPages() error {
+func (u *processRollback) waitPages() error {
 	if u.filling == nil {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (u *undo) waitPages() error {
 // finish puts everything back that depends on memory or descriptors. What still differs is an error, as
 // a restart may be able to put it back. The exception is a program that has slowed itself down since
 // the epoch, for example with nice(2): undoing that takes privilege, and the program would do it again.
-func (u *undo) finish(ctx context.Context) error {
+func (u *processRollback) finish(ctx context.Context) error {
 	if err := u.waitPages(); err != nil {
 		return err
 	}

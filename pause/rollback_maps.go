@@ -11,12 +11,12 @@ import (
 )
 
 // backing gives access to the files and objects that the process had mapped at the epoch.
-func (u *undo) backing() process.Backing {
+func (u *processRollback) backing() process.Backing {
 	return process.Backing{File: u.sameFile, Object: u.object}
 }
 
 // sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
-func (u *undo) sameFile(f *image.MappedFile) error {
+func (u *processRollback) sameFile(f *image.MappedFile) error {
 	path := proc.Root(u.p.pid) + f.Path
 	var st unix.Stat_t
 	err := unix.Stat(path, &st)
@@ -35,7 +35,7 @@ func (u *undo) sameFile(f *image.MappedFile) error {
 
 // object finds shared memory of the epoch that the process has unmapped since: by a
 // descriptor or a mapping that a process of the pod still has.
-func (u *undo) object(id int) (fd int, segment *int, err error) {
+func (u *processRollback) object(id int) (fd int, segment *int, err error) {
 	o := u.snap.objects[id-1]
 	if o.Kind == image.ObjectSysV {
 		n := int(o.key.ino)
@@ -63,7 +63,7 @@ func (u *undo) object(id int) (fd int, segment *int, err error) {
 }
 
 // openNamed opens the file of an object that has a name.
-func (u *undo) openNamed(id int, o *object) (int, error) {
+func (u *processRollback) openNamed(id int, o *object) (int, error) {
 	for i := range u.c.image.Maps {
 		if v := &u.c.image.Maps[i]; v.Object == id {
 			if err := u.sameFile(v.File); err != nil {
@@ -75,7 +75,7 @@ func (u *undo) openNamed(id int, o *object) (int, error) {
 }
 
 // holdObject keeps fd until the mappings are made.
-func (u *undo) holdObject(fd int, err error) (int, *int, error) {
+func (u *processRollback) holdObject(fd int, err error) (int, *int, error) {
 	if err != nil {
 		return -1, nil, fmt.Errorf("shared memory was unmapped since the epoch: %w", err)
 	}

@@ -64,7 +64,7 @@ func (c *captured) keepsTerminal() error {
 
 // control gives sessions their controlling terminals back. Only a session leader can acquire one; any
 // other process that has given up its terminal since the epoch is lost.
-func (pl *filePlan) control(ctx context.Context, jobs []*undo) error {
+func (pl *filePlan) control(ctx context.Context, jobs []*processRollback) error {
 	for _, j := range jobs {
 		if err := pl.controlOne(ctx, j); err != nil {
 			return fmt.Errorf("process %d: terminal: %w", j.c.image.PID, err)
@@ -73,7 +73,7 @@ func (pl *filePlan) control(ctx context.Context, jobs []*undo) error {
 	return nil
 }
 
-func (pl *filePlan) controlOne(ctx context.Context, j *undo) error {
+func (pl *filePlan) controlOne(ctx context.Context, j *processRollback) error {
 	want, now := j.c.image.Terminal, pl.live.control[j.p.pid]
 	if want == 0 && now == (fileKey{}) {
 		return nil
@@ -102,7 +102,7 @@ func (pl *filePlan) controlOne(ctx context.Context, j *undo) error {
 }
 
 // foreground restores the foreground process group of each session's terminal. The groups are already restored.
-func foreground(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses) {
+func foreground(ctx context.Context, snap *snapshot, jobs []*processRollback, lost *losses) {
 	for _, j := range jobs {
 		if im := &j.c.image; im.Terminal == 0 || im.SID != im.PID || lost.has(j.c.rank) {
 			continue
@@ -114,7 +114,7 @@ func foreground(ctx context.Context, snap *snapshot, jobs []*undo, lost *losses)
 }
 
 // foregroundOf makes group the foreground group of the terminal of lead's session.
-func foregroundOf(ctx context.Context, group int, lead *undo, jobs []*undo) error {
+func foregroundOf(ctx context.Context, group int, lead *processRollback, jobs []*processRollback) error {
 	stat, err := proc.ReadStat(lead.p.pid)
 	if err != nil {
 		return err

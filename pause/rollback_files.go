@@ -53,7 +53,7 @@ type holder struct {
 
 // planFiles matches the descriptions of the epoch that the processes of jobs
 // had with live ones.
-func planFiles(snap *snapshot, jobs []*undo, live *fileTable, back *stream.Restored) *filePlan {
+func planFiles(snap *snapshot, jobs []*processRollback, live *fileTable, back *stream.Restored) *filePlan {
 	cfg := live.cfg
 	pl := &filePlan{snap: snap, live: live, back: back, files: cfg.Files, other: cfg.Undone, descs: make([]planned, len(snap.descs)), made: map[int]bool{}}
 	pl.ours = &process.Descriptions{
@@ -219,7 +219,7 @@ func (pl *filePlan) keep() error {
 }
 
 // descriptors puts the descriptions and the descriptors of all processes back.
-func (pl *filePlan) descriptors(ctx context.Context, jobs []*undo) error {
+func (pl *filePlan) descriptors(ctx context.Context, jobs []*processRollback) error {
 	frozen := map[*image.Process]*proc.Frozen{}
 	for _, j := range jobs {
 		frozen[&j.c.image] = j.p.frozen

@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// undoObjects puts shared memory, deleted files and kept files back. When one
+// rollBackObjects puts shared memory, deleted files and kept files back. When one
 // cannot be put back, the ranks that had it are lost.
-func (rb *podRollback) undoObjects(ctx context.Context, pl *filePlan) (err error) {
+func (rb *podRollback) rollBackObjects(ctx context.Context, pl *filePlan) (err error) {
 	for i, o := range rb.snap.objects {
 		ranks := users(rb.snap, rb.jobs, rb.lost, i+1)
 		switch {
@@ -24,13 +24,13 @@ func (rb *podRollback) undoObjects(ctx context.Context, pl *filePlan) (err error
 			err = process.MoveAway(rb.snap.root(rb.group), o.Name, pl.note)
 		case pl.made[i+1]: // with its contents
 		case len(ranks) > 0 || o.Kind == image.ObjectSysV:
-			err = rb.undoHeld(ctx, pl, i+1)
+			err = rb.rollBackHeld(ctx, pl, i+1)
 		case o.Kind == image.ObjectSpare && ownDirs(rb.cfg.Own).owns(o.Name):
-			if err := rb.undoHeld(ctx, pl, i+1); err != nil {
+			if err := rb.rollBackHeld(ctx, pl, i+1); err != nil {
 				rb.lost.all(rb.snap, fmt.Errorf("%s: %w", o.Name, err))
 			}
 		case o.Kind == image.ObjectMapped && rb.cfg.Files == job.FilesSave:
-			err = rb.undoKept(ctx, o)
+			err = rb.rollBackKept(ctx, o)
 		}
 		if err != nil {
 			err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
@@ -49,7 +49,7 @@ func (rb *podRollback) undoObjects(ctx context.Context, pl *filePlan) (err error
 }
 
 // users returns the ranks that had the object at the epoch and are not lost.
-func users(snap *snapshot, jobs []*undo, lost *losses, id int) []job.Rank {
+func users(snap *snapshot, jobs []*processRollback, lost *losses, id int) []job.Rank {
 	var out []job.Rank
 	for _, j := range jobs {
 		im := &j.c.image
@@ -62,8 +62,8 @@ func users(snap *snapshot, jobs []*undo, lost *losses, id int) []job.Rank {
 	return out
 }
 
-// undoHeld puts an object back that ranks have open or mapped.
-func (rb *podRollback) undoHeld(ctx context.Context, pl *filePlan, id int) error {
+// rollBackHeld puts an object back that ranks have open or mapped.
+func (rb *podRollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) error {
 	a, err := pl.openObject(id)
 	if err == nil && a == nil {
 		a, err = openClosed(rb.group, pl.snap, id, rb.lost)
@@ -72,7 +72,7 @@ func (rb *podRollback) undoHeld(ctx context.Context, pl *filePlan, id int) error
 		return err
 	}
 	defer a.close()
-	return rb.undoObject(ctx, pl.snap.objects[id-1], a)
+	return rb.rollBackObject(ctx, pl.snap.objects[id-1], a)
 }
 
 // openObject finds a way to write to object id through the descriptions that
@@ -112,7 +112,7 @@ func borrow(fd int) (*objectAccess, error) {
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETFL, flags&^unix.O_APPEND); err != nil {
 			return nil, err
 		}
-		a.undo = func() { _, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, flags) } // it was allowed before
+		a.release = func() { _, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, flags) } // it was allowed before
 	}
 	if a.fd, err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err != nil {
 		a.close()
@@ -121,10 +121,10 @@ func borrow(fd int) (*objectAccess, error) {
 	return a, nil
 }
 
-// undoObject puts the contents back to what they were.
-func (rb *podRollback) undoObject(ctx context.Context, o *object, a *objectAccess) error {
+// rollBackObject puts the contents back to what they were.
+func (rb *podRollback) rollBackObject(ctx context.Context, o *object, a *objectAccess) error {
 	if a.fd >= 0 {
-		return o.undoFile(ctx, a.fd)
+		return o.rollBackFile(ctx, a.fd)
 	}
 	kept := kernel.Joined(o.pages.ranges())
 	now, err := a.data(ctx, o.Size)
@@ -162,9 +162,9 @@ func (a *objectAccess) compare(r kernel.Range, data []byte, why error) error {
 	return nil
 }
 
-// undoFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
+// rollBackFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
 // which is checked by comparing it.
-func (o *object) undoFile(ctx context.Context, fd int) error {
+func (o *object) rollBackFile(ctx context.Context, fd int) error {
 	kept := kernel.Joined(o.pages.ranges())
 	each := func(fn func(uint64, []byte) error) error { return o.pages.each(ctx, 1, nil, fn) }
 	if err := process.WriteFile(fd, o.Size, kept, each); err != nil {
