@@ -17,7 +17,7 @@ import (
 // checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
 // them to lost. Every error is a *Refusal, because the processes are untouched.
 func (rb *podRollback) checkBack(ctx context.Context) error {
-	err := errors.Join(rb.checkLocks(), rb.checkFiles())
+	err := errors.Join(rb.checkLeases(), rb.checkLocks(), rb.checkFiles())
 	if no := new(Refusal); err != nil && !errors.As(err, &no) {
 		return errors.Join(err, &Refusal{Obstacles: []string{err.Error()}})
 	}

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
@@ -112,18 +112,62 @@ func (t *fileTable) leases(pid int) (list []image.Lease) {
 	return list
 }
 
-// freeFiles makes the frozen processes give up their leases. They cannot answer, so whoever puts their
-// files back would wait for lease-break-time. Only a rollback may follow: it takes those of the epoch again.
+// freeFiles makes the frozen processes end their asynchronous I/O, which could write to a file after it
+// was put back, and give up their leases: they cannot answer, so whoever puts their files back would
+// wait for lease-break-time. Only a rollback may follow: it restores the contexts and leases of the epoch.
 func (g *group) freeFiles(ctx context.Context) error {
-	for _, q := range g.list() {
-		if q.frozen == nil {
-			continue
+	return g.eachFrozen(func(q *tracee) error {
+		if err := process.EndAIO(ctx, q.frozen); err != nil && !errors.Is(err, os.ErrNotExist) { // killed meanwhile
+			return fmt.Errorf("end asynchronous I/O: %w", err)
 		}
-		if err := process.EndLeases(ctx, q.frozen); err != nil && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, os.ErrNotExist) { // killed meanwhile
-			return fmt.Errorf("rank %d: give up leases: %w", q.rank, err)
+		if err := process.EndLeases(ctx, q.frozen); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("give up leases: %w", err)
+		}
+		return nil
+	})
+}
+
+// checkLeases refuses a rollback while somebody asks for a file on which the epoch has a lease. The
+// kernel counts a waiting open as done, so the lease could not be taken again. A break that the epoch
+// has too is no obstacle, unless somebody waits for it.
+func (rb *podRollback) checkLeases() error {
+	obs := &obstacles{retry: true}
+	for _, c := range rb.snap.procs {
+		q := rb.group.procs[c.pid]
+		for i := 0; q != nil && i < len(c.image.Leases); i++ {
+			then := &c.image.Leases[i]
+			wanted, err := leaseWanted(q.pid, then)
+			if err != nil && !errors.Is(err, os.ErrNotExist) { // closed since
+				return fmt.Errorf("lease of %s: %w", then.Path, err)
+			}
+			if wanted {
+				obs.add(q, "descriptor %d (%s): its lease (F_SETLEASE) is being broken", then.FD, then.Path)
+			}
 		}
 	}
-	return nil
+	return obs.err()
+}
+
+// leaseWanted reports whether a lease of the epoch is being broken anew, or somebody waits for it.
+func leaseWanted(pid int, then *image.Lease) (bool, error) {
+	info, err := proc.ReadFDInfo(pid, then.FD)
+	if err != nil {
+		return false, err
+	}
+	now := (&openFile{info: info}).lease()
+	if now == nil || now.Yields == "" {
+		return false, nil
+	}
+	if now.Yields != then.Yields {
+		return true, nil
+	}
+	file, err := leadsTo(pid, then.FD)
+	if err != nil {
+		return false, err
+	}
+	// Only /proc/locks shows who waits: in the line after the lease, behind an arrow.
+	locks, err := os.ReadFile("/proc/locks")
+	return regexp.MustCompile(fmt.Sprintf(`LEASE +BREAKING .*:%d .*\n\d+: +->`, file.ino)).Match(locks), err
 }
 
 // undoesFirst reports whether the caller puts the files back itself, between Stop and Rollback.

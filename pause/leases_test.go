@@ -3,8 +3,11 @@ package pause
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/rs/zerolog"
@@ -29,21 +32,12 @@ func TestLeasesGiveWay(t *testing.T) {
 		if inRollback {
 			cfg.Undo = putBack
 		}
-		p, pod := start(t, exe, dir), New(cfg)
-		defer pod.Close() //nolint:errcheck // after a failure
-		pod.SetRanks([]Rank{{PID: p.pid()}}, p.ext)
-		images, err := image.OpenJob(t.TempDir(), 1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer images.Close() //nolint:errcheck // read only
-		if _, err := capture(ctx, pod, 1); err != nil {
-			t.Fatal(err)
-		}
-		keepEpoch(t, pod, images, 1)
+		p := start(t, exe, dir)
+		pod := withEpoch(t, cfg, p)
 		touch(t, dir, "go")
 		await(t, "the second lease", func() bool { _, err := os.Stat(filepath.Join(dir, "on")); return err == nil })
-		if _, err = pod.Stop(ctx); err == nil && !inRollback {
+		_, err := pod.Stop(ctx)
+		if err == nil && !inRollback {
 			err = putBack(ctx)
 		}
 		if err != nil {
@@ -52,6 +46,59 @@ func TestLeasesGiveWay(t *testing.T) {
 		rollback(t, pod, 1, 1)
 		p.wait()
 	}
+}
+
+// TestWantedLeaseRefuses: a writer that waits for a lease would keep the rollback from taking it again,
+// when the memory is overwritten already. It may have come before the epoch or after it.
+func TestWantedLeaseRefuses(t *testing.T) {
+	exe := build(t, "leased")
+	for _, before := range []bool{true, false} {
+		dir, ctx := t.TempDir(), testCtx(t)
+		touch(t, dir, "early")
+		p, opened := start(t, exe, dir), make(chan *os.File, 1)
+		ask := func() {
+			go func() {
+				f, _ := os.OpenFile(filepath.Join(dir, "early"), os.O_WRONLY, 0) // Close reports a failure
+				opened <- f
+			}()
+			waits := regexp.MustCompile(fmt.Sprintf(`-> LEASE +BREAKER +\w+ +%d `, os.Getpid()))
+			await(t, "the writer", func() bool { locks, err := os.ReadFile("/proc/locks"); return err == nil && waits.Match(locks) })
+		}
+		if before {
+			ask()
+		}
+		pod := withEpoch(t, Config{Job: 1, Node: "n1", Log: zerolog.Nop()}, p)
+		if !before {
+			ask()
+		}
+		if _, err := pod.Stop(ctx); err != nil {
+			t.Fatal(err)
+		}
+		_, err := pod.Rollback(ctx, 1, 1)
+		if no := new(Refusal); !errors.As(err, &no) || !strings.Contains(err.Error(), "is being broken") {
+			t.Errorf("before the epoch %t: %v", before, err)
+		}
+		if err := errors.Join(pod.Close(), p.cmd.Process.Kill(), (<-opened).Close()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// withEpoch returns a pod that has committed epoch 1 of p.
+func withEpoch(t *testing.T, cfg Config, p *program) *Pod {
+	t.Helper()
+	images, err := image.OpenJob(t.TempDir(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pod := New(cfg)
+	t.Cleanup(func() { _, _ = pod.Close(), images.Close() }) // the test is over
+	pod.SetRanks([]Rank{{PID: p.pid()}}, p.ext)
+	if _, err := capture(testCtx(t), pod, 1); err != nil {
+		t.Fatal(err)
+	}
+	keepEpoch(t, pod, images, 1)
+	return pod
 }
 
 // openAtOnce opens a file for writing, and fails where that would wait for a lease.

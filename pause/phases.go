@@ -89,15 +89,11 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	gone, err := p.group.freeze(ctx, limit)
 	r.LostRanks = gone
 	r.TimesMS["stop"] = ms(time.Since(begin))
-	if err != nil {
+	if err != nil || e.Op != opFreezeCheckpoint { // a recovery ends the requests of io_submit in freeFiles
 		return err
 	}
 	obs := &obstacles{retry: true}
-	err = p.group.awaitAIO(ctx, obs)
-	if e.Op != opFreezeCheckpoint {
-		return err // a rollback cancels the requests that stay
-	}
-	if err != nil {
+	if err := p.group.awaitAIO(ctx, obs); err != nil {
 		return errors.Join(err, p.endStall(ctx))
 	}
 	for _, rank := range gone {

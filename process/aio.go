@@ -2,6 +2,7 @@ package process
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -81,9 +82,11 @@ func LookAIO(f *proc.Frozen, maps []image.Mapping) (err error) {
 	return err
 }
 
-// endAIO destroys all contexts of f. That cancels their requests or waits for them, so that none
-// writes to memory that is restored. Source: io_destroy(2).
-func endAIO(ctx context.Context, f *proc.Frozen) error {
+// EndAIO destroys all contexts of f. That cancels their requests or waits for them, so that none
+// writes to memory or a file that is restored. Source: io_destroy(2).
+//
+// Expected errors: those of reading /proc, and of proc.Batch.Run.
+func EndAIO(ctx context.Context, f *proc.Frozen) error {
 	if !kernel.AIOInUse() {
 		return nil
 	}
@@ -95,7 +98,16 @@ func endAIO(ctx context.Context, f *proc.Frozen) error {
 	for _, r := range rings {
 		b.Call(unix.SYS_IO_DESTROY, r.Start)
 	}
-	return b.Run(ctx)
+	calls := b.Calls()
+	if err := b.RunAll(ctx); err != nil {
+		return err
+	}
+	for _, c := range calls {
+		if proc.Errno(c.Ret) != unix.EINVAL { // an inherited ring has no context
+			err = errors.Join(err, c.Err())
+		}
+	}
+	return err
 }
 
 // makeAIO makes the contexts of want. Until now anonymous memory has kept the places of their rings.

@@ -35,7 +35,7 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		if err := f.Avoid(ctx, ranges(want)); err != nil {
 			return err
 		}
-		if err := endAIO(ctx, f); err != nil {
+		if err := EndAIO(ctx, f); err != nil {
 			return fmt.Errorf("end asynchronous I/O: %w", err)
 		}
 		b := f.Batch(f.Leader())
