@@ -112,12 +112,19 @@ func (r *aioRing) withProbes(ctx context.Context, fn func() error) (err error) {
 // submit submits n probes, or as many as the context admits. The kernel hands out free slots to
 // processors in batches, so the last ones can be had only on the processor that holds them.
 func (r *aioRing) submit(ctx context.Context, n int) (done int, err error) {
-	for cpu := -1; cpu < r.cpus && done < n && err == nil; cpu++ {
+	if done, err = r.submitOn(ctx, -1, n); done == n || err != nil {
+		return done, err
+	}
+	before, err := r.affinity(ctx, nil)
+	if err != nil {
+		return done, err
+	}
+	for cpu := 0; cpu < r.cpus && done < n && err == nil; cpu++ {
 		var more int
 		more, err = r.submitOn(ctx, cpu, n-done)
 		done += more
 	}
-	return done, err
+	return done, errors.Join(err, r.unpin(context.WithoutCancel(ctx), before))
 }
 
 // submitOn is submit on one processor; -1 stands for the one that the thread is on.
@@ -126,33 +133,52 @@ func (r *aioRing) submitOn(ctx context.Context, cpu, n int) (done int, err error
 	b := r.f.Batch(r.f.Leader())
 	r.probe = b.Words(0, 0, poll|r.ready<<32, unix.POLLIN, 0, 0, 0, 0) // struct iocb
 	list := b.Words(slices.Repeat([]uint64{r.probe}, min(n, perCall))...)
-	mask := make([]uint64, (r.cpus+63)/64)
-	size := uint64(8 * len(mask))
-	before := b.Words(mask...)
-	var calls, needed []*proc.Call
+	pin := &proc.Call{}
 	if cpu >= 0 {
+		mask := make([]uint64, cpu/64+1)
 		mask[cpu/64] = 1 << (cpu % 64)
-		needed = append(needed, b.Call(unix.SYS_SCHED_GETAFFINITY, 0, size, before))
-		b.Call(unix.SYS_SCHED_SETAFFINITY, 0, size, b.Words(mask...)) // if it is not permitted, its slots are not found
+		pin = b.Call(unix.SYS_SCHED_SETAFFINITY, 0, uint64(8*len(mask)), b.Words(mask...))
 	}
+	var calls []*proc.Call
 	for ; n > 0; n -= perCall {
 		calls = append(calls, b.Call(unix.SYS_IO_SUBMIT, r.Start, uint64(min(n, perCall)), list))
 	}
-	if cpu >= 0 {
-		needed = append(needed, b.Call(unix.SYS_SCHED_SETAFFINITY, 0, size, before))
-	}
-	if err := b.RunAll(ctx); err != nil {
-		return 0, err
+	err = b.Run(ctx)
+	if pin.Ret < 0 { // the processor is not permitted, so its slots are not found
+		return 0, nil
 	}
 	for _, c := range calls {
-		if done += int(max(c.Ret, 0)); proc.Errno(c.Ret) != unix.EAGAIN {
-			needed = append(needed, c)
+		if done += int(max(c.Ret, 0)); proc.Errno(c.Ret) == unix.EAGAIN {
+			return done, nil
 		}
 	}
-	for _, c := range needed {
-		err = errors.Join(err, c.Err())
-	}
 	return done, err
+}
+
+// affinity sets the processors of the thread, unless set is nil, and returns those that it has then.
+func (r *aioRing) affinity(ctx context.Context, set []uint64) ([]uint64, error) {
+	size := 8 * ((r.cpus + 63) / 64)
+	b := r.f.Batch(r.f.Leader())
+	if set != nil {
+		b.Call(unix.SYS_SCHED_SETAFFINITY, 0, uint64(8*len(set)), b.Words(set...))
+	}
+	now := b.Alloc(size)
+	b.Call(unix.SYS_SCHED_GETAFFINITY, 0, uint64(size), now) //nolint:gosec // a length
+	if err := b.Run(ctx); err != nil {
+		return nil, err
+	}
+	raw, err := b.Read(now, size)
+	return wordsOf(raw), err
+}
+
+// unpin gives the thread its processors back. Since Linux 6.2 a mask that was set stays as a limit
+// when the cpuset grows, so the old one is set only if the cpuset alone does not lead to it.
+func (r *aioRing) unpin(ctx context.Context, before []uint64) error {
+	now, err := r.affinity(ctx, slices.Repeat([]uint64{^uint64(0)}, len(before)))
+	if err != nil || !slices.Equal(now, before) {
+		_, err = r.affinity(ctx, before)
+	}
+	return err
 }
 
 var errAIOFull = errors.New("the kernel admits no more requests")
