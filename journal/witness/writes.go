@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -217,25 +218,33 @@ func (r *request) renumbered() (at, n int64, err error) {
 
 // noteSubmitted notes the files of io_submit(2), whose descriptors are in memory.
 func (r *request) noteSubmitted() {
-	const read, readv = 0, 7 // IOCB_CMD_PREAD, IOCB_CMD_PREADV; linux/aio_abi.h
-	for i := range uint64(max(r.long(1), 0)) {
-		var at [8]byte
-		var iocb [24]byte
-		err := r.read(r.Args[2]+8*i, at[:])
-		if err == nil {
-			err = r.read(binary.NativeEndian.Uint64(at[:]), iocb[:])
-		}
-		if err != nil {
-			if !errors.Is(err, unix.EFAULT) { // else the kernel stops here, too
-				r.say(fmt.Errorf("what process %d writes by io_submit may not go back: %w", r.TID, err))
-			}
-			return
-		}
-		op, fd := binary.NativeEndian.Uint16(iocb[16:]), int(binary.NativeEndian.Uint32(iocb[20:]))
-		if isSeen(fd) && op != read && op != readv {
-			r.noteAll(int(r.TID), fd)
+	const page = 4096
+	var err error
+	for at, left := r.Args[2], uint64(max(r.long(1), 0)); left > 0 && err == nil; {
+		list := make([]uint64, min(left, max(1, (page-at%page)/8))) // up to the end of a page: the next one may not be there
+		at, left, err = at+8*uint64(len(list)), left-uint64(len(list)), r.read(at, kernel.Bytes(list))
+		list = slices.Compact(list) // a checkpoint submits one request thousands of times
+		for i := 0; i < len(list) && err == nil; i++ {
+			err = r.noteIOCB(list[i])
 		}
 	}
+	if err != nil && !errors.Is(err, unix.EFAULT) { // else the kernel stops here, too
+		r.say(fmt.Errorf("what process %d writes by io_submit may not go back: %w", r.TID, err))
+	}
+}
+
+// noteIOCB notes the file of the request at an address.
+func (r *request) noteIOCB(at uint64) error {
+	const read, readv = 0, 7 // IOCB_CMD_PREAD, IOCB_CMD_PREADV; linux/aio_abi.h
+	var iocb [24]byte
+	if err := r.read(at, iocb[:]); err != nil {
+		return err
+	}
+	op, fd := binary.NativeEndian.Uint16(iocb[16:]), int(binary.NativeEndian.Uint32(iocb[20:]))
+	if isSeen(fd) && op != read && op != readv {
+		r.noteAll(int(r.TID), fd)
+	}
+	return nil
 }
 
 // noteSent notes the files whose descriptors sendmsg(2) passes on: they get other numbers.

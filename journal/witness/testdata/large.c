@@ -116,10 +116,14 @@ int main(int argc, char **argv) {
   }
   WAY("aio") {
     aio_context_t ring = 0;
-    struct iocb w = {.aio_lio_opcode = IOCB_CMD_PWRITE, .aio_fildes = fd, .aio_buf = (size_t)text, .aio_nbytes = 20, .aio_offset = AT}, *list = &w;
-    struct io_event done;
-    if (syscall(SYS_io_setup, 1, &ring)) return put(dup(fd)), 0; // a kernel without
-    need(syscall(SYS_io_submit, ring, 1, &list) == 1 && syscall(SYS_io_getevents, ring, 1, 1, &done, NULL) == 1 && done.res == 20);
+    struct iocb w = {.aio_lio_opcode = IOCB_CMD_PWRITE, .aio_fildes = fd, .aio_buf = (size_t)text, .aio_nbytes = 20, .aio_offset = AT}, idle = {.aio_fildes = open("/dev/null", O_RDONLY)};
+    struct io_event done[4];
+    if (syscall(SYS_io_setup, 8, &ring)) return put(dup(fd)), 0; // a kernel without
+    // The list repeats a request, has the write in its second page, and is said to reach into a third that is not there.
+    struct iocb **list = mmap(NULL, 3 * 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    need(list != MAP_FAILED && munmap(list + 1024, 4096) == 0);
+    list += 510, list[0] = list[1] = list[2] = &idle, list[3] = &w;
+    need(syscall(SYS_io_submit, ring, 600, list) == 4 && syscall(SYS_io_getevents, ring, 4, 4, done, NULL) == 4 && done[3].res == 20);
   }
   WAY("sent") put(passed(0));
   WAY("passed") { put(passed(MSG_NOSIGNAL)); raise(SIGSTOP); }
