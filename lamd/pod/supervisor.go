@@ -280,8 +280,11 @@ func (s *supervisor) stopWriting() (settled bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), confessMax)
 	defer cancel()
-	if s.procs.Holds.Take(ctx, launch.ByEnd) != nil {
-		return true // pod-init is gone, and its ranks with it
+	if err := s.procs.Holds.Take(ctx, launch.ByEnd); err != nil {
+		if !errors.Is(err, launch.ErrGone) {
+			s.log.Error().Err(err).Msg("not known whether ranks wrote to files after these went back")
+		}
+		return true // only pod-init could look
 	}
 	select {
 	case <-s.files.Stopped(ctx, files.ByEnd):
