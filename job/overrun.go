@@ -16,10 +16,16 @@ type Overrun struct {
 
 	// Epoch is the newest one to which another rollback undoes the changes. 0: there is none.
 	Epoch Epoch `json:"epoch,omitempty"`
+
+	// Unread is set, instead of Node, when a pod could not look for reports before its end. It says why.
+	Unread string `json:"unread,omitempty"`
 }
 
 // String says what happened, for people.
 func (o Overrun) String() string {
+	if o.Unread != "" {
+		return fmt.Sprintf("it is not known whether a node that was replaced has changed files in %s: %s", o.Dir, o.Unread)
+	}
 	what := "files in " + o.Dir
 	if len(o.Files) > 0 {
 		what += ", such as " + strings.Join(o.Files, ", ")

@@ -61,6 +61,19 @@ func (v *volume) joined(n job.Epoch) (err error) {
 	return err
 }
 
+// Wrote reports whether the journals from an epoch on know of any file, or cannot be read. It comes
+// before Back, which removes some of them.
+func (j *Journal) Wrote(since job.Epoch) bool {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	return slices.ContainsFunc(j.volumes, func(v *volume) bool {
+		all, err := v.epochs()
+		return err != nil && !vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
+			return n >= since && (!isEmpty(v.place.fd, path.Join(epochName(n), inodes)) || !isEmpty(v.place.fd, path.Join(epochName(n), names)))
+		})
+	})
+}
+
 // isEmpty is false when that is not known.
 func isEmpty(dir int, name string) bool {
 	_, _ = fresh(dir, name)

@@ -115,3 +115,21 @@ func TestNotOvertaken(t *testing.T) {
 		t.Error("a node that got its open files from an image counts as a reader")
 	}
 }
+
+// A file counts as written if it is open at the epoch, or made after a later one.
+func TestWrote(t *testing.T) {
+	r := newRig(t)
+	r.begin(1)
+	r.begin(2)
+	if r.j.Wrote(1) {
+		t.Error("wrote without a file")
+	}
+	_, w := r.appender("log")
+	r.begin(3)
+	if !r.j.Wrote(1) || r.j.Wrote(3) {
+		t.Errorf("a new file: since epoch 1 %v, since 3 %v", r.j.Wrote(1), r.j.Wrote(3))
+	}
+	if r.begin(4, w); !r.j.Wrote(4) {
+		t.Error("an open file does not count")
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/lamd/node"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/membership"
@@ -49,6 +50,8 @@ type Config struct {
 	Peers []Peer
 	Join  bool               // the cluster was there before this node
 	since scheduler.Position // an entry of the cluster's log that this node still lacks, if it came without a log
+
+	unsettled *node.Unsettled // one for all lives of the node
 
 	// Identity authenticates this node to the others. nil is for a network that outsiders
 	// cannot reach, such as that of a local cluster.
@@ -136,7 +139,7 @@ func joinOf(c Config, machine *job.Machine, last job.ID) scheduler.Join {
 	return scheduler.Join{
 		Node: c.Node, Addr: c.Addr.String(), Boot: c.Boot, Session: c.Session, Role: role, Slots: c.Slots, Apart: c.Network.apart(),
 		Machine: machine, LastJob: last, Network: string(c.Network.settle()), Builds: rand.Uint64N(1 << 40),
-		Fresh: c.since != scheduler.Position{},
+		Fresh: c.since != scheduler.Position{}, Unsettled: c.unsettled.List(),
 	}
 }
 

@@ -91,6 +91,7 @@ func Run(ctx context.Context, cfg Config, log zerolog.Logger) error {
 			return fmt.Errorf("lamd: %w", err)
 		}
 	}
+	cfg.unsettled = &node.Unsettled{}
 	boots := statefile.Boot(filepath.Join(cfg.StateDir, "boot"))
 	for {
 		boot, err := boots.AtLeast(cfg.Boot)
@@ -164,7 +165,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 	d.images.Exe, d.images.Memory = cfg.Exe, pause.Memory
 	d.node = node.New(node.Config{
 		Node: cfg.Node, Boot: cfg.Boot, Dir: cfg.RuntimeDir, Tmp: cmp.Or(cfg.TmpDir, filepath.Join(cfg.RuntimeDir, "tmp")), Images: d.images.Dir, Leader: d.leader, Orphan: cfg.Orphan,
-		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led,
+		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led, Unsettled: cfg.unsettled,
 		Starter: pod.Starter{Exe: cfg.Exe}, Linker: linker{cfg.Network.settle(), cfg.Addr}, Log: log,
 	})
 	if cfg.Identity != nil { // the nodes of a local cluster share one machine

@@ -35,6 +35,7 @@ type Command struct {
 	Recover   *Recover   `json:"recover,omitempty"`
 	Recovered *Recovered `json:"recovered,omitempty"`
 	Overrun   *Overrun   `json:"overrun,omitempty"`
+	Off       *NodeRef   `json:"off,omitempty"` // the administrator's command has confirmed that this dead node is off
 
 	Note    *Note    `json:"note,omitempty"`
 	Silence *Silence `json:"silence,omitempty"`
@@ -70,6 +71,10 @@ type Join struct {
 	Network string `json:"network,omitempty"` // kind of the links of its pods
 
 	Fresh bool `json:"fresh,omitempty"` // the node has no log: if it left earlier, it joins as a new node
+
+	// Unsettled are pods of the node's former boots whose ranks may have run after they were replaced,
+	// and that left no report of it.
+	Unsettled []job.PodID `json:"unsettled,omitempty"`
 }
 
 // Leave removes a node without pods from the view and from the voters. It also removes a dead node that will
@@ -257,6 +262,7 @@ type Recovered struct {
 	Incarnation job.Incarnation    `json:"incarnation"`
 	MS          map[string]float64 `json:"ms"`
 	Notes       []job.Note         `json:"notes,omitempty"` // what could not be put back, for people
+	Wrote       bool               `json:"wrote,omitempty"` // the journals know of files that ranks write
 }
 
 // Overrun passes on the report of ranks that ran after they were replaced. It begins a recovery if one

@@ -231,6 +231,9 @@ func (h *history) command() Command {
 func (h *history) join() *Join {
 	id := job.NodeID(fmt.Sprintf("n%d", 1+h.rnd.IntN(6)))
 	j := &Join{Node: id, Boot: 1, Session: uint64(h.rnd.IntN(3)), Slots: 1 + h.rnd.IntN(3), Role: Compute}
+	for _, id := range h.st.clone().JobIDs() {
+		j.Unsettled = append(j.Unsettled, job.PodID{Job: id}) // pod 0, so that some replaced pods are, and others not
+	}
 	if h.rnd.IntN(3) == 0 {
 		j.Role = Spare
 	}
@@ -282,7 +285,7 @@ func (h *history) jobCommand(j *Job) Command {
 		}
 		return Command{Recover: c}
 	case 12, 13:
-		return Command{Recovered: &Recovered{Job: j.ID, Incarnation: inc}}
+		return Command{Recovered: &Recovered{Job: j.ID, Incarnation: inc, Wrote: true}}
 	case 14:
 		if h.rnd.IntN(4) > 0 {
 			alive := h.st.AliveNodes()

@@ -250,11 +250,17 @@ func parse(t *testing.T, words []string) Command {
 	epoch := job.Epoch(a.num("epoch", 1))
 	switch words[0] {
 	case "join":
+		var unsettled []job.PodID
+		for _, p := range a.pods("unsettled") {
+			unsettled = append(unsettled, job.PodID{Job: id, Pod: p})
+		}
 		return Command{Join: &Join{
 			Node: job.NodeID(pos[0]), Addr: "10.0.0." + strings.TrimPrefix(pos[0], "n"), Boot: job.Boot(a.num("boot", 1)),
 			Session: uint64(a.num("session", 1)), Role: Role(a.str("role", "compute")), Slots: a.num("slots", 2),
-			Machine: machine(a.list("cpu")), Fresh: a["fresh"] != "",
+			Machine: machine(a.list("cpu")), Fresh: a["fresh"] != "", Unsettled: unsettled,
 		}}
+	case "off":
+		return Command{Off: &NodeRef{Node: job.NodeID(pos[0]), Boot: 1}}
 	case "leave":
 		return Command{Leave: &Leave{Node: job.NodeID(pos[0])}}
 	case "drain", "undrain":
@@ -319,9 +325,9 @@ func parse(t *testing.T, words []string) Command {
 			Cause: a.str("cause", "test"), Why: Why(a.str("why", "killed")),
 		}}
 	case "overrun": // overrun n2 id=a epoch=1
-		return Command{Overrun: &Overrun{Job: id, Incarnation: inc, Report: job.Overrun{ID: a.str("id", "a"), Node: job.NodeID(pos[0]), Dir: "/work", Epoch: epoch}}}
+		return Command{Overrun: &Overrun{Job: id, Incarnation: inc, Report: job.Overrun{ID: a.str("id", "a"), Node: job.NodeID(pos[0]), Dir: "/work", Epoch: epoch, Unread: a["unread"]}}}
 	case "recovered":
-		return Command{Recovered: &Recovered{Job: id, Incarnation: inc, MS: map[string]float64{"total": 80}, Notes: job.Notes(job.NoteKind(a["note"]), pos...)}}
+		return Command{Recovered: &Recovered{Job: id, Incarnation: inc, MS: map[string]float64{"total": 80}, Notes: job.Notes(job.NoteKind(a["note"]), pos...), Wrote: a["wrote"] != ""}}
 	}
 	t.Fatalf("unknown command %q", words)
 	return Command{}

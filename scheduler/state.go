@@ -98,6 +98,9 @@ type Job struct {
 	FellBack   job.Epoch `json:"fell_back,omitempty"` // the epoch it continued from when such an epoch was given up
 	Undone     []string  `json:"undone,omitempty"`    // the IDs of the overruns for which it went back
 
+	Replaced []Replaced `json:"replaced,omitempty"` // its pods on nodes that were declared dead, if its files go back with it
+	Wrote    bool       `json:"wrote,omitempty"`    // a recovery found that its ranks write such files
+
 	Unprotected string     `json:"unprotected,omitempty"` // why the newest checkpoint failed, "" when it did not
 	Missed      int        `json:"missed,omitempty"`      // checkpoints that failed since the newest commit
 	Passing     bool       `json:"passing,omitempty"`     // each of these had a cause that may be transient
@@ -189,6 +192,7 @@ type Recovery struct {
 	Tries       int             `json:"tries"`       // recoveries begun since the job last ran
 	DetectMS    float64         `json:"detect_ms"`
 	Skipped     job.Epoch       `json:"skipped,omitempty"` // newest committed epoch that had to be given up, 0 = none
+	Cures       []job.Note      `json:"cures,omitempty"`   // overruns without a stored report; they stand if a file does not go back
 }
 
 // LostPod is a pod that a recovery rebuilds.

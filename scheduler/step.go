@@ -99,6 +99,9 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return t.stay(c.Stay)
 	case c.Overrun != nil:
 		return t.overrun(c.Overrun)
+	case c.Off != nil:
+		t.off(*c.Off)
+		return nil
 	case c.Object != nil:
 		return t.object(c.Object)
 	case c.Note != nil:

@@ -271,6 +271,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 		j.Shared.Storing, j.Shared.Term = 0, 0
 	}
 	j.Life = c.Job.Life
+	j.Replaced = slices.DeleteFunc(slices.Clone(j.Replaced), func(r Replaced) bool { return t.s.Nodes[r.Place.Node].Boot > r.Place.Boot })
 	j.Incarnation, j.Recovery = rec.Incarnation, rec
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages, j.Unheard, j.Retired, j.Kills = nil, "", nil, false, false, false, false, 0
 	j.Unprotected, j.Missed, j.EndedMS = "", 0, 0

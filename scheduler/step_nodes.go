@@ -50,6 +50,7 @@ func (t *txn) join(c *Join) *apierror.Error {
 	}
 	t.newView()
 	t.event(Event{Name: "node.joined", Node: c.Node, Data: map[string]any{"boot": c.Boot, "role": string(n.Role), "slots": n.Slots, "view": t.s.View}})
+	t.cameBack(c)
 	t.poolChanged()
 	return nil
 }
@@ -123,6 +124,7 @@ func (t *txn) die(dead []NodeRef, detectMS float64, source string) {
 		if old.State.Final() {
 			continue
 		}
+		t.replace(id, dead)
 		var lost []job.PodIndex
 		var refs []NodeRef
 		for _, p := range old.Pods {

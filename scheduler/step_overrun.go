@@ -18,30 +18,43 @@ func (t *txn) overrun(c *Overrun) *apierror.Error {
 	if j.State != job.Running {
 		return refuse(apierror.Busy, job.ExitInternal, "job %v is %s", c.Job, j.State)
 	}
-	note := job.Note{Kind: job.NoteOverrun, Text: c.Report.String()}
-	to := j.cure(c.Report)
-	if to == nil && slices.Contains(j.Notes, note) {
-		return nil
+	if c.Report.Unread != "" && (!j.Wrote || len(j.Replaced) == 0) {
+		return nil // nobody can have left a report
 	}
-	t.event(Event{Name: "job.overrun", Job: j.ID, Node: c.Report.Node, Data: map[string]any{"reason": note.Text, "undone": to != nil}})
+	if t.undo(j, c.Report) {
+		j = t.job(j.ID)
+		j.Undone = append(slices.Clip(j.Undone), c.Report.ID)
+		t.poolChanged()
+	}
+	return nil
+}
+
+// undo begins the recovery that undoes an overrun. If there is none, it notes the overrun and returns false.
+func (t *txn) undo(j *Job, o job.Overrun) bool {
+	note := overrunNote(o)
+	to := j.cure(o)
+	if to == nil && slices.Contains(j.Notes, note) {
+		return false
+	}
+	t.event(Event{Name: "job.overrun", Job: j.ID, Node: o.Node, Data: map[string]any{"reason": note.Text, "undone": to != nil}})
 	if to == nil {
 		j.Notes = WorstNotes(j.Notes, []job.Note{note})
 		t.changed(j.ID)
-		return nil
+		return false
 	}
-	j.Undone = append(slices.Clip(j.Undone), c.Report.ID)
 	l := loss{id: j.ID, pods: allPods(j), why: WhyRedo, cause: note.Text}
 	t.fallBack(j, to, l)
 	t.recover(l)
-	t.poolChanged()
-	return nil
+	return true
 }
+
+func overrunNote(o job.Overrun) job.Note { return job.Note{Kind: job.NoteOverrun, Text: o.String()} }
 
 // cure returns the epoch from which a job can go on as if an overrun had not happened, nil for none.
 // A report that is still there after its rollback was not undone by it. Committed output is never
 // taken back.
 func (j *Job) cure(o job.Overrun) *Epoch {
-	if slices.Contains(j.Undone, o.ID) {
+	if j.State.Final() || slices.Contains(j.Undone, o.ID) {
 		return nil
 	}
 	for i, e := range slices.Backward(j.Epochs) {

@@ -147,7 +147,7 @@ func (t *txn) nextRecovery(j *Job, epoch job.Epoch, l loss) *Recovery {
 			rec.Tries = old.Tries
 		}
 		rec.DetectMS = max(rec.DetectMS, old.DetectMS)
-		rec.Skipped = old.Skipped
+		rec.Skipped, rec.Cures = old.Skipped, old.Cures
 		for _, lp := range old.Lost {
 			pods = append(pods, lp.Pod)
 			from[lp.Pod] = lp.From
@@ -345,8 +345,9 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 	for k, v := range c.MS {
 		data[k+"_ms"] = v
 	}
+	j.Wrote = j.Wrote || c.Wrote
 	if len(c.Notes) > 0 {
-		j.Notes = WorstNotes(j.Notes, c.Notes)
+		j.Notes = WorstNotes(j.Notes, c.Notes, j.uncured(rec, c.Notes))
 		data["notes"] = job.Texts(c.Notes)
 	}
 	t.event(Event{Name: "recovery.done", Job: j.ID, Epoch: rec.Epoch, Data: data})

@@ -69,6 +69,7 @@ func TestJudge(t *testing.T) {
 		{"none for other results", 2, twoNodes, End{Blows: 2}, Wrong},
 		{"an overrun after a sleep", 2, of(Fault{Kind: Sleep, Target: first}), End{Blows: 2, Code: 70, Overrun: true}, Warned},
 		{"an overrun without a cause", 2, oneNode, End{Blows: 2, Code: 70, Overrun: true}, Lost},
+		{"nor after a kill", 2, of(Fault{Kind: Kill, Process: Supervisor, Target: first}), End{Blows: 2, Code: 70, Overrun: true}, Lost},
 		{"none for a hang", 2, twoNodes, End{Blows: 2, Hung: true}, Hung},
 	} {
 		if got := (Plan{Replicas: c.replicas, Blows: []Blow{oneNode, c.second}}).Judge(c.end); got != c.want {

@@ -55,10 +55,14 @@ func (p Plan) Judge(e End) Verdict {
 	return Lost
 }
 
-// stops reports whether one of the first blows kept a supervisor from stopping its ranks in time.
+// stops reports whether one of the first blows kept a node from stopping its ranks in time, or from
+// knowing that it did: a daemon that is held up does not see when a supervisor dies.
 func (p Plan) stops(blows int) bool {
 	return slices.ContainsFunc(p.Blows[:blows], func(b Blow) bool {
-		return slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Kind == Sleep || f.Kind == Stop && f.Process == Supervisor })
+		has := func(k Kind, to Process) bool {
+			return slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Kind == k && f.Process == to })
+		}
+		return has(Sleep, "") || has(Stop, Supervisor) || has(Stop, PodInit) || has(Stop, Daemon) && has(Kill, Supervisor)
 	})
 }
 

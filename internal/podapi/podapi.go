@@ -28,6 +28,10 @@ const Version = 1
 // Socket is the name of the unix socket inside a pod's runtime directory.
 const Socket = "pod.sock"
 
+// Settled is the name of an empty file in the same directory. It exists while the ranks are stopped or
+// gone, if they did not write after they were replaced, or a report of that is stored.
+const Settled = "settled"
+
 // Header identifies the sender's authority. Term is the raft term of the leader; Attempt numbers its
 // checkpoints and recoveries.
 type Header struct {
@@ -126,6 +130,7 @@ type PhaseReply struct {
 	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit: how much run time the ranks lost to the checkpoint after the stall
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
 	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what was not restored, such as overwritten files
+	Wrote     bool               `json:"wrote,omitempty"`      // Files: the journals know of files that ranks write
 }
 
 // PhaseFailure is the answer to an op that failed: an error like that of any other

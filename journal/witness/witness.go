@@ -131,6 +131,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 			w.files.Suspect(func() []journal.Writer { return Unseen("/proc") })
 		}
 	case Back:
+		a.Wrote = w.files.Wrote(o.Epoch)
 		a.Notes, err = w.files.Back(ctx, o.Epoch, o.Claim)
 		_, unseen := w.outside.take()
 		a.Notes = append(a.Notes, unseen...)

@@ -142,6 +142,9 @@ func endedView(j *scheduler.Job) control.Ended {
 		e.Summary = summary(j)
 	}
 	e.Notes = notesText(j)
+	if away := j.Away(); len(away) > 0 {
+		e.Notes = append(e.Notes, fmt.Sprintf("job %d (%s): do not resume %s: replaced ranks there could still write to the job's files; power off or reboot instead", j.ID, j.Spec.Name, job.NodeList(away)))
+	}
 	return e
 }
 

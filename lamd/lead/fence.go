@@ -44,6 +44,7 @@ func (l *Lead) fence(ctx context.Context, tell func(conduct.Event) bool) {
 			calls.Go(func() {
 				if l.isOff(ctx, ref) {
 					tell(conduct.Evidence{Node: ref, Source: "fence", Certain: true})
+					_ = l.Apply(ctx, scheduler.Command{Off: &ref}) // else users are told to switch it off
 				}
 			})
 		}

@@ -48,6 +48,9 @@ func TestFence(t *testing.T) {
 	if diff := cmp.Diff(want, told); diff != "" {
 		t.Error(diff)
 	}
+	if diff := cmp.Diff([]scheduler.Command{{Off: &scheduler.NodeRef{Node: "n2", Boot: 1}}}, s.applied); diff != "" {
+		t.Error(diff)
+	}
 	calls, err := os.ReadFile(filepath.Join(dir, "calls"))
 	if err != nil || string(calls) != "--off n2\n--off n2\n" {
 		t.Errorf("called with %q, %v", calls, err)

@@ -247,6 +247,7 @@ func (a *agent) passOn(ctx context.Context, grant nodeapi.LeaseGrant, sent int64
 			l := podapi.Lease{Header: h.Header, SentNS: sent}
 			if i < len(grant.Headers) {
 				l.TTLMS = nodeapi.LeaseTTL.Milliseconds()
+				p.leased.Store(sent)
 			}
 			calls.Go(func() {
 				errs[i] = p.call(ctx, http.MethodPost, podapi.PathLease, l, nil)

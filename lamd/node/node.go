@@ -9,6 +9,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -36,6 +37,8 @@ type Config struct {
 	Lull   *lull.Lull    // set after every request for leases: the cluster has no job
 	Led    *lull.Lull    // likewise: that, or this node's leases were renewed
 
+	Unsettled *Unsettled // of all lives of the node; nil: nobody asks
+
 	Starter Starter
 	Linker  Linker
 	Log     zerolog.Logger
@@ -60,6 +63,7 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, log: log("node-api"), up: make(chan *localPod), over: make(chan struct{})}
 	n.archive = &archive{dir: filepath.Join(cfg.Dir, "ended")}
 	n.pods = newPods(filepath.Join(cfg.Dir, "pods"), cfg.Starter, cfg.Linker, log("pods"))
+	n.pods.unsettled = cmp.Or(cfg.Unsettled, n.pods.unsettled)
 	n.pods.onUp = func(p *localPod) {
 		n.agent.renewSoon()
 		select {

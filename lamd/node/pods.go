@@ -54,6 +54,8 @@ type pods struct {
 	log     zerolog.Logger
 	onUp    func(*localPod) // called once per pod that is up, also when adopted
 
+	unsettled *Unsettled
+
 	// busy is held, per pod, while it is started, met or ended: a repeated start must
 	// not build a second one, and an end must not be reported while one is being built.
 	busy keylock.Locks[job.PodID]
@@ -65,8 +67,8 @@ type pods struct {
 	over map[job.PodID]job.Incarnation
 }
 
-// localPod is a supervisor of this node. Once it is in the manager, only procs, net, ending and
-// deaf change.
+// localPod is a supervisor of this node. Once it is in the manager, only procs, net and the
+// fields from ending on change.
 type localPod struct {
 	id     job.PodID
 	dir    string
@@ -78,10 +80,12 @@ type localPod struct {
 	cancel context.CancelFunc
 	ending atomic.Bool  // a stale or deaf pod is being ended
 	deaf   atomic.Int32 // renewals in a row that the supervisor did not answer
+	leased atomic.Int64 // when its newest lease was asked for, by nodeapi.BootTime
+	judged bool         // see pods.judge. Guarded by pods.busy
 }
 
 func newPods(dir string, s Starter, l Linker, log zerolog.Logger) *pods {
-	return &pods{dir: dir, starter: s, linker: l, log: log, all: map[job.PodID]*localPod{}}
+	return &pods{dir: dir, starter: s, linker: l, log: log, unsettled: &Unsettled{}, all: map[job.PodID]*localPod{}}
 }
 
 // podClient returns a client of the supervisor of the pod directory dir.
@@ -192,6 +196,7 @@ func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
 		p.cancel()
 		return errors.Join(fmt.Errorf("start pod %v: %w", id, err), m.endProcesses(context.WithoutCancel(ctx), p))
 	}
+	m.unsettled.set(id, false) // the leader had seen the end of the former build before it ordered this one
 	m.add(p)
 	return nil
 }
@@ -417,12 +422,17 @@ func (m *pods) endProcesses(ctx context.Context, p *localPod) error {
 			q.kill()
 		}
 	}
-	return m.awaitEnd(ctx, p, procs)
+	return m.awaitEnd(ctx, p, procs, supervisorGone(err))
 }
 
-// awaitEnd waits until the processes of a pod are gone, and cleans up after them.
-func (m *pods) awaitEnd(ctx context.Context, p *localPod, procs []process) error {
-	if err := awaitGone(ctx, procs); err != nil {
+// awaitEnd waits until the processes of a pod are gone, and cleans up after them. vanished says that
+// its supervisor was gone before.
+func (m *pods) awaitEnd(ctx context.Context, p *localPod, procs []process, vanished bool) error {
+	err := awaitGone(ctx, procs)
+	if len(procs) > 0 { // else it ended under an earlier daemon, perhaps with the machine's power
+		m.judge(p, vanished && err == nil)
+	}
+	if err != nil {
 		return err
 	}
 	p.disconnect(m.log)
@@ -442,7 +452,7 @@ func (m *pods) shoot(ctx context.Context, p *localPod) error {
 	for _, q := range procs {
 		q.kill()
 	}
-	return m.awaitEnd(ctx, p, procs)
+	return m.awaitEnd(ctx, p, procs, false)
 }
 
 // supervisorGone reports whether err means that no process serves the socket.

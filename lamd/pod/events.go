@@ -25,8 +25,12 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 	if err := s.exits.Add(exit); err != nil {
 		s.log.Error().Err(err).Msg("exit is recorded in memory only")
 	}
-	if len(s.exits.All()) == len(s.spec.Placement.Ranks) {
-		s.files.Check(context.Background()) // the job may end with this exit
+	if len(s.exits.All()) == len(s.spec.Placement.Ranks) { // the job may end with this exit
+		if exit.Status() != 0 {
+			_ = s.files.Check(context.Background()) // logged; the job does not end with 0 after this exit
+		} else if s.files.CheckLast(context.Background(), launch.ErrGone) != nil {
+			return // the pod is lost, and the pod that replaces it looks again
+		}
 	}
 	s.events.Add(podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit})
 	s.mpi.Gone(exit.Rank)
@@ -107,7 +111,9 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 		}
 		s.log.Info().Msg("lease renewed; ranks go on")
 		s.events.Add(podapi.Event{Kind: record.LeaseThawed})
-		s.files.GoOn(files.ByLease)
+		if err := s.files.GoOn(files.ByLease); err != nil {
+			return err
+		}
 		return s.procs.Holds.Drop(ctx, launch.ByLease)
 	case lease.End:
 		if s.procs.AllEnded() {

@@ -60,6 +60,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpFiles:
 		if err = s.procs.Launched(ctx); err == nil { // the witness starts with pod-init
 			r.Notes, err = s.files.Back(ctx, q.Epoch, q.Claim)
+			r.Wrote = s.files.Wrote()
 		}
 	case podapi.OpRollback:
 		r, err = s.rollback(ctx, q)
@@ -396,7 +397,9 @@ func (s *supervisor) release(ctx context.Context, suspended bool) (podapi.PhaseR
 	if err := s.consent.Back(ctx, s.back, still); err != nil {
 		return podapi.PhaseReply{}, err // the ranks stay frozen, and the leader has the pod rebuilt
 	}
-	s.files.GoOn(files.ByRecovery)
+	if err := s.files.GoOn(files.ByRecovery); err != nil {
+		return podapi.PhaseReply{}, err
+	}
 	r, err := s.engine.Release(ctx, still)
 	if err != nil {
 		return r, err

@@ -118,7 +118,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
-		Replaces: spec.Restore, Overdue: func() bool { return s.lease.Overdue() },
+		Replaces: spec.Restore, Overdue: func() bool { return s.lease.Overdue() }, Settled: filepath.Join(dir, podapi.Settled),
 		Overrun: func(o job.Overrun) { s.events.Add(podapi.Event{Kind: record.Overrun, Overrun: &o}) },
 	})
 	if err := s.makeParts(); err != nil {
@@ -275,13 +275,16 @@ const confessMax = time.Second
 // stopWriting stops the ranks of a pod that ends. Its node may just have woken up, and learnt that it
 // was replaced before it noticed the end of its lease. It reports whether the look for an overrun is over.
 func (s *supervisor) stopWriting() (settled bool) {
-	if !s.spec.Spec.Undoes() || s.procs.InitPID() == 0 {
+	empty := s.procs.InitPID() == 0
+	if !s.spec.Spec.Undoes() || empty && !s.spec.Restore { // without a checkpoint nobody replaces it
 		return true
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), confessMax)
 	defer cancel()
-	if err := s.procs.Holds.Take(ctx, launch.ByEnd); err != nil {
-		if !errors.Is(err, launch.ErrGone) {
+	if err := s.procs.Holds.Take(ctx, launch.ByEnd); err != nil && !empty {
+		if errors.Is(err, launch.ErrGone) {
+			s.files.Gone()
+		} else {
 			s.log.Error().Err(err).Msg("not known whether ranks wrote to files after these went back")
 		}
 		return true // only pod-init could look

@@ -30,6 +30,7 @@ type Config struct {
 	Replaces bool              // the pod is built in a recovery
 	Overdue  func() bool       // its lease ran out so long ago that files may have gone back without it
 	Overrun  func(job.Overrun) // tells the leader
+	Settled  string            // path of podapi.Settled
 
 	Log zerolog.Logger
 }
@@ -42,6 +43,7 @@ type Files struct {
 
 	playing atomic.Bool // Back is under way
 	lapsed  atomic.Bool // the lease ran out during a Back that has ended since
+	wrote   atomic.Bool // some Back has found files in a journal
 	halts   halts
 	reports reports
 
@@ -166,10 +168,14 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	if !f.cfg.Leased() {
 		return nil, fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
 	}
+	if err := f.play(); err != nil {
+		return nil, err
+	}
 	f.claim, f.failed = claim, nil
 	f.reports.forget()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Back, Epoch: e, Claim: claim})
 	f.lapsed.Store(f.cfg.Overdue())
+	f.wrote.CompareAndSwap(false, a.Wrote)
 	switch {
 	case errors.Is(err, journal.ErrUnknownEpoch) && (f.cfg.First || f.begun > 0 && f.begun <= e):
 		return job.Notes(job.NoteDirectory, fmt.Sprintf("the files of %s did not go back with the job (%s: %v)", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
@@ -195,6 +201,9 @@ func (f *Files) awaitLease(ctx context.Context) {
 
 // Playing reports whether files are being put back at this moment.
 func (f *Files) Playing() bool { return f.playing.Load() }
+
+// Wrote reports whether a recovery has found that ranks write files which go back with the job.
+func (f *Files) Wrote() bool { return f.wrote.Load() }
 
 // Undone reports whether the file at path is as at the epoch that the pod returns to.
 func (f *Files) Undone(path string) bool { return f.back.Load() && f.cfg.Spec.Covers(path) }

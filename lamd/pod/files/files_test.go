@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -39,9 +40,9 @@ func (f *fake) order(ctx context.Context, o witness.Order) (witness.Answer, erro
 	return f.answer, f.err
 }
 
-func newFiles(f *fake, policy job.FilePolicy) *Files {
+func newFiles(t *testing.T, f *fake, policy job.FilePolicy) *Files {
 	spec := &job.Spec{Files: string(policy), FilesDirs: []string{"/data/run"}, FilesKey: "k"}
-	return New(Config{Spec: spec, Node: "n1", Witness: f.order, Leased: func() bool { return !f.adrift }, Overdue: func() bool { return f.adrift }, Log: zerolog.Nop()})
+	return New(Config{Spec: spec, Node: "n1", Witness: f.order, Leased: func() bool { return !f.adrift }, Overdue: func() bool { return f.adrift }, Settled: filepath.Join(t.TempDir(), podapi.Settled), Log: zerolog.Nop()})
 }
 
 // What a witness keeps is told in the order that the journal needs, and not at all for
@@ -52,7 +53,7 @@ func TestOrders(t *testing.T) {
 		job.FilesTruncate: nil,
 	} {
 		w := &fake{answer: witness.Answer{Outside: []string{"/etc/x"}, Notes: []string{"big is too large"}}}
-		f := newFiles(w, policy)
+		f := newFiles(t, w, policy)
 		stay, err := f.Begin(t.Context(), 5, 3, nil)
 		if err != nil || (len(stay.Outside) == 1 && len(stay.Notes) == 1) != (want != nil) {
 			t.Errorf("%s: %v, %+v", policy, err, stay)
@@ -72,7 +73,7 @@ func TestOrders(t *testing.T) {
 // at a checkpoint refuses it.
 func TestWithoutWitness(t *testing.T) {
 	w := &fake{err: fmt.Errorf("%w: no seccomp", witness.ErrNone)}
-	f := newFiles(w, job.FilesUndo)
+	f := newFiles(t, w, job.FilesUndo)
 	stay, err := f.Begin(t.Context(), 1, 1, nil)
 	if err != nil || len(stay.Notes) != 1 || !strings.Contains(stay.Notes[0], "n1") || !strings.Contains(stay.Notes[0], "no seccomp") {
 		t.Errorf("%v, %+v", err, stay)
@@ -86,7 +87,7 @@ func TestWithoutWitness(t *testing.T) {
 // Files count as put back only after they were.
 func TestBack(t *testing.T) {
 	w := &fake{}
-	f := newFiles(w, job.FilesUndo)
+	f := newFiles(t, w, job.FilesUndo)
 	const in, out = "/data/run/a", "/data/other"
 	if notes, err := f.Back(t.Context(), 4, "c1"); err != nil || len(notes) > 0 || !f.Undone(in) || f.Undone(out) || f.Playing() {
 		t.Errorf("%q, %v", notes, err)
@@ -112,7 +113,7 @@ func TestBack(t *testing.T) {
 func TestBackNeedsALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &fake{adrift: true}
-		f := newFiles(w, job.FilesUndo)
+		f := newFiles(t, w, job.FilesUndo)
 		if _, err := f.Back(t.Context(), 4, "c1"); !errors.Is(err, podapi.ErrRetry) || len(w.orders) > 0 {
 			t.Errorf("%v, after %q", err, w.orders)
 		}
@@ -130,7 +131,7 @@ func TestBackNeedsALease(t *testing.T) {
 func TestLongRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, begun, asked := &fake{}, time.Now(), 1
-		f := newFiles(w, job.FilesUndo)
+		f := newFiles(t, w, job.FilesUndo)
 		f.cfg.Witness = func(ctx context.Context, o witness.Order) (witness.Answer, error) {
 			if time.Since(begun) < 10*time.Second {
 				return witness.Answer{}, fmt.Errorf("files: end: %w", journal.ErrPlaying)
@@ -161,7 +162,7 @@ func TestLostJournal(t *testing.T) {
 		"first pod":                 {first: true, bad: true},
 	} {
 		w := &fake{}
-		f := newFiles(w, job.FilesUndo)
+		f := newFiles(t, w, job.FilesUndo)
 		f.cfg.First = c.first
 		if c.begun > 0 {
 			if _, err := f.Begin(t.Context(), c.begun, c.begun, nil); err != nil {

@@ -3,9 +3,13 @@ package files
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"os"
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 )
 
@@ -23,7 +27,7 @@ const (
 type halts struct {
 	mu     sync.Mutex
 	why    Halt
-	looked chan struct{} // closed when the look after the last run is over; nil before the first
+	looked chan struct{} // closed when the look after the last run is over; nil before it has begun
 }
 
 // Stopped is called once the ranks are stopped. If they ran until now although their files were
@@ -40,22 +44,71 @@ func (f *Files) Stopped(ctx context.Context, why Halt) <-chan struct{} {
 		h.looked = looked
 		go func() { // ends with pod-init, if not before
 			defer close(looked)
-			if !ran || !f.cfg.Spec.Undoes() {
+			if !f.cfg.Spec.Undoes() {
 				return
 			}
-			if err := f.lookBack(context.WithoutCancel(ctx), why, playing); err != nil && !errors.Is(err, witness.ErrNone) {
-				f.cfg.Log.Error().Err(err).Msg("not known whether ranks wrote to files after these went back")
+			var err error
+			if ran {
+				err = f.lookBack(context.WithoutCancel(ctx), why, playing)
 			}
+			f.settle(looked, err)
 		}()
 	}
 	return h.looked
 }
 
-// GoOn is called before the ranks continue.
-func (f *Files) GoOn(why Halt) {
+// settle leaves the outcome of a look for lamd, unless the ranks have run since. The pod of a failed look
+// stays unsettled, and lamd tells the leader.
+func (f *Files) settle(look chan struct{}, err error) {
 	f.halts.mu.Lock()
 	defer f.halts.mu.Unlock()
-	f.halts.why &^= why
+	if f.halts.looked != look {
+		return
+	}
+	if err == nil || errors.Is(err, witness.ErrNone) {
+		err = os.WriteFile(f.cfg.Settled, nil, 0o600)
+	}
+	if err != nil {
+		f.cfg.Log.Error().Err(err).Msg("not known whether ranks wrote to files after these went back")
+	}
+}
+
+// Gone is called instead of Stopped when pod-init has died, and the ranks with it. Nobody can look any
+// more, so the lease decides, unless a look was begun.
+func (f *Files) Gone() {
+	f.halts.mu.Lock()
+	defer f.halts.mu.Unlock()
+	if f.halts.looked == nil && !f.cfg.Overdue() {
+		_ = os.WriteFile(f.cfg.Settled, nil, 0o600) // else lamd goes by its own clock
+	}
+}
+
+// GoOn is called before the ranks continue.
+//
+// Expected errors: those of the file system; the ranks must not continue then.
+func (f *Files) GoOn(why Halt) error {
+	f.halts.mu.Lock()
+	defer f.halts.mu.Unlock()
+	if f.halts.why &^= why; f.halts.why != 0 {
+		return nil
+	}
+	return f.unsettle()
+}
+
+// play is called before a playback, which writes like a rank.
+func (f *Files) play() error {
+	f.halts.mu.Lock()
+	defer f.halts.mu.Unlock()
+	return f.unsettle()
+}
+
+// unsettle voids the last look. Precondition: halts.mu is held.
+func (f *Files) unsettle() error {
+	f.halts.looked = nil
+	if err := os.Remove(f.cfg.Settled); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // heldUp is how long a look takes at least when its file server was out of reach, and not only slow.
@@ -74,7 +127,10 @@ func (f *Files) lookBack(ctx context.Context, why Halt, playing bool) error {
 	}
 	asked := time.Now()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Overtaken})
-	if err != nil || !a.Overtaken || inTime && time.Since(asked) >= heldUp {
+	if inTime && time.Since(asked) >= heldUp {
+		return nil
+	}
+	if err != nil || !a.Overtaken {
 		return err
 	}
 	f.cfg.Log.Warn().Msg("ranks ran after their files had gone back; leaving a report")
@@ -87,6 +143,8 @@ const (
 	overrunEvery = time.Second
 	// overrunMax bounds a look. A file server that does not answer takes no late writes either.
 	overrunMax = 2 * time.Second
+	// lastMax is how long the last look of a pod is tried again.
+	lastMax = 30 * time.Second
 )
 
 // Watch calls Check from time to time, until ctx ends. Only pods that replace others need it: they
@@ -102,7 +160,7 @@ func (f *Files) Watch(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-tick.C:
-			f.Check(ctx)
+			_ = f.Check(ctx) // logged; CheckLast insists
 		}
 	}
 }
@@ -115,22 +173,46 @@ type reports struct {
 
 // Check passes on the reports of ranks that were stopped too late, each once after every recovery.
 // It does nothing before the first recovery, nor during one: its playback may undo them.
-func (f *Files) Check(ctx context.Context) {
+//
+// Expected errors: those of Config.Witness.
+func (f *Files) Check(ctx context.Context) error {
 	f.reports.mu.Lock()
 	defer f.reports.mu.Unlock()
 	if f.reports.told == nil || f.halted(ByRecovery|ByEnd) {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, overrunMax)
 	defer cancel()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Overruns})
-	if err != nil && !errors.Is(err, witness.ErrNone) {
+	if errors.Is(err, witness.ErrNone) {
+		return nil
+	}
+	if err != nil {
 		f.cfg.Log.Warn().Err(err).Msg("not known whether a replaced node has written to files")
 	}
 	for _, o := range a.Overruns {
 		if !f.reports.told[o.ID] && !f.halted(ByRecovery) {
 			f.reports.told[o.ID] = true
 			f.cfg.Overrun(o)
+		}
+	}
+	return err
+}
+
+// CheckLast is Check before the exit with which the job may end. A look that fails is not taken for one
+// that found nothing: it is tried again, and in the end the leader is told of the failure.
+//
+// Expected errors: gone, which is how Config.Witness says that pod-init has died; the leader is not told.
+func (f *Files) CheckLast(ctx context.Context, gone error) error {
+	for begin := time.Now(); ; time.Sleep(overrunEvery) {
+		err := f.Check(ctx)
+		if err == nil || errors.Is(err, gone) {
+			return err
+		}
+		if time.Since(begin) >= lastMax {
+			why := fmt.Sprintf("%s could not look for its report: %v", f.cfg.Node, err)
+			f.cfg.Overrun(job.Overrun{ID: "unread", Dir: f.cfg.Spec.FilesDirs[0], Unread: why})
+			return nil
 		}
 	}
 }

@@ -2,8 +2,11 @@ package files
 
 import (
 	"context"
+	"errors"
+	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,7 +35,7 @@ func TestLookBack(t *testing.T) {
 		"stopped for a recovery too late": {ByRecovery, true, never, "overtaken confess"},
 	} {
 		var orders []string
-		f := newFiles(&fake{}, job.FilesUndo)
+		f := newFiles(t, &fake{}, job.FilesUndo)
 		f.cfg.Overdue = func() bool { return slices.Contains(orders, string(c.overdue)) }
 		f.cfg.Witness = func(_ context.Context, o witness.Order) (witness.Answer, error) {
 			if orders = append(orders, string(o.Op)); o.Op == c.overdue {
@@ -53,7 +56,7 @@ func TestLookBack(t *testing.T) {
 // A node that stood still in its own playback has written late, although its ranks were stopped.
 func TestLatePlayback(t *testing.T) {
 	w := &fake{answer: witness.Answer{Overtaken: true}}
-	f := newFiles(w, job.FilesUndo)
+	f := newFiles(t, w, job.FilesUndo)
 	f.halts.why, f.cfg.Overdue = ByRecovery, func() bool { return true }
 	if _, err := f.Back(t.Context(), 1, "a"); err != nil {
 		t.Fatal(err)
@@ -67,14 +70,14 @@ func TestLatePlayback(t *testing.T) {
 // Ranks that a recovery holds do not run when the lease returns.
 func TestOneLookPerRun(t *testing.T) {
 	w := &fake{}
-	f := newFiles(w, job.FilesUndo)
+	f := newFiles(t, w, job.FilesUndo)
 	f.cfg.Overdue = func() bool { return false }
 	<-f.Stopped(t.Context(), ByRecovery)
 	<-f.Stopped(t.Context(), ByLease)
-	f.GoOn(ByLease)
+	goOn(t, f, ByLease)
 	<-f.Stopped(t.Context(), ByLease)
-	f.GoOn(ByLease)
-	f.GoOn(ByRecovery)
+	goOn(t, f, ByLease)
+	goOn(t, f, ByRecovery)
 	<-f.Stopped(t.Context(), ByEnd)
 	if want := []string{"overtaken 0", "overtaken 0"}; !slices.Equal(w.orders, want) {
 		t.Errorf("%q, want %q", w.orders, want)
@@ -83,7 +86,7 @@ func TestOneLookPerRun(t *testing.T) {
 
 // A report is passed on once in every incarnation, and not while a recovery may undo it.
 func TestCheck(t *testing.T) {
-	f := newFiles(&fake{answer: witness.Answer{Overruns: []job.Overrun{{ID: "a"}}}}, job.FilesUndo)
+	f := newFiles(t, &fake{answer: witness.Answer{Overruns: []job.Overrun{{ID: "a"}}}}, job.FilesUndo)
 	told := 0
 	f.cfg.Overrun = func(job.Overrun) { told++ }
 	for round := range 2 {
@@ -91,13 +94,106 @@ func TestCheck(t *testing.T) {
 		if _, err := f.Back(t.Context(), 1, "claim"); err != nil {
 			t.Fatal(err)
 		}
-		if f.Check(t.Context()); told != round {
+		if check(t, f); told != round {
 			t.Errorf("told %d times in recovery %d", told, round+1)
 		}
-		f.GoOn(ByRecovery)
-		f.Check(t.Context())
-		if f.Check(t.Context()); told != round+1 {
+		goOn(t, f, ByRecovery)
+		check(t, f)
+		if check(t, f); told != round+1 {
 			t.Errorf("told %d times after recovery %d", told, round+1)
 		}
+	}
+}
+
+func goOn(t *testing.T, f *Files, why Halt) {
+	t.Helper()
+	if err := f.GoOn(why); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func check(t *testing.T, f *Files) {
+	t.Helper()
+	if err := f.Check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func settled(f *Files) bool {
+	_, err := os.Stat(f.cfg.Settled)
+	return err == nil
+}
+
+// A pod is settled only from a look that got through until its ranks run again.
+func TestSettled(t *testing.T) {
+	for fails, want := range map[witness.Op]bool{"": true, witness.Overtaken: false, witness.Confess: false} {
+		f := newFiles(t, &fake{}, job.FilesUndo)
+		f.cfg.Witness = func(_ context.Context, o witness.Order) (witness.Answer, error) {
+			if o.Op == fails {
+				return witness.Answer{}, syscall.EDQUOT
+			}
+			return witness.Answer{Overtaken: true}, nil
+		}
+		<-f.Stopped(t.Context(), ByLease)
+		<-f.Stopped(t.Context(), ByEnd)
+		if f.Gone(); settled(f) != want {
+			t.Errorf("%q fails: settled %v", fails, !want)
+		}
+		if goOn(t, f, ByLease|ByEnd); settled(f) {
+			t.Errorf("%q fails: settled while ranks run", fails)
+		}
+	}
+}
+
+// A playback writes. A pod that loses its lease after one has nothing to look for.
+func TestSettledAroundAPlayback(t *testing.T) {
+	f := newFiles(t, &fake{}, job.FilesUndo)
+	<-f.Stopped(t.Context(), ByRecovery)
+	if _, err := f.Back(t.Context(), 1, "a"); err != nil || settled(f) {
+		t.Errorf("settled %v: %v", settled(f), err)
+	}
+	if <-f.Stopped(t.Context(), ByLease); !settled(f) {
+		t.Error("not settled")
+	}
+}
+
+// The death of pod-init is harmless while the lease lasts.
+func TestGone(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		f := newFiles(t, &fake{adrift: late}, job.FilesUndo)
+		if f.Gone(); settled(f) == late {
+			t.Errorf("late %v, settled %v", late, late)
+		}
+	}
+}
+
+// A last look that failed was taken for one that found no report.
+func TestCheckLast(t *testing.T) {
+	gone := errors.New("gone")
+	for name, c := range map[string]struct {
+		err, want error
+		failures  int
+		told      []string
+	}{
+		"for a moment":     {syscall.EIO, nil, 3, []string{"a"}},
+		"for good":         {syscall.EIO, nil, 1000, []string{"unread"}},
+		"pod-init is gone": {gone, gone, 1000, nil},
+		"no journal":       {witness.ErrNone, nil, 1000, nil},
+	} {
+		f := newFiles(t, &fake{}, job.FilesUndo)
+		f.reports.forget()
+		var told []string
+		f.cfg.Overrun = func(o job.Overrun) { told = append(told, o.ID) }
+		f.cfg.Witness = func(context.Context, witness.Order) (witness.Answer, error) {
+			if c.failures--; c.failures >= 0 {
+				return witness.Answer{}, c.err
+			}
+			return witness.Answer{Overruns: []job.Overrun{{ID: "a"}}}, nil
+		}
+		synctest.Test(t, func(t *testing.T) {
+			if err := f.CheckLast(t.Context(), gone); !errors.Is(err, c.want) || !slices.Equal(told, c.told) {
+				t.Errorf("%s: told %q: %v", name, told, err)
+			}
+		})
 	}
 }
