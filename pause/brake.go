@@ -56,9 +56,9 @@ func startBrake(hold func(context.Context, bool) error, available func() int64, 
 }
 
 // startBrake starts a brake at the end of the stall if the tentative epoch is lean, or is written from
-// forked copies.
+// forked copies. The end of the Write ends the brake, so an epoch that is written already gets none.
 func (p *Pod) startBrake() {
-	if p.cfg.Hold == nil || !p.tentative.lean && !slices.ContainsFunc(p.tentative.contents(), isSource) {
+	if p.cfg.Hold == nil || p.state.Written || !p.tentative.lean && !slices.ContainsFunc(p.tentative.contents(), isSource) {
 		return
 	}
 	pids := p.group.pids()

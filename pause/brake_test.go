@@ -80,14 +80,14 @@ func TestRelieve(t *testing.T) {
 		if left = 2 * before; e%2 == 0 {
 			left = before / 5
 		}
-		if _, err := pod.Relieve(dir); err != nil {
+		if _, err := pod.Relieve(dir, time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		if now := pod.group.inUse; e%2 == 1 && now != before || e%2 == 0 && now > before/2 {
 			t.Errorf("epoch %d: copies took %d bytes, and take %d", e, before, now)
 		}
 		if left = 0; e == 4 { // nothing stays
-			if _, err := pod.Relieve(dir); err != nil || pod.group.inUse != 0 {
+			if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.group.inUse != 0 {
 				t.Errorf("%v, %d bytes are kept", err, pod.group.inUse)
 			}
 		}

@@ -14,7 +14,8 @@ import (
 // Pod checkpoints and rolls back the ranks of one pod. Make one with New, tell
 // it the ranks with SetRanks, Close it when the ranks are gone.
 type Pod struct {
-	cfg Config
+	cfg  Config
+	open func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error) // may hang with the disk: never called under mu
 
 	mu        sync.Mutex // held during a step; guards the fields below
 	state     State
@@ -34,7 +35,7 @@ type Pod struct {
 
 // New returns a pod without ranks.
 func New(cfg Config) *Pod {
-	return &Pod{cfg: cfg, state: State{Phase: Running}, group: newGroup(cfg), reports: map[podapi.Op]*Report{}}
+	return &Pod{cfg: cfg, open: (*image.JobDir).Open, state: State{Phase: Running}, group: newGroup(cfg), reports: map[podapi.Op]*Report{}}
 }
 
 // SetRanks says which processes are the ranks, and which files they were given from outside. Descendants of a

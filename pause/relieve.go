@@ -1,7 +1,9 @@
 package pause
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"time"
@@ -80,38 +82,126 @@ func ownMemoryOf(pids []int) int64 {
 // It returns when to call it again, also after an error: the less memory is left, the sooner. Call it
 // after Resume and after Stop as well.
 //
-// Expected errors: those of image.JobDir.Open; the copy of that epoch stays.
-func (p *Pod) Relieve(dir *image.JobDir) (again time.Duration, err error) {
+// No step of the pod waits for its disk meanwhile. Relieve itself waits until an image has been opening
+// for patience, and then frees what it can without it; a later call takes the image up.
+//
+// Expected errors: those of image.JobDir.Open; context.DeadlineExceeded. The copy of that epoch stays.
+func (p *Pod) Relieve(dir *image.JobDir, patience time.Duration) (again time.Duration, err error) {
+	p.mu.Lock()
+	crowds, again := p.crowds()
+	if crowds {
+		p.group.dropSpares()
+		crowds, again = p.crowds()
+	}
+	var pending []*opening
+	if crowds {
+		pending = p.openImages(dir)
+	}
+	p.mu.Unlock()
+	if !crowds {
+		return again, nil
+	}
+	for _, o := range pending {
+		err = errors.Join(err, o.wait(patience))
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.relieve(dir)
+	again, failed := p.relieve()
+	return again, errors.Join(err, failed)
 }
 
-// relieve frees copies in the order of what their loss costs. p.mu is held.
-func (p *Pod) relieve(dir *image.JobDir) (again time.Duration, err error) {
+// crowds reports whether copies have to be freed now, and when to look again. p.mu is held.
+func (p *Pod) crowds() (_ bool, again time.Duration) {
 	if p.state.Phase.Stalled() || p.state.Phase == Torn { // copies may be under way
-		return lookNone, nil
+		return false, lookNone
 	}
-	due := p.due()
+	return p.group.crowds(p.due())
+}
+
+// relieve frees copies in the order of what their loss costs. Written epochs whose image is not open
+// keep theirs. p.mu is held.
+func (p *Pod) relieve() (again time.Duration, err error) {
 	for _, free := range []func() error{
 		func() error { return nil }, // only the spares
-		func() error { return p.toImage(p.committed, dir) },
+		func() error { return p.toImage(p.committed) },
 		func() error {
 			if p.state.Written {
-				return p.toImage(p.tentative, dir)
+				return p.toImage(p.tentative)
 			}
 			p.giveWay()
 			return nil
 		},
 	} {
 		var crowds bool
-		if crowds, again = p.group.crowds(due); !crowds {
+		if crowds, again = p.crowds(); !crowds {
 			break
 		}
 		err = errors.Join(err, free())
 		p.group.dropSpares()
 	}
 	return again, err
+}
+
+// opening is an attempt to open the image of an epoch.
+type opening struct {
+	began time.Time
+	done  chan struct{} // closed when err is set
+	err   error
+}
+
+// openImages starts to open the images of the written epochs, and returns the attempts under way: one
+// for each epoch at most, however long the disk hangs. p.mu is held.
+func (p *Pod) openImages(dir *image.JobDir) (pending []*opening) {
+	for _, snap := range []*snapshot{p.committed, p.tentative} {
+		if snap == nil || snap.reader != nil || snap == p.tentative && !p.state.Written {
+			continue
+		}
+		if snap.opening == nil {
+			snap.opening = &opening{began: time.Now(), done: make(chan struct{})}
+			go p.openImage(snap, dir, snap.opening) // ends when the disk answers, which Close must not wait for
+		}
+		pending = append(pending, snap.opening)
+	}
+	return pending
+}
+
+// openImage carries out the attempt o, and gives the image to snap if the pod still keeps that.
+func (p *Pod) openImage(snap *snapshot, dir *image.JobDir, o *opening) {
+	defer close(o.done)
+	r, err := p.open(dir, snap.epoch, p.cfg.Pod)
+	p.mu.Lock()
+	o.err, snap.opening = err, nil
+	unused := p.giveImage(snap, r)
+	p.mu.Unlock()
+	closeImage(unused)
+}
+
+// giveImage makes r the image of snap. It returns r if snap is dropped or has one already. p.mu is held.
+func (p *Pod) giveImage(snap *snapshot, r *image.Reader) (unused *image.Reader) {
+	if snap.reader != nil || snap != p.committed && snap != p.tentative {
+		return r
+	}
+	snap.reader = r
+	return nil
+}
+
+// closeImage closes r, which may be nil.
+func closeImage(r *image.Reader) {
+	if r != nil {
+		_ = r.Close() // read only
+	}
+}
+
+// wait returns the result, unless the attempt takes longer than patience since it began.
+func (o *opening) wait(patience time.Duration) error {
+	t := time.NewTimer(patience - time.Since(o.began))
+	defer t.Stop()
+	select {
+	case <-o.done:
+		return o.err
+	case <-t.C:
+		return fmt.Errorf("the image is not open after %s: %w", time.Since(o.began).Round(time.Millisecond), context.DeadlineExceeded)
+	}
 }
 
 // due returns how much more memory stopped ranks will have after their rollback.
@@ -127,12 +217,12 @@ func (p *Pod) due() int64 {
 	return max(0, then-ownMemoryOf(p.group.pids()))
 }
 
-// toImage frees the copy of an epoch that is written, unless a Write reads it. snap may be nil.
-func (p *Pod) toImage(snap *snapshot, dir *image.JobDir) error {
-	if snap == nil || snap.used() {
+// toImage frees the copy of an epoch whose image is open, unless a Write reads it. snap may be nil.
+func (p *Pod) toImage(snap *snapshot) error {
+	if snap == nil || snap.reader == nil || snap.used() {
 		return nil
 	}
-	return p.lighten(snap, dir, true)
+	return snap.settle(p.group, true)
 }
 
 // giveWay gives up the tentative epoch, which is not written yet, and frees its copy at once, even if

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -32,7 +34,7 @@ func scarce(t *testing.T, b Backing, p *program) (*Pod, *image.JobDir, *atomic.I
 func short(t *testing.T, pod *Pod, dir *image.JobDir, left *atomic.Int64) {
 	t.Helper()
 	defer left.Store(left.Swap(0))
-	if _, err := pod.Relieve(dir); err != nil {
+	if _, err := pod.Relieve(dir, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -119,6 +121,97 @@ func TestRelieveWritten(t *testing.T) {
 	rollbackCompared(t, pod, 1)
 }
 
+// hang has a pod's disk hang when an image is opened. opens counts the attempts; cure lets them go on.
+func hang(t *testing.T, pod *Pod) (opens *atomic.Int32, cure func()) {
+	opens, cured := &atomic.Int32{}, make(chan struct{})
+	pod.open = func(dir *image.JobDir, e job.Epoch, i job.PodIndex) (*image.Reader, error) {
+		opens.Add(1)
+		<-cured
+		return dir.Open(e, i)
+	}
+	cure = sync.OnceFunc(func() { close(cured) })
+	t.Cleanup(cure)
+	return opens, cure
+}
+
+// begin runs f in the background, and returns a function that waits for its error.
+func begin(t *testing.T, what string, f func() error) (wait func() error) {
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	return func() error {
+		t.Helper()
+		await(t, what, func() bool { return len(done) > 0 })
+		return <-done
+	}
+}
+
+// TestStopWhileDiskHangs: a recovery once waited behind a Relieve or a Write that opened an image.
+func TestStopWhileDiskHangs(t *testing.T) {
+	for _, who := range []string{"relieve", "write"} {
+		t.Run(who, func(t *testing.T) {
+			pod, dir, left := scarce(t, BackingCopy, start(t, build(t, "big"), "8", "1"))
+			checkpoint(t, pod, dir, 1)
+			call := func() error { _, err := pod.Relieve(dir, time.Minute); return err }
+			if who == "write" {
+				pod.thrift.left = 1
+				mustCapture(t, pod, 2, "disk")
+				call = func() error { _, err := pod.Write(testCtx(t), 2, dir, image.Options{}, Extra{}); return err }
+			}
+			opens, cure := hang(t, pod)
+			left.Store(0)
+			called := begin(t, who, call)
+			await(t, "the image is opened", func() bool { return opens.Load() > 0 })
+			if err := begin(t, "stop", func() error { _, err := pod.Stop(testCtx(t)); return err })(); err != nil {
+				t.Fatal(err)
+			}
+			cure()
+			if err := called(); err != nil {
+				t.Fatal(err)
+			}
+			rollbackCompared(t, pod, 1)
+		})
+	}
+}
+
+// TestRelieveWhileDiskHangs: the copy that needs no disk is freed at once, the other when the disk answers.
+func TestRelieveWhileDiskHangs(t *testing.T) {
+	pod, dir, left := scarce(t, BackingCopy, start(t, build(t, "big"), "8", "1"))
+	checkpoint(t, pod, dir, 1)
+	mustCapture(t, pod, 2, "copy")
+	opens, cure := hang(t, pod)
+	left.Store(0)
+	for range 3 {
+		err := begin(t, "relieve", func() error { _, err := pod.Relieve(dir, time.Millisecond); return err })()
+		if !errors.Is(err, context.DeadlineExceeded) || pod.tentative != nil || pod.Copies() == 0 {
+			t.Fatalf("%v; %d bytes are kept", err, pod.Copies())
+		}
+	}
+	cure()
+	if short(t, pod, dir, left); pod.Copies() != 0 || opens.Load() != 1 {
+		t.Errorf("%d bytes are kept after %d attempts to open the image", pod.Copies(), opens.Load())
+	}
+	rollbackCompared(t, pod, 1)
+}
+
+// TestNoBrakeAfterWrite: an epoch that was written before Resume once got a brake, which nothing
+// ended before the next commit.
+func TestNoBrakeAfterWrite(t *testing.T) {
+	pod, dir, _ := scarce(t, BackingCopy, start(t, build(t, "big"), "8", "1"))
+	pod.thrift.left = 1
+	ctx := testCtx(t)
+	_, frozen := pod.Freeze(ctx, 1)
+	_, sent := pod.CaptureSend(ctx, 1)
+	_, received := pod.CaptureRecv(ctx, 1)
+	_, written := pod.Write(ctx, 1, dir, image.Options{}, Extra{})
+	_, resumed := pod.Resume(ctx, 1, nil)
+	if err := errors.Join(frozen, sent, received, written, resumed); err != nil {
+		t.Fatal(err)
+	}
+	if pod.tentative.brake != nil {
+		t.Error("a brake waits for an image that is written")
+	}
+}
+
 // TestLean: no copy is made that would be given up at once. A program that cannot be forked is copied
 // all the same, and held instead: otherwise it would never be protected.
 func TestLean(t *testing.T) {
@@ -139,7 +232,7 @@ func TestLean(t *testing.T) {
 	}
 	mustCapture(t, pod, 1, "copy")
 	left.Store(0)
-	if _, err := pod.Relieve(dir); err != nil || !<-held {
+	if _, err := pod.Relieve(dir, time.Minute); err != nil || !<-held {
 		t.Fatal(err)
 	}
 	keepEpoch(t, pod, dir, 1)
@@ -157,7 +250,7 @@ func TestRoomForRollback(t *testing.T) {
 	if _, err := pod.Stop(testCtx(t)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := pod.Relieve(dir); err != nil || pod.Copies() == 0 {
+	if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() == 0 {
 		t.Fatalf("%v; the copy of a program that has kept its size takes %d bytes", err, pod.Copies())
 	}
 	for _, r := range pod.committed.procs[0].pages.ranges() {
@@ -167,7 +260,7 @@ func TestRoomForRollback(t *testing.T) {
 			}
 		}
 	}
-	if _, err := pod.Relieve(dir); err != nil || pod.Copies() != 0 {
+	if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() != 0 {
 		t.Errorf("%v; %d bytes are kept", err, pod.Copies())
 	}
 	rollbackCompared(t, pod, 1)

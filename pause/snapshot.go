@@ -36,6 +36,7 @@ type snapshot struct {
 	whole   bool          // everything was captured, and is kept
 	lean    bool          // memory is short: processes are copied only if they cannot be forked
 	reader  *image.Reader // of the image, when memory is kept there
+	opening *opening      // of reader, while it is under way; guarded by Pod.mu
 
 	later   *background               // copying after the stall; nil for none
 	brake   *brake                    // while an image is written from a fork, or is lean; nil for none
@@ -111,9 +112,7 @@ func (s *snapshot) release(g *group) {
 				g.giveBuffer(m.buf)
 			}
 		}
-		if s.reader != nil {
-			_ = s.reader.Close() // read only
-		}
+		closeImage(s.reader)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -30,6 +30,11 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 		return again, err
 	}
 	written, err := p.store(ctx, snap, x, dir, o)
+	var r *image.Reader // of an image that will stand in for memory, or may have to before a brake ends
+	if err == nil && (p.cfg.Backing == BackingDisk || snap.lean || slices.ContainsFunc(snap.contents(), isSource)) {
+		r, err = p.open(dir, epoch, p.cfg.Pod)
+	}
+	defer func() { closeImage(r) }() // after the unlock
 	done()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -38,8 +43,9 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 		err = gaveWay()
 	case err == nil && p.state.Tentative != epoch:
 		return nil, fmt.Errorf("pause: write: epoch %d was given up: %w", epoch, ErrUnknownEpoch)
-	case err == nil:
-		err = p.lighten(snap, dir, p.cfg.Backing == BackingDisk)
+	case r != nil:
+		r = p.giveImage(snap, r)
+		err = snap.settle(p.group, p.cfg.Backing == BackingDisk)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
@@ -47,7 +53,7 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 	p.state.Written = true
 	p.written = &written
 	if snap.brake != nil {
-		if _, err := p.relieve(dir); err != nil { // before the ranks go on
+		if _, err := p.relieve(); err != nil { // before the ranks go on
 			p.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
 		}
 		snap.brake.release()
@@ -69,22 +75,6 @@ func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.Job
 		written.Outside = snap.record.Outside
 	}
 	return written, err
-}
-
-// lighten has an epoch use its image for memory that is kept nowhere else, or, with
-// all, for all memory.
-func (p *Pod) lighten(snap *snapshot, dir *image.JobDir, all bool) error {
-	if !all && !slices.ContainsFunc(snap.contents(), isSource) {
-		return nil
-	}
-	if snap.reader == nil {
-		r, err := dir.Open(snap.epoch, p.cfg.Pod)
-		if err != nil {
-			return err
-		}
-		snap.reader = r
-	}
-	return snap.settle(p.group, all)
 }
 
 // beginWrite checks that the epoch can be written, and keeps its memory until done is called; again is

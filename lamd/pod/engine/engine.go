@@ -261,7 +261,7 @@ func (e *Engine) Stop(ctx context.Context) (podapi.PhaseReply, error) {
 	if err == nil {
 		err = e.endStrays()
 	}
-	if _, kept := e.pod.Relieve(e.images); kept != nil { // the ranks may have been larger at the epoch
+	if _, kept := e.pod.Relieve(e.images, patienceStopped); kept != nil { // the ranks may have been larger at the epoch
 		e.cfg.Log.Warn().Err(kept).Msg("copies of memory are kept although it is short")
 	}
 	return r, err

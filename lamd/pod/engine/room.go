@@ -35,6 +35,13 @@ func (e *Engine) lookNow() {
 // warnAgain is how long a failure to free the copies is not logged again; it usually persists.
 const warnAgain = time.Minute
 
+// How long an image may take to open before memory is freed without it. Running ranks may be growing
+// meanwhile. Stopped ones only wait, but so does the whole recovery.
+const (
+	patienceRunning = 100 * time.Millisecond
+	patienceStopped = 2 * time.Second
+)
+
 // relieve frees copies of memory when the ranks need it, until ctx ends. It never waits for an op:
 // ranks grow while an image is written, too.
 func (e *Engine) relieve(ctx context.Context) {
@@ -48,7 +55,7 @@ func (e *Engine) relieve(ctx context.Context) {
 		case <-e.look:
 		case <-t.C:
 		}
-		next, err := e.pod.Relieve(e.images)
+		next, err := e.pod.Relieve(e.images, patienceRunning)
 		if err != nil && time.Since(warned) > warnAgain {
 			e.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
 			warned = time.Now()
