@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -82,6 +84,58 @@ func TestWantedLeaseRefuses(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// TestWriterDuringRollback: a writer that came while the lease was given up once lost the program. One
+// that came just after it was taken again broke it unnoticed: the signal was removed as not of the epoch.
+func TestWriterDuringRollback(t *testing.T) {
+	exe := build(t, "yields")
+	for _, c := range []struct {
+		name string
+		late bool
+		args []string
+	}{{"early", false, nil}, {"early, F_SETSIG", false, []string{"rt"}}, {"late", true, []string{"rt"}}} {
+		t.Run(c.name, func(t *testing.T) {
+			dir := t.TempDir()
+			touch(t, dir, "file")
+			file := filepath.Join(dir, "file")
+			p := start(t, exe, append([]string{file}, c.args...)...)
+			var armed atomic.Bool
+			cfg := Config{Job: 1, Node: "n1", Log: zerolog.Nop()}
+			cfg.Sys = kernel.New(func(string, int) unix.Errno {
+				if armed.Load() && errors.Is(openAtOnce(file), unix.EWOULDBLOCK) { // that has begun the break
+					armed.Store(false)
+				}
+				return 0
+			})
+			cfg.Undo = func(context.Context) error {
+				if armed.Store(c.late); c.late {
+					return nil
+				}
+				f, err := os.OpenFile(file, os.O_WRONLY|unix.O_NONBLOCK, 0)
+				t.Cleanup(func() { _ = f.Close() }) // nothing was written
+				return err
+			}
+			r := rollback(t, withEpoch(t, cfg, p), 1, 1)
+			if notes := strings.Join(job.Texts(r.Notes), "\n"); !strings.Contains(notes, "broke the lease") {
+				t.Errorf("notes: %q", notes)
+			}
+			p.wait()
+		})
+	}
+}
+
+// TestOwnWriterIsNoBreak: a descriptor that the program opened since the epoch does not cost it its lease.
+func TestOwnWriterIsNoBreak(t *testing.T) {
+	dir := t.TempDir()
+	touch(t, dir, "early")
+	touch(t, dir, "late")
+	p := start(t, build(t, "leased"), dir)
+	pod := withEpoch(t, Config{Job: 1, Node: "n1", Log: zerolog.Nop()}, p)
+	touch(t, dir, "write")
+	await(t, "the file is open", func() bool { _, err := os.Stat(filepath.Join(dir, "on")); return err == nil })
+	rollback(t, pod, 1, 1)
+	p.wait()
 }
 
 // withEpoch returns a pod that has committed epoch 1 of p.

@@ -155,7 +155,7 @@ func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream
 	rb.groups(ctx)
 	foreground(ctx, rb.snap, rb.jobs, rb.lost)
 	if len(rb.lost.ranks) == 0 {
-		if err := plan.verify(ctx); err != nil {
+		if err := errors.Join(plan.verify(ctx), plan.ours.TellBroken(ctx)); err != nil {
 			rb.lost.all(rb.snap, err)
 		}
 	}

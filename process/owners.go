@@ -19,6 +19,9 @@ const (
 	getOwnerEx = 16
 )
 
+// ownerProcess is F_OWNER_PID: the signals of a descriptor go to one process.
+const ownerProcess = 1
+
 // askedOwners holds the queries of a batch for the owners of descriptors.
 type askedOwners struct {
 	fds     []int

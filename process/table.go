@@ -220,10 +220,19 @@ func (x *Descriptions) Attach(ctx context.Context) error {
 		procs[i] = t.want
 	}
 	who := x.registrars(procs)
-	return x.each(func(t *table) error {
+	err := x.each(func(t *table) error {
 		if err := x.register(ctx, t.f, t.want, who); err != nil {
 			return err
 		}
-		return errors.Join(x.registerClosed(t.want, who), x.takeLeases(ctx, t.f, t.want))
+		return x.registerClosed(t.want, who)
 	})
+	if err != nil {
+		return err
+	}
+	for _, t := range x.tables { // one at a time: Note is not safe for concurrent use
+		if err := x.takeLeases(ctx, t.f, t.want); err != nil {
+			return fmt.Errorf("process %d: %w", t.want.PID, err)
+		}
+	}
+	return nil
 }

@@ -1,4 +1,5 @@
 // Holds a lease on the file "early" in the directory argv[1], and takes one on "late" when "go" appears.
+// When "write" appears it gives the first up, and opens that file for writing.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <signal.h>
@@ -14,6 +15,7 @@ int main(int argc, char **argv) {
   puts("ready");
   fflush(stdout);
   while (access(getenv("GATE"), F_OK)) {
+    if (!unlink("write") && (fcntl(early, F_SETLEASE, F_UNLCK) || open("early", O_RDWR) < 0 || close(creat("on", 0600)))) return 5;
     if (!unlink("go") && (fcntl(late, F_SETLEASE, F_WRLCK) || close(creat("on", 0600)))) return 3;
     usleep(1000);
   }
