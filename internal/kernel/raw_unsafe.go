@@ -77,6 +77,33 @@ func (s *Sys) BindByName(fd int, device string) error {
 	})
 }
 
+// RawShutForWriting reports whether shutdown(2) keeps a raw socket from sending. Linux heeds that only on
+// sockets that write their own headers, and no call tells it. So this sends to the loopback address from
+// memory that does not exist: the kernel answers EPIPE before it would answer EFAULT. A socket without a
+// route there counts as not shut down. Source: net/ipv4/raw.c, raw_send_hdrinc.
+//
+// Precondition: the socket has no pending error, which the call would consume.
+//
+// Expected errors: *Error.
+func (s *Sys) RawShutForWriting(fd, family int) (shut bool, err error) {
+	level, opt := unix.IPPROTO_IP, unix.IP_HDRINCL
+	to := [unix.SizeofSockaddrInet6]byte{unix.AF_INET, 4: 127, 7: 1}
+	if family == unix.AF_INET6 {
+		level, opt = unix.IPPROTO_IPV6, unix.IPV6_HDRINCL
+		to = [unix.SizeofSockaddrInet6]byte{unix.AF_INET6, 23: 1}
+	}
+	if own, err := s.SockInt(fd, level, opt); err != nil || own == 0 {
+		return false, err
+	}
+	const header = 40 // the least that both versions accept
+	err = s.do("sendto", 0, func() error {
+		_, _, errno := unix.Syscall6(unix.SYS_SENDTO, uintptr(fd), 0, header, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, uintptr(unsafe.Pointer(&to)), uintptr(len(to)))
+		shut = errno == unix.EPIPE
+		return nil
+	})
+	return shut, err
+}
+
 // DropPackets discards the packets that wait in a socket. It returns even if more keep arriving.
 func (s *Sys) DropPackets(fd int) error {
 	const most = 1 << 16 // more than fit into a buffer of 32 MB

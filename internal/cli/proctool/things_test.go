@@ -204,6 +204,7 @@ func TestRefusedThings(t *testing.T) {
 		{"options", map[string]string{"begun datagram": "not sent yet"}},
 		{"netlink", map[string]string{"unread netlink message": "messages that were not read"}},
 		{"raw", map[string]string{"unread packet": "packets or errors that were not read", "PACKET_RX_RING": "PACKET_RX_RING", "PACKET_FANOUT": "PACKET_FANOUT"}},
+		{"raw", map[string]string{"raw socket that is shut down for writing": "was shut down"}},
 		{"children", map[string]string{"SEM_UNDO of two processes": "(SEM_UNDO) with process"}},
 		{"sockets", map[string]string{"file in the place of a name": "a file that is no socket"}},
 		{"deleted", map[string]string{"deleted directory in a protected one": "shut/in (deleted)): a restart could not make it again"}},

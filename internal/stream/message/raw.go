@@ -73,7 +73,7 @@ func describeIP(sys *kernel.Sys, fd int, ino uint64, r *image.RawEnd) (why strin
 	} else if err != nil {
 		return "", err
 	}
-	if ready, err := sys.Poll(fd, unix.POLLRDHUP, 0); err != nil || ready&unix.POLLRDHUP != 0 {
+	if shut, err := rawShutDown(sys, fd, r.Family); err != nil || shut {
 		return "a raw socket that was shut down is not supported", err
 	}
 	if held, err := HoldsBack(sys, fd); err != nil || held {
@@ -86,6 +86,15 @@ func describeIP(sys *kernel.Sys, fd int, ino uint64, r *image.RawEnd) (why strin
 		return "a raw socket that may be the host's multicast router (MRT_INIT) is not supported", err
 	}
 	return "", nil
+}
+
+// rawShutDown reports whether a raw socket was shut down in a direction in which that has an effect.
+func rawShutDown(sys *kernel.Sys, fd, family int) (bool, error) {
+	ready, err := sys.Poll(fd, unix.POLLRDHUP, 0)
+	if err != nil || ready&(unix.POLLRDHUP|unix.POLLERR) != 0 { // an unread error is an obstacle of its own
+		return ready&unix.POLLRDHUP != 0, err
+	}
+	return sys.RawShutForWriting(fd, family)
 }
 
 // mayRoute reports whether a socket could be the one that holds the kernel's table of multicast

@@ -121,6 +121,7 @@ int main(int argc, char **argv) {
     {"PACKET_ADD_MEMBERSHIP", FN(member(quiet, first ? PACKET_ADD_MEMBERSHIP : PACKET_DROP_MEMBERSHIP)), FN(users() == first)},
     {"SOCK_PACKET", FN(first ? !bind(old, &(struct sockaddr){AF_PACKET, "lo"}, sizeof(struct sockaddr)) : !close(old)), FN(is_on(old, "lo") == first)},
     {"unread packet", FN(dial(from, 2) && send(from, "y", 1, 0) == 1), FN(waits(to, 10000)), ALONE},
+    {"raw socket that is shut down for writing", FN(set(from, IPPROTO_IP, IP_HDRINCL, 1) && dial(from, 2) && !shutdown(from, SHUT_WR)), FN(1), ALONE},
     {"PACKET_RX_RING", FN(!setsockopt(quiet, SOL_PACKET, PACKET_RX_RING, &(struct tpacket_req){4096, 1, 4096, 1}, sizeof(struct tpacket_req))), FN(1), ALONE},
     {"PACKET_FANOUT", FN(set(frames, SOL_PACKET, PACKET_FANOUT, PACKET_FANOUT_FLAG_UNIQUEID << 16)), FN(1), ALONE},
   };
