@@ -49,3 +49,25 @@ func TestGrowsBeforeWrite(t *testing.T) {
 		wantOK(t, h.waitAll(runLimit), 1)
 	})
 }
+
+// TestFillsItsLimit: a rank fills four fifths of its group's limit and rewrites all of it again and again.
+// No copy has room, and the second versions of its pages have none either.
+func TestFillsItsLimit(t *testing.T) {
+	inOneCluster(t, func(t *testing.T) {
+		group, gates := progtest.NewMemoryGroup(t, 600<<20), t.TempDir()
+		h := newHarness(t, 1, 1, compile(t, "churn"), gates, "480")
+		h.startAll()
+		p := h.pods[0]
+		group.Add(p.status.SupervisorPID, p.status.Ranks[0].PID)
+		if err := os.WriteFile(filepath.Join(gates, "begin"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.waitOutput(0, "full")
+		h.checkpoint(1)
+		h.checkpoint(1000) // above the numbers that retries use
+		if err := os.WriteFile(filepath.Join(gates, "end"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wantOK(t, h.waitAll(runLimit), 1)
+	})
+}

@@ -1,0 +1,17 @@
+// Rewrites its memory again and again: churn DIR MB. It runs from when DIR/begin exists until DIR/end does.
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+int main(int argc, char **argv) {
+	if (argc < 3 || chdir(argv[1])) return 1;
+	while (access("begin", F_OK)) usleep(1000);
+	size_t size = (size_t)atol(argv[2]) << 20;
+	volatile unsigned char *mem = calloc(size, 1);
+	for (unsigned round = 0; access("end", F_OK); round++) {
+		for (size_t i = 0; i < size; i += 4096)
+			if (mem[i]++ != (unsigned char)round) return 2;
+		if (round == 0) puts("full"), fflush(stdout);
+	}
+	return 0;
+}
