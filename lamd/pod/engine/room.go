@@ -65,8 +65,8 @@ func (e *Engine) relieve(ctx context.Context) {
 }
 
 // Run makes room on request, and frees it when the ranks need the memory, until ctx ends. idle calls
-// its function only if the ranks run and the engine is not in use.
-func (e *Engine) Run(ctx context.Context, idle func(context.Context, func() error) error) error {
+// its function only if the ranks run and the engine is not in use, and cancels it when an op arrives.
+func (e *Engine) Run(ctx context.Context, idle func(context.Context, func(context.Context) error) error) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { e.relieve(ctx) })
@@ -81,10 +81,10 @@ func (e *Engine) Run(ctx context.Context, idle func(context.Context, func() erro
 			continue
 		case <-t.C:
 		}
-		err := idle(ctx, func() error { return e.makeRoom(ctx) })
+		err := idle(ctx, e.makeRoom)
 		e.lookNow()
 		switch {
-		case errors.Is(err, pause.ErrBudget):
+		case errors.Is(err, pause.ErrBudget), errors.Is(err, context.Canceled):
 			e.cfg.Log.Debug().Err(err).Msg("no room for a spare copy of memory")
 		case err != nil && ctx.Err() == nil:
 			e.cfg.Log.Warn().Err(err).Msg("no room for the next copy yet: the next stall is longer")

@@ -19,7 +19,7 @@ func TestRoomIsMadeOnce(t *testing.T) {
 		var made atomic.Int32
 		done := make(chan error, 1)
 		go func() {
-			done <- e.Run(ctx, func(context.Context, func() error) error { made.Add(1); return nil })
+			done <- e.Run(ctx, func(context.Context, func(context.Context) error) error { made.Add(1); return nil })
 		}()
 		for range 3 {
 			e.WantRoom()
@@ -47,7 +47,7 @@ func TestLooksDuringOps(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() {
-			done <- e.Run(ctx, func(ctx context.Context, _ func() error) error { <-ctx.Done(); return nil })
+			done <- e.Run(ctx, func(ctx context.Context, _ func(context.Context) error) error { <-ctx.Done(); return nil })
 		}()
 		e.WantRoom()
 		time.Sleep(2 * roomAfter)

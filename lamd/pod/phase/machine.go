@@ -33,7 +33,8 @@ type Machine struct {
 	now  func() time.Duration
 	log  zerolog.Logger
 
-	turn chan struct{} // holds the one token needed to run an op or change the stage
+	turn  chan struct{} // holds the one token needed to run an op or change the stage
+	yield chan struct{} // an op that waits for the turn sends here; only Idle listens
 
 	mu      sync.Mutex // guards below
 	state   State
@@ -66,7 +67,7 @@ func New(cfg Config) *Machine {
 	h := cfg.Header
 	p := &Machine{
 		work: cfg.Work, void: cfg.Void, now: cfg.Now, log: cfg.Log,
-		turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+		turn: make(chan struct{}, 1), yield: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
 	p.turn <- struct{}{}
 	p.state = State{Job: h.Job, Term: h.Term, Attempt: attempt{Incarnation: h.Incarnation}, Stage: idle()}
@@ -146,9 +147,7 @@ func (r *running) wait(ctx context.Context) (podapi.PhaseReply, error) {
 // begin starts an op and carries it out. last is the most recently finished op that the caller saw.
 // again means that another op came first, and the caller must check again.
 func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *running) (reply podapi.PhaseReply, again bool, err error) {
-	select {
-	case <-p.turn:
-	case <-ctx.Done():
+	if !p.claim(ctx) {
 		return reply, false, unanswered(ctx)
 	}
 	defer func() { p.turn <- struct{}{} }()
@@ -199,6 +198,19 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 	p.mu.Unlock()
 	p.alarm()
 	return reply, false, err
+}
+
+// claim takes the turn for an op, and interrupts the work of Idle for it. It fails when ctx ends.
+func (p *Machine) claim(ctx context.Context) bool {
+	for {
+		select {
+		case <-p.turn:
+			return true
+		case p.yield <- struct{}{}:
+		case <-ctx.Done():
+			return false
+		}
+	}
 }
 
 // perform runs the op within its deadline and records how it ended.
@@ -319,9 +331,9 @@ func (p *Machine) Look() State {
 	return p.state
 }
 
-// Idle runs f while the ranks run, no op is under way and none can start. In any
-// other stage it does nothing.
-func (p *Machine) Idle(ctx context.Context, f func() error) error {
+// Idle runs f while the ranks run and no op is under way. In any other stage it does nothing. The
+// context of f is cancelled when an op arrives: the ranks of all other pods stand still while it waits.
+func (p *Machine) Idle(ctx context.Context, f func(context.Context) error) error {
 	select {
 	case <-p.turn:
 	case <-ctx.Done():
@@ -331,5 +343,14 @@ func (p *Machine) Idle(ctx context.Context, f func() error) error {
 	if p.Look().Stage != idle() {
 		return nil
 	}
-	return f()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-p.yield:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return f(ctx)
 }

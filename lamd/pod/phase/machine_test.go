@@ -385,3 +385,30 @@ func TestStageNames(t *testing.T) {
 		t.Error("the protocol changed: check the supervisor's answers")
 	}
 }
+
+// Making room for a copy takes seconds for each GB. A freeze that waited for it stalled all other pods
+// that long, and so did the stop of a recovery.
+func TestIdleWorkGivesWay(t *testing.T) {
+	for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpStop} {
+		synctest.Test(t, func(t *testing.T) {
+			p, w := newTestPhases(t, false)
+			idle := make(chan error, 1)
+			go func() {
+				idle <- p.Idle(t.Context(), func(ctx context.Context) error {
+					select {
+					case <-ctx.Done():
+						w.say("gave way")
+					case <-time.After(time.Minute):
+					}
+					return ctx.Err()
+				})
+			}()
+			synctest.Wait()
+			wantCode(t, p, carried, request(op, 1, 1))
+			wantSaid(t, w, fmt.Sprintf("gave way, %s 1", op))
+			if err := <-idle; !errors.Is(err, context.Canceled) {
+				t.Errorf("%s: Idle returned %v", op, err)
+			}
+		})
+	}
+}
