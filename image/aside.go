@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 
 	"github.com/lampause/lampause/job"
 )
@@ -34,3 +35,21 @@ func (d *JobDir) SetAside(epoch job.Epoch, pod job.PodIndex) error {
 
 // damagedName is where the damaged image of a pod directory goes.
 func damagedName(pod string) string { return "." + pod + ".damaged" }
+
+// InPlace checks that the image which r reads has not been set aside since Open.
+//
+// Expected errors: ErrCorrupt when another has taken its place; those of the file system.
+func (d *JobDir) InPlace(r *Reader) error {
+	id := r.manifest.Identity
+	dir, err := openDirBeneath(d.dir, epochName(id.Epoch)+"/"+podName(int(id.Pod)))
+	if err != nil {
+		return fmt.Errorf("job %d epoch %d pod %d: %w", d.id, id.Epoch, id.Pod, err)
+	}
+	defer func() { _ = dir.Close() }() // read only
+	now, err1 := dir.Stat()
+	then, err2 := r.dir.Stat()
+	if err := errors.Join(err1, err2); err != nil || os.SameFile(now, then) {
+		return err
+	}
+	return fmt.Errorf("job %d epoch %d pod %d: %w: it was set aside", d.id, id.Epoch, id.Pod, ErrCorrupt)
+}

@@ -209,6 +209,9 @@ func send(src, dst *JobDir, e job.Epoch, w job.Written) (sent int, err error) {
 		}
 		sent++
 	}
+	if all := sent == len(w.Files); r.Checked() != all {
+		return sent, fmt.Errorf("%d of %d files were sent, and Checked says %v", sent, len(w.Files), !all)
+	}
 	_, err = r.Commit()
 	return sent, err
 }

@@ -39,6 +39,7 @@ type Receiver struct {
 	mu       sync.Mutex
 	manifest *Manifest // nil before it arrived
 	got      map[string]bool
+	linked   bool // some file came from an image of another epoch
 	done     bool
 }
 
@@ -114,6 +115,14 @@ func (r *Receiver) begin() error {
 	var err error
 	r.dir, err = mkdirBeneath(r.parent, r.tmp, r.step)
 	return err
+}
+
+// Checked reports whether every file so far was checked as it arrived. A file that is linked from another
+// epoch is not read, and may have been damaged since it came.
+func (r *Receiver) Checked() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.linked
 }
 
 // Missing returns the names of files that have not arrived, the manifest first.

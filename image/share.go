@@ -66,7 +66,7 @@ func (r *Receiver) shareAll(ctx context.Context, m *Manifest) {
 			}
 			if r.shareOne(ctx, dir, name, m) == nil {
 				r.mu.Lock()
-				r.got[name] = true
+				r.got[name], r.linked = true, true
 				r.mu.Unlock()
 			}
 		}

@@ -81,10 +81,10 @@ const (
 )
 
 // Recovery ops, in order. OpStop goes to survivors. If files are rolled back with the job, OpFiles goes to
-// all pods, preceded by OpLoad while the leader waits for the fence. OpRestore goes to pods built with
-// PodSpec.Restore, and OpRollback to survivors; both are answered when the ranks are whole and frozen, with
-// their sockets built. Then OpRelease goes to all. Between OpStop and OpRelease a pod never resumes by
-// itself.
+// all pods, preceded by OpLoad while the leader waits for the fence. A new pod also gets OpLoad while its
+// image is checked. OpRestore goes to pods built with PodSpec.Restore, and OpRollback to survivors; both are
+// answered when the ranks are whole and frozen, with their sockets built. Then OpRelease goes to all. Between
+// OpStop and OpRelease a pod never resumes by itself.
 const (
 	OpStop     Op = "stop"     // freeze, whatever the ranks do
 	OpLoad     Op = "load"     // start loading the memory of Epoch, which needs no file; answered at once; optional

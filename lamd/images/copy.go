@@ -70,10 +70,10 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 		if _, err := recv.Commit(); err != nil {
 			return out, fmt.Errorf("copy image: %w", errors.Join(err, recv.Abort()))
 		}
-		if !r.Urgent && !r.Digests {
+		if !r.Digests && (!r.Urgent || recv.Checked()) {
 			return out, nil
 		}
-		return out, checkImage(ctx, dir, r.Check()) // files shared with other epochs were not checked in transit
+		return out, checkImage(ctx, dir, r.Check())
 	}
 	if len(errs) == 0 {
 		errs = append(errs, errors.New("no other node has it"))

@@ -30,7 +30,7 @@ func (p *testPod) awaitLoaded(exe string) {
 }
 
 // TestLoad has ranks built before their files are back. That work is used, unless a file that
-// they have mapped changes meanwhile; a pod that is ended in between leaves nothing.
+// they have mapped changes meanwhile, or their image is replaced; a pod that is ended in between leaves nothing.
 func TestLoad(t *testing.T) {
 	inCluster(t, func(t *testing.T) {
 		exe := filepath.Join(t.TempDir(), "ring") // of this test alone, which changes it
@@ -62,6 +62,20 @@ func TestLoad(t *testing.T) {
 		h.recover(1, 1)
 		if log := h.logOf(1); !strings.Contains(log, again) || !strings.Contains(log, "a mapped file has changed") {
 			t.Errorf("a change of the program is not seen:\n%s", log)
+		}
+
+		h.meanwhile = func() {
+			h.pods[1].awaitLoaded(exe)
+			at := filepath.Join(h.dir, "images1", "1", "pod1")
+			if err := os.Rename(at, at+".damaged"); err != nil {
+				t.Fatal(err)
+			}
+			h.copyImages(1, 1)
+		}
+		h.lose(1)
+		h.recover(1, 1)
+		if log := h.logOf(1); !strings.Contains(log, "it was set aside") {
+			t.Errorf("ranks are from an image that failed its check:\n%s", log)
 		}
 
 		h.lose(1)

@@ -24,19 +24,26 @@ type filesStep struct {
 	done    bool  // also set when no files are rolled back
 }
 
-// load has pods restore their memory while the leader waits for the fence. A pod that fails to is only slower
-// afterwards, so failures are left to the ops that follow.
-func (c *conductor) load(pods ...job.PodIndex) {
-	f := &c.rec.files
-	if f.done || f.asked || c.fenced() {
+// loadEarly has pods restore their memory if their files have to wait for the fence.
+func (c *conductor) loadEarly(pods ...job.PodIndex) {
+	if f := &c.rec.files; f.done || f.asked || c.fenced() {
 		return
 	}
-	ph := c.recoveryPhase(podapi.OpLoad, nil)
-	ph.limit, ph.again = c.l.cfg.Lease, false
 	for _, p := range pods {
-		f.loading++
-		c.call(ph, p, func(Done) { f.loading-- })
+		c.load(p, func() {})
 	}
+}
+
+// load has a pod begin to restore its memory. A pod that fails to is only slower afterwards, so failures are
+// left to the ops that follow.
+func (c *conductor) load(p job.PodIndex, answered func()) {
+	f, ph := &c.rec.files, c.recoveryPhase(podapi.OpLoad, nil)
+	ph.limit, ph.again = c.l.cfg.Lease, false
+	f.loading++
+	c.call(ph, p, func(Done) {
+		f.loading--
+		answered()
+	})
 }
 
 // filesOn has the pods roll back the files as soon as that is safe.

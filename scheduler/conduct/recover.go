@@ -134,7 +134,7 @@ func (c *conductor) stopSurvivors(stopped func()) {
 		if r.files.still && r.files.done {
 			c.rollback()
 		} else if r.files.still {
-			c.load(c.survivors()...)
+			c.loadEarly(c.survivors()...)
 		}
 	})
 }
@@ -180,12 +180,12 @@ func (c *conductor) stage(lp scheduler.LostPod) {
 	r := c.rec
 	im := c.j.Find(r.r.Epoch).Images[lp.Pod]
 	held := slices.Contains(im.Holders, lp.To)
-	left := 2
+	left, loads := 2, false
 	ready := func() {
 		if left--; left == 0 {
 			r.ready = append(r.ready, lp.Pod)
-			if !held {
-				c.load(lp.Pod)
+			if !loads {
+				c.loadEarly(lp.Pod)
 			}
 			c.restoreReady()
 		}
@@ -198,8 +198,9 @@ func (c *conductor) stage(lp scheduler.LostPod) {
 		}
 		r.killed[here] = true
 		c.build(lp.Pod, func() {
-			if held { // during the check of the image: no rank runs before it ends, and a load verifies what it reads
-				c.load(lp.Pod)
+			if loads = held && left > 1; loads { // beside the check: no rank runs before it ends, and a load verifies what it reads
+				c.load(lp.Pod, ready)
+				return
 			}
 			ready()
 		})

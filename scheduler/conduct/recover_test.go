@@ -171,11 +171,11 @@ func TestRecoveryThatFails(t *testing.T) {
 		"image":          {func(s *stepped) { s.answer(broken, "copy 1") }, []job.PodIndex{1}, true, "image"},
 		"start":          {func(s *stepped) { s.answer(Done{}, "kill 1"); s.answer(broken, "start 1") }, []job.PodIndex{1}, true, "start"},
 		"restore": {func(s *stepped) {
-			s.answer(Done{}, "kill 1", "start 1", "copy 1")
+			s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1")
 			s.answer(broken, "restore 1")
 		}, []job.PodIndex{1}, true, "restore"},
 		"release": {func(s *stepped) {
-			s.answer(Done{}, "kill 1", "start 1", "copy 1", "restore 1", "stop 0", "rollback 0")
+			s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0", "rollback 0")
 			s.answer(broken, "release 0")
 		}, []job.PodIndex{0}, false, "release"},
 		"a survivor vanishes": {func(s *stepped) { s.tell(PodGone{Job: 1, Pod: 0, Node: "n1", Text: "gone"}) }, []job.PodIndex{0}, false, "gone"},
@@ -219,7 +219,7 @@ func TestNewsOfAnOldPodBeforeItsReplacement(t *testing.T) {
 func TestExitsThatComeDuringTheRelease(t *testing.T) {
 	s := newStepped(t, 1, nil)
 	s.lose()
-	s.answer(Done{}, "kill 1", "start 1", "copy 1", "restore 1", "stop 0", "rollback 0")
+	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0", "rollback 0")
 	s.report("n1", 0, 1, 2, job.Exit{Rank: 0})
 	s.report("n1", 0, 2, 2, job.Exit{Rank: 1})
 	s.answer(Done{}, "release 0", "release 1")
@@ -246,7 +246,7 @@ func TestWhatPodsAreTold(t *testing.T) {
 	if q := told("rollback 0"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || len(q.Placement) != 2 || q.Epoch != 1 {
 		t.Errorf("rollback: %+v", q)
 	}
-	s.answer(Done{}, "kill 1", "start 1", "copy 1")
+	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1")
 	if q := told("restore 1"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || len(q.Placement) != 2 || q.Epoch != 1 {
 		t.Errorf("restore: %+v", q)
 	}

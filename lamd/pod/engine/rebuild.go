@@ -42,6 +42,9 @@ func (b *rebuilding) connect(ctx context.Context) (err error) {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+		if err := b.engine.images.InPlace(b.image); err != nil { // the daemon has checked it meanwhile
+			return fmt.Errorf("%w: %w", migrate.ErrAhead, err)
+		}
 	}
 	e, m := b.engine, b.image.Manifest()
 	if err := b.order.accept(m.PMI); err != nil {
@@ -102,7 +105,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	}
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: &b.from,
-		Verified: true, // by the daemon, while the recovery waited for the fence
+		Verified: true, // by the daemon, before the order
 		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Owner: &host, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
