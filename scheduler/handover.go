@@ -81,7 +81,7 @@ func (s *Scheduler) yield(ctx context.Context, better time.Time) time.Time {
 		return better
 	}
 	s.yielded = time.Now()
-	if err := s.handOver(ctx, *next); err != nil { // any other voter would yield again
+	if err := s.handOver(ctx, *next); err != nil && ctx.Err() == nil { // a hand-over that succeeds ends ctx
 		s.log.Warn().Err(err).Str("node", string(next.ID)).Msg("leadership not handed over")
 	}
 	return time.Time{}
