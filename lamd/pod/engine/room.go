@@ -84,7 +84,9 @@ func (e *Engine) Run(ctx context.Context, idle func(context.Context, func(contex
 		err := idle(ctx, e.makeRoom)
 		e.lookNow()
 		switch {
-		case errors.Is(err, pause.ErrBudget), errors.Is(err, context.Canceled):
+		case errors.Is(err, context.Canceled): // an op came first
+			t.Reset(roomAfter)
+		case errors.Is(err, pause.ErrBudget):
 			e.cfg.Log.Debug().Err(err).Msg("no room for a spare copy of memory")
 		case err != nil && ctx.Err() == nil:
 			e.cfg.Log.Warn().Err(err).Msg("no room for the next copy yet: the next stall is longer")

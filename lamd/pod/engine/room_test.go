@@ -40,6 +40,26 @@ func TestRoomIsMadeOnce(t *testing.T) {
 	})
 }
 
+// Room that an op has interrupted is made later.
+func TestRoomIsMadeAfterAnOp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &Engine{room: make(chan struct{}, 1), pod: pause.New(pause.Config{})}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		tries := 0
+		e.WantRoom()
+		_ = e.Run(ctx, func(context.Context, func(context.Context) error) error {
+			if tries++; tries == 1 {
+				return context.Canceled
+			}
+			return nil
+		})
+		if tries != 2 {
+			t.Errorf("%d tries", tries)
+		}
+	})
+}
+
 // Memory is watched while room for a copy waits for an op, such as a write.
 func TestLooksDuringOps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
