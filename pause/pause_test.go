@@ -3,6 +3,7 @@ package pause
 import (
 	"bufio"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -171,8 +172,10 @@ func newPodBacked(t testing.TB, sys *kernel.Sys, b Backing, ranks ...*program) (
 
 // capture takes the stall of epoch e.
 func capture(ctx context.Context, pod *Pod, e job.Epoch) (*Report, error) {
-	if _, err := pod.Freeze(ctx, e); err != nil {
+	if r, err := pod.Freeze(ctx, e); err != nil {
 		return nil, err
+	} else if r.Bytes == 0 && len(pod.group.pids()) > 0 {
+		return nil, errors.New("the freeze does not say how much memory there is")
 	}
 	steps := []func(context.Context, job.Epoch) (*Report, error){
 		pod.CaptureSend, pod.CaptureRecv,

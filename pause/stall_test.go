@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"cmp"
 	"context"
 	"testing"
 	"time"
@@ -82,7 +83,7 @@ func stallOnce(b *testing.B, pod *Pod, e job.Epoch, keep func(string, float64)) 
 		for k, v := range r.TimesMS {
 			keep(k, v)
 		}
-		bytes = max(bytes, r.Bytes)
+		bytes = cmp.Or(r.Bytes, bytes) // the last is exact
 	}
 	keep("stall", ms(time.Since(begin)))
 	begin = time.Now()

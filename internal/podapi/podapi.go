@@ -71,7 +71,7 @@ type Op string
 // Freeze.
 const (
 	OpPrepare     Op = "prepare"      // ask these programs; all ranks run on
-	OpFreeze      Op = "freeze"       // stop all ranks
+	OpFreeze      Op = "freeze"       // stop all ranks; answer: Bytes, about how much memory they have
 	OpCaptureSend Op = "capture-send" // copy send queues; starts copying memory
 	OpCaptureRecv Op = "capture-recv" // copy receive queues; waits for memory; answer: Marks
 	OpResume      Op = "resume"       // let the ranks go on; Peers are given

@@ -44,6 +44,7 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 		return nil, errors.Join(err, img.Close())
 	}
 	defer func() { err = errors.Join(err, way.close()) }()
+	written := img.Written()
 	pod, err := podOf(ctx, pid, img, way, extra)
 	if err != nil {
 		return nil, errors.Join(err, img.Close())
@@ -53,7 +54,7 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 	if way.to > 0 {
 		limit = filesLimit
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, limit+job.ReadingMax(written.Size()))
 	defer cancel()
 	begin := time.Now()
 	if _, err := pod.Stop(ctx); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// checkMax bounds how long another node may take to read an image again. It
+// checkMax bounds how long another node may take to read a small image again. It
 // comes on top of a copy that failed.
 const checkMax = 20 * time.Second
 

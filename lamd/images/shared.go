@@ -163,7 +163,7 @@ func (k *Keeper) open(ctx context.Context, from job.NodeID, r nodeapi.CopyReques
 // checkHolder has a holder read its copy of an image again, whole.
 func (k *Keeper) checkHolder(ctx context.Context, holder job.NodeID, r nodeapi.CopyRequest) (damaged string, err error) {
 	if !holder.Shared() {
-		ctx, cancel := context.WithTimeout(ctx, checkMax)
+		ctx, cancel := context.WithTimeout(ctx, checkMax+job.ReadingMax(r.Written.Size()))
 		defer cancel()
 		var out nodeapi.CheckReply
 		err := k.peers.Call(ctx, holder, "POST", "/v1/node/check", r.Check(), &out)

@@ -168,12 +168,17 @@ func stepName(op podapi.Op) string {
 	return string(op)
 }
 
+// captureRate is the least rate at which a pod captures memory, in bytes a second; 10 to 30 times that is usual.
+const captureRate = 1 << 30
+
 func (c *conductor) freeze(r *checkpoint) {
 	r.frozen, r.froze = true, c.l.now
-	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, nil, func() {
+	var most int64 // all pods wait as long as the largest may take
+	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, func(_ job.PodIndex, rep *podapi.PhaseReply) { most = max(most, rep.Bytes) }, func() {
+		limit := c.l.cfg.FreezeMax + time.Duration(most/captureRate)*time.Second
 		keep := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Oldest = c.oldest(r.epoch) }
-		c.step(r, podapi.OpCaptureSend, c.l.cfg.FreezeMax, keep, nil, func() {
-			c.step(r, podapi.OpCaptureRecv, c.l.cfg.FreezeMax, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
+		c.step(r, podapi.OpCaptureSend, limit, keep, nil, func() {
+			c.step(r, podapi.OpCaptureRecv, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
 				r.marks[p] = rep.Marks
 				if rep.Bytes > r.kept {
 					r.backing, r.kept = rep.Backing, rep.Bytes
@@ -206,7 +211,7 @@ func (c *conductor) resume(r *checkpoint) {
 // write stores the images; each is replicated as soon as it is written.
 func (c *conductor) write(r *checkpoint) {
 	r.wrote, r.left = c.l.now, len(c.j.Pods)
-	c.step(r, podapi.OpWrite, c.l.cfg.WriteMax, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
+	c.step(r, podapi.OpWrite, c.l.cfg.WriteMax+job.ReadingMax(r.kept), nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if rep.Written == nil {
 			c.failCheckpoint(r, fmt.Sprintf("write: %s: the reply does not list what was written", c.podText(p)), false)
 			return

@@ -41,9 +41,9 @@ type Config struct {
 	Retry      time.Duration // before an undelivered request is repeated; default 100 ms
 	StartMax   time.Duration // StartPod; default 30 s
 	PrepareMax time.Duration // OpPrepare; more than pods give their programs; default 15 s
-	FreezeMax  time.Duration // each op between freeze and resume; default 5 s
-	WriteMax   time.Duration // OpWrite; default 10 min
-	CopyMax    time.Duration // Copy; default 10 min
+	FreezeMax  time.Duration // each op between freeze and resume, and more to capture much memory; default 5 s
+	WriteMax   time.Duration // OpWrite, and more for large images; default 10 min
+	CopyMax    time.Duration // Copy, likewise; default 10 min
 	CopyTries  time.Duration // after a node was unreachable this long, another one gets the copy; default 20 s
 	RestoreMax time.Duration // each op of a recovery, and more for large images and for locks; default 60 s
 	FilesMax   time.Duration // ... except OpFiles; default 30 min

@@ -24,8 +24,14 @@ func (c *conductor) lateAt() time.Duration {
 	return 0
 }
 
-// latest is how long a disk may take for an image.
-func (c *conductor) latest() time.Duration { return max(lateAfter, 3*c.writing) }
+// lateRate is the rate at which no image is late, in bytes a second: that of gigabit Ethernet. A late copy is
+// sent to another node as well, which would only slow down one that is merely large.
+const lateRate = 100 << 20
+
+// latest is how long a disk may take for an image of the checkpoint under way.
+func (c *conductor) latest() time.Duration {
+	return max(lateAfter, 3*c.writing, time.Duration(c.ckpt.kept/lateRate)*time.Second)
+}
 
 // tellLate records in the log that a checkpoint is late, because a hanging disk reports no error. The
 // checkpoint does not wait for a copy to such a disk if another node can take one.

@@ -110,3 +110,30 @@ func TestCopyAfterALongWrite(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+// TestTimeForMuchMemory: a pod of 400 GB is not captured in seconds, nor written or copied in ten minutes.
+// With fixed limits its job was never protected, and every 30 s one more node was sent a copy.
+func TestTimeForMuchMemory(t *testing.T) {
+	const size = 400 << 30
+	s := newStepped(t, 1, func(sp *job.Spec) { sp.CkptInterval = 24 * time.Hour })
+	after := func(d time.Duration, large podapi.PhaseReply, op string) {
+		t.Helper()
+		s.until(s.now + d)
+		s.answer(Done{Reply: &podapi.PhaseReply{Written: large.Written}}, op+" 0")
+		s.answer(Done{Reply: &large}, op+" 1")
+	}
+	s.checkpoint()
+	after(0, podapi.PhaseReply{Bytes: size}, "freeze")
+	after(time.Minute, podapi.PhaseReply{}, "capture-send")
+	after(time.Minute, podapi.PhaseReply{Bytes: size}, "capture-recv")
+	after(0, podapi.PhaseReply{}, "resume")
+	after(30*time.Minute, podapi.PhaseReply{Written: &job.Written{Digest: "d", Files: map[string]job.File{"pages": {Size: size}}}}, "write")
+	s.until(s.now + 30*time.Minute)
+	if copies := len(s.open); copies != 2 || s.job().Exposed() != "" {
+		t.Errorf("%d copies of 2 images; %s", copies, s.job().Exposed())
+	}
+	s.answer(Done{}, "copy 0", "copy 1")
+	if got := s.epochsSaid(); got != "begin, commit" {
+		t.Error(got)
+	}
+}

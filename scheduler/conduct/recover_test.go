@@ -291,6 +291,9 @@ func TestTimeToReadAnImage(t *testing.T) {
 	im.Bytes = 100 << 30
 	s.job().Newest().Images[1] = im
 	s.lose()
+	if c, _ := s.find("copy 1").(Copy); c.Timeout < time.Hour {
+		t.Errorf("the copy and its check have %v", c.Timeout)
+	}
 	s.answer(Done{}, "stop 0", "kill 1", "copy 1", "start 1")
 	for what, least := range map[string]time.Duration{"rollback 0": time.Hour, "restore 1": time.Hour + job.LocksOutlive} {
 		if c, _ := s.find(what).(Call); c.Timeout < least || c.Request.DeadlineMS < least.Milliseconds() {

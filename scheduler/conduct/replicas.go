@@ -119,9 +119,9 @@ func (c *conductor) replicate(r *checkpoint, im *imageCopies) {
 }
 
 func (c *conductor) copyTo(s *scope, epoch job.Epoch, p job.PodIndex, from []job.NodeID, to job.NodeID, w job.Written, urgent bool, done func(Done)) {
-	limit := c.l.cfg.CopyMax
-	if urgent {
-		limit = c.l.cfg.RestoreMax
+	limit := c.l.cfg.CopyMax + job.ReadingMax(w.Size())
+	if urgent { // the same for all pods, so that their requests can travel together
+		limit = c.l.cfg.RestoreMax + c.rec.reading
 	}
 	if slices.ContainsFunc(from, job.NodeID.Shared) {
 		limit = max(limit, job.SharedMax(w.Size()))
