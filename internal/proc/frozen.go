@@ -255,6 +255,7 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 				err = errors.Join(err, errorf(f.PID, "leave stopped: %w", kerr))
 			}
 		}
+		err = errors.Join(err, f.stopAgain())
 		gone := 0
 		clear(f.t.waiting)
 		for _, th := range slices.Backward(f.Threads) { // the kernel reports the end of a killed leader last
@@ -270,6 +271,22 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// stopAgain resends a SIGSTOP that an injection has taken, before any thread is released. Otherwise the
+// process would run for a moment, although its sender counts on the stop, as a lease does.
+func (f *Frozen) stopAgain() error {
+	taken := false
+	for _, th := range f.Threads {
+		taken, th.sigstop = taken || th.sigstop, false
+	}
+	if !taken {
+		return nil
+	}
+	if err := unix.Kill(f.PID, unix.SIGSTOP); err != nil && err != unix.ESRCH {
+		return errorf(f.PID, "stop again: %w", err)
+	}
+	return nil
 }
 
 // Kill ends the process with SIGKILL and reaps its threads as far as they are
