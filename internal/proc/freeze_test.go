@@ -1,7 +1,9 @@
 package proc
 
 import (
+	"bytes"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -97,4 +99,37 @@ func TestEnding(t *testing.T) {
 	if !Ending(p.pid()) {
 		t.Error("it is said to run when it is gone")
 	}
+}
+
+// TestStopDuringAFreeze: a lease that runs out in a checkpoint stops frozen ranks. The calls that end the
+// freeze take that signal, and the ranks ran until it was sent again: long enough to write to a file.
+func TestStopDuringAFreeze(t *testing.T) {
+	path := build(t, "count")
+	p, tr := start(t, path), newTracer(t, nil)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for round := range 20 {
+		ctx := testCtx(t)
+		f, err := tr.Freeze(ctx, p.pid())
+		must(err)
+		must(f.Prepare(ctx))
+		must(unix.Kill(p.pid(), unix.SIGSTOP))
+		maps, err := f.Maps()
+		must(err)
+		data := maps[slices.IndexFunc(maps, func(m Map) bool { return m.Path == path && m.Prot&unix.PROT_WRITE != 0 })]
+		before, after := make([]byte, data.Len()), make([]byte, data.Len())
+		must(f.ReadMem(data.Start, before))
+		must(f.Thaw(ctx))
+		waitState(t, p.pid(), 'T')
+		must(f.ReadMem(data.Start, after))
+		if !bytes.Equal(before, after) {
+			t.Fatalf("round %d: the program has counted on", round)
+		}
+		must(unix.Kill(p.pid(), unix.SIGCONT))
+	}
+	p.finish()
 }
