@@ -24,6 +24,8 @@ func TestReplaced(t *testing.T) {
 		"a doubt is cured":                {lost + doubt + "recovered inc=3", "exit 0, 2 recoveries, away []"},
 		"a doubt counts once":             {lost + doubt + "recovered inc=3; join n2 boot=3 unsettled=1", "exit 0, 2 recoveries, away []"},
 		"a doubt during the recovery":     {"dead n2;" + doubt + "recovered inc=3 wrote=1", "exit 0, 1 recoveries, away []"},
+		"no cure, and then no files":      {"begin attempt=2; dead n2;" + doubt + "recovered inc=2", "exit 0, 1 recoveries, away []"},
+		"no cure, and then files":         {"begin attempt=2; dead n2;" + doubt + "recover inc=2 why=redo; recovered inc=3 wrote=1", "exit 70, 1 recoveries, away []"},
 		"the cure leaves a file":          {lost + doubt + "recover inc=3 why=redo; recovered inc=4 note=file x", "exit 70, 2 recoveries, away []"},
 		"the epoch is gone":               {lost + later + doubt, "exit 70, 1 recoveries, away []"},
 		"it had begun a later journal":    {"begin attempt=2;" + lost + doubt, "exit 70, 1 recoveries, away []"},

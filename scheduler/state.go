@@ -193,6 +193,7 @@ type Recovery struct {
 	DetectMS    float64         `json:"detect_ms"`
 	Skipped     job.Epoch       `json:"skipped,omitempty"` // newest committed epoch that had to be given up, 0 = none
 	Cures       []job.Note      `json:"cures,omitempty"`   // overruns without a stored report; they stand if a file does not go back
+	Doubts      []job.Overrun   `json:"doubts,omitempty"`  // such overruns without a cure; they stand if the job turns out to write files
 }
 
 // LostPod is a pod that a recovery rebuilds.

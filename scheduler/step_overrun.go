@@ -31,21 +31,29 @@ func (t *txn) overrun(c *Overrun) *apierror.Error {
 
 // undo begins the recovery that undoes an overrun. If there is none, it notes the overrun and returns false.
 func (t *txn) undo(j *Job, o job.Overrun) bool {
-	note := overrunNote(o)
 	to := j.cure(o)
-	if to == nil && slices.Contains(j.Notes, note) {
-		return false
-	}
-	t.event(Event{Name: "job.overrun", Job: j.ID, Node: o.Node, Data: map[string]any{"reason": note.Text, "undone": to != nil}})
 	if to == nil {
-		j.Notes = WorstNotes(j.Notes, []job.Note{note})
-		t.changed(j.ID)
+		t.noteOverrun(j, o)
 		return false
 	}
-	l := loss{id: j.ID, pods: allPods(j), why: WhyRedo, cause: note.Text}
+	t.event(overrunEvent(j, o, true))
+	l := loss{id: j.ID, pods: allPods(j), why: WhyRedo, cause: o.String()}
 	t.fallBack(j, to, l)
 	t.recover(l)
 	return true
+}
+
+// noteOverrun records an overrun that stands, once.
+func (t *txn) noteOverrun(j *Job, o job.Overrun) {
+	if note := overrunNote(o); !slices.Contains(j.Notes, note) {
+		t.event(overrunEvent(j, o, false))
+		j.Notes = WorstNotes(j.Notes, []job.Note{note})
+		t.changed(j.ID)
+	}
+}
+
+func overrunEvent(j *Job, o job.Overrun, undone bool) Event {
+	return Event{Name: "job.overrun", Job: j.ID, Node: o.Node, Data: map[string]any{"reason": o.String(), "undone": undone}}
 }
 
 func overrunNote(o job.Overrun) job.Note { return job.Note{Kind: job.NoteOverrun, Text: o.String()} }

@@ -147,7 +147,7 @@ func (t *txn) nextRecovery(j *Job, epoch job.Epoch, l loss) *Recovery {
 			rec.Tries = old.Tries
 		}
 		rec.DetectMS = max(rec.DetectMS, old.DetectMS)
-		rec.Skipped, rec.Cures = old.Skipped, old.Cures
+		rec.Skipped, rec.Cures, rec.Doubts = old.Skipped, old.Cures, old.Doubts
 		for _, lp := range old.Lost {
 			pods = append(pods, lp.Pod)
 			from[lp.Pod] = lp.From
@@ -351,6 +351,11 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 		data["notes"] = job.Texts(c.Notes)
 	}
 	t.event(Event{Name: "recovery.done", Job: j.ID, Epoch: rec.Epoch, Data: data})
+	for _, o := range rec.Doubts {
+		if j.Wrote {
+			t.noteOverrun(j, o)
+		}
+	}
 	t.changed(j.ID)
 	return nil
 }

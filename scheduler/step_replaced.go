@@ -73,6 +73,12 @@ func (t *txn) doubt(j *Job, r Replaced) {
 	if j.Find(r.Epoch) != nil {
 		o.Epoch = r.Epoch
 	}
+	if !j.Wrote && j.cure(o) == nil {
+		rec := *j.Recovery
+		rec.Doubts = append(slices.Clip(rec.Doubts), o)
+		j.Recovery = &rec
+		return
+	}
 	if !t.undo(j, o) {
 		return
 	}

@@ -60,18 +60,20 @@ type conductor struct {
 	telling  int // pods not yet told of a commit or an abandoned checkpoint
 	schedule schedule
 	writing  time.Duration // how long the images of the last checkpoint took
-	suspend  suspension
-	spreads  int    // how many times in a row spread chose the same pods
-	wanted   []Verb // checkpoint and vacate verbs that wait for a checkpoint
-	healing  map[healKey]bool
-	late     map[job.NodeID]time.Duration // nodes whose disks were late, and until when that counts
-	rec      *recovery
-	places   []scheduler.OldPod // where pods of ended recoveries were
-	holders  []job.NodeID       // nodes that held images
-	parted   []job.PodIndex     // the pods that spread moved last
-	leaving  departing
-	broker   broker
-	silence  silence
+
+	wroteFiles bool // a pod has found files in a journal; a repeated recovery may not, as a playback removes journals
+	suspend    suspension
+	spreads    int    // how many times in a row spread chose the same pods
+	wanted     []Verb // checkpoint and vacate verbs that wait for a checkpoint
+	healing    map[healKey]bool
+	late       map[job.NodeID]time.Duration // nodes whose disks were late, and until when that counts
+	rec        *recovery
+	places     []scheduler.OldPod // where pods of ended recoveries were
+	holders    []job.NodeID       // nodes that held images
+	parted     []job.PodIndex     // the pods that spread moved last
+	leaving    departing
+	broker     broker
+	silence    silence
 
 	promotion promotion
 	asks      map[job.PodIndex]bool // pods with programs that take part in their checkpoints

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -180,5 +181,22 @@ func TestLeaderFollowsTheLog(t *testing.T) {
 	l.Step(0, Committed{State: w.st})
 	if len(l.jobs) != 0 {
 		t.Error("a job that was put away is led")
+	}
+}
+
+// TestWrittenFilesOutliveARecovery: the playback of a recovery that fails has removed the journals that
+// showed them, and the next one finds none.
+func TestWrittenFilesOutliveARecovery(t *testing.T) {
+	s := newStepped(t, 1, undo)
+	s.lose()
+	s.answer(Done{}, "stop 0", "kill 1", "copy 1", "start 1")
+	s.answer(Done{Reply: &podapi.PhaseReply{Wrote: true}}, "files 0", "files 1")
+	first := s.job().Incarnation
+	s.answer(conflict("broken"), "rollback 0")
+	for len(s.open) > 0 && s.job().State != job.Running {
+		s.answer(Done{}, text(s.open[0]))
+	}
+	if j := s.job(); j.State != job.Running || j.Incarnation == first || !j.Wrote {
+		t.Errorf("%s in incarnation %d, wrote %t", j.State, j.Incarnation, j.Wrote)
 	}
 }

@@ -67,6 +67,7 @@ func (c *conductor) filesOn() {
 	f.ask = ph
 	c.all(ph, c.pods(), func(_ job.PodIndex, rep *podapi.PhaseReply) {
 		r.bill(rep)
+		c.wroteFiles = c.wroteFiles || rep.Wrote
 	}, func(p job.PodIndex, fail *apierror.Error) {
 		c.lose(p, r.r.IsLost(p), "files", fail)
 	}, func() {

@@ -37,7 +37,6 @@ type recovery struct {
 	released bool           // the release was sent
 	ms       map[string]float64
 	notes    []job.Note // of the pods
-	wrote    bool       // some pod has found files in a journal
 }
 
 // began reports whether this recovery needs the supervisor of p: that of a
@@ -278,7 +277,6 @@ func (r *recovery) bill(rep *podapi.PhaseReply) {
 		r.ms[k] = max(r.ms[k], v)
 	}
 	r.notes = scheduler.WorstNotes(r.notes, rep.Notes)
-	r.wrote = r.wrote || rep.Wrote
 }
 
 // fenced reports whether every former build of a lost pod is known dead.
@@ -322,6 +320,6 @@ func (c *conductor) recoverOn() {
 		if at, ok := c.freezeAt[r.r.Epoch]; ok {
 			r.ms["lost_work"] = max(0, ms(r.begun-at)-r.ms["detect"])
 		}
-		c.l.propose(c.scope, scheduler.Command{Recovered: &scheduler.Recovered{Job: c.id, Incarnation: c.inc, MS: r.ms, Notes: r.notes, Wrote: r.wrote}}, func(Done) {})
+		c.l.propose(c.scope, scheduler.Command{Recovered: &scheduler.Recovered{Job: c.id, Incarnation: c.inc, MS: r.ms, Notes: r.notes, Wrote: c.wroteFiles}}, func(Done) {})
 	})
 }

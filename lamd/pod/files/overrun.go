@@ -105,10 +105,10 @@ func (f *Files) play() error {
 // unsettle voids the last look. Precondition: halts.mu is held.
 func (f *Files) unsettle() error {
 	f.halts.looked = nil
-	if err := os.Remove(f.cfg.Settled); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	if _, err := os.Lstat(f.cfg.Settled); errors.Is(err, fs.ErrNotExist) { // a read-only disk refuses to remove even that
+		return nil
 	}
-	return nil
+	return os.Remove(f.cfg.Settled)
 }
 
 // heldUp is how long a look takes at least when its file server was out of reach, and not only slow.
