@@ -34,7 +34,8 @@ type Config struct {
 	Sources Sources // nil: external descriptors are refused
 	Files   job.FilePolicy
 	Undone  func(path string) bool // files that the caller has already restored; nil: none
-	Workers int                    // goroutines that store pages, per process; default 4
+	Permit  process.Permit
+	Workers int // goroutines that store pages, per process; default 4
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.
 	AwaitLocks time.Duration
 	// Owner (if set) is checked against the image's host: which user the processes belong to, on which

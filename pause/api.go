@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process"
 )
 
 // Errors of the steps; match with errors.Is.
@@ -65,6 +66,8 @@ type Config struct {
 
 	// Undone reports whether the caller restores a file before a rollback; such files get no notes. Nil: none.
 	Undone func(path string) bool
+	// Permit is asked before a rollback writes to a file. After a refusal the ranks are lost.
+	Permit process.Permit
 	// Undo restores those files. A rollback calls it after all checks that could refuse the rollback.
 	// After an error the ranks are lost. Nil: the files were restored beforehand.
 	Undo func(ctx context.Context) error

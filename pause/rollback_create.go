@@ -65,7 +65,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 		return -1, err
 	}
 	defer func() { err = errors.Join(err, unix.Close(fd)) }()
-	if err := o.rollBackFile(context.Background(), fd); err != nil {
+	if err := o.rollBackFile(context.Background(), fd, nil); err != nil {
 		return -1, err
 	}
 	if err := process.Seal(fd, &o.Object); err != nil {

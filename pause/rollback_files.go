@@ -58,7 +58,7 @@ func planFiles(snap *snapshot, jobs []*processRollback, live *fileTable, back *s
 	pl := &filePlan{snap: snap, live: live, back: back, files: cfg.Files, other: cfg.Undone, descs: make([]planned, len(snap.descs)), made: map[int]bool{}}
 	pl.ours = &process.Descriptions{
 		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, NowIs: snap.nowIs, Object: pl.openObjectOf, PID: pl.pidOf,
-		Note: pl.note, Bound: live.bound(), MakeWay: pl.makeWay,
+		Note: pl.note, Bound: live.bound(), MakeWay: pl.makeWay, Permit: cfg.Permit,
 	}
 	holders := make([][]holder, len(snap.descs))
 	var first holder // stands in for those that are only in flight

@@ -124,7 +124,7 @@ func borrow(fd int) (*objectAccess, error) {
 // rollBackObject puts the contents back to what they were.
 func (rb *podRollback) rollBackObject(ctx context.Context, o *object, a *objectAccess) error {
 	if a.fd >= 0 {
-		return o.rollBackFile(ctx, a.fd)
+		return o.rollBackFile(ctx, a.fd, rb.cfg.Permit)
 	}
 	kept := kernel.Joined(o.pages.ranges())
 	now, err := a.data(ctx, o.Size)
@@ -164,10 +164,10 @@ func (a *objectAccess) compare(r kernel.Range, data []byte, why error) error {
 
 // rollBackFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
 // which is checked by comparing it.
-func (o *object) rollBackFile(ctx context.Context, fd int) error {
+func (o *object) rollBackFile(ctx context.Context, fd int, may process.Permit) error {
 	kept := kernel.Joined(o.pages.ranges())
 	each := func(fn func(uint64, []byte) error) error { return o.pages.each(ctx, 1, nil, fn) }
-	if err := process.WriteFile(fd, o.Size, kept, each); err != nil {
+	if err := process.WriteObject(fd, &o.Object, may, kept, each); err != nil {
 		if err := o.compareFile(ctx, fd, kept, err); err != nil {
 			return err
 		}

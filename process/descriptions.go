@@ -30,6 +30,7 @@ type Descriptions struct {
 	Files job.FilePolicy
 	// Undone reports whether another component has already restored a file. Nil: no such files.
 	Undone func(path string) bool
+	Permit Permit
 
 	// NowIs is set for a rollback in place, where a path must lead to the very file of the epoch. It is
 	// told where the file of d is when that was restored, and so may be a new one. A restart accepts a copy.

@@ -92,10 +92,38 @@ func Seal(fd int, o *image.Object) error {
 	return nil
 }
 
-// WriteFile sets the length, holes and data of a file. kept lists the pages that have data, in
+// Permit is asked right before the length or the contents of a named file are put back, and forbids that
+// with an error: a way back may take so long that others have taken the program's place. Nil allows all.
+type Permit func(path string) error
+
+func (p Permit) ask(path string) error {
+	if p == nil {
+		return nil
+	}
+	return p(path)
+}
+
+// WriteObject sets the length, holes and data of the file of o. kept lists the pages that have data, in
 // ascending order, and each supplies that data. The file is never empty in between, as other
 // processes may have it open.
-func WriteFile(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) error {
+func WriteObject(fd int, o *image.Object, may Permit, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) error {
+	if o.Kind != image.ObjectMapped { // nobody else has it
+		may = nil
+	}
+	if err := may.ask(o.Name); err != nil {
+		return err
+	}
+	return writeFile(fd, o.Size, kept, func(write func(uint64, []byte) error) error {
+		return each(func(off uint64, data []byte) error {
+			if err := may.ask(o.Name); err != nil {
+				return err
+			}
+			return write(off, data)
+		})
+	})
+}
+
+func writeFile(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return err

@@ -93,6 +93,9 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	if size == f.Size || x.Files == job.FilesSeek {
 		return nil
 	}
+	if err := x.Permit.ask(f.Path); err != nil {
+		return err
+	}
 	if err := unix.Ftruncate(fd, f.Size); err != nil {
 		return fmt.Errorf("put length back: %w", err)
 	}

@@ -319,6 +319,7 @@ func (f *Frozen) giveUp() {
 		ctx := context.Background()
 		_ = errors.Join(f.detours(ctx), f.dropStub(ctx)) // otherwise calls restart with their full timeout
 	}
+	_ = f.stopAgain()                               // fails only if the process is not ours to signal any more
 	for _, th := range slices.Backward(f.Threads) { // as in Thaw
 		if th.running {
 			continue

@@ -91,6 +91,9 @@ func (s *supervisor) keepLease(ctx context.Context) error {
 // current leader, and every later one, that the pod is gone.
 var errLeaseLost = errors.New("the lease was not renewed")
 
+// overdue is for the parts that are made before the keeper of the lease.
+func (s *supervisor) overdue() bool { return s.lease.Overdue() }
+
 // applyLease carries out one action. A failed freeze ends the pod, which must not compute without a
 // lease. A pod whose ranks have all ended does not compute, and is kept: only it has their last
 // output and exits, and the leases of ended jobs are not renewed.

@@ -2,6 +2,9 @@ package pod
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +12,8 @@ import (
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/pod/lease"
 	"github.com/lampause/lampause/lamd/pod/record"
 )
@@ -104,4 +109,41 @@ func parentOf(t *testing.T, pid int) int {
 		t.Fatal(err)
 	}
 	return st.PPid
+}
+
+// A pod that was cut off in a recovery may have been replaced by the time its rollback or restore reaches
+// the files. It used to cut off what its successor had written.
+func TestNoFileGoesBackWithoutALease(t *testing.T) {
+	t.Parallel()
+	inOneCluster(t, func(t *testing.T) {
+		log := filepath.Join(t.TempDir(), "log")
+		h := newHarness(t, 1, 1, "/bin/sh", "-c", "exec 7>>"+log+"; trap 'exit 9' USR1; while :; do :; done")
+		h.lease = time.Hour.Milliseconds()
+		h.startAll()
+		waitHandler(t, h.pods[0].status.Ranks[0].PID, unix.SIGUSR1)
+		h.pods[0].renew(8 * time.Second)
+		h.checkpoint(1)
+		const later = "of the successor"
+		if err := os.WriteFile(log, []byte(later), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, op := range []podapi.Op{podapi.OpRollback, podapi.OpRestore} {
+			var lost []job.PodIndex
+			if op == podapi.OpRestore {
+				h.lose(0)
+				lost = append(lost, 0)
+			}
+			h.load(0, lost...)
+			p := h.pods[0]
+			if op == podapi.OpRestore {
+				p.renew(time.Second)
+			}
+			p.wantEvent(record.LeaseFrozen)
+			time.Sleep(nodeapi.LeaseMargin) // now a leader may count on it
+			_, err := p.phase(podapi.PhaseRequest{Op: op, Epoch: h.epoch, Lost: lost, Book: h.book, Placement: h.layout})
+			if got, _ := os.ReadFile(log); string(got) != later || err == nil || !strings.Contains(err.Error(), "lease") {
+				t.Fatalf("%s: the file has %q; %v", op, got, err)
+			}
+		}
+	})
 }

@@ -106,7 +106,7 @@ func (s *supervisor) held() error {
 	case s.procs.Holds.Any():
 		return fmt.Errorf("the ranks are suspended: %w", podapi.ErrRetry)
 	case !s.lease.Valid():
-		return fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
+		return launch.ErrUnleased
 	}
 	return nil
 }
@@ -283,7 +283,7 @@ func (s *supervisor) Renamed(h podapi.Header) {
 // memory is rolled back anyway, and they are stopped again after the release.
 func (s *supervisor) stop(ctx context.Context) (podapi.PhaseReply, error) {
 	if !s.lease.Valid() {
-		return podapi.PhaseReply{}, fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
+		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
 	if err := s.procs.Holds.Lift(ctx); err != nil {
 		return podapi.PhaseReply{}, err
@@ -387,7 +387,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 // rollback.
 func (s *supervisor) release(ctx context.Context, suspended bool) (podapi.PhaseReply, error) {
 	if !s.lease.Valid() {
-		return podapi.PhaseReply{}, fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
+		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
 	s.shield.Update()
 	if suspended {

@@ -114,11 +114,11 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	s.procs = launch.New(launch.Config{
 		Spec: &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
 		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: filesOf(&spec), Hears: consent.Name, Log: s.log,
-		Alarm: func() (*os.File, error) { return s.lease.Alarm() },
+		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue,
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
-		Replaces: spec.Restore, Overdue: func() bool { return s.lease.Overdue() }, Settled: filepath.Join(dir, podapi.Settled),
+		Replaces: spec.Restore, Overdue: s.overdue, Settled: filepath.Join(dir, podapi.Settled),
 		Overrun: func(o job.Overrun) { s.events.Add(podapi.Event{Kind: record.Overrun, Overrun: &o}) },
 	})
 	if err := s.makeParts(); err != nil {
@@ -172,7 +172,7 @@ func (s *supervisor) makeParts() error {
 		return err
 	}
 	s.engine, err = engine.New(engine.Config{
-		Pod: s.spec, Ranks: s.members, Processes: s.procs, Hold: s.holdForMemory, Undone: s.files.Undone, Hosts: s.link, Log: s.log,
+		Pod: s.spec, Ranks: s.members, Processes: s.procs, Hold: s.holdForMemory, Undone: s.files.Undone, Overdue: s.overdue, Hosts: s.link, Log: s.log,
 	})
 	if err != nil {
 		return err

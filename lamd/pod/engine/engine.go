@@ -34,6 +34,7 @@ type Config struct {
 	Processes Processes
 	Hold      func(ctx context.Context, stand bool) error // as in pause.Config
 	Undone    func(path string) bool                      // likewise
+	Overdue   func() bool                                 // the lease ran out so long ago that the pod may have been replaced
 	Hosts     stream.Hosts                                // for a job whose connections are promoted
 	Log       zerolog.Logger
 }
@@ -77,6 +78,14 @@ type Engine struct {
 // private is the pod's private directory, which contains $TMPDIR of the ranks.
 const private = "/dev/shm"
 
+// permit keeps a slow rollback or restore from cutting off what the pod's successor has written since.
+func (c *Config) permit(path string) error {
+	if c.Overdue() && !job.Within(path, []string{private}) {
+		return fmt.Errorf("%s is left as it is: the lease of the pod has run out", path)
+	}
+	return nil
+}
+
 // New returns the engine of the pod whose network namespace the caller is in.
 func New(cfg Config) (*Engine, error) {
 	p := &cfg.Pod
@@ -105,7 +114,7 @@ func New(cfg Config) (*Engine, error) {
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Hold: cfg.Hold,
-			Undone: cfg.Undone, Removed: journal.Removed,
+			Undone: cfg.Undone, Permit: cfg.permit, Removed: journal.Removed,
 		}),
 	}, nil
 }

@@ -106,7 +106,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: &b.from,
 		Verified: true, // by the daemon, before the order
-		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Owner: &host, AwaitLocks: job.LocksOutlive,
+		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Permit: e.cfg.permit, Owner: &host, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/podapi"
 )
 
 // Holder names a reason to keep the ranks stopped outside of a checkpoint or recovery.
@@ -30,7 +32,8 @@ const (
 // never run. A program notices as much as of Ctrl-Z: EINTR from some calls, and
 // SIGCONT if it asks for it. Safe for concurrent use.
 type Holds struct {
-	signal func(context.Context, unix.Signal) error
+	signal  func(context.Context, unix.Signal) error
+	overdue func() bool // as in Config
 
 	mu     sync.Mutex               // guards below, and the order of signals
 	set    map[Holder]time.Time     // since when
@@ -105,14 +108,36 @@ func (h *Holds) Stood(who Holder) time.Duration {
 
 // Lift lets the ranks go on although they are held, for an operation that
 // freezes them in its own way; Again stops them afterwards.
+//
+// Expected errors: ErrUnleased; those of pod-init.
 func (h *Holds) Lift(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.unleased() {
+		return ErrUnleased
+	}
 	if len(h.set) == 0 {
 		return nil
 	}
 	return h.send(ctx, unix.SIGCONT)
 }
+
+// Continuing calls f, which continues ranks in its own way, unless their lease has run out.
+//
+// Expected errors: ErrUnleased; those of f.
+func (h *Holds) Continuing(f func() error) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if _, held := h.set[ByLease]; held || h.unleased() {
+		return ErrUnleased
+	}
+	return f()
+}
+
+// ErrUnleased refuses to continue ranks.
+var ErrUnleased = fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
+
+func (h *Holds) unleased() bool { return h.overdue != nil && h.overdue() }
 
 // Note adds a holder without a signal: the ranks are stopped already, or will be before they execute
 // anything.
@@ -169,7 +194,7 @@ func (h *Holds) Any() bool {
 }
 
 func (h *Holds) send(ctx context.Context, sig unix.Signal) error {
-	if h.asleep {
+	if h.asleep || sig == unix.SIGCONT && h.unleased() { // the alarm does not ring twice; dropping ByLease continues them
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, signalTimeout)

@@ -2,6 +2,7 @@ package launch
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 
@@ -28,6 +29,30 @@ func TestHeldUntilTheRelease(t *testing.T) {
 	h.Note(ByMemory)
 	do(h.Settle(t.Context(), stopped))
 	if want := []unix.Signal{unix.SIGCONT, unix.SIGCONT, unix.SIGSTOP}; !slices.Equal(sent, want) {
+		t.Errorf("sent %v, want %v", sent, want)
+	}
+}
+
+// TestNoContinueWithoutALease: pod-init has stopped the ranks at its alarm, and the supervisor is about to
+// take ByLease. Nothing continues them in between; they go on when that holder is dropped.
+func TestNoContinueWithoutALease(t *testing.T) {
+	var sent []unix.Signal
+	overdue, ctx := true, t.Context()
+	h := &Holds{signal: func(_ context.Context, s unix.Signal) error { sent = append(sent, s); return nil }, overdue: func() bool { return overdue }}
+	h.Note(ByUser)
+	for _, err := range []error{h.Lift(ctx), h.Continuing(func() error { return nil })} {
+		if !errors.Is(err, ErrUnleased) {
+			t.Errorf("continued: %v", err)
+		}
+	}
+	if err := errors.Join(h.Drop(ctx, ByUser), h.Settle(ctx, true), h.admit(ctx), h.Take(ctx, ByLease)); err != nil {
+		t.Fatal(err)
+	}
+	overdue = false
+	if err := h.Drop(ctx, ByLease); err != nil {
+		t.Fatal(err)
+	}
+	if want := []unix.Signal{unix.SIGSTOP, unix.SIGCONT}; !slices.Equal(sent, want) {
 		t.Errorf("sent %v, want %v", sent, want)
 	}
 }

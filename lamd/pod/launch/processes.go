@@ -21,7 +21,7 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Config is what the processes of a pod need. All fields but Alarm and Files are required.
+// Config is what the processes of a pod need. All fields but Alarm, Overdue and Files are required.
 type Config struct {
 	Spec     *job.Spec
 	Local    []job.Rank // ranks of this pod
@@ -36,9 +36,12 @@ type Config struct {
 	Given func(job.Rank) map[string]*os.File
 	// Alarm returns a timerfd; when it fires, pod-init stops the ranks by itself.
 	Alarm func() (*os.File, error)
-	Files Files
-	Hears string // the name at which the pod listens for programs that take part in checkpoints
-	Log   zerolog.Logger
+	// Overdue reports whether that timer has fired and was not set again. Holder ByLease comes and goes
+	// after every such time.
+	Overdue func() bool
+	Files   Files
+	Hears   string // the name at which the pod listens for programs that take part in checkpoints
+	Log     zerolog.Logger
 }
 
 // Processes are pod-init and the ranks. Safe for concurrent use.
@@ -80,7 +83,7 @@ type Rank struct {
 // New returns the processes of a pod that is not launched.
 func New(cfg Config) *Processes {
 	p := &Processes{cfg: cfg, launched: make(chan struct{}), ranks: map[job.Rank]*rank{}}
-	p.Holds = &Holds{signal: p.signalAll, asleep: true}
+	p.Holds = &Holds{signal: p.signalAll, overdue: cfg.Overdue, asleep: true}
 	for r, pid := range pickPIDs(cfg.Local, cfg.Spec.Ranks, pidMax()) {
 		p.ranks[r] = &rank{proc: pid1.Process{Inner: pid}}
 	}

@@ -95,8 +95,15 @@ func (p *Processes) Adopt(ranks []Rank, exits []job.Exit) error {
 // Signal sends a signal to every running rank of the pod, and to nothing else:
 // whether its children get it is up to the rank.
 //
-// Expected errors: those of pidfd_send_signal(2), but not that a rank has ended.
+// Expected errors: those of pidfd_send_signal(2), but not that a rank has ended; ErrUnleased for SIGCONT.
 func (p *Processes) Signal(sig unix.Signal) error {
+	if sig == unix.SIGCONT {
+		return p.Holds.Continuing(func() error { return p.signalRanks(sig) })
+	}
+	return p.signalRanks(sig)
+}
+
+func (p *Processes) signalRanks(sig unix.Signal) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var errs []error

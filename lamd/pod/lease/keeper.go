@@ -107,6 +107,7 @@ func (k *Keeper) Run(ctx context.Context, apply func(context.Context, Action) er
 			if err := apply(ctx, a); err != nil {
 				return err
 			}
+			wait = 0 // it took time
 		}
 	}
 }
