@@ -252,12 +252,13 @@ func (f *Frozen) reapHelpers(ctx context.Context) error {
 	return nil
 }
 
-// Discard ends a process that Fork made and waits until it is gone, so that its memory is free.
-// Unlike Kill it does not occupy the tracer's thread meanwhile; call it after the last read of the
-// process. Calling it again is harmless.
-//
-// Expected errors: kernel.ErrTimeout.
-func (f *Frozen) Discard() error {
+// Discard ends a process that Fork made and waits until it is gone, so that its memory is free. A
+// process with much memory takes longer than waitLimit to end. That is no error: it frees the rest by
+// itself, and the Tracer reaps it later. Unlike Kill, Discard does not occupy the tracer's thread; call
+// it after the last read of the process. Calling it again is harmless.
+func (f *Frozen) Discard() error { return f.discard(time.Now().Add(waitLimit)) }
+
+func (f *Frozen) discard(deadline time.Time) error {
 	if f.over {
 		return nil
 	}
@@ -268,7 +269,6 @@ func (f *Frozen) Discard() error {
 	if err := unix.Kill(f.PID, unix.SIGKILL); err != nil && err != unix.ESRCH { //nolint:errorlint // an errno
 		return errorf(f.PID, "discard: %w", err)
 	}
-	deadline := time.Now().Add(waitLimit)
 	for {
 		err := twice(func() error {
 			_, err := f.sys.WaitStop(f.PID, deadline)
@@ -276,6 +276,9 @@ func (f *Frozen) Discard() error {
 		})
 		switch {
 		case errors.Is(err, kernel.ErrGone), errors.Is(err, unix.ECHILD):
+			return nil
+		case errors.Is(err, kernel.ErrTimeout):
+			f.t.reapLater(f.PID)
 			return nil
 		case err != nil:
 			return errorf(f.PID, "discard: %w", err)

@@ -180,6 +180,38 @@ func TestForkFaults(t *testing.T) {
 	p.finish()
 }
 
+// TestDiscardSlowExit: a copy that outlasts the wait for its end, as one of 100 GB does, is no error,
+// and is reaped when it has ended. A stop at its exit holds this one up.
+func TestDiscardSlowExit(t *testing.T) {
+	p := start(t, build(t, "kids"))
+	tr, ctx := newTracer(t, nil), testCtx(t)
+	f, err := tr.Freeze(ctx, p.pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	child, err := f.Fork(ctx)
+	if err = errors.Join(err, f.Thaw(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	if err := tr.Do(func() error { return unix.PtraceSetOptions(child.PID, exitOnKill|unix.PTRACE_O_TRACEEXIT) }); err != nil {
+		t.Fatal(err)
+	}
+	if err := child.discard(time.Now()); err != nil {
+		t.Error(err)
+	}
+	if _, err := ReadStatus(child.PID); err != nil {
+		t.Skipf("this kernel does not stop a killed process at its exit: %v", err)
+	}
+	for err == nil {
+		_ = tr.Do(func() error { return unix.PtraceCont(child.PID, 0) }) // fails before and after the stop
+		if _, err = ReadStatus(child.PID); ctx.Err() != nil {
+			t.Fatal("the copy is not reaped")
+		}
+		time.Sleep(time.Millisecond)
+	}
+	p.finish()
+}
+
 // TestForkVictim is the tracer that TestForkTracerKilled kills.
 func TestForkVictim(t *testing.T) {
 	pid, err := strconv.Atoi(os.Getenv("PROC_VICTIM_PID"))

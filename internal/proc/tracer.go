@@ -29,6 +29,9 @@ type Tracer struct {
 	loop   *loop
 	closed bool
 
+	closing chan struct{}  // closed by Close
+	reaping sync.WaitGroup // the goroutines of reapLater
+
 	// What Thaw leaves for the next Freeze. Used within Do.
 	waiting map[int]waiting // by thread
 	detours map[int]uint64  // by process: where the page of detours was
@@ -50,7 +53,7 @@ type task struct {
 
 // NewTracer starts the goroutine. Close it when no tracee is left.
 func NewTracer(sys *kernel.Sys) *Tracer {
-	return &Tracer{sys: sys, loop: startLoop(), waiting: map[int]waiting{}, detours: map[int]uint64{}}
+	return &Tracer{sys: sys, loop: startLoop(), closing: make(chan struct{}), waiting: map[int]waiting{}, detours: map[int]uint64{}}
 }
 
 // Sys returns the kernel calls of t.
@@ -123,9 +126,36 @@ func (t *Tracer) Close() error {
 	t.closed = true
 	l := t.loop
 	t.mu.Unlock()
+	close(t.closing)
+	t.reaping.Wait()
 	close(l.stop)
 	<-l.done
 	return nil
+}
+
+// reapLater reaps a killed tracee once it has ended; its parent cannot before its tracer has
+// (ptrace(2)). After Close the kernel passes it on to the parent.
+func (t *Tracer) reapLater(tid int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return
+	}
+	t.reaping.Go(func() {
+		tick := time.NewTicker(10 * time.Millisecond)
+		defer tick.Stop()
+		for {
+			select {
+			case <-t.closing:
+				return
+			case <-tick.C:
+			}
+			ws, ok, err := t.sys.TryWait(tid)
+			if errors.Is(err, unix.ECHILD) || ok && (ws.Exited() || ws.Signaled()) {
+				return
+			}
+		}
+	})
 }
 
 // renew replaces the OS thread, which releases every tracee of it: the last
