@@ -167,6 +167,18 @@ func (d *JobDir) Open(epoch job.Epoch, pod job.PodIndex) (*Reader, error) {
 	return newReader(dir, &Identity{Epoch: epoch, Pod: pod})
 }
 
+// Summary is Open for listings. It reads no page file, so its time does not grow with the memory
+// of the pod, and damage within those files is left for Open and Verify to find.
+//
+// Expected errors: as Open.
+func (d *JobDir) Summary(epoch job.Epoch, pod job.PodIndex) (*Summary, error) {
+	dir, err := openDirBeneath(d.dir, epochName(epoch)+"/"+podName(int(pod)))
+	if err != nil {
+		return nil, fmt.Errorf("job %d epoch %d pod %d: %w", d.id, epoch, pod, err)
+	}
+	return newSummary(dir, &Identity{Epoch: epoch, Pod: pod})
+}
+
 // OpenFile opens one file of a stored image for sending it. Only names that
 // this package makes are accepted.
 //

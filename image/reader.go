@@ -16,11 +16,48 @@ import (
 // index and trailer of every page file; Verify or VerifyDigests must pass
 // before anything of it is used. Safe for concurrent use.
 type Reader struct {
+	Summary
+	parts map[string]*PageReader
+}
+
+// Summary is the image of one pod as far as its manifest describes it. It gives no access to pages.
+type Summary struct {
 	dir      *os.File
 	manifest *Manifest
 	sum      job.File // of the manifest
-	parts    map[string]*PageReader
 }
+
+// newSummary takes ownership of dir. Of the page files it checks only that they have their sizes.
+func newSummary(dir *os.File, want *Identity) (*Summary, error) {
+	s := &Summary{dir: dir}
+	err := s.loadManifest(want)
+	if err == nil {
+		err = s.checkSizes()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("image %s: %w", dir.Name(), errors.Join(err, s.Close()))
+	}
+	return s, nil
+}
+
+func (s *Summary) checkSizes() error {
+	for name, f := range s.manifest.Files {
+		var st unix.Stat_t
+		err := unix.Fstatat(int(s.dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
+		switch {
+		case errors.Is(err, os.ErrNotExist):
+			return fmt.Errorf("%w: no file %s", ErrIncomplete, name)
+		case err != nil:
+			return fmt.Errorf("stat %s: %w", name, err)
+		case st.Mode&unix.S_IFMT != unix.S_IFREG || st.Size != f.Size:
+			return fmt.Errorf("%w: %s: not a file of %d bytes", ErrCorrupt, name, f.Size)
+		}
+	}
+	return nil
+}
+
+// Close releases the directory.
+func (s *Summary) Close() error { return s.dir.Close() }
 
 // OpenAt opens the image in directory path, of whatever job, epoch and pod.
 //
@@ -36,26 +73,26 @@ func OpenAt(path string) (*Reader, error) {
 // newReader takes ownership of dir. want, if given, is what the image must be; its Job and
 // Incarnation 0 stand for any.
 func newReader(dir *os.File, want *Identity) (*Reader, error) {
-	r := &Reader{dir: dir, parts: map[string]*PageReader{}}
+	r := &Reader{Summary: Summary{dir: dir}, parts: map[string]*PageReader{}}
 	if err := r.load(want); err != nil {
 		return nil, fmt.Errorf("image %s: %w", dir.Name(), errors.Join(err, r.Close()))
 	}
 	return r, nil
 }
 
-func (r *Reader) load(want *Identity) error {
-	data, err := readBeneath(r.dir, ManifestName, maxManifest)
+func (s *Summary) loadManifest(want *Identity) error {
+	data, err := readBeneath(s.dir, ManifestName, maxManifest)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: no manifest", ErrIncomplete)
 	}
 	if err != nil {
 		return err
 	}
-	if r.manifest, err = decodeManifest(data); err != nil {
+	if s.manifest, err = decodeManifest(data); err != nil {
 		return err
 	}
-	r.sum = digestOf(data)
-	id := r.manifest.Identity
+	s.sum = digestOf(data)
+	id := s.manifest.Identity
 	if want != nil {
 		if want.Incarnation == 0 {
 			id.Incarnation = 0
@@ -67,7 +104,11 @@ func (r *Reader) load(want *Identity) error {
 			return fmt.Errorf("%w: image of epoch %d pod %d, want epoch %d pod %d", ErrCorrupt, id.Epoch, id.Pod, want.Epoch, want.Pod)
 		}
 	}
-	if err := r.manifest.checkFiles(); err != nil {
+	return s.manifest.checkFiles()
+}
+
+func (r *Reader) load(want *Identity) error {
+	if err := r.loadManifest(want); err != nil {
 		return err
 	}
 	files := 0
@@ -117,28 +158,28 @@ func readBeneath(dir *os.File, name string, limit int64) ([]byte, error) {
 // what its processes do. It checks every file, and the directories up to that of the job.
 //
 // Expected errors: ErrMismatch, naming the file that has another owner; those of stat(2).
-func (r *Reader) BelongsTo(uid int) error {
+func (s *Summary) BelongsTo(uid int) error {
 	names := []string{".", "..", "../..", ManifestName}
-	for name := range r.manifest.Files {
+	for name := range s.manifest.Files {
 		names = append(names, name)
 	}
 	for i, name := range names {
-		mode, err := belongsTo(r.dir, name, uid)
+		mode, err := belongsTo(s.dir, name, uid)
 		if err != nil {
 			return err
 		}
 		if i < 2 && mode&0o022 != 0 { // the user creates the job's directory, but not these two
-			return fmt.Errorf("%w: others may write to %s", ErrMismatch, filepath.Join(r.dir.Name(), name))
+			return fmt.Errorf("%w: others may write to %s", ErrMismatch, filepath.Join(s.dir.Name(), name))
 		}
 	}
 	return nil
 }
 
 // Manifest returns the manifest. It is the reader's; callers do not change it.
-func (r *Reader) Manifest() *Manifest { return r.manifest }
+func (s *Summary) Manifest() *Manifest { return s.manifest }
 
 // Dir returns the path of the image.
-func (r *Reader) Dir() string { return r.dir.Name() }
+func (s *Summary) Dir() string { return s.dir.Name() }
 
 // Process returns the page file of process pid.
 //
@@ -207,7 +248,7 @@ const digestWorkers = 4
 
 // Written describes the files of the image, as its writer did. It does not
 // read page files; their digests are the manifest's.
-func (r *Reader) Written() job.Written { return r.manifest.written(r.dir.Name(), r.sum) }
+func (s *Summary) Written() job.Written { return s.manifest.written(s.dir.Name(), s.sum) }
 
 // Close releases all files.
 func (r *Reader) Close() error {

@@ -225,7 +225,7 @@ func seal(dir *image.JobDir, r nodeapi.SharedRequest) error {
 		return err
 	}
 	for pod, digest := range r.Commit.Pods {
-		im, err := dir.Open(r.Commit.Epoch, pod)
+		im, err := dir.Summary(r.Commit.Epoch, pod)
 		if err == nil && im.Written().Digest != digest {
 			err = errors.New("it is another one")
 		}
@@ -338,7 +338,7 @@ func look(dir *image.JobDir) ([]nodeapi.HeldEpoch, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := heldEpochs(dir, func(r *image.Reader) error {
+	all, err := heldEpochs(dir, func(r *image.Summary) error {
 		if err := r.BelongsTo(int(uid)); err != nil {
 			return fmt.Errorf("not restarted: %w", err)
 		}

@@ -121,7 +121,7 @@ func (k *Keeper) held(w http.ResponseWriter, r *http.Request) {
 
 // heldEpochs lists the committed epochs of a directory. admit, unless nil, is called for
 // every image; if it fails, so does heldEpochs.
-func heldEpochs(dir *image.JobDir, admit func(*image.Reader) error) ([]nodeapi.HeldEpoch, error) {
+func heldEpochs(dir *image.JobDir, admit func(*image.Summary) error) ([]nodeapi.HeldEpoch, error) {
 	out := []nodeapi.HeldEpoch{}
 	epochs, err := dir.Epochs()
 	if err != nil {
@@ -145,7 +145,7 @@ func heldEpochs(dir *image.JobDir, admit func(*image.Reader) error) ([]nodeapi.H
 		}
 		h := nodeapi.HeldEpoch{Commit: c, Pods: map[job.PodIndex]string{}, Last: next - 1, UID: uid, GID: gid}
 		for _, p := range e.Pods {
-			rd, err := dir.Open(e.Epoch, p)
+			rd, err := dir.Summary(e.Epoch, p)
 			if errors.Is(err, image.ErrVersion) { // all holders have the same
 				return nil, err
 			}
