@@ -149,13 +149,9 @@ func record(c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) (scheduler.
 	epochs := []scheduler.Epoch{epoch}
 	// The previous epoch is a fallback in case images turn out to be damaged.
 	for i := len(j.Epochs) - 1; i >= 0 && len(epochs) == 1; i-- {
-		older := j.Epochs[i]
-		if older.Epoch >= c.Epoch || len(older.Images) != len(epoch.Images) {
-			continue
-		}
-		if oc, ok := commitOf(older, held); ok {
-			if whole, err := heldImages(older, oc, held); err == nil {
-				epochs = []scheduler.Epoch{whole, epoch}
+		if oc, ok := commitOf(j.Epochs[i], held); ok && oc.Epoch < c.Epoch {
+			if whole := wholeEpoch(oc, len(epoch.Images), held); whole != nil {
+				epochs = []scheduler.Epoch{*whole, epoch}
 			}
 		}
 	}
@@ -200,15 +196,24 @@ func storedBefore(j *scheduler.Job, e *scheduler.Epoch, held map[job.NodeID][]no
 			if j.Shared == nil || h.Commit.Epoch >= e.Epoch || !slices.Contains(j.Shared.Epochs, h.Commit.Epoch) {
 				continue
 			}
-			var then scheduler.Job
-			if json.Unmarshal(h.Commit.Record, &then) != nil {
-				continue
+			if whole := wholeEpoch(h.Commit, len(e.Images), held); whole != nil {
+				return whole
 			}
-			if o := then.Find(h.Commit.Epoch); o != nil && len(o.Images) == len(e.Images) {
-				if whole, err := heldImages(*o, h.Commit, held); err == nil {
-					return &whole
-				}
-			}
+		}
+	}
+	return nil
+}
+
+// wholeEpoch returns the epoch that c committed, with the nodes that hold its images; nil unless it
+// has so many pods, and each image is somewhere.
+func wholeEpoch(c image.Commit, pods int, held map[job.NodeID][]nodeapi.HeldEpoch) *scheduler.Epoch {
+	var then scheduler.Job
+	if json.Unmarshal(c.Record, &then) != nil {
+		return nil
+	}
+	if e := then.Find(c.Epoch); e != nil && len(e.Images) == pods {
+		if whole, err := heldImages(*e, c, held); err == nil {
+			return &whole
 		}
 	}
 	return nil

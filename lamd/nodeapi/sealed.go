@@ -3,15 +3,25 @@ package nodeapi
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
 
-// Sealed makes the COMMITTED record of an epoch out of the replicated record of its job.
+// Sealed makes the COMMITTED record of an epoch out of the replicated record of its job. The job's
+// other epochs are named without their images: those lists of files are nearly all of a large job's
+// record, and each epoch has them in its own.
 func Sealed(j *scheduler.Job, e scheduler.Epoch) (image.Commit, error) {
-	record, err := json.Marshal(j)
+	short := *j
+	short.Epochs = slices.Clone(j.Epochs)
+	for i := range short.Epochs {
+		if short.Epochs[i].Epoch != e.Epoch {
+			short.Epochs[i].Images = nil
+		}
+	}
+	record, err := json.Marshal(&short)
 	if err != nil {
 		return image.Commit{}, fmt.Errorf("encode job record: %w", err)
 	}
