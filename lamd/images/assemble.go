@@ -47,7 +47,7 @@ type Stores struct {
 //
 // Expected errors: apierror.NoSuch, naming what is missing.
 func (s *Stores) Collect(ctx context.Context, id job.ID, want job.Epoch) (scheduler.Job, error) {
-	return assemble(s.ask(ctx, id), id, want)
+	return assemble(s.withRecords(ctx, id, s.ask(ctx, id)), id, want)
 }
 
 // Printed returns how much the ranks of a job had printed at an epoch; nothing when
@@ -73,15 +73,15 @@ func printed(held map[job.NodeID][]nodeapi.HeldEpoch, e scheduler.Epoch) control
 	return out
 }
 
-// ask asks all nodes what they hold of a job. Those that do not answer are missing
-// in the result.
+// ask asks all nodes what they hold of a job, without the job records. Those that do not answer
+// are missing in the result.
 func (s *Stores) ask(ctx context.Context, id job.ID) map[job.NodeID][]nodeapi.HeldEpoch {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
 	nodes := s.Nodes()
 	answers := make([][]nodeapi.HeldEpoch, len(nodes))
 	nodeapi.AtMost(askAtOnce, len(nodes), func(i int) {
-		err := s.Peers.Call(ctx, nodes[i], http.MethodGet, "/v1/node/images/"+id.String(), nil, &answers[i])
+		err := s.Peers.Call(ctx, nodes[i], http.MethodGet, "/v1/node/images/"+id.String()+"?brief", nil, &answers[i])
 		if err != nil {
 			answers[i] = nil
 			s.Log.Warn().Err(err).Str("node", string(nodes[i])).Msg("images of node not known")
@@ -91,6 +91,37 @@ func (s *Stores) ask(ctx context.Context, id job.ID) map[job.NodeID][]nodeapi.He
 	for i, n := range nodes {
 		if answers[i] != nil {
 			held[n] = answers[i]
+		}
+	}
+	return held
+}
+
+// withRecords adds the job records to what ask returned. A record grows with the job and is mostly the
+// same on all nodes, so only a node with one that is not known yet is asked again.
+func (s *Stores) withRecords(ctx context.Context, id job.ID, held map[job.NodeID][]nodeapi.HeldEpoch) map[job.NodeID][]nodeapi.HeldEpoch {
+	records := map[string]json.RawMessage{}
+	unknown := func(h nodeapi.HeldEpoch) bool { return h.RecordSum != "" && records[h.RecordSum] == nil }
+	for n, hs := range held {
+		if !slices.ContainsFunc(hs, unknown) {
+			for i := range hs {
+				if hs[i].RecordSum != "" { // an older lamd has sent the record itself
+					hs[i].Commit.Record = records[hs[i].RecordSum]
+				}
+			}
+			continue
+		}
+		var full []nodeapi.HeldEpoch
+		call, cancel := context.WithTimeout(ctx, claimMax)
+		err := s.Peers.Call(call, n, http.MethodGet, "/v1/node/images/"+id.String(), nil, &full)
+		cancel()
+		if err != nil {
+			delete(held, n)
+			s.Log.Warn().Err(err).Str("node", string(n)).Msg("images of node not known")
+			continue
+		}
+		held[n] = full
+		for _, h := range full {
+			records[sumOf(h.Commit.Record)] = h.Commit.Record
 		}
 	}
 	return held
@@ -174,10 +205,17 @@ func record(c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) (scheduler.
 func lastLife(j *scheduler.Job, held map[job.NodeID][]nodeapi.HeldEpoch) (string, *scheduler.Shared) {
 	var last scheduler.Job
 	var index uint64
+	read := map[string]scheduler.Job{} // most nodes have the same records
 	for _, hs := range held {
 		for _, h := range hs {
-			var o scheduler.Job
-			if json.Unmarshal(h.Commit.Record, &o) != nil || o.Key != j.Key || o.Incarnation < last.Incarnation {
+			o, ok := read[string(h.Commit.Record)]
+			if !ok {
+				if json.Unmarshal(h.Commit.Record, &o) != nil {
+					continue
+				}
+				read[string(h.Commit.Record)] = o
+			}
+			if o.Key != j.Key || o.Incarnation < last.Incarnation {
 				continue
 			}
 			if o.Incarnation > last.Incarnation || last.Shared == nil || o.Shared != nil && h.Commit.RaftIndex > index {

@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -116,8 +117,15 @@ func (k *Keeper) held(w http.ResponseWriter, r *http.Request) {
 		apierror.Write(w, err)
 		return
 	}
+	if r.URL.Query().Has("brief") {
+		for i := range out {
+			out[i].RecordSum, out[i].Commit.Record = sumOf(out[i].Commit.Record), nil
+		}
+	}
 	nodeapi.WriteJSON(w, out)
 }
+
+func sumOf(record []byte) string { return fmt.Sprintf("%x", sha256.Sum256(record)) }
 
 // heldEpochs lists the committed epochs of a directory. admit, unless nil, is called for
 // every image; if it fails, so does heldEpochs.

@@ -1,16 +1,23 @@
 package images
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -82,5 +89,36 @@ func TestRecordOfALargePod(t *testing.T) {
 	got, err := assemble(map[job.NodeID][]nodeapi.HeldEpoch{"n1": held}, 7, 0)
 	if err != nil || !reflect.DeepEqual(got.Epochs, j.Epochs[1:]) {
 		t.Errorf("%d epochs, not the newest two as they were: %v", len(got.Epochs), err)
+	}
+}
+
+// TestRecordTravelsOnce: a restart asks all nodes, and the record grows with their number, so it is taken
+// from one of them. A node that fails to send it counts as one that did not answer.
+func TestRecordTravelsOnce(t *testing.T) {
+	n, mux := testNode(t, "n1")
+	w := writeImage(t, n.store)
+	c, err := nodeapi.Sealed(
+		&scheduler.Job{ID: 7, Epochs: []scheduler.Epoch{{Epoch: 3, Images: []scheduler.PodImage{{Written: w}}}}},
+		scheduler.Epoch{Epoch: 3, Images: []scheduler.PodImage{{Written: w}}})
+	if err = errors.Join(err, n.Seal(t.Context(), nodeapi.SealRequest{Commit: c})); err != nil {
+		t.Fatal(err)
+	}
+	var sent atomic.Int32
+	counting := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer := httptest.NewRecorder()
+		mux.ServeHTTP(answer, r)
+		if bytes.Contains(answer.Body.Bytes(), c.Record) && sent.Add(1) == 1 {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		_, _ = answer.Body.WriteTo(w)
+	})
+	at := lamdtest.Nodes{"n1": counting, "n2": counting, "n3": counting, "n4": counting, "n5": counting}
+	s := &Stores{Nodes: func() []job.NodeID { return slices.Collect(maps.Keys(at)) }, Peers: lamdtest.Peers(t, at), Log: lamdtest.Log(t)}
+	j, err := s.Collect(lamdtest.Context(t), 7, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if holders := j.Epochs[0].Images[0].Holders; sent.Load() != 2 || len(holders) != 4 {
+		t.Errorf("the record was sent %d times; holders %v", sent.Load(), holders)
 	}
 }

@@ -85,6 +85,9 @@ type HeldEpoch struct {
 	Stdio  []image.StdioCount      `json:"stdio"` // how far the ranks of these images had come
 	UID    uint32                  `json:"uid"`   // owner of the job's directory in the store
 	GID    uint32                  `json:"gid"`
+
+	// RecordSum is the SHA-256 of Commit.Record if that was left out, which the query "brief" asks for.
+	RecordSum string `json:"record_sum,omitempty"`
 }
 
 // PodReport is what a daemon tells the leader of a pod on its node.
