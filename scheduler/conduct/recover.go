@@ -28,6 +28,7 @@ type recovery struct {
 	begun    time.Duration
 	stopped  time.Duration
 	reading  time.Duration             // how long a slow disk takes for the largest image
+	freeing  time.Duration             // how long the kernel may take to free the memory of the largest pod
 	killed   map[scheduler.OldPod]bool // old builds on living nodes that are gone
 	building map[job.PodIndex]bool     // supervisors asked for
 	files    filesStep
@@ -38,6 +39,9 @@ type recovery struct {
 	ms       map[string]float64
 	notes    []job.Note // of the pods
 }
+
+// freeRate is the least rate at which a pod's memory and its copies are freed, in bytes of its image a second.
+const freeRate = 1 << 30
 
 // began reports whether this recovery needs the supervisor of p: that of a
 // survivor, or one that it started.
@@ -60,6 +64,7 @@ func (c *conductor) recover(adopted bool) {
 	if e := c.j.Find(r.r.Epoch); e != nil {
 		for _, im := range e.Images {
 			r.reading = max(r.reading, job.ReadingMax(im.Bytes))
+			r.freeing = max(r.freeing, time.Duration(im.Bytes/freeRate)*time.Second)
 		}
 	}
 	c.rec = r
@@ -119,7 +124,9 @@ func (c *conductor) survivors() []job.PodIndex {
 func (c *conductor) stopSurvivors(stopped func()) {
 	r := c.rec
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Lost = r.r.LostPods() }
-	c.all(c.recoveryPhase(podapi.OpStop, fill), c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
+	stop := c.recoveryPhase(podapi.OpStop, fill)
+	stop.limit += r.freeing // it ends the forks of a checkpoint under way
+	c.all(stop, c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "stop", &apierror.Error{Text: fmt.Sprintf("ranks %v are lost", rep.LostRanks)})
 		}
@@ -172,6 +179,23 @@ func (c *conductor) killPod(o scheduler.OldPod, done func(Done)) *call {
 	}, done)
 }
 
+// killHere kills a former build of p on the node where p is rebuilt; if that fails, p is moved. A node
+// waits only some seconds for the end of a pod, so it is asked again while a large one may still be ending.
+func (c *conductor) killHere(p job.PodIndex, gone func()) {
+	r, here := c.rec, scheduler.OldPod{Pod: p, Place: c.where(p)}
+	kill := c.killPod(here, func(d Done) {
+		if d.Failure != nil {
+			c.lose(p, true, "kill", d.Failure)
+			return
+		}
+		r.killed[here] = true
+		gone()
+	})
+	if r.freeing > 0 {
+		kill.always, kill.tries = true, c.l.now+c.l.cfg.KillMax+r.freeing
+	}
+}
+
 // stage rebuilds a lost pod. It copies the image to the new node and checks it,
 // and meanwhile kills a former build there and starts an empty pod; then the ranks
 // are restored.
@@ -189,13 +213,7 @@ func (c *conductor) stage(lp scheduler.LostPod) {
 			c.restoreReady()
 		}
 	}
-	here := scheduler.OldPod{Pod: lp.Pod, Place: c.where(lp.Pod)}
-	c.killPod(here, func(d Done) {
-		if d.Failure != nil {
-			c.lose(lp.Pod, true, "kill", d.Failure)
-			return
-		}
-		r.killed[here] = true
+	c.killHere(lp.Pod, func() {
 		c.build(lp.Pod, func() {
 			if loads = held && left > 1; loads { // beside the check: no rank runs before it ends, and a load verifies what it reads
 				c.load(lp.Pod, ready)

@@ -301,3 +301,28 @@ func TestTimeToReadAnImage(t *testing.T) {
 		}
 	}
 }
+
+// TestTimeToFreeMemory: a pod of 100 GB does not end in the seconds that its node waits for that, and is not
+// moved for it. One that never ends is.
+func TestTimeToFreeMemory(t *testing.T) {
+	for ends, after := range map[bool]time.Duration{true: time.Minute, false: 3 * time.Minute} {
+		s := newStepped(t, 1, nil)
+		s.job().Newest().Images[1].Bytes = 100 << 30
+		s.lose()
+		if c, _ := s.find("stop 0").(Call); c.Timeout < 2*time.Minute || c.Request.DeadlineMS < 120e3 {
+			t.Errorf("the stop has %v", c.Timeout)
+		}
+		s.answer(Done{}, "stop 0", "copy 1")
+		first := s.job().Incarnation
+		for end := s.now + after; s.now < end && s.job().Incarnation == first; s.until(s.now + s.l.cfg.Retry) {
+			s.until(s.now + 10*time.Second)
+			s.answer(Done{Failure: apierror.New(apierror.Internal, "process 7 of the pod does not end")}, "kill 1")
+		}
+		if moved := s.job().Incarnation != first; moved == ends {
+			t.Fatalf("after %v: moved %v", after, moved)
+		}
+		if ends {
+			s.answer(Done{}, "kill 1", "start 1")
+		}
+	}
+}
