@@ -118,7 +118,7 @@ type External struct {
 type Report struct {
 	Marks     []stream.Mark      // TCP ends: Freeze, CaptureSend, CaptureRecv, Stop
 	TimesMS   map[string]float64 // parts of the step
-	Bytes     int64              // Freeze: anonymous memory; CaptureRecv: memory kept of the epoch; Rollback: memory put back
+	Bytes     int64              // Freeze: anonymous and shared memory; CaptureRecv: memory kept of the epoch; Rollback: memory put back
 	Copied    int64              // CaptureRecv: memory copied for it, the rest had not changed
 	Backing   string             // CaptureRecv: how the memory was kept, and why
 	Held      bool               // CaptureRecv: nothing was copied: Write before Resume

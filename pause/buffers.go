@@ -238,3 +238,19 @@ func ownMemory(pid int) (int, error) {
 	}
 	return int(st.RSSAnon), nil
 }
+
+// residentOf estimates the anonymous and shared memory of processes, in bytes. A page that several have
+// touched counts for each, but never more is counted than the machine has of shared memory.
+func residentOf(pids []int) int64 {
+	var own, shared int64
+	for _, pid := range pids {
+		if st, err := proc.ReadStatus(pid); err == nil { // one that has ended has none
+			own, shared = own+st.RSSAnon, shared+st.RSSShared
+		}
+	}
+	var machine unix.Sysinfo_t
+	if unix.Sysinfo(&machine) == nil {
+		shared = min(shared, int64(machine.Sharedram)*int64(machine.Unit)) //nolint:gosec // a size of memory
+	}
+	return own + shared
+}

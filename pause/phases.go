@@ -112,7 +112,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	if p.inventory.set != nil {
 		r.Marks = p.inventory.set.Marks()
 	}
-	r.Bytes = ownMemoryOf(p.group.pids())
+	r.Bytes = residentOf(p.group.pids())
 	p.tentative = newSnapshot(e.Epoch)
 	return nil
 }

@@ -42,6 +42,7 @@ type Status struct {
 	Seccomp    int
 	Filters    int   // of seccomp, since Linux 5.9
 	RSSAnon    int64 // bytes of anonymous memory that are present
+	RSSShared  int64 // ... and of shared memory, which counts for each process that has touched it
 	Swap       int64 // bytes that are swapped out
 	Sleeps     int64 // voluntary context switches of the thread
 }
@@ -150,6 +151,8 @@ func (s *Status) set(key, value string) (err error) {
 		s.NoNewPrivs = value == "1"
 	case "RssAnon":
 		s.RSSAnon, err = kiloBytes(value)
+	case "RssShmem":
+		s.RSSShared, err = kiloBytes(value)
 	case "VmSwap":
 		s.Swap, err = kiloBytes(value)
 	case "voluntary_ctxt_switches":
