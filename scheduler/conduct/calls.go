@@ -29,6 +29,7 @@ type call struct {
 	gone    func() bool   // reports that the node asked is dead; may be nil
 	again   bool          // repeat also after a NotNow
 	always  bool          // repeat after every failure
+	patient time.Duration // repeat after every failure that comes before this
 }
 
 // slack is how long after its timeout an answer may still arrive.
@@ -70,7 +71,7 @@ func (l *Leader) complete(d Done) {
 		delete(l.calls, c.ref)
 		return
 	}
-	if f := d.Failure; f != nil && (f.Code == apierror.Unavailable || f.Code == apierror.NotNow && c.again || c.always) {
+	if f := d.Failure; f != nil && (f.Code == apierror.Unavailable || f.Code == apierror.NotNow && c.again || c.always || l.now < c.patient) {
 		at := l.now + l.cfg.Retry
 		if (c.until == 0 || at < c.until) && (c.tries == 0 || at < c.tries) && (c.gone == nil || !c.gone()) {
 			c.retryAt = at

@@ -192,7 +192,7 @@ func (c *conductor) killHere(p job.PodIndex, gone func()) {
 		gone()
 	})
 	if r.freeing > 0 {
-		kill.always, kill.tries = true, c.l.now+c.l.cfg.KillMax+r.freeing
+		kill.patient = c.l.now + c.l.cfg.KillMax + r.freeing
 	}
 }
 

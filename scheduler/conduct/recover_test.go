@@ -326,3 +326,21 @@ func TestTimeToFreeMemory(t *testing.T) {
 		}
 	}
 }
+
+// TestLargePodOutOfReach: a node that cannot be reached is asked until it answers or is declared dead,
+// however large its pod is.
+func TestLargePodOutOfReach(t *testing.T) {
+	s := newStepped(t, 1, nil)
+	s.job().Newest().Images[1].Bytes = 2 << 30
+	s.lose()
+	s.answer(Done{}, "stop 0", "copy 1")
+	first := s.job().Incarnation
+	for end := s.now + 40*time.Second; s.now < end; s.until(s.now + s.l.cfg.Retry) {
+		s.until(s.now + 10*time.Second)
+		s.answer(Done{Failure: apierror.New(apierror.Unavailable, "no route")}, "kill 1")
+		if s.job().Incarnation != first {
+			t.Fatal("the pod was moved")
+		}
+	}
+	s.answer(Done{}, "kill 1", "start 1")
+}
