@@ -9,20 +9,26 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// CopyTo copies the image of pod at epoch, whose files are want, to another directory of images,
+// CopyTo copies the image of pod at epoch, which want describes, to another directory of images,
 // such as one on shared storage. Files that images of other epochs already have there are linked.
 // It returns how many bytes were copied. The epoch may be removed here meanwhile.
 //
-// Expected errors: fs.ErrNotExist, ErrCorrupt, also when another image of that pod and epoch
+// Expected errors: fs.ErrNotExist, ErrIncomplete, ErrCorrupt, also when another image of that pod and epoch
 // is there; those of the file systems.
 func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written) (copied int64, err error) {
-	files := make(map[string]*os.File, len(want.Files))
+	here, err := d.Summary(epoch, pod)
+	if err != nil {
+		return 0, fmt.Errorf("copy image: %w", err)
+	}
+	list := here.Written().Files
+	_ = here.Close() // read only
+	files := make(map[string]*os.File, len(list))
 	defer func() {
 		for _, f := range files {
 			_ = f.Close() // read only
 		}
 	}()
-	for name := range want.Files {
+	for name := range list {
 		if files[name], err = d.OpenFile(epoch, pod, name); err != nil {
 			delete(files, name)
 			return 0, fmt.Errorf("copy image: %w", err)
@@ -40,7 +46,7 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 		if err := r.File(ctx, left[0], files[left[0]]); err != nil {
 			return copied, errors.Join(err, r.Abort())
 		}
-		copied += want.Files[left[0]].Size
+		copied += list[left[0]].Size
 	}
 	if _, err := r.Commit(); err != nil {
 		return copied, errors.Join(err, r.Abort())

@@ -48,7 +48,7 @@ func TestCopyToCrashes(t *testing.T) {
 // The epoch may go while it is copied: a newer one was committed.
 func TestCopyToOfWhatGoes(t *testing.T) {
 	from, to := testDir(t), testDir(t)
-	w := writeTest(t, from, testID, Options{}, 1)
+	w := Brief(writeTest(t, from, testID, Options{}, 1))
 	to.step = func(string) error {
 		to.step = nil
 		return from.Remove(testID.Epoch)
@@ -58,5 +58,15 @@ func TestCopyToOfWhatGoes(t *testing.T) {
 	}
 	if err := fullCheck(to, testID); err != nil {
 		t.Error(err)
+	}
+}
+
+// A brief list is checked against the manifest: another image is not taken for the one that was announced.
+func TestCopyToOfAnotherImage(t *testing.T) {
+	from, to := testDir(t), testDir(t)
+	w := Brief(writeTest(t, from, testID, Options{}, 1))
+	w.Digest = listDigest(w.Files)
+	if _, err := from.CopyTo(context.Background(), to, testID.Epoch, testID.Pod, w); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("copied: %v", err)
 	}
 }

@@ -37,14 +37,15 @@ type Receiver struct {
 	direct  bool       // likewise
 
 	mu       sync.Mutex
-	manifest *Manifest // nil before it arrived
+	manifest *Manifest           // nil before it arrived
+	files    map[string]job.File // those of want, then those of the manifest
 	got      map[string]bool
 	linked   bool // some file came from an image of another epoch
 	done     bool
 }
 
-// Receive starts receiving the image of pod at epoch, whose files are want. Unlike Create it takes
-// epochs of any age: lost replicas are made again.
+// Receive starts receiving the image of pod at epoch, which want describes in full or as Brief does.
+// Unlike Create it takes epochs of any age: lost replicas are made again.
 //
 // Expected errors: ErrExists when the very same image is here already,
 // ErrCorrupt for a list that contradicts itself, those of the file system.
@@ -59,7 +60,7 @@ func (d *JobDir) Receive(epoch job.Epoch, pod job.PodIndex, want job.Written) (*
 	r := &Receiver{
 		want: want, step: d.step, parent: parent, name: podName(int(pod)),
 		id:  Identity{Epoch: epoch, Pod: pod},
-		tmp: "." + podName(int(pod)) + ".recv", got: map[string]bool{},
+		tmp: "." + podName(int(pod)) + ".recv", files: want.Files, got: map[string]bool{},
 	}
 	if err := r.begin(); err != nil {
 		return nil, fmt.Errorf("receive epoch %d pod %d: %w", epoch, pod, errors.Join(err, parent.Close()))
@@ -76,6 +77,7 @@ func (r *Receiver) Modest(m Memory) { r.modest, r.memory = true, m }
 func (r *Receiver) Direct() { r.direct = true }
 
 // checkList checks that want lists only file names that this package creates, and matches its own digest.
+// The digest of a brief list is checked when the manifest arrives.
 func checkList(want job.Written) error {
 	if _, ok := want.Files[ManifestName]; !ok || len(want.Files) > maxFiles {
 		return fmt.Errorf("%w: list of %d files, no manifest", ErrCorrupt, len(want.Files))
@@ -85,7 +87,7 @@ func checkList(want job.Written) error {
 			return fmt.Errorf("%w: file %q of %d bytes", ErrCorrupt, n, f.Size)
 		}
 	}
-	if listDigest(want.Files) != want.Digest {
+	if len(want.Files) > 1 && listDigest(want.Files) != want.Digest {
 		return fmt.Errorf("%w: digest of the list of files", ErrCorrupt)
 	}
 	return nil
@@ -125,12 +127,13 @@ func (r *Receiver) Checked() bool {
 	return !r.linked
 }
 
-// Missing returns the names of files that have not arrived, the manifest first.
+// Missing returns the names of files that have not arrived, the manifest first. Ask again after
+// the manifest: it may name more.
 func (r *Receiver) Missing() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []string
-	for n := range r.want.Files {
+	for n := range r.files {
 		if !r.got[n] {
 			out = append(out, n)
 		}
@@ -155,13 +158,13 @@ func b2i(b bool) int {
 // ErrIncomplete before the manifest, ErrCorrupt, those of src and of the file
 // system.
 func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
-	want, ok := r.want.Files[name]
+	r.mu.Lock()
+	want, ok := r.files[name]
+	m := r.manifest
+	r.mu.Unlock()
 	if !ok {
 		return fmt.Errorf("receive %q: %w", name, fs.ErrNotExist)
 	}
-	r.mu.Lock()
-	m := r.manifest
-	r.mu.Unlock()
 	if m == nil && name != ManifestName {
 		return fmt.Errorf("receive %s: %w: the manifest comes first", name, ErrIncomplete)
 	}
@@ -186,7 +189,9 @@ func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
 	}
 	r.mu.Lock()
 	r.got[name] = true
-	r.manifest = m
+	if r.manifest == nil {
+		r.manifest, r.files = m, m.written("", want).Files
+	}
 	r.mu.Unlock()
 	if name == ManifestName {
 		r.shareAll(ctx, m)
@@ -214,8 +219,12 @@ func (r *Receiver) takeManifest(ctx context.Context, f *os.File, want job.File, 
 	if id := m.Identity; id.Epoch != r.id.Epoch || id.Pod != r.id.Pod {
 		return nil, fmt.Errorf("%w: image of epoch %d pod %d", ErrCorrupt, id.Epoch, id.Pod)
 	}
-	if m.written("", want).Digest != r.want.Digest {
+	list := m.written("", want)
+	if list.Digest != r.want.Digest {
 		return nil, fmt.Errorf("%w: digests of manifest and list differ", ErrCorrupt)
+	}
+	if err := checkList(list); err != nil {
+		return nil, err
 	}
 	return m, r.sync(f, ManifestName)
 }

@@ -175,6 +175,14 @@ func (m *Manifest) written(dir string, self job.File) job.Written {
 	return w
 }
 
+// Brief returns w with the manifest as its only file. That is enough to receive and check the image,
+// and keeps the log and the COMMITTED record small: a pod has up to eight files for every process.
+func Brief(w job.Written) job.Written {
+	self := w.Files[ManifestName]
+	w.Files, w.Unlisted = map[string]job.File{ManifestName: self}, w.Size()-self.Size
+	return w
+}
+
 // checkFiles reports a process or object without a page file, and files that belong
 // to neither.
 func (m *Manifest) checkFiles() error {

@@ -20,7 +20,7 @@ func (w *Written) Size() (n int64) {
 	for _, f := range w.Files {
 		n += f.Size
 	}
-	return n
+	return n + w.Unlisted
 }
 
 // OutputTail is how much of each rank's output before a checkpoint its image has, in bytes, if

@@ -11,8 +11,11 @@ import (
 type Written struct {
 	Dir    string          `json:"dir"`
 	Files  map[string]File `json:"files"`  // by name
-	Digest string          `json:"digest"` // SHA-256 over the sorted list of files
+	Digest string          `json:"digest"` // SHA-256 over the sorted list of all files
 	Ranks  []Rank          `json:"ranks"`
+
+	// Unlisted is the size of the files that Files leaves out; the manifest lists them (image.Brief).
+	Unlisted int64 `json:"unlisted,omitempty"`
 
 	// NewBytes is how much of the files was written for this epoch; the others
 	// are shared with earlier ones.

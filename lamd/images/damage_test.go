@@ -73,7 +73,7 @@ func TestDamagedImages(t *testing.T) {
 			n1, mux1 := testNode(t, "n1")
 			n2, _ := testNode(t, "n2")
 			n2.peers = lamdtest.Peers(t, lamdtest.Nodes{"n1": mux1})
-			r := nodeapi.CopyRequest{Job: 7, Epoch: 3, From: []job.NodeID{"n1"}, Written: writeImage(t, n1.store)}
+			r := nodeapi.CopyRequest{Job: 7, Epoch: 3, From: []job.NodeID{"n1"}, Written: image.Brief(writeImage(t, n1.store))}
 			if err := tryCopy(t, n2, r); err != nil {
 				t.Fatal(err)
 			}

@@ -61,34 +61,51 @@ func TestListingReadsNoPages(t *testing.T) {
 	}
 }
 
-// TestRecordOfALargePod: with 128 ranks in 8 files each, the records of 500 such pods fit into a request.
-// A restart still gets the files of the epoch before.
-func TestRecordOfALargePod(t *testing.T) {
-	j := scheduler.Job{ID: 7}
-	for e := job.Epoch(101); e <= 103; e++ {
-		w := job.Written{Digest: fmt.Sprint(e), Files: map[string]job.File{}}
-		for r := range 128 {
-			w.Ranks = append(w.Ranks, job.Rank(64000+r))
-			for back := range job.Epoch(8) {
-				w.Files[image.ProcessFile(65000+r, e-back)] = job.File{Size: 500 << 20, SHA256: strings.Repeat("f", 64)}
-			}
+// largeJob has three epochs of 1,000 pods with 65 ranks each, about job.MaxRanks in all, and eight files
+// for every rank.
+func largeJob() *scheduler.Job {
+	const pods, ranks = 1000, 65
+	w := job.Written{Dir: "/var/lib/lampause/node1000/jobs/7/103/pod999", Files: map[string]job.File{}}
+	w.Files[image.ManifestName] = job.File{Size: 5 << 20, SHA256: strings.Repeat("f", 64)}
+	for r := range ranks {
+		w.Ranks = append(w.Ranks, job.Rank(64000+r))
+		for e := range job.Epoch(8) {
+			w.Files[image.ProcessFile(65000+r, 90+e)] = job.File{Size: 500 << 20, SHA256: strings.Repeat("f", 64)}
 		}
-		j.Epochs = append(j.Epochs, scheduler.Epoch{
-			Epoch: e, SetDigest: image.SetDigest(map[job.PodIndex]string{0: w.Digest}),
-			Images: []scheduler.PodImage{{Written: w, Holders: []job.NodeID{"n1"}}},
-		})
 	}
+	w = image.Brief(w)
+	j := &scheduler.Job{ID: 7}
+	for n := job.Epoch(101); n <= 103; n++ {
+		e, digests := scheduler.Epoch{Epoch: n}, map[job.PodIndex]string{}
+		for p := range job.PodIndex(pods) {
+			w.Digest = fmt.Sprintf("%032d%032d", n, p)
+			digests[p] = w.Digest
+			e.Images = append(e.Images, scheduler.PodImage{Pod: p, Written: w, Holders: []job.NodeID{"n1"}})
+		}
+		e.SetDigest = image.SetDigest(digests)
+		j.Epochs = append(j.Epochs, e)
+	}
+	return j
+}
+
+// TestRecordsOfALargeJob: the records of the largest job fit into one answer, and leave most of it for
+// what the ranks had printed. A restart still gets the images of the epoch before.
+func TestRecordsOfALargeJob(t *testing.T) {
+	j := largeJob()
 	var held []nodeapi.HeldEpoch
 	for _, e := range j.Epochs {
-		c, err := nodeapi.Sealed(&j, e)
-		if t.Logf("%d bytes a pod", len(c.Record)); err != nil || len(c.Record) > nodeapi.MaxBody/500 {
-			t.Errorf("the record of epoch %d is too long, or: %v", e.Epoch, err)
+		c, err := nodeapi.Sealed(j, e)
+		if t.Logf("a record of %d bytes", len(c.Record)); err != nil || len(c.Record) > nodeapi.MaxBody/64 {
+			t.Fatalf("the record of epoch %d is too long, or: %v", e.Epoch, err)
 		}
 		held = append(held, nodeapi.HeldEpoch{Commit: c, Pods: c.Pods})
 	}
 	got, err := assemble(map[job.NodeID][]nodeapi.HeldEpoch{"n1": held}, 7, 0)
 	if err != nil || !reflect.DeepEqual(got.Epochs, j.Epochs[1:]) {
-		t.Errorf("%d epochs, not the newest two as they were: %v", len(got.Epochs), err)
+		t.Fatalf("%d epochs, not the newest two as they were: %v", len(got.Epochs), err)
+	}
+	if size := got.Newest().Images[0].Written.Size(); size != (65*8*500+5)<<20 {
+		t.Errorf("an image of %d bytes", size)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Sealed makes the COMMITTED record of an epoch out of the replicated record of its job. The job's
-// other epochs are named without their images: those lists of files are nearly all of a large job's
+// other epochs are named without their images: these are most of a large job's
 // record, and each epoch has them in its own.
 func Sealed(j *scheduler.Job, e scheduler.Epoch) (image.Commit, error) {
 	short := *j

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -230,17 +231,9 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	if err != nil {
 		return podapi.PhaseReply{}, err
 	}
+	w = image.Brief(w)
 	w.Stay = s.stay
-	return podapi.PhaseReply{Written: &w, Bytes: total(w), Copies: s.engine.Copies()}, nil
-}
-
-// total is the size of an image, in bytes.
-func total(w job.Written) int64 {
-	var n int64
-	for _, f := range w.Files {
-		n += f.Size
-	}
-	return n
+	return podapi.PhaseReply{Written: &w, Bytes: w.Size(), Copies: s.engine.Copies()}, nil
 }
 
 // commit makes e the epoch to return to. The log may still return to an earlier epoch, down to

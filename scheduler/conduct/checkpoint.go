@@ -218,9 +218,7 @@ func (c *conductor) write(r *checkpoint) {
 		}
 		im := &imageCopies{pod: p, written: *rep.Written, bytes: rep.Bytes, holders: []job.NodeID{c.j.Pods[p].Node}}
 		if im.bytes == 0 {
-			for _, f := range rep.Written.Files {
-				im.bytes += f.Size
-			}
+			im.bytes = rep.Written.Size()
 		}
 		r.images[p] = im
 		r.bytes += im.bytes
