@@ -19,11 +19,9 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Bounds of asking all nodes for what they hold: a node that does not answer
-// costs this much once, however many there are.
 const (
-	askMax    = nodeapi.ShortMax
-	askAtOnce = 64
+	askMax    = nodeapi.ShortMax // for all nodes together to say what they hold
+	askAtOnce = 64               // requests that carry a record or an image
 )
 
 // Stores gives access to the image stores of all nodes together.
@@ -74,13 +72,14 @@ func printed(held map[job.NodeID][]nodeapi.HeldEpoch, e scheduler.Epoch) control
 }
 
 // ask asks all nodes what they hold of a job, without the job records. Those that do not answer
-// are missing in the result.
+// are missing in the result. All are asked at once: else those that hang or are slow would use up
+// the time of the others.
 func (s *Stores) ask(ctx context.Context, id job.ID) map[job.NodeID][]nodeapi.HeldEpoch {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
 	nodes := s.Nodes()
 	answers := make([][]nodeapi.HeldEpoch, len(nodes))
-	nodeapi.AtMost(askAtOnce, len(nodes), func(i int) {
+	nodeapi.AtMost(len(nodes), len(nodes), func(i int) {
 		err := s.Peers.Call(ctx, nodes[i], http.MethodGet, "/v1/node/images/"+id.String()+"?brief", nil, &answers[i])
 		if err != nil {
 			answers[i] = nil
@@ -96,17 +95,15 @@ func (s *Stores) ask(ctx context.Context, id job.ID) map[job.NodeID][]nodeapi.He
 	return held
 }
 
-// withRecords adds the job records to what ask returned. A record grows with the job and is mostly the
-// same on all nodes, so only a node with one that is not known yet is asked again.
+// withRecords adds to what ask returned the parts of the commits that it left out. They grow with the job
+// and are mostly the same on all nodes, so only a node with one that is not known yet is asked again.
 func (s *Stores) withRecords(ctx context.Context, id job.ID, held map[job.NodeID][]nodeapi.HeldEpoch) map[job.NodeID][]nodeapi.HeldEpoch {
-	records := map[string]json.RawMessage{}
-	unknown := func(h nodeapi.HeldEpoch) bool { return h.RecordSum != "" && records[h.RecordSum] == nil }
+	known := map[string]*image.Commit{}
 	for n, hs := range held {
-		if !slices.ContainsFunc(hs, unknown) {
+		if !slices.ContainsFunc(hs, func(h nodeapi.HeldEpoch) bool { return known[h.RecordSum] == nil }) {
 			for i := range hs {
-				if hs[i].RecordSum != "" { // an older lamd has sent the record itself
-					hs[i].Commit.Record = records[hs[i].RecordSum]
-				}
+				c := known[hs[i].RecordSum]
+				hs[i].Commit.Pods, hs[i].Commit.Record = c.Pods, c.Record
 			}
 			continue
 		}
@@ -120,8 +117,8 @@ func (s *Stores) withRecords(ctx context.Context, id job.ID, held map[job.NodeID
 			continue
 		}
 		held[n] = full
-		for _, h := range full {
-			records[sumOf(h.Commit.Record)] = h.Commit.Record
+		for i := range full {
+			known[sumOf(&full[i].Commit)] = &full[i].Commit
 		}
 	}
 	return held

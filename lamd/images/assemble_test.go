@@ -164,7 +164,7 @@ func TestRestartKeepsNumbers(t *testing.T) {
 // All nodes are asked at the same time what they hold: each answers only when
 // all were asked. One does not answer at all.
 func TestAskAllAtOnce(t *testing.T) {
-	const n = 20
+	const n = askAtOnce + 2
 	var mu sync.Mutex
 	asked := 0
 	all := make(chan struct{})

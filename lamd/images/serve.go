@@ -119,13 +119,16 @@ func (k *Keeper) held(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.URL.Query().Has("brief") {
 		for i := range out {
-			out[i].RecordSum, out[i].Commit.Record = sumOf(out[i].Commit.Record), nil
+			c := &out[i].Commit
+			out[i].RecordSum = sumOf(c)
+			c.Pods, c.Record = nil, nil
 		}
 	}
 	nodeapi.WriteJSON(w, out)
 }
 
-func sumOf(record []byte) string { return fmt.Sprintf("%x", sha256.Sum256(record)) }
+// sumOf identifies the pods and the job record of a commit.
+func sumOf(c *image.Commit) string { return fmt.Sprintf("%s %x", c.SetDigest, sha256.Sum256(c.Record)) }
 
 // heldEpochs lists the committed epochs of a directory. admit, unless nil, is called for
 // every image; if it fails, so does heldEpochs.

@@ -86,7 +86,7 @@ type HeldEpoch struct {
 	UID    uint32                  `json:"uid"`   // owner of the job's directory in the store
 	GID    uint32                  `json:"gid"`
 
-	// RecordSum is the SHA-256 of Commit.Record if that was left out, which the query "brief" asks for.
+	// RecordSum identifies Commit.Pods and Commit.Record if they were left out, which the query "brief" asks for.
 	RecordSum string `json:"record_sum,omitempty"`
 }
 
