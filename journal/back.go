@@ -22,7 +22,11 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 	v.forget()
 	v.inUse.Store(false)
 	v.claim = claimed + claim
-	taken := v.j.disk.symlink(epochName(to), v.place.fd, v.claim)
+	text := epochName(to)
+	if v.knowsFiles(to) {
+		text += withFiles
+	}
+	taken := v.j.disk.symlink(text, v.place.fd, v.claim)
 	if taken != nil && taken != unix.EEXIST {
 		return nil, taken
 	}

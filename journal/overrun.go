@@ -27,6 +27,9 @@ const (
 	overrun = "overrun-" // holds a job.Overrun
 )
 
+// withFiles follows the epoch in the link of a claim if the journals knew of files before that playback.
+const withFiles = " with files"
+
 // A link holds 1024 bytes on XFS.
 const (
 	overrunMax   = 1000
@@ -61,16 +64,29 @@ func (v *volume) joined(n job.Epoch) (err error) {
 	return err
 }
 
-// Wrote reports whether the journals from an epoch on know of any file, or cannot be read. It comes
-// before Back, which removes some of them.
+// Wrote reports whether the journals from an epoch on know of any file, or did before some playback, or
+// cannot be read. A playback removes journals, and all who saw them may be lost before the log hears of
+// it. So its claim keeps the answer.
 func (j *Journal) Wrote(since job.Epoch) bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	return slices.ContainsFunc(j.volumes, func(v *volume) bool {
-		all, err := v.epochs()
-		return err != nil && !vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
-			return n >= since && (!isEmpty(v.place.fd, path.Join(epochName(n), inodes)) || !isEmpty(v.place.fd, path.Join(epochName(n), names)))
-		})
+		return v.knowsFiles(since) || v.knewFiles() // in this order, as another node may be playing
+	})
+}
+
+func (v *volume) knowsFiles(since job.Epoch) bool {
+	all, err := v.epochs()
+	return err != nil && !vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
+		return n >= since && (!isEmpty(v.place.fd, path.Join(epochName(n), inodes)) || !isEmpty(v.place.fd, path.Join(epochName(n), names)))
+	})
+}
+
+func (v *volume) knewFiles() bool {
+	claims, err := v.links(claimed)
+	return err != nil || slices.ContainsFunc(claims, func(claim string) bool {
+		text, err := readLink(v.place.fd, claim)
+		return err != nil && !vanished(err) || strings.HasSuffix(text, withFiles)
 	})
 }
 
@@ -171,7 +187,7 @@ func (j *Journal) Confess(node job.NodeID, writers []Writer, inPlayback bool) er
 func (v *volume) cure(playbacks []string) (to job.Epoch) {
 	for i, claim := range playbacks {
 		name, err := readLink(v.place.fd, claim)
-		n, ok := epochNamed(name)
+		n, ok := epochNamed(strings.TrimSuffix(name, withFiles))
 		if err != nil || !ok {
 			return 0
 		}

@@ -133,3 +133,19 @@ func TestWrote(t *testing.T) {
 		t.Error("an open file does not count")
 	}
 }
+
+// A playback removes the only journal that knew of a file, and its node is lost together with the leader.
+// The pod that repeats the recovery took the job for one without files.
+func TestWroteOutlivesAPlayback(t *testing.T) {
+	r := newRig(t)
+	r.begin(1)
+	if r.back(1, "a"); r.another().j.Wrote(1) {
+		t.Error("a playback without files counts")
+	}
+	r.begin(2)
+	r.create("result", "x")
+	r.back(1, "b")
+	if !r.another().j.Wrote(1) {
+		t.Error("the file is forgotten")
+	}
+}

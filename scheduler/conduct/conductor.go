@@ -61,7 +61,7 @@ type conductor struct {
 	schedule schedule
 	writing  time.Duration // how long the images of the last checkpoint took
 
-	wroteFiles bool // a pod has found files in a journal; a repeated recovery may not, as a playback removes journals
+	wroteFiles bool // a pod has found files in a journal; a repeated recovery may not, if that was on the disk of a lost node
 	suspend    suspension
 	spreads    int    // how many times in a row spread chose the same pods
 	wanted     []Verb // checkpoint and vacate verbs that wait for a checkpoint
