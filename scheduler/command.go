@@ -74,7 +74,14 @@ type Join struct {
 
 	// Unsettled are pods of the node's former boots whose ranks may have run after they were replaced,
 	// and that left no report of it.
-	Unsettled []job.PodID `json:"unsettled,omitempty"`
+	Unsettled []UnsettledPod `json:"unsettled,omitempty"`
+}
+
+// UnsettledPod is an entry of Join.Unsettled. A node may repeat it in every later Join, so it says nothing
+// about pods that were given to later boots.
+type UnsettledPod struct {
+	job.PodID
+	Boot job.Boot `json:"boot,omitempty"` // of the node when the pod ended; 0 from an older lamd
 }
 
 // Leave removes a node without pods from the view and from the voters. It also removes a dead node that will

@@ -232,7 +232,7 @@ func (h *history) join() *Join {
 	id := job.NodeID(fmt.Sprintf("n%d", 1+h.rnd.IntN(6)))
 	j := &Join{Node: id, Boot: 1, Session: uint64(h.rnd.IntN(3)), Slots: 1 + h.rnd.IntN(3), Role: Compute}
 	for _, id := range h.st.clone().JobIDs() {
-		j.Unsettled = append(j.Unsettled, job.PodID{Job: id}) // pod 0, so that some replaced pods are, and others not
+		j.Unsettled = append(j.Unsettled, UnsettledPod{PodID: job.PodID{Job: id}}) // pod 0, so that some replaced pods are, and others not
 	}
 	if h.rnd.IntN(3) == 0 {
 		j.Role = Spare

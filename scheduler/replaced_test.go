@@ -11,9 +11,10 @@ import (
 // What becomes of a job after n2, which had its pod 1, was replaced.
 func TestReplaced(t *testing.T) {
 	const (
-		start = "join n1; join n2; join n3 role=spare; submit n=2 ppn=1 files=undo; started; begin; commit epoch=1 n1,n3 n2,n3;"
+		start = "join n1; join n2; join n3 role=spare; submit n=2 ppn=1 files=undo; started; begin; commit epoch=1 n1,n3 n2,n3,n1;"
 		lost  = "dead n2; recovered inc=2 wrote=1;"
-		doubt = "join n2 boot=2 unsettled=1;"
+		doubt = "join n2 boot=2 unsettled=1 ended=1;"
+		twice = lost + doubt + "recovered inc=3; dead n3; dead n2#2; join n3 boot=2; recovered inc=6;" // n2 got pod 1 again
 		later = "begin inc=2 attempt=2; commit inc=2 epoch=2 n1,n3 n3,n1; collect before=2;"
 	)
 	for name, c := range map[string]struct{ story, want string }{
@@ -23,6 +24,9 @@ func TestReplaced(t *testing.T) {
 		"it comes back after the end":     {lost + "end;" + doubt, "exit 0, 1 recoveries, away [n2]"},
 		"a doubt is cured":                {lost + doubt + "recovered inc=3", "exit 0, 2 recoveries, away []"},
 		"a doubt counts once":             {lost + doubt + "recovered inc=3; join n2 boot=3 unsettled=1", "exit 0, 2 recoveries, away []"},
+		"an older lamd has a doubt":       {lost + later + "join n2 boot=2 unsettled=1", "exit 70, 1 recoveries, away []"},
+		"a doubt about an earlier build":  {twice + "join n2 boot=3 unsettled=1 ended=1", "exit 0, 3 recoveries, away []"},
+		"a doubt about the later one":     {twice + "join n2 boot=3 unsettled=1 ended=2", "exit 70, 3 recoveries, away []"},
 		"a doubt during the recovery":     {"dead n2;" + doubt + "recovered inc=3 wrote=1", "exit 0, 1 recoveries, away []"},
 		"no cure, and then no files":      {"begin attempt=2; dead n2;" + doubt + "recovered inc=2", "exit 0, 1 recoveries, away []"},
 		"no cure, and then files":         {"begin attempt=2; dead n2;" + doubt + "recover inc=2 why=redo; recovered inc=3 wrote=1", "exit 70, 1 recoveries, away []"},

@@ -250,9 +250,9 @@ func parse(t *testing.T, words []string) Command {
 	epoch := job.Epoch(a.num("epoch", 1))
 	switch words[0] {
 	case "join":
-		var unsettled []job.PodID
+		var unsettled []UnsettledPod
 		for _, p := range a.pods("unsettled") {
-			unsettled = append(unsettled, job.PodID{Job: id, Pod: p})
+			unsettled = append(unsettled, UnsettledPod{PodID: job.PodID{Job: id, Pod: p}, Boot: job.Boot(a.num("ended", 0))})
 		}
 		return Command{Join: &Join{
 			Node: job.NodeID(pos[0]), Addr: "10.0.0." + strings.TrimPrefix(pos[0], "n"), Boot: job.Boot(a.num("boot", 1)),

@@ -51,7 +51,7 @@ func (t *txn) cameBack(c *Join) {
 			if r.Back || r.Place.Node != c.Node || r.Place.Boot >= c.Boot {
 				continue
 			}
-			if slices.Contains(c.Unsettled, job.PodID{Job: id, Pod: r.Pod}) {
+			if c.doubts(id, r) {
 				doubt = &r
 			}
 			j := t.job(id)
@@ -62,6 +62,13 @@ func (t *txn) cameBack(c *Join) {
 			t.doubt(t.job(id), *doubt)
 		}
 	}
+}
+
+// doubts reports whether a node calls a replaced pod of a job unsettled.
+func (c *Join) doubts(id job.ID, r Replaced) bool {
+	return slices.ContainsFunc(c.Unsettled, func(u UnsettledPod) bool {
+		return u.PodID == job.PodID{Job: id, Pod: r.Pod} && (u.Boot == 0 || u.Boot >= r.Place.Boot)
+	})
 }
 
 // doubt treats an unsettled pod as if it had left a report.

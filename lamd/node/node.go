@@ -63,7 +63,7 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, log: log("node-api"), up: make(chan *localPod), over: make(chan struct{})}
 	n.archive = &archive{dir: filepath.Join(cfg.Dir, "ended")}
 	n.pods = newPods(filepath.Join(cfg.Dir, "pods"), cfg.Starter, cfg.Linker, log("pods"))
-	n.pods.unsettled = cmp.Or(cfg.Unsettled, n.pods.unsettled)
+	n.pods.unsettled, n.pods.boot = cmp.Or(cfg.Unsettled, n.pods.unsettled), cfg.Boot
 	n.pods.onUp = func(p *localPod) {
 		n.agent.renewSoon()
 		select {

@@ -55,6 +55,7 @@ type pods struct {
 	onUp    func(*localPod) // called once per pod that is up, also when adopted
 
 	unsettled *Unsettled
+	boot      job.Boot // of the node, for that list
 
 	// busy is held, per pod, while it is started, met or ended: a repeated start must
 	// not build a second one, and an end must not be reported while one is being built.
@@ -196,7 +197,7 @@ func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
 		p.cancel()
 		return errors.Join(fmt.Errorf("start pod %v: %w", id, err), m.endProcesses(context.WithoutCancel(ctx), p))
 	}
-	m.unsettled.set(id, false) // the leader had seen the end of the former build before it ordered this one
+	m.unsettled.set(id, m.boot, false) // the leader had seen the end of the former build before it ordered this one
 	m.add(p)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/scheduler"
 )
 
 // Unsettled are the pods that ended here although their ranks may have run after they were replaced,
@@ -17,11 +18,11 @@ import (
 // concurrent use.
 type Unsettled struct {
 	mu   sync.Mutex
-	pods []job.PodID
+	pods []scheduler.UnsettledPod
 }
 
 // List returns the pods. u may be nil.
-func (u *Unsettled) List() []job.PodID {
+func (u *Unsettled) List() []scheduler.UnsettledPod {
 	if u == nil {
 		return nil
 	}
@@ -30,11 +31,11 @@ func (u *Unsettled) List() []job.PodID {
 	return slices.Clone(u.pods)
 }
 
-func (u *Unsettled) set(id job.PodID, is bool) {
+func (u *Unsettled) set(id job.PodID, boot job.Boot, is bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.pods = slices.DeleteFunc(u.pods, func(p job.PodID) bool { return p == id }); is {
-		u.pods = append(u.pods, id)
+	if u.pods = slices.DeleteFunc(u.pods, func(p scheduler.UnsettledPod) bool { return p.PodID == id }); is {
+		u.pods = append(u.pods, scheduler.UnsettledPod{PodID: id, Boot: boot})
 	}
 }
 
@@ -54,5 +55,5 @@ func (m *pods) judge(p *localPod, vanished bool) {
 		return
 	}
 	m.log.Warn().Uint64("job", uint64(p.id.Job)).Int("pod", int(p.id.Pod)).Msg("pod ended without a look for an overrun")
-	m.unsettled.set(p.id, true)
+	m.unsettled.set(p.id, m.boot, true)
 }

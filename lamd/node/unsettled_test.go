@@ -24,6 +24,7 @@ func TestUnsettled(t *testing.T) {
 		"no journal":                         {vanishes: true},
 	} {
 		m, s := testPods(t)
+		m.boot = 3
 		spec := specOf(7, 1)
 		if c.journal {
 			spec.Spec.Files, spec.Spec.FilesDirs = string(job.FilesUndo), []string{lamdtest.Dir(t)}
@@ -46,6 +47,9 @@ func TestUnsettled(t *testing.T) {
 		}
 		if err := m.kill(lamdtest.Context(t), podOf(7), everyPod); err != nil || len(m.unsettled.List()) > 0 != c.want {
 			t.Errorf("%s: unsettled %v: %v", name, m.unsettled.List(), err)
+		}
+		if all := m.unsettled.List(); len(all) > 0 && all[0].Boot != 3 {
+			t.Errorf("%s: it ended in boot %d", name, all[0].Boot)
 		}
 		spec.Incarnation++
 		if startOne(t, m, s, spec); len(m.unsettled.List()) > 0 {
