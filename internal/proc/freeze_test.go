@@ -2,6 +2,7 @@ package proc
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -132,4 +133,42 @@ func TestStopDuringAFreeze(t *testing.T) {
 		must(unix.Kill(p.pid(), unix.SIGCONT))
 	}
 	p.finish()
+}
+
+// TestStopDuringAFailedFreeze is the same for a freeze that is given up. The calls that keep the timeouts of
+// the program's waits take the signal, and it has to be pending again before the first thread is let go.
+func TestStopDuringAFailedFreeze(t *testing.T) {
+	p := start(t, build(t, "waits"), "600000")
+	tids, err := Tasks(p.pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tid := range tids {
+		waitState(t, tid, 'S')
+	}
+	ctx, cancel := context.WithCancel(testCtx(t))
+	defer cancel()
+	var read int
+	var taken, detached, pending bool
+	tr := newTracer(t, func(op string, _ int) unix.Errno {
+		switch {
+		case ctx.Err() != nil && !detached:
+			st, err := ReadStatus(p.pid())
+			pending = err == nil && st.ShdPnd&(1<<(unix.SIGSTOP-1)) != 0
+			taken, detached = taken || !pending, op == "ptrace detach"
+		case op == "ptrace getregs":
+			if read++; read == len(tids) { // all threads are stopped
+				_ = unix.Kill(p.pid(), unix.SIGSTOP) // else it is not pending below
+				cancel()
+			}
+		}
+		return 0
+	})
+	if _, err := tr.Freeze(ctx, p.pid()); !errors.Is(err, context.Canceled) || !taken || !detached {
+		t.Fatalf("%v; a call took the signal: %t; detached: %t", err, taken, detached)
+	}
+	if !pending {
+		t.Error("a thread was let go without the signal")
+	}
+	waitState(t, p.pid(), 'T')
 }
