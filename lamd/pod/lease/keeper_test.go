@@ -68,3 +68,27 @@ func TestKeeperWithoutLease(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The lease runs out while a Thaw is carried out. The keeper slept for as long as the lease had lasted before.
+func TestLeaseEndsDuringAnAction(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	k := New(time.Nanosecond, 0)
+	thawed, again := false, errors.New("frozen again")
+	err := k.Run(ctx, func(_ context.Context, a Action) error {
+		switch {
+		case a == Thaw:
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			thawed, k.state.deadline = true, Now() // as if this had taken the whole hour
+		case thawed:
+			return again
+		default:
+			k.Renew(Now(), time.Hour)
+		}
+		return nil
+	})
+	if !errors.Is(err, again) {
+		t.Errorf("the ranks run on without a lease: %v", err)
+	}
+}
