@@ -36,6 +36,8 @@ type Config struct {
 	Undone  func(path string) bool // files that the caller has already restored; nil: none
 	Permit  process.Permit
 	Workers int // goroutines that store pages, per process; default 4
+	// Fatal has processes that are not released yet die with this one, instead of running on.
+	Fatal bool
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.
 	AwaitLocks time.Duration
 	// Owner (if set) is checked against the image's host: which user the processes belong to, on which
@@ -199,6 +201,7 @@ func (b *builder) buildProcesses(ctx context.Context) error {
 			continue
 		}
 		t := proc.NewTracer(b.cfg.Sys)
+		t.Fatal = b.cfg.Fatal
 		b.out.tracers = append(b.out.tracers, t)
 		g.Go(func() error { return b.buildGroup(gctx, t, b.cfg.Seeds[i], members) })
 	}

@@ -55,6 +55,9 @@ type Config struct {
 	// after a recovery it looks as if the server had closed it. With Streams, see stream.Within.
 	Servers bool
 
+	// Fatal has ranks that are frozen die with this process, instead of running on.
+	Fatal bool
+
 	Sys     *kernel.Sys     // nil: plain kernel calls
 	Streams *stream.Streams // nil: TCP sockets are obstacles
 

@@ -221,6 +221,7 @@ func (g *group) process(rank job.Rank, pid, parent int) *tracee {
 	p := g.procs[pid]
 	if p == nil {
 		p = &tracee{rank: rank, pid: pid, tracer: proc.NewTracer(g.sys), tracker: tracker{fd: -1, off: g.cfg.NoTracking}}
+		p.tracer.Fatal = g.cfg.Fatal
 		g.procs[pid] = p
 	}
 	p.rank, p.parent = rank, parent

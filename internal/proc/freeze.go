@@ -256,7 +256,10 @@ func (f *Frozen) firstStop(th *Thread, deadline time.Time) error {
 	} else if event == 0 {
 		th.Signal, th.atSignal = ws.StopSignal(), true
 	}
-	return f.readThread(th)
+	if err := f.readThread(th); err != nil || !f.t.Fatal {
+		return err
+	}
+	return f.setOptions(th.TID, 0) // not earlier: giveUp releases a thread that never stops by ending the tracer's
 }
 
 // readThread reads the state with which the thread will resume. This is done at once, since every

@@ -92,7 +92,7 @@ func (f *Frozen) SuspendFilters() error {
 			return nil
 		}
 		for _, th := range f.Threads {
-			if err = f.sys.SetOptions(th.TID, unix.PTRACE_O_SUSPEND_SECCOMP); err == nil {
+			if err = f.setOptions(th.TID, unix.PTRACE_O_SUSPEND_SECCOMP); err == nil {
 				_, err = f.readFilters(th)
 			}
 			if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) {
@@ -174,4 +174,9 @@ func filtered(th *Thread) bool {
 }
 
 // setOptions sets options of ptrace(2) beside those that all threads of f have.
-func (f *Frozen) setOptions(tid, options int) error { return f.sys.SetOptions(tid, options|f.options) }
+func (f *Frozen) setOptions(tid, options int) error {
+	if f.t.Fatal {
+		options |= exitOnKill
+	}
+	return f.sys.SetOptions(tid, options|f.options)
+}

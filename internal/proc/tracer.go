@@ -23,6 +23,10 @@ const waitLimit = 5 * time.Second
 // Tracer owns the OS thread that all tracees of one group are attached to.
 // It is safe for concurrent use; functions given to Do run one at a time.
 type Tracer struct {
+	// Fatal has the kernel kill the tracees if the tracer dies while they are frozen. Otherwise they run
+	// on, even after a SIGSTOP, if an injection has taken it. Set it before the first Freeze.
+	Fatal bool
+
 	sys *kernel.Sys
 
 	mu     sync.Mutex // guards the fields below
@@ -115,8 +119,8 @@ func (t *Tracer) Do(fn func() error) error {
 }
 
 // Close ends the goroutine and its OS thread. Tracees that are still attached
-// are released by the kernel and run on as they are. It may be called twice,
-// but not from within Do.
+// are released by the kernel and run on as they are, unless t is Fatal. It may be
+// called twice, but not from within Do.
 func (t *Tracer) Close() error {
 	t.mu.Lock()
 	if t.closed {

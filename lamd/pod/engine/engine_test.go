@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
+	"syscall"
 	"testing"
 
 	"github.com/rs/zerolog"
@@ -131,3 +133,59 @@ type left struct {
 }
 
 func (l left) Strays() ([]int, error) { return []int{l.pid}, nil }
+
+// A supervisor is killed in a checkpoint. Its ranks ran until pod-init had died too, even if their lease had
+// stopped them: the calls of a checkpoint take that signal.
+func TestFrozenRanksDieWithTheirSupervisor(t *testing.T) {
+	const rankEnv = "LAM_TEST_RANK"
+	progtest.InNamespace(t, func(t *testing.T) {
+		if pid, err := strconv.Atoi(os.Getenv(rankEnv)); err == nil {
+			dieInACheckpoint(t, pid)
+		}
+		in, send, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		rank := exec.CommandContext(t.Context(), "sh", "-c", "echo; read line")
+		rank.Stdin = in
+		out, err := rank.StdoutPipe()
+		if err = errors.Join(err, rank.Start()); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = out.Read(make([]byte, 1)) // the shell has started
+		supervisor := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$")
+		supervisor.Stdin, supervisor.Dir = in, t.TempDir()
+		supervisor.Env = append(os.Environ(), fmt.Sprint(rankEnv, "=", rank.Process.Pid))
+		if said, err := supervisor.CombinedOutput(); supervisor.ProcessState.ExitCode() != -1 {
+			t.Errorf("supervisor: %v: %s", err, said)
+		}
+		_ = send.Close() // a rank that runs ends by itself now
+		if err := rank.Wait(); rank.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+			t.Errorf("the rank ran on: %v", err)
+		}
+	})
+}
+
+func dieInACheckpoint(t *testing.T, pid int) {
+	out, err := os.OpenFile(fmt.Sprintf("/proc/%d/fd/1", pid), os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, err := New(Config{
+		Pod: podapi.PodSpec{Header: podapi.Header{Job: 7, Incarnation: 1}, Placement: job.PodPlacement{Ranks: []job.Rank{0}}, ImageDir: "."},
+		Ranks: func() []Rank {
+			return []Rank{{PID: pid, Inner: pid, Given: map[string]*os.File{"stdin": os.Stdin, "stdout": out}}}
+		},
+		Processes: alone{},
+	})
+	if err == nil {
+		_, _, err = e.Freeze(t.Context(), 1)
+	}
+	if err == nil {
+		_, err = e.CaptureSend(t.Context())
+	}
+	if err == nil {
+		err = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+	}
+	t.Fatal(err)
+}

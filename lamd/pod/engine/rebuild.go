@@ -106,6 +106,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: &b.from,
 		Verified: true, // by the daemon, before the order
+		Fatal:    true, // as in New
 		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Permit: e.cfg.permit, Owner: &host, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
