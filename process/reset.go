@@ -48,6 +48,10 @@ func (x *Descriptions) Reset(id int) error {
 		err = x.resetTimerfd(fd, w.Timer)
 	case image.FDNetlink:
 		err = x.resetNetlink(fd, w.Netlink)
+	case image.FDRaw:
+		if w.Raw.Family == unix.AF_INET6 { // no call shows that option, and only connect(2) heeds it
+			x.Note(job.Notef(job.NoteAttribute, "IPv6 raw socket of protocol %d: IPV6_PKTINFO is not kept, if the program has set it", w.Raw.Protocol))
+		}
 	}
 	if err == nil && (have^w.Flags)&settable != 0 {
 		_, err = unix.FcntlInt(uintptr(fd), unix.F_SETFL, w.Flags&settable)

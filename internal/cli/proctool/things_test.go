@@ -1,6 +1,7 @@
 package proctool
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -267,5 +268,41 @@ func compare(t *testing.T, said map[string]string, known map[string]bool) {
 		if said[thing] == "" {
 			t.Errorf("%s is in testdata/faults.txt, and the fixture says nothing of it", thing)
 		}
+	}
+}
+
+// TestRawPktinfoIsNamed: Linux does not tell that option of a raw socket, and it was lost without a word.
+func TestRawPktinfoIsNamed(t *testing.T) {
+	const note = "IPv6 raw socket of protocol 253: IPV6_PKTINFO is not kept"
+	fd, err := unix.Socket(unix.AF_INET6, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 253)
+	if err != nil {
+		t.Skipf("no IPv6 raw socket: %v", err)
+	}
+	_ = unix.Close(fd)
+	for name, back := range map[string]way{
+		"restart": func(w *world, l *life) (*life, error) {
+			l, err := ways()["restart"](w, l)
+			if err == nil {
+				w.order("keep")
+				if l.wantEnd(0); !strings.Contains(l.errs.String(), note) {
+					err = errors.New(l.errs.String())
+				}
+			}
+			return nil, err
+		},
+		"rollback": func(w *world, l *life) (*life, error) {
+			err := w.proc("checkpoint", "--pid", pidArg(l), "--out", "ckpt")
+			if out, code := w.tryLam("rollback", "--pid", pidArg(l), "ckpt"); code != 0 || !strings.Contains(out, note) {
+				err = errors.Join(err, errors.New(out))
+			}
+			return l, err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if _, err := things(t, "raw", back); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
