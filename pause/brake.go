@@ -2,7 +2,7 @@ package pause
 
 import (
 	"context"
-	"slices"
+	"runtime"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -16,53 +16,76 @@ type brake struct {
 	done   chan struct{} // closed when the ranks are not held any more
 }
 
-// How often a brake polls, and the least memory that it keeps free.
 const (
-	brakeEvery = 10 * time.Millisecond
-	brakeLeast = 64 << 20
+	brakeEvery = 10 * time.Millisecond  // how often a brake polls
+	brakeLate  = 100 * time.Millisecond // how long a look and the stop may take on a busy machine
+	brakeLeast = 64 << 20               // bytes that it keeps free; writing needs some of them
+	doubling   = 4 << 30                // bytes a second of which a thread can make second versions
 )
 
-// startBrake polls available in the background. hold is Config.Hold.
-func startBrake(hold func(context.Context, bool) error, available func() int64, log zerolog.Logger) *brake {
+// startBrake polls stand in the background; the first answer is carried out before it returns. hold is
+// Config.Hold.
+func startBrake(hold func(context.Context, bool) error, stand func(standing bool) bool, log zerolog.Logger) *brake {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &brake{cancel: cancel, done: make(chan struct{})}
+	standing := false
+	look := func() {
+		if stand(standing) == standing {
+			return
+		}
+		standing = !standing
+		log.Info().Bool("standing", standing).Msg("memory is short while an image is written")
+		if err := hold(ctx, standing); err != nil {
+			log.Warn().Err(err).Msg("ranks not held, or not let go")
+			standing = true // an order that failed may have arrived
+		}
+	}
+	look()
 	go func() { // ends with release
 		defer close(b.done)
 		t := time.NewTicker(brakeEvery)
 		defer t.Stop()
-		s := squeeze{begin: available()}
 		for ctx.Err() == nil {
-			was := s.standing
-			if s.next(available()) != was {
-				log.Info().Bool("standing", s.standing).Msg("memory is short while an image is written")
-				if err := hold(ctx, s.standing); err != nil {
-					log.Warn().Err(err).Msg("ranks not held, or not let go")
-					s.standing = true // an order that failed may have arrived
-				}
-			}
 			select {
 			case <-t.C:
+				look()
 			case <-ctx.Done():
 			}
 		}
-		for s.standing { // retry until it works: nothing else resumes them
-			if err := hold(context.Background(), false); err == nil {
-				return
-			}
+		for standing && hold(context.Background(), false) != nil { // nothing else resumes them
 			<-t.C
 		}
 	}()
 	return b
 }
 
-// startBrake starts a brake at the end of the stall if the tentative epoch is lean, or is written from
-// forked copies. The end of the Write ends the brake, so an epoch that is written already gets none.
+// startBrake starts a brake if the tentative epoch is lean, or is written from forked copies. The ranks
+// are still frozen, so those that have no room to run do not begin to. The end of the Write ends the
+// brake, so an epoch that is written already gets none.
 func (p *Pod) startBrake() {
-	if p.cfg.Hold == nil || p.state.Written || !p.tentative.lean && !slices.ContainsFunc(p.tentative.contents(), isSource) {
+	snap := p.tentative
+	if p.cfg.Hold == nil || p.state.Written || snap.brake != nil {
+		return
+	}
+	var sources []*source
+	for _, c := range snap.contents() {
+		if src, ok := c.(*source); ok {
+			sources = append(sources, src)
+		}
+	}
+	if !snap.lean && len(sources) == 0 {
 		return
 	}
 	pids := p.group.pids()
-	p.tentative.brake = startBrake(p.cfg.Hold, func() int64 { return p.group.available(pids...) }, p.cfg.Log)
+	threads := min(max(1, p.group.threads), runtime.NumCPU(), growers)
+	s := squeeze{begin: p.group.available(pids...), burst: int64(float64(threads) * doubling * brakeLate.Seconds())}
+	snap.brake = startBrake(p.cfg.Hold, func(standing bool) bool {
+		var forked int64
+		for _, src := range sources {
+			forked += src.forked.Load()
+		}
+		return s.stand(standing, p.group.available(pids...), forked)
+	}, p.cfg.Log)
 }
 
 // release stops the brake and resumes the ranks. b may be nil.
@@ -73,19 +96,19 @@ func (b *brake) release() {
 	}
 }
 
-// squeeze decides when the ranks are paused: from when three quarters of the initially free memory are
-// used up until half of it is free again.
+// squeeze decides when the ranks are paused. All figures are bytes.
 type squeeze struct {
-	begin    int64
-	standing bool
+	begin int64 // what was free at first
+	burst int64 // what the ranks can write before a brake has stopped them
 }
 
-func (s *squeeze) next(available int64) bool {
-	switch {
-	case available < max(s.begin/4, brakeLeast):
-		s.standing = true
-	case available > max(s.begin/2, 2*brakeLeast):
-		s.standing = false
+// stand says whether the ranks have to stand; forked is what the frozen copies still have. They run only
+// while there is room for the second versions that they can make before the next look. As they may also
+// grow, they stand when three quarters of what was free are used up. They go on at twice those margins.
+func (s squeeze) stand(standing bool, available, forked int64) bool {
+	times := int64(1)
+	if standing {
+		times = 2
 	}
-	return s.standing
+	return available < max(times*s.begin/4, times*brakeLeast+min(forked, times*s.burst))
 }

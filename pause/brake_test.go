@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
 
@@ -137,29 +139,56 @@ func TestPressure(t *testing.T) {
 	}
 }
 
-// TestSqueeze: ranks stand still before memory is used up, and go on when half of it
-// is there again.
+// TestSqueeze: ranks stand still before memory is used up, and go on when twice the margin is there again.
 func TestSqueeze(t *testing.T) {
 	const mb = 1 << 20
-	s := squeeze{begin: 1000 * mb}
-	for i, c := range []struct {
-		available int64
-		stand     bool
-	}{{1000, false}, {300, false}, {249, true}, {400, true}, {501, false}, {251, false}, {0, true}, {2000, false}} {
-		if got := s.next(c.available * mb); got != c.stand {
-			t.Errorf("%d: with %d MB left: %v", i, c.available, got)
+	for _, c := range []struct {
+		begin, available, forked int64
+		running, standing        bool // whether such ranks have to stand
+	}{
+		{1000, 1000, 0, false, false},
+		{1000, 400, 0, false, true},
+		{1000, 249, 0, true, true}, // they have grown
+		{1000, 1000, 5000, false, false},
+		{1000, 700, 5000, false, true},
+		{1000, 450, 5000, true, true},
+		{120, 120, 480, true, true}, // they once ran, and took the rest between two looks
+		{300, 300, 200, false, true},
+		{300, 300, 100, false, false}, // all second versions fit
+		{10, 10, 0, true, true},
+		{10, 200, 0, false, false},
+	} {
+		s := squeeze{begin: c.begin * mb, burst: 400 * mb}
+		if r, st := s.stand(false, c.available*mb, c.forked*mb), s.stand(true, c.available*mb, c.forked*mb); r != c.running || st != c.standing {
+			t.Errorf("%+v: %v, %v", c, r, st)
 		}
 	}
-	if s = (squeeze{begin: 10 * mb}); !s.next(10*mb) || !s.next(100*mb) || s.next(200*mb) {
-		t.Error("a full machine")
+}
+
+// TestHeldBeforeItRuns: a program that could fill the free memory between two looks is held while it is
+// still frozen. It was once held after the first look, and the kernel had killed it by then.
+func TestHeldBeforeItRuns(t *testing.T) {
+	p := start(t, build(t, "big"), "48", "1")
+	pod, dir := newPod(t, nil, p)
+	var told []string
+	pod.cfg.Budget, pod.cfg.Hold = 1<<20, func(_ context.Context, stand bool) error {
+		st, err := proc.ReadStatus(p.pid())
+		told = append(told, fmt.Sprintf("stand %v, frozen %v", stand, err == nil && st.TracerPid != 0))
+		return nil
+	}
+	pod.group.cfg = pod.cfg
+	pod.group.available = func(...int) int64 { return 100 << 20 }
+	checkpoint(t, pod, dir, 1)
+	if want := []string{"stand true, frozen true", "stand false, frozen false"}; !slices.Equal(told, want) {
+		t.Errorf("told %q", told)
 	}
 }
 
 // TestBrake: whatever happens, ranks that were held go on at the end.
 func TestBrake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var available atomic.Int64
-		available.Store(1 << 30)
+		var short atomic.Bool
+		stand := func(bool) bool { return short.Load() }
 		var told []bool
 		var fail atomic.Int32
 		hold := func(_ context.Context, stand bool) error {
@@ -170,9 +199,9 @@ func TestBrake(t *testing.T) {
 			told = append(told, stand)
 			return nil
 		}
-		b := startBrake(hold, available.Load, zerolog.Nop())
+		b := startBrake(hold, stand, zerolog.Nop())
 		time.Sleep(time.Second)
-		available.Store(1 << 20)
+		short.Store(true)
 		time.Sleep(time.Second)
 		fail.Store(3)
 		b.release()
@@ -181,7 +210,7 @@ func TestBrake(t *testing.T) {
 		}
 		told = nil
 		fail.Store(1) // the order to stand still may have arrived all the same
-		b = startBrake(hold, available.Load, zerolog.Nop())
+		b = startBrake(hold, stand, zerolog.Nop())
 		time.Sleep(time.Second)
 		b.release()
 		if len(told) != 1 || told[0] {

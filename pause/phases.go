@@ -307,6 +307,9 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 		p.state.Phase = Torn
 		return unsettled
 	}
+	if e.Op == opResume && p.tentative != nil && unsettled == nil {
+		p.startBrake()
+	}
 	err := p.endStall(ctx)
 	r.TimesMS["thaw"] = 0
 	if err != nil || e.Op != opResume || p.tentative == nil { // committed before they went on
@@ -320,7 +323,6 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 		return err
 	}
 	p.tentative.copyLater(ctx, p.group)
-	p.startBrake()
 	return nil
 }
 

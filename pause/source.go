@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,6 +24,8 @@ type source struct {
 	apart *memory      // parts that were copied all the same; nil for none
 	check func() error // checks before reading that everything is there; may be nil
 	held  bool         // the processes must not go on before it is read
+
+	forked atomic.Int64 // bytes that a forked copy still has
 
 	mu    sync.RWMutex                                 // held while a piece is read
 	read  func(r kernel.Range, dst []byte) error       // nil when there is nothing to read any more
@@ -52,6 +55,7 @@ func (s *source) free()                  { _ = s.close() } // a forked copy dies
 func (s *source) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.forked.Store(0)
 	s.read = nil
 	end := s.end
 	if s.end = nil; end == nil {
@@ -68,12 +72,16 @@ func (s *source) each(ctx context.Context, _ int, within []kernel.Range, fn func
 // store writes the parts that lie in within to an image and frees each at once: the program can write
 // to a page that the forked copy has dropped without another copy. So store can be called only once.
 func (s *source) store(ctx context.Context, within []kernel.Range, pw *image.PageWriter) error {
-	return s.batches(ctx, within, func(b *batch) error {
+	err := s.batches(ctx, within, func(b *batch) error {
 		if err := errors.Join(b.each(pw.Write), pw.Settle()); err != nil {
 			return err
 		}
 		return s.dropped(ctx, b.ranges)
 	})
+	if err == nil && s.drop != nil {
+		s.free() // it still has the pages that lie outside of within
+	}
+	return err
 }
 
 func (s *source) dropped(ctx context.Context, ranges []kernel.Range) error {
@@ -137,7 +145,12 @@ func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*ba
 	units := cut(list, sourceBytes)
 	empty, full := make(chan []byte, 2), make(chan *batch)
 	for range min(len(units), cap(empty)) {
-		empty <- make([]byte, min(total(list), sourceBytes))
+		buf, err := newBuffer(int(min(total(list), sourceBytes))) // not of the heap, where it would linger
+		if err != nil {
+			return err
+		}
+		defer buf.release()
+		empty <- buf.mem
 	}
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.Go(func() error {
@@ -262,8 +275,14 @@ func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source
 	}
 	src.end = child.Discard
 	src.drop = func(ctx context.Context, ranges ...kernel.Range) error {
-		return giveBack(ctx, child, intersect(kernel.Joined(ranges), inherited))
+		ranges = intersect(kernel.Joined(ranges), inherited)
+		err := giveBack(ctx, child, ranges)
+		if err == nil {
+			src.forked.Add(-total(ranges))
+		}
+		return err
 	}
+	src.forked.Store(total(inherited))
 	if m == nil {
 		return nil
 	}

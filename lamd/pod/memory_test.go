@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/job"
 )
 
 // TestGrowsBeforeWrite: a rank in a control group grows to three quarters of the limit while a copy of it
@@ -63,8 +64,12 @@ func TestFillsItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.waitOutput(0, "full")
-		h.checkpoint(1)
-		h.checkpoint(1000) // above the numbers that retries use
+		for e := job.Epoch(1); e <= 3; e++ {
+			h.header.Attempt++
+			if err := h.tryCheckpoint(e); err != nil { // as when the kernel kills the fork
+				t.Fatalf("checkpoint %d: %v", e, err)
+			}
+		}
 		if err := os.WriteFile(filepath.Join(gates, "end"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
