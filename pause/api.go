@@ -88,7 +88,7 @@ type Config struct {
 
 	// Hold pauses or resumes the ranks, whatever they are doing. If it is set, a process is forked even
 	// without room for a second version of all its pages: when memory runs short, the ranks wait until
-	// the image is written.
+	// the image is written. So they do if memory that no fork preserves has no room for a copy.
 	Hold func(ctx context.Context, stand bool) error
 
 	// NoTracking copies and restores all memory every time, instead of only the dirty pages.

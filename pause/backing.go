@@ -20,7 +20,7 @@ const (
 	BackingFork Backing = "fork"
 	// BackingDisk copies nothing: the image serves as the copy and is written from a frozen copy-on-write
 	// fork of the process. If no fork is possible, the process stays frozen until the image is written
-	// (Report.Held), or the epoch is refused if Config.Hold is set.
+	// (Report.Held).
 	BackingDisk Backing = "disk"
 )
 

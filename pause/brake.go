@@ -79,12 +79,13 @@ func (p *Pod) startBrake() {
 	pids := p.group.pids()
 	threads := min(max(1, p.group.threads), runtime.NumCPU(), growers)
 	s := squeeze{begin: p.group.available(pids...), burst: int64(float64(threads) * doubling * brakeLate.Seconds())}
+	lingers := p.mustStand() // they count as held then, and get their SIGCONT after they are thawed
 	snap.brake = startBrake(p.cfg.Hold, func(standing bool) bool {
 		var forked int64
 		for _, src := range sources {
 			forked += src.forked.Load()
 		}
-		return s.stand(standing, p.group.available(pids...), forked)
+		return lingers || s.stand(standing, p.group.available(pids...), forked)
 	}, p.cfg.Log)
 }
 

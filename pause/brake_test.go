@@ -1,11 +1,9 @@
 package pause
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -48,22 +46,6 @@ func TestNoRoom(t *testing.T) {
 	if n := stands.Load(); n != 0 {
 		t.Errorf("the program was held %d times with memory free", n)
 	}
-}
-
-// TestNoRoomNoFork names a program that cannot be protected, and lets it go on.
-func TestNoRoomNoFork(t *testing.T) {
-	p := start(t, build(t, "reaper"))
-	pod, _ := newPod(t, nil, p)
-	pod.cfg.Budget, pod.cfg.Hold = 1, func(context.Context, bool) error { return nil }
-	pod.group.cfg = pod.cfg
-	_, err := capture(testCtx(t), pod, 1)
-	if err == nil || !strings.Contains(err.Error(), "no room for a copy") || !strings.Contains(err.Error(), "reaps orphans") {
-		t.Fatalf("checkpoint: %v", err)
-	}
-	if err := pod.Abandon(testCtx(t), 1); err != nil {
-		t.Fatal(err)
-	}
-	runsFree(t, p.pid(), "after the refusal")
 }
 
 // TestRelieve wants copies given up when others need their memory, and the next
@@ -217,45 +199,4 @@ func TestBrake(t *testing.T) {
 			t.Errorf("after an order that failed: told %v", told)
 		}
 	})
-}
-
-// TestNoRoomForSharedMemory names what has no room for a copy, and lets the program go on.
-func TestNoRoomForSharedMemory(t *testing.T) {
-	large := fmt.Sprintf("/dev/shm/pause-room-%d", os.Getpid())
-	if err := os.WriteFile(large, bytes.Repeat([]byte("x"), 4<<20), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = os.Remove(large) }()
-	p := start(t, build(t, "script"), "open 5 "+large, "wait")
-	pod, _ := newPod(t, nil, p)
-	pod.cfg.Budget, pod.cfg.Hold = 1<<20, func(context.Context, bool) error { return nil }
-	pod.group.cfg = pod.cfg
-	_, err := capture(testCtx(t), pod, 1)
-	if err == nil || strings.Count(err.Error(), large+", 4.2MB of shared memory") != 1 {
-		t.Errorf("%v", err)
-	}
-	if err := pod.Abandon(testCtx(t), 1); err != nil {
-		t.Fatal(err)
-	}
-	runsFree(t, p.pid(), "after the refusal")
-}
-
-// TestFreezeCountsSharedMemory: the time for a capture goes by this figure, and shared memory is copied too.
-func TestFreezeCountsSharedMemory(t *testing.T) {
-	steps := []string{"anon"}
-	for page := range 256 {
-		steps = append(steps, fmt.Sprintf("poke %d x", page*4096))
-	}
-	p := start(t, build(t, "script"), append(steps, "wait")...)
-	pod, _ := newPod(t, nil, p)
-	r, err := pod.Freeze(testCtx(t), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if own := ownMemoryOf(pod.group.pids()); r.Bytes <= own { // the kernel's counts are not exact
-		t.Errorf("%d bytes, of which %d are anonymous", r.Bytes, own)
-	}
-	if err := pod.Abandon(testCtx(t), 1); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -42,6 +42,16 @@ func (a *objectAccess) close() {
 	}
 }
 
+// ofPod reports whether only processes of the pod can change the object.
+func (o *object) ofPod() bool {
+	switch o.Kind {
+	case image.ObjectAnon, image.ObjectMemfd, image.ObjectShm, image.ObjectSysV:
+		return true
+	default:
+		return o.Kind == image.ObjectDeleted && shmPath(o.Name)
+	}
+}
+
 // shmPath reports whether a file is in /dev/shm, the memory file system that is private to each pod.
 func shmPath(path string) bool { return strings.HasPrefix(path, "/dev/shm/") }
 
@@ -219,8 +229,8 @@ func openFileObject(root string, o *object, mode int) (*objectAccess, error) {
 // captureObject copies the contents, or leaves them where they are. It takes ownership of a.
 func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) error {
 	runs, err := a.data(ctx, o.Size)
-	disk := p.cfg.Backing == BackingDisk
-	if err == nil && disk && p.tentative.stands() != "" {
+	mayStand := p.cfg.mayStand() && (p.cfg.Hold == nil || o.ofPod()) // the other pods of a job run on
+	if err == nil && mayStand && p.tentative.stands() != "" {
 		o.pages = lend(a, runs)
 		return nil
 	}
@@ -228,11 +238,11 @@ func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) err
 	if err == nil {
 		buf, err = p.group.takeBuffer(int(total(runs)))
 	}
-	if errors.Is(err, ErrBudget) && (!disk || p.cfg.Hold != nil) {
+	if errors.Is(err, ErrBudget) && !mayStand {
 		a.close()
-		return &Refusal{Obstacles: []string{fmt.Sprintf("there is no room for a copy of %s, %s of shared memory: %v", o.label(), job.SizeText(total(runs)), err)}}
+		return &Refusal{Obstacles: []string{fmt.Sprintf("there is no room for a copy of %s, %s: %v", o.label(), job.SizeText(total(runs)), err)}}
 	}
-	if disk && errors.Is(err, ErrBudget) {
+	if errors.Is(err, ErrBudget) {
 		p.tentative.hold(fmt.Sprintf("shared memory cannot be copied: %v", err))
 		o.pages = lend(a, runs)
 		return nil

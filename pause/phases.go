@@ -120,14 +120,20 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 // endStall closes our duplicates and resumes the ranks.
 func (p *Pod) endStall(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
-	err := p.inventory.close()
-	p.inventory = nil
-	p.group.fixLimit(false)
+	err := p.closeInventory()
+	p.lingers = false
 	if p.tentative != nil {
 		p.tentative.dropCopies() // of a checkpoint that failed
 		p.tentative.letGo(false)
 	}
 	return errors.Join(err, p.group.thaw(ctx))
+}
+
+func (p *Pod) closeInventory() error {
+	err := p.inventory.close()
+	p.inventory = nil
+	p.group.fixLimit(false)
+	return err
 }
 
 // captureSend captures everything but receive queues; memory is still being
@@ -296,7 +302,8 @@ func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 
 // thaw ends a stall. The streams are trimmed when the ranks run again.
 func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
-	if e.Op == opResume && p.tentative != nil && p.tentative.stands() != "" && !p.state.Written {
+	stand := e.Op == opResume && p.mustStand()
+	if stand && p.cfg.Hold == nil {
 		return fmt.Errorf("epoch %d is nowhere but in the frozen processes, write it first: %w", e.Epoch, ErrOrder)
 	}
 	var unsettled error
@@ -310,7 +317,12 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 	if e.Op == opResume && p.tentative != nil && unsettled == nil {
 		p.startBrake()
 	}
-	err := p.endStall(ctx)
+	var err error
+	if stand {
+		err = p.linger()
+	} else {
+		err = p.endStall(ctx)
+	}
 	r.TimesMS["thaw"] = 0
 	if err != nil || e.Op != opResume || p.tentative == nil { // committed before they went on
 		return err

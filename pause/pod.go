@@ -24,6 +24,7 @@ type Pod struct {
 	committed *snapshot             // of state.Committed
 	loaded    loaded                // between Load and Rollback
 	inventory *inventory            // of the stall under way
+	lingers   bool                  // the ranks are frozen although they were resumed: see stand.go
 	back      *stream.Restored      // the sockets, between Rollback and Release
 	reports   map[podapi.Op]*Report // last answer of each op
 	written   *job.Written          // answer of the last Write
@@ -122,10 +123,11 @@ func (p *Pod) CaptureRecv(ctx context.Context, epoch job.Epoch) (*Report, error)
 }
 
 // Resume lets the ranks go on. peers are the marks of the other ends of this
-// pod's connections.
+// pod's connections. With Config.Hold, the ranks of a held epoch (Report.Held) go on only when it is
+// written or given up.
 //
-// Expected errors: ErrOrder, also when the epoch is held (Report.Held) and not
-// written; *Refusal when the marks do not fit (the ranks run
+// Expected errors: ErrOrder, also when the epoch is held and not written, without
+// Config.Hold; *Refusal when the marks do not fit (the ranks run
 // all the same; Abandon the epoch); stream.ErrTorn, with promoted connections (the ranks stay
 // frozen until a recovery).
 func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {

@@ -76,3 +76,23 @@ func TestDiskLimited(t *testing.T) {
 	group.Limit(72 << 20)
 	diskCheckpoint(t, pod, img, 2, &diskCase{held: "budget"})
 }
+
+// TestFreezeCountsSharedMemory: the time for a capture goes by this figure, and shared memory is copied too.
+func TestFreezeCountsSharedMemory(t *testing.T) {
+	steps := []string{"anon"}
+	for page := range 256 {
+		steps = append(steps, fmt.Sprintf("poke %d x", page*4096))
+	}
+	p := start(t, build(t, "script"), append(steps, "wait")...)
+	pod, _ := newPod(t, nil, p)
+	r, err := pod.Freeze(testCtx(t), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if own := ownMemoryOf(pod.group.pids()); r.Bytes <= own { // the kernel's counts are not exact
+		t.Errorf("%d bytes, of which %d are anonymous", r.Bytes, own)
+	}
+	if err := pod.Abandon(testCtx(t), 1); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -202,15 +202,14 @@ func (s *source) fill(b *batch) error {
 }
 
 // leave keeps the memory of q in place: in a forked copy, so that the program can run on, or in the
-// process itself, which then has to wait. In a job the other ranks would have to wait too, so there
-// waiting is an obstacle.
+// process itself, which then has to wait.
 func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs *obstacles) {
 	if p.leaveForked(ctx, q, c, s) {
 		return
 	}
 	src := sourceOf(q, s)
 	c.pages = src
-	if p.cfg.Backing != BackingDisk || p.cfg.Hold != nil {
+	if !p.cfg.mayStand() {
 		obs.add(q, "there is no room for a copy of its %d MB: %s", total(s.present)>>20, c.choice.reason)
 		return
 	}
@@ -325,31 +324,6 @@ func (s *snapshot) mayFork(q *tracee, present int64) choice {
 		s.room -= present
 	}
 	return c
-}
-
-// hold records that the processes must stay frozen until the image is written, and why.
-func (s *snapshot) hold(reason string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.standing == "" {
-		s.standing = reason
-	}
-}
-
-// stands returns why the processes must stay frozen; "" when they need not.
-func (s *snapshot) stands() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.standing
-}
-
-// letGo stops reading from processes that are about to resume and, if all is set, from forked copies too.
-func (s *snapshot) letGo(all bool) {
-	for _, p := range s.contents() {
-		if src, ok := p.(*source); ok && (all || src.held) {
-			src.free()
-		}
-	}
 }
 
 // contents returns the memory of all processes and objects, as far as captured.

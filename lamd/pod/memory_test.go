@@ -54,25 +54,34 @@ func TestGrowsBeforeWrite(t *testing.T) {
 // TestFillsItsLimit: a rank fills four fifths of its group's limit and rewrites all of it again and again.
 // No copy has room, and the second versions of its pages have none either.
 func TestFillsItsLimit(t *testing.T) {
-	inOneCluster(t, func(t *testing.T) {
-		group, gates := progtest.NewMemoryGroup(t, 600<<20), t.TempDir()
-		h := newHarness(t, 1, 1, compile(t, "churn"), gates, "480")
-		h.startAll()
-		p := h.pods[0]
-		group.Add(p.status.SupervisorPID, p.status.Ranks[0].PID)
-		if err := os.WriteFile(filepath.Join(gates, "begin"), nil, 0o600); err != nil {
-			t.Fatal(err)
+	inOneCluster(t, func(t *testing.T) { fillLimit(t) })
+}
+
+// TestSharedFillsItsLimit does that with shared memory, which no fork preserves.
+func TestSharedFillsItsLimit(t *testing.T) {
+	inOneCluster(t, func(t *testing.T) { fillLimit(t, "shared") })
+}
+
+func fillLimit(t *testing.T, how ...string) {
+	t.Helper()
+	group, gates := progtest.NewMemoryGroup(t, 600<<20), t.TempDir()
+	h := newHarness(t, 1, 1, append([]string{compile(t, "churn"), gates, "480"}, how...)...)
+	h.startAll()
+	p := h.pods[0]
+	group.Add(p.status.SupervisorPID, p.status.Ranks[0].PID)
+	if err := os.WriteFile(filepath.Join(gates, "begin"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.waitOutput(0, "full")
+	for e := job.Epoch(1); e <= 2; e++ {
+		h.header.Attempt++
+		if err := h.tryCheckpoint(e); err != nil { // as when the kernel kills the fork
+			t.Fatalf("checkpoint %d: %v", e, err)
 		}
-		p.waitOutput(0, "full")
-		for e := job.Epoch(1); e <= 3; e++ {
-			h.header.Attempt++
-			if err := h.tryCheckpoint(e); err != nil { // as when the kernel kills the fork
-				t.Fatalf("checkpoint %d: %v", e, err)
-			}
-		}
-		if err := os.WriteFile(filepath.Join(gates, "end"), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		wantOK(t, h.waitAll(runLimit), 1)
-	})
+	}
+	h.recover(0)
+	if err := os.WriteFile(filepath.Join(gates, "end"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantOK(t, h.waitAll(runLimit), 1)
 }
