@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -86,10 +87,10 @@ type Config struct {
 	// BackingAuto. Where there is no room for a copy, the image serves as the copy.
 	Backing Backing
 
-	// Hold pauses or resumes the ranks, whatever they are doing. If it is set, a process is forked even
-	// without room for a second version of all its pages: when memory runs short, the ranks wait until
-	// the image is written. So they do if memory that no fork preserves has no room for a copy.
-	Hold func(ctx context.Context, stand bool) error
+	// Lingered, if set, lets the ranks be frozen between Resume and the end of Write, and is called when they
+	// go on, with the time they stood. A process is then forked even without room for a second version of all
+	// its pages, and memory that no fork preserves needs no room for a copy. It must not call the Pod.
+	Lingered func(ctx context.Context, stood time.Duration) error
 
 	// NoTracking copies and restores all memory every time, instead of only the dirty pages.
 	NoTracking bool
@@ -124,7 +125,7 @@ type Report struct {
 	Bytes     int64              // Freeze: anonymous and shared memory; CaptureRecv: memory kept of the epoch; Rollback: memory put back
 	Copied    int64              // CaptureRecv: memory copied for it, the rest had not changed
 	Backing   string             // CaptureRecv: how the memory was kept, and why
-	Held      bool               // CaptureRecv: nothing was copied: Write before Resume
+	Held      bool               // CaptureRecv: nothing was copied: Write before Resume; Resume: the ranks linger
 	Promoted  int                // Resume: connections that are on the hosts' own network
 	LostRanks []job.Rank         // Rollback: ranks that must be restored from their images
 	Obstacles []string           // Preflight

@@ -4,96 +4,94 @@ import (
 	"context"
 	"runtime"
 	"time"
-
-	"github.com/rs/zerolog"
 )
 
 // brake keeps the ranks of a job from running out of memory while an image is written from a frozen
-// copy of them: each page that they write meanwhile exists twice. When little memory is left, they are
-// paused until the image has caught up.
+// copy of them: each page that they write meanwhile exists twice. When little memory is left, they
+// linger until the image has caught up.
 type brake struct {
-	cancel context.CancelFunc
-	done   chan struct{} // closed when the ranks are not held any more
+	cancel  context.CancelFunc
+	pids    []int
+	sources []*source
+	squeeze squeeze
 }
 
 const (
 	brakeEvery = 10 * time.Millisecond  // how often a brake polls
-	brakeLate  = 100 * time.Millisecond // how long a look and the stop may take on a busy machine
+	brakeLate  = 100 * time.Millisecond // how long a look and the freeze may take on a busy machine
 	brakeLeast = 64 << 20               // bytes that it keeps free; writing needs some of them
 	doubling   = 4 << 30                // bytes a second of which a thread can make second versions
 )
 
-// startBrake polls stand in the background; the first answer is carried out before it returns. hold is
-// Config.Hold.
-func startBrake(hold func(context.Context, bool) error, stand func(standing bool) bool, log zerolog.Logger) *brake {
-	ctx, cancel := context.WithCancel(context.Background())
-	b := &brake{cancel: cancel, done: make(chan struct{})}
-	standing := false
-	look := func() {
-		if stand(standing) == standing {
-			return
-		}
-		standing = !standing
-		log.Info().Bool("standing", standing).Msg("memory is short while an image is written")
-		if err := hold(ctx, standing); err != nil {
-			log.Warn().Err(err).Msg("ranks not held, or not let go")
-			standing = true // an order that failed may have arrived
+// startBrake starts a brake if the tentative epoch is lean, or is written from forked copies, and
+// reports whether the ranks have to stand from the start. The end of the Write ends the brake, so an
+// epoch that is written already gets none. Precondition: the ranks are frozen.
+func (p *Pod) startBrake() (stand bool) {
+	snap := p.tentative
+	if p.cfg.Lingered == nil || p.state.Written || snap.brake != nil {
+		return false
+	}
+	b := &brake{pids: p.group.pids()}
+	for _, c := range snap.contents() {
+		if src, ok := c.(*source); ok {
+			b.sources = append(b.sources, src)
 		}
 	}
-	look()
+	if !snap.lean && len(b.sources) == 0 {
+		return false
+	}
+	threads := min(max(1, p.group.threads), runtime.NumCPU(), growers)
+	b.squeeze = squeeze{begin: p.group.available(b.pids...), burst: int64(float64(threads) * doubling * brakeLate.Seconds())}
+	ctx, cancel := context.WithCancel(context.Background())
+	b.cancel, snap.brake = cancel, b
 	go func() { // ends with release
-		defer close(b.done)
 		t := time.NewTicker(brakeEvery)
 		defer t.Stop()
 		for ctx.Err() == nil {
 			select {
 			case <-t.C:
-				look()
+				p.applyBrake(ctx, b)
 			case <-ctx.Done():
 			}
 		}
-		for standing && hold(context.Background(), false) != nil { // nothing else resumes them
-			<-t.C
-		}
 	}()
-	return b
+	return b.squeeze.stand(false, b.squeeze.begin, b.forked())
 }
 
-// startBrake starts a brake if the tentative epoch is lean, or is written from forked copies. The ranks
-// are still frozen, so those that have no room to run do not begin to. The end of the Write ends the
-// brake, so an epoch that is written already gets none.
-func (p *Pod) startBrake() {
-	snap := p.tentative
-	if p.cfg.Hold == nil || p.state.Written || snap.brake != nil {
+// applyBrake freezes or resumes the ranks. What fails is tried again at the next look.
+func (p *Pod) applyBrake(ctx context.Context, b *brake) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if ctx.Err() != nil || p.state.Phase != Running {
 		return
 	}
-	var sources []*source
-	for _, c := range snap.contents() {
-		if src, ok := c.(*source); ok {
-			sources = append(sources, src)
+	stand := b.squeeze.stand(p.lingers(), p.group.available(b.pids...), b.forked())
+	var err error
+	switch {
+	case !stand:
+		err = p.endLinger(ctx)
+	case !p.lingers():
+		if _, err = p.group.freeze(ctx, stopLimit); err == nil {
+			err = p.linger()
 		}
 	}
-	if !snap.lean && len(sources) == 0 {
-		return
+	if err != nil {
+		p.cfg.Log.Warn().Err(err).Msg("ranks not held, or not let go")
 	}
-	pids := p.group.pids()
-	threads := min(max(1, p.group.threads), runtime.NumCPU(), growers)
-	s := squeeze{begin: p.group.available(pids...), burst: int64(float64(threads) * doubling * brakeLate.Seconds())}
-	lingers := p.mustStand() // they count as held then, and get their SIGCONT after they are thawed
-	snap.brake = startBrake(p.cfg.Hold, func(standing bool) bool {
-		var forked int64
-		for _, src := range sources {
-			forked += src.forked.Load()
-		}
-		return lingers || s.stand(standing, p.group.available(pids...), forked)
-	}, p.cfg.Log)
 }
 
-// release stops the brake and resumes the ranks. b may be nil.
+// forked returns the bytes that the frozen copies still have.
+func (b *brake) forked() (sum int64) {
+	for _, src := range b.sources {
+		sum += src.forked.Load()
+	}
+	return sum
+}
+
+// release stops the brake; it does not resume the ranks. b may be nil. Pod.mu is held.
 func (b *brake) release() {
 	if b != nil {
 		b.cancel()
-		<-b.done
 	}
 }
 

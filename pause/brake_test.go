@@ -3,15 +3,12 @@ package pause
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -23,7 +20,7 @@ func TestNoRoom(t *testing.T) {
 	p := start(t, build(t, "big"), "48", "1")
 	pod, dir := newPod(t, nil, p)
 	var stands atomic.Int32
-	pod.cfg.Budget, pod.cfg.Hold = 1<<20, func(context.Context, bool) error { stands.Add(1); return nil }
+	pod.cfg.Budget, pod.cfg.Lingered = 1<<20, func(context.Context, time.Duration) error { stands.Add(1); return nil }
 	pod.group.cfg = pod.cfg
 	pod.group.available = func(...int) int64 { return 1 << 30 }
 	for e := job.Epoch(1); e <= 3; e++ {
@@ -147,56 +144,69 @@ func TestSqueeze(t *testing.T) {
 	}
 }
 
-// TestHeldBeforeItRuns: a program that could fill the free memory between two looks is held while it is
-// still frozen. It was once held after the first look, and the kernel had killed it by then.
-func TestHeldBeforeItRuns(t *testing.T) {
-	p := start(t, build(t, "big"), "48", "1")
-	pod, dir := newPod(t, nil, p)
-	var told []string
-	pod.cfg.Budget, pod.cfg.Hold = 1<<20, func(_ context.Context, stand bool) error {
-		st, err := proc.ReadStatus(p.pid())
-		told = append(told, fmt.Sprintf("stand %v, frozen %v", stand, err == nil && st.TracerPid != 0))
-		return nil
-	}
-	pod.group.cfg = pod.cfg
-	pod.group.available = func(...int) int64 { return 100 << 20 }
-	checkpoint(t, pod, dir, 1)
-	if want := []string{"stand true, frozen true", "stand false, frozen false"}; !slices.Equal(told, want) {
-		t.Errorf("told %q", told)
+// awaitLinger waits until the brake has frozen the ranks, or has let them go.
+func awaitLinger(t *testing.T, pod *Pod, want bool) {
+	t.Helper()
+	for ctx := testCtx(t); ; time.Sleep(time.Millisecond) {
+		pod.mu.Lock()
+		is := pod.lingers() && pod.group.holds()
+		pod.mu.Unlock()
+		if is == want {
+			return
+		}
+		if ctx.Err() != nil {
+			t.Fatalf("the ranks linger: %v", is)
+		}
 	}
 }
 
-// TestBrake: whatever happens, ranks that were held go on at the end.
+// TestBrake: a program that could fill the free memory between two looks does not begin to run. It was
+// once held after the first look, and the kernel had killed it by then. It runs while there is room, and
+// whatever becomes of the epoch, it goes on at the end.
 func TestBrake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var short atomic.Bool
-		stand := func(bool) bool { return short.Load() }
-		var told []bool
-		var fail atomic.Int32
-		hold := func(_ context.Context, stand bool) error {
-			if fail.Load() > 0 {
-				fail.Add(-1)
-				return context.DeadlineExceeded
+	p := start(t, build(t, "big"), "48", "1")
+	pod, dir, left := scarce(t, BackingDisk, p)
+	for i, end := range []func(job.Epoch){
+		func(e job.Epoch) { keepEpoch(t, pod, dir, e) },
+		func(e job.Epoch) {
+			if err := pod.Abandon(testCtx(t), e); err != nil {
+				t.Fatal(err)
 			}
-			told = append(told, stand)
-			return nil
+		},
+		func(job.Epoch) { rollbackCompared(t, pod, 1) },
+	} {
+		e := job.Epoch(i + 1)
+		left.Store(100 << 20)
+		mustCapture(t, pod, e, "disk")
+		if st, err := proc.ReadStatus(p.pid()); err != nil || st.TracerPid == 0 {
+			t.Fatalf("epoch %d: the program runs without room (%v)", e, err)
 		}
-		b := startBrake(hold, stand, zerolog.Nop())
-		time.Sleep(time.Second)
-		short.Store(true)
-		time.Sleep(time.Second)
-		fail.Store(3)
-		b.release()
-		if len(told) != 2 || !told[0] || told[1] {
-			t.Errorf("told %v", told)
-		}
-		told = nil
-		fail.Store(1) // the order to stand still may have arrived all the same
-		b = startBrake(hold, stand, zerolog.Nop())
-		time.Sleep(time.Second)
-		b.release()
-		if len(told) != 1 || told[0] {
-			t.Errorf("after an order that failed: told %v", told)
-		}
-	})
+		left.Store(1 << 30)
+		awaitLinger(t, pod, false)
+		runsFree(t, p.pid(), "with room")
+		left.Store(1 << 20)
+		awaitLinger(t, pod, true)
+		end(e)
+		runsFree(t, p.pid(), "after the epoch")
+	}
+}
+
+// TestBrakeAfterAnEnd: the brake finds that a process has ended. Its fork is still needed for the image.
+func TestBrakeAfterAnEnd(t *testing.T) {
+	p := start(t, build(t, "shm"), t.TempDir()+"/out", "100000000")
+	pod, dir, left := scarce(t, BackingDisk, p)
+	mustCapture(t, pod, 1, "disk")
+	child := pod.tentative.procs[1].pid
+	if err := errors.Join(unix.Kill(p.pid(), unix.SIGSTOP), unix.Kill(child, unix.SIGKILL)); err != nil {
+		t.Fatal(err)
+	}
+	for ctx := testCtx(t); !proc.Ended(child) && ctx.Err() == nil; {
+		time.Sleep(time.Millisecond)
+	}
+	left.Store(0)
+	awaitLinger(t, pod, true)
+	if pod.group.known(child) != nil {
+		t.Fatal("the child is not forgotten")
+	}
+	keepEpoch(t, pod, dir, 1)
 }

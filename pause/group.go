@@ -37,6 +37,8 @@ type tracee struct {
 	// Set by the copying that goes on after a stall.
 	stale     atomic.Bool  // flags are out of date
 	afterFork atomic.Int64 // ns that writes after the last fork cost; 0 when not known
+
+	kept atomic.Int32 // forked copies that need the tracer, less one once the process is forgotten
 }
 
 // group holds the processes of a pod and their tracers. Its methods are called
@@ -246,7 +248,15 @@ func (g *group) forget(p *tracee) {
 // close releases the tracker and the tracer of a process.
 func (q *tracee) close() {
 	q.closeTracker()
-	_ = q.tracer.Close() // always nil
+	q.letTracerGo()
+}
+
+// letTracerGo is called once for the process and once for each count of kept; the last call ends the
+// tracer. A forked copy dies with it, and is still needed if the process ends while its image is written.
+func (q *tracee) letTracerGo() {
+	if q.kept.Add(-1) < 0 {
+		_ = q.tracer.Close() // always nil
+	}
 }
 
 // thaw resumes all frozen processes as nearly simultaneously as possible, because a rank that is ahead

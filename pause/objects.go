@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/wishes"
 )
 
 // object is memory or file contents that no path leads to, or that only the
@@ -45,8 +46,10 @@ func (a *objectAccess) close() {
 // ofPod reports whether only processes of the pod can change the object.
 func (o *object) ofPod() bool {
 	switch o.Kind {
-	case image.ObjectAnon, image.ObjectMemfd, image.ObjectShm, image.ObjectSysV:
+	case image.ObjectAnon, image.ObjectShm, image.ObjectSysV:
 		return true
+	case image.ObjectMemfd:
+		return !strings.HasPrefix(o.Name, wishes.PageName) // we write to that when the stall ends
 	default:
 		return o.Kind == image.ObjectDeleted && shmPath(o.Name)
 	}
@@ -229,7 +232,7 @@ func openFileObject(root string, o *object, mode int) (*objectAccess, error) {
 // captureObject copies the contents, or leaves them where they are. It takes ownership of a.
 func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) error {
 	runs, err := a.data(ctx, o.Size)
-	mayStand := p.cfg.mayStand() && (p.cfg.Hold == nil || o.ofPod()) // the other pods of a job run on
+	mayStand := p.cfg.mayStand() && (p.cfg.Lingered == nil || o.ofPod()) // the other pods of a job run on
 	if err == nil && mayStand && p.tentative.stands() != "" {
 		o.pages = lend(a, runs)
 		return nil

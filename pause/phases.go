@@ -121,12 +121,11 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 func (p *Pod) endStall(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	err := p.closeInventory()
-	p.lingers = false
 	if p.tentative != nil {
 		p.tentative.dropCopies() // of a checkpoint that failed
 		p.tentative.letGo(false)
 	}
-	return errors.Join(err, p.group.thaw(ctx))
+	return errors.Join(err, p.group.thaw(ctx), p.lingered(ctx))
 }
 
 func (p *Pod) closeInventory() error {
@@ -180,7 +179,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	snap.startCopies(ctx)
 	p.group.fixLimit(true)
 	snap.room = noLimit // the brake enforces the limit
-	if p.cfg.Hold == nil {
+	if p.cfg.Lingered == nil {
 		snap.room = p.group.room()
 	}
 	for i, q := range procs {
@@ -303,7 +302,7 @@ func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 // thaw ends a stall. The streams are trimmed when the ranks run again.
 func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 	stand := e.Op == opResume && p.mustStand()
-	if stand && p.cfg.Hold == nil {
+	if stand && p.cfg.Lingered == nil {
 		return fmt.Errorf("epoch %d is nowhere but in the frozen processes, write it first: %w", e.Epoch, ErrOrder)
 	}
 	var unsettled error
@@ -314,12 +313,12 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 		p.state.Phase = Torn
 		return unsettled
 	}
-	if e.Op == opResume && p.tentative != nil && unsettled == nil {
-		p.startBrake()
+	if e.Op == opResume && p.tentative != nil && !stand {
+		stand = p.startBrake()
 	}
 	var err error
 	if stand {
-		err = p.linger()
+		r.Held, err = true, p.linger()
 	} else {
 		err = p.endStall(ctx)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
@@ -24,7 +25,7 @@ type Pod struct {
 	committed *snapshot             // of state.Committed
 	loaded    loaded                // between Load and Rollback
 	inventory *inventory            // of the stall under way
-	lingers   bool                  // the ranks are frozen although they were resumed: see stand.go
+	lingering time.Time             // since when the ranks linger (stand.go); zero if they do not
 	back      *stream.Restored      // the sockets, between Rollback and Release
 	reports   map[podapi.Op]*Report // last answer of each op
 	written   *job.Written          // answer of the last Write
@@ -123,11 +124,10 @@ func (p *Pod) CaptureRecv(ctx context.Context, epoch job.Epoch) (*Report, error)
 }
 
 // Resume lets the ranks go on. peers are the marks of the other ends of this
-// pod's connections. With Config.Hold, the ranks of a held epoch (Report.Held) go on only when it is
-// written or given up.
+// pod's connections. If memory is short, the ranks of a job go on later: see Config.Lingered.
 //
 // Expected errors: ErrOrder, also when the epoch is held and not written, without
-// Config.Hold; *Refusal when the marks do not fit (the ranks run
+// Config.Lingered; *Refusal when the marks do not fit (the ranks run
 // all the same; Abandon the epoch); stream.ErrTorn, with promoted connections (the ranks stay
 // frozen until a recovery).
 func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {

@@ -22,7 +22,7 @@ import (
 func scarce(t *testing.T, b Backing, p *program) (*Pod, *image.JobDir, *atomic.Int64) {
 	t.Helper()
 	pod, dir := newPodBacked(t, nil, b, p)
-	pod.cfg.Hold = func(context.Context, bool) error { return nil }
+	pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
 	pod.group.cfg = pod.cfg
 	left := &atomic.Int64{}
 	left.Store(1 << 30)
@@ -222,23 +222,20 @@ func TestLean(t *testing.T) {
 
 	pod, dir, left = scarce(t, BackingAuto, start(t, build(t, "reaper")))
 	pod.thrift.left = 1
-	held := make(chan bool, 2)
-	pod.cfg.Hold = func(_ context.Context, stand bool) error {
-		if !stand && pod.Copies() != 0 {
+	pod.cfg.Lingered = func(context.Context, time.Duration) error {
+		if pod.Copies() != 0 {
 			t.Error("the program goes on before its copy is freed")
 		}
-		held <- stand
 		return nil
 	}
 	mustCapture(t, pod, 1, "copy")
 	left.Store(0)
-	if _, err := pod.Relieve(dir, time.Minute); err != nil || !<-held {
+	if _, err := pod.Relieve(dir, time.Minute); err != nil {
 		t.Fatal(err)
 	}
+	awaitLinger(t, pod, true)
 	keepEpoch(t, pod, dir, 1)
-	if len(held) != 1 || <-held {
-		t.Error("the program is still held")
-	}
+	runsFree(t, pod.group.pids()[0], "after the write")
 }
 
 // TestRoomForRollback: a program was larger at the epoch, and the memory that it has freed since is

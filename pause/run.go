@@ -40,9 +40,7 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 			return r, nil
 		}
 	}
-	if p.lingers && len(acts) > 0 && e.Op != opResume {
-		acts = append([]Action{ActThaw}, acts...)
-	}
+	acts = p.afterLinger(e, acts)
 	r := newReport()
 	var failed error
 	for _, act := range acts {

@@ -272,7 +272,14 @@ func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source
 		q.stale.Store(err != nil)
 		return err
 	}
-	src.end = child.Discard
+	q.kept.Add(1)
+	src.end = func() error {
+		defer q.letTracerGo()
+		if m != nil {
+			p.group.giveBuffer(m.buf)
+		}
+		return child.Discard()
+	}
 	src.drop = func(ctx context.Context, ranges ...kernel.Range) error {
 		ranges = intersect(kernel.Joined(ranges), inherited)
 		err := giveBack(ctx, child, ranges)
@@ -286,10 +293,6 @@ func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source
 		return nil
 	}
 	src.apart, c.copied = m, total(apart)
-	src.end = func() error {
-		p.group.giveBuffer(m.buf)
-		return child.Discard()
-	}
 	p.tentative.copies.Go(func() error { return q.copyNow(p.tentative.copyCtx, c, m, apart, 1) })
 	return nil
 }

@@ -1,32 +1,67 @@
 package pause
 
-import "context"
+import (
+	"context"
+	"time"
 
-// Memory that has no room for a copy and that no fork preserves is written from the frozen processes
-// themselves. Without Config.Hold the caller writes before it resumes. The image of a job needs the marks
-// that Resume brings, so there Resume does all else, and the ranks linger: they stay frozen until the
-// image is written or another step is taken. A brake alone would not do, as anybody may send SIGCONT.
+	"github.com/lampause/lampause/internal/podapi"
+)
+
+// The ranks of a job linger when they are frozen although the pod was resumed: the image of a job needs
+// the marks that Resume brings, so it cannot be written before. They linger while a brake wants it, or,
+// if memory has no room for a copy and no fork preserves it, until that is written. Any other step ends it.
+//
+// SIGSTOP would not do. Anybody may send SIGCONT, and programs notice it: orterun prints a line.
 
 // mayStand reports whether the processes may be kept frozen for as long as an image is written.
-func (c *Config) mayStand() bool { return c.Backing == BackingDisk || c.Hold != nil }
+func (c *Config) mayStand() bool { return c.Backing == BackingDisk || c.Lingered != nil }
 
 // mustStand reports whether the tentative epoch is nowhere but in the frozen processes.
 func (p *Pod) mustStand() bool {
 	return p.tentative != nil && p.tentative.stands() != "" && !p.state.Written
 }
 
+func (p *Pod) lingers() bool { return !p.lingering.IsZero() }
+
 // linger is endStall for ranks that stay frozen.
 func (p *Pod) linger() error {
-	p.lingers = true
+	if !p.lingers() {
+		p.lingering = time.Now()
+	}
 	return p.closeInventory()
 }
 
 // endLinger resumes ranks that linger.
 func (p *Pod) endLinger(ctx context.Context) error {
-	if !p.lingers {
+	if !p.lingers() {
 		return nil
 	}
 	return p.endStall(ctx)
+}
+
+// afterLinger returns the actions of a step, preceded by what ends a linger. A recovery takes the ranks
+// over as they are.
+func (p *Pod) afterLinger(e Event, acts []Action) []Action {
+	switch {
+	case !p.lingers() || len(acts) == 0 || e.Op == opResume:
+		return acts
+	case e.Op == podapi.OpStop:
+		p.lingering = time.Time{}
+		p.tentative.letGo(false)
+		return acts
+	}
+	return append([]Action{ActThaw}, acts...)
+}
+
+// lingered is called when the ranks are thawed.
+func (p *Pod) lingered(ctx context.Context) error {
+	if !p.lingers() {
+		return nil
+	}
+	stood := time.Since(p.lingering)
+	p.lingering = time.Time{}
+	p.cfg.Log.Info().Float64("stood_ms", ms(stood)).Msg("the ranks waited for their image, as memory is short")
+	return p.cfg.Lingered(ctx, stood)
 }
 
 // hold records that the processes must stay frozen until the image is written, and why.

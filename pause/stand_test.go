@@ -2,12 +2,10 @@ package pause
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -18,14 +16,12 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// withoutRoom returns the pod of a job that has no room for copies, and whether its brake holds the ranks.
-func withoutRoom(t *testing.T, p *program) (*Pod, *image.JobDir, *atomic.Bool) {
+// withoutRoom returns the pod of a job that has no room for copies.
+func withoutRoom(t *testing.T, p *program) (*Pod, *image.JobDir) {
 	t.Helper()
-	pod, dir := newPod(t, nil, p)
-	held := &atomic.Bool{}
-	pod.cfg.Budget, pod.cfg.Hold = 1, func(_ context.Context, stand bool) error { held.Store(stand); return nil }
-	pod.group.cfg = pod.cfg
-	return pod, dir, held
+	pod, dir, _ := scarce(t, BackingAuto, p)
+	pod.cfg.Budget, pod.group.cfg.Budget = 1, 1
+	return pod, dir
 }
 
 // TestLinger: ranks whose memory neither a copy nor a fork can keep stay frozen after Resume, even
@@ -39,7 +35,7 @@ func TestLinger(t *testing.T) {
 	for program, args := range map[string][]string{"reaper": nil, "script": {"open 5 " + shared, "wait"}} {
 		t.Run(program, func(t *testing.T) {
 			p := start(t, build(t, program), args...)
-			pod, dir, held := withoutRoom(t, p)
+			pod, dir := withoutRoom(t, p)
 			for i, end := range []func(e job.Epoch, want []map[kernel.Range][]byte){
 				func(e job.Epoch, want []map[kernel.Range][]byte) {
 					keepEpoch(t, pod, dir, e)
@@ -54,17 +50,15 @@ func TestLinger(t *testing.T) {
 			} {
 				e := job.Epoch(i + 1)
 				r, err := capture(testCtx(t), pod, e)
-				if err != nil || !r.Held || !held.Load() {
-					t.Fatalf("epoch %d: %v, %+v, held %v", e, err, r, held.Load())
+				if err != nil || !r.Held {
+					t.Fatalf("epoch %d: %v, %+v", e, err, r)
 				}
 				want := frozenMemory(t, pod)
 				err = unix.Kill(p.pid(), unix.SIGCONT)
 				if st, serr := proc.ReadStatus(p.pid()); errors.Join(err, serr) != nil || st.TracerPid == 0 {
 					t.Fatalf("epoch %d: not frozen after Resume: %v, %v", e, err, serr)
 				}
-				if end(e, want); held.Load() {
-					t.Errorf("epoch %d: the brake still holds", e)
-				}
+				end(e, want)
 				runsFree(t, p.pid(), "after the epoch")
 			}
 		})
@@ -82,7 +76,7 @@ func TestNoLingerForFiles(t *testing.T) {
 	if err := os.Remove(large); err != nil {
 		t.Fatal(err)
 	}
-	pod, _, _ := withoutRoom(t, p)
+	pod, _ := withoutRoom(t, p)
 	if _, err := capture(testCtx(t), pod, 1); err == nil || !strings.Contains(err.Error(), "no room for a copy of") || !strings.Contains(err.Error(), large) {
 		t.Errorf("checkpoint: %v", err)
 	}

@@ -52,15 +52,15 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 	}
 	p.state.Written = true
 	p.written = &written
-	if err := p.endLinger(ctx); err != nil {
-		return nil, fmt.Errorf("pause: write epoch %d: resume the ranks: %w", epoch, err)
-	}
-	if snap.brake != nil {
+	if snap.brake != nil || p.lingers() {
 		if _, err := p.relieve(); err != nil { // before the ranks go on
 			p.cfg.Log.Warn().Err(err).Msg("copies of memory are kept although it is short")
 		}
 		snap.brake.release()
 		snap.brake = nil
+	}
+	if err := p.endLinger(ctx); err != nil {
+		return nil, fmt.Errorf("pause: write epoch %d: resume the ranks: %w", epoch, err)
 	}
 	return &written, nil
 }

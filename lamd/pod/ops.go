@@ -92,6 +92,15 @@ func (s *supervisor) thawed(ctx context.Context) error {
 	return s.procs.Holds.Settle(context.WithoutCancel(ctx), false)
 }
 
+// lingered is called when ranks go on that have waited for their image.
+func (s *supervisor) lingered(ctx context.Context, stood time.Duration) error {
+	s.procs.Stood(stood)
+	if err := s.thawed(ctx); !errors.Is(err, launch.ErrGone) {
+		return err
+	}
+	return nil // no ranks are left to continue
+}
+
 // standStill stops PMI and input after the ranks were frozen.
 func (s *supervisor) standStill() {
 	s.mpi.Pause()
@@ -189,6 +198,9 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	switch {
 	case err == nil:
 		err = s.thawed(ctx)
+		if r.Held {
+			s.consent.ContinueLater()
+		}
 		s.goOn()
 	case errors.Is(err, stream.ErrTorn):
 		s.events.Add(podapi.Event{Kind: record.Torn, Text: stream.ErrTorn.Error()})

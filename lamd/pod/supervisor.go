@@ -172,7 +172,7 @@ func (s *supervisor) makeParts() error {
 		return err
 	}
 	s.engine, err = engine.New(engine.Config{
-		Pod: s.spec, Ranks: s.members, Processes: s.procs, Hold: s.holdForMemory, Undone: s.files.Undone, Overdue: s.overdue, Hosts: s.link, Log: s.log,
+		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Overdue: s.overdue, Hosts: s.link, Log: s.log,
 	})
 	if err != nil {
 		return err
@@ -186,17 +186,6 @@ func (s *supervisor) makeParts() error {
 		Mourns:    s.procs.Mourns,
 	}, s.engine.Streams(), s.log)
 	return nil
-}
-
-// holdForMemory stops the ranks while an image is written and memory is short.
-func (s *supervisor) holdForMemory(ctx context.Context, stand bool) error {
-	if stand {
-		return s.procs.Holds.Take(ctx, launch.ByMemory)
-	}
-	if err := s.procs.Holds.Drop(ctx, launch.ByMemory); !errors.Is(err, launch.ErrGone) {
-		return err
-	}
-	return nil // no ranks are left to continue
 }
 
 func (s *supervisor) lamdSocket() string {

@@ -39,9 +39,12 @@ const (
 	nameSize   = 64
 	version    = 1
 	magic      = "lampause"
-	mappedPath = "/memfd:lampause"
+	mappedPath = "/memfd:" + PageName
 	seals      = unix.F_SEAL_SEAL | unix.F_SEAL_SHRINK | unix.F_SEAL_GROW
 )
+
+// PageName is the name of the memfd of a program that takes part.
+const PageName = "lampause"
 
 // page is the shared page of one process.
 type page struct {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -180,9 +181,15 @@ func (p *Programs) await(ctx context.Context, a *asked) error {
 
 // Continue notifies the programs that the checkpoint is over or was abandoned. It does not wait for
 // the callbacks.
-func (p *Programs) Continue() {
+func (p *Programs) Continue() { p.continueWithin(p.cfg.Patience) }
+
+// ContinueLater is Continue for ranks that stay frozen for now. Their callbacks have no time limit;
+// one that hangs is named at the next checkpoint.
+func (p *Programs) ContinueLater() { p.continueWithin(math.MaxInt64) }
+
+func (p *Programs) continueWithin(patience time.Duration) {
 	if p.ready != nil {
-		p.tell(p.ready, wishes.Continued, false)
+		p.tell(p.ready, wishes.Continued, false, patience)
 		p.ready = nil
 	}
 }
@@ -206,18 +213,18 @@ func (p *Programs) Back(ctx context.Context, e wishes.Event, still bool) error {
 	if err != nil {
 		return fmt.Errorf("callbacks cannot run after the recovery: %w", refusal(ctx, err, whose))
 	}
-	p.tell(&asked{Programs: all, whose: whose}, e, still)
+	p.tell(&asked{Programs: all, whose: whose}, e, still, p.cfg.Patience)
 	return nil
 }
 
 // tell triggers the callbacks, and watches how they end unless the ranks stay stopped.
-func (p *Programs) tell(a *asked, e wishes.Event, still bool) {
+func (p *Programs) tell(a *asked, e wishes.Event, still bool, patience time.Duration) {
 	a.Tell(e)
 	if still || a.Len() == 0 {
 		p.close(a)
 		return
 	}
-	ctx, stop := context.WithTimeout(context.Background(), p.cfg.Patience)
+	ctx, stop := context.WithTimeout(context.Background(), patience)
 	after := &aftermath{stop: stop, over: make(chan struct{})}
 	p.mu.Lock()
 	p.last = after

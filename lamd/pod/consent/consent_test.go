@@ -191,6 +191,23 @@ func TestClosedDescriptor(t *testing.T) {
 	}
 }
 
+// TestContinueLater: callbacks are not blamed for the time in which their ranks wait for an image.
+func TestContinueLater(t *testing.T) {
+	b := with(t, 0)
+	b.say("register")
+	<-b.here
+	if err := b.Prepare(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	b.wants(before)
+	b.cfg.Patience = time.Nanosecond
+	b.ContinueLater()
+	b.wants(goesOn)
+	if <-b.last.over; len(b.said) > 0 {
+		t.Error(<-b.said)
+	}
+}
+
 // TestSection: who is in a critical section is named while the checkpoint waits, and when it
 // is given up. A later try may succeed.
 func TestSection(t *testing.T) {

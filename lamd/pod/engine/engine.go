@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -32,10 +33,10 @@ type Config struct {
 	Pod       podapi.PodSpec
 	Ranks     func() []Rank
 	Processes Processes
-	Hold      func(ctx context.Context, stand bool) error // as in pause.Config
-	Undone    func(path string) bool                      // likewise
-	Overdue   func() bool                                 // the lease ran out so long ago that the pod may have been replaced
-	Hosts     stream.Hosts                                // for a job whose connections are promoted
+	Lingered  func(ctx context.Context, stood time.Duration) error // as in pause.Config
+	Undone    func(path string) bool                               // likewise
+	Overdue   func() bool                                          // the lease ran out so long ago that the pod may have been replaced
+	Hosts     stream.Hosts                                         // for a job whose connections are promoted
 	Log       zerolog.Logger
 }
 
@@ -113,7 +114,7 @@ func New(cfg Config) (*Engine, error) {
 		pod: pause.New(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
-			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Hold: cfg.Hold,
+			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Lingered: cfg.Lingered,
 			Undone: cfg.Undone, Permit: cfg.permit, Removed: journal.Removed,
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		}),
@@ -146,7 +147,7 @@ func (e *Engine) setRanks(ranks []Rank) error {
 func outcome(r *pause.Report, err error) (podapi.PhaseReply, error) {
 	var out podapi.PhaseReply
 	if r != nil {
-		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: r.Notes, Promoted: r.Promoted}
+		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: r.Notes, Promoted: r.Promoted, Held: r.Held}
 	}
 	return out, markRetry(err)
 }

@@ -16,10 +16,9 @@ type Holder string
 
 // The reasons.
 const (
-	ByLease  Holder = "lease"
-	ByUser   Holder = "user"
-	ByMemory Holder = "memory"
-	ByEnd    Holder = "end"
+	ByLease Holder = "lease"
+	ByUser  Holder = "user"
+	ByEnd   Holder = "end"
 )
 
 // Holds stops the ranks for as long as there is a Holder.
@@ -35,10 +34,9 @@ type Holds struct {
 	signal  func(context.Context, unix.Signal) error
 	overdue func() bool // as in Config
 
-	mu     sync.Mutex               // guards below, and the order of signals
-	set    map[Holder]time.Time     // since when
-	stood  map[Holder]time.Duration // total time, of holders that were dropped
-	lately bool                     // a holder was dropped since Freezing or Settle
+	mu     sync.Mutex // guards below, and the order of signals
+	set    map[Holder]bool
+	lately bool // a holder was dropped since Freezing or Settle
 	// asleep means that nothing runs in the pod yet, so pod-init is not asked to send signals. It
 	// could not answer while it waits for the file server of a program or its directory.
 	asleep bool
@@ -59,8 +57,7 @@ func (h *Holds) Take(ctx context.Context, who Holder) error {
 func (h *Holds) Drop(ctx context.Context, who Holder) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	since, on := h.set[who]
-	if !on {
+	if !h.set[who] {
 		return nil
 	}
 	if len(h.set) == 1 {
@@ -70,7 +67,6 @@ func (h *Holds) Drop(ctx context.Context, who Holder) error {
 	}
 	delete(h.set, who)
 	h.lately = true
-	h.stood[who] += time.Since(since)
 	return nil
 }
 
@@ -88,22 +84,9 @@ func (h *Holds) admit(ctx context.Context) error {
 
 func (h *Holds) add(who Holder) {
 	if h.set == nil {
-		h.set, h.stood = map[Holder]time.Time{}, map[Holder]time.Duration{}
+		h.set = map[Holder]bool{}
 	}
-	if _, on := h.set[who]; !on {
-		h.set[who] = time.Now()
-	}
-}
-
-// Stood returns the total time for which the ranks were held for a reason.
-func (h *Holds) Stood(who Holder) time.Duration {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	d := h.stood[who]
-	if since, on := h.set[who]; on {
-		d += time.Since(since)
-	}
-	return d
+	h.set[who] = true
 }
 
 // Lift lets the ranks go on although they are held, for an operation that
@@ -128,7 +111,7 @@ func (h *Holds) Lift(ctx context.Context) error {
 func (h *Holds) Continuing(f func() error) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, held := h.set[ByLease]; held || h.unleased() {
+	if h.set[ByLease] || h.unleased() {
 		return ErrUnleased
 	}
 	return f()

@@ -26,7 +26,7 @@ func TestHeldUntilTheRelease(t *testing.T) {
 	do(h.Settle(t.Context(), stopped))
 	do(h.Settle(t.Context(), h.Any()))
 	stopped = h.Any()
-	h.Note(ByMemory)
+	h.Note(ByUser)
 	do(h.Settle(t.Context(), stopped))
 	if want := []unix.Signal{unix.SIGCONT, unix.SIGCONT, unix.SIGSTOP}; !slices.Equal(sent, want) {
 		t.Errorf("sent %v, want %v", sent, want)

@@ -11,14 +11,14 @@ import (
 type meter struct {
 	quiet reading // when the ranks began, or the last checkpoint was over
 	begun reading // when the ranks went on after the stall
+
+	stood time.Duration // how long they were frozen since, for lack of memory
 }
 
-// reading is a sample of how long processes have waited for a processor, and have been stopped for
-// lack of memory.
+// reading is a sample of how long processes have waited for a processor.
 type reading struct {
 	at     time.Time
 	waited map[int]time.Duration
-	stood  time.Duration
 }
 
 // lost compares a reading at the end of a checkpoint with the earlier ones. On a busy machine
@@ -40,12 +40,12 @@ func (m *meter) lost(end reading) time.Duration {
 		more := waited - before - time.Duration(share*float64(end.at.Sub(m.begun.at)))
 		most = max(most, more)
 	}
-	return most + end.stood - m.begun.stood
+	return most + m.stood
 }
 
 // read takes a reading of all processes of the ranks.
 func (p *Processes) read() reading {
-	r := reading{at: time.Now(), waited: map[int]time.Duration{}, stood: p.Holds.Stood(ByMemory)}
+	r := reading{at: time.Now(), waited: map[int]time.Duration{}}
 	for _, pid := range p.pids() {
 		if d, err := proc.Waited(pid); err == nil { // else it has ended
 			r.waited[pid] = d
@@ -60,6 +60,13 @@ func (p *Processes) Resumed() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.meter.begun = now
+}
+
+// Stood says that the ranks have waited for their image.
+func (p *Processes) Stood(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.meter.stood += d
 }
 
 // over restarts the meter after a checkpoint or a start, and returns the run time that the ranks lost.
