@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -154,7 +155,7 @@ func summary(procs []*captured) string {
 	n := map[Backing]int{}
 	for _, c := range procs {
 		n[c.choice.backing()]++
-		if most == nil || c.copied > most.copied {
+		if most == nil || cmp.Or(cmp.Compare(c.copied, most.copied), cmp.Compare(c.pages.bytes(), most.pages.bytes())) > 0 {
 			most = c
 		}
 	}

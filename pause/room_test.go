@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"fmt"
 	"os"
 	"testing"
 	"testing/fstest"

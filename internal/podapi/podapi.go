@@ -128,6 +128,7 @@ type PhaseReply struct {
 	Copies    int64              `json:"copies,omitempty"`     // Write: bytes taken by copies of the ranks' memory
 	Promoted  int                `json:"promoted,omitempty"`   // Resume: the pod's ends of connections that are on the hosts' own network
 	Held      bool               `json:"held,omitempty"`       // CaptureRecv, Resume: the ranks wait for their image
+	StoodMS   float64            `json:"stood_ms,omitempty"`   // Write: for how long they did
 	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit: how much run time the ranks lost to the checkpoint after the stall
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
 	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what was not restored, such as overwritten files

@@ -94,7 +94,7 @@ func (s *supervisor) thawed(ctx context.Context) error {
 
 // lingered is called when ranks go on that have waited for their image.
 func (s *supervisor) lingered(ctx context.Context, stood time.Duration) error {
-	s.procs.Stood(stood)
+	s.stood.Add(int64(stood))
 	if err := s.thawed(ctx); !errors.Is(err, launch.ErrGone) {
 		return err
 	}
@@ -194,6 +194,7 @@ func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch) (poda
 
 // resume ends the stall. A torn pod reports that in an event, which reaches every leader.
 func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	s.stood.Store(0)
 	r, err := s.engine.Resume(ctx, q.Peers, q.Promote)
 	switch {
 	case err == nil:
@@ -245,7 +246,8 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	}
 	w = image.Brief(w)
 	w.Stay = s.stay
-	return podapi.PhaseReply{Written: &w, Bytes: w.Size(), Copies: s.engine.Copies()}, nil
+	stood := float64(s.stood.Load()) / float64(time.Millisecond)
+	return podapi.PhaseReply{Written: &w, Bytes: w.Size(), Copies: s.engine.Copies(), StoodMS: stood}, nil
 }
 
 // commit makes e the epoch to return to. The log may still return to an earlier epoch, down to

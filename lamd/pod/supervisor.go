@@ -65,6 +65,7 @@ type supervisor struct {
 	kept      atomic.Pointer[extra]         // of the newest committed epoch, nil before the first
 	tentative *extra                        // of the checkpoint under way; only ops use it, which run one at a time
 	stay      job.Stay                      // likewise: files that a recovery to that epoch leaves unchanged
+	stood     atomic.Int64                  // ns for which the ranks have waited for the image of the last checkpoint
 	back      wishes.Event                  // likewise: how the ranks came back to an epoch
 }
 

@@ -35,6 +35,7 @@ type checkpoint struct {
 	left     int  // pods whose image is not on enough nodes yet
 	times    map[string]float64
 	stallMS  float64
+	stoodMS  float64 // the part of it for which the slowest pod waited for its image
 	bytes    int64
 	backing  string // how the pod with the most memory kept it
 	kept     int64  // the size of that pod's memory
@@ -223,6 +224,9 @@ func (c *conductor) write(r *checkpoint) {
 		r.images[p] = im
 		r.bytes += im.bytes
 		r.copies += rep.Copies
+		if more := rep.StoodMS - r.stoodMS; more > 0 { // ranks wait for each other
+			r.stallMS, r.stoodMS = r.stallMS+more, rep.StoodMS
+		}
 		c.replicate(r, im)
 	}, func() {})
 }

@@ -86,11 +86,13 @@ func TestCheckpoint(t *testing.T) {
 		return Done{Reply: &podapi.PhaseReply{Written: w}}
 	}
 	s.until(s.now + 50*time.Millisecond)
-	s.answer(wrote(3, 4), "write 0")
+	d := wrote(3, 4)
+	d.Reply.StoodMS = 20
+	s.answer(d, "write 0")
 	s.until(s.now + 10*time.Millisecond)
 	s.answer(Done{}, "copy 0")
-	d := wrote(1)
-	d.Reply.Bytes = 20
+	d = wrote(1)
+	d.Reply.Bytes, d.Reply.StoodMS = 20, 30
 	s.answer(d, "write 1")
 	if got := s.epochsSaid(); got != "begin" {
 		t.Errorf("before all copies: %s", got)
@@ -102,10 +104,10 @@ func TestCheckpoint(t *testing.T) {
 	}
 	e := s.job().Newest()
 	want := map[string]float64{"freeze": 2, "capture": 3, "copy": 4, "resume": 1, "write": 70, "memory": 5}
-	if e.StallMS != 10 || e.Bytes != 27 || e.SetDigest != setDigest(map[job.PodIndex]string{0: "d", 1: "d"}) || !maps.Equal(e.TimesMS, want) {
+	if e.StallMS != 40 || e.Bytes != 27 || e.SetDigest != setDigest(map[job.PodIndex]string{0: "d", 1: "d"}) || !maps.Equal(e.TimesMS, want) {
 		t.Errorf("%+v", e)
 	}
-	if got := s.answers(); len(got) != 1 || got[0].Failure != nil || got[0].Epoch != 2 || got[0].Bytes != 27 || got[0].StallMS != 10 {
+	if got := s.answers(); len(got) != 1 || got[0].Failure != nil || got[0].Epoch != 2 || got[0].Bytes != 27 || got[0].StallMS != 40 {
 		t.Errorf("%+v", got)
 	}
 	if q := s.find("commit 1").(Call).Request; q.SetDigest != e.SetDigest || q.RaftIndex != e.Index || q.Epoch != 2 || e.Index == 0 { //nolint:errcheck,forcetypeassert // by its name

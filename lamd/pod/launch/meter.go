@@ -11,8 +11,6 @@ import (
 type meter struct {
 	quiet reading // when the ranks began, or the last checkpoint was over
 	begun reading // when the ranks went on after the stall
-
-	stood time.Duration // how long they were frozen since, for lack of memory
 }
 
 // reading is a sample of how long processes have waited for a processor.
@@ -40,7 +38,7 @@ func (m *meter) lost(end reading) time.Duration {
 		more := waited - before - time.Duration(share*float64(end.at.Sub(m.begun.at)))
 		most = max(most, more)
 	}
-	return most + m.stood
+	return most
 }
 
 // read takes a reading of all processes of the ranks.
@@ -60,13 +58,6 @@ func (p *Processes) Resumed() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.meter.begun = now
-}
-
-// Stood says that the ranks have waited for their image.
-func (p *Processes) Stood(d time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.meter.stood += d
 }
 
 // over restarts the meter after a checkpoint or a start, and returns the run time that the ranks lost.

@@ -17,13 +17,12 @@ func TestLost(t *testing.T) {
 		end  reading
 		want time.Duration
 	}{
-		"nothing was begun":     {meter{quiet: at(0, nil)}, at(9, waits{1: second}), 0},
-		"the slowest counts":    {meter{at(0, waits{1: 0, 2: 0}), at(10, waits{1: 0, 2: 0}), 0}, at(12, waits{1: second, 2: second / 2}), second},
-		"as busy as before":     {meter{at(0, waits{1: 0}), at(10, waits{1: 5 * second}), 0}, at(12, waits{1: 6 * second}), 0},
-		"busier than before":    {meter{at(0, waits{1: 0}), at(10, waits{1: 5 * second}), 0}, at(12, waits{1: 7 * second}), second},
-		"calmer than before":    {meter{at(0, waits{1: 0}), at(10, waits{1: 5 * second}), 0}, at(12, waits{1: 5 * second}), 0},
-		"a new process":         {meter{at(0, waits{1: 0}), at(10, waits{1: 0}), 0}, at(12, waits{1: 0, 7: second}), 0},
-		"held for their memory": {meter{at(0, waits{1: 0}), at(10, waits{1: 0}), 2 * second}, at(12, waits{1: second}), 3 * second},
+		"nothing was begun":  {meter{quiet: at(0, nil)}, at(9, waits{1: second}), 0},
+		"the slowest counts": {meter{at(0, waits{1: 0, 2: 0}), at(10, waits{1: 0, 2: 0})}, at(12, waits{1: second, 2: second / 2}), second},
+		"as busy as before":  {meter{at(0, waits{1: 0}), at(10, waits{1: 5 * second})}, at(12, waits{1: 6 * second}), 0},
+		"busier than before": {meter{at(0, waits{1: 0}), at(10, waits{1: 5 * second})}, at(12, waits{1: 7 * second}), second},
+		"calmer than before": {meter{at(0, waits{1: 0}), at(10, waits{1: 5 * second})}, at(12, waits{1: 5 * second}), 0},
+		"a new process":      {meter{at(0, waits{1: 0}), at(10, waits{1: 0})}, at(12, waits{1: 0, 7: second}), 0},
 	} {
 		if got := c.m.lost(c.end); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
