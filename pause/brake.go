@@ -2,8 +2,14 @@ package pause
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"runtime"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // brake keeps the ranks of a job from running out of memory while an image is written from a frozen
@@ -58,7 +64,7 @@ func (p *Pod) startBrake() (stand bool) {
 	return b.squeeze.stand(false, b.squeeze.begin, b.forked())
 }
 
-// applyBrake freezes or resumes the ranks. What fails is tried again at the next look.
+// applyBrake freezes or resumes the ranks. It holds those that stop even if others do not.
 func (p *Pod) applyBrake(ctx context.Context, b *brake) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,13 +77,27 @@ func (p *Pod) applyBrake(ctx context.Context, b *brake) {
 	case !stand:
 		err = p.endLinger(ctx)
 	case !p.lingers():
-		if _, err = p.group.freeze(ctx, stopLimit); err == nil {
-			err = p.linger()
-		}
+		err = errors.Join(p.group.freezeEach(ctx), p.linger())
 	}
 	if err != nil {
 		p.cfg.Log.Warn().Err(err).Msg("ranks not held, or not let go")
 	}
+}
+
+// freezeEach freezes the ranks, and leaves them frozen whatever fails.
+func (g *group) freezeEach(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stopLimit)
+	defer cancel()
+	var eg errgroup.Group
+	for _, r := range g.ranks {
+		eg.Go(func() error {
+			if err := g.freezeTree(ctx, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
+				return fmt.Errorf("rank %d: %w", r.Rank, err)
+			}
+			return nil
+		})
+	}
+	return eg.Wait()
 }
 
 // forked returns the bytes that the frozen copies still have.

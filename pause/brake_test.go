@@ -191,22 +191,29 @@ func TestBrake(t *testing.T) {
 	}
 }
 
-// TestBrakeAfterAnEnd: the brake finds that a process has ended. Its fork is still needed for the image.
+// TestBrakeAfterAnEnd: the brake finds that a rank has ended. It holds the other, and the fork of the
+// first is still needed for the image.
 func TestBrakeAfterAnEnd(t *testing.T) {
-	p := start(t, build(t, "shm"), t.TempDir()+"/out", "100000000")
-	pod, dir, left := scarce(t, BackingDisk, p)
+	first, second := start(t, build(t, "big"), "8", "1"), start(t, build(t, "big"), "8", "1")
+	pod, dir, left := scarce(t, BackingDisk, first, second)
 	mustCapture(t, pod, 1, "disk")
-	child := pod.tentative.procs[1].pid
-	if err := errors.Join(unix.Kill(p.pid(), unix.SIGSTOP), unix.Kill(child, unix.SIGKILL)); err != nil {
-		t.Fatal(err)
-	}
-	for ctx := testCtx(t); !proc.Ended(child) && ctx.Err() == nil; {
-		time.Sleep(time.Millisecond)
-	}
+	kill(t, first)
 	left.Store(0)
 	awaitLinger(t, pod, true)
-	if pod.group.known(child) != nil {
-		t.Fatal("the child is not forgotten")
+	if pod.group.known(first.pid()) != nil {
+		t.Fatal("the rank is not forgotten")
 	}
 	keepEpoch(t, pod, dir, 1)
+	runsFree(t, second.pid(), "after the epoch")
+}
+
+// kill kills a program, and waits until it runs no more.
+func kill(t *testing.T, p *program) {
+	t.Helper()
+	if err := unix.Kill(p.pid(), unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	for ctx := testCtx(t); !proc.Ended(p.pid()) && ctx.Err() == nil; {
+		time.Sleep(time.Millisecond)
+	}
 }

@@ -242,9 +242,12 @@ func (p *Pod) giveWay() {
 			p.group.wipe(m.buf)
 		}
 	}
-	p.group.dropSpares() // before a brake lets the ranks go on
+	p.group.dropSpares()
 	snap.release(p.group)
 	p.tentative = nil
+	if err := p.endLinger(context.Background()); err != nil { // Abandon may have to wait for the disk
+		p.cfg.Log.Warn().Err(err).Msg("ranks not let go")
+	}
 	p.thrift.gaveWay(snap.epoch)
 	p.cfg.Log.Info().Uint64("epoch", uint64(snap.epoch)).Msg("the checkpoint is given up, as the ranks need the memory of its copy")
 }

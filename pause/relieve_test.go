@@ -19,9 +19,9 @@ import (
 )
 
 // scarce returns the pod of a job, and the memory that it finds available: 1 GB at first.
-func scarce(t *testing.T, b Backing, p *program) (*Pod, *image.JobDir, *atomic.Int64) {
+func scarce(t *testing.T, b Backing, p ...*program) (*Pod, *image.JobDir, *atomic.Int64) {
 	t.Helper()
-	pod, dir := newPodBacked(t, nil, b, p)
+	pod, dir := newPodBacked(t, nil, b, p...)
 	pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
 	pod.group.cfg = pod.cfg
 	left := &atomic.Int64{}

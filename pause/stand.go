@@ -2,9 +2,13 @@ package pause
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/proc"
 )
 
 // The ranks of a job linger when they are frozen although the pod was resumed: the image of a job needs
@@ -39,8 +43,8 @@ func (p *Pod) endLinger(ctx context.Context) error {
 	return p.endStall(ctx)
 }
 
-// afterLinger returns the actions of a step, preceded by what ends a linger. A recovery takes the ranks
-// over as they are.
+// afterLinger returns the actions of a step, with what ends a linger. The forks go first, so that the
+// ranks have room. Stop takes the ranks over as they are.
 func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 	switch {
 	case !p.lingers() || len(acts) == 0 || e.Op == opResume:
@@ -50,7 +54,21 @@ func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 		p.tentative.letGo(false)
 		return acts
 	}
-	return append([]Action{ActThaw}, acts...)
+	return slices.Insert(acts, slices.Index(acts, ActDropTentative)+1, ActThaw)
+}
+
+// undisturbed checks that no process has ended while memory was read in place: the kernel marks the
+// robust mutexes of a process that ends, also in memory that it shares.
+func (s *snapshot) undisturbed() error {
+	if s.stands() == "" {
+		return nil
+	}
+	for _, c := range s.procs {
+		if proc.Ending(c.pid) {
+			return fmt.Errorf("a process of rank %d ended while it waited for its image: %w", c.rank, kernel.ErrGone)
+		}
+	}
+	return nil
 }
 
 // lingered is called when the ranks are thawed.

@@ -24,15 +24,21 @@ func withoutRoom(t *testing.T, p *program) (*Pod, *image.JobDir) {
 	return pod, dir
 }
 
-// TestLinger: ranks whose memory neither a copy nor a fork can keep stay frozen after Resume, even
-// with a SIGCONT, until the epoch is written or given up. Such jobs once had no checkpoint.
-func TestLinger(t *testing.T) {
+// sharing returns the arguments with which script has 4 MB of shared memory.
+func sharing(t *testing.T) []string {
+	t.Helper()
 	shared := fmt.Sprintf("/dev/shm/pause-room-%d", os.Getpid())
 	if err := os.WriteFile(shared, bytes.Repeat([]byte("x"), 4<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = os.Remove(shared) }()
-	for program, args := range map[string][]string{"reaper": nil, "script": {"open 5 " + shared, "wait"}} {
+	t.Cleanup(func() { _ = os.Remove(shared) })
+	return []string{"open 5 " + shared, "wait"}
+}
+
+// TestLinger: ranks whose memory neither a copy nor a fork can keep stay frozen after Resume, even
+// with a SIGCONT, until the epoch is written or given up. Such jobs once had no checkpoint.
+func TestLinger(t *testing.T) {
+	for program, args := range map[string][]string{"reaper": nil, "script": sharing(t)} {
 		t.Run(program, func(t *testing.T) {
 			p := start(t, build(t, program), args...)
 			pod, dir := withoutRoom(t, p)
@@ -63,6 +69,30 @@ func TestLinger(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestEndWhileLingering: the end of a rank may have changed shared memory, so there is no image.
+func TestEndWhileLingering(t *testing.T) {
+	p := start(t, build(t, "script"), sharing(t)...)
+	pod, dir := withoutRoom(t, p)
+	mustCapture(t, pod, 1, "held")
+	kill(t, p)
+	if _, err := pod.Write(testCtx(t), 1, dir, image.Options{}, Extra{}); !errors.Is(err, kernel.ErrGone) {
+		t.Errorf("write: %v", err)
+	}
+}
+
+// TestGiveWayWhileLingering: the ranks go on at once, as no image is coming.
+func TestGiveWayWhileLingering(t *testing.T) {
+	p := start(t, build(t, "script"), sharing(t)...)
+	pod, dir, left := scarce(t, BackingCopy, p)
+	pod.cfg.Budget, pod.group.cfg.Budget = 3<<20, 3<<20 // enough for its private memory
+	mustCapture(t, pod, 1, "held")
+	short(t, pod, dir, left)
+	if pod.tentative != nil {
+		t.Fatal("the epoch is kept")
+	}
+	runsFree(t, p.pid(), "after the epoch gave way")
 }
 
 // TestNoLingerForFiles: ranks of other pods may write to a file while this pod stands, so its contents

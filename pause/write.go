@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,7 +140,7 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 			return storePages(ectx, o.pages, inc.objects[i+1], func() (*image.PageWriter, error) { return w.Object(i + 1) })
 		})
 	}
-	if err := eg.Wait(); err != nil {
+	if err := cmp.Or(eg.Wait(), s.undisturbed()); err != nil {
 		return job.Written{}, err
 	}
 	return w.Commit(ctx, m) // it fails if ctx has ended, so a copy that giveWay wiped never becomes an image

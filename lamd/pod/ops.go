@@ -197,11 +197,11 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	s.stood.Store(0)
 	r, err := s.engine.Resume(ctx, q.Peers, q.Promote)
 	switch {
+	case err == nil && r.Held: // lingered follows
+		s.consent.ContinueLater()
+		s.goOn()
 	case err == nil:
 		err = s.thawed(ctx)
-		if r.Held {
-			s.consent.ContinueLater()
-		}
 		s.goOn()
 	case errors.Is(err, stream.ErrTorn):
 		s.events.Add(podapi.Event{Kind: record.Torn, Text: stream.ErrTorn.Error()})
