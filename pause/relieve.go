@@ -46,11 +46,11 @@ func (g *group) crowds(due int64) (_ bool, again time.Duration) {
 	return pressure(g.inUse, g.available(pids...)-due, min(max(len(pids), g.threads), runtime.NumCPU()))
 }
 
-// copiesFit reports whether all processes can be copied within half of the available memory, and the
+// copiesFit reports whether all processes and what they share can be copied within half of the available memory, and the
 // copies would not have to be freed as soon as they are made.
 func (g *group) copiesFit() bool {
 	pids := g.pids()
-	more := ownMemoryOf(pids)
+	more := residentOf(pids)
 	more += more / 8 // as in makeBuffer
 	g.mu.Lock()
 	defer g.mu.Unlock()
