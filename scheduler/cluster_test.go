@@ -157,6 +157,8 @@ type member struct {
 	done   chan error
 	mu     sync.Mutex
 	terms  []uint64 // in which it led
+
+	rests atomic.Bool // its daemon knows of no job
 }
 
 // silence asks another member for its Silence.
@@ -204,6 +206,7 @@ func (c *cluster) start(i int, voters []Peer) *member {
 			<-ctx.Done()
 		},
 		Silence: m.silence(c.net),
+		Rest:    m.rest,
 		Late:    func(n NodeRef) { c.late.Store(n.Node, true) },
 		Idle:    func(context.Context) bool { return c.idle.Load() },
 	})

@@ -30,6 +30,7 @@ type witness struct {
 	requests chan raft.RPC  // from other nodes, for raft
 	hear     func(raft.RPC) // called for each request before raft gets it
 	beating  sync.RWMutex   // read-locked while raft handles a heartbeat
+	sleeper  sleeper
 
 	mu     sync.Mutex
 	count  uint64 // requests sent and questions asked so far

@@ -4,7 +4,7 @@ import "github.com/hashicorp/raft"
 
 // Besides its heartbeats, a leader tells every follower about three times a second what is committed, even
 // if nothing has changed. Those repetitions are a third of what wakes a quiet voter, so they are left out
-// while the follower answers its heartbeats. Every few seconds one is sent all the same.
+// while the follower answers its heartbeats. Now and then one is sent all the same.
 const repeatsLeftOut = 8
 
 // frugal is a pipeline to one follower that leaves repetitions out. raft uses it from one goroutine.
@@ -37,7 +37,8 @@ func (f *frugal) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.Appen
 	f.before = f.w.number()
 	if len(args.Entries) == 0 && says == f.told && steady && f.leftOut < repeatsLeftOut {
 		f.leftOut++
-		return nil, nil //nolint:nilnil // see above
+		f.w.sleeper.hold() // raft starts its next timer only afterwards
+		return nil, nil    //nolint:nilnil // see above
 	}
 	f.told, f.leftOut = says, 0
 	return f.AppendPipeline.AppendEntries(args, resp)
@@ -49,6 +50,13 @@ func (w *witness) steady(id raft.ServerID, since uint64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.heard[id].sent > since && w.failed[id] < since
+}
+
+// fails reports whether a follower has not answered since a request to it failed.
+func (w *witness) fails(id raft.ServerID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.failed[id] > w.heard[id].sent
 }
 
 // fail notes that a request to a follower has failed.

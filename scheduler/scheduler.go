@@ -67,8 +67,8 @@ type Config struct {
 	// block. May be nil.
 	Late func(NodeRef)
 
-	// Rest sleeps for about a second while the cluster has no job, and reports whether it slept; nil means
-	// never. A lost leader or a hanging disk is detected that much later.
+	// Rest sleeps for a few seconds at most while the cluster has no job, and reports whether it slept; nil
+	// means never. It returns when ctx ends. A hanging disk is detected that much later.
 	Rest func(ctx context.Context) bool
 
 	Heartbeat     time.Duration // followers stand for election after this to twice this of silence; default 1200 ms
@@ -367,8 +367,9 @@ func (s *Scheduler) leaderError(err error) error {
 	return fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 }
 
-// wait waits for a future, as long as ctx allows.
+// wait waits for a future, as long as ctx allows. A leader does not doze meanwhile.
 func (s *Scheduler) wait(ctx context.Context, f raft.Future) error {
+	defer s.witness.sleeper.rouse()()
 	done := make(chan error, 1)
 	s.futures.Go(func() { done <- f.Error() }) // ends when raft answers or shuts down
 	select {

@@ -108,11 +108,7 @@ func (s *Scheduler) pass(ctx context.Context) {
 		s.log.Warn().Err(err).Msg("the next start looks again whether the log is whole")
 	}
 	s.since.Store(nil)
-	rc := s.raft.ReloadableConfig()
-	rc.HeartbeatTimeout, rc.ElectionTimeout = s.cfg.Heartbeat, s.cfg.Election
-	if err := s.raft.ReloadConfig(rc); err != nil {
-		s.log.Error().Err(err).Msg("this node cannot lead")
-	}
+	s.pace(1)
 }
 
 // mayElect reports whether raft may handle this request to take part in an election.

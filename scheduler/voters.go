@@ -128,11 +128,18 @@ func (s *Scheduler) voters() ([]Peer, error) {
 func (s *Scheduler) keepVoters(ctx context.Context) {
 	w := s.Watch()
 	defer w.Close()
+	var index uint64 // of the log's end
+	var still int    // checks since that has changed
 	for better := (time.Time{}); ctx.Err() == nil; {
 		if s.nextVoter(ctx) {
 			continue
 		}
 		better = s.yield(ctx, better)
+		if last := s.raft.LastIndex(); last != index {
+			index, still = last, 0
+		} else if still++; still >= dozeAfter {
+			s.doze(ctx, index)
+		}
 		wait, cancel := context.WithTimeout(ctx, s.cfg.VoterInterval)
 		_, _ = w.Next(wait) // a new state, or time for a periodic check
 		cancel()
