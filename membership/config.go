@@ -45,7 +45,7 @@ type Config struct {
 	// Transport replaces UDP and TCP (tests: package membership/memnet).
 	Transport memberlist.Transport
 
-	// Rest sleeps for about a second while detecting a lost member is not urgent, and reports whether it
+	// Rest sleeps for a few seconds at most while detecting a lost member is not urgent, and reports whether it
 	// slept. It is called between probes that were answered; nil means never.
 	Rest func(context.Context) bool
 

@@ -7,8 +7,8 @@ import (
 // lookEvery is the longest time between two readings of a leader's clock. If
 // stoodStill or more has passed between them, the daemon did not run.
 const (
-	lookEvery  = 500 * time.Millisecond
-	stoodStill = 4 * lookEvery
+	lookEvery  = time.Second
+	stoodStill = 2 * lookEvery
 )
 
 // wakeClock is the time since boot without the time in which the daemon did not run,

@@ -3,7 +3,7 @@
 // An idle daemon costs processor time mainly by waking up, as it has next to no work. So
 // the loops that check several times a second for problems wait here, and wake together,
 // with the one request that the node sends its leader anyway. Safety does not depend on it:
-// in a lull a lost node is only found a second later.
+// in a lull a lost node is only found a few seconds later.
 package lull
 
 import (
@@ -18,6 +18,7 @@ type Lull struct {
 
 	mu   sync.Mutex    // guards below
 	next chan struct{} // closed by the next Set; nil when there is no lull
+	age  int           // see Age
 }
 
 // Set records whether there is a lull, and wakes all resting goroutines. A caller that
@@ -41,10 +42,21 @@ func (l *Lull) set(on func() bool) {
 	if l.next != nil {
 		close(l.next)
 	}
-	l.next = nil
 	if goesOn {
-		l.next = make(chan struct{})
+		l.next, l.age = make(chan struct{}), l.age+1
+	} else {
+		l.next, l.age = nil, 0
 	}
+}
+
+// Age returns how many calls of Set and Keep in a row have declared the lull; 0 without one.
+func (l *Lull) Age() int {
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.age
 }
 
 // Rest waits in a lull for the next Set or the end of ctx, and reports whether it has

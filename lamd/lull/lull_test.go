@@ -56,3 +56,15 @@ func TestTurn(t *testing.T) {
 		t.Errorf("told %v, want %v", told, want)
 	}
 }
+
+func TestAge(t *testing.T) {
+	var l Lull
+	for i, step := range []struct {
+		on  bool
+		age int
+	}{{false, 0}, {true, 1}, {true, 2}, {false, 0}, {true, 1}} {
+		if l.Set(step.on); l.Age() != step.age {
+			t.Errorf("step %d: age %d, want %d", i, l.Age(), step.age)
+		}
+	}
+}

@@ -147,15 +147,15 @@ func (a *agent) renewLeases(ctx context.Context) error {
 	defer tick.Stop()
 	for every := nodeapi.LeaseRenew; ; {
 		all := a.pods.list()
-		want := nodeapi.LeaseRenew
-		if len(all) == 0 {
-			want = idleRenew
-		}
-		if want != every {
+		if want := a.interval(len(all)); want != every {
 			every = want
 			tick.Reset(every)
 		}
 		stale, err := a.renewOnce(ctx, all)
+		if want := a.interval(len(all)); want < every { // that answer has ended the lull, or none came
+			every = want
+			tick.Reset(every)
+		}
 		if err != nil && ctx.Err() == nil {
 			a.log.Debug().Err(err).Msg("leases not renewed")
 		}
@@ -194,8 +194,24 @@ func (a *agent) rouse() {
 	a.led.Set(false)
 }
 
-// idleRenew is how often a node without pods reports that it has none.
-const idleRenew = time.Second
+// A node without pods reports that it has none every idleRenew, and every lullRenew once lullAge answers in a
+// row have said that the cluster has no job. These requests are most of what a large cluster costs its leader.
+const (
+	idleRenew = time.Second
+	lullRenew = 3 * time.Second
+	lullAge   = 2
+)
+
+// interval returns the time between requests for the leases of so many pods.
+func (a *agent) interval(pods int) time.Duration {
+	switch {
+	case pods > 0:
+		return nodeapi.LeaseRenew
+	case min(a.lull.Age(), a.led.Age()) >= lullAge:
+		return lullRenew
+	}
+	return idleRenew
+}
 
 // renewOnce renews once: the lease counts from before the leader was asked. The request is
 // a roll call, too: a pod that is missing from it is gone. It returns the pods that no

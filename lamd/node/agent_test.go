@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
@@ -303,7 +304,12 @@ func TestRestEndsWithoutAnAnswer(t *testing.T) {
 		"no answer": func() { answers.Store(false); _, _ = a.renewOnce(ctx, nil) },
 	} {
 		answers.Store(true)
-		lamdtest.Eventually(t, "an answer", func() bool { _, err := a.renewOnce(ctx, nil); return err == nil })
+		for _, want := range []time.Duration{idleRenew, lullRenew} { // one answer may be older than a job
+			lamdtest.Eventually(t, "an answer", func() bool { _, err := a.renewOnce(ctx, nil); return err == nil })
+			if a.interval(0) != want || a.interval(1) != nodeapi.LeaseRenew {
+				t.Errorf("before %s: asks every %v, with a pod %v; want %v", what, a.interval(0), a.interval(1), want)
+			}
+		}
 		for _, l := range []*lull.Lull{a.lull, a.led} {
 			short, cancel := context.WithTimeout(ctx, nodeapi.RetryPause)
 			if l.Outlast(short); short.Err() == nil {
@@ -311,7 +317,9 @@ func TestRestEndsWithoutAnAnswer(t *testing.T) {
 			}
 			cancel()
 		}
-		end()
+		if end(); a.interval(0) != idleRenew {
+			t.Errorf("after %s: asks every %v", what, a.interval(0))
+		}
 		if what == "a new pod" {
 			a.lull.Outlast(ctx)
 		}
