@@ -316,6 +316,9 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 	if e.Op == opResume && p.tentative != nil && !stand {
 		stand = p.startBrake()
 	}
+	if snap := p.tentative; stand || e.Op == opResume && snap != nil && snap.brake != nil {
+		time.AfterFunc(p.writeDue, func() { p.stopWaiting(snap, false) })
+	}
 	var err error
 	if stand {
 		r.Held, err = true, p.linger()

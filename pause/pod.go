@@ -18,6 +18,8 @@ type Pod struct {
 	cfg  Config
 	open func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error) // may hang with the disk: never called under mu
 
+	writeDue time.Duration // how long ranks may linger for a Write that does not come
+
 	mu        sync.Mutex // held during a step; guards the fields below
 	state     State
 	group     *group                // the processes
@@ -37,7 +39,7 @@ type Pod struct {
 
 // New returns a pod without ranks.
 func New(cfg Config) *Pod {
-	return &Pod{cfg: cfg, open: (*image.JobDir).Open, state: State{Phase: Running}, group: newGroup(cfg), reports: map[podapi.Op]*Report{}}
+	return &Pod{cfg: cfg, open: (*image.JobDir).Open, writeDue: 30 * time.Second, state: State{Phase: Running}, group: newGroup(cfg), reports: map[podapi.Op]*Report{}}
 }
 
 // SetRanks says which processes are the ranks, and which files they were given from outside. Descendants of a

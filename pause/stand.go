@@ -43,6 +43,21 @@ func (p *Pod) endLinger(ctx context.Context) error {
 	return p.endStall(ctx)
 }
 
+// stopWaiting lets the ranks go on for good if no image of snap is coming: its Write has failed or was
+// cancelled, or none has begun. The Abandon that should follow may be lost, or wait for the disk.
+func (p *Pod) stopWaiting(snap *snapshot, failed bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.tentative != snap || p.state.Written || !failed && len(snap.writes) > 0 || snap.brake == nil && !p.lingers() {
+		return
+	}
+	snap.brake.release()
+	snap.letGo(true)
+	if err := p.endLinger(context.Background()); err != nil {
+		p.cfg.Log.Warn().Err(err).Msg("ranks not let go")
+	}
+}
+
 // afterLinger returns the actions of a step, with what ends a linger. The forks go first, so that the
 // ranks have room. Stop takes the ranks over as they are.
 func (p *Pod) afterLinger(e Event, acts []Action) []Action {

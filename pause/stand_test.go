@@ -2,11 +2,13 @@ package pause
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -67,6 +69,43 @@ func TestLinger(t *testing.T) {
 				end(e, want)
 				runsFree(t, p.pid(), "after the epoch")
 			}
+		})
+	}
+}
+
+// TestNoImageComes: the ranks go on without an Abandon, which may be lost or wait for the Write.
+func TestNoImageComes(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		t.Run(fmt.Sprintf("the write hangs: %v", hangs), func(t *testing.T) {
+			p := start(t, build(t, "script"), sharing(t)...)
+			pod, dir := withoutRoom(t, p)
+			if !hangs {
+				pod.writeDue = time.Millisecond
+			}
+			mustCapture(t, pod, 1, "held")
+			ctx, cancel := context.WithCancel(testCtx(t))
+			defer cancel()
+			failed := make(chan error, 1)
+			write := func() {
+				_, err := pod.Write(ctx, 1, dir, image.Options{}, Extra{})
+				failed <- err
+			}
+			if hangs {
+				snap := pod.tentative
+				pod.group.files.mu.Lock() // a Write needs it before it reads memory
+				go write()
+				await(t, "the Write has begun", snap.used)
+				cancel()
+				awaitLinger(t, pod, false)
+				pod.group.files.mu.Unlock()
+			} else {
+				awaitLinger(t, pod, false)
+				write()
+			}
+			if <-failed == nil {
+				t.Error("there is an image of ranks that ran")
+			}
+			runsFree(t, p.pid(), "without an image")
 		})
 	}
 }

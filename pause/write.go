@@ -30,6 +30,7 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 	if err != nil || again != nil {
 		return again, err
 	}
+	context.AfterFunc(ctx, func() { p.stopWaiting(snap, true) }) // store may hang with the disk
 	written, err := p.store(ctx, snap, x, dir, o)
 	var r *image.Reader // of an image that will stand in for memory, or may have to before a brake ends
 	if err == nil && (p.cfg.Backing == BackingDisk || snap.lean || slices.ContainsFunc(snap.contents(), isSource)) {
