@@ -31,6 +31,7 @@ type checkpoint struct {
 	marks    map[job.PodIndex]json.RawMessage
 	images   map[job.PodIndex]*imageCopies
 	full     bool // a node has no room for an image
+	held     bool // the ranks of a pod wait for its image
 	late     bool // the user was told that the images are late
 	left     int  // pods whose image is not on enough nodes yet
 	times    map[string]float64
@@ -198,7 +199,9 @@ func (c *conductor) resume(r *checkpoint) {
 	}
 	promote := c.mayPromote()
 	fill := func(p job.PodIndex, q *podapi.PhaseRequest) { q.Peers, q.Promote = peers[p], promote }
-	count := func(_ job.PodIndex, rep *podapi.PhaseReply) { r.promoted += rep.Promoted }
+	count := func(_ job.PodIndex, rep *podapi.PhaseReply) {
+		r.promoted, r.held = r.promoted+rep.Promoted, r.held || rep.Held
+	}
 	c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, fill, count, func() {
 		c.promotion.due = c.promotion.due && !promote
 		r.frozen = false
@@ -317,7 +320,7 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 		c.collectBefore(e.Epoch) // a newer checkpoint is worth more than a fallback epoch
 	}
 	stood := time.Duration(0)
-	if r.frozen {
+	if r.frozen || r.held || r.stoodMS > 0 {
 		stood = c.l.now - r.froze
 	}
 	c.schedule.delay = min(max(2*c.schedule.delay, c.l.cfg.CkptRetry, stood), c.longestDelay(retry, stood))
@@ -354,7 +357,7 @@ const hasty = 4 * time.Second
 
 // longestDelay bounds the wait after a failed checkpoint that stalled the ranks for the duration stood. It
 // allows ten times the stall, so that ranks are frozen for at most a tenth of the time when checkpoints keep
-// failing.
+// failing; for half of it if they wait for minutes, as the job is unprotected meanwhile.
 func (c *conductor) longestDelay(retry bool, stood time.Duration) time.Duration {
 	d := c.l.cfg.CkptRetryMax
 	if i := c.j.Spec.CkptInterval; i > 0 {
@@ -363,7 +366,7 @@ func (c *conductor) longestDelay(retry bool, stood time.Duration) time.Duration 
 	if retry {
 		d = min(d, hasty)
 	}
-	return max(d, min(10*stood, c.l.cfg.CkptRetryMax))
+	return max(d, stood, min(10*stood, c.l.cfg.CkptRetryMax))
 }
 
 // voidCheckpoint abandons a checkpoint in the log, the pods and the nodes that got

@@ -237,6 +237,21 @@ func TestWaitAfterALongStop(t *testing.T) {
 	}
 }
 
+// TestWaitAfterALinger: ranks that waited long for an image that failed run at least as long before the next try.
+func TestWaitAfterALinger(t *testing.T) {
+	s := newStepped(t, 0, func(sp *job.Spec) { sp.CkptInterval = 10 * time.Second })
+	s.l.jobs[1].schedule.at = s.now
+	s.tell(Tick{})
+	for _, op := range stall {
+		s.answer(Done{Reply: &podapi.PhaseReply{Held: op == podapi.OpResume}}, bothOps[op]...)
+	}
+	s.until(s.now + 2*time.Minute)
+	s.answer(Done{Failure: &apierror.Error{Code: apierror.NotNow, Text: "the disk fails"}}, "write 0")
+	if got := s.l.jobs[1].schedule.at - s.now; got != 2*time.Minute {
+		t.Errorf("the next try comes after %v", got)
+	}
+}
+
 // TestTargets: where copies may go, the best first.
 func TestTargets(t *testing.T) {
 	w := newWatched(t, 1, nil)
