@@ -32,6 +32,8 @@ func (s *Scheduler) StepDown(ctx context.Context) error {
 }
 
 func (s *Scheduler) handOver(ctx context.Context, to Peer) error {
+	defer s.witness.sleeper.rouse()()
+	s.pace(1) // raft times the transfer by them, and a doze ends only in the background
 	err := s.wait(ctx, s.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr)))
 	if err == nil {
 		s.log.Info().Str("node", string(to.ID)).Msg("handed leadership over")
