@@ -78,6 +78,9 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	if f.Mode&unix.S_IFMT != unix.S_IFREG || w.Object != 0 || w.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 		return nil
 	}
+	if err := forgetContents(fd); err != nil {
+		return fmt.Errorf("drop the cached contents of %s: %w", f.Path, err)
+	}
 	var why job.Note
 	if !x.undone(f.Path) {
 		var err error
@@ -104,6 +107,17 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 		return fmt.Errorf("put length back: %w", err)
 	}
 	return nil
+}
+
+// forgetContents drops what this node has cached of a file on NFS. While a file is open for writing, the
+// client takes every change on the server for its own and keeps its pages, so the program would read
+// what it wrote after the epoch, although another node has put the file back.
+func forgetContents(fd int) error {
+	var fs unix.Statfs_t
+	if unix.Fstatfs(fd, &fs) == nil && fs.Type != unix.NFS_SUPER_MAGIC {
+		return nil
+	}
+	return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED)
 }
 
 // overwritten is image.FileState.Overwritten for a file that may be open for writing only.

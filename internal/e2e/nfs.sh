@@ -15,6 +15,7 @@
 # NFS_SLOW times slower (4). NFS_OPTIONS are those of the mounts (vers=4.2), NFS_LEASE the
 # seconds for which the server keeps the locks of a silent host (90, as Linux does).
 # NFS_DELEGATIONS=0 has it grant none. A job takes minutes, on two cores that do nothing else.
+# Try both: with delegations a recovery takes so long that stale caches of clients do not show.
 set -euo pipefail
 dir=$(realpath "${1:?a directory with boot/, lib/modules/ and usr/sbin/rpc.nfsd}")
 script=$(realpath "${2:-$(dirname "${BASH_SOURCE[0]}")/testdata/nfs-jobs.sh}")
