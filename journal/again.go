@@ -28,12 +28,7 @@ func (e *epoch) standIn(id fileID) {
 
 // isRemoved reports whether a directory, which is at path, has no name any more.
 func isRemoved(dir int, path string) bool {
-	if !strings.HasSuffix(path, " (deleted)") {
-		return false
-	}
-	var st unix.Stat_t
-	err := unix.Fstat(dir, &st)
-	return vanished(err) || err == nil && st.Nlink == 0
+	return strings.HasSuffix(path, " (deleted)") && isNameless(dir)
 }
 
 // adoptAll adopts the placeholders of removed files, and the files that a killed playback created.

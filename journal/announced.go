@@ -132,7 +132,7 @@ func (v *volume) onOpen(fd int, id fileID, keep func(e *epoch, s *spot) error) e
 			break
 		}
 		asked = without
-		if err := v.j.NoteFile(fd, Attributes); err != nil && !errors.Is(err, ErrOutside) && !vanished(err) {
+		if err := v.j.noteNamed(fd); err != nil && !errors.Is(err, ErrOutside) && !vanished(err) {
 			return err
 		}
 	}

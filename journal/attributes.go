@@ -9,22 +9,8 @@ import (
 // file makes a call that acts on the file that a name leads to. before notes anything else that the
 // call changes.
 func (j *Journal) file(at At, follow bool, before func(e *epoch, s *spot, f file) error, call func(at At) error) error {
-	for {
-		s, err := j.target(at, follow)
-		if err != nil {
-			look := func() error {
-				s, err := j.target(at, follow)
-				if err == nil {
-					s.close()
-				}
-				return err
-			}
-			if err = j.refused(err, look, func() error { return call(at) }); errors.Is(err, errMoved) {
-				continue
-			}
-			return err
-		}
-		err = s.change(func(e *epoch, s *spot) error {
+	return resolved(j, func() (*spot, error) { return j.target(at, follow) }, func(s *spot) error {
+		return s.change(func(e *epoch, s *spot) error {
 			f, err := look(s.dir.fd, s.name)
 			if err != nil {
 				return err
@@ -39,10 +25,7 @@ func (j *Journal) file(at At, follow bool, before func(e *epoch, s *spot, f file
 			}
 			return call(s.at())
 		})
-		if !errors.Is(err, errMoved) {
-			return err
-		}
-	}
+	}, func() error { return call(at) })
 }
 
 // Truncate is truncate(2). Files behind descriptors: see NoteFile.

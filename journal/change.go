@@ -1,56 +1,18 @@
 package journal
 
-import (
-	"errors"
-
-	"golang.org/x/sys/unix"
-)
-
-// refused makes a call whose names do not resolve, to get its error, which depends on the order of
-// the kernel's checks. look is repeated under the lock, when nothing can change.
-func (j *Journal) refused(err error, look, call func() error) error {
-	if errors.Is(err, ErrOutside) {
-		return err
-	}
-	j.mu.RLock()
-	defer j.mu.RUnlock()
-	if len(j.volumes) == 0 {
-		return ErrOutside
-	}
-	return j.volumes[0].apart(func(*epoch) error {
-		if look() == nil {
-			return errMoved
-		}
-		return call()
-	})
-}
+import "golang.org/x/sys/unix"
 
 // at makes a call that acts on a name, without following its last component. before notes what is
 // there, or makes the change itself in a better way and returns true.
 func (j *Journal) at(at At, before func(e *epoch, s *spot) bool, call func(dir int, name string) error) error {
-	for {
-		s, err := j.spot(at)
-		if err == nil {
-			err = s.change(func(e *epoch, s *spot) error {
-				if e.keepName(s); before != nil && before(e, s) {
-					return nil
-				}
-				return call(s.dir.fd, s.call)
-			})
-		} else {
-			look := func() error {
-				s, err := j.spot(at)
-				if err == nil {
-					s.close()
-				}
-				return err
+	return resolved(j, func() (*spot, error) { return j.spot(at) }, func(s *spot) error {
+		return s.change(func(e *epoch, s *spot) error {
+			if e.keepName(s); before != nil && before(e, s) {
+				return nil
 			}
-			err = j.refused(err, look, func() error { return call(at.Dir, at.Name) })
-		}
-		if !errors.Is(err, errMoved) {
-			return err
-		}
-	}
+			return call(s.dir.fd, s.call)
+		})
+	}, func() error { return call(at.Dir, at.Name) })
 }
 
 // change runs do as a change on the spot's volume, and closes the spot.
@@ -201,42 +163,34 @@ func (e *epoch) replace(a, b *spot) (done bool, err error) {
 // pair makes a change that involves two names. One may be outside the covered directories: files
 // that a job moves in or out are rolled back too. call is for names that do not resolve.
 func (j *Journal) pair(from, to At, do func(e *epoch, a, b *spot) error, call func(a, b At) error) error {
-	for {
-		a, b, err := j.spots(from, to)
-		if err != nil {
-			look := func() error {
-				a, b, err := j.spots(from, to)
-				if err == nil {
-					a.close()
-					b.close()
-				}
-				return err
-			}
-			err = j.refused(err, look, func() error { return call(from, to) })
-		} else {
-			err = j.both(a, b, do)
-		}
-		if !errors.Is(err, errMoved) {
-			return err
-		}
-	}
+	return resolved(j, func() (spots, error) { return j.spots(from, to) },
+		func(s spots) error { return s.change(do) },
+		func() error { return call(from, to) })
 }
 
-func (j *Journal) spots(from, to At) (a, b *spot, err error) {
-	if a, err = j.spot(from); err != nil {
-		return nil, nil, err
+// spots are the two names of a call.
+type spots struct{ from, to *spot }
+
+func (j *Journal) spots(from, to At) (s spots, err error) {
+	if s.from, err = j.spot(from); err != nil {
+		return spots{}, err
 	}
-	if b, err = j.spot(to); err != nil {
-		a.close()
-		return nil, nil, err
+	if s.to, err = j.spot(to); err != nil {
+		s.from.close()
+		return spots{}, err
 	}
-	return a, b, nil
+	return s, nil
 }
 
-// both runs do as a change at two spots, and closes them.
-func (j *Journal) both(a, b *spot, do func(e *epoch, a, b *spot) error) error {
-	defer a.close()
-	defer b.close()
+func (s spots) close() {
+	s.from.close()
+	s.to.close()
+}
+
+// change runs do as a change at both spots, and closes them.
+func (s spots) change(do func(e *epoch, a, b *spot) error) error {
+	defer s.close()
+	a, b := s.from, s.to
 	v := a.v
 	if v == nil {
 		v = b.v

@@ -151,6 +151,10 @@ func (d folder) close() {
 	}
 }
 
+// uncache makes this node forget a directory that another one has removed. The kernel does that only
+// when a call finds it stale by its path.
+func (d folder) uncache() { _, _ = fresh(unix.AT_FDCWD, d.path) }
+
 // pathOf returns where the file behind a descriptor is now, as the kernel knows it.
 func pathOf(fd int) (string, error) {
 	return readLink(unix.AT_FDCWD, fdPath(fd))
@@ -279,10 +283,22 @@ func (j *Journal) target(at At, follow bool) (*spot, error) {
 	if !follow {
 		flags |= unix.O_NOFOLLOW
 	}
-	fd, err := unix.Openat(at.Dir, at.Name, flags, 0)
-	if err != nil {
-		return nil, err
+	for again := false; ; again = true {
+		fd, err := unix.Openat(at.Dir, at.Name, flags, 0)
+		if err != nil {
+			return nil, err
+		}
+		s, err := j.spotOf(fd)
+		replaced := errors.Is(err, ErrOutside) && !again && isNameless(fd) // the name may have come from a cache
+		if _ = unix.Close(fd); !replaced {
+			return s, err
+		}
 	}
-	defer func() { _ = unix.Close(fd) }()
-	return j.spotOf(fd)
+}
+
+// isNameless reports whether the file behind a descriptor was removed, here or on another node.
+func isNameless(fd int) bool {
+	var st unix.Stat_t
+	err := unix.Fstat(fd, &st)
+	return vanished(err) || err == nil && st.Nlink == 0
 }

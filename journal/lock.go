@@ -12,9 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errMoved says that a name leads elsewhere than it did when the call looked.
-var errMoved = errors.New("the name leads elsewhere now")
-
 // change makes one change at a time across all nodes that share the volume, so nothing comes
 // between the record and the change. do gets nil when no epoch has begun.
 //
@@ -174,7 +171,8 @@ func (s *spot) refresh(v *volume) error {
 	}
 	if v.remote {
 		if _, err := fresh(s.dir.fd, ""); err == unix.ESTALE {
-			return err // another node removed it; the program would get the same error
+			s.dir.uncache()
+			return err
 		}
 		if s.name == "" {
 			askAgain(unix.AT_FDCWD, p) // before it is opened again

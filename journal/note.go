@@ -33,18 +33,36 @@ func (j *Journal) Note(at At, c Change) error {
 		find = func(at At) (*spot, error) { return j.target(at, true) }
 	case Naming, Removal:
 	}
-	s, err := find(at)
-	if err != nil {
-		return err
-	}
-	return s.change(func(e *epoch, s *spot) error { return e.noteChange(s, c) })
+	return retry(func() error {
+		s, err := find(at)
+		if err != nil {
+			return err
+		}
+		return s.change(func(e *epoch, s *spot) error { return e.noteChange(s, c) })
+	})
 }
 
 // NoteFile records the state of the file behind a descriptor, for a call on the descriptor that the
 // program makes itself: ftruncate, fallocate, fchmod, fchown, futimens, fsetxattr.
-func (j *Journal) NoteFile(fd int, c Change) error {
-	for {
+func (j *Journal) NoteFile(fd int, c Change) error { return j.noteOpen(j.spotOf, fd, c) }
+
+// noteNamed notes the attributes of a file whose writes are announced, if it has a name. One without
+// was noted when it was opened, or at the epoch, unless it is new. A record would make a new file
+// seem old, though other nodes keep nothing of it.
+func (j *Journal) noteNamed(fd int) error {
+	return j.noteOpen(func(fd int) (*spot, error) {
 		s, err := j.spotOf(fd)
+		if err == nil && s.name == "" {
+			s.close()
+			return nil, ErrOutside
+		}
+		return s, err
+	}, fd, Attributes)
+}
+
+func (j *Journal) noteOpen(find func(fd int) (*spot, error), fd int, c Change) error {
+	return retry(func() error {
+		s, err := find(fd)
 		if err != nil {
 			return err
 		}
@@ -62,16 +80,13 @@ func (j *Journal) NoteFile(fd int, c Change) error {
 				return nil
 			}
 		}
-		err = s.change(func(e *epoch, s *spot) error {
+		return s.change(func(e *epoch, s *spot) error {
 			if f, err := look(s.dir.fd, s.name); err != nil || f.id != want.id {
 				return errors.Join(err, errMoved)
 			}
 			return e.noteChange(s, c)
 		})
-		if !errors.Is(err, errMoved) {
-			return err
-		}
-	}
+	})
 }
 
 func (e *epoch) noteChange(s *spot, c Change) error {

@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"errors"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -29,32 +28,18 @@ func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, erro
 	if flags&(unix.O_PATH|unix.O_DIRECTORY) != 0 || flags&(unix.O_ACCMODE|unix.O_CREAT|unix.O_TRUNC) == 0 {
 		return -1, ErrOutside
 	}
-	for {
-		fd := -1
-		s, err := j.openSpot(at, flags)
-		if err == nil {
-			err = s.change(func(e *epoch, s *spot) (err error) {
-				*announce = *announce && s.v.needsBlocks()
-				fd, err = s.open(e, flags, mode, *announce)
-				return err
-			})
-		} else {
-			look := func() error {
-				s, err := j.openSpot(at, flags)
-				if err == nil {
-					s.close()
-				}
-				return err
-			}
-			err = j.refused(err, look, func() (err error) {
-				fd, err = openFile(at.Dir, at.Name, flags, mode)
-				return err
-			})
-		}
-		if !errors.Is(err, errMoved) {
-			return fd, err
-		}
-	}
+	fd := -1
+	err := resolved(j, func() (*spot, error) { return j.openSpot(at, flags) }, func(s *spot) error {
+		return s.change(func(e *epoch, s *spot) (err error) {
+			*announce = *announce && s.v.needsBlocks()
+			fd, err = s.open(e, flags, mode, *announce)
+			return err
+		})
+	}, func() (err error) {
+		fd, err = openFile(at.Dir, at.Name, flags, mode)
+		return err
+	})
+	return fd, err
 }
 
 // exclusive reports whether a call with these flags fails when there is a file.
@@ -82,6 +67,9 @@ func (j *Journal) openSpot(at At, flags int) (*spot, error) {
 		}
 		var st unix.Stat_t
 		err = unix.Fstatat(s.dir.fd, s.name, &st, unix.AT_SYMLINK_NOFOLLOW)
+		if err == unix.ESTALE {
+			s.dir.uncache()
+		}
 		if err == unix.ENOENT || err == nil && (st.Mode&unix.S_IFMT != unix.S_IFLNK || !follows(flags)) {
 			return s, nil
 		}

@@ -43,6 +43,37 @@ func TestSillyRename(t *testing.T) {
 	}
 }
 
+// TestSillyAndNew has two nodes write to a new file, which is removed between their first writes. The
+// second node must not take it for a file of the epoch: the first one keeps nothing of it.
+func TestSillyAndNew(t *testing.T) {
+	r := newRig(t)
+	other := &rig{t, r.dir, journalOf(t, r.dir)}
+	r.j.volumes[0].remote, other.j.volumes[0].remote = true, true
+	r.begin(1)
+	want := snapshot(t, r.dir)
+	r.create("a", noise(4000))
+	first, second := r.update("a"), other.update("a")
+	first.write(0, "with a name")
+	r.ok(os.Rename(filepath.Join(r.dir, "a"), filepath.Join(r.dir, ".nfs0001")))
+	second.write(4000, "without")
+	first.cut(10)
+	r.silently(1, "a", want)
+}
+
+// TestRefusedByCache has a name that resolves only just after the journal has looked, as when a cache
+// expires. Nothing was noted, so the call must not be made.
+func TestRefusedByCache(t *testing.T) {
+	r := newRig(t)
+	r.j.volumes[0].remote = true
+	r.begin(1)
+	for _, cached := range []error{unix.ENOENT, unix.ESTALE, unix.ENOTDIR, unix.ELOOP} {
+		err := resolved(r.j, func() (*spot, error) { return nil, cached }, nil, func() error { return nil })
+		if !errors.Is(err, cached) {
+			t.Errorf("%v: the call was made: %v", cached, err)
+		}
+	}
+}
+
 // TestAstray has a directory that another node moved, of which this one does not know: it looks
 // anew once, and then says that nothing leads there.
 func TestAstray(t *testing.T) {

@@ -43,10 +43,11 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 			notes = append(notes, name+" is still on its way to the file server, which is slow: what is changed in place may stay")
 			continue
 		}
-		note, err := j.keepWriter(w, &left)
-		for errors.Is(err, errMoved) { // this node's view is up to date now
+		var note string
+		err := retry(func() (err error) {
 			note, err = j.keepWriter(w, &left)
-		}
+			return err
+		})
 		if err != nil {
 			return notes, err
 		}

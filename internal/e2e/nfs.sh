@@ -6,7 +6,7 @@
 #   apt-get download linux-image-6.12.122+deb12-cloud-amd64 nfs-kernel-server
 #   for p in *.deb; do dpkg-deb -x "$p" DIR; done
 #
-# Needs qemu-system-x86, busybox-static, cpio, xz, faketime, quota, nfs-common, MPICH, and
+# Needs qemu-system-x86, busybox-static, cpio, xz, faketime, quota, nfs-common, MPICH, Go, and
 # bin/ (./run build). SCRIPT runs on h1, as root, and its exit status is ours; the default is
 # testdata/nfs-jobs.sh, which also shows how to order a guest's power off and on.
 # Meanwhile `nc -U /tmp/lam-nfs.*/shell2` is a shell on h2.
@@ -31,7 +31,8 @@ root=$tmp/root
 . internal/e2e/testdata/guests.sh
 begin_root
 mpicc.mpich -O1 -o "$tmp/writers" internal/e2e/testdata/writers.c
-add_programs bin/{lam,lamd,mpirun} "$tmp/writers" "$dir"/usr/sbin/{rpc.nfsd,rpc.mountd,exportfs} /usr/sbin/{setquota,rpc.rquotad} /sbin/rpcbind
+CGO_ENABLED=0 go test -c -ldflags=-s -o "$tmp/journal.test" ./journal
+add_programs bin/{lam,lamd,mpirun} "$tmp"/{writers,journal.test} "$dir"/usr/sbin/{rpc.nfsd,rpc.mountd,exportfs} /usr/sbin/{setquota,rpc.rquotad} /sbin/rpcbind
 cp -L --parents /usr/lib/*/ucx/libuct_cma.so.0 "$root" # UCX loads it, or complains
 add_modules virtio_pci virtio_net virtio_blk nfsd nfsv4 quota_v2 tun vxlan inet_diag tcp_diag unix_diag
 install internal/e2e/testdata/nfs-init.sh "$root/init"

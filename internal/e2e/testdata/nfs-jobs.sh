@@ -1,8 +1,8 @@
 # The test of nfs.sh, on h1. Jobs of two ranks change files on the server while hosts lose
 # their power, and have to end with the output and the files of an undisturbed run.
-# shellcheck shell=dash
-cases=${cases:-doctor,losses,lock,flock,server_away,quota,root} # NFS_CASES
-rounds=${rounds:-2}                                             # NFS_ROUNDS
+# shellcheck shell=dash disable=SC2154
+cases=${cases:-stale,doctor,losses,lock,flock,server_away,quota,root} # NFS_CASES
+rounds=${rounds:-2}                                                   # NFS_ROUNDS
 steps=12
 options="--ckpt-interval 4s"
 failed=0
@@ -58,6 +58,16 @@ lose() {
 	echo "power on ${host#h}"
 	await_host "$host"
 	as $owner "lam grow --launcher launch $host" >/tmp/boot 2>&1 || { cat /tmp/boot; exit 1; }
+}
+
+# The server mounts itself, so that a test can change files behind the back of a client: one with the
+# usual cache, and one that has forgotten the attributes of files, but not their names.
+case_stale() {
+	for cache in acregmin=3 acregmax=0; do
+		on h9 "modprobe nfsv4; mkdir -p /nfs; mount -t nfs4 -o $nfs,$cache,addr=10.9.0.9,clientaddr=10.9.0.9 10.9.0.9:/ /nfs
+			su user -c 'LAM_TEST_NFS=/nfs/work:/mnt/work journal.test -test.run Stale' 2>&1; umount /nfs" | tee /tmp/err
+		grep -qx PASS /tmp/err || wrong "stale names with $cache"
+	done
 }
 
 case_doctor() { as user 'lam doctor --files . -H h1,h2,h3 --launcher launch' || wrong doctor; }
