@@ -70,9 +70,27 @@ func (a *Actor) at(name string) At {
 	return At{Dir: unix.AT_FDCWD, Name: filepath.Join(a.dir, name)}
 }
 
+// places are the directories in which actors have files, and letters the names of those.
+func places() []string { return []string{"", "", "d/", "e/", "d/e/", "n/"} }
+
+const letters = "abc"
+
 func (a *Actor) name() string {
-	dirs := []string{"", "", "d/", "e/", "d/e/", "n/"}
-	return dirs[a.rnd.IntN(len(dirs))] + string(rune('a'+a.rnd.IntN(3)))
+	return places()[a.rnd.IntN(len(places()))] + string(letters[a.rnd.IntN(len(letters))])
+}
+
+// Glance describes what the names of actors lead to, as a program is told: maybe from a cache.
+func Glance(dir string) map[string]string {
+	seen := map[string]string{}
+	for _, in := range places() {
+		for _, letter := range letters {
+			var st unix.Stat_t
+			if name := in + string(letter); unix.Lstat(filepath.Join(dir, name), &st) == nil {
+				seen[name] = fmt.Sprintf("mode %o, inode %d, %d bytes", st.Mode, st.Ino, st.Size)
+			}
+		}
+	}
+	return seen
 }
 
 func (a *Actor) dirName() string { return []string{"d", "e", "d/e", "n", "e/d"}[a.rnd.IntN(5)] }

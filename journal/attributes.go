@@ -9,7 +9,7 @@ import (
 // file makes a call that acts on the file that a name leads to. before notes anything else that the
 // call changes.
 func (j *Journal) file(at At, follow bool, before func(e *epoch, s *spot, f file) error, call func(at At) error) error {
-	return resolved(j, func() (*spot, error) { return j.target(at, follow) }, func(s *spot) error {
+	return resolved(j, func() (*spot, error) { return j.named(at, follow) }, func(s *spot) error {
 		return s.change(func(e *epoch, s *spot) error {
 			f, err := look(s.dir.fd, s.name)
 			if err != nil {
@@ -96,6 +96,7 @@ func (j *Journal) Link(from, to At, flags int) error {
 func (j *Journal) linkOpen(from, to At, flags int) error {
 	fd, err := from.Dir, error(nil)
 	if from.Name != "" || flags&unix.AT_EMPTY_PATH == 0 {
+		j.Reading(from)
 		if fd, err = unix.Openat(from.Dir, from.Name, unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
 			return err
 		}

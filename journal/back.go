@@ -131,14 +131,15 @@ type player struct {
 	disk  disk
 	notes []string
 
-	names  map[fileID]map[string]fileID // by directory
-	inodes map[fileID]attributes
-	tops   map[fileID]string
-	seen   map[fileID]bool   // directories that were cleared
-	lacks  map[fileID]int    // names that lack their file
-	ready  map[fileID]bool   // files that are already restored
-	again  map[fileID]fileID // files that are gone, and what was made in their place
-	whole  bool              // no record is missing: a file without one is new
+	names   map[fileID]map[string]fileID // by directory
+	inodes  map[fileID]attributes
+	tops    map[fileID]string
+	seen    map[fileID]bool   // directories that were cleared
+	changed map[fileID]bool   // directories in which a name gets another file, or none
+	lacks   map[fileID]int    // names that lack their file
+	ready   map[fileID]bool   // files that are already restored
+	again   map[fileID]fileID // files that are gone, and what was made in their place
+	whole   bool              // no record is missing: a file without one is new
 }
 
 func (p *player) run() error {
@@ -174,7 +175,7 @@ func (p *player) run() error {
 func (p *player) load() error {
 	p.names, p.inodes, p.tops = map[fileID]map[string]fileID{}, map[fileID]attributes{}, map[fileID]string{}
 	p.seen, p.lacks, p.ready = map[fileID]bool{}, map[fileID]int{}, map[fileID]bool{}
-	p.again = map[fileID]fileID{}
+	p.again, p.changed = map[fileID]fileID{}, map[fileID]bool{}
 	err := p.records(again, func(id, text string) error { p.again[fileID(id)] = fileID(text); return nil })
 	if err != nil {
 		return err
@@ -320,7 +321,9 @@ func (p *player) clearName(d folder, name string, want fileID) error {
 			return p.goRound(d, name, f, want, err)
 		}
 	}
-	return p.takeAway(d, name, f)
+	err = p.takeAway(d, name, f)
+	p.changed[d.id] = p.changed[d.id] || err == nil
+	return err
 }
 
 // leaveNewer leaves in place what replaced a file that is gone, but takes files of the epoch out of it.

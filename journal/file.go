@@ -93,22 +93,6 @@ func tellsApart(d folder) error {
 	return nil
 }
 
-// fresh gets a file's attributes from the server. For a directory it also makes the node revalidate
-// the names that it has cached.
-func fresh(dir int, name string) (unix.Statx_t, error) {
-	var st unix.Statx_t
-	err := unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &st)
-	return st, err
-}
-
-// askAgain makes an NFS client ask its server what a name leads to. Refreshing the directory is not
-// enough: when a file is reopened through /proc, Linux 6.12 trusts the cached name, even if another
-// node has given that name to another file. The client always asks before it creates a link, and
-// linking a directory always fails.
-func askAgain(dir int, name string) {
-	_ = unix.Linkat(dir, path.Dir(name)+"/.", dir, name, 0)
-}
-
 // handleID encodes a handle, short enough for a file name.
 func handleID(b []byte) fileID {
 	if len(b) > 24 {
@@ -150,10 +134,6 @@ func (d folder) close() {
 		_ = unix.Close(d.fd)
 	}
 }
-
-// uncache makes this node forget a directory that another one has removed. The kernel does that only
-// when a call finds it stale by its path.
-func (d folder) uncache() { _, _ = fresh(unix.AT_FDCWD, d.path) }
 
 // pathOf returns where the file behind a descriptor is now, as the kernel knows it.
 func pathOf(fd int) (string, error) {
@@ -294,6 +274,22 @@ func (j *Journal) target(at At, follow bool) (*spot, error) {
 			return s, err
 		}
 	}
+}
+
+// named is target for a call that is then made by name. On a network file system the path of a
+// descriptor may be out of date, so the name counts as it is given, unless it is a link.
+func (j *Journal) named(at At, follow bool) (*spot, error) {
+	if !j.hasRemote() {
+		return j.target(at, follow)
+	}
+	if s, err := j.spot(at); err == nil {
+		var st unix.Stat_t
+		if s.call == s.name && unix.Fstatat(s.dir.fd, s.name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT != unix.S_IFLNK {
+			return s, nil
+		}
+		s.close()
+	}
+	return j.target(at, follow)
 }
 
 // isNameless reports whether the file behind a descriptor was removed, here or on another node.

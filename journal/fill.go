@@ -112,6 +112,7 @@ func (p *player) search(d folder, missing map[fileID]bool) error {
 func (p *player) found(d folder, name string, id fileID) error {
 	if p.lacks[id] == 0 {
 		p.ready[id] = true
+		p.recheck(path.Join(d.path, name))
 		return p.restore(d, name, id)
 	}
 	p.lacks[id]++ // the name in the journal is one too many
@@ -132,6 +133,7 @@ func (p *player) fill(d folder) error {
 			return fmt.Errorf("%s/%s: %w", d.path, name, err)
 		}
 	}
+	p.outdate(d)
 	if _, top := p.tops[d.id]; top && p.e.v.covers(d.path) && !p.ready[d.id] {
 		p.ready[d.id] = true
 		return p.restore(folder{fd: unix.AT_FDCWD}, d.path, d.id)
@@ -153,6 +155,7 @@ func (p *player) fillName(d folder, name string, want fileID) error {
 		} else if err != nil {
 			return err
 		}
+		p.changed[d.id] = true
 	} else if f.id != want {
 		lost, err := p.isGone(want)
 		if !lost {

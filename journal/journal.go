@@ -146,7 +146,7 @@ func (j *Journal) Drop(before job.Epoch) error {
 // Back restores all files to their state at an epoch, and begins that epoch again. Every node of
 // the job calls it with the same claim, which no earlier call used: on each file system one node
 // does the work, and the others return at once. From Flush until all calls have returned, all
-// processes of the job must be frozen, and lost nodes must be unable to write.
+// processes of the job must be frozen, and lost nodes must be unable to write. Refresh follows.
 //
 // A repeated claim gets the same answer, because the first answer may have been lost.
 //

@@ -196,7 +196,7 @@ func (v *volume) findWay(d folder) error {
 	if v.e == nil || v.e.has(record(names, d.id)) { // its place was noted before that
 		return nil
 	}
-	for at := d; v.covers(at.path) && !v.isRoot(at.id); {
+	for at := d; v.covers(at.path); {
 		p, err := openFolder(at.fd, "..")
 		if err != nil {
 			return err
@@ -214,6 +214,9 @@ func (v *volume) findWay(d folder) error {
 		if is != at.id {
 			v.e.astray[d.id] = true
 			return errMoved
+		}
+		if v.isRoot(at.id) {
+			break
 		}
 		at = p
 	}

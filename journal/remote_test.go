@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/quota"
 )
 
 // TestSillyRename removes files that are open on an NFS client, which keeps each under another
@@ -70,6 +72,51 @@ func TestRefusedByCache(t *testing.T) {
 		err := resolved(r.j, func() (*spot, error) { return nil, cached }, nil, func() error { return nil })
 		if !errors.Is(err, cached) {
 			t.Errorf("%v: the call was made: %v", cached, err)
+		}
+	}
+}
+
+// TestOutdate: a playback changes every directory on the way to a file, even if their names stay, and
+// leaves the top for all nodes to look at until the next epoch.
+func TestOutdate(t *testing.T) {
+	r := newRig(t)
+	v := r.j.volumes[0]
+	v.remote = true
+	r.mkdir("d")
+	r.mkdir("d/e")
+	r.create("d/e/a", "a")
+	r.begin(1)
+	want := snapshot(t, r.dir)
+	r.add("d/e/a", "more")
+	var times int
+	r.j.disk.before = func(op string) error {
+		if op == "utimes" {
+			times++
+		}
+		return nil
+	}
+	r.silently(1, "a", want)
+	if times < 3 {
+		t.Errorf("%d of 3 directories were changed", times)
+	}
+	r.ok(r.j.Refresh(func() []string { return []string{r.at("gone").Name, r.at("d/e/a/no").Name} }))
+	for _, links := range []int{1, 0} {
+		if all, err := v.links(recheck); err != nil || len(all) != links {
+			t.Errorf("%q, want %d (%v)", all, links, err)
+		}
+		r.begin(2)
+	}
+}
+
+func TestCachesNames(t *testing.T) {
+	for m, want := range map[quota.Mount]bool{
+		{Kind: "nfs4", Options: "rw,vers=4.2"}:                  true,
+		{Kind: "nfs", Options: "rw,lookupcache=pos"}:            true,
+		{Kind: "nfs4", Options: "rw,lookupcache=none,vers=4.2"}: false,
+		{Kind: "lustre"}: false,
+	} {
+		if cachesNames(m) != want {
+			t.Errorf("%+v: want %t", m, want)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package journal
 
 import (
 	"errors"
-	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -56,12 +55,11 @@ func (j *Journal) refused(err error, look, call func() error) error {
 	if len(j.volumes) == 0 {
 		return ErrOutside
 	}
-	cached := slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.remote })
 	return j.volumes[0].apart(func(*epoch) error {
 		switch err := look(); {
 		case err == nil:
 			return errMoved
-		case cached && (vanished(err) || err == unix.ENOTDIR || err == unix.ELOOP):
+		case j.hasRemote() && (vanished(err) || err == unix.ENOTDIR || err == unix.ELOOP):
 			return err
 		}
 		return call()

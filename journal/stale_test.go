@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // newStaleRig returns a rig on an NFS client, and its directory as the server has it: what is changed
@@ -19,9 +21,9 @@ func newStaleRig(t *testing.T) (r *rig, server string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server = filepath.Join(exported, filepath.Base(parent))
-	t.Cleanup(func() { _ = os.RemoveAll(server) })
-	return newRigIn(t, parent), filepath.Join(server, "work")
+	there := filepath.Join(exported, filepath.Base(parent))
+	t.Cleanup(func() { _ = os.RemoveAll(there) })
+	return newRigIn(t, parent), filepath.Join(there, "work")
 }
 
 // onServer is snapshot for the server's own directory, after clients have returned their delegations.
@@ -38,14 +40,15 @@ func onServer(t *testing.T, dir string) map[string]string {
 // such a name up again, so the calls succeed, and their changes must go back.
 func TestStaleNames(t *testing.T) {
 	for name, change := range map[string]func(r *rig){
-		"create":   func(r *rig) { r.create("d/new", "new") },
-		"rewrite":  func(r *rig) { r.create("d/a", "new") },
-		"mkdir":    func(r *rig) { r.mkdir("d/new") },
-		"remove":   func(r *rig) { r.unlink("d/a") },
-		"rename":   func(r *rig) { r.rename("d/a", "e/new") },
-		"chmod":    func(r *rig) { r.ok(r.j.Chmod(r.at("d/a"), 0o400, 0)) },
-		"truncate": func(r *rig) { r.ok(r.j.Truncate(r.at("f"), 1)) },
-		"by link":  func(r *rig) { r.create("link", "new") },
+		"create":    func(r *rig) { r.create("d/new", "new") },
+		"rewrite":   func(r *rig) { r.create("d/a", "new") },
+		"mkdir":     func(r *rig) { r.mkdir("d/new") },
+		"remove":    func(r *rig) { r.unlink("d/a") },
+		"rename":    func(r *rig) { r.rename("d/a", "e/new") },
+		"chmod":     func(r *rig) { r.ok(r.j.Chmod(r.at("d/a"), 0o400, 0)) },
+		"truncate":  func(r *rig) { r.ok(r.j.Truncate(r.at("f"), 1)) },
+		"hard link": func(r *rig) { r.ok(r.j.Link(r.at("link"), r.at("new"), unix.AT_SYMLINK_FOLLOW)) },
+		"by link":   func(r *rig) { r.create("link", "new") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, server := newStaleRig(t)
@@ -73,5 +76,45 @@ func TestStaleNames(t *testing.T) {
 			}
 			same(t, want, onServer(t, server))
 		})
+	}
+}
+
+// TestStaleReader reads a file that another node has replaced, and that the journal keeps.
+func TestStaleReader(t *testing.T) {
+	for _, name := range []string{"a", "link"} {
+		r, server := newStaleRig(t)
+		other := &rig{t, server, journalOf(t, server)}
+		other.create("a", "first")
+		other.ok(other.j.Symlink("a", other.at("link")))
+		other.begin(1)
+		read := func(want string) {
+			r.j.Reading(r.at(name))
+			if got, err := os.ReadFile(r.at(name).Name); string(got) != want {
+				t.Errorf("%s has %q, want %q (%v)", name, got, want, err)
+			}
+		}
+		for range 3 { // until the cache has settled
+			read("first")
+		}
+		other.create("b", "second")
+		other.rename("b", "a")
+		read("second")
+	}
+}
+
+// TestStaleDirectory changes a file from within a directory that another node has renamed.
+func TestStaleDirectory(t *testing.T) {
+	r, server := newStaleRig(t)
+	r.mkdir("d")
+	r.create("d/a", "a")
+	d, err := openFolder(unix.AT_FDCWD, r.at("d").Name)
+	r.ok(err)
+	defer d.close()
+	r.ok(os.Rename(filepath.Join(server, "d"), filepath.Join(server, "e")))
+	askAgain(unix.AT_FDCWD, r.at("d").Name)
+	r.begin(1)
+	r.ok(r.j.Chmod(At{Dir: d.fd, Name: "a"}, 0o400, 0))
+	if told := r.j.volumes[0].lost(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
+		t.Errorf("%q", told)
 	}
 }

@@ -159,6 +159,10 @@ func isRemote(place folder) bool {
 	return true
 }
 
+func (j *Journal) hasRemote() bool {
+	return slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.remote })
+}
+
 func (v *volume) furnish() error {
 	v.remote = isRemote(v.place)
 	for _, sub := range []string{"trash", gone} {
@@ -259,7 +263,8 @@ func (v *volume) begin(ctx context.Context, n job.Epoch) error {
 		return err
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, played) { // the claims stay, for nodes that missed them
+		// The claims stay, for nodes that missed them.
+		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, played) || strings.HasPrefix(name, recheck) {
 			_ = v.j.disk.unlink(v.place.fd, name)
 		}
 	}

@@ -29,8 +29,9 @@ const (
 	begin  step = "begin"
 	flush  step = "flush" // before any host goes back
 	back   step = "back"
-	look   step = "look" // take a journal.Snapshot
-	end    step = "end"  // of a round
+	resume step = "resume" // once all hosts are back
+	look   step = "look"   // take a journal.Snapshot
+	end    step = "end"    // of a round
 )
 
 // Order is for one host. Each step uses some of the fields.
@@ -117,9 +118,12 @@ func (h *Host) Do(ctx context.Context, o Order) (a Answer, err error) {
 	case begin:
 		a.Notes, err = h.each(func(j *journal.Actor) ([]string, error) { return j.Begin(ctx, o.Epoch) })
 	case flush:
+		journal.Glance(h.dir) // fills the cache with what is about to be undone
 		err = h.journals[0].Flush(ctx)
 	case back:
 		a.Notes, err = h.each(func(j *journal.Actor) ([]string, error) { return j.Back(ctx, o.Epoch, o.Claim) })
+	case resume:
+		a.Notes, err = h.resume()
 	case look:
 		a.Files, err = journal.Snapshot(h.dir)
 	case end:
@@ -166,6 +170,21 @@ func (h *Host) open(o Order) error {
 		h.actors = append(h.actors, journal.NewActor(j, h.dir, o.Seed, uint64(i)))
 	}
 	return nil
+}
+
+// resume refreshes this host's cache, and names what programs would still see wrongly.
+func (h *Host) resume() (stale []string, err error) {
+	if err := h.journals[0].Refresh(func() []string { return nil }); err != nil {
+		return nil, err
+	}
+	cached := journal.Glance(h.dir)
+	if _, err := journal.Snapshot(h.dir); err != nil { // asks the server about everything
+		return nil, err
+	}
+	for _, d := range journal.Differences(cached, journal.Glance(h.dir)) {
+		stale = append(stale, "the cache is out of date: "+d)
+	}
+	return stale, nil
 }
 
 // each calls do for all actors concurrently.

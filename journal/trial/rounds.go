@@ -106,7 +106,10 @@ func (t *trial) back(ctx context.Context, o Order, by int) bool {
 	if !t.say(Back, t.ways[by].Host, err) {
 		return false
 	}
-	_, ok := t.all(ctx, Back, o)
+	if _, ok := t.all(ctx, Back, o); !ok {
+		return false
+	}
+	_, ok := t.all(ctx, Back, Order{Step: resume})
 	return ok
 }
 

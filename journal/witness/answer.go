@@ -23,6 +23,13 @@ func (r *request) answer() {
 	for _, n := range c.names {
 		r.names = append(r.names, r.at(n[0], n[1]))
 	}
+	if r.reads && r.onlyReads() {
+		if r.err == nil && !ofSystem(r.names[0].Name) {
+			r.files.Reading(r.names[0])
+		}
+		r.goOn()
+		return
+	}
 	if r.unnamed && len(c.names) == 1 && c.names[0][0] != here { // futimens(3), AT_EMPTY_PATH
 		c.file, r.err = true, nil
 	}

@@ -109,6 +109,15 @@ func (r *request) how() (flags int, mode uint32, err error) {
 	return int(how[0]), uint32(how[1]), nil //nolint:gosec // 32 and 12 bits
 }
 
+// onlyReads reports whether the call is an open that changes nothing.
+func (r *request) onlyReads() bool {
+	if r.NR != unix.SYS_OPEN && r.NR != unix.SYS_OPENAT && r.NR != unix.SYS_OPENAT2 {
+		return false
+	}
+	flags, _, err := r.how()
+	return err == nil && flags&changing == 0 || errors.Is(err, errHarmless)
+}
+
 func (r *request) open(at []journal.At) (int, error) {
 	flags, mode, err := r.how()
 	if err != nil {

@@ -52,8 +52,11 @@ type test struct {
 	want bool
 }
 
-// rules returns the rules, with the most frequent calls first.
-func rules() []rule {
+// unread are the flags of an open that reads no file.
+const unread = unix.O_PATH | unix.O_DIRECTORY
+
+// rules returns the rules, with the most frequent calls first. reads adds opens for reading.
+func rules(reads bool) []rule {
 	is := func(arg int, k uint32) test { return test{arg, unix.BPF_JEQ, k, true} }
 	has := func(arg int, bits uint32) test { return test{arg, unix.BPF_JSET, bits, true} }
 	seen := func(arg int, more ...test) []test {
@@ -80,6 +83,9 @@ func rules() []rule {
 		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
 		rule{unix.SYS_SENDMSG, []test{{2, unix.BPF_JSET, unix.MSG_NOSIGNAL, false}}},
 		rule{unix.SYS_PIDFD_GETFD, seen(1)})
+	if reads {
+		all = append(all, rule{unix.SYS_OPENAT, []test{{2, unix.BPF_JSET, unread, false}}}, rule{unix.SYS_OPEN, []test{{1, unix.BPF_JSET, unread, false}}})
+	}
 	for _, nr := range announced() {
 		all = append(all, rule{nr: nr})
 	}
@@ -88,7 +94,7 @@ func rules() []rule {
 
 // filter announces the calls. What it allows by the number alone costs nothing: the kernel
 // finds that out once (kernel/seccomp.c, seccomp_cache_prepare).
-func filter() []unix.SockFilter {
+func filter(reads bool) []unix.SockFilter {
 	load := func(at int) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: uint32(at)} //nolint:gosec // an offset
 	}
@@ -105,7 +111,7 @@ func filter() []unix.SockFilter {
 
 	// 32-bit programs use different call numbers.
 	out := []unix.SockFilter{load(dataArch), unless(test{op: unix.BPF_JEQ, k: unix.AUDIT_ARCH_X86_64}, 1), allow, load(dataNR)}
-	all := rules()
+	all := rules(reads)
 	for i, r := range all {
 		body := []unix.SockFilter{announce}
 		for _, t := range slices.Backward(r.tests) {

@@ -11,13 +11,14 @@ type Op string
 
 // The ops are the methods of journal.Journal, except for Stop.
 const (
-	Open  Op = "open"  // cover Dirs under Key; the calls are announced from then on. Before any process is started
-	Begin Op = "begin" // Epoch, Oldest, Writers
-	Drop  Op = "drop"  // what is before Epoch
-	Flush Op = "flush" // before any pod gets Back
-	Back  Op = "back"  // to Epoch, with Claim
-	End   Op = "end"   // the job's files are final
-	Stop  Op = "stop"  // stops a running Back where it is: another Back will start over
+	Open    Op = "open"    // cover Dirs under Key, maybe Shared; the calls are announced from then on. Before any process is started
+	Begin   Op = "begin"   // Epoch, Oldest, Writers
+	Drop    Op = "drop"    // what is before Epoch
+	Flush   Op = "flush"   // before any pod gets Back
+	Back    Op = "back"    // to Epoch, with Claim
+	Refresh Op = "refresh" // once all pods have answered Back
+	End     Op = "end"     // the job's files are final
+	Stop    Op = "stop"    // stops a running Back where it is: another Back will start over
 
 	Overtaken Op = "overtaken" // once the processes are stopped
 	Confess   Op = "confess"   // as Node, with Playing; it flushes first
@@ -29,6 +30,8 @@ type Order struct {
 	Op      Op         `json:"op"`
 	Dirs    []string   `json:"dirs,omitempty"`
 	Key     string     `json:"key,omitempty"`
+	Shared  bool       `json:"shared,omitempty"` // Open: processes on other nodes may change the files, too
+	Reads   bool       `json:"reads,omitempty"`  // Open: announce opens for reading on any file system; for tests
 	Epoch   job.Epoch  `json:"epoch,omitempty"`
 	Oldest  job.Epoch  `json:"oldest,omitempty"` // Begin: to which the job may return
 	Claim   string     `json:"claim,omitempty"`

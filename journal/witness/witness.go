@@ -25,6 +25,7 @@ type Witness struct {
 	calls   *kernel.Announcer
 	starter int  // thread of init that starts processes
 	heirs   caps // capabilities of the processes that it starts
+	reads   bool // opens for reading are announced, too
 	outside seen
 	turns   *turns
 
@@ -82,7 +83,7 @@ func (w *Witness) open(o Order) (err error) {
 			err = fmt.Errorf("%w: %w", ErrNone, errors.Join(err, j.Close()))
 		}
 	}()
-	w.starter = unix.Gettid()
+	w.starter, w.reads = unix.Gettid(), o.Reads || o.Shared && j.CachesNames()
 	if w.heirs, err = inherited(); err != nil {
 		return err
 	}
@@ -101,7 +102,7 @@ func (w *Witness) open(o Order) (err error) {
 		err = errors.Join(err, <-ready)
 	}
 	if err == nil {
-		w.calls, err = kernel.Announce(filter())
+		w.calls, err = kernel.Announce(filter(w.reads))
 	}
 	if err == nil {
 		w.files = j
@@ -135,6 +136,8 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Notes, err = w.files.Back(ctx, o.Epoch, o.Claim)
 		_, unseen := w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
+	case Refresh:
+		err = w.files.Refresh(func() []string { return heldDirs("/proc") })
 	case Overtaken:
 		a.Overtaken, err = w.files.Overtaken()
 	case Confess:

@@ -133,6 +133,23 @@ func TestNobodyCanTell(t *testing.T) {
 	}
 }
 
+// TestReadsGoOn: nor does a program notice that its opens for reading are announced, as on NFS.
+func TestReadsGoOn(t *testing.T) {
+	prog := progtest.Build(t, "testdata/calls.c")
+	plain := newPod(t, t.TempDir(), false).run(prog)
+	p := newPod(t, t.TempDir(), false)
+	p.order(witness.Order{Op: witness.Open, Dirs: []string{p.dir}, Key: "test", Reads: true})
+	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+	if seen := p.run(prog); plain == "" || plain != seen {
+		t.Error(differences(plain, seen))
+	}
+	p.order(witness.Order{Op: witness.Begin, Epoch: 2})
+	p.run("/bin/sh", "-c", "cat /etc/passwd /proc/self/stat /no/such/file; :")
+	if a := p.order(witness.Order{Op: witness.Begin, Epoch: 3}); len(a.Outside)+len(a.Notes) > 0 {
+		t.Errorf("reading was taken for a change: %+v", a)
+	}
+}
+
 // TestReallyRemoved: a program notices no difference when it removes the directory that it is
 // in, or a file that it has locked.
 func TestReallyRemoved(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -39,6 +40,24 @@ func programs(procDir string) (pids []int, err error) {
 		}
 	}
 	return pids, err
+}
+
+// heldDirs lists the directories that processes work in or have open.
+func heldDirs(procDir string) (dirs []string) {
+	pids, _ := programs(procDir)
+	for _, pid := range pids {
+		links, _ := filepath.Glob(fmt.Sprintf("%s/%d/fd/*", procDir, pid))
+		for _, link := range append(links, fmt.Sprintf("%s/%d/cwd", procDir, pid)) {
+			var st unix.Statx_t // no file server is asked: that of another directory may be away
+			if unix.Statx(unix.AT_FDCWD, link, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFDIR {
+				continue
+			}
+			if dir, err := os.Readlink(link); err == nil {
+				dirs = append(dirs, dir)
+			}
+		}
+	}
+	return dirs
 }
 
 type inode struct{ dev, number uint64 }

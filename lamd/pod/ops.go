@@ -342,6 +342,9 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 	if err := s.link.Move(q.Book); err != nil {
 		return podapi.PhaseReply{}, err
 	}
+	if err := s.files.Refresh(ctx); err != nil {
+		return podapi.PhaseReply{}, err
+	}
 	r, err := s.engine.Rollback(ctx, q)
 	if err != nil {
 		return r, err
@@ -357,6 +360,9 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		return podapi.PhaseReply{}, fmt.Errorf("the pod has no link yet: %w", err)
 	}
 	if err := s.link.Move(q.Book); err != nil {
+		return podapi.PhaseReply{}, err
+	}
+	if err := s.files.Refresh(ctx); err != nil {
 		return podapi.PhaseReply{}, err
 	}
 	s.standStill()

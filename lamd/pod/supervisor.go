@@ -133,7 +133,7 @@ func filesOf(spec *podapi.PodSpec) launch.Files {
 	if !spec.Spec.Undoes() {
 		return launch.Files{}
 	}
-	return launch.Files{Dirs: spec.Spec.FilesDirs, Key: spec.Spec.FilesKey}
+	return launch.Files{Dirs: spec.Spec.FilesDirs, Key: spec.Spec.FilesKey, Shared: len(spec.Layout) > 1}
 }
 
 // hostsOf lists the pods of a job as its programs see them.

@@ -190,6 +190,18 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	return job.Notes(job.NoteFile, a.Notes...), nil
 }
 
+// Refresh makes this node see the files as they were put back, maybe by another one. All pods have
+// returned from Back, and no rank of this one has been put back yet.
+//
+// Expected errors: those of the file system.
+func (f *Files) Refresh(ctx context.Context) error {
+	if !f.back.Load() {
+		return nil
+	}
+	_, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Refresh})
+	return err
+}
+
 // awaitLease gives a newly built pod time to get its first lease: a refusal would cost one more
 // recovery.
 func (f *Files) awaitLease(ctx context.Context) {

@@ -45,6 +45,18 @@ func newFiles(t *testing.T, f *fake, policy job.FilePolicy) *Files {
 	return New(Config{Spec: spec, Node: "n1", Witness: f.order, Leased: func() bool { return !f.adrift }, Overdue: func() bool { return f.adrift }, Settled: filepath.Join(t.TempDir(), podapi.Settled), Log: zerolog.Nop()})
 }
 
+// A node refreshes its cache only if files went back.
+func TestRefresh(t *testing.T) {
+	for want, err := range map[string]error{"back 5 c, refresh 0": nil, "back 5 c": witness.ErrNone} {
+		w := &fake{err: err}
+		f := newFiles(t, w, job.FilesUndo)
+		_, err := f.Back(t.Context(), 5, "c")
+		if err = errors.Join(err, f.Refresh(t.Context())); err != nil || strings.Join(w.orders, ", ") != want {
+			t.Errorf("%q, want %q (%v)", w.orders, want, err)
+		}
+	}
+}
+
 // What a witness keeps is told in the order that the journal needs, and not at all for
 // jobs whose files do not go back.
 func TestOrders(t *testing.T) {

@@ -11,8 +11,9 @@ import (
 
 // Files are the files that are rolled back with the job: all below Dirs. Without Dirs there is no witness.
 type Files struct {
-	Dirs []string // absolute
-	Key  string   // names the job's journals, the same on all nodes and after a restart; letters and digits
+	Dirs   []string // absolute
+	Key    string   // names the job's journals, the same on all nodes and after a restart; letters and digits
+	Shared bool     // the job has other pods
 }
 
 // watchFiles makes pod-init witness changes to files, from the first process on. A pod can also run
@@ -25,7 +26,7 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	if len(p.cfg.Files.Dirs) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 		defer cancel()
-		_, err = witness.Ask(ctx, p.init.peer, witness.Order{Op: witness.Open, Dirs: p.cfg.Files.Dirs, Key: p.cfg.Files.Key})
+		_, err = witness.Ask(ctx, p.init.peer, witness.Order{Op: witness.Open, Dirs: p.cfg.Files.Dirs, Key: p.cfg.Files.Key, Shared: p.cfg.Files.Shared})
 		if errors.Is(err, context.DeadlineExceeded) {
 			return noAnswer(strings.Join(p.cfg.Files.Dirs, ", "))
 		}

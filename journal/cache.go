@@ -1,0 +1,159 @@
+package journal
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/quota"
+)
+
+// An NFS client believes what it has learnt of names and attributes for up to a minute, unless the
+// server calls a file stale. But files that a journal keeps never go stale, and a playback changes
+// what programs have just seen. This file makes nodes ask again where their programs would be misled.
+
+// fresh gets a file's attributes from the server. For a directory it also makes the node revalidate
+// the names that it has cached.
+func fresh(dir int, name string) (unix.Statx_t, error) {
+	var st unix.Statx_t
+	err := unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &st)
+	return st, err
+}
+
+// askAgain makes an NFS client ask its server what a name leads to. Refreshing the directory is not
+// enough: when a file is reopened through /proc, Linux 6.12 trusts the cached name, even if another
+// node has given that name to another file. The client always asks before it creates a link, and
+// linking a directory always fails.
+func askAgain(dir int, name string) {
+	_ = unix.Linkat(dir, path.Dir(name)+"/.", dir, name, 0)
+}
+
+// uncache makes this node forget a directory that another one has removed. The kernel does that only
+// when a call finds it stale by its path.
+func (d folder) uncache() { _, _ = fresh(unix.AT_FDCWD, d.path) }
+
+// recheck is the prefix of links beside the journals, to paths that every node looks up after a playback.
+const recheck = "recheck-"
+
+// outdate makes other nodes forget the names in a directory that was played back. They do so when they
+// see that the directory has changed, and they see that when they look up its own name. So it is
+// enough that every directory on the way changes, and that the nodes look at the top.
+func (p *player) outdate(d folder) {
+	if !p.e.v.remote {
+		return
+	}
+	if _, top := p.tops[d.id]; top {
+		p.recheck(d.path)
+	}
+	st, err := fresh(d.fd, "")
+	if err == nil {
+		same := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: st.Mtime.Sec, Nsec: int64(st.Mtime.Nsec)}}
+		err = p.disk.do("utimes", func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, fdPath(d.fd), same, 0) })
+	}
+	if err != nil && !p.changed[d.id] { // only its owner may
+		for name := range p.names[d.id] {
+			p.recheck(path.Join(d.path, name))
+		}
+	}
+}
+
+// recheck has all nodes look a path up before their programs go on.
+func (p *player) recheck(name string) {
+	if !p.e.v.remote {
+		return
+	}
+	v, sum := p.e.v, sha256.Sum256([]byte(name))
+	if err := p.disk.symlink(name, v.place.fd, recheck+string(handleID(sum[:]))); err != nil && err != unix.EEXIST {
+		p.note("other nodes may see %s as it was for another minute: %v", name, err)
+	}
+}
+
+// Refresh makes this node see the files as a playback has left them. Every node calls it once Back has
+// returned on all of them, and before its programs go on. held lists the directories that they work in
+// or have open, from which names are resolved without a look at the top; it is called only if needed.
+//
+// Expected errors: those of the file system.
+func (j *Journal) Refresh(held func() []string) error {
+	defer j.standStill()()
+	for _, v := range j.volumes {
+		if !v.remote {
+			continue
+		}
+		paths, err := v.toRecheck()
+		if err != nil {
+			return fmt.Errorf("journal: %s: %w", v.place.path, err)
+		}
+		paths = append(paths, slices.DeleteFunc(held(), func(p string) bool { return !v.covers(p) })...)
+		slices.Sort(paths) // from the top down
+		for _, p := range slices.Compact(paths) {
+			askAgain(unix.AT_FDCWD, p)
+			if _, err := fresh(unix.AT_FDCWD, p); err != nil && !leadsNowhere(err) {
+				return fmt.Errorf("journal: %s: %w", p, err)
+			}
+		}
+	}
+	return nil
+}
+
+// leadsNowhere reports whether err says that a path has no file, for us as for programs.
+func leadsNowhere(err error) bool {
+	return slices.Contains([]error{unix.ENOENT, unix.ESTALE, unix.ENOTDIR, unix.ELOOP, unix.ENAMETOOLONG, unix.EACCES, unix.EPERM}, err)
+}
+
+// toRecheck lists the covered directories, and the paths that playbacks have left.
+func (v *volume) toRecheck() (paths []string, err error) {
+	for _, r := range v.roots {
+		paths = append(paths, r.path)
+	}
+	links, err := v.links(recheck)
+	if err != nil {
+		return nil, err
+	}
+	for _, link := range links {
+		p, err := readLink(v.place.fd, link)
+		if err != nil {
+			return nil, err
+		}
+		paths = append(paths, p)
+	}
+	return paths, nil
+}
+
+// CachesNames reports whether this node may take a name for the file that another node has replaced.
+// Then opens for reading need Reading.
+func (j *Journal) CachesNames() bool {
+	return slices.ContainsFunc(j.volumes, func(v *volume) bool { return cachesNames(mountOf(v.mount)) })
+}
+
+func cachesNames(m quota.Mount) bool {
+	return (m.Kind == "nfs" || m.Kind == "nfs4") && !slices.Contains(strings.Split(m.Options, ","), "lookupcache=none")
+}
+
+// Reading asks the server what a name leads to, before a program opens it for reading. Without a
+// journal, a file that another node has replaced would be stale, and the kernel would ask by itself.
+// With one, the program would read the file that is kept.
+func (j *Journal) Reading(at At) {
+	s, err := j.spot(at)
+	if err != nil {
+		return // the program's call fails, or is looked up anew
+	}
+	defer s.close()
+	s.askAgain()
+	if _, err := readLink(s.dir.fd, s.name); err != nil {
+		return
+	}
+	if t, err := j.target(at, true); err == nil {
+		t.askAgain()
+		t.close()
+	}
+}
+
+func (s *spot) askAgain() {
+	if s.v != nil && s.v.remote && s.name != "" {
+		askAgain(s.dir.fd, s.name)
+	}
+}
