@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -89,6 +90,9 @@ func (u *processRollback) memory(ctx context.Context) error {
 			return fmt.Errorf("drop pages: %w", err)
 		}
 	}
+	if err := u.forgetMapped(ctx, mem); err != nil {
+		return err
+	}
 	if err := mem.Guard(ctx, imageRanges(live.guards), u.c.image.Guards); err != nil {
 		return err
 	}
@@ -107,6 +111,31 @@ func (u *processRollback) memory(ctx context.Context) error {
 		u.pagesMS = ms(time.Since(begin))
 		return err
 	})
+	return nil
+}
+
+// forgetMapped drops the cached pages of files on NFS that were put back, and that the process only reads
+// through a shared mapping. Nothing else would: a page fault does not ask the server.
+func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory) error {
+	if u.ahead || u.live.cfg.Undone == nil {
+		return nil
+	}
+	root := proc.Root(u.p.pid)
+	for _, m := range u.c.image.Maps {
+		if m.Kind != image.MapSharedFile || !u.live.cfg.Undone(m.File.Path) || !process.OnNFS(root+m.File.Path) {
+			continue
+		}
+		if err := mem.Drop(ctx, []kernel.Range{{Start: m.Start, End: m.End}}); err != nil { // mapped pages would stay
+			return fmt.Errorf("drop the pages of %s: %w", m.File.Path, err)
+		}
+		fd, err := process.OpenNoted(root, m.File.Path, unix.O_RDONLY|unix.O_NONBLOCK, 0)
+		if err == nil {
+			err = errors.Join(process.ForgetContents(fd), unix.Close(fd))
+		}
+		if err != nil {
+			return fmt.Errorf("drop the cached contents of %s: %w", m.File.Path, err)
+		}
+	}
 	return nil
 }
 

@@ -3,6 +3,7 @@ package pause
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"strconv"
 
@@ -48,6 +49,16 @@ func (pl *filePlan) madeAnew(want *image.Description, h holder, o *openFile) boo
 	}
 	var now unix.Stat_t
 	return unix.Lstat(proc.Root(h.c.pid)+want.Path, &now) == nil && (now.Ino != o.stat.Ino || now.Dev != o.stat.Dev)
+}
+
+// misnamed reports whether another node has given a file its name back. The live description would go on
+// showing the name that it had here last, and the next checkpoint would note that.
+func (pl *filePlan) misnamed(want *image.Description, o *openFile) bool {
+	if want.File == nil || want.File.Deleted || !pl.undone(want.Path) {
+		return false
+	}
+	link, err := os.Readlink(o.path())
+	return err == nil && link != want.Path && process.OnNFS(o.path())
 }
 
 // openObjectOf reopens a memfd or deleted file that a process still has, or recreates it with its contents.

@@ -99,7 +99,7 @@ func planFiles(snap *snapshot, jobs []*processRollback, live *fileTable, back *s
 // must still have its name, because contents are restored by name. Seals cannot be removed.
 func (pl *filePlan) keeps(want *image.Description, h holder, o *openFile) bool {
 	if want.Object == 0 {
-		return !pl.madeAnew(want, h, o)
+		return !pl.madeAnew(want, h, o) && !pl.misnamed(want, o)
 	}
 	x := pl.snap.objects[want.Object-1]
 	switch x.Kind {
@@ -218,6 +218,20 @@ func (pl *filePlan) keep() error {
 	return nil
 }
 
+// forgetWritten drops what this node has cached of the files that are open for writing now, and will be closed.
+func (pl *filePlan) forgetWritten() error {
+	for _, l := range pl.live.descs {
+		o := l.holders[0]
+		if l.Kind != image.FDFile || l.Flags&unix.O_ACCMODE == unix.O_RDONLY || o.stat.Mode&unix.S_IFMT != unix.S_IFREG {
+			continue
+		}
+		if err := pl.live.withDup(l, process.ForgetContents); err != nil {
+			return fmt.Errorf("drop the cached contents of %s: %w", o.link, err)
+		}
+	}
+	return nil
+}
+
 // descriptors puts the descriptions and the descriptors of all processes back.
 func (pl *filePlan) descriptors(ctx context.Context, jobs []*processRollback) error {
 	frozen := map[*image.Process]*proc.Frozen{}
@@ -225,6 +239,7 @@ func (pl *filePlan) descriptors(ctx context.Context, jobs []*processRollback) er
 		frozen[&j.c.image] = j.p.frozen
 	}
 	for _, step := range []func() error{
+		pl.forgetWritten,
 		pl.keep,
 		func() error { return pl.freeNames(ctx) },
 		func() error { return pl.ours.MakeAll(nil) },

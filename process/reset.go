@@ -78,7 +78,7 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	if f.Mode&unix.S_IFMT != unix.S_IFREG || w.Object != 0 || w.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 		return nil
 	}
-	if err := forgetContents(fd); err != nil {
+	if err := ForgetContents(fd); err != nil {
 		return fmt.Errorf("drop the cached contents of %s: %w", f.Path, err)
 	}
 	var why job.Note
@@ -109,15 +109,23 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	return nil
 }
 
-// forgetContents drops what this node has cached of a file on NFS. While a file is open for writing, the
+// ForgetContents drops what this node has cached of a file on NFS. While a file is open for writing, the
 // client takes every change on the server for its own and keeps its pages, so the program would read
 // what it wrote after the epoch, although another node has put the file back.
-func forgetContents(fd int) error {
-	var fs unix.Statfs_t
-	if unix.Fstatfs(fd, &fs) == nil && fs.Type != unix.NFS_SUPER_MAGIC {
+//
+// Expected errors: those of posix_fadvise(2).
+func ForgetContents(fd int) error {
+	if !OnNFS(self(fd)) {
 		return nil
 	}
 	return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED)
+}
+
+// OnNFS reports whether the file at path is on NFS. It may be, if its file system does not answer.
+func OnNFS(path string) bool {
+	var fs unix.Statfs_t
+	err := unix.Statfs(path, &fs)
+	return err != nil && err != unix.ENOENT || fs.Type == unix.NFS_SUPER_MAGIC
 }
 
 // overwritten is image.FileState.Overwritten for a file that may be open for writing only.
