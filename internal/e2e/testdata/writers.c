@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -51,6 +52,60 @@ static void barrier(int nap)
 	MPI_Ibarrier(MPI_COMM_WORLD, &all);
 	while (MPI_Test(&all, &done, MPI_STATUS_IGNORE), !done)
 		usleep(nap);
+}
+
+// marks leaves a mark for a step in a directory, and takes that of the step before.
+static void marks(int dir, int step)
+{
+	check(faccessat(dir, name("mark", step), F_OK, 0) != 0, "the mark of a later step");
+	check(close(openat(dir, name("mark", step), O_WRONLY | O_CREAT, 0644)) == 0, "mark");
+	if (step > 0) {
+		check(faccessat(dir, name("mark", step - 1), F_OK, 0) == 0, "the mark of the last step");
+		check(unlinkat(dir, name("mark", step - 1), 0) == 0, "unlink");
+	}
+}
+
+// cached looks at files in the ways that a client of NFS answers from its cache.
+static void cached(int step, int ranks)
+{
+	static int held, trace;
+	static const long *view;
+	if (step == 0) {
+		check(mkdir(name("held", 0), 0755) == 0 && mkdir(name("sizes", 0), 0755) == 0, "mkdir");
+		held = open(name("held", 0), O_RDONLY | O_DIRECTORY);
+		int fd = open(name("mapped", 0), O_RDWR | O_CREAT, 0644);
+		check(held >= 0 && fd >= 0 && ftruncate(fd, sizeof *view) == 0, "open");
+		view = mmap(NULL, sizeof *view, PROT_READ, MAP_SHARED, fd, 0);
+		close(fd);
+		trace = open(name("trace", 0), O_WRONLY | O_CREAT, 0644);
+	}
+	marks(held, step);
+	marks(AT_FDCWD, step);
+
+	long next = step + 1;
+	check(*view == step, "a map shows a later step");
+	int fd = open(name("mapped", 0), O_WRONLY);
+	check(write(fd, &next, sizeof next) == sizeof next && close(fd) == 0, "write");
+
+	char path[128]; // in a directory whose names do not change
+	struct stat st = {0};
+	snprintf(path, sizeof path, "%s/file", name("sizes", 0));
+	stat(path, &st);
+	check(st.st_size == step, "the length of a later step");
+	fd = open(path, O_WRONLY | O_CREAT | O_APPEND, 0644);
+	check(write(fd, "x", 1) == 1 && close(fd) == 0, path);
+
+	check(dprintf(trace, "%d\n", step) > 0, "trace"); // renamed while it is open
+	check(rename(name("trace", step), name("trace", step + 1)) == 0, "rename");
+
+	FILE *f = fopen(name("news", 2), "w"); // replaced, and read on another host
+	check(f && fprintf(f, "%d\n", step) > 0 && fclose(f) == 0 && rename(name("news", 2), name("news", step % 2)) == 0, "news");
+	barrier(5000);
+	int told = -1;
+	snprintf(path, sizeof path, "news.%d.%d", (rank + 1) % ranks, step % 2);
+	f = fopen(path, "r");
+	check(f && fscanf(f, "%d", &told) == 1 && fclose(f) == 0, path);
+	check(told == step, "old news");
 }
 
 int main(int argc, char **argv)
@@ -100,6 +155,8 @@ int main(int argc, char **argv)
 			snprintf(path, sizeof path, "%s/file", name("dir", i - 5));
 			check(unlink(path) == 0 && rmdir(name("dir", i - 5)) == 0, path);
 		}
+		if (fs.f_type == NFS_SUPER_MAGIC)
+			cached(i, ranks);
 		barrier(500 + pause / 20);
 		usleep(pause);
 	}
