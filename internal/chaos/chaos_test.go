@@ -51,6 +51,7 @@ func TestJudge(t *testing.T) {
 	of := func(faults ...Fault) Blow { return Blow{Faults: faults} }
 	oneNode := of(Fault{Kind: Power, Target: first}, Fault{Kind: Cut, Target: first}, Fault{Kind: ClockJumps, Target: leader}, Fault{Kind: Outage})
 	twoNodes := of(Fault{Kind: Power, Target: first}, Fault{Kind: DiskDies, Target: leader})
+	killRank := []Fault{{Kind: Kill, Process: Rank, Target: first}}
 	for _, c := range []struct {
 		name     string
 		replicas int
@@ -64,6 +65,9 @@ func TestJudge(t *testing.T) {
 		{"two nodes of two", 2, twoNodes, End{Blows: 2, Code: 69}, GivenUp},
 		{"a side of two nodes", 2, of(Fault{Kind: Split, Target: first}), End{Blows: 2, Code: 75}, GivenUp},
 		{"not yet protected", 2, Blow{Early: true}, End{Blows: 2, Code: 69}, GivenUp},
+		{"a rank before the first checkpoint", 2, Blow{Early: true, Faults: killRank}, End{Blows: 2, Code: 137}, GivenUp},
+		{"a rank of a protected job", 2, of(killRank...), End{Blows: 2, Code: 137}, Lost},
+		{"a rank that nobody killed", 2, Blow{Early: true}, End{Blows: 2, Code: 137}, Lost},
 		{"before the blow that excuses it", 2, twoNodes, End{Blows: 1, Code: 69}, Lost},
 		{"no excuse for a crash", 2, twoNodes, End{Blows: 2, Code: 139, Same: true}, Lost},
 		{"none for other results", 2, twoNodes, End{Blows: 2}, Wrong},
