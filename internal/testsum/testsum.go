@@ -208,7 +208,7 @@ func (s *Summary) Finish() Counts {
 				continue
 			}
 			c.Failed++
-			failed = append(failed, t.pkg+" "+t.name)
+			failed = append(failed, t.pkg+" "+t.name+lastWords(t.output))
 		case t.parent:
 		case t.state == "skip":
 			c.Skipped++
@@ -241,14 +241,33 @@ func (s *Summary) list(title string, lines []string) {
 	}
 }
 
-// reason is what a skipped test said, without the frame of `go test`.
+// said returns the lines of a test without the frame of `go test`.
+func said(output []string) []string {
+	var lines []string
+	for l := range strings.Lines(strings.Join(output, "")) {
+		l = strings.TrimSpace(l)
+		if l != "" && !strings.HasPrefix(l, "=== ") && !strings.HasPrefix(l, "--- ") {
+			lines = append(lines, l)
+		}
+	}
+	return lines
+}
+
+// lastWords repeats the end of what a failed test said, for whoever sees only the end of the report.
+func lastWords(output []string) string {
+	const most, width = 5, 200
+	lines := said(output)
+	var b strings.Builder
+	for _, l := range lines[max(0, len(lines)-most):] {
+		fmt.Fprintf(&b, "\n       %.*s", width, l)
+	}
+	return b.String()
+}
+
+// reason is why a test was skipped.
 func reason(output []string) string {
 	var words []string
-	for _, l := range output {
-		l = strings.TrimSpace(l)
-		if l == "" || strings.HasPrefix(l, "=== ") || strings.HasPrefix(l, "--- ") {
-			continue
-		}
+	for _, l := range said(output) {
 		// A script prints all that it did: its skip command has the reason.
 		if _, why, ok := strings.Cut(l, "skip "); ok && strings.HasPrefix(l, "> ") {
 			return strings.Trim(why, "'")

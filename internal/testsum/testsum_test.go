@@ -58,6 +58,14 @@ func TestCounts(t *testing.T) {
 			[]string{"FAIL  p", "broken", "p TestA/x"},
 		},
 		{
+			"the list of failures has their last words", line("run", "p", "TestA", "") + line("output", "p", "TestA", `0\n1\n2\n3\n4`) +
+				line("output", "p", "TestA", "    a_test.go:3: broken") + line("output", "p", "TestA", "--- FAIL: TestA (0.00s)") +
+				line("fail", "p", "TestA", "") + line("fail", "p", "", ""),
+			Counts{0, 1, 0},
+			false,
+			[]string{"Failed:\n   p TestA\n       1\n       2\n       3\n       4\n       a_test.go:3: broken\n"},
+		},
+		{
 			"a parent may fail by itself", line("run", "p", "TestA", "") + line("run", "p", "TestA/x", "") +
 				line("pass", "p", "TestA/x", "") + line("fail", "p", "TestA", "") + line("fail", "p", "", ""),
 			Counts{1, 1, 0},
