@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -80,12 +81,18 @@ func wrap(t *testing.T, bin, setpriv string) string {
 
 // runScripts runs the scripts with the programs of path in their PATH; bin is
 // where the programs themselves are.
+//
+// They run one at a time. The demo and the evaluation plan a node loss by how long
+// a first run took; if a neighbour slowed that one down, the job ends before the loss.
 func runScripts(t *testing.T, bin, path, uid string) {
 	t.Helper()
+	var turn sync.Mutex
 	testscript.Run(t, testscript.Params{
 		Dir:      "testdata",
-		Deadline: time.Now().Add(5 * time.Minute),
+		Deadline: time.Now().Add(10 * time.Minute),
 		Setup: func(e *testscript.Env) error {
+			turn.Lock()
+			e.Defer(turn.Unlock)
 			base, err := os.MkdirTemp("", "ls")
 			if err != nil {
 				return err

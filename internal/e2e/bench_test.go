@@ -23,7 +23,7 @@ func TestEvaluationOnHosts(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		ask, ssh := m.powerSwitch(), fmt.Sprintf("--launcher '%s'", m.launcher)
-		cmd := m.command(8*time.Minute, "lam", "bench", "ep.A", "--booted", "--rounds", "1", "--out", filepath.Join(m.dir, "out"),
+		cmd := m.command(8*time.Minute, "lam", "bench", "ep.B", "--booted", "--rounds", "1", "--out", filepath.Join(m.dir, "out"),
 			"--fail-with", ask("fail $NODE"),
 			"--revive-with", ask("machine $NODE ${NODE#h}")+" && lam grow "+ssh+" $NODE",
 			"--reboot-with", "lam halt && lam boot "+ssh+" "+strings.Join(boot, " "))
