@@ -61,6 +61,7 @@ type demo struct {
 	start   time.Time
 	dir     string // private
 	program string
+	length  time.Duration // how long the kernel is expected to run
 	cluster *bench.Cluster
 	result  demoResult
 	tellMu  sync.Mutex // lines of the program and of the cluster come at any time

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -57,60 +58,69 @@ func (d *demo) undisturbed(ctx context.Context) error {
 	}
 	d.result.Undisturbed = o.Elapsed.Seconds()
 	d.result.Digits = bench.Digits(o.Stdout)
-	if d.interval == 0 {
-		d.interval = max(time.Second, (o.Elapsed / 5).Round(time.Second))
-	}
+	d.length = o.Elapsed
 	return nil
 }
 
 // disturbed runs it with checkpoints and powers a node off midway.
 func (d *demo) disturbed(ctx context.Context) error {
-	d.head("second run: a checkpoint every %v, and a node loses its power in the middle", d.interval)
+	for {
+		id, o, err := d.tryLoss(ctx)
+		switch {
+		case err != nil:
+			return err
+		case d.result.Lost != "":
+			d.result.Disturbed = o.Elapsed.Seconds()
+			d.result.Equal = bench.Digits(o.Stdout) == d.result.Digits
+			return d.readBill(ctx, id)
+		case !o.Outran(d.length):
+			return WithExit(job.ExitInternal, fmt.Errorf("%s was over before a node could fail; choose a longer kernel with --kernel", d.kernel))
+		}
+		d.tell("  over after %.1f s instead of %.1f s, before a node could fail: once more", o.Elapsed.Seconds(), d.length.Seconds())
+		d.length, d.result.Epochs = o.Elapsed, 0
+	}
+}
+
+// tryLoss is one try of the disturbed run.
+func (d *demo) tryLoss(ctx context.Context) (id job.ID, o bench.Outcome, err error) {
+	interval := cmp.Or(d.interval, max(time.Second, (d.length/5).Round(time.Second)))
+	d.head("second run: a checkpoint every %v, and a node loses its power in the middle", interval)
 	after, err := d.cluster.LastEvent(ctx)
 	if err != nil {
-		return err
+		return id, o, err
 	}
-	r, err := d.cluster.Start(ctx, d.kernel, d.progress(), d.mpiArgs(d.interval.String())...)
+	r, err := d.cluster.Start(ctx, d.kernel, d.progress(), d.mpiArgs(interval.String())...)
 	if err != nil {
-		return err
+		return id, o, err
 	}
-	id, err := r.Job(ctx)
-	if err != nil {
-		return err
+	if id, err = r.Job(ctx); err != nil {
+		return id, o, err
 	}
-	stop := d.watch(ctx, after)
-	defer stop()
-	if err := d.strike(ctx, id); err != nil {
-		return err
+	defer d.watch(ctx, after)()
+	if err := d.strike(ctx, id, r); err != nil {
+		return id, o, err
 	}
-	o, err := d.outcome(r)
-	if err != nil {
-		return err
-	}
-	stop()
-	d.result.Disturbed = o.Elapsed.Seconds()
-	d.result.Equal = bench.Digits(o.Stdout) == d.result.Digits
-	return d.readBill(ctx, id)
+	o, err = d.outcome(r)
+	return id, o, err
 }
 
 // strike waits for the middle of the run, with at least one epoch committed,
-// and fails the node of the last rank.
-func (d *demo) strike(ctx context.Context, id job.ID) error {
-	middle := time.After(time.Duration(d.result.Undisturbed * float64(time.Second) / 2))
+// and fails the node of the last rank, unless the job has ended by then.
+func (d *demo) strike(ctx context.Context, id job.ID, r *bench.Run) error {
+	middle := time.After(d.length / 2)
 	if err := d.awaitEpochs(ctx, id, 1); err != nil {
 		return err
 	}
 	select {
 	case <-middle:
+	case <-r.Ended():
+		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	detail, err := d.cluster.Client().Job(ctx, id)
-	if err != nil {
+	if err != nil || detail.State.Final() {
 		return err
-	}
-	if detail.State.Final() {
-		return WithExit(job.ExitInternal, fmt.Errorf("%s was over before a node could fail; choose a longer kernel with --kernel", d.kernel))
 	}
 	last := detail.Placement[len(detail.Placement)-1]
 	d.result.Lost = last.Node
@@ -160,7 +170,7 @@ func (d *demo) restarted(ctx context.Context) error {
 	}
 	select {
 	case <-computing:
-	case <-time.After(min(awaitIteration, time.Duration(d.result.Undisturbed*float64(time.Second)/3))): // EP prints none before its end
+	case <-time.After(min(awaitIteration, d.length/3)): // EP prints none before its end
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -173,7 +183,7 @@ func (d *demo) restarted(ctx context.Context) error {
 	return d.cluster.Client().Do(ctx, id, control.Kill)
 }
 
-// watch prints the events after a sequence number until stop is called. stop may be called twice.
+// watch prints the events after a sequence number until stop is called.
 func (d *demo) watch(ctx context.Context, after uint64) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
