@@ -68,11 +68,11 @@ func (t *trial) checkpoints(ctx context.Context, j running) (mb float64, err err
 	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
 		return 0, err
 	}
-	if time.Since(j.began)+time.Since(first)*3/2 > t.whole {
+	if time.Since(j.began)+time.Since(first)*3/2 > t.expected {
 		t.miss("next image: " + tooShort)
 		return 0, nil
 	}
-	j.computeUntil(first.Add(t.whole / 10))
+	j.computeUntil(first.Add(t.expected / 10))
 	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
 		return 0, err
 	}

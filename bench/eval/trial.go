@@ -31,6 +31,9 @@ type trial struct {
 	whole, timed time.Duration // from the start to the end; the part that the program times
 	digits       string
 
+	expected time.Duration // by which disturbances are planned: whole, or what a run took that outran it
+	again    bool          // the last run did, and missed its disturbance
+
 	runs  int // that are over
 	spent time.Duration
 }
@@ -53,10 +56,16 @@ func (t *trial) round(ctx context.Context, number int, tell func(kind string)) e
 	disturbed := run{"node loss and restart", func(ctx context.Context) error { return t.disturbed(ctx, number) }}
 	t.with = 0
 	for _, r := range append(append(timed[first:], timed[:first]...), disturbed) {
-		tell(r.kind)
 		began := time.Now()
-		if err := t.limited(ctx, r.do); err != nil {
-			return fmt.Errorf("%s: %w", r.kind, err)
+		for kind := r.kind; ; kind = r.kind + ", once more" {
+			tell(kind)
+			t.again = false
+			if err := t.limited(ctx, r.do); err != nil {
+				return fmt.Errorf("%s: %w", r.kind, err)
+			}
+			if !t.again {
+				break
+			}
 		}
 		t.runs, t.spent = t.runs+1, t.spent+time.Since(began)
 	}
@@ -141,6 +150,7 @@ func (t *trial) lampause(ctx context.Context) error {
 	}
 	t.LamS.Add(s)
 	t.whole, t.timed, t.digits = o.Elapsed, time.Duration(s*float64(time.Second)), bench.Digits(o.Stdout)
+	t.expected = t.whole
 	return nil
 }
 
@@ -170,7 +180,8 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 // early is a time after the start at which the program is at work, with all its memory, and
 // most of the run is still to come. The untimed part of the program may be all at its start.
 func (t *trial) early() time.Duration {
-	return min(max(t.whole-t.timed+t.timed/10, t.whole/4), t.whole*2/5)
+	untimed := 1 - t.timed.Seconds()/t.whole.Seconds()
+	return time.Duration(float64(t.expected) * min(max(untimed+(1-untimed)/10, 0.25), 0.4))
 }
 
 // running is a job of a trial.
@@ -206,16 +217,21 @@ func (j running) computeUntil(then time.Time) {
 const endingLimit = 5 * time.Second
 
 // cutShort ends a run in which a step has failed with err. That is no error if the program
-// got to its own end first; then the case says what it lacks.
+// got to its own end first; then the run is repeated, or the case says what it lacks.
 func (t *trial) cutShort(ctx context.Context, j running, what string, err error) error {
 	select {
 	case <-j.Ended():
-		_, failed := verified(j.Wait())
-		if failed == nil {
-			t.miss(what + ": " + tooShort)
-			return nil
+		o, failed := j.Wait()
+		if _, failed = verified(o, failed); failed != nil {
+			err = errors.Join(err, failed)
+			break
 		}
-		err = errors.Join(err, failed)
+		if t.again = o.Outran(t.expected); t.again {
+			t.expected = o.Elapsed
+		} else {
+			t.miss(what + ": " + tooShort)
+		}
+		return nil
 	case <-time.After(endingLimit):
 	}
 	t.kill(ctx, j.id)
