@@ -248,12 +248,12 @@ type samePort struct {
 }
 
 // Dial implements scheduler.Stream.
-func (s samePort) Dial(address string, timeout time.Duration) (net.Conn, error) {
+func (s samePort) Dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	return s.Stream.Dial(net.JoinHostPort(host, strconv.Itoa(s.port)), timeout)
+	return s.Stream.Dial(ctx, net.JoinHostPort(host, strconv.Itoa(s.port)), timeout)
 }
 
 func component(log zerolog.Logger, name string) zerolog.Logger {

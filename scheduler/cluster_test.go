@@ -28,6 +28,7 @@ type memNet struct {
 	cut       map[string]bool
 	members   map[job.NodeID]*member // as their daemons reach each other
 	lag       func() time.Duration   // of every message; nil for none
+	silent    func()                 // if set, a dial across a cut calls it and then waits for its context
 	conns     map[string][]net.Conn  // by address of either end
 }
 
@@ -84,11 +85,17 @@ func (l *memListener) Close() error {
 }
 func (l *memListener) Addr() net.Addr { return l.addr }
 
-func (l *memListener) Dial(address string, timeout time.Duration) (net.Conn, error) {
+func (l *memListener) Dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
 	m := l.net
 	m.mu.Lock()
 	to, blocked := m.listeners[address], m.cut[address] || m.cut[string(l.addr)]
+	silent := m.silent
 	m.mu.Unlock()
+	if blocked && silent != nil {
+		silent()
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	if to == nil || blocked {
 		time.Sleep(min(timeout, 100*time.Millisecond))
 		return nil, errors.New("no route")
@@ -644,4 +651,18 @@ func TestDispensable(t *testing.T) {
 			t.Errorf("%s: not %t", voters, want)
 		}
 	}
+}
+
+// lam halt took seconds longer after the loss of a voter.
+func TestShutdownEndsDials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		defer c.close()
+		leader, dialling := c.leader(), make(chan struct{})
+		c.net.mu.Lock()
+		c.net.silent = sync.OnceFunc(func() { close(dialling) })
+		c.net.mu.Unlock()
+		c.net.setCut(leader.addr, true)
+		<-dialling
+	})
 }

@@ -111,7 +111,8 @@ type Scheduler struct {
 	fsm     *fsm
 	store   *raftlog.Store
 	trans   *raft.NetworkTransport
-	witness *witness // trans, as raft uses it
+	hangUp  context.CancelFunc // ends the dials of trans
+	witness *witness           // trans, as raft uses it
 	raft    *raft.Raft
 	confirm chan chan confirmation
 	deposed chan struct{} // another node leads, and raft does not know yet
@@ -167,7 +168,9 @@ func New(cfg Config) (*Scheduler, error) {
 	}
 	s := &Scheduler{cfg: cfg, log: log, fsm: newFSM(log), store: store, confirm: make(chan chan confirmation), deposed: make(chan struct{}), stuck: map[job.NodeID]bool{}, contacts: newContacts()}
 	s.since.Store(since)
-	s.trans = raft.NewNetworkTransport(layer{cfg.Stream}, pooled, cfg.Heartbeat+cfg.Election, out)
+	open, hangUp := context.WithCancel(context.Background())
+	s.hangUp = hangUp
+	s.trans = raft.NewNetworkTransport(layer{cfg.Stream, open}, pooled, cfg.Heartbeat+cfg.Election, out)
 	s.witness = newWitness(s.trans, s.contacts.hear)
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(cfg.ID)
@@ -251,6 +254,7 @@ var errHangs = errors.New("scheduler: the log does not close, and was left as it
 
 // close shuts down raft, then its connections, which may be writing to the log, and then the log.
 func (s *Scheduler) close(stopServing func()) error {
+	s.hangUp()
 	err := s.raft.Shutdown().Error() // others may wait for an answer until then
 	stopServing()
 	s.futures.Wait()

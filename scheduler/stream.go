@@ -19,7 +19,7 @@ const Port = 7947
 // those in Peer and in Node.Addr with Port.
 type Stream interface {
 	net.Listener
-	Dial(address string, timeout time.Duration) (net.Conn, error)
+	Dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error)
 }
 
 // ListenTCP returns a Stream on a TCP address such as "10.0.0.1:7947", for the members of self's cluster.
@@ -41,16 +41,19 @@ type tcpStream struct {
 	self *trust.Identity
 }
 
-func (s tcpStream) Dial(address string, timeout time.Duration) (net.Conn, error) {
-	// Raft passes a timeout but no context and no node name, so the address must suffice.
-	return s.self.Dial(context.Background(), &net.Dialer{Timeout: timeout}, address, "")
+func (s tcpStream) Dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
+	// Raft passes no node name, so the address must suffice.
+	return s.self.Dial(ctx, &net.Dialer{Timeout: timeout}, address, "")
 }
 
 // layer makes a Stream a raft.StreamLayer.
-type layer struct{ Stream }
+type layer struct {
+	Stream
+	open context.Context // until the shutdown, which would wait for a dial to a node that is gone
+}
 
 func (l layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	return l.Stream.Dial(string(address), timeout)
+	return l.Stream.Dial(l.open, string(address), timeout)
 }
 
 // NodeAddress returns the raft address of a node.
