@@ -66,18 +66,25 @@ func (d *demo) undisturbed(ctx context.Context) error {
 func (d *demo) disturbed(ctx context.Context) error {
 	for {
 		id, o, err := d.tryLoss(ctx)
+		if err == nil {
+			err = d.readBill(ctx, id)
+		}
 		switch {
 		case err != nil:
 			return err
-		case d.result.Lost != "":
+		case d.result.Bill != nil:
 			d.result.Disturbed = o.Elapsed.Seconds()
 			d.result.Equal = bench.Digits(o.Stdout) == d.result.Digits
-			return d.readBill(ctx, id)
+			return nil
 		case !o.Outran(d.length):
 			return WithExit(job.ExitInternal, fmt.Errorf("%s was over before a node could fail; choose a longer kernel with --kernel", d.kernel))
+		case d.result.Lost != "": // just as the job ended
+			if err := d.cluster.Revive(ctx, d.result.Lost); err != nil {
+				return err
+			}
 		}
 		d.tell("  over after %.1f s instead of %.1f s, before a node could fail: once more", o.Elapsed.Seconds(), d.length.Seconds())
-		d.length, d.result.Epochs = o.Elapsed, 0
+		d.length, d.result.Epochs, d.result.Lost = o.Elapsed, 0, ""
 	}
 }
 
@@ -128,16 +135,13 @@ func (d *demo) strike(ctx context.Context, id job.ID, r *bench.Run) error {
 	return d.cluster.Fail(ctx, last.Node)
 }
 
-// readBill takes the figures of the recovery from the job's record.
+// readBill takes the figures of the recovery from the job's record, if it has had one.
 func (d *demo) readBill(ctx context.Context, id job.ID) error {
 	detail, err := d.cluster.Client().Job(ctx, id)
-	if err != nil {
+	if err != nil || len(detail.Bills) == 0 {
 		return err
 	}
 	d.result.Recoveries = detail.Recoveries
-	if len(detail.Bills) == 0 {
-		return WithExit(job.ExitInternal, fmt.Errorf("job %v has no recovery on record", id))
-	}
 	d.result.Bill = detail.Bills[0].MS
 	d.result.PauseMS = bench.PauseMS(d.result.Bill)
 	return nil
