@@ -58,6 +58,5 @@ func Good(o Outcome, err error) (Outcome, error) {
 }
 
 // Outran reports whether a run was so much shorter than expected that a disturbance which came too late
-// deserves another try, planned by this run. Other work may have slowed down the run that was timed.
-// Each such try is shorter than the last, so there are few.
+// deserves another try. Other work may have slowed down the run that was timed.
 func (o Outcome) Outran(expected time.Duration) bool { return o.Elapsed < expected*3/4 }

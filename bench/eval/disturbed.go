@@ -68,11 +68,11 @@ func (t *trial) checkpoints(ctx context.Context, j running) (mb float64, err err
 	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
 		return 0, err
 	}
-	if time.Since(j.began)+time.Since(first)*3/2 > t.expected {
+	if time.Since(j.began)+time.Since(first)*3/2 > t.whole {
 		t.miss("next image: " + tooShort)
 		return 0, nil
 	}
-	j.computeUntil(first.Add(t.expected / 10))
+	j.computeUntil(first.Add(t.whole / 10))
 	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
 		return 0, err
 	}
@@ -143,7 +143,7 @@ func (t *trial) enter(bill map[string]float64) {
 var errLeft = errors.New("the cluster is not as it was")
 
 // settle is how long a cluster is left alone after a node has come back. The leader may still be
-// dialling the node's previous boot; a halt would wait for that, and make a new runtime look slower than it is.
+// trying to reach the node's previous boot; a halt would wait for that, and make a new runtime look slower than it is.
 const settle = 3 * time.Second
 
 // revive brings a node back, also when ctx has ended.

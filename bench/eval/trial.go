@@ -25,14 +25,13 @@ type trial struct {
 	spare bool          // the loss of one of them is survived
 	with  time.Duration // the whole run with one checkpoint; 0: not measured
 
-	job job.ID // of the newest run under lampause
+	job    job.ID // of the newest run under lampause
+	missed string // what that run did not measure because it ended first; "" if nothing
+	outran bool   // it was much shorter than the one that was timed
 
 	// Of the last undisturbed run under lampause.
 	whole, timed time.Duration // from the start to the end; the part that the program times
 	digits       string
-
-	expected time.Duration // by which disturbances are planned: whole, or what a run took that outran it
-	again    bool          // the last run did, and missed its disturbance
 
 	runs  int // that are over
 	spent time.Duration
@@ -41,15 +40,17 @@ type trial struct {
 // runsInRound are the three runs that are timed, and the disturbed one.
 const runsInRound = 4
 
+// run is one way to run the program.
+type run struct {
+	kind string
+	do   func(context.Context) error
+}
+
 // round does one run of each kind. The timed ones take turns in being first; the very first
 // tells how long the program takes.
 func (t *trial) round(ctx context.Context, number int, tell func(kind string)) error {
 	if err := t.place(ctx); err != nil {
 		return err
-	}
-	type run struct {
-		kind string
-		do   func(context.Context) error
 	}
 	timed := []run{{"lampause", t.lampause}, {"own launcher", t.plain}, {"one checkpoint", t.oneCheckpoint}}
 	first := number % len(timed)
@@ -57,15 +58,8 @@ func (t *trial) round(ctx context.Context, number int, tell func(kind string)) e
 	t.with = 0
 	for _, r := range append(append(timed[first:], timed[:first]...), disturbed) {
 		began := time.Now()
-		for kind := r.kind; ; kind = r.kind + ", once more" {
-			tell(kind)
-			t.again = false
-			if err := t.limited(ctx, r.do); err != nil {
-				return fmt.Errorf("%s: %w", r.kind, err)
-			}
-			if !t.again {
-				break
-			}
+		if err := t.insist(ctx, r, tell); err != nil {
+			return fmt.Errorf("%s: %w", r.kind, err)
 		}
 		t.runs, t.spent = t.runs+1, t.spent+time.Since(began)
 	}
@@ -74,6 +68,32 @@ func (t *trial) round(ctx context.Context, number int, tell func(kind string)) e
 		t.CostPercent.Add(100 * (t.with.Seconds()/t.whole.Seconds() - 1))
 	}
 	return nil
+}
+
+// repeats is how often a run is repeated that has outrun its disturbance.
+const repeats = 2
+
+// insist does a run. Disturbances are planned by the time of an undisturbed run, and costs are
+// counted from it; if that turns out to have been slow, it is timed anew and the run is repeated.
+func (t *trial) insist(ctx context.Context, r run, tell func(kind string)) error {
+	tell(r.kind)
+	for left := repeats; ; left-- {
+		t.missed = ""
+		if err := t.limited(ctx, r.do); err != nil || t.missed == "" {
+			return err
+		}
+		if !t.outran || left == 0 {
+			t.miss(t.missed + ": " + tooShort)
+			return nil
+		}
+		tell(r.kind + ", once more, after another undisturbed run")
+		if err := t.place(ctx); err != nil {
+			return err
+		}
+		if err := t.limited(ctx, t.undisturbed); err != nil {
+			return err
+		}
+	}
 }
 
 // limited ends a run that hangs, once it is known how long one takes.
@@ -138,7 +158,17 @@ func (t *trial) plain(ctx context.Context) error {
 	return err
 }
 
+// lampause counts a slow run like any other, as plain does.
 func (t *trial) lampause(ctx context.Context) error {
+	err := t.undisturbed(ctx)
+	if err == nil {
+		t.LamS.Add(t.timed.Seconds())
+	}
+	return err
+}
+
+// undisturbed learns how long the program takes, and its digits.
+func (t *trial) undisturbed(ctx context.Context) error {
 	j, err := t.start(ctx)
 	if err != nil {
 		return err
@@ -148,9 +178,7 @@ func (t *trial) lampause(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.LamS.Add(s)
 	t.whole, t.timed, t.digits = o.Elapsed, time.Duration(s*float64(time.Second)), bench.Digits(o.Stdout)
-	t.expected = t.whole
 	return nil
 }
 
@@ -180,8 +208,7 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 // early is a time after the start at which the program is at work, with all its memory, and
 // most of the run is still to come. The untimed part of the program may be all at its start.
 func (t *trial) early() time.Duration {
-	untimed := 1 - t.timed.Seconds()/t.whole.Seconds()
-	return time.Duration(float64(t.expected) * min(max(untimed+(1-untimed)/10, 0.25), 0.4))
+	return min(max(t.whole-t.timed+t.timed/10, t.whole/4), t.whole*2/5)
 }
 
 // running is a job of a trial.
@@ -217,21 +244,16 @@ func (j running) computeUntil(then time.Time) {
 const endingLimit = 5 * time.Second
 
 // cutShort ends a run in which a step has failed with err. That is no error if the program
-// got to its own end first; then the run is repeated, or the case says what it lacks.
+// got to its own end first; then the trial notes what it has missed.
 func (t *trial) cutShort(ctx context.Context, j running, what string, err error) error {
 	select {
 	case <-j.Ended():
 		o, failed := j.Wait()
-		if _, failed = verified(o, failed); failed != nil {
-			err = errors.Join(err, failed)
-			break
+		if _, failed = verified(o, failed); failed == nil {
+			t.missed, t.outran = what, o.Outran(t.whole)
+			return nil
 		}
-		if t.again = o.Outran(t.expected); t.again {
-			t.expected = o.Elapsed
-		} else {
-			t.miss(what + ": " + tooShort)
-		}
-		return nil
+		err = errors.Join(err, failed)
 	case <-time.After(endingLimit):
 	}
 	t.kill(ctx, j.id)
