@@ -32,7 +32,7 @@ func partOf(pkg string) string {
 
 // tops are the directories at the top of the drawing: they may import what they like.
 func tops() []string {
-	return []string{"cmd", "internal/cli", "bench", "internal/e2e", "internal/policy"}
+	return []string{"cmd", "internal/cli", "bench", "internal/e2e", "internal/policy", "internal/check"}
 }
 
 // layers lists what the packages at and below a directory may import of our own
@@ -110,7 +110,7 @@ func TestImportDirections(t *testing.T) {
 			if !ours {
 				continue
 			}
-			if f.test && (strings.HasSuffix(to, "test") || to == "internal/nsinit") {
+			if f.test && (strings.HasSuffix(to, "test") || under(to, "internal/check") || to == "internal/nsinit") {
 				continue // helpers made for tests; private namespaces to test in
 			}
 			if why := forbidden(f.pkg, to); why != "" && !ex.has(f.pkg+" -> "+to) {

@@ -1,0 +1,93 @@
+// Package release gives tests the source and the programs of earlier releases, from the history of
+// the repository.
+package release
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Commit names a release.
+type Commit string
+
+// The releases. Where two contradict each other, the later one holds.
+const (
+	First  Commit = "138f889"
+	Latest Commit = "88cbb015"
+)
+
+// All returns the releases, the oldest first.
+func All() []Commit { return []Commit{First, Latest} }
+
+// Source returns a directory with the source of the release. Every user can read it; none may change it.
+// The test is skipped where the history lacks the commit, as in a shallow clone.
+func (c Commit) Source(t testing.TB) string {
+	t.Helper()
+	return cached(t, string(c)+"-source", func(dir string) error {
+		top, err := run(t.Context(), ".", "git", "rev-parse", "--show-toplevel")
+		if err == nil {
+			_, err = run(t.Context(), top, "git", "cat-file", "-e", string(c)+"^{commit}")
+		}
+		if err != nil {
+			t.Skipf("the history lacks release %s (git fetch --unshallow): %v", c, err)
+		}
+		archive := filepath.Join(t.TempDir(), "source.tar")
+		if _, err = run(t.Context(), top, "git", "archive", "-o", archive, string(c)); err != nil {
+			return err
+		}
+		_, err = run(t.Context(), dir, "tar", "-xf", archive)
+		return err
+	})
+}
+
+// Programs returns a directory with lam, lamd and mpirun of the release. Every user can execute them.
+func (c Commit) Programs(t testing.TB) string {
+	t.Helper()
+	return cached(t, string(c)+"-bin", func(dir string) error {
+		_, err := run(t.Context(), c.Source(t), "env", "CGO_ENABLED=0",
+			"go", "build", "-trimpath", "-buildvcs=false", "-o", dir+"/", "./cmd/lam", "./cmd/lamd", "./cmd/mpirun")
+		return err
+	})
+}
+
+// cached returns a directory that fill has filled. With $LAM_TEST_FIXTURES it is made once for all
+// test processes; without, it is removed after the test.
+func cached(t testing.TB, name string, fill func(dir string) error) string {
+	t.Helper()
+	cache := os.Getenv("LAM_TEST_FIXTURES")
+	kept := filepath.Join(cache, name)
+	if _, err := os.Stat(kept); cache != "" && err == nil {
+		return kept
+	}
+	dir, err := os.MkdirTemp(cache, "lam-release-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	if err = fill(dir); err == nil {
+		_, err = run(t.Context(), dir, "chmod", "-R", "go=rX", ".")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cache == "" || os.Rename(dir, kept) != nil { // another process may have been faster
+		return dir
+	}
+	return kept
+}
+
+// run returns the trimmed output of a command.
+func run(ctx context.Context, dir string, argv ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
