@@ -1,6 +1,7 @@
 // Command testsum reads `go test -json` from its standard input, reports what
 // failed and what was skipped, and ends with one line: "N passed, N failed, N
-// skipped". Its exit status is 1 when something failed or nothing ran.
+// skipped". Its exit status is 1 when something failed or nothing ran. Where
+// $LAM_TEST_SKIPS names a file, a skip that is not listed in it is a failure.
 package main
 
 import (
@@ -16,7 +17,7 @@ func main() {
 	// An interrupted run is reported, too: the command ends with its input.
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT)
 	s := testsum.New(os.Stdout)
-	if err := s.Read(os.Stdin); err != nil {
+	if err := read(s); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -25,4 +26,17 @@ func main() {
 	if !c.OK() {
 		os.Exit(1)
 	}
+}
+
+func read(s *testsum.Summary) error {
+	if name := os.Getenv("LAM_TEST_SKIPS"); name != "" {
+		text, err := os.ReadFile(name)
+		if err == nil {
+			err = s.AllowSkips(name, string(text))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.Read(os.Stdin)
 }

@@ -18,11 +18,13 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 )
 
 // event is one line of `go test -json` (go doc cmd/test2json). The action "exit"
 // is our caller's: this `go test` ended with the error that Output names.
 type event struct {
+	Time        time.Time
 	Action      string
 	Package     string
 	ImportPath  string // of build output
@@ -37,6 +39,7 @@ type result struct {
 	pkg, name string
 	state     string // run, pass, fail, skip
 	output    []string
+	began     time.Time
 	parent    bool // it has subtests
 }
 
@@ -49,7 +52,9 @@ type Summary struct {
 	broken  []string            // packages that failed without a failing test
 	ended   map[string]bool
 	nPassed map[string]int
-	blamed  bool // a package has failed since the last "exit"
+	blamed  bool      // a package has failed since the last "exit"
+	allowed *skipList // nil: every skip is
+	slow    []timing
 }
 
 // New returns a Summary that writes its report to w as packages end.
@@ -102,6 +107,7 @@ func (s *Summary) add(e event) {
 			}
 		}
 	}
+	s.clock(t, e)
 	switch e.Action {
 	case "output":
 		t.output = append(t.output, e.Output)
@@ -184,11 +190,11 @@ func (c Counts) String() string {
 	return fmt.Sprintf("%d passed, %d failed, %d skipped", c.Passed, c.Failed, c.Skipped)
 }
 
-// Finish prints the skipped and the failed tests and returns the counts. The
+// Finish prints the slowest, the skipped and the failed tests and returns the counts. The
 // caller prints them, as the last line.
 func (s *Summary) Finish() Counts {
 	var c Counts
-	var skipped, failed []string
+	var skipped, unlisted, failed []string
 	childFailed := map[string]bool{}
 	for _, k := range s.order {
 		t := s.tests[k]
@@ -209,10 +215,15 @@ func (s *Summary) Finish() Counts {
 			}
 			c.Failed++
 			failed = append(failed, t.pkg+" "+t.name+lastWords(t.output))
-		case t.parent:
 		case t.state == "skip":
-			c.Skipped++
-			skipped = append(skipped, fmt.Sprintf("%s %s: %s", t.pkg, t.name, reason(t.output)))
+			if skip := fmt.Sprintf("%s %s: %s", t.pkg, t.name, reason(t.output)); s.allowed.allows(skip) {
+				c.Skipped++
+				skipped = append(skipped, skip)
+			} else {
+				c.Failed++
+				unlisted = append(unlisted, skip)
+			}
+		case t.parent:
 		default:
 			c.Passed++
 		}
@@ -221,7 +232,11 @@ func (s *Summary) Finish() Counts {
 		c.Failed++
 		failed = append(failed, p+" (does not build, or ended abnormally)")
 	}
+	s.listSlowest()
 	s.list("Skipped", skipped)
+	if s.allowed != nil {
+		s.list("Failed: skipped, and not listed in "+s.allowed.name, unlisted)
+	}
 	s.list("Failed", failed)
 	if c.Passed+c.Failed == 0 {
 		fmt.Fprintln(s.w, "no tests ran")
