@@ -65,21 +65,12 @@ func TestInstallInLiveProcesses(t *testing.T) {
 	}
 }
 
-// rollbacks lets the parties run for a moment and takes them back, n times or
-// until they are done; then they must end well.
+// rollbacks lets the parties run for a moment and takes them back, n times;
+// then they must end well.
 func rollbacks(t *testing.T, ps []*party, n int, restore func(p *party, gen uint64)) {
 	t.Helper()
-	done := 0
 	for gen := range uint64(n) {
 		pause(20 * time.Millisecond)
-		for _, p := range ps {
-			if p.finished() {
-				n = 0
-			}
-		}
-		if n == 0 {
-			break
-		}
 		freezeAll(ps)
 		for _, p := range ps {
 			restore(p, gen)
@@ -91,12 +82,10 @@ func rollbacks(t *testing.T, ps []*party, n int, restore func(p *party, gen uint
 			p.release()
 		}
 		thawAll(ps)
-		done++
 	}
 	for _, p := range ps {
 		p.wait()
 	}
-	t.Logf("%d rollbacks", done)
 }
 
 // TestOneProcess rolls back connections whose two ends are in one process.
@@ -147,9 +136,6 @@ func TestStalePeer(t *testing.T) {
 			thawAll(ps)
 			kept, gone := ps[0], ps[1]
 			pause(10 * time.Millisecond)
-			if kept.finished() || gone.finished() {
-				t.Skip("the programs ended too early")
-			}
 			kept.freeze()
 			stale := gone.program
 			const mac = "02:00:00:00:02:01"

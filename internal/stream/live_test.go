@@ -224,9 +224,6 @@ func TestCaptureLeavesStreams(t *testing.T) {
 			var most int64
 			for range 8 {
 				pause(20 * time.Millisecond)
-				if ps[0].finished() || ps[1].finished() {
-					break
-				}
 				freezeAll(ps)
 				if checkpoint(t, ps) {
 					most = max(most, ps[0].rec.Bytes()+ps[1].rec.Bytes())
@@ -255,9 +252,6 @@ func TestRollback(t *testing.T) {
 			n := 0
 			for gen := range uint64(5) {
 				pause(20 * time.Millisecond)
-				if ps[0].finished() || ps[1].finished() {
-					break
-				}
 				freezeAll(ps)
 				for _, p := range ps {
 					p.restore(gen, false)
@@ -298,9 +292,6 @@ func TestLostEnd(t *testing.T) {
 				gone, kept := ps[lost], ps[1-lost]
 				for gen := range uint64(3) {
 					pause(20 * time.Millisecond)
-					if gone.finished() || kept.finished() {
-						break
-					}
 					gone.ns.cut(t)
 					gone.program.end()
 					kept.freeze()

@@ -146,9 +146,10 @@ func (p *program) ready() {
 	}
 }
 
-// wait waits until the program ends well.
+// wait lets the program end, and waits until it has ended well.
 func (p *program) wait() {
 	p.t.Helper()
+	must(p.t, os.WriteFile(fmt.Sprintf("%s.%d", p.args[len(p.args)-1], p.pid()), nil, 0o600))
 	done := make(chan error, 1)
 	go func() { done <- p.cmd.Wait() }()
 	select {
@@ -192,10 +193,6 @@ func (p *program) thaw() {
 		p.t.Fatalf("thaw: %v", err)
 	}
 }
-
-// ended reports whether the frozen program has nothing left to do; a program
-// that ended by itself cannot be frozen any more.
-func (p *program) finished() bool { return bytes.Contains([]byte(p.log.String()), []byte("done\n")) }
 
 // soul is what a program is made of, beside its sockets: enough for a
 // single-threaded static program.

@@ -53,9 +53,6 @@ func TestPromotedUnderLoad(t *testing.T) {
 			most := 0
 			for round := range uint64(12) {
 				pause(10 * time.Millisecond)
-				if ps[0].finished() || ps[1].finished() {
-					break
-				}
 				freezeAll(ps)
 				if round%4 == 3 && ps[0].soul != nil {
 					rollBack(ps, round)

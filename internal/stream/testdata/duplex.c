@@ -5,9 +5,9 @@
 // Every connection sends TX bytes of a pattern and expects RX bytes of the
 // other end's (both: TX each). RATE > 0 reads at most RATE bytes per
 // connection and millisecond. EDGE 1 uses edge-triggered epoll. While the file
-// HOLD exists the program waits before it begins. It exits 0 when every byte
-// was right, in order and complete. All state is in static memory: a test can
-// roll it back from outside.
+// HOLD exists the program waits before it begins, and it does not end before
+// HOLD.PID exists. It exits 0 when every byte was right, in order and complete.
+// All state is in static memory: a test can roll it back from outside.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <errno.h>
@@ -198,6 +198,7 @@ int main(int argc, char **a)
 		}
 		if (rate) nap(1000);
 	} while (left);
-	say("done\n");
+	char end[4096];
+	while (snprintf(end, sizeof end, "%s.%d", a[9], getpid()), access(end, F_OK)) nap(1000);
 	_exit(0);
 }
