@@ -138,6 +138,11 @@ func lam(t *testing.T, runtime string, args ...string) (code int, stdout, stderr
 	return code, out.String(), err.String()
 }
 
+func TestMain(m *testing.M) {
+	time.Local = time.UTC // as in the golden files
+	m.Run()
+}
+
 func TestViews(t *testing.T) {
 	dir := controltest.Runtime(t)
 	controltest.Serve(t, dir, "n1", viewServer(t))
@@ -153,9 +158,6 @@ func TestViews(t *testing.T) {
 			code, out, stderr := lam(t, dir, strings.Fields(args)...)
 			if code != 0 || stderr != "" {
 				t.Fatalf("exit code %d, %s", code, stderr)
-			}
-			if zone := time.Now().Format("-07:00"); strings.Contains(name, ".json") && zone != "+00:00" {
-				t.Skip("the golden files hold UTC times")
 			}
 			golden := filepath.Join("testdata", name+".golden")
 			if *updateGolden {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/chaos"
+	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
 
@@ -28,7 +29,7 @@ func (r *round) mountDisks() {
 	_, noTool := exec.LookPath("mkfs.ext4")
 	_, noLoop := os.Stat("/dev/loop-control")
 	if err := errors.Join(noTool, noLoop, unix.Unshare(unix.CLONE_NEWNS)); err != nil {
-		r.t.Logf("no faults of disks here: %v", err)
+		progtest.SkipPart(r.t, "faults of disks", err.Error())
 		return
 	}
 	state := r.dir + "/s"

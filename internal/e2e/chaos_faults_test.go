@@ -18,6 +18,7 @@ import (
 
 	"github.com/lampause/lampause/internal/chaos"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
 
@@ -246,7 +247,7 @@ func (r *round) drop(from, to []job.NodeID) func() {
 func (r *round) sleep(nodes ...job.NodeID) func() {
 	group, err := newCgroup()
 	if err != nil {
-		r.t.Logf("no control group: %v", err)
+		progtest.SkipPart(r.t, "frozen nodes", "no control group: "+err.Error())
 		return nil
 	}
 	write := func(file string, n int) error { return os.WriteFile(file, []byte(strconv.Itoa(n)), 0) }

@@ -2,6 +2,7 @@ package progtest
 
 import (
 	"bytes"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -24,7 +25,7 @@ func Habits(t *testing.T, root, dir string) [3]string {
 			continue
 		}
 		if out, err := exec.CommandContext(t.Context(), need[0], need[1:]...).CombinedOutput(); err != nil {
-			t.Logf("scripts only, without %s: %v %s", need[0], err, out)
+			SkipPart(t, need[0], fmt.Sprintf("a script runs instead: %v %s", err, out))
 			h[i] = h[0]
 		}
 	}

@@ -43,4 +43,5 @@ func InNamespace(t *testing.T, f func(t *testing.T)) {
 	if err != nil {
 		t.Fatalf("in a namespace: %v", err)
 	}
+	RelaySkips(t, out)
 }

@@ -46,7 +46,7 @@ func TestNotUndone(t *testing.T) {
 				}
 				defer func() { _ = n.Close() }()
 				if u = watch(t.Context(), n, files, ""); u.none != nil {
-					t.Skip(u.none)
+					t.Fatal(u.none)
 				}
 			}
 			notes, err := u.back(t.Context(), 1)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -486,15 +487,13 @@ func TestAsOrdinaryUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := strconv.Itoa(uid)
-	args := []string{"--reuid", id, "--regid", id, "--clear-groups", exe, "-test.v", "-test.timeout", "4m"}
+	args := []string{"--reuid", id, "--regid", id, "--clear-groups", exe, "-test.v", "-test.skip", t.Name(), "-test.timeout", "4m"}
 	cmd := exec.CommandContext(t.Context(), setpriv, args...)
-	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir)
+	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, tier.Env+"=") // of every tier
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if strings.Contains(string(out), "--- SKIP: TestFailAndRevive") {
-		t.Skipf("as uid %d:\n%s", uid, out)
-	}
+	progtest.RelaySkips(t, out)
 }

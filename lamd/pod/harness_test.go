@@ -71,7 +71,7 @@ func compileNAS(t *testing.T, name string) string {
 	t.Helper()
 	src := filepath.Join(filepath.Dir(os.Args[0]), "nas")
 	if _, err := os.Stat(src); err != nil {
-		t.Skipf("no NAS kernels: %v", err)
+		t.Fatalf("no NAS kernels: %v", err)
 	}
 	kernel, class, _ := strings.Cut(name, ".")
 	exe := filepath.Join(t.TempDir(), name)

@@ -128,6 +128,7 @@ func runInside(t *testing.T, bin string, uid int) {
 	if err != nil {
 		t.Fatalf("inside the test cluster: %v", err)
 	}
+	progtest.RelaySkips(t, out)
 }
 
 // reachable copies the test binary and its files to where every user has them.
@@ -142,7 +143,7 @@ func reachable(t *testing.T) string {
 		}
 	}
 	if err := os.CopyFS(filepath.Join(dir, "nas"), os.DirFS("../../bench/nas")); err != nil {
-		t.Logf("no NAS kernels: %v", err)
+		t.Fatal(err)
 	}
 	return path
 }

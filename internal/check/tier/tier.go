@@ -1,28 +1,36 @@
 // Package tier says which tier of `./run test` a test belongs to.
 //
-// A test names its tier by calling Engine, Cluster, Site or Final in the body of its Test function.
-// A test that names none is in the quick tier: it takes a few seconds at most, and needs only gcc and
-// MPI. The runner reads these calls from the source, so each test runs in exactly one tier. Plain
-// `go test` runs all tiers, and with -short only the quick one.
+// A test names its tier by calling Engine, Cluster, Site or Final as the first statement of its Test
+// function. A test that names none is in the quick tier: it takes a few seconds at most, and needs only
+// gcc and MPI. Command runtiers reads these calls from the source, so each test is in exactly one tier.
+// Plain `go test` runs them all.
 package tier
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
-// Engine marks a slow test of checkpoints, images or file journals on one machine.
-func Engine(t *testing.T) { t.Helper(); notQuick(t, "engine") }
+// Env is the variable in which runtiers names the tier that it runs.
+const Env = "LAM_TEST_TIER"
+
+// Engine marks a test of checkpoints, images or file journals on one machine that is slow, or needs
+// other programs than gcc. Started by root, it runs again as an ordinary user.
+func Engine(t *testing.T) { t.Helper(); check(t, "engine") }
 
 // Cluster marks a slow test of daemons, real or simulated.
-func Cluster(t *testing.T) { t.Helper(); notQuick(t, "cluster") }
+func Cluster(t *testing.T) { t.Helper(); check(t, "cluster") }
 
 // Site marks a test that needs the software of a site: Slurm, sshd, applications, a browser.
-func Site(t *testing.T) { t.Helper(); notQuick(t, "site") }
+func Site(t *testing.T) { t.Helper(); check(t, "site") }
 
 // Final marks a test of the quick tier that runs after all others.
-func Final(*testing.T) {}
+func Final(t *testing.T) { t.Helper(); check(t, "final") }
 
-func notQuick(t *testing.T, name string) {
+// check fails a test whose mark stands where runtiers does not look for it.
+func check(t *testing.T, name string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skipf("in the %s tier; not with -short", name)
+	if running := os.Getenv(Env); running != "" && running != name {
+		t.Fatalf("a test of tier %s runs in tier %s: make its mark the first statement of the Test function", name, running)
 	}
 }

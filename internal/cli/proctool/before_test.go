@@ -1,52 +1,49 @@
 package proctool
 
 import (
+	"errors"
+	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/release"
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
-// releaseBefore builds the lam of the commit in testdata/before from the history
-// of the repository, and returns its fixtures as well: it may not know what newer
-// ones have.
-func releaseBefore(t *testing.T) (lam, fixtures string) {
-	t.Helper()
-	b, err := os.ReadFile(filepath.Join("testdata", "before"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	commit, _, _ := strings.Cut(string(b), " ")
-	dir := t.TempDir()
-	top := filepath.Join("..", "..", "..")
-	if out, err := exec.Command("git", "-C", top, "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("the history does not have %s, from which the release before is built: %v %s", commit, err, out)
-	}
-	for _, argv := range [][]string{
-		{"git", "-C", top, "archive", "-o", filepath.Join(dir, "source.tar"), commit},
-		{"tar", "-xf", filepath.Join(dir, "source.tar"), "-C", dir},
-		{"go", "-C", dir, "build", "-o", filepath.Join(dir, "lam"), "./cmd/lam"},
-	} {
-		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v %s", argv, err, out)
-		}
-	}
-	return filepath.Join(dir, "lam"), filepath.Join(dir, "internal", "cli", "proctool", "testdata")
-}
-
-// TestImagesOfTheReleaseBefore: what ran under the release before goes on under
+// TestImagesOfTheReleaseBefore: what ran under an earlier release goes on under
 // this one, also in place, with the output of an undisturbed run.
 func TestImagesOfTheReleaseBefore(t *testing.T) {
-	before, sources := releaseBefore(t)
-	eachOf(t, sources, func(t *testing.T, w *world, f fixture, argv []string, want string) {
+	tier.Engine(t)
+	// How many fixtures each has. fee3cae is no release, but its images of version 2 have more kinds
+	// of state than those of the first.
+	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Latest: 27}
+	for _, commit := range append(release.All(), "fee3cae") {
+		t.Run(string(commit), func(t *testing.T) {
+			// Its own fixtures: it may not know what newer ones have.
+			sources := filepath.Join(commit.Source(t), "internal/cli/proctool/testdata")
+			its := slices.DeleteFunc(fixtures(), func(f fixture) bool {
+				_, err := os.Stat(filepath.Join(sources, f.name+".c"))
+				return errors.Is(err, fs.ErrNotExist)
+			})
+			if len(its) != counts[commit] {
+				t.Fatalf("%s has %d of the fixtures, want %d", sources, len(its), counts[commit])
+			}
+			resumeImagesOf(t, filepath.Join(commit.Programs(t), "lam"), sources, its)
+		})
+	}
+}
+
+func resumeImagesOf(t *testing.T, before, sources string, its []fixture) {
+	eachOf(t, sources, its, func(t *testing.T, w *world, f fixture, argv []string, want string) {
 		w.exe, w.file = before, true
 		l := w.start(append([]string{"run"}, argv...)...)
 		w.until("step 2 ")
 		if out, code := w.tryLam(append([]string{"checkpoint", "--pid", pidArg(l), "--out", "ckpt"}, f.policy()...)...); code != 0 {
-			t.Skipf("the release before could not take it: %s", out)
+			t.Fatalf("the release before could not take it: %s", out)
 		}
 		w.until("step 4 ")
 		w.exe = ""

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -247,23 +248,28 @@ func (f fixture) String() string { return f.name + " " + strings.Join(f.args, " 
 
 // eachFixture runs test with every fixture and its undisturbed output.
 func eachFixture(t *testing.T, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
-	eachOf(t, "testdata", test)
+	eachOf(t, "testdata", fixtures(), test)
 }
 
-// eachOf is eachFixture for the fixtures of a directory.
-func eachOf(t *testing.T, dir string, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
-	for _, f := range fixtures() {
+// undisturbedOutputs has what each fixture prints, by its directory, name and arguments.
+var undisturbedOutputs sync.Map
+
+// eachOf is eachFixture for some fixtures of a directory.
+func eachOf(t *testing.T, dir string, some []fixture, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
+	for _, f := range some {
 		t.Run(f.String(), func(t *testing.T) {
 			t.Parallel() // its steps are pauses
 			source := filepath.Join(dir, f.name+".c")
-			if _, err := os.Stat(source); err != nil {
-				t.Skip(err)
-			}
 			argv := append([]string{progtest.Build(t, source, "-lm", "-lrt")}, f.args...)
-			plain := newWorld(t)
-			plain.open()
-			plain.start(append([]string{"run"}, argv...)...).wantEnd(f.exit)
-			test(t, newWorld(t), f, argv, plain.text())
+			key := filepath.Join(dir, f.String())
+			want, ok := undisturbedOutputs.Load(key)
+			if !ok {
+				plain := newWorld(t)
+				plain.open()
+				plain.start(append([]string{"run"}, argv...)...).wantEnd(f.exit)
+				want, _ = undisturbedOutputs.LoadOrStore(key, plain.text())
+			}
+			test(t, newWorld(t), f, argv, want.(string))
 		})
 	}
 }

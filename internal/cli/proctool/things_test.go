@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/progtest"
 )
 
 // way is what a program of testdata/things.h goes through between putting its
@@ -77,8 +79,13 @@ func things(t *testing.T, name string, disturb way, args ...string) (map[string]
 	l.wantEnd(0)
 	said := map[string]string{}
 	for line := range strings.Lines(l.errs.String() + w.text()) {
-		if thing, what, ok := strings.Cut(strings.TrimSpace(line), ": "); ok && said[thing] == "" {
+		if thing, what, ok := strings.Cut(strings.TrimSpace(line), ": "); ok && (said[thing] == "" || what == "lost") {
 			said[thing] = what
+		}
+	}
+	for _, thing := range args {
+		if said[thing] == "" {
+			t.Errorf("fixture %s says nothing of %q", name, thing)
 		}
 	}
 	return said, nil
@@ -239,7 +246,9 @@ func TestRefusedThings(t *testing.T) {
 			w.until("step 1 ")
 			out, _ := w.tryLam("checkpoint", "--pid", pidArg(l), "--out", "ckpt")
 			for _, thing := range names {
-				if !strings.Contains(w.text(), thing+": not possible here") && !strings.Contains(out, c.said[thing]) {
+				if strings.Contains(w.text(), thing+": not possible here") {
+					progtest.SkipPart(t, thing, "not possible here")
+				} else if !strings.Contains(out, c.said[thing]) {
 					t.Errorf("%s: no %q in %s", thing, c.said[thing], out)
 				}
 			}
@@ -256,8 +265,13 @@ func TestRefusedThings(t *testing.T) {
 
 func compare(t *testing.T, said map[string]string, known map[string]bool) {
 	t.Helper()
+	if len(said) == 0 {
+		t.Error("the fixture says nothing of any thing")
+	}
 	for _, thing := range slices.Sorted(maps.Keys(said)) {
 		switch what := said[thing]; {
+		case what == "not possible here", what == "cannot be changed": // then "kept" proves nothing
+			progtest.SkipPart(t, thing, what)
 		case what == "lost" && !known[thing]:
 			t.Errorf("%s: lost", thing)
 		case what == "kept" && known[thing]:
