@@ -4,6 +4,6 @@
 // is root, once more as an ordinary user; those that show nothing of privilege
 // run once, as an ordinary user if possible.
 //
-// LAM_TEST_LONG=1 adds the demonstration and long runs of applications. TestChaos
+// LAM_TEST_LONG=1 adds long runs of applications. TestChaos
 // plays a few fixed rounds of the chaos run; ./run chaos has it play others.
 package e2e

@@ -95,12 +95,11 @@ func asUsers(t *testing.T, test func(t *testing.T, u user)) {
 // shows does not depend on who runs it; with LAM_TEST_LONG=1 both do.
 func asOneUser(t *testing.T, test func(t *testing.T, u user)) {
 	t.Helper()
-	asUsers(t, func(t *testing.T, u user) {
-		if u.name == "root" && os.Getenv("LAM_TEST_LONG") == "" {
-			t.Skip("runs as an ordinary user below")
+	for _, u := range usersHere(t) {
+		if u.name != "root" || os.Getenv("LAM_TEST_LONG") != "" {
+			t.Run(u.name, func(t *testing.T) { test(t, u) })
 		}
-		test(t, u)
-	})
+	}
 }
 
 // cluster is a running local cluster of one test.

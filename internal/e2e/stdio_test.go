@@ -225,10 +225,7 @@ func TestTerminalSignals(t *testing.T) {
 
 // The demonstration, with a kernel small enough for tests.
 func TestDemo(t *testing.T) {
-	if os.Getenv("LAM_TEST_LONG") == "" {
-		t.Skip("takes minutes on a busy machine: set LAM_TEST_LONG=1")
-	}
-	asUsers(t, func(t *testing.T, u user) {
+	asOneUser(t, func(t *testing.T, u user) {
 		tmp, err := os.MkdirTemp("", "lam-e2e-d-")
 		if err != nil {
 			t.Fatal(err)
