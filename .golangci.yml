@@ -1,8 +1,8 @@
-# `./run lint`. What internal/policy already holds (imports, exits, globals,
+# `./run lint`, for new code and its tests. What internal/policy already holds (imports, exits, globals,
 # sizes) is not repeated here.
 version: "2"
 run:
-  timeout: 10m
+  timeout: 20m
 linters:
   default: none
   enable:
@@ -54,7 +54,6 @@ linters:
         - name: errorf
         - name: time-equal
         - name: unreachable-code
-  exclusions:
-    rules:
-      - path: _test\.go
-        linters: [errcheck, bodyclose, revive, containedctx]
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/mpich"
 	"github.com/lampause/lampause/internal/progtest"
 )
@@ -24,9 +25,17 @@ const otherUID = "1500"
 
 // TestScripts runs testdata/*.txt against the real programs, as the user who
 // runs the tests and, with root, also as an ordinary one.
-func TestScripts(t *testing.T) {
+func TestScripts(t *testing.T) { asUsers(t, "testdata") }
+
+// TestLongScripts does the same for the scripts that run NAS kernels.
+func TestLongScripts(t *testing.T) {
+	tier.Cluster(t)
+	asUsers(t, "testdata/long")
+}
+
+func asUsers(t *testing.T, dir string) {
 	bin := build(t)
-	t.Run("self", func(t *testing.T) { runScripts(t, bin, bin, "") })
+	t.Run("self", func(t *testing.T) { runScripts(t, dir, bin, bin, "") })
 	t.Run("ordinary user", func(t *testing.T) {
 		if os.Getuid() != 0 {
 			t.Skip("only root can become another user; the scripts ran as one")
@@ -35,7 +44,7 @@ func TestScripts(t *testing.T) {
 		if err != nil {
 			t.Skip("no setpriv (util-linux) to become another user with")
 		}
-		runScripts(t, bin, wrap(t, bin, setpriv), otherUID)
+		runScripts(t, dir, bin, wrap(t, bin, setpriv), otherUID)
 	})
 }
 
@@ -84,11 +93,11 @@ func wrap(t *testing.T, bin, setpriv string) string {
 //
 // They run one at a time. The demo and the evaluation plan a node loss by how long
 // a first run took; if a neighbour slowed that one down, the job ends before the loss.
-func runScripts(t *testing.T, bin, path, uid string) {
+func runScripts(t *testing.T, dir, bin, path, uid string) {
 	t.Helper()
 	var turn sync.Mutex
 	testscript.Run(t, testscript.Params{
-		Dir:      "testdata",
+		Dir:      dir,
 		Deadline: time.Now().Add(10 * time.Minute),
 		Setup: func(e *testscript.Env) error {
 			turn.Lock()
