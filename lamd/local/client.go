@@ -78,7 +78,7 @@ func askHolder(ctx context.Context, d paths.Dirs, method, path string, out any) 
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return refuse(job.ExitConfig, "%w in %s: it died; `lam halt` removes what it left", ErrNoCluster, d.Runtime)
 	case errors.Is(err, fs.ErrPermission):
-		return apierror.New(apierror.Forbidden, "the local cluster in %s belongs to another user: %w", d.Runtime, err)
+		return refuseAs(apierror.Forbidden, job.ExitPermission, "the local cluster in %s belongs to another user: %w", d.Runtime, err)
 	}
 	return err
 }

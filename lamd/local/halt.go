@@ -70,7 +70,7 @@ func haltNothing(d paths.Dirs, purge bool) (*Halted, error) {
 		}
 		return &Halted{}, nil
 	}
-	return nil, apierror.New(apierror.NoSuch, "%w in %s; set LAM_RUNTIME_DIR if yours is elsewhere", ErrNoCluster, d.Runtime).WithExit(job.ExitNoNodes)
+	return nil, refuseAs(apierror.NoSuch, job.ExitNoNodes, "%w in %s; set LAM_RUNTIME_DIR if yours is elsewhere", ErrNoCluster, d.Runtime)
 }
 
 // endHolder asks the holder to end, and kills it when it does not.

@@ -128,7 +128,12 @@ func address(subnet netip.Prefix, i int) netip.Addr {
 
 // refuse is an error with the exit status that the command should end with.
 func refuse(exit int, format string, args ...any) error {
-	return apierror.New(apierror.Refused, format, args...).WithExit(exit)
+	return refuseAs(apierror.Refused, exit, format, args...)
+}
+
+// refuseAs returns an error with the given code and exit status, and a *Refused as its cause.
+func refuseAs(code apierror.Code, exit int, format string, args ...any) error {
+	return apierror.New(code, "%w", &Refused{Exit: exit, Err: fmt.Errorf(format, args...)}).WithExit(exit)
 }
 
 // ErrNoCluster says that no local cluster runs in a runtime directory.
