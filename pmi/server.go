@@ -54,6 +54,9 @@ type Config struct {
 	Prober  Prober
 	Events  Listener
 	Log     zerolog.Logger
+
+	// Deprecated: Set Others. This field is used only if that is nil.
+	Fencer Fencer
 }
 
 // Pauses of the driver.
@@ -276,7 +279,7 @@ func (s *Server) step(e Event) {
 func (s *Server) barrier(ctx context.Context, f Barrier) {
 	defer s.wg.Done()
 	for ctx.Err() == nil {
-		puts, err := s.cfg.Others.Meet(ctx, f)
+		puts, err := s.cfg.meet(ctx, f)
 		if err == nil {
 			s.mu.Lock()
 			if s.await() && ctx.Err() == nil {

@@ -1,6 +1,7 @@
 package conduct
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -53,6 +54,9 @@ type Config struct {
 
 	CkptRetry    time.Duration // after an abandoned checkpoint, doubling up to CkptRetryMax; default 500 ms
 	CkptRetryMax time.Duration // default 30 s
+
+	// Deprecated: Set CkptRetry and CkptRetryMax. These fields are used only where those are zero.
+	RoundRetry, RoundRetryMax time.Duration
 }
 
 func (c Config) withDefaults() Config {
@@ -83,8 +87,8 @@ func (c Config) withDefaults() Config {
 		{&c.ProposeMax, 10 * time.Second},
 		{&c.KillMax, 15 * time.Second},
 		{&c.SealMax, 10 * time.Second},
-		{&c.CkptRetry, 500 * time.Millisecond},
-		{&c.CkptRetryMax, 30 * time.Second},
+		{&c.CkptRetry, cmp.Or(c.RoundRetry, 500*time.Millisecond)},
+		{&c.CkptRetryMax, cmp.Or(c.RoundRetryMax, 30*time.Second)},
 	} {
 		if *d.v == 0 {
 			*d.v = d.d
