@@ -56,13 +56,13 @@ func layers() []struct {
 		{"internal/apierror", []string{"job"}, "what errors are called at the wire"},
 		{"internal/podapi", []string{"job", "internal/apierror"}, "types and client of a protocol"},
 		{"internal/control", []string{"job", "internal/apierror", "internal/kernel"}, "types and client of a protocol"},
-		{"image", []string{"job"}, "format and store"},
+		{"image", []string{"job", "internal/statefile"}, "format and store"},
 		{"internal/proc", []string{"job", "image", "internal/kernel"}, "one process"},
 		{"internal/stream", []string{"job", "image", "internal/kernel", "internal/proc"}, "byte streams"},
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
 		{"scheduler", []string{"job", "internal/apierror", "internal/podapi", "internal/control", "internal/statefile", "internal/trust"}, "a sibling"},
-		{"pmi", []string{"job"}, "a sibling"},
-		{"journal", []string{"job", "internal/apierror", "internal/kernel", "internal/proc"}, "a sibling"},
+		{"pmi", []string{"job", "internal/statefile"}, "a sibling"},
+		{"journal", []string{"job", "internal/apierror", "internal/kernel", "internal/proc", "internal/statefile"}, "a sibling"},
 		{"process", []string{"job", "image", "internal/stream", "internal/proc", "internal/kernel", "internal/limits"}, "what the kernel keeps of a process"},
 		{"pause", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi"}, "a sibling"},
 		{"migrate", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
@@ -79,7 +79,7 @@ func layers() []struct {
 		{"internal/batch", []string{"job", "image", "journal", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/solo", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
-			"internal/nsinit", "internal/pid1", "internal/proc", "internal/readers", "internal/stream",
+			"internal/nsinit", "internal/pid1", "internal/proc", "internal/readers", "internal/statefile", "internal/stream",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
 		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
@@ -94,7 +94,7 @@ func layers() []struct {
 			"internal/remote", "internal/statefile", "internal/stream", "internal/trust",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib"}, "a client"},
+		{"mpirun", []string{"job", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/statefile"}, "a client"},
 	}
 }
 

@@ -17,13 +17,19 @@ import (
 // cluster.
 type Boot string
 
+// BootFormat is the version of that file. Version 1 is the bare number.
+const BootFormat Format = 1
+
 // Last returns the highest boot so far, 0 before the first.
 //
-// Expected errors: a damaged file, those of the file system.
+// Expected errors: ErrNewer, a damaged file, those of the file system.
 func (b Boot) Last() (job.Boot, error) {
 	text, err := os.ReadFile(string(b))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
+	}
+	if err == nil {
+		err = BootFormat.Check(string(b), text)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("boot number: %w", err)

@@ -1,5 +1,6 @@
 // Package statefile keeps small files that a program reads after its restart: they are
 // replaced as a whole, so that a crash leaves the old or the new one, and locked by name.
+// Format gives them a version.
 package statefile
 
 import (
