@@ -84,6 +84,9 @@ type Writer struct {
 func Open(cfg Config) (*Journal, error) { return open(&Journal{cfg: cfg}) }
 
 func open(j *Journal) (*Journal, error) {
+	if err := CheckVersion(j.cfg); err != nil {
+		return nil, err
+	}
 	j.cfg = j.cfg.filled()
 	j.quick, j.patience, j.stop = 1<<20, 10*time.Second, func() {}
 	if err := j.cover(); err != nil {

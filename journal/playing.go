@@ -86,6 +86,9 @@ func (j *Journal) Finish() error {
 
 // remove removes the place, once no file of the job is in it.
 func (v *volume) remove() error {
+	if err := v.checkVersion(); err != nil {
+		return err
+	}
 	parent, err := openFolder(v.place.fd, "..")
 	if vanished(err) {
 		return nil

@@ -26,6 +26,9 @@ func Removed(path string) string {
 //
 // Expected errors: as End.
 func Remove(c Config) error {
+	if err := CheckVersion(c); err != nil {
+		return err
+	}
 	j := &Journal{cfg: c.filled(), stop: func() {}}
 	var errs []error
 	for _, name := range c.places() {
@@ -62,6 +65,9 @@ const stored = "stored"
 //
 // Expected errors: those of the file system.
 func Keep(c Config, dir string) error {
+	if err := CheckVersion(c); err != nil {
+		return err
+	}
 	var errs []error
 	for _, name := range c.places() {
 		err := os.Symlink(dir, filepath.Join(name, stored))
@@ -76,6 +82,9 @@ func Keep(c Config, dir string) error {
 //
 // Expected errors: those of the file system.
 func Unkeep(c Config, dir string) error {
+	if err := CheckVersion(c); err != nil {
+		return err
+	}
 	var errs []error
 	for _, name := range c.places() {
 		link := filepath.Join(name, stored)
@@ -91,6 +100,9 @@ func Unkeep(c Config, dir string) error {
 //
 // Expected errors: those of the file system; then they may be needed.
 func Needed(c Config) (kept, open bool, err error) {
+	if err := CheckVersion(c); err != nil {
+		return false, false, err
+	}
 	var errs []error
 	for _, name := range c.places() {
 		_, err := os.Lstat(filepath.Join(name, stored))

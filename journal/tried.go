@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -16,6 +17,9 @@ import (
 // hosts. It is kept there, not in a user's settings, so that all hosts and users find it. Its first
 // word is the type of the file system, because a copy elsewhere proves nothing.
 const tried = ".lampause.tried"
+
+// triedFormat is the version of that file.
+const triedFormat statefile.Format = 1
 
 // SetTried records that rollback works below a directory when several hosts change its files. by is
 // a line for people who find the file; "" removes the record.
@@ -29,6 +33,9 @@ func SetTried(dir, by string) error {
 	}
 	defer d.close()
 	name, kind := filepath.Join(dir, tried), mountOf(d.mount).Kind
+	if err := triedFormat.CheckFile(name); errors.Is(err, statefile.ErrNewer) {
+		return err
+	}
 	if by == "" {
 		err = os.Remove(name)
 	} else if err = remember(name, kind+" "+by+"\n"); errors.Is(err, unix.EPERM) && saysTried(dir, kind) {

@@ -164,6 +164,9 @@ func (j *Journal) hasRemote() bool {
 }
 
 func (v *volume) furnish() error {
+	if err := v.markVersion(); err != nil {
+		return err
+	}
 	v.remote = isRemote(v.place)
 	for _, sub := range []string{"trash", gone} {
 		if err := v.j.disk.mkdir(v.place.fd, sub); err != nil {

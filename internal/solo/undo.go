@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -83,6 +84,9 @@ func (u *undo) committed(ctx context.Context, e job.Epoch) error {
 func (u *undo) back(ctx context.Context, e job.Epoch) (notes []string, err error) {
 	if u.last, u.stay = e, u.none; len(u.files.Dirs) == 0 {
 		return nil, nil
+	}
+	if errors.Is(u.none, statefile.ErrNewer) {
+		return nil, u.none
 	}
 	if u.none == nil {
 		var a witness.Answer

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -47,6 +48,9 @@ func wayOf(pid int, policy string) (*wayBack, error) {
 		return nil, err
 	}
 	w := findWay(c, policy)
+	if errors.Is(w.none, statefile.ErrNewer) {
+		return nil, w.none
+	}
 	w.init = init
 	return w, nil
 }
@@ -165,6 +169,9 @@ func again(ctx context.Context, state []byte, policy string) (w *wayBack, now co
 		return nil, c, err
 	}
 	w = findWay(c, policy)
+	if errors.Is(w.none, statefile.ErrNewer) {
+		return nil, c, w.none
+	}
 	for begin := time.Now(); w.files != nil && !w.files.Alone(); time.Sleep(passSlice) {
 		if ctx.Err() != nil || time.Since(begin) > passLimit { // a killed program would be gone by now
 			w.none = errRuns

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -28,7 +29,10 @@ type said struct {
 
 // sentinels are the errors that callers look for, by the code under which each travels.
 func sentinels() map[apierror.Code]error {
-	return map[apierror.Code]error{apierror.Impossible: ErrNone, apierror.NoSuch: journal.ErrUnknownEpoch, apierror.Busy: journal.ErrPlaying}
+	return map[apierror.Code]error{
+		apierror.Impossible: ErrNone, apierror.NoSuch: journal.ErrUnknownEpoch, apierror.Busy: journal.ErrPlaying,
+		apierror.Refused: statefile.ErrNewer,
+	}
 }
 
 // failed is an error of the witness as the asking side sees it.
@@ -43,8 +47,8 @@ func (f *failed) Unwrap() error { return f.is }
 // Ask gives the witness an order. If ctx ends, the order is still carried out, except for Back: Back stops
 // early, and Ask returns once it has stopped, because no other Back may begin before then.
 //
-// Expected errors: ErrNone; journal.ErrUnknownEpoch, journal.ErrPlaying; others of package journal,
-// as text; those of the transport.
+// Expected errors: ErrNone; journal.ErrUnknownEpoch, journal.ErrPlaying, statefile.ErrNewer; others of
+// package journal, as text; those of the transport.
 func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	question, err := json.Marshal(o)
 	if err != nil {

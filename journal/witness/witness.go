@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -69,12 +70,15 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 // open covers the directories and lets the calls of everything that this thread starts be
 // announced.
 //
-// Expected errors: ErrNone, with the reason.
+// Expected errors: ErrNone, with the reason; statefile.ErrNewer, and the program must not run.
 func (w *Witness) open(o Order) (err error) {
 	if w.files != nil {
 		return errors.New("files: opened twice")
 	}
 	j, err := journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key})
+	if errors.Is(err, statefile.ErrNewer) {
+		return err
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/journal/witness"
 )
 
@@ -20,7 +21,7 @@ type Files struct {
 // without a witness; Files then returns the reason.
 //
 // Expected errors: context.DeadlineExceeded. A file server that is slow for a moment must not
-// cost a job its witness for good.
+// cost a job its witness for good. statefile.ErrNewer: the job has journals, and needs them.
 func (p *Processes) watchFiles(ctx context.Context) error {
 	err := fmt.Errorf("%w: the job does not ask for it", witness.ErrNone)
 	if len(p.cfg.Files.Dirs) > 0 {
@@ -29,6 +30,9 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 		_, err = witness.Ask(ctx, p.init.peer, witness.Order{Op: witness.Open, Dirs: p.cfg.Files.Dirs, Key: p.cfg.Files.Key, Shared: p.cfg.Files.Shared})
 		if errors.Is(err, context.DeadlineExceeded) {
 			return noAnswer(strings.Join(p.cfg.Files.Dirs, ", "))
+		}
+		if errors.Is(err, statefile.ErrNewer) {
+			return err
 		}
 		if err != nil && !errors.Is(err, witness.ErrNone) {
 			err = fmt.Errorf("%w: %w", witness.ErrNone, err)
