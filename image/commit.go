@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"path/filepath"
 	"slices"
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 
@@ -46,13 +48,16 @@ func SetDigest(pods map[job.PodIndex]string) string {
 // replaces the one that is there.
 //
 // Expected errors: ErrCorrupt when c contradicts itself or the record that is
-// there, fs.ErrNotExist without images, those of the file system.
+// there, ErrVersion when that is of another version, fs.ErrNotExist without images,
+// those of the file system.
 func (d *JobDir) MarkCommitted(c Commit) error {
 	c.Version = Version
 	if c.Job != d.id || c.SetDigest != SetDigest(c.Pods) {
 		return fmt.Errorf("%w: commit of job %d epoch %d does not match its digests", ErrCorrupt, c.Job, c.Epoch)
 	}
-	if old, err := d.Committed(c.Epoch); err == nil {
+	if old, err := d.Committed(c.Epoch); errors.Is(err, ErrVersion) {
+		return err
+	} else if err == nil {
 		if old.SetDigest != c.SetDigest {
 			return fmt.Errorf("%w: job %d epoch %d is committed with other digests", ErrCorrupt, c.Job, c.Epoch)
 		}
@@ -96,6 +101,9 @@ func (d *JobDir) Committed(epoch job.Epoch) (Commit, error) {
 		return Commit{}, fmt.Errorf("job %d epoch %d: %w", d.id, epoch, err)
 	}
 	c, err := parseCommit(b)
+	if errors.Is(err, ErrVersion) {
+		return Commit{}, fmt.Errorf("%s: %w", filepath.Join(d.Path(), epochName(epoch)), err)
+	}
 	if err == nil && c.Epoch != epoch {
 		err = fmt.Errorf("%w: record of epoch %d", ErrCorrupt, c.Epoch)
 	}
@@ -113,6 +121,9 @@ func parseCommit(b []byte) (Commit, error) {
 	text := b[:len(b)-tail]
 	if string(b[len(text):]) != fmt.Sprintf("\n%016x\n", xxh3.Hash(text)) {
 		return Commit{}, fmt.Errorf("%w: checksum of the COMMITTED record", ErrCorrupt)
+	}
+	if err := statefile.Format(Version).Check(committedName, text); err != nil {
+		return Commit{}, fmt.Errorf("%w: %w", ErrVersion, err)
 	}
 	var c Commit
 	if err := Decode("COMMITTED record", text, &c); err != nil {

@@ -29,7 +29,7 @@ var (
 
 // IsDamage reports whether an error of opening or verifying an image says that
 // its bytes are not those that were written, or not there. Other errors, such as
-// too many open files, say nothing about the image.
+// too many open files, say nothing about the image. An image of another version is not damaged.
 func IsDamage(err error) bool {
-	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrIncomplete) || errors.Is(err, ErrVersion) || errors.Is(err, fs.ErrNotExist)
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrIncomplete) || errors.Is(err, fs.ErrNotExist)
 }

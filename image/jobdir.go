@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -226,6 +227,9 @@ func (d *JobDir) noted() (job.Epoch, error) {
 	}
 	if err != nil {
 		return 0, fmt.Errorf("job %d: %w", d.id, err)
+	}
+	if err := usedFormat.Check(filepath.Join(d.Path(), usedName), b); err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrVersion, err)
 	}
 	e, err := strconv.ParseUint(string(bytes.TrimSpace(b)), 10, 64)
 	if err != nil {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+
+	"github.com/lampause/lampause/internal/statefile"
 )
 
 const (
@@ -17,10 +19,16 @@ const (
 	oldestVersion = 2
 )
 
+// usedFormat is the version of the file that holds the highest removed epoch.
+const usedFormat statefile.Format = 1
+
 // checkVersion refuses a format version that this program does not read.
 func checkVersion(what string, v int) error {
 	if v >= oldestVersion && v <= Version {
 		return nil
+	}
+	if v > Version {
+		return fmt.Errorf("%w: %w", ErrVersion, statefile.Format(Version).CheckVersion(what, uint64(v)))
 	}
 	return fmt.Errorf("%w: %s of version %d; this program reads versions %d to %d", ErrVersion, what, v, oldestVersion, Version)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 
@@ -167,6 +168,9 @@ func decodeBlob(b []byte) (blob, error) {
 	var x blob
 	if len(b) > maxBlob {
 		return x, fmt.Errorf("pmi: state of %d bytes is too large", len(b))
+	}
+	if err := statefile.Format(blobVersion).Check("pmi: state", b); err != nil {
+		return x, err
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields() // of a newer release: ranks would go on without them
