@@ -273,6 +273,9 @@ func (c *carrier) newest(ctx context.Context) (job.Epoch, error) {
 		return 0, err
 	}
 	for _, e := range epochs {
+		if _, err := c.images.Committed(e); errors.Is(err, image.ErrVersion) {
+			return 0, err
+		}
 		err := c.Engine.Check(ctx, c.images, e)
 		if err == nil {
 			return e, nil

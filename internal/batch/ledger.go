@@ -118,13 +118,16 @@ type Run struct {
 
 // OpenLedger opens the directory of the job below dir, making it if needed.
 //
-// Expected errors: those of the file system.
+// Expected errors: statefile.ErrNewer, and nothing was changed; those of the file system.
 func OpenLedger(ctx context.Context, dir string, j Job) (*Ledger, error) {
 	name := j.ID
 	if name == "" {
 		name = "no-job"
 	}
 	l := &Ledger{dir: filepath.Join(dir, name), job: j}
+	if err := checkVersions(l.dir); err != nil {
+		return nil, err
+	}
 	return l, l.update(ctx, func(c *calls) error {
 		if j.Heir != "" {
 			c.Heir = j.Heir
@@ -167,11 +170,11 @@ func settled(ctx context.Context, dir string, j Job, s System, say func(string))
 	if err := readJSON(filepath.Join(dir, j.ID, callsName), &c); err != nil || c.Heir == j.Heir {
 		return j, err
 	}
-	steps, err := List(dir)
+	steps, err := listJob(dir, j.ID)
 	if err != nil {
 		return j, err
 	}
-	if !slices.ContainsFunc(steps, func(one Stored) bool { return one.Job == j.ID && one.State != StateEnded }) {
+	if !slices.ContainsFunc(steps, func(one Stored) bool { return one.State != StateEnded }) {
 		if own.ID != "job-"+j.ID { // else the variable is all that names this one
 			say(fmt.Sprintf("%s=%s: nothing is stored of that job, so this one begins anew", jobVariable, j.ID))
 		}
@@ -226,7 +229,7 @@ func (l *Ledger) update(ctx context.Context, change func(*calls) error) error {
 			return err
 		}
 		c.Run = l.job.Run
-		return statefile.ReplaceJSON(path, &c)
+		return ledgerFormat.Save(path, &c)
 	})
 }
 
@@ -320,7 +323,7 @@ const recordName = "step.json"
 func (s *Step) recordFile() string { return filepath.Join(s.Dir, recordName) }
 
 // Save writes the record.
-func (s *Step) Save() error { return statefile.ReplaceJSON(s.recordFile(), &s.Record) }
+func (s *Step) Save() error { return ledgerFormat.Save(s.recordFile(), &s.Record) }
 
 // Images opens the images of the step.
 func (s *Step) Images() (*image.JobDir, error) {

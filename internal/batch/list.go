@@ -44,8 +44,11 @@ const (
 
 // List returns the programs that are stored below dir, by job and name.
 //
-// Expected errors: those of the file system.
-func List(dir string) ([]Stored, error) {
+// Expected errors: statefile.ErrNewer; those of the file system.
+func List(dir string) ([]Stored, error) { return listJob(dir, "") }
+
+// listJob is List for one job, "" for all. Other jobs may be of a newer release.
+func listJob(dir, id string) ([]Stored, error) {
 	records, err := filepath.Glob(filepath.Join(dir, "*", "*", "step.json"))
 	if err != nil {
 		return nil, err
@@ -53,6 +56,9 @@ func List(dir string) ([]Stored, error) {
 	out := []Stored{}
 	for _, path := range records {
 		s := &Step{Dir: filepath.Dir(path), Name: filepath.Base(filepath.Dir(path))}
+		if id != "" && filepath.Base(filepath.Dir(s.Dir)) != id {
+			continue
+		}
 		one, err := s.stored()
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed meanwhile
@@ -160,12 +166,15 @@ func Rescue(ctx context.Context, s System, dir string, dead bool) (bool, error) 
 	if err != nil || j.ID == "" {
 		return false, err
 	}
-	steps, err := List(dir)
+	if err := checkVersions(filepath.Join(dir, j.ID)); err != nil {
+		return false, err
+	}
+	steps, err := listJob(dir, j.ID)
 	if err != nil {
 		return false, err
 	}
 	at := slices.IndexFunc(steps, func(one Stored) bool {
-		return one.Job == j.ID && (one.Epoch != 0 || one.Late) && (one.State == StateWaits || dead && one.State == StateRuns)
+		return (one.Epoch != 0 || one.Late) && (one.State == StateWaits || dead && one.State == StateRuns)
 	})
 	if at < 0 {
 		return false, nil
@@ -243,6 +252,9 @@ func Sweep(ctx context.Context, dir string, s System) error {
 // removeJob removes the directory of a job, unless a record in it is the only trace of journals that cannot
 // be removed now.
 func removeJob(dir string) error {
+	if err := checkVersions(dir); err != nil {
+		return err
+	}
 	records, err := filepath.Glob(filepath.Join(dir, "*", recordName))
 	for _, path := range records {
 		var r Record
