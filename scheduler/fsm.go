@@ -53,7 +53,10 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return snapshot{f.state.Loa
 // Restore implements raft.FSM.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	var s State
-	err := json.NewDecoder(r).Decode(&s)
+	text, err := io.ReadAll(r)
+	if err == nil {
+		err = snapshotFormat.Unmarshal(snapshotFile, text, &s)
+	}
 	if cerr := r.Close(); err == nil {
 		err = cerr
 	}
@@ -73,7 +76,7 @@ type snapshot struct{ s *State }
 
 // Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := json.NewEncoder(sink).Encode(s.s); err != nil {
+	if err := json.NewEncoder(sink).Encode(snapshotFormat.Stamp(s.s)); err != nil {
 		return fmt.Errorf("scheduler: write snapshot: %w", errorsJoinCancel(err, sink))
 	}
 	if err := sink.Close(); err != nil {

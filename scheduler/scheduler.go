@@ -152,6 +152,9 @@ func New(cfg Config) (*Scheduler, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("scheduler: %w", err)
 	}
+	if err := checkSnapshots(cfg.Dir); err != nil {
+		return nil, fmt.Errorf("scheduler: %w", err)
+	}
 	since, err := noteSince(&cfg)
 	if err != nil {
 		return nil, fmt.Errorf("scheduler: %w", err)

@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -45,6 +44,9 @@ const (
 	passLook  = 100 * time.Millisecond
 )
 
+// sinceFormat is the version of sinceFile.
+const sinceFormat statefile.Format = 1
+
 // Since returns the entry that the log in a directory still has to reach, the zero value for none.
 func Since(dir string) (p Position, err error) {
 	file := filepath.Join(dir, sinceFile)
@@ -52,20 +54,18 @@ func Since(dir string) (p Position, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &p)
-	}
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", file, err)
 	}
-	return p, nil
+	err = sinceFormat.Unmarshal(file, text, &p)
+	return p, err
 }
 
 // noteSince records Config.Since, and returns the entry that the log has to reach, nil for none.
 func noteSince(c *Config) (*Position, error) {
 	p, err := Since(c.Dir)
 	if err == nil && c.Since != (Position{}) && c.Since != p {
-		p, err = c.Since, statefile.ReplaceJSON(filepath.Join(c.Dir, sinceFile), c.Since)
+		p, err = c.Since, sinceFormat.Save(filepath.Join(c.Dir, sinceFile), c.Since)
 	}
 	if err != nil || p == (Position{}) {
 		return nil, err

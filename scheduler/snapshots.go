@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/statefile"
 )
 
 // snapshotRoom is the space reserved for the next snapshot, in bytes. A snapshot of a hundred nodes and jobs
@@ -26,6 +28,24 @@ type snapshots struct {
 	files *raft.FileSnapshotStore
 	lent  string // the directory of files while the disk is read-only
 	open  int    // snapshots that are being written
+}
+
+// The file in which raft keeps the State of a snapshot, and its version.
+const (
+	snapshotFile                    = "state.bin"
+	snapshotFormat statefile.Format = 1
+)
+
+// checkSnapshots refuses a directory with a snapshot of a newer release. raft would take it for
+// damaged, start from an older one, and remove it later.
+func checkSnapshots(dir string) error {
+	files, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", snapshotFile))
+	for _, file := range files {
+		if err := snapshotFormat.CheckFile(file); errors.Is(err, statefile.ErrNewer) {
+			return err
+		}
+	}
+	return err
 }
 
 // newSnapshots opens the snapshots in dir. raft cannot open them on a read-only disk, so in that case it gets

@@ -38,6 +38,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/lampause/lampause/internal/statefile"
 )
 
 // ErrCorrupt is in the chain of errors about damaged records.
@@ -61,7 +63,7 @@ type Store struct {
 // It also opens a file on a read-only disk; writes then wait until the disk is writable.
 //
 // Expected errors: the file is locked by another process for more than five
-// seconds, or cannot be made or read.
+// seconds, cannot be made or read, or has a record of a newer release.
 func Open(path string) (*Store, error) {
 	s := &Store{}
 	s.disk.idle = sync.NewCond(&s.disk.mu)
@@ -85,7 +87,7 @@ func (s *Store) prepare() error {
 	there, size := false, int64(0)
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		there, size = tx.Bucket(logBucket()) != nil && tx.Bucket(stableBucket()) != nil, tx.Size()
-		return nil
+		return checkLayouts(tx.Bucket(logBucket()))
 	})
 	if err != nil {
 		return err
@@ -100,6 +102,20 @@ func (s *Store) prepare() error {
 		}
 		_, err := tx.CreateBucketIfNotExists(stableBucket())
 		return err
+	})
+}
+
+// checkLayouts refuses a log with a record of a newer release. raft reads most records only
+// after it has begun to write, and panics if it cannot.
+func checkLayouts(log *bbolt.Bucket) error {
+	if log == nil {
+		return nil
+	}
+	return log.ForEach(func(_, raw []byte) error {
+		if len(raw) < 5 || raw[4] == layout || binary.LittleEndian.Uint32(raw) != checksum(raw[4:]) {
+			return nil // GetLog reports damage
+		}
+		return statefile.Format(layout).CheckVersion("record", uint64(raw[4]))
 	})
 }
 
