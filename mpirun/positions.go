@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 
@@ -23,12 +24,16 @@ import (
 // Layout: for rank r and descriptor d, 8 bytes little endian at offset
 // 16*r + 8*(d-1): the number of bytes written. Missing bytes are 0.
 type positions struct {
-	file *os.File // nil: not kept
-	path string
+	file  *os.File // nil: not kept
+	path  string
+	newer error // why the file that is there is left alone
 
 	mu sync.Mutex // guards below
 	at control.Cursor
 }
+
+// positionsFormat is the version of that layout.
+const positionsFormat statefile.Format = 1
 
 // openPositions opens or makes the file of a job. It never fails: the file is a
 // convenience. No file is kept in another user's runtime directory: that user could make root follow symlinks
@@ -41,6 +46,10 @@ func openPositions(d paths.Dirs, id job.ID) *positions {
 	if err := os.MkdirAll(d.Clients(), 0o700); err != nil {
 		return p
 	}
+	if err := positionsFormat.CheckFile(p.path); errors.Is(err, statefile.ErrNewer) {
+		p.newer = err
+		return p
+	}
 	if f, err := os.OpenFile(p.path, os.O_RDWR|os.O_CREATE, 0o600); err == nil {
 		p.file = f
 	}
@@ -49,11 +58,11 @@ func openPositions(d paths.Dirs, id job.ID) *positions {
 
 // load returns what the file says.
 //
-// Expected errors: those of reading.
+// Expected errors: statefile.ErrNewer; those of reading.
 func (p *positions) load() (control.Cursor, error) {
 	c := make(control.Cursor)
 	if p.file == nil {
-		return c, nil
+		return c, p.newer
 	}
 	data, err := io.ReadAll(io.NewSectionReader(p.file, 0, 16*job.MaxRanks))
 	if err != nil {

@@ -25,6 +25,9 @@ import (
 // refuses to drive a supervisor of another version, and says so.
 const Version = 1
 
+// SpecVersion is the format version of a stored PodSpec, and of the other files in a pod's directory.
+const SpecVersion = 1
+
 // Socket is the name of the unix socket inside a pod's runtime directory.
 const Socket = "pod.sock"
 

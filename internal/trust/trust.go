@@ -26,9 +26,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math/big"
 	"net"
 	"net/netip"
@@ -59,6 +59,12 @@ type Identity struct {
 	Key       []byte     `json:"key"`       // PKCS #8
 	Gossip    []byte     `json:"gossip"`
 }
+
+// AuthorityFormat is the version of the file that holds an Authority and the hosts of its cluster.
+const AuthorityFormat statefile.Format = 1
+
+// identityFormat is the version of the file that holds an Identity.
+const identityFormat statefile.Format = 1
 
 // scheme begins the name in a certificate: lam://CLUSTER/NODE.
 const scheme = "lam"
@@ -132,11 +138,11 @@ func nameOf(cluster string, node job.NodeID) *url.URL {
 }
 
 // Save writes the identity where only the caller can read it.
-func (i *Identity) Save(path string) error { return statefile.ReplaceJSON(path, i) }
+func (i *Identity) Save(path string) error { return identityFormat.Save(path, i) }
 
 // Load reads an identity that Save wrote.
 //
-// Expected errors: those of the file system; one that says that others can read it.
+// Expected errors: statefile.ErrNewer; those of the file system; one that says that others can read it.
 func Load(path string) (*Identity, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -150,9 +156,13 @@ func Load(path string) (*Identity, error) {
 	if fi.Mode().Perm()&0o077 != 0 {
 		return nil, fmt.Errorf("identity %s: others can read it, so it proves nothing; boot the cluster anew", path)
 	}
+	text, err := io.ReadAll(f)
+	if err != nil {
+		return nil, fmt.Errorf("identity: %w", err)
+	}
 	i := &Identity{}
-	if err := json.NewDecoder(f).Decode(i); err != nil {
-		return nil, fmt.Errorf("identity %s: %w", path, err)
+	if err := identityFormat.Unmarshal("identity "+path, text, i); err != nil {
+		return nil, err
 	}
 	if _, err := i.config(nil); err != nil {
 		return nil, fmt.Errorf("identity %s: %w", path, err)

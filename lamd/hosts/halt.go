@@ -10,6 +10,8 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -20,6 +22,9 @@ import (
 //
 // Expected errors: those of local.Halt.
 func Halt(ctx context.Context, d paths.Dirs, c *local.Cluster, client *control.Client, purge bool) (*local.Halted, []job.NodeID, error) {
+	if err := trust.AuthorityFormat.CheckFile(c.Authority(c.ID)); errors.Is(err, statefile.ErrNewer) {
+		return nil, nil, apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitConfig)
+	}
 	done, err := client.Halt(ctx, control.Halt{Purge: purge})
 	if err != nil {
 		done.Nodes = 0

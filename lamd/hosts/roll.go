@@ -1,7 +1,6 @@
 package hosts
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -18,6 +17,7 @@ import (
 // roll is the record that only the booting machine keeps of a cluster: the authority that
 // can admit hosts, and how daemons are started there. It is secret.
 type roll struct {
+	Format     statefile.Format `json:"format_version"`
 	Authority  *trust.Authority `json:"authority"`
 	Version    string           `json:"version"` // of the daemons
 	RuntimeDir string           `json:"runtime_dir,omitempty"`
@@ -73,7 +73,12 @@ func (r *roll) save(o Options) error {
 	if err := paths.EnsurePrivate(d.State); err != nil {
 		return err
 	}
-	return statefile.ReplaceJSON(d.Authority(r.Authority.Cluster), r)
+	return r.write(d.Authority(r.Authority.Cluster))
+}
+
+func (r *roll) write(file string) error {
+	r.Format = trust.AuthorityFormat
+	return r.Format.Replace(file, r)
 }
 
 // rolls returns the rolls of all clusters that were booted here, by file name.
@@ -101,8 +106,8 @@ func readRoll(file string) (*roll, error) {
 		return nil, err
 	}
 	r := &roll{}
-	if err := json.Unmarshal(raw, r); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+	if err := trust.AuthorityFormat.Unmarshal(file, raw, r); err != nil {
+		return nil, err
 	}
 	if r.Authority == nil {
 		return nil, fmt.Errorf("%s: no authority in it", file)
@@ -117,7 +122,7 @@ func (r *roll) strike(file string, ended func(job.NodeID) bool) error {
 	if len(r.Hosts) == 0 {
 		return os.Remove(file)
 	}
-	return statefile.ReplaceJSON(file, r)
+	return r.write(file)
 }
 
 // forgetRolls strikes hosts that have nothing of any cluster any more.

@@ -26,6 +26,9 @@ import (
 // see this file is looking at a different directory, such as an empty mount point.
 const keyName = "JOB"
 
+// keyFormat is the version of that file. Version 1 is the bare key.
+const keyFormat statefile.Format = 1
+
 // OwnerMain does what a nodeapi.SharedRequest on in says, with the rights of the process, and
 // answers on out. It returns the exit status; after a failure errs has an apierror.Error.
 func OwnerMain(ctx context.Context, in io.Reader, out, errs io.Writer) int {
@@ -267,6 +270,9 @@ func claim(dir, key string) error {
 // known makes sure that dir is the shared directory of a job; "" stands for any.
 func known(dir, key string) error {
 	has, err := os.ReadFile(filepath.Join(dir, keyName))
+	if err == nil {
+		err = keyFormat.Check(filepath.Join(dir, keyName), has)
+	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return apierror.New(apierror.NoSuch, "%s has no checkpoints there: they were removed, or it is not the directory that other nodes see: %w", dir, err)

@@ -22,6 +22,9 @@ import (
 // ends a run that was out of touch while another began.
 const runsName = "RUNS"
 
+// runsFormat is the version of that file.
+const runsFormat statefile.Format = 1
+
 // running is the content of that file.
 type running struct {
 	Life   string      `json:"life"`   // scheduler.Job.Life, the newest one
@@ -66,20 +69,22 @@ func runs(dir string) (running, error) {
 
 func readRuns(f *os.File) (running, error) {
 	var r running
-	err := json.NewDecoder(f).Decode(&r)
+	var note json.RawMessage // the end of a longer one may follow it
+	err := json.NewDecoder(f).Decode(&note)
 	if errors.Is(err, io.EOF) { // the disk was full when it was made
 		return running{Next: ended}, nil
 	}
 	if err != nil {
 		return r, fmt.Errorf("%s: %w", f.Name(), err)
 	}
-	return r, nil
+	err = runsFormat.Unmarshal(f.Name(), note, &r)
+	return r, err
 }
 
 // text has a fixed length, so that concurrent writes of two nodes leave one of the notes intact.
 func (r running) text() ([]byte, error) {
 	r.At = time.Now().UTC()
-	b, err := json.Marshal(r)
+	b, err := json.Marshal(runsFormat.Stamp(r))
 	return fmt.Appendf(nil, "%-511s\n", b), err
 }
 

@@ -30,6 +30,9 @@ import (
 // job's owner, but this file does not, because it says whose rights are used.
 const suffix = ".files"
 
+// noteFormat is the version of that file.
+const noteFormat statefile.Format = 1
+
 // removeMax bounds one try to remove a job's journals, which may hold very many files.
 const removeMax = 10 * time.Second
 
@@ -51,7 +54,7 @@ func Note(images string, s *job.Spec) error {
 	if !s.Undoes() || images == "" {
 		return nil
 	}
-	return statefile.ReplaceJSON(images+suffix, record{
+	return noteFormat.Save(images+suffix, record{
 		Files: journal.Config{Dirs: s.FilesDirs, Key: s.FilesKey}, UID: s.UID, GID: s.GID, Groups: s.Groups,
 	})
 }
@@ -64,9 +67,23 @@ func Leave(state string) error {
 	notes, err := filepath.Glob(filepath.Join(state, "*", "jobs", "*"+suffix))
 	errs := []error{err}
 	for _, n := range notes {
-		errs = append(errs, os.Remove(n))
+		errs = append(errs, noteFormat.Remove(n))
 	}
 	return errors.Join(errs...)
+}
+
+// CheckVersions returns an error if a newer release wrote a note below a state directory. That note
+// may be the only trace of a job's journals, so the directory has to stay.
+//
+// Expected errors: one that names the note and its version.
+func CheckVersions(state string) error {
+	notes, err := filepath.Glob(filepath.Join(state, "*", "jobs", "*"+suffix))
+	for _, n := range notes {
+		if err := noteFormat.CheckFile(n); errors.Is(err, statefile.ErrNewer) {
+			return err
+		}
+	}
+	return err
 }
 
 // errUsed says that a job runs that needs the journals.
@@ -116,6 +133,9 @@ func remove(ctx context.Context, in *os.Root, note string, finished bool) error 
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if errors.Is(err, statefile.ErrNewer) {
+		return err
+	}
 	if err == nil {
 		r.Finished = finished
 		err = r.remove(ctx)
@@ -138,7 +158,10 @@ func read(in *os.Root, note string) (r record, err error) {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return r, err
 	}
-	err = json.NewDecoder(io.LimitReader(f, 1<<20)).Decode(&r)
+	text, err := io.ReadAll(io.LimitReader(f, 1<<20))
+	if err == nil {
+		err = noteFormat.Unmarshal(f.Name(), text, &r)
+	}
 	if st.Uid != 0 {
 		r.UID, r.GID, r.Groups = st.Uid, st.Gid, nil
 	}

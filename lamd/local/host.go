@@ -49,11 +49,17 @@ func (c *HostConfig) logOwner() string {
 	return filepath.Join(c.Dirs.Raft(c.Identity.Node), "cluster")
 }
 
+// logOwnerFormat is the version of that file. Version 1 is the bare name.
+const logOwnerFormat statefile.Format = 1
+
 // member returns the node name under which this host has a log of the cluster, "" for none.
 func (c *HostConfig) member() (job.NodeID, error) {
 	owners, err := filepath.Glob(filepath.Join(c.State, "*", "raft", filepath.Base(c.logOwner())))
 	for _, o := range owners {
 		cluster, rerr := os.ReadFile(o)
+		if rerr == nil {
+			rerr = logOwnerFormat.Check(o, cluster)
+		}
 		if rerr == nil && string(cluster) == c.Identity.Cluster {
 			return job.NodeID(filepath.Base(filepath.Dir(filepath.Dir(o)))), nil
 		}

@@ -148,6 +148,8 @@ func clearStale(ctx context.Context, d paths.Dirs) (dead *Cluster, err error) {
 			return nil, refuse(job.ExitConfig, "a lamd (%s) is running in %s; end it first, or set LAM_RUNTIME_DIR to another directory", n, d.Runtime)
 		}
 		return nil, nil
+	case errors.Is(err, statefile.ErrNewer):
+		return nil, refuse(job.ExitConfig, "%w, or set LAM_RUNTIME_DIR to another directory", err)
 	case err != nil:
 		return nil, refuse(job.ExitConfig, "stale runtime directory %s: %w; remove it, or set LAM_RUNTIME_DIR to another one", d.Runtime, err)
 	}
@@ -162,10 +164,13 @@ func clearStale(ctx context.Context, d paths.Dirs) (dead *Cluster, err error) {
 
 // readCluster reads cluster.json and checks that it refers to this directory.
 //
-// Expected errors: fs.ErrNotExist; one for content that is not ours.
+// Expected errors: fs.ErrNotExist; statefile.ErrNewer; one for content that is not ours.
 func readCluster(d paths.Dirs) (*Cluster, error) {
 	raw, err := os.ReadFile(d.ClusterFile())
 	if err != nil {
+		return nil, err
+	}
+	if err := statefile.Format(Version).Check(d.ClusterFile(), raw); err != nil {
 		return nil, err
 	}
 	var c Cluster

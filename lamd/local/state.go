@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/lamd/leftover"
 )
 
@@ -36,10 +37,21 @@ func ForgetAuthority(c *Cluster) error {
 	if c.ID == "" {
 		return nil
 	}
-	if err := os.Remove(c.Authority(c.ID)); !errors.Is(err, fs.ErrNotExist) {
+	if err := trust.AuthorityFormat.Remove(c.Authority(c.ID)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
+}
+
+// checkVersions refuses a state directory in which a newer release wrote one of the boot files, or
+// a note of journals.
+func checkVersions(state string, boots []string) error {
+	for _, b := range boots {
+		if err := statefile.BootFormat.CheckFile(b); errors.Is(err, statefile.ErrNewer) {
+			return err
+		}
+	}
+	return leftover.CheckVersions(state)
 }
 
 // purgeMax bounds the removal of all journals, of which there may be very many on a file server.
@@ -69,6 +81,9 @@ func releaseState(d paths.Dirs, purge, files bool) (kept bool, err error) {
 	nodes, err := filepath.Glob(filepath.Join(d.State, "*", bootFile))
 	if err != nil {
 		return true, fmt.Errorf("state directory %s: %w", d.State, err)
+	}
+	if err := checkVersions(d.State, nodes); err != nil {
+		return true, err
 	}
 	if files { // else there may be images elsewhere to which they have to go back
 		ctx, cancel := context.WithTimeout(context.Background(), purgeMax)

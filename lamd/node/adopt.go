@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -19,7 +19,7 @@ import (
 // anybody can ask for them: each is in the manager from now on, and busy until
 // meet is called for it, once. Whether its supervisor lives is not known yet.
 //
-// Expected errors: those of the file system.
+// Expected errors: statefile.ErrNewer, and no pod was touched; those of the file system.
 func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 	entries, err := os.ReadDir(m.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -36,6 +36,9 @@ func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 			continue
 		}
 		spec, serr := readSpec(dir)
+		if errors.Is(serr, statefile.ErrNewer) {
+			return out, fmt.Errorf("adopt pods: %w", serr)
+		}
 		unlock, err := m.busy.Lock(ctx, id)
 		if err != nil {
 			return out, fmt.Errorf("adopt pods: %w", err)
@@ -99,10 +102,8 @@ func readSpec(dir string) (podapi.PodSpec, error) {
 	if err != nil {
 		return spec, err
 	}
-	if err := json.Unmarshal(b, &spec); err != nil {
-		return spec, fmt.Errorf("%s: %w", specFile, err)
-	}
-	return spec, nil
+	err = specFormat.Unmarshal(path, b, &spec)
+	return spec, err
 }
 
 // greet asks a supervisor to identify itself.

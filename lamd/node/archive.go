@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -30,6 +31,9 @@ import (
 type archive struct {
 	dir string
 }
+
+// archiveFormat is the version of those files.
+const archiveFormat statefile.Format = 1
 
 // maxArchived bounds how many ended pods a node keeps the output of.
 const maxArchived = 64
@@ -129,7 +133,7 @@ func (a *archive) trim() error {
 	slices.SortFunc(all, func(x, y aged) int { return y.at.Compare(x.at) })
 	var errs []error
 	for _, f := range all[min(len(all), maxArchived):] {
-		errs = append(errs, os.Remove(filepath.Join(a.dir, f.name)))
+		errs = append(errs, archiveFormat.Remove(filepath.Join(a.dir, f.name)))
 	}
 	return errors.Join(errs...)
 }
@@ -137,7 +141,7 @@ func (a *archive) trim() error {
 // forget deletes what a pod wrote in an earlier life of its job, which keeps
 // its number when it is restarted.
 func (a *archive) forget(id job.PodID) error {
-	if err := os.Remove(a.path(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := archiveFormat.Remove(a.path(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("archived output: %w", err)
 	}
 	return nil
@@ -145,6 +149,10 @@ func (a *archive) forget(id job.PodID) error {
 
 // serve answers GET output for a pod that has ended; false when there is none.
 func (a *archive) serve(w http.ResponseWriter, r *http.Request, id job.PodID) bool {
+	if err := archiveFormat.CheckFile(a.path(id)); err != nil {
+		apierror.Write(w, err)
+		return true
+	}
 	f, err := os.Open(a.path(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false

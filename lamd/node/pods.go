@@ -209,6 +209,8 @@ func idOf(spec podapi.PodSpec) job.PodID { return job.PodID{Job: spec.Job, Pod: 
 // without listing the directories in between.
 const throughMode = 0o711
 
+const specFormat statefile.Format = podapi.SpecVersion
+
 // writePodDir makes a fresh runtime directory with the pod's specification, and an empty
 // temporary directory: the image of a rebuilt pod has that directory's whole content, and
 // what an earlier build left here belongs to an abandoned future.
@@ -231,11 +233,11 @@ func writePodDir(dir string, spec podapi.PodSpec) error {
 		return err
 	}
 	if int(spec.Spec.UID) != os.Geteuid() { // the directory will be the job's owner's
-		if err := statefile.ReplaceJSON(ownSpec(dir), spec); err != nil {
+		if err := specFormat.Save(ownSpec(dir), spec); err != nil {
 			return err
 		}
 	}
-	return statefile.ReplaceJSON(filepath.Join(dir, specFile), spec)
+	return specFormat.Save(filepath.Join(dir, specFile), spec)
 }
 
 // ownSpec is where the daemon keeps the specification of another user's pod for itself.

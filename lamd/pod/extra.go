@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 )
@@ -40,6 +41,9 @@ func (x *extra) encode() ([]byte, error) {
 
 // decodeExtra decodes what encode wrote.
 func decodeExtra(b []byte) (*extra, error) {
+	if err := statefile.Format(extraVersion).Check("state of the pod", b); err != nil {
+		return nil, fmt.Errorf("%w: %w", image.ErrVersion, err)
+	}
 	var x extra
 	if err := image.Decode("state of the pod", b, &x); err != nil {
 		return nil, err

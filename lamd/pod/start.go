@@ -3,7 +3,6 @@ package pod
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
@@ -95,8 +95,8 @@ func readSpec(dir string) (podapi.PodSpec, error) {
 	if err != nil {
 		return spec, err
 	}
-	if err := json.Unmarshal(b, &spec); err != nil {
-		return spec, fmt.Errorf("%s: %w", specFile, err)
+	if err := statefile.Format(podapi.SpecVersion).Unmarshal(filepath.Join(dir, specFile), b, &spec); err != nil {
+		return spec, err
 	}
 	if err := spec.Spec.Validate(); err != nil {
 		return spec, fmt.Errorf("%s: %w", specFile, err)

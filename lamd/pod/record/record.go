@@ -92,6 +92,9 @@ type Exits struct {
 	exits map[job.Rank]job.Exit
 }
 
+// exitsFormat is the version of exits.json. Version 1 is an array, and has no place for the number.
+const exitsFormat statefile.Format = 1
+
 // NewExits returns records that are kept in the file path.
 func NewExits(path string) *Exits {
 	return &Exits{path: path, exits: map[job.Rank]job.Exit{}}
@@ -119,7 +122,7 @@ func (b *Exits) Reset(exits map[job.Rank]job.Exit) error {
 // save writes the file. Precondition: mu is held.
 func (b *Exits) save() error {
 	list := slices.SortedFunc(maps.Values(b.exits), func(x, y job.Exit) int { return int(x.Rank) - int(y.Rank) })
-	if err := statefile.ReplaceJSON(b.path, list); err != nil {
+	if err := exitsFormat.Replace(b.path, list); err != nil {
 		return fmt.Errorf("record exits: %w", err)
 	}
 	return nil
