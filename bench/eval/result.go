@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/statefile"
 )
 
 // Version is the version of Result as a file. It rises when a field changes its meaning.
@@ -95,11 +96,11 @@ func Read(path string) (Result, error) {
 func parse(text []byte) (Result, error) {
 	const other = "not the result.json of lam bench"
 	var r Result
+	if err := statefile.Format(Version).Check("evaluation", text); err != nil {
+		return r, err
+	}
 	if err := json.Unmarshal(text, &r); err != nil {
 		return r, fmt.Errorf("%s: %w", other, err)
-	}
-	if r.Version > Version {
-		return r, fmt.Errorf("an evaluation of version %d; this lam reads up to %d", r.Version, Version)
 	}
 	if r.Version < 1 || len(r.Cases) == 0 || slices.Contains(r.Cases, nil) {
 		return r, fmt.Errorf("%s: it has no cases", other)
@@ -120,6 +121,9 @@ func parse(text []byte) (Result, error) {
 //
 // Expected errors: those of the file.
 func (r Result) Write(path string) error {
+	if err := statefile.Format(Version).CheckFile(path); err != nil {
+		return err
+	}
 	text, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
 		return err

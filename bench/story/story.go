@@ -13,6 +13,7 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/statefile"
 )
 
 // Story is what happened. Times are in seconds; moments count from the start of a lane.
@@ -102,14 +103,34 @@ const (
 	UndisturbedFile = "undisturbed.out"
 )
 
+// Version is the format version of StoryFile.
+const Version = 1
+
+// Save writes the story as JSON, for Load.
+//
+// Expected errors: those of writing the file; it is of a newer release.
+func (s Story) Save(path string) error {
+	if err := statefile.Format(Version).CheckFile(path); err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(statefile.Format(Version).Stamp(s), "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(text, '\n'), 0o666)
+}
+
 // Load reads a Story that was saved as JSON.
 //
-// Expected errors: those of reading the file; it holds no story.
+// Expected errors: those of reading the file; it holds no story, or one of a newer release.
 func Load(path string) (Story, error) {
 	var s Story
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return s, fmt.Errorf("read the story: %w", err)
+	}
+	if err := statefile.Format(Version).Check(path, text); err != nil {
+		return s, err
 	}
 	err = json.Unmarshal(text, &s)
 	if err == nil && (s.Lampause.End() <= 0 || s.Requeue.End() <= 0 || len(bench.Ratios(s.Price.Protected, s.Price.Plain)) == 0) {

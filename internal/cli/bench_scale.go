@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/bench/scale"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 
@@ -35,6 +36,9 @@ type scaleReport struct {
 	Check      []scale.Result `json:"check"` // the measured clusters, simulated on this machine's cores
 	Simulated  []scale.Result `json:"simulated"`
 }
+
+// scaleFormat is the version of that report, which --from reads.
+const scaleFormat statefile.Format = 1
 
 // maxSimulated bounds a simulation by its memory.
 const maxSimulated = 16384
@@ -95,7 +99,7 @@ func (b *benchScale) run(ctx context.Context) (err error) {
 		r.Simulated = append(r.Simulated, got)
 	}
 	if b.app.Format == formatJSON {
-		return b.app.emit(r, nil, nil)
+		return b.app.emit(scaleFormat.Stamp(r), nil, nil)
 	}
 	return b.print(r)
 }
@@ -111,6 +115,9 @@ func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 	}
 	var r scaleReport
 	text, err := os.ReadFile(b.from)
+	if err == nil {
+		err = scaleFormat.Check("report", text)
+	}
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/story"
+	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 
@@ -87,6 +87,9 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 	if o.Lam, err = os.Executable(); err != nil {
 		return fmt.Errorf("find lam: %w", err)
 	}
+	if err := statefile.Format(story.Version).CheckFile(filepath.Join(o.Out, story.StoryFile)); err != nil {
+		return usage("%v; or choose another directory with --out", err)
+	}
 	if err := os.MkdirAll(o.Out, 0o777); err != nil {
 		return usage("%v; choose another directory with --out", err)
 	}
@@ -102,11 +105,7 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 		}
 		return err
 	}
-	text, err := json.MarshalIndent(s, "", "  ")
-	if err == nil {
-		err = os.WriteFile(filepath.Join(o.Out, story.StoryFile), append(text, '\n'), 0o666)
-	}
-	if err != nil {
+	if err := s.Save(filepath.Join(o.Out, story.StoryFile)); err != nil {
 		return fmt.Errorf("save the story: %w", err)
 	}
 	return a.drawStory(s, o.Out)

@@ -1,0 +1,14 @@
+package eval
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/formattest"
+)
+
+func TestResultVersion(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "result.json")
+	formattest.Write(t, path, `{"cases":1,"version":99}`)
+	formattest.Refused(t, path, func() error { _, err := Read(path); return err }, func() error { return Result{}.Write(path) })
+}
