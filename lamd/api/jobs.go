@@ -85,6 +85,7 @@ func (a *API) Handler() http.Handler {
 	get(mux, "POST /v1/restart", a.restartFrom)
 	get(mux, "POST /v1/release", a.release)
 	get(mux, "POST /v1/jobs/{job}/kill", a.verb(conduct.Verb{Kind: conduct.VerbKill, Code: 128 + 9, Reason: "killed by its user"}))
+	get(mux, "POST /v1/jobs/{job}/preflight", a.preflight)
 	get(mux, "POST /v1/jobs/{job}/signal", a.signal)
 	get(mux, "POST /v1/jobs/{job}/contact", a.contact)
 	mux.HandleFunc("GET /v1/jobs/{job}/wait", a.wait)

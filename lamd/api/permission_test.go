@@ -25,7 +25,7 @@ var ownerOnly = []string{
 	"POST /v1/jobs/7/kill", "POST /v1/jobs/7/signal?n=9", "POST /v1/jobs/7/stdin?offset=0",
 	"POST /v1/jobs/7/restart", "GET /v1/jobs/7/output",
 	"POST /v1/jobs/7/checkpoint?to=/tmp", "POST /v1/jobs/7/vacate?to=/tmp",
-	"GET /v1/jobs/7", "GET /v1/jobs/7/wait", "GET /v1/jobs/7/protection",
+	"GET /v1/jobs/7", "GET /v1/jobs/7/wait", "GET /v1/jobs/7/protection", "POST /v1/jobs/7/preflight",
 }
 
 // permissionAPI fails the test when anything is done to job 7.

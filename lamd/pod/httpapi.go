@@ -92,6 +92,7 @@ func (s *supervisor) routes() http.Handler {
 	mux.HandleFunc("POST "+podapi.PathLease, s.postLease)
 	mux.HandleFunc("POST "+podapi.PathLink, s.postLink)
 	mux.HandleFunc("POST "+podapi.PathSignal, s.postSignal)
+	mux.HandleFunc("POST "+podapi.PathPreflight, s.postPreflight)
 	mux.HandleFunc("POST "+podapi.PathStdin, s.postStdin)
 	mux.HandleFunc("POST "+podapi.PathFinal, s.postFinal)
 	mux.HandleFunc("POST "+podapi.PathSettle, s.postSettle)

@@ -1,0 +1,51 @@
+package pod
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/lamd/pod/launch"
+)
+
+// postPreflight lists the obstacles to a checkpoint. An op of the leader interrupts it.
+func (s *supervisor) postPreflight(w http.ResponseWriter, r *http.Request) {
+	var h podapi.Header
+	if !decode(w, r, &h) || s.stale(w, h) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), podapi.PreflightMax)
+	defer cancel()
+	var found []string
+	busy := true
+	err := s.phases.Idle(ctx, func(ctx context.Context) (err error) {
+		found, err = s.preflight(ctx)
+		busy = err != nil && errors.Is(ctx.Err(), context.Canceled)
+		return err
+	})
+	switch {
+	case busy:
+		apierror.Write(w, apierror.New(apierror.NotNow, "preflight: a checkpoint or a recovery is under way"))
+	case errors.Is(err, podapi.ErrRetry):
+		apierror.Write(w, apierror.New(apierror.NotNow, "preflight: %w", err))
+	case err != nil:
+		apierror.Write(w, apierror.New(apierror.Refused, "preflight: %w", err))
+	default:
+		answerJSON(w, found)
+	}
+}
+
+// preflight freezes the ranks for a moment. Suspended ranks stay suspended.
+func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
+	s.procs.Holds.Freezing() // thawed needs to know of holds that end from now on
+	if !s.lease.Valid() {
+		return nil, launch.ErrUnleased
+	}
+	if s.spec.Spec.Promote {
+		s.shield.Update() // as before a checkpoint
+	}
+	found, err := s.engine.Preflight(ctx)
+	return found, errors.Join(err, s.thawed(ctx))
+}
