@@ -59,6 +59,9 @@ func TestReleasedRaftState(t *testing.T) {
 			got := old.raftListings()
 			got["events"] = got["events"][:min(len(got["events"]), len(want["events"]))] // the boot adds some
 			fieldsLike(want["events"], got["events"])
+			if rel == release.First { // after the loss of a leader its bills lack lost_work, which is now derived
+				fieldsLike(want["job 2"], got["job 2"])
+			}
 			if diff := cmp.Diff(want, got, derived); diff != "" {
 				c.t.Fatalf("state from the raft %s of %s (-written +read):\n%s", source, rel, diff)
 			}
