@@ -9,11 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/mpich"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
 func TestKernelsVerifyUnderHydra(t *testing.T) {
+	tier.Cluster(t)
 	progtest.NeedMPI(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -43,6 +45,7 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 // The simulated applications wait for a neighbour hundreds of times, and with more ranks
 // than cores each wait is a turn of the scheduler. So only two ranks run twice.
 func TestApplicationsVerifyUnderHydra(t *testing.T) {
+	tier.Cluster(t)
 	progtest.NeedMPI(t)
 	for kernel := range strings.FieldsSeq(flows) {
 		t.Run(kernel, func(t *testing.T) {

@@ -8,11 +8,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestPlainNodes runs a kernel of every MPI between two network namespaces and sees
 // that the ranks are on nodes of their own.
 func TestPlainNodes(t *testing.T) {
+	tier.Cluster(t)
 	for _, tool := range []string{"ip", "unshare"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("needs %s: %v", tool, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -28,6 +29,7 @@ func fullCheck(d *JobDir, id Identity) error {
 // TestCorruptions changes an image in 10,000 random ways; each must be refused
 // by the XXH3 checks alone, and as corrupt or incomplete.
 func TestCorruptions(t *testing.T) {
+	tier.Engine(t)
 	n := 10000
 	if testing.Short() {
 		n = 500

@@ -14,6 +14,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -247,6 +248,7 @@ func nextEpoch(d *JobDir, m model) (job.Written, error) {
 // TestSharedCorruptions damages the files of an epoch that shares some with
 // another, and lets the files of several epochs take each other's places.
 func TestSharedCorruptions(t *testing.T) {
+	tier.Engine(t)
 	n := 1000
 	if testing.Short() {
 		n = 300

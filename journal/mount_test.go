@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // mountTmpfs gives the test a file system of its own.
@@ -37,6 +39,7 @@ func unmountLater(t *testing.T, dir string) {
 
 // TestPatternsWithSharedBlocks runs on file systems that can share blocks between files.
 func TestPatternsWithSharedBlocks(t *testing.T) {
+	tier.Engine(t)
 	for fs, mkfs := range map[string][]string{"xfs": {"mkfs.xfs", "-q"}, "btrfs": {"mkfs.btrfs", "-q"}} {
 		t.Run(fs, func(t *testing.T) {
 			if os.Geteuid() != 0 {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 var errKilled = errors.New("killed")
@@ -82,6 +84,7 @@ func seeds(n int) int {
 // TestStorm has several nodes change few names at once, with two epochs on top of each
 // other, and everything rolled back to the newer one, and then to the older one twice. Nodes die over each.
 func TestStorm(t *testing.T) {
+	tier.Engine(t)
 	for seed := range seeds(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "work")
@@ -115,6 +118,7 @@ func TestStorm(t *testing.T) {
 
 // TestKilledAnywhere ends playback at every one of its steps, and begins it anew.
 func TestKilledAnywhere(t *testing.T) {
+	tier.Engine(t)
 	for name, p := range patterns() {
 		t.Run(name, func(t *testing.T) {
 			step := 1

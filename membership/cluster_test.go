@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/membership/memnet"
 )
@@ -213,6 +214,7 @@ func bubble(t *testing.T, f func(l *lab)) {
 }
 
 func TestJoinAndSilentDeath(t *testing.T) {
+	tier.Cluster(t)
 	for _, n := range []int{2, 3, 5, 16, 64} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			if n == 64 && testing.Short() {

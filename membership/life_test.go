@@ -3,12 +3,15 @@ package membership
 import (
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestLifeOfSixtyFour is a minute of a large cluster: nodes are slow, die one by
 // one and as a rack, join, and come back, at the same time. All agree in the end,
 // and nobody is called dead who lives.
 func TestLifeOfSixtyFour(t *testing.T) {
+	tier.Cluster(t)
 	if testing.Short() {
 		t.Skip("64 members take several seconds; not with -short")
 	}

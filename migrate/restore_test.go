@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
@@ -293,6 +294,7 @@ func wantNobody(t *testing.T, n *nsinit.Namespace, after string) {
 // for n from 1 until there is no n-th: every failure is reported, leaves no
 // process, and the next attempt in the same namespaces succeeds.
 func TestFailEveryCall(t *testing.T) {
+	tier.Engine(t)
 	args := []string{worker(t), "1", "12", "1"}
 	want := run(t, args...)
 	out := output(t)

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
@@ -42,6 +43,7 @@ func reference(t *testing.T, exe string, steps string) string {
 // TestCheckpointFaults makes every call of a checkpoint fail once, those of the
 // copying after the stall too; the program must not notice.
 func TestCheckpointFaults(t *testing.T) {
+	tier.Engine(t)
 	exe := build(t, "mix")
 	for _, b := range []Backing{BackingCopy, BackingFork, BackingDisk} {
 		t.Run(string(b), func(t *testing.T) { checkpointFaults(t, exe, b) })
@@ -132,6 +134,7 @@ func TestAbandonFaults(t *testing.T) {
 // TestSignalFaults makes every call fail once while a program raises signals
 // all the time: none may be lost, and none come twice.
 func TestSignalFaults(t *testing.T) {
+	tier.Engine(t)
 	p := start(t, build(t, "raise"))
 	f := &progtest.Fault{}
 	pod, _ := newPod(t, kernel.New(f.Hook), p)
@@ -170,6 +173,7 @@ func TestSignalFaults(t *testing.T) {
 // one program that goes back again and again. Each time it is either whole, or
 // reported as lost and still frozen; in the end its output is as it should be.
 func TestRollbackFaults(t *testing.T) {
+	tier.Engine(t)
 	exe := build(t, "mix")
 	const steps = "600"
 	want := reference(t, exe, steps)
@@ -245,6 +249,7 @@ func wantLost(t *testing.T, p *program, n int, hit string, r *Report, err error)
 // files fail with EPERM, which some answer where nothing is wrong: a rank that
 // is not reported as lost has the contents of the epoch.
 func TestObjectFaults(t *testing.T) {
+	tier.Engine(t)
 	gone := filepath.Join(t.TempDir(), "gone")
 	p := start(t, build(t, "script"),
 		"memfd 5", "write 5 old", "map 5", "open 6 "+gone, "write 6 old", "unlink "+gone, "wait", "write 5 new", "write 6 longer", "wait done")

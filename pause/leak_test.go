@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -49,6 +50,7 @@ func measure(t *testing.T, pid int) footprint {
 // TestNoLeak repeats checkpoints, of both backings, and rollbacks many times. LEAK_CYCLES sets how
 // many; 1,000 take some minutes.
 func TestNoLeak(t *testing.T) {
+	tier.Engine(t)
 	cycles := 60
 	if n, err := strconv.Atoi(os.Getenv("LEAK_CYCLES")); err == nil {
 		cycles = n

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -52,6 +53,7 @@ func TestLoad(t *testing.T) {
 
 // TestLoadFaults has the n-th call of a load fail, until none does. The rollback makes up for it.
 func TestLoadFaults(t *testing.T) {
+	tier.Engine(t)
 	exe := build(t, "mix")
 	const steps = "600"
 	want := reference(t, exe, steps)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/internal/stream"
@@ -151,6 +152,7 @@ func checkpointMPI(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch) *Repo
 // TestMPICH checkpoints, with either backing, and rolls back two ranks of
 // unmodified MPICH.
 func TestMPICH(t *testing.T) {
+	tier.Engine(t)
 	mpiexec := progtest.NeedMPI(t)
 	if os.Getuid() != 0 {
 		t.Skip("repairing TCP connections needs CAP_NET_ADMIN in the network namespace of the ranks")

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
@@ -237,6 +238,7 @@ func rollback(t testing.TB, pod *Pod, e job.Epoch, gen uint64) *Report {
 // TestRollbackRandom compares runs that are put back several times, at random
 // moments, with an undisturbed one: also on a kernel that knows less, and from images.
 func TestRollbackRandom(t *testing.T) {
+	tier.Engine(t)
 	for _, c := range []struct{ name, steps string }{{"mix", "800"}, {"shm", "20000"}, {"pairs", "10000"}} {
 		t.Run(c.name, func(t *testing.T) {
 			exe := build(t, c.name)

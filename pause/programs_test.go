@@ -14,12 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // TestPrograms rolls programs back that nobody here wrote. Each is a shell
 // command that writes its result to the file "out" of its directory.
 func TestPrograms(t *testing.T) {
+	tier.Engine(t)
 	if testing.Short() {
 		t.Skip("what programs compute does not depend on who runs them; not with -short")
 	}

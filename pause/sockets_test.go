@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
@@ -160,6 +161,7 @@ func socketFixtures() []string { return []string{"tcp", "udp", "unixnamed", "pas
 // TestSocketCheckpointFaults makes calls on sockets fail during checkpoints: the
 // program has every byte and message that it had before.
 func TestSocketCheckpointFaults(t *testing.T) {
+	tier.Engine(t)
 	for _, name := range socketFixtures() {
 		t.Run(name, func(t *testing.T) {
 			p, cwd := startFixture(t, name)
@@ -206,6 +208,7 @@ func TestSocketCheckpointFaults(t *testing.T) {
 // TestSocketRollbackFaults makes calls on sockets fail during rollbacks: the
 // program is reported lost and stands, and a second attempt brings it back.
 func TestSocketRollbackFaults(t *testing.T) {
+	tier.Engine(t)
 	for _, name := range socketFixtures() {
 		t.Run(name, func(t *testing.T) {
 			p, cwd := startFixture(t, name)

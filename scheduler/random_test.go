@@ -13,12 +13,14 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // TestRandomHistories applies random commands, most of them sensible, and
 // checks after each one what may never happen. A failing seed replays exactly.
 func TestRandomHistories(t *testing.T) {
+	tier.Cluster(t)
 	seeds := 2000
 	if testing.Short() {
 		seeds = 300

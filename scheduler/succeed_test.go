@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -136,6 +137,7 @@ func (l *ledger) verdict() error {
 // TestFormerBoundsLeases: whatever happens to voters and messages, a new leader never takes
 // the leases of former ones for older than they are.
 func TestFormerBoundsLeases(t *testing.T) {
+	tier.Cluster(t)
 	seeds := uint64(6)
 	if os.Getenv("LAM_TEST_LONG") != "" {
 		seeds = 400

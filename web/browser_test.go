@@ -9,11 +9,13 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/lampause/lampause/internal/browsertest"
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestPageTellsAStory shows one job through all that may happen to it, its cluster and the
 // page.
 func TestPageTellsAStory(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	b := browsertest.Open(t, s.address)
 
@@ -68,6 +70,7 @@ func TestPageTellsAStory(t *testing.T) {
 
 // TestPageWithoutCluster waits for one.
 func TestPageWithoutCluster(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	s.silence()
 	b := browsertest.Open(t, s.address)
@@ -79,6 +82,7 @@ func TestPageWithoutCluster(t *testing.T) {
 
 // TestPageOfALargeJob: ranks of a node share a lane, and a run of hours is shown in parts.
 func TestPageOfALargeJob(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	large(s.lamd)
 	b := browsertest.Open(t, s.address)

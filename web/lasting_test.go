@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/browsertest"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // TestPageNamesTheCheckpointThatCounts: the job went back to epoch 9, and the log dropped
 // epoch 10, of which the events still tell.
 func TestPageNamesTheCheckpointThatCounts(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	s.set("/v1/jobs/1", edited(t, "/v1/jobs/1", map[string]any{"epoch": 9}))
 	b := browsertest.Open(t, s.address)
@@ -22,6 +24,7 @@ func TestPageNamesTheCheckpointThatCounts(t *testing.T) {
 // TestForecastIsAskedForRarely: it costs the leader of a large cluster seconds, and all else is
 // shown without it.
 func TestForecastIsAskedForRarely(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	s.set("/v1/spares", "cut")
 	b := browsertest.Open(t, s.address)
@@ -49,6 +52,7 @@ func await(t *testing.T, so func() bool) {
 
 // TestOutputAfterARestart: the job had ended, and all its output was read.
 func TestOutputAfterARestart(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	const whole = `{"rank":0,"fd":1,"offset":0,"data":"Zmlyc3QK","gen":3}` + "\n" + `{"end":true}` + "\n"
 	s.set("/v1/jobs/1/output", whole)
@@ -75,6 +79,7 @@ func TestOutputAfterARestart(t *testing.T) {
 
 // TestPageOpenedWhileNobodyLeads: what it shows is as old as the newest event.
 func TestPageOpenedWhileNobodyLeads(t *testing.T) {
+	tier.Site(t)
 	s := serve(t)
 	s.set("old", "nobody leads the cluster")
 	b := browsertest.Open(t, s.address)
@@ -86,6 +91,7 @@ func TestPageOpenedWhileNobodyLeads(t *testing.T) {
 
 // TestPageStaysOpen tells a page of 200,000 checkpoints, and of a job that is forgotten.
 func TestPageStaysOpen(t *testing.T) {
+	tier.Site(t)
 	b := browsertest.Open(t, serve(t).address)
 	got := browsertest.Eval[map[string]any](b, `import("/events.js").then(({ Events }) => {
 		const all = new Events(), time = (n) => new Date(1e12 + n * 1000).toISOString();

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
@@ -62,6 +63,7 @@ func holding(t *testing.T, hold string) func(string, ...any) {
 }
 
 func TestTell(t *testing.T) {
+	tier.Cluster(t)
 	o, temp := held(t)
 	o.Say = holding(t, o.Command[1])
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

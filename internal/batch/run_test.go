@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/internal/slurmtest"
 )
@@ -64,6 +65,7 @@ const limit = 5 * time.Minute
 // program itself when the job is preempted. It goes on from the last checkpoint in
 // the background, or begins anew.
 func TestSignalledByTheSite(t *testing.T) {
+	tier.Site(t)
 	c := slurmtest.Start(t)
 	install(t, c.Dir)
 	id := c.Submit("#!/bin/bash\nlam srun --lam-interval=1s ./count.sh 60 0.1 | tee log\n", "--output=out")
@@ -80,6 +82,7 @@ func TestSignalledByTheSite(t *testing.T) {
 // TestCheckpointBeforeTheEnd: where a script has a cluster of its own, the signal that Slurm sends
 // some time before the end of a job (--signal=USR1@300) takes a checkpoint.
 func TestCheckpointBeforeTheEnd(t *testing.T) {
+	tier.Site(t)
 	c := slurmtest.Start(t)
 	install(t, c.Dir)
 	id := c.Submit(`#!/bin/bash
@@ -104,6 +107,7 @@ rm -rf $LAM_RUNTIME_DIR $LAM_STATE_DIR # lam halt removes those that hold nothin
 // left, and runs the script again when somebody asked for that. So does its user when
 // the script's last program had ended, and the script had not.
 func TestAnyBatchSystem(t *testing.T) {
+	tier.Engine(t)
 	const script = `set -eo pipefail
 echo begin
 seq 1 300000 | lam batch --requeue 'touch again' wc -l
@@ -169,6 +173,7 @@ func play(t *testing.T, dir, script string, flags int) (ended bool) {
 // TestFilesOfKilledRuns: a program whose runs are killed without warning goes on from an
 // older image each time. Its files have to go back with it, or steps are in them twice.
 func TestFilesOfKilledRuns(t *testing.T) {
+	tier.Engine(t)
 	bins := t.TempDir()
 	if err := progtest.Programs(t.Context(), "../..", bins); err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/internal/slurmtest"
 )
@@ -15,6 +16,7 @@ import (
 // TestSlurm has programs outlive what ends their runs, or their nodes, on a Slurm that is set up
 // as sites do it.
 func TestSlurm(t *testing.T) {
+	tier.Site(t)
 	progtest.NeedMPI(t)
 	c := slurmtest.StartSite(t, 15, "KillWait=60", "PartitionName=many Nodes=ALL OverSubscribe=FORCE:20")
 	install(t, c.Dir)

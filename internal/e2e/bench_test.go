@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench/eval"
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // The evaluation on hosts that the user has booted: hydra reaches them by ssh, and the user's
 // own commands switch one off and on, and boot the cluster anew.
 func TestEvaluationOnHosts(t *testing.T) {
+	tier.Site(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		m := switchOn(t, u, 3)
 		boot := []string{"-H", "h1,h2,h3", "--spares", "1"}

@@ -8,11 +8,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // A rank that is bound to a core goes on elsewhere when its node is lost. If all cores
 // are taken there, it is not bound any more, and the user hears of it.
 func TestBoundRankOnAnotherNode(t *testing.T) {
+	tier.Cluster(t)
 	if runtime.NumCPU() < 2 {
 		t.Skip("with one core there is nothing to bind to")
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/chaos"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -346,6 +347,7 @@ func shiftClock(program string, mem *os.File, seconds int32) error {
 
 // A jump of the clock is one that the daemon sees: it dates a job by it.
 func TestClockJumps(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		const day = 24 * time.Hour
 		r := &round{cluster: boot(t, u, 1, 0)}

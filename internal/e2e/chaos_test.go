@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/chaos"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
@@ -34,6 +35,7 @@ const patience = 2 * time.Minute
 // TestChaos plays the plans of internal/chaos, each on a cluster of its own: a few fixed ones,
 // or those that ./run chaos asks for.
 func TestChaos(t *testing.T) {
+	tier.Cluster(t)
 	users := usersHere(t)
 	interrupt, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // An urgent job comes to a full cluster: the low one stands still, outlives the loss of the
 // node that leads meanwhile, and ends as if nothing had been.
 func TestUrgentJob(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		c.bootAgain(3, 1, "--slots", "1")

@@ -9,12 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // A new cluster restarts a job whose newest epoch is damaged on all nodes, where a listing does not
 // look: it goes on from the epoch before. The records that it finds list no page files.
 func TestRestartBehindADamagedEpoch(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		want := c.reference(2, 1, program(200))

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -84,6 +85,7 @@ func (c *cluster) spoil(id job.ID, epoch job.Epoch, pod int) int {
 // the job goes on from the epoch before, all of it, and the user is told. With
 // that one damaged as well it stops and names the rank.
 func TestDamagedImages(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		flags := []string{"-n", "2", "-ppn", "1", "--ckpt-interval", "1h"}
@@ -141,6 +143,7 @@ func (c *cluster) leader() string {
 // The leader of the scheduler loses its power, and so does the one after it;
 // mpirun talked to one of them.
 func TestLossOfLeaders(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 3) // five voters
 		want := c.reference(2, 1, program(300))
@@ -158,6 +161,7 @@ func TestLossOfLeaders(t *testing.T) {
 // Of four nodes three vote. The leader is lost, then the next leader: the fourth node has taken
 // the first one's vote by then, and the two that are left go on with both ranks.
 func TestTwoLossesOfFour(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		want := c.reference(2, 1, program(900))
@@ -187,6 +191,7 @@ func TestTwoLossesOfFour(t *testing.T) {
 // ones are still there. They stand still when their lease has run out, before the new ones
 // go on, and die when the daemon is back, as a new boot.
 func TestFalseAlarm(t *testing.T) {
+	tier.Cluster(t)
 	outage := 15 * time.Second
 	if os.Getenv("LAM_TEST_LONG") != "" {
 		outage = time.Minute

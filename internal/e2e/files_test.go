@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
@@ -31,6 +32,7 @@ func (c *cluster) habits(t *testing.T) string {
 // Two nodes lose their power, one after the other, and the third rank only rolls back. At
 // the end there are the files of an undisturbed run, and no others.
 func TestFilesGoBack(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 3, 1)
 		script := c.habits(t)

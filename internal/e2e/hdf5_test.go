@@ -9,12 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
 // Two ranks on two nodes write one HDF5 file through MPI-IO, and one of the nodes loses its
 // power: the file is that of an undisturbed run.
 func TestFileOfAllRanks(t *testing.T) {
+	tier.Site(t)
 	flags, err := exec.CommandContext(t.Context(), "pkg-config", "--cflags", "--libs", "hdf5-mpich").Output()
 	if err != nil {
 		t.Skip("needs HDF5 with MPI-IO: apt-get install libhdf5-mpich-dev pkg-config")

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // sortedLines makes outputs comparable in which the lines of several ranks mix.
@@ -24,6 +26,7 @@ func sortedLines(s string) string {
 // give under the MPI's own launcher. Ranks poll, so that more of them than cores
 // take turns of milliseconds: such programs do a handful of steps.
 func TestSameResultsAsHydra(t *testing.T) {
+	tier.Cluster(t)
 	kernels := [][]string{{"cg.S"}, {"is.S"}, {"mg.S"}, {"pairs", "-n", "20", "-m", "100000"}}
 	alone := kernels[:2] // pairs and ring want a peer
 	few := [][]string{{"pairs", "-n", "3", "-m", "3000", "-k", "1"}, {"ring", "10", "1"}}
@@ -50,6 +53,7 @@ func TestSameResultsAsHydra(t *testing.T) {
 }
 
 func TestExitCodes(t *testing.T) {
+	tier.Cluster(t)
 	asUsers(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		for _, p := range []struct {
@@ -133,6 +137,7 @@ func refuseOpenMPI(t *testing.T, c *cluster) {
 
 // Every line of every rank arrives once and whole, also a long stdin's.
 func TestStdio(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		var want []string
@@ -196,6 +201,7 @@ func whatRanksGet(t *testing.T, c *cluster) {
 // Without a checkpoint a lost node ends the job, with a message that names
 // node and ranks.
 func TestNodeLossWithoutCheckpoint(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "lines", "100000", "1000")
@@ -212,6 +218,7 @@ func TestNodeLossWithoutCheckpoint(t *testing.T) {
 // More than 16 nodes of a local cluster boot in waves and know each other without ARP, and
 // their pods are built a few at a time.
 func TestMoreNodesThanAWave(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		const n = 17
 		c := boot(t, u, n, 0)

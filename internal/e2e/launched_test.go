@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/chaos"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -55,6 +56,7 @@ func (c *cluster) startLines(id job.ID) *run {
 // of it, and goes back in place. Of a rank that is killed the launcher hears; the job goes on
 // all the same.
 func TestShieldUnderALauncher(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := needOpenMPI(t, u, "../../examples/lines.c")
 		r := c.startLines(1)
@@ -83,6 +85,7 @@ func TestShieldUnderALauncher(t *testing.T) {
 
 // A protected job of Open MPI ends as its launcher says, and takes the orders that any job takes.
 func TestOpenMPIEndsAndOrders(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := needOpenMPI(t, u, "../../examples/exitcode.c", "../../examples/abort.c", "../../examples/segv.c", "../../examples/lines.c")
 		mpicc, _ := exec.LookPath(openMPI("mpicc")) // found above

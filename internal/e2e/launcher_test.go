@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // A job under the unmodified launcher of its own MPI loses the node of a rank and that of
 // the launcher, and ends with the output and the files that it has without lampause.
 func TestOwnLaunchers(t *testing.T) {
+	tier.Site(t)
 	data := testdata(t)
 	orterun := []string{openMPI("mpirun"), "--allow-run-as-root", "--oversubscribe", "-n", "2"}
 	hydra := []string{"mpiexec.hydra", "-n", "2"}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
@@ -208,6 +209,7 @@ func (m *machines) killSwitches() (n int) {
 // Without root the network of the pods is in user space, and may die as well; with root
 // the job is another user's. Its ranks keep connections to a server outside meanwhile.
 func TestHosts(t *testing.T) {
+	tier.Site(t)
 	asUsers(t, func(t *testing.T, u user) {
 		m := switchOn(t, u, 4)
 		if out, err := m.bootHosts("-H", "h1,h2,h3,h4", "--spares", "1", "--metrics", metricsPort); err != nil || strings.Count(out, "alive") != 4 {
@@ -327,6 +329,7 @@ func (m *machines) comeBack(want string) {
 // What keeps hosts from being a cluster is said by name, with the cure, before anything
 // is started, and leaves nothing behind.
 func TestHostsThatDoNotFit(t *testing.T) {
+	tier.Site(t)
 	asUsers(t, func(t *testing.T, u user) {
 		if u.cred != nil {
 			t.Skip("is the same for root")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/chaos"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -22,6 +23,7 @@ const counter = `exec 3>>log.$PMI_RANK; i=0; until [ -e "$1" ]; do echo $i >&3; 
 // writes to a file that has gone back. The job returns to the same epoch once more. If that epoch is
 // gone, mpirun warns at once and does not end with 0. The same holds for a node that leaves no report.
 func TestOverrun(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		blind := func(n job.NodeID) {
@@ -62,6 +64,7 @@ const notResumed = "do not resume"
 // A node is declared dead, and a part of its pod is killed in time, so that nobody looks at the journal.
 // That is no overrun. mpirun names a node that is still away at the end, and ends with 0 all the same.
 func TestNoOverrun(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		faults := &round{cluster: c, Round: chaos.Round{Plan: chaos.Plan{Pods: 2, Spares: 2}}}

@@ -4,12 +4,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // Ranks that take part in their checkpoints, and have a table that no image holds, lose a node:
 // the callbacks make it again, in the rank that went back as in the one that is new. The first
 // checkpoint is the one that the program asks for.
 func TestRanksThatTakePart(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		const megabytes = 64
 		c := boot(t, u, 2, 1)

@@ -16,12 +16,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
 // The three applications of TestOwnLaunchers run side by side with larger inputs, for about
 // ten minutes on two busy cores, and each loses ten nodes.
 func TestApplicationsAtLength(t *testing.T) {
+	tier.Site(t)
 	if os.Getenv("LAM_TEST_LONG") == "" {
 		t.Skip("takes up to half an hour: LAM_TEST_LONG=1")
 	}

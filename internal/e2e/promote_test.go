@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
@@ -78,6 +79,7 @@ func promoting(interval string) []string {
 
 // The connections of an ordinary user's job move to the hosts' own network, whoever has them.
 func TestPromotion(t *testing.T) {
+	tier.Site(t)
 	usersHosts(t, func(t *testing.T, m *machines) {
 		m.promoteAgain()
 		m.promoteShared()
@@ -134,6 +136,7 @@ func (m *machines) promoteShared() {
 // Jobs of both MPIs with promoted connections meet a fault at a random moment, each of
 // LAM_TEST_ROUNDS times (default 5).
 func TestPromotionSoak(t *testing.T) {
+	tier.Site(t)
 	if os.Getenv("LAM_TEST_LONG") == "" {
 		t.Skip("takes minutes: LAM_TEST_LONG=1")
 	}
@@ -203,6 +206,7 @@ func (m *machines) harm(id job.ID, round int, program string) (what string, repa
 // TestPromotionSpeed prints the table of docs/measurements.md: two ranks on two hosts under
 // MPICH's own launcher, on the network in user space and promoted, in LAM_TEST_TURNS turns.
 func TestPromotionSpeed(t *testing.T) {
+	tier.Site(t)
 	turns, err := strconv.Atoi(os.Getenv("LAM_TEST_TURNS"))
 	if err != nil {
 		t.Skip("measures, and wants a quiet machine: LAM_TEST_TURNS=5")

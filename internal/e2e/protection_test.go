@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // talker is a client whose messages are read while it runs.
@@ -45,6 +47,7 @@ func (k *talker) said() string {
 // later, too, and says when it is protected at last. What its recovery cannot put
 // back is said at the end.
 func TestWhatIsNotPromisedIsSaid(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		watch := filepath.Join(c.bins, "watch")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -37,10 +38,16 @@ func (c *cluster) reference(ranks, ppn int, prog []string) string {
 // The main job: a node loses its power, the job goes on and ends with the
 // output of an undisturbed run; then the repaired node is the spare of the
 // next loss.
-func TestJobPause(t *testing.T) { asUsers(t, jobPause()) }
+func TestJobPause(t *testing.T) {
+	tier.Cluster(t)
+	asUsers(t, jobPause())
+}
 
 // The same over the network of real hosts.
-func TestJobPauseOverVxlan(t *testing.T) { asOneUser(t, jobPause("--network", "vxlan")) }
+func TestJobPauseOverVxlan(t *testing.T) {
+	tier.Cluster(t)
+	asOneUser(t, jobPause("--network", "vxlan"))
+}
 
 func jobPause(network ...string) func(*testing.T, user) {
 	return func(t *testing.T, u user) {
@@ -74,6 +81,7 @@ func jobPause(network ...string) func(*testing.T, user) {
 // messages from each other's: both have to come back as they were, in the pod that is
 // rolled back as in the one that is rebuilt. So has memory that the program shares.
 func TestJobPauseTwoRanksPerNode(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		id := job.ID(0)
@@ -114,6 +122,7 @@ func sharesMemory(dir string) bool {
 // checkpoint, or when the time has come for a job that takes none; a rank that is killed alone
 // comes back. All ranks have the umask and the limits of mpirun's shell, the rebuilt ones as well.
 func TestMaintenance(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		c.bootAgain(2, 1, "--slots", "2")
@@ -271,6 +280,7 @@ func killOne(t *testing.T, dir, arg, name string) {
 // Images outlive the cluster: a job is vacated, the cluster powered off, and a
 // fresh one with half as many nodes restarts it.
 func TestVacateAndRestart(t *testing.T) {
+	tier.Cluster(t)
 	asUsers(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		want := c.reference(2, 1, program(200))
@@ -305,6 +315,7 @@ func lastLine(s string) string {
 // The spare dies while it restores: the next one takes over, from the same
 // epoch.
 func TestSpareLostDuringRecovery(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 3, 2)
 		want := c.reference(2, 1, program(150))
@@ -330,6 +341,7 @@ func TestSpareLostDuringRecovery(t *testing.T) {
 // Two nodes at once, within the promise of three replicas; then, with too few
 // nodes left, a stop that can be restarted.
 func TestTwoLossesAtOnce(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 3, 2)
 		want := c.reference(3, 1, program(100))

@@ -7,11 +7,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // Three nodes without a spare: the ranks of one that dies go on beside others, which
 // mpirun says, and have a node of their own again once it is back.
 func TestNoSpareShare(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		c.bootAgain(3, 0, "--slots", "1")

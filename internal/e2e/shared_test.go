@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -18,6 +19,7 @@ import (
 // is gone. Other hosts go on from the older one, and the job ends with the output and the files
 // of an undisturbed run. The daemons are root's, and the job is another user's.
 func TestOtherHostsGoOn(t *testing.T) {
+	tier.Site(t)
 	asUsers(t, func(t *testing.T, u user) {
 		if u.cred != nil && os.Getenv("LAM_TEST_LONG") == "" {
 			t.Skip("the job is an ordinary user's above")

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 )
@@ -40,6 +41,7 @@ func (m *machines) startOnThree(prog []string) *run {
 // A job goes on untouched while a stranger tries every port of the hosts, and while all
 // daemons are restarted, one after the other.
 func TestStrangerAndRollingRestart(t *testing.T) {
+	tier.Site(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		const id = job.ID(2)
 		prog := program(1200)
@@ -166,6 +168,7 @@ func demandHalt(conn net.Conn, as *tls.Config) string {
 // Hosts lose their power at random moments, two for each job, and come back with lam grow. h1
 // stays: mpirun runs there. LAM_HOST_LOSSES says how many.
 func TestHostsLoseTheirPower(t *testing.T) {
+	tier.Site(t)
 	losses, _ := strconv.Atoi(os.Getenv("LAM_HOST_LOSSES"))
 	if losses == 0 {
 		t.Skip("takes minutes: LAM_HOST_LOSSES=50 runs it; TestHosts has one loss")

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -57,6 +58,7 @@ func (c *cluster) firewall(node job.NodeID, closed bool) {
 // Daemons that reach each other say nothing of the ranks: a port that is closed between
 // the hosts is named, at the start and while a job runs, which then goes on.
 func TestClosedPort(t *testing.T) {
+	tier.Cluster(t)
 	if os.Getuid() != 0 {
 		t.Skip("only root can close ports")
 	}

@@ -13,12 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
 // The node of rank 0 dies while that rank reads the standard input: what it
 // had read since the epoch is given to it again, and each line comes out once.
 func TestInputSurvivesANodeLoss(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		// More than the pod takes ahead of its rank: some of it comes after the
@@ -60,6 +62,7 @@ func TestInputSurvivesANodeLoss(t *testing.T) {
 // Ranks go on printing while the images of a vacate are written. A restart prints that again,
 // so it is not committed.
 func TestCommittedOutputComesOnceOverARestart(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		const lines = 4000
@@ -84,6 +87,7 @@ func afterLine(s string) string {
 // that leads the job ends meanwhile, in order; a third reader gets everything
 // from the start, after the end, too.
 func TestAttachGoesOnWhereOutputStopped(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		var want []string
@@ -164,6 +168,7 @@ var committed = regexp.MustCompile(`job 1: epoch \d+ committed`)
 // twice ends mpirun also when the cluster has lost its majority: until then mpirun
 // and the listings say which nodes are missing.
 func TestTerminalSignals(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "off", "--ckpt-signal", "USR1", "lines", "100000", "10000")
@@ -225,6 +230,7 @@ func TestTerminalSignals(t *testing.T) {
 
 // The demonstration, with a kernel small enough for tests.
 func TestDemo(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		tmp, err := os.MkdirTemp("", "lam-e2e-d-")
 		if err != nil {

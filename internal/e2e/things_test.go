@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
@@ -15,6 +16,7 @@ import (
 // have to be given up, before the files go back. Both ranks change theirs after the checkpoint; one
 // is rolled back in place, and the other is restarted.
 func TestLeasesAndAsynchronousIO(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		work := filepath.Join(c.dir, "work")

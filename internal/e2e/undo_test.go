@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
@@ -23,6 +24,7 @@ import (
 // undisturbed run, and nothing beside them. So does one that is stopped, and restarted from
 // its images; one that is dropped leaves no journals.
 func TestFilesOfRanks(t *testing.T) {
+	tier.Cluster(t)
 	asUsers(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		program := filepath.Join(c.dir, "writers")
@@ -74,6 +76,7 @@ func TestFilesOfRanks(t *testing.T) {
 // TestLockOutlivesItsNode: a file server keeps the lock of a lost node for a while; here the
 // test has it. The recovery waits. It used to fail eight times at once, and end the job.
 func TestLockOutlivesItsNode(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		program := filepath.Join(c.dir, "writers")
@@ -114,6 +117,7 @@ func TestLockOutlivesItsNode(t *testing.T) {
 // TestLargeFileOfRanks: ranks on two nodes change one large file in place, and a node loses its
 // power. Only what they change is kept.
 func TestLargeFileOfRanks(t *testing.T) {
+	tier.Cluster(t)
 	progtest.SkipIfBlocksAreShared(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -52,6 +53,7 @@ func bootWithLesser(t *testing.T, u user, nodes, spares int, node job.NodeID) *c
 // A spare on which the ranks could not go on is named when the job starts, and lost
 // ranks go to another one. When none is left but that, the job's end says so.
 func TestUnfitSpare(t *testing.T) {
+	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootWithLesser(t, u, 2, 2, "n3")
 		if out := c.must("lam", "nodes"); !strings.Contains(out, "n[1-2]: the CPU lacks "+missing) {

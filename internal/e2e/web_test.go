@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/browsertest"
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // webPage starts `lam web` for the rest of the test and returns the address that it prints.
@@ -33,6 +34,7 @@ func (c *cluster) webPage() string {
 
 // Whoever looks at the page sees a node die and its rank go on elsewhere.
 func TestWebPage(t *testing.T) {
+	tier.Site(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		b := browsertest.Open(t, c.webPage())

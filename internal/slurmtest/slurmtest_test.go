@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // story is a job that tells on each run where it is, and how often it was there
@@ -25,6 +27,7 @@ exec sleep 600
 // TestLifeOfAJob: a job makes room for an urgent one and comes back, loses its
 // node and comes back on the other, and is cancelled.
 func TestLifeOfAJob(t *testing.T) {
+	tier.Site(t)
 	c := Start(t)
 	limit := 30 * time.Second
 	id := c.Submit(story, "--exclusive")

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -50,6 +51,7 @@ func (r *Restored) lacking(pid int, want []Slot) ([]Item, error) {
 // TestInstallInLiveProcesses replaces every socket of both frozen processes,
 // listeners included, again and again.
 func TestInstallInLiveProcesses(t *testing.T) {
+	tier.Engine(t)
 	bin := buildC(t, "duplex", "-static")
 	for name, d := range stories() {
 		t.Run(name, func(t *testing.T) {
@@ -90,6 +92,7 @@ func rollbacks(t *testing.T, ps []*party, n int, restore func(p *party, gen uint
 
 // TestOneProcess rolls back connections whose two ends are in one process.
 func TestOneProcess(t *testing.T) {
+	tier.Engine(t)
 	bin := buildC(t, "duplex", "-static")
 	for name, d := range stories() {
 		t.Run(name, func(t *testing.T) {
@@ -112,6 +115,7 @@ func TestOneProcess(t *testing.T) {
 // TestOnePod rolls back two processes of one pod, the second of which is still
 // as it was when the first has its sockets back.
 func TestOnePod(t *testing.T) {
+	tier.Engine(t)
 	bin := buildC(t, "duplex", "-static")
 	for name, d := range stories() {
 		t.Run(name, func(t *testing.T) {
@@ -127,6 +131,7 @@ func TestOnePod(t *testing.T) {
 // TestStalePeer rebuilds an end while the one that is declared lost is alive
 // and goes on to send, until just before release.
 func TestStalePeer(t *testing.T) {
+	tier.Engine(t)
 	bin := buildC(t, "duplex", "-static")
 	for name, d := range stories() {
 		t.Run(name, func(t *testing.T) {

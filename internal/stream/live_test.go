@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -281,6 +282,7 @@ func TestRollback(t *testing.T) {
 // TestLostEnd kills one side, cuts its pod off, and builds it anew in another
 // pod with the same address.
 func TestLostEnd(t *testing.T) {
+	tier.Engine(t)
 	bin := buildC(t, "duplex", "-static")
 	for name, d := range stories() {
 		t.Run(name, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
@@ -91,6 +92,7 @@ func runningAs(t testing.TB, bin string) (pids []int) {
 // TestMPICH captures the connections of live ranks again and again, and
 // replaces them: the same sockets, and new ones, under UCX' feet.
 func TestMPICH(t *testing.T) {
+	tier.Engine(t)
 	for name, restore := range map[string]func(p *party, gen uint64){
 		"capture":  nil,
 		"in place": func(p *party, gen uint64) { p.restore(gen, false) },

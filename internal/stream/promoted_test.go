@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
@@ -36,6 +37,7 @@ func mustCheckpoint(t *testing.T, ps []*party, promoted int) {
 // TestPromotedUnderLoad has programs check their streams while these are promoted, captured,
 // taken back to the pods' network and promoted again.
 func TestPromotedUnderLoad(t *testing.T) {
+	tier.Engine(t)
 	bin := buildC(t, "duplex", "-static")
 	for name, d := range stories() {
 		t.Run(name, func(t *testing.T) {

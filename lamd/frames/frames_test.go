@@ -23,6 +23,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
@@ -95,6 +96,7 @@ func (h *host) start(t *testing.T) {
 // Pods of three hosts reach each other, as long as they may and whatever becomes of
 // their switches and daemons.
 func TestPodsReachEachOther(t *testing.T) {
+	tier.Cluster(t)
 	progtest.InNamespace(t, func(t *testing.T) {
 		lo, err := netlink.LinkByName("lo")
 		if err != nil {

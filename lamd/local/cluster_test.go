@@ -473,6 +473,7 @@ func TestConcurrentSwitching(t *testing.T) {
 
 // TestAsOrdinaryUser runs the tests above as uid 1500.
 func TestAsOrdinaryUser(t *testing.T) {
+	tier.Cluster(t)
 	if os.Getuid() != 0 {
 		t.Skip("only root can become another user; the other tests ran as one")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/trust"
@@ -146,6 +147,7 @@ func testDirs(t *testing.T) paths.Dirs {
 }
 
 func TestClaimExcludes(t *testing.T) {
+	tier.Cluster(t)
 	d := testDirs(t)
 	l, err := claim(t.Context(), d)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/scheduler"
 )
 
@@ -97,6 +98,7 @@ func TestMonitoring(t *testing.T) {
 
 // TestAlerts: the rules alert when they should, and only then.
 func TestAlerts(t *testing.T) {
+	tier.Site(t)
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("needs promtool (Debian package prometheus)")

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
@@ -169,6 +170,7 @@ func TestAdoptInterrupted(t *testing.T) {
 
 // A supervisor that hangs is found by its socket, ended, and only then gone.
 func TestAdoptEndsSupervisorThatHangs(t *testing.T) {
+	tier.Cluster(t)
 	if testing.Short() {
 		t.Skip("waits for the deadlines of a supervisor")
 	}

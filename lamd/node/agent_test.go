@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
@@ -179,6 +180,7 @@ func TestSupervisorThatHangsOnANodeThatIsCutOff(t *testing.T) {
 
 // Nor must a stale pod that is slow to end: it takes its time beside them.
 func TestLeasesWhileAStalePodEnds(t *testing.T) {
+	tier.Cluster(t)
 	m, s := testPods(t)
 	stale := startOne(t, m, s, specOf(1, 1))
 	stale.mu.Lock()

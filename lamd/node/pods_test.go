@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/lamd/lamdtest"
 )
@@ -142,6 +143,7 @@ func TestStalePodWaitsForItsFileServer(t *testing.T) {
 }
 
 func TestKillOfASupervisorThatDoesNotAnswer(t *testing.T) {
+	tier.Cluster(t)
 	m, s := testPods(t)
 	f := startOne(t, m, s, specOf(7, 1))
 	f.mu.Lock()

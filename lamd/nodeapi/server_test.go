@@ -9,11 +9,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // A server that ends waits for its handlers, whose contexts end with it; one
 // that ignores that is not waited for for ever.
 func TestServersWaitForTheirHandlers(t *testing.T) {
+	tier.Cluster(t)
 	for name, stubborn := range map[string]bool{"handler that ends": false, "handler that does not": true} {
 		t.Run(name, func(t *testing.T) {
 			ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")

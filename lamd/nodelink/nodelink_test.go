@@ -20,6 +20,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -52,10 +53,14 @@ func exitOf(err error) int {
 
 // TestNestedUserNamespaces attaches pods as lamd does in a local cluster, once
 // per kind of user, and lets them talk.
-func TestNestedUserNamespaces(t *testing.T) { asUsers(t, "cluster") }
+func TestNestedUserNamespaces(t *testing.T) {
+	tier.Cluster(t)
+	asUsers(t, "cluster")
+}
 
 // TestVxlan does so on hosts, each with a network of its own.
 func TestVxlan(t *testing.T) {
+	tier.Cluster(t)
 	for _, underlay := range []string{"switched", "routed"} {
 		t.Run(underlay, func(t *testing.T) { asUsers(t, underlay) })
 	}

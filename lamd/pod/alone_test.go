@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -14,6 +15,7 @@ import (
 // one rank with threads, and several that are no MPI programs, of which some
 // have ended already.
 func TestRanksAlone(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		// Without children, which would end between epoch and rollback. It does not end
 		// before the gate is there.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -57,6 +58,7 @@ func send(t *testing.T, pid int, sig unix.Signal) {
 // A lease runs out and is renewed while the ranks are frozen for a checkpoint. The tracer
 // meets the SIGSTOP and passes it on at its end, which is after the SIGCONT.
 func TestLeaseRunsOutInACheckpoint(t *testing.T) {
+	tier.Cluster(t)
 	t.Parallel() // it waits most of the time
 	inOneCluster(t, func(t *testing.T) {
 		p, rank := leased(t)
@@ -82,6 +84,7 @@ func TestLeaseRunsOutInACheckpoint(t *testing.T) {
 // Ranks stand still at the end of their lease when supervisor or pod-init do, and go on after
 // a renewal.
 func TestLeaseOutlastsAStop(t *testing.T) {
+	tier.Cluster(t)
 	t.Parallel()
 	inOneCluster(t, func(t *testing.T) {
 		for _, ofInit := range []bool{false, true} {
@@ -114,6 +117,7 @@ func parentOf(t *testing.T, pid int) int {
 // A pod that was cut off in a recovery may have been replaced by the time its rollback or restore reaches
 // the files. It used to cut off what its successor had written.
 func TestNoFileGoesBackWithoutALease(t *testing.T) {
+	tier.Cluster(t)
 	t.Parallel()
 	inOneCluster(t, func(t *testing.T) {
 		log := filepath.Join(t.TempDir(), "log")

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/lamd/pod/lease"
@@ -54,6 +55,7 @@ func waitHandler(t *testing.T, pid int, sig unix.Signal) {
 // renewal, and is killed when none comes. One whose ranks have ended stays, with
 // what they wrote.
 func TestLeaseOfPod(t *testing.T) {
+	tier.Cluster(t)
 	t.Parallel() // it waits most of the time
 	inOneCluster(t, func(t *testing.T) {
 		h := newHarness(t, 2, 1, "/bin/sh", "-c", "[ $PMI_RANK = 1 ] && exec echo over; while :; do :; done")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -32,6 +33,7 @@ func (p *testPod) awaitLoaded(exe string) {
 // TestLoad has ranks built before their files are back. That work is used, unless a file that
 // they have mapped changes meanwhile, or their image is replaced; a pod that is ended in between leaves nothing.
 func TestLoad(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		exe := filepath.Join(t.TempDir(), "ring") // of this test alone, which changes it
 		if program, err := os.ReadFile(compile(t, "ring")); err != nil || os.WriteFile(exe, program, 0o755) != nil {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/lamd/pod/mpi"
@@ -21,6 +22,7 @@ import (
 
 // Unmodified benchmarks check their own results.
 func TestNASWithLosses(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		for _, name := range []string{"cg.A", "mg.A", "is.B"} {
 			h := newHarness(t, 2, 1, compileNAS(t, name))
@@ -55,6 +57,7 @@ func (h *harness) waitReady() {
 // A rank is killed on a node that lives. The others must not notice: MPICH
 // would abort them. Its pod is then replaced.
 func TestRankKilledOthersWait(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "ring"), "200", "5000", "10", "8000"}
 		want := undisturbed(t, 2, 1, argv...)
@@ -115,6 +118,7 @@ func established(t *testing.T, pid int) int {
 // Input that a rank read after the epoch is read again, here and in a rebuilt
 // pod.
 func TestStdinWithLoss(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		h := newHarness(t, 2, 1, compile(t, "cat"))
 		h.startAll()
@@ -149,6 +153,7 @@ func TestStdinWithLoss(t *testing.T) {
 
 // A checkpoint at which one rank sits in the barrier of MPI_Finalize.
 func TestLossDuringFinalize(t *testing.T) {
+	tier.Cluster(t)
 	t.Parallel() // it waits most of the time
 	inOneCluster(t, func(t *testing.T) {
 		h := newHarness(t, 2, 1, compile(t, "late"), "9")
@@ -166,6 +171,7 @@ func TestLossDuringFinalize(t *testing.T) {
 
 // The rank is a shell that runs the MPI program: a tree of processes.
 func TestWrappedRank(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		exe := compile(t, "ring")
 		argv := []string{"/bin/sh", "-c", exe + " 300 10000 10 3000; echo wrapped $?"}
@@ -186,6 +192,7 @@ func TestWrappedRank(t *testing.T) {
 
 // A job that its user suspended stays so through a recovery.
 func TestLossWhileSuspended(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "ring"), "300", "10000", "10", "3000"}
 		want := undisturbed(t, 2, 1, argv...)
@@ -251,6 +258,7 @@ func TestKillWhileFrozen(t *testing.T) {
 // Files that ranks closed are those of the epoch again, on the node that lives and on
 // the new one.
 func TestScratchFiles(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "scratch"), "200"}
 		want := undisturbed(t, 2, 1, argv...)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -17,6 +18,7 @@ import (
 // TestGrowsBeforeWrite: a rank in a control group grows to three quarters of the limit while a copy of it
 // waits to be written. The kernel once killed it.
 func TestGrowsBeforeWrite(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		group, gates := progtest.NewMemoryGroup(t, 840<<20), t.TempDir()
 		h := newHarness(t, 1, 1, compile(t, "grow"), gates, "220", "180", "240", "0")
@@ -54,11 +56,13 @@ func TestGrowsBeforeWrite(t *testing.T) {
 // TestFillsItsLimit: a rank fills four fifths of its group's limit and rewrites all of it again and again.
 // No copy has room, and the second versions of its pages have none either.
 func TestFillsItsLimit(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) { fillLimit(t) })
 }
 
 // TestSharedFillsItsLimit does that with shared memory, which no fork preserves.
 func TestSharedFillsItsLimit(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) { fillLimit(t, "shared") })
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
@@ -313,6 +314,7 @@ func TestRootsOnlyPMI(t *testing.T) {
 }
 
 func TestLosePodAndRecover(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "ring"), "600", "20000", "20", "2000"}
 		want := undisturbed(t, 2, 1, argv...)
@@ -341,6 +343,7 @@ func TestLosePodAndRecover(t *testing.T) {
 // Two ranks per pod, losses at random places of the run, several from the
 // same epoch, of pods that were rebuilt before.
 func TestManyLosses(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "ring"), "200", "2000", "5", "12000"}
 		want := undisturbed(t, 2, 2, argv...)

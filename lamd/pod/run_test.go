@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/record"
@@ -84,6 +85,7 @@ func TestExitCodeAndRecord(t *testing.T) {
 // Stock MPICH 4.0 over UCX TCP hangs in MPI_Finalize after this program, in
 // two runs of three.
 func TestFinalizeDoesNotHang(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		exe := compileNAS(t, "is.W")
 		for range 3 {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -39,6 +40,7 @@ func (p *testPod) stands(how string) {
 // A suspended job stays suspended over a recovery: ranks put back and rebuilt
 // alike stand still when the release is done, and had no time to do anything.
 func TestSuspendedOverARecovery(t *testing.T) {
+	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "ring"), "300", "20000", "5", "2000"}
 		want := undisturbed(t, 2, 1, argv...)

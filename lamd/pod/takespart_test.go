@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/consent"
@@ -20,6 +21,7 @@ import (
 // came of it, in the pod that lives as in the one that is rebuilt. The result is that of an
 // undisturbed run.
 func TestRanksThatTakePart(t *testing.T) {
+	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "part"), "300", "20000", "20", "2000"}
 		want := undisturbed(t, 2, 1, argv...)

@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -190,6 +191,7 @@ func TestMessageSurvivesJSON(t *testing.T) {
 // and with one node in a hundred dead without anybody knowing. "flat" is one
 // sender that talks to everybody.
 func TestSimulation(t *testing.T) {
+	tier.Cluster(t)
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "nodes\tarity\tdead\tdepth\tmost hops\tmean hops\tmost sent by one\tsent in all\tin vain\tunreached\t")

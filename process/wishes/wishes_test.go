@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
@@ -134,6 +135,7 @@ func objection(t *testing.T, err error) Objection {
 
 // TestCallbacks: the last one comes first before, and last after.
 func TestCallbacks(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		if n := find(t, p.pid).Len(); n != 0 {
@@ -163,6 +165,7 @@ func TestCallbacks(t *testing.T) {
 
 // TestSections: a checkpoint waits for those inside, and they for a checkpoint.
 func TestSections(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		for _, with := range []string{"callbacks", "none"} {
 			t.Run(with, func(t *testing.T) {
@@ -199,6 +202,7 @@ func TestSections(t *testing.T) {
 
 // TestFailure: a callback that fails or hangs is named, and all go on.
 func TestFailure(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register", "fail")
@@ -227,6 +231,7 @@ func TestFailure(t *testing.T) {
 
 // TestStopped: nobody waits for a process that cannot answer.
 func TestStopped(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register")
@@ -254,6 +259,7 @@ func TestStopped(t *testing.T) {
 // TestStoppedAfterRestart: whoever is stopped when it is told that it is back at a checkpoint
 // hears that in the end, also when another checkpoint was tried and given up meanwhile.
 func TestStoppedAfterRestart(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register")
@@ -314,6 +320,7 @@ func TestFindDuringExec(t *testing.T) {
 
 // TestAbandoned: the program finds out that lampause was killed in the middle.
 func TestAbandoned(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		for _, with := range []string{"callbacks", "none"} {
 			t.Run(with, func(t *testing.T) {
@@ -344,6 +351,7 @@ func TestAbandoned(t *testing.T) {
 
 // TestAlone: two who want to checkpoint a program do so in turns.
 func TestAlone(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register")
@@ -361,6 +369,7 @@ func TestAlone(t *testing.T) {
 
 // TestFork: a child has neither the callbacks nor the sections of its parent.
 func TestFork(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register")
@@ -387,6 +396,7 @@ func TestFork(t *testing.T) {
 // TestClosed: a program that closed the descriptor is named, not passed over. It keeps
 // nobody else from hearing that they are back at a checkpoint.
 func TestClosed(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register", "close")
@@ -406,6 +416,7 @@ func TestClosed(t *testing.T) {
 
 // TestCut: nobody can take the memory away under our feet.
 func TestCut(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register")
@@ -416,6 +427,7 @@ func TestCut(t *testing.T) {
 
 // TestNobody: where lampause is not, nothing is there.
 func TestNobody(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, "")
 		p.order("register", "enter", "leave")
@@ -430,6 +442,7 @@ func TestNobody(t *testing.T) {
 
 // TestArrival: who hears it is told of the first call of a program, once.
 func TestArrival(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		name := strings.ReplaceAll(t.Name(), "/", "-") + strconv.Itoa(os.Getpid())
 		r, err := Hear(Here(name), os.Getuid())
@@ -452,6 +465,7 @@ func TestArrival(t *testing.T) {
 
 // TestRequests: only the own user is heard, and everybody is told whether anybody hears.
 func TestRequests(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		name := fmt.Sprintf("lampause-test-%d-%s", os.Getpid(), filepath.Base(t.Name()))
 		p := start(t, Around(name))
@@ -499,6 +513,7 @@ func (p *part) unkept() []kernel.Range {
 
 // TestUnkept: only whole pages are left out, and rebuilt ones only when callbacks know.
 func TestUnkept(t *testing.T) {
+	tier.Engine(t)
 	inEach(t, func(t *testing.T, start func(t *testing.T, around string) *part) {
 		p := start(t, Around(""))
 		p.order("register")
@@ -536,6 +551,7 @@ func TestUnkept(t *testing.T) {
 // TestArrays: of a Python program's arrays only what it named is left out, however they lie in
 // memory, and whenever Python frees them.
 func TestArrays(t *testing.T) {
+	tier.Engine(t)
 	if err := exec.CommandContext(t.Context(), python, "-c", "import numpy").Run(); err != nil {
 		t.Skipf("%s with numpy is not installed: %v", python, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
 
@@ -13,6 +14,7 @@ import (
 // still and go on where they were. A node that loses its power meanwhile is replaced, and
 // no other.
 func TestOutage(t *testing.T) {
+	tier.Cluster(t)
 	seeds := uint64(600)
 	if testing.Short() {
 		seeds = 100

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -144,6 +145,7 @@ var (
 )
 
 func TestSimulation(t *testing.T) {
+	tier.Cluster(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	seeds := *seedsFlag
 	if seeds == 0 {

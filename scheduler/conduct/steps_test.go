@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -40,6 +41,7 @@ func (w *world) finish() error {
 // of a leader, from the launch to the end. With a committed epoch the job must
 // end as if nothing had happened.
 func TestFaultAtEveryStep(t *testing.T) {
+	tier.Cluster(t)
 	faults := map[string]func(*world){
 		"crash n2":        func(w *world) { w.crash("n2", false) },
 		"cut n2":          func(w *world) { w.crash("n2", true) },
@@ -115,6 +117,7 @@ func strike(n, replicas int, fault func(*world), trace *strings.Builder) (struck
 // TestSecondFaultAtEveryStep loses a node, and then, at every single action of
 // the recovery, a second one. With three replicas the job survives both.
 func TestSecondFaultAtEveryStep(t *testing.T) {
+	tier.Cluster(t)
 	second := map[string]func(*world){
 		"the spare":         func(w *world) { w.crash("n5", false); w.crash("n6", false) },
 		"a survivor":        func(w *world) { w.crash("n3", false) },

@@ -24,7 +24,7 @@ var exclusive = []string{"bench", "bench/story", "cmd/lam", "internal/cli/procto
 // only compute. All others are, so that a new or moved package cannot be forgotten.
 var oneUser = []string{
 	"cmd/lam", "internal/e2e", "lamd/local", "lamd/nodelink", "lamd/pod",
-	"bench/eval", "bench/report", "bench/scale", "internal/check/runtiers", "internal/policy",
+	"bench/eval", "bench/report", "bench/scale", "internal/check/compat", "internal/check/runtiers", "internal/policy",
 	"membership", "membership/tree", "scheduler", "scheduler/conduct",
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // startedAt makes lam run where the machine seems to have been started that long
@@ -61,6 +63,7 @@ print("fine")
 // long as it has to; twice in a row, as its second checkpoint is taken by a lam
 // that has other clocks.
 func TestClocks(t *testing.T) {
+	tier.Engine(t)
 	for name, ago := range map[string]time.Duration{"later": 90 * time.Hour, "earlier": 5 * time.Second} {
 		for _, program := range []string{"clocks", "python"} {
 			t.Run(program+" "+name, func(t *testing.T) {

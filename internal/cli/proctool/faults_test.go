@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
@@ -50,6 +51,7 @@ func faulty(t *testing.T, w *world, x fixture, argv []string, sites *progtest.Si
 // place in the source where it is made (with LAM_TEST_LONG every single one, here
 // and below); the program must not notice.
 func TestCheckpointFaults(t *testing.T) {
+	tier.Engine(t)
 	sites := progtest.EachSite(t)
 	eachFixture(t, func(t *testing.T, w *world, x fixture, argv []string, want string) {
 		l, pod, f := faulty(t, w, x, argv, sites)
@@ -81,6 +83,7 @@ func TestCheckpointFaults(t *testing.T) {
 // TestRollbackFaults makes every call of a rollback fail once, likewise. What could
 // not be put back is told, stands still, and goes back at the next attempt.
 func TestRollbackFaults(t *testing.T) {
+	tier.Engine(t)
 	sites := progtest.EachSite(t)
 	eachFixture(t, func(t *testing.T, w *world, x fixture, argv []string, want string) {
 		l, pod, f := faulty(t, w, x, argv, sites)
@@ -134,6 +137,7 @@ func TestRollbackFaults(t *testing.T) {
 // source where it is made: nothing is left of it, and the next attempt in the same
 // namespaces succeeds.
 func TestRestartFaults(t *testing.T) {
+	tier.Engine(t)
 	sites := progtest.EachSite(t)
 	eachFixture(t, func(t *testing.T, w *world, f fixture, argv []string, want string) {
 		withoutJournal(t, f)

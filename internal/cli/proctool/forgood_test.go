@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // forGood does what its argument says once there is a file "change", and ends at the
@@ -29,6 +31,7 @@ rest();
 // TestDoneForGood: a program that has done something since its checkpoint which nobody can
 // take back is refused by name, and runs on with its memory and its files.
 func TestDoneForGood(t *testing.T) {
+	tier.Engine(t)
 	const lower = `$l = pack("QQ", 100, 100); syscall(160, 7, $l) && die "$!"` // setrlimit(RLIMIT_NOFILE)
 	cases := map[string]struct{ does, why string }{                            // no why: it goes back
 		"another program":             {`exec "sh", "-c", 'echo "step 2 ok"; until [ -e gate ]; do sleep 0.01; done; echo new $(wc -c <log)'`, "has executed /"},

@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
 // TestFilesOfHabits: the files of a program that is rolled back, killed and restarted, twice
 // each, are those of an undisturbed run: no step is in them twice, or missing.
 func TestFilesOfHabits(t *testing.T) {
+	tier.Engine(t)
 	habits := progtest.Habits(t, "../../..", t.TempDir())
 	for i, habit := range habits[:2] {
 		t.Run([]string{"scripts", "python"}[i], func(t *testing.T) {

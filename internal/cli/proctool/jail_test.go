@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestJail: a process that cannot get back to what is outside of its root directory is refused
@@ -31,6 +33,7 @@ func TestJail(t *testing.T) {
 
 // TestJailOfFirst: the files and message queues of a program are found although its first process is locked in.
 func TestJailOfFirst(t *testing.T) {
+	tier.Engine(t)
 	if os.Geteuid() != 0 {
 		t.Skip("chroot(2) needs root")
 	}

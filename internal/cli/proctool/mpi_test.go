@@ -12,12 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestMPI: an MPI's own launcher with all its ranks is the program. It goes on
 // after a checkpoint, and is killed with the next one and restarted without
 // anything that it had in temporary directories, as on another machine.
 func TestMPI(t *testing.T) {
+	tier.Engine(t)
 	for _, mpi := range []struct{ name, compiler, launcher string }{
 		{"MPICH", "mpicc.mpich", "mpiexec.hydra"},
 		{"Open MPI", "mpicc.openmpi", "mpirun.openmpi"},

@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/proc"
 )
 
 // TestNameOfAnotherProgram: a rollback leaves the socket alone that another program has put
 // in the place of a listener's name.
 func TestNameOfAnotherProgram(t *testing.T) {
+	tier.Engine(t)
 	t.Parallel()
 	w := newWorld(t)
 	path := filepath.Join(w.dir, "s")
@@ -44,6 +46,7 @@ func TestNameOfAnotherProgram(t *testing.T) {
 // TestProtectedSince: a restart does not write to a file that its owner has protected since
 // the checkpoint.
 func TestProtectedSince(t *testing.T) {
+	tier.Engine(t)
 	if os.Geteuid() == 0 {
 		t.Skip("root may write to every file")
 	}
@@ -72,6 +75,7 @@ func TestProtectedSince(t *testing.T) {
 // TestQueuesOfTheRest: the rollback of a child leaves the message queues alone, which it shares
 // with processes that run on.
 func TestQueuesOfTheRest(t *testing.T) {
+	tier.Engine(t)
 	t.Parallel()
 	w := newWorld(t)
 	w.write("p.pl", []byte(`$| = 1; $q = "later"; sub await { select(undef, undef, undef, 0.01) until -e $_[0] }

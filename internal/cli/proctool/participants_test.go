@@ -18,6 +18,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/solo"
@@ -103,6 +104,7 @@ func TestLicence(t *testing.T) {
 
 // TestPythonTakesPart: lampause.py works in a program with threads of its own, in all ways.
 func TestPythonTakesPart(t *testing.T) {
+	tier.Engine(t)
 	const python = "/usr/bin/python3"
 	if err := exec.CommandContext(t.Context(), python, "-c", "import numpy").Run(); err != nil {
 		t.Skipf("%s with numpy is not installed: %v", python, err)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // foreign is a program that nobody here wrote.
@@ -96,6 +98,7 @@ func foreigners() []foreign {
 // TestForeignPrograms kills programs in mid-work, twice, and wants the output
 // of an undisturbed run.
 func TestForeignPrograms(t *testing.T) {
+	tier.Engine(t)
 	for _, f := range foreigners() {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()

@@ -10,11 +10,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestOutside: a connection to a program outside of the tree is refused by
 // name, and both go on; a listener whose clients are outside is not.
 func TestOutside(t *testing.T) {
+	tier.Engine(t)
 	if _, err := os.Stat("/usr/bin/python3"); err != nil {
 		t.Skip("/usr/bin/python3 is not installed")
 	}
@@ -106,6 +109,7 @@ while True:
 // TestUnreachable: what a restart could not open again is named before the
 // program is killed, which goes on.
 func TestUnreachable(t *testing.T) {
+	tier.Engine(t)
 	for name, c := range map[string]struct{ program, why string }{
 		"not dumpable": {`if (fork) { wait; exit } syscall(157, 4, 0) && die "$!";`, "it is not dumpable"},
 		"second name":  {`open(F, ">", "a"); mkdir("d"); link("a", "d/b"); unlink("a");`, "a restart would not find it by this name"},

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 const redisText = `
@@ -84,6 +86,7 @@ func (f foreign) prepare(t *testing.T, w *world) []string {
 // TestForeignServers kills programs with live connections, twice, and wants the
 // output of an undisturbed run.
 func TestForeignServers(t *testing.T) {
+	tier.Engine(t)
 	for _, f := range servers() {
 		t.Run(f.name, func(t *testing.T) {
 			w := newWorld(t)
@@ -105,6 +108,7 @@ func TestForeignServers(t *testing.T) {
 
 // TestForeignServersRollback puts them back in place, under load.
 func TestForeignServersRollback(t *testing.T) {
+	tier.Engine(t)
 	for _, f := range servers() {
 		t.Run(f.name, func(t *testing.T) {
 			w := newWorld(t)

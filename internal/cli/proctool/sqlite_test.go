@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // sqlText is 1200 transactions that overwrite one another's rows, with a
@@ -32,6 +34,7 @@ func sqlText() []byte {
 // older image several times: the database must be what an undisturbed run
 // leaves.
 func TestSQLite(t *testing.T) {
+	tier.Engine(t)
 	if _, err := exec.LookPath("sqlite3"); err != nil {
 		t.Skip("sqlite3 is not installed")
 	}

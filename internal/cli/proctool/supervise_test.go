@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestDetach: a detached restart returns when the program runs, reports its
@@ -53,6 +55,7 @@ func TestDetach(t *testing.T) {
 // TestExtraFile: a descriptor whose other end is outside is an obstacle until
 // it is declared; a restart must be told what replaces it.
 func TestExtraFile(t *testing.T) {
+	tier.Engine(t)
 	w := newWorld(t)
 	fifo := filepath.Join(w.dir, "fifo")
 	if err := unix.Mkfifo(fifo, 0o600); err != nil {

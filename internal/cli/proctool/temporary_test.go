@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/solo"
 )
 
@@ -62,6 +63,7 @@ public class Work {
 // TestTemporaryFilesAreGone: between its lives a program loses all that it had in
 // temporary directories, as on another machine.
 func TestTemporaryFilesAreGone(t *testing.T) {
+	tier.Engine(t)
 	for _, f := range []foreign{
 		{"bash", "bash", "exec bash ../script"},
 		{"R", "Rscript", "exec Rscript ../work.R"},

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // shellText runs on a terminal of somebody else's making: a shell with job control,
@@ -61,6 +63,7 @@ puts [lindex [wait] 3]
 // are killed and restarted, and taken back in place; the output must be that of an
 // undisturbed run.
 func TestProgramsWithTerminals(t *testing.T) {
+	tier.Engine(t)
 	for _, f := range []foreign{
 		{"script", "script", "script -q -e -c 'bash ./shell' typescript; grep -v ^Script typescript"},
 		{"python pty.spawn", "/usr/bin/python3", `/usr/bin/python3 -c 'import pty; print(pty.spawn(["bash", "./shell"]))'`},
@@ -132,6 +135,7 @@ func (w *world) reached(n int) {
 // TestShellsOnTerminals: a shell within script or tmux goes on at another terminal
 // than the one that they were started on, with what was typed there in between.
 func TestShellsOnTerminals(t *testing.T) {
+	tier.Engine(t)
 	for name, argv := range map[string][]string{
 		"script": {"script", "-q", "-c", "bash --norc", "log"},
 		"tmux":   {"tmux", "-S", "./socket", "-f", "/dev/null", "new-session", "bash --norc"},
@@ -176,6 +180,7 @@ func TestShellsOnTerminals(t *testing.T) {
 // TestTakenNumber: a pseudo-terminal whose number somebody else has by now gets another
 // one, and a note says which; its program finds it by that.
 func TestTakenNumber(t *testing.T) {
+	tier.Engine(t)
 	if _, err := exec.LookPath("script"); err != nil {
 		t.Skip("script is not installed")
 	}

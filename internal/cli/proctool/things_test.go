@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
@@ -166,6 +167,7 @@ func alone() map[string][]string {
 // TestThingsAlone is TestThings for one thing at a time. A program that a way
 // back refuses or loses has lost the thing.
 func TestThingsAlone(t *testing.T) {
+	tier.Engine(t)
 	for fixture, names := range alone() {
 		for _, thing := range names {
 			for name, disturb := range ways() {

@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // TestFilesOfRestart: a file without a name comes back; one with a name is the
 // one that the program had, or none: what stands in its place stays as it is.
 func TestFilesOfRestart(t *testing.T) {
+	tier.Engine(t)
 	w := newWorld(t)
 	w.file = true
 	l := w.start("run", "perl", "-e", `$| = 1; open(F, ">", "data"); sysopen(T, ".", 020200002, 0600) or die "$!";

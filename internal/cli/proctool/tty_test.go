@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // terminalPair is a pseudo-terminal whose output is collected.
@@ -114,6 +116,7 @@ func (p *terminalPair) start(t *testing.T, w *world, args ...string) (*exec.Cmd,
 // set as that was, with the same group in the foreground; afterwards it is as
 // it was before.
 func TestTerminal(t *testing.T) {
+	tier.Engine(t)
 	w := newWorld(t)
 	first := newTerminal(t)
 	cmd, pid := first.start(t, w, "run", "bash", "-c",

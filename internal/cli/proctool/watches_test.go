@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -131,6 +132,7 @@ func TestWrittenMeanwhile(t *testing.T) {
 // TestFindWatched: a program watches what nothing but the kernel or a search tells the
 // path of. What is not found is refused by name, as are events that were not read.
 func TestFindWatched(t *testing.T) {
+	tier.Engine(t)
 	const head = `$| = 1; $fd = syscall(294, 0); sub watch { $_[0] .= ""; syscall(254, $fd, "$_[0]\0", 0x102) > 0 or die "$_[0]: $!" }
 sub await { until (-e $_[0]) { select(undef, undef, undef, 0.01) } } open(F, "<&=", $fd) or die; `
 	const tail = ` print "step 1 ok\n"; await("gate"); open(G, ">", "$d/x"); sysread(F, $e, 4096) or die; print "told of ", unpack("x16 Z*", $e), "\n"`
