@@ -80,6 +80,26 @@ func TestStorm(t *testing.T) {
 	}
 }
 
+// A rare moment of a storm: at the epoch a file is open under a name that is gone, and has another.
+func TestOpenUnderARemovedName(t *testing.T) {
+	p := newPod(t, t.TempDir(), true)
+	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+	all := []*nsinit.Program{p.start(progtest.Build(t, "testdata/relinked.c"))}
+	p.awaitStop(all)
+	p.order(witness.Order{Op: witness.Begin, Epoch: 2, Writers: p.writers(all)})
+	want := tree(t, p.dir)
+	if err := unix.Kill(all[0].PID, unix.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+	if status, err := p.Wait(t.Context(), all[0].Inner); err != nil || status != 0 {
+		t.Fatalf("status %#x, %v", uint32(status), err)
+	}
+	p.order(witness.Order{Op: witness.Back, Epoch: 2, Claim: "test"})
+	if got := tree(t, p.dir); got != want {
+		t.Error(differences(want, got))
+	}
+}
+
 // ofOthers reports whether a note is of a file with a name. One without, which a program cuts by a
 // descriptor, is only named, not kept.
 func ofOthers(note string) bool { return !strings.Contains(note, "/"+journal.PlacePrefix) }
@@ -92,6 +112,11 @@ func (p *pod) stop(all []*nsinit.Program) {
 			p.t.Fatal(err)
 		}
 	}
+	p.awaitStop(all)
+}
+
+func (p *pod) awaitStop(all []*nsinit.Program) {
+	p.t.Helper()
 	for _, x := range all {
 		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
 			st, err := proc.ReadStat(x.PID)
@@ -109,12 +134,12 @@ func (p *pod) stop(all []*nsinit.Program) {
 func (p *pod) writers(all []*nsinit.Program) (out []witness.Writer) {
 	p.t.Helper()
 	for _, x := range all {
-		for fd := 3; fd < 8; fd++ {
+		for fd := 3; fd < 1024; fd++ { // files that are open for update have high numbers
 			info, err := proc.ReadFDInfo(x.PID, fd)
 			if err != nil || info.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 				continue
 			}
-			out = append(out, witness.Writer{PID: x.Inner, FD: fd, Append: info.Flags&unix.O_APPEND != 0, Update: info.Flags&unix.O_ACCMODE == unix.O_RDWR})
+			out = append(out, witness.Writer{PID: x.Inner, FD: fd, Append: info.Flags&unix.O_APPEND != 0, Update: info.Flags&unix.O_ACCMODE == unix.O_RDWR, Lowest: fd, Highest: fd})
 		}
 	}
 	return out
