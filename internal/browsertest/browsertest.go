@@ -43,6 +43,13 @@ func Open(t *testing.T, address string) *Tab {
 		t.Skip("no chromium (apt-get install chromium)")
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(exe), chromedp.UserDataDir(t.TempDir()))
+	// A killed browser leaves its socket there. The path of t.TempDir is too long for one.
+	tmp, err := os.MkdirTemp("", "lam-browser")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(tmp) })
+	options = append(options, chromedp.Env("TMPDIR="+tmp))
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
