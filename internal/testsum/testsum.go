@@ -131,6 +131,7 @@ func (s *Summary) addPackage(e event) {
 		s.pkgOut[key] = append(s.pkgOut[key], e.Output)
 	case "pass", "skip":
 		s.ended[e.Package] = true
+		delete(s.pkgOut, e.Package) // it may run again, in another tier
 		if n := s.nPassed[e.Package]; n > 0 {
 			fmt.Fprintf(s.w, "ok    %s  %.1fs\n", e.Package, e.Elapsed)
 		}

@@ -38,7 +38,7 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 }
 
 func resumeImagesOf(t *testing.T, before, sources string, its []fixture) {
-	eachOf(t, sources, its, func(t *testing.T, w *world, f fixture, argv []string, want string) {
+	eachOf(t, before, sources, its, func(t *testing.T, w *world, f fixture, argv []string, want string) {
 		w.exe, w.file = before, true
 		l := w.start(append([]string{"run"}, argv...)...)
 		w.until("step 2 ")

@@ -248,14 +248,14 @@ func (f fixture) String() string { return f.name + " " + strings.Join(f.args, " 
 
 // eachFixture runs test with every fixture and its undisturbed output.
 func eachFixture(t *testing.T, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
-	eachOf(t, "testdata", fixtures(), test)
+	eachOf(t, "", "testdata", fixtures(), test)
 }
 
 // undisturbedOutputs has what each fixture prints, by its directory, name and arguments.
 var undisturbedOutputs sync.Map
 
-// eachOf is eachFixture for some fixtures of a directory.
-func eachOf(t *testing.T, dir string, some []fixture, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
+// eachOf is eachFixture for some fixtures of a directory. They run undisturbed under the lam exe.
+func eachOf(t *testing.T, exe, dir string, some []fixture, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
 	for _, f := range some {
 		t.Run(f.String(), func(t *testing.T) {
 			t.Parallel() // its steps are pauses
@@ -265,6 +265,7 @@ func eachOf(t *testing.T, dir string, some []fixture, test func(t *testing.T, w 
 			want, ok := undisturbedOutputs.Load(key)
 			if !ok {
 				plain := newWorld(t)
+				plain.exe = exe
 				plain.open()
 				plain.start(append([]string{"run"}, argv...)...).wantEnd(f.exit)
 				want, _ = undisturbedOutputs.LoadOrStore(key, plain.text())
