@@ -239,7 +239,7 @@ func (s *Sys) PeekSigInfo(tid int, shared bool) ([][]byte, error) {
 		for i := 0; i < int(n); i++ {
 			out = append(out, buf[i*siginfoSize:(i+1)*siginfoSize:(i+1)*siginfoSize])
 		}
-		if int(n) < chunk {
+		if n == 0 { // a short count is not the end: the kernel returns early when the caller has a signal
 			return out, nil
 		}
 	}
