@@ -72,6 +72,15 @@ func schedulerOf(t *image.Thread) []uint64 {
 	return []uint64{schedAttrSize | uint64(t.Policy&^resetOnFork)<<32, reset, uint64(uint32(t.Nice)) | uint64(t.Priority)<<32, 0, 0, 0}
 }
 
+// withNice returns a copy of a struct sched_attr that has the nice value of t.
+func withNice(attr []uint64, t *image.Thread) []uint64 {
+	attr = slices.Clone(attr)
+	if len(attr) > 2 {
+		attr[2] = attr[2]>>32<<32 | uint64(uint32(t.Nice))
+	}
+	return attr
+}
+
 // scheduling compares policy, priority, processors and memory nodes. A program continues even if
 // it gets less than it had.
 func scheduling(have, want *image.Thread) []change {
@@ -82,6 +91,10 @@ func scheduling(have, want *image.Thread) []change {
 		list = append(list, c)
 	}
 	if s := schedulerOf(want); !slices.Equal(s, schedulerOf(have)) {
+		// Without privilege a lower nice value fails the whole call, so the rest is set first.
+		if rest := withNice(s, have); want.Nice < have.Nice && !slices.Equal(rest, schedulerOf(have)) {
+			add("scheduling policy", false, unix.SYS_SCHED_SETATTR, num(0), words(rest...), num(0))
+		}
 		add("scheduling priority", false, unix.SYS_SCHED_SETATTR, num(0), words(s...), num(0))
 	}
 	if len(want.Affinity) > 0 && !slices.Equal(want.Affinity, have.Affinity) {
