@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,9 @@ func testNode(t *testing.T, id job.NodeID) (*Keeper, *http.ServeMux) {
 	k.Routes(mux)
 	return k, mux
 }
+
+// self owns the jobs of the tests: only root may store images for another user.
+func self() nodeapi.Owner { return nodeapi.Owner{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())} }
 
 // writeImage stores an image of pod 0 of job 7 at epoch 3.
 func writeImage(t *testing.T, s *image.Store) job.Written {
@@ -125,7 +129,7 @@ func TestCopyTakesTheFirstWholeImage(t *testing.T) {
 	var asked atomic.Int32
 	n, _ := testNode(t, "n2")
 	n.peers = lamdtest.Peers(t, lamdtest.Nodes{"n1": goodMux, "n3": spoilt(goodMux, &asked), "n4": short(goodMux), "n5": emptyMux, "n6": nil})
-	r := nodeapi.CopyRequest{Job: 7, Epoch: 3, Pod: 0, Written: written, From: []job.NodeID{"n2", "n9", "n6", "n5", "n4", "n3", "n1"}}
+	r := nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, Pod: 0, Written: written, From: []job.NodeID{"n2", "n9", "n6", "n5", "n4", "n3", "n1"}}
 	if err := tryCopy(t, n, r); err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +154,7 @@ func TestCopyThatNobodyCanGive(t *testing.T) {
 	var asked atomic.Int32
 	n, _ := testNode(t, "n2")
 	n.peers = lamdtest.Peers(t, lamdtest.Nodes{"n3": spoilt(goodMux, &asked), "n6": nil})
-	r := nodeapi.CopyRequest{Job: 7, Epoch: 3, Written: written, From: []job.NodeID{"n3", "n6"}}
+	r := nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, Written: written, From: []job.NodeID{"n3", "n6"}}
 	err := tryCopy(t, n, r)
 	if err == nil || !strings.Contains(err.Error(), "from n3") || !strings.Contains(err.Error(), "from n6") {
 		t.Fatalf("got %v", err)
@@ -176,7 +180,7 @@ func TestCopiesOfOneImageDoNotDisturbEachOther(t *testing.T) {
 	var all sync.WaitGroup
 	for range 6 {
 		all.Go(func() {
-			if _, err := n.Copy(ctx, nodeapi.CopyRequest{Job: 7, Epoch: 3, Written: written, From: []job.NodeID{"n1"}}); err != nil {
+			if _, err := n.Copy(ctx, nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, Written: written, From: []job.NodeID{"n1"}}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -193,7 +197,7 @@ func TestCopyWithAListThatIsNotWhatItSays(t *testing.T) {
 	n, _ := testNode(t, "n2")
 	n.peers = lamdtest.Peers(t, lamdtest.Nodes{"n1": goodMux})
 	written.Files["../../x"] = job.File{}
-	if _, err := n.Copy(lamdtest.Context(t), nodeapi.CopyRequest{Job: 7, Epoch: 3, Written: written, From: []job.NodeID{"n1"}}); !errors.Is(err, image.ErrCorrupt) {
+	if _, err := n.Copy(lamdtest.Context(t), nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, Written: written, From: []job.NodeID{"n1"}}); !errors.Is(err, image.ErrCorrupt) {
 		t.Errorf("got %v", err)
 	}
 }

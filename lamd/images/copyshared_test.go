@@ -91,12 +91,12 @@ func TestCopyShared(t *testing.T) {
 			n2, _ := testNode(t, "n2")
 			n2.peers = lamdtest.Peers(t, lamdtest.Nodes{"n1": counting})
 			if c.before {
-				if err := tryCopy(t, n2, nodeapi.CopyRequest{Job: 7, Epoch: 3, Written: series[0], From: []job.NodeID{"n1"}}); err != nil {
+				if err := tryCopy(t, n2, nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, Written: series[0], From: []job.NodeID{"n1"}}); err != nil {
 					t.Fatal(err)
 				}
 			}
 			asked = nil
-			if err := tryCopy(t, n2, nodeapi.CopyRequest{Job: 7, Epoch: 4, Written: series[1], From: []job.NodeID{"n1"}}); err != nil {
+			if err := tryCopy(t, n2, nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 4, Written: series[1], From: []job.NodeID{"n1"}}); err != nil {
 				t.Fatal(err)
 			}
 			if len(asked) != c.want+1 {

@@ -73,7 +73,7 @@ func TestDamagedImages(t *testing.T) {
 			n1, mux1 := testNode(t, "n1")
 			n2, _ := testNode(t, "n2")
 			n2.peers = lamdtest.Peers(t, lamdtest.Nodes{"n1": mux1})
-			r := nodeapi.CopyRequest{Job: 7, Epoch: 3, From: []job.NodeID{"n1"}, Written: image.Brief(writeImage(t, n1.store))}
+			r := nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, From: []job.NodeID{"n1"}, Written: image.Brief(writeImage(t, n1.store))}
 			if err := tryCopy(t, n2, r); err != nil {
 				t.Fatal(err)
 			}
@@ -111,7 +111,7 @@ func TestDamagedImages(t *testing.T) {
 // not take it for a damaged one.
 func TestUnreadIsNotDamaged(t *testing.T) {
 	n1, _ := testNode(t, "n1")
-	r := nodeapi.CopyRequest{Job: 7, Epoch: 3, From: []job.NodeID{"n1"}, Written: writeImage(t, n1.store), Urgent: true}
+	r := nodeapi.CopyRequest{Job: 7, Owner: self(), Epoch: 3, From: []job.NodeID{"n1"}, Written: writeImage(t, n1.store), Urgent: true}
 	var whole unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &whole); err != nil {
 		t.Fatal(err)
@@ -135,7 +135,9 @@ func TestUnreadIsNotDamaged(t *testing.T) {
 		if err == nil && cerr == nil {
 			break
 		}
-		failed++
+		if failed++; limit == 1000 {
+			t.Fatalf("fails with enough descriptors: %v, %v", err, cerr)
+		}
 	}
 	if failed < 3 {
 		t.Errorf("only %d attempts failed", failed)

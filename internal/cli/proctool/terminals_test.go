@@ -76,6 +76,9 @@ func TestProgramsWithTerminals(t *testing.T) {
 			if _, err := exec.LookPath(f.needs); err != nil {
 				t.Skipf("%s is not installed", f.needs)
 			}
+			if f.needs == "screen" && exec.CommandContext(t.Context(), "whoami").Run() != nil {
+				t.Skip("screen does not start for a user without a name")
+			}
 			argv := []string{"sh", "-c", f.shell}
 			start := func() *world {
 				w := newWorld(t)
