@@ -31,6 +31,8 @@ func TestForecastIsAskedForRarely(t *testing.T) {
 	b.Await("#answers", "Running", "Not known", "epoch 10")
 	s.set("/v1/spares", answer(t, "/v1/spares"))
 	b.Await("#answers", "Protected, no spare")
+	// After an answer the page waits nine times as long as that took. Move its clock past the wait.
+	browsertest.Eval[bool](b, `(now => !!(performance.now = () => now() + 3600e3))(performance.now.bind(performance))`)
 	asked, looks := s.count("/v1/spares"), s.count("/v1/nodes")
 	await(t, func() bool { return s.count("/v1/nodes") >= looks+3 })
 	if n := s.count("/v1/spares"); n != asked {
