@@ -1,7 +1,7 @@
 // Command runtiers runs the tests of some tiers, and prints the events of `go test -json` for
 // testsum, which judges them. ./run test calls it in the root of the module:
 //
-//	runtiers [-p N] [-timeout D] [-as-user WRAPPER] TIER... [-- BUILD-FLAG...]
+//	runtiers [-race] [-p N] [-timeout D] [-as-user WRAPPER] TIER...
 package main
 
 import (
@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"slices"
 	"syscall"
 )
 
@@ -21,12 +20,9 @@ func main() {
 	flag.IntVar(&r.parallel, "p", runtime.NumCPU(), "how many packages are tested at once")
 	flag.StringVar(&r.asUser, "as-user", "", "a program that runs a test binary as an ordinary user")
 	flag.DurationVar(&r.timeout, "timeout", 0, "the limit for each package; 0 for none")
+	flag.BoolVar(&r.race, "race", false, "use the race detector")
 	flag.Parse()
-	tiers := flag.Args()
-	if i := slices.Index(tiers, "--"); i >= 0 {
-		tiers, r.flags = tiers[:i], tiers[i+1:]
-	}
-	err := r.run(ctx, tiers)
+	err := r.run(ctx, flag.Args())
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "runtiers:", err)

@@ -22,8 +22,8 @@ import (
 type runner struct {
 	parallel int
 	timeout  time.Duration
-	asUser   string   // for -exec; empty where there is no second user
-	flags    []string // of go build
+	asUser   string // for -exec; empty where there is no second user
+	race     bool
 
 	mu  sync.Mutex
 	out io.Writer
@@ -41,8 +41,9 @@ func (r *runner) run(ctx context.Context, tiers []string) error {
 			return err
 		}
 		began := time.Now()
-		r.compile(ctx, name, stages)
+		r.println("== tier " + name)
 		for _, s := range stages {
+			r.compile(ctx, s)
 			r.runStage(ctx, s)
 		}
 		if ctx.Err() != nil {
@@ -53,19 +54,32 @@ func (r *runner) run(ctx context.Context, tiers []string) error {
 	return nil
 }
 
+// goCommand prepares a go command with the build flags of a batch. Without the race detector they are
+// those of bin/lam, so that the build cache is shared. What is repeated as a second user has had the
+// detector in its first run.
+func (r *runner) goCommand(ctx context.Context, b batch, verb string, args ...string) *exec.Cmd {
+	flags, cgo := []string{verb, "-trimpath"}, "0"
+	if r.race && !b.asUser {
+		flags, cgo = append(flags, "-race"), "1"
+	}
+	cmd := exec.CommandContext(ctx, "go", append(flags, args...)...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.Env = append(os.Environ(), "CGO_ENABLED="+cgo, tier.Env+"="+b.tier)
+	return cmd
+}
+
 // compile fills the build cache, so that batches neither compile the same package twice nor take
 // the processors from each other's tests.
-func (r *runner) compile(ctx context.Context, name string, stages []stage) {
-	var dirs []string
-	for _, s := range stages {
-		for _, b := range s.batches {
-			dirs = append(dirs, "./"+b.dir)
-		}
+func (r *runner) compile(ctx context.Context, s stage) {
+	if len(s.batches) < 2 {
+		return
 	}
-	dirs = slices.Compact(slices.Sorted(slices.Values(dirs)))
-	r.println(fmt.Sprintf("== tier %s: compiling the tests of %d packages", name, len(dirs)))
-	// What does not compile is reported by its batch.
-	_ = exec.CommandContext(ctx, "go", slices.Concat([]string{"list", "-test", "-export"}, r.flags, dirs)...).Run()
+	args := []string{"-test", "-export"}
+	for _, b := range s.batches {
+		args = append(args, "./"+b.dir)
+	}
+	r.println(fmt.Sprintf("== compiling the tests of %d packages", len(s.batches)))
+	_ = r.goCommand(ctx, s.batches[0], "list", args...).Run() // what does not compile is reported by its batch
 }
 
 func (r *runner) runStage(ctx context.Context, s stage) {
@@ -91,13 +105,11 @@ func (r *runner) runStage(ctx context.Context, s stage) {
 
 // runBatch passes on the events of one go test. It returns a failure that is not among them.
 func (r *runner) runBatch(ctx context.Context, b batch) error {
-	args := append([]string{"test", "-json", "-count=1", "-vet=off", "-timeout", r.timeout.String(), "-run", b.pattern()}, r.flags...)
+	args := []string{"-json", "-count=1", "-vet=off", "-timeout", r.timeout.String(), "-run", b.pattern()}
 	if b.asUser {
 		args = append(args, "-short", "-exec", r.asUser) // fewer seeds: they do not depend on privilege
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, "./"+b.dir)...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.Env = append(os.Environ(), tier.Env+"="+b.tier)
+	cmd := r.goCommand(ctx, b, "test", append(args, "./"+b.dir)...)
 	events, err := cmd.StdoutPipe()
 	if err != nil {
 		return err

@@ -117,7 +117,7 @@ func TestFailuresAreReported(t *testing.T) {
 	}
 	t.Chdir(dir)
 	var events, report strings.Builder
-	if err := (&runner{parallel: 2, flags: []string{"-trimpath"}, out: &events}).run(t.Context(), []string{quick}); err != nil {
+	if err := (&runner{parallel: 2, out: &events}).run(t.Context(), []string{quick}); err != nil {
 		t.Fatal(err)
 	}
 	sum := testsum.New(&report)
