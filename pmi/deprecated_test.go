@@ -22,7 +22,7 @@ func TestDeprecatedFencer(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	go func() { done <- s.Run(t.Context()) }()
-	t.Cleanup(func() { <-done })
+	t.Cleanup(func() { <-done }) //nolint:errcheck // only waits for the end
 	end := s.RankEnd(0)
 	rank := client{t, end, bufio.NewReader(end)}
 	rank.ask(hello, helloBack)

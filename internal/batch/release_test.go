@@ -136,7 +136,7 @@ func (j *gatedJob) start(launcher ...string) <-chan error {
 	j.t.Cleanup(cancel)
 	formattest.Must(j.t, cmd.Start())
 	done := make(chan error, 1)
-	j.t.Cleanup(func() { <-done })
+	j.t.Cleanup(func() { <-done }) //nolint:errcheck // only waits for the end
 	go func() {
 		defer close(done)
 		if err := cmd.Wait(); err != nil {

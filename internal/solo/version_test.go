@@ -24,7 +24,7 @@ func TestJournalVersion(t *testing.T) {
 
 	n, err := StartNamespace(t.Context())
 	formattest.Must(t, err)
-	defer n.Close()
+	defer func() { _ = n.Close() }()
 	_, err = watch(t.Context(), n, files, "").back(t.Context(), 2)
 	formattest.Names(t, err, place)
 	if after := progtest.Tree(t, top); after != before {

@@ -14,7 +14,7 @@ func TestNoteVersions(t *testing.T) {
 	images, spec := imagesOf(t, state, 1), specOf(files, os.Geteuid())
 	root, err := os.OpenRoot(filepath.Dir(images))
 	formattest.Must(t, err, Note(images, spec))
-	defer root.Close()
+	defer func() { _ = root.Close() }()
 	formattest.Versions(t, images+suffix, "version", files, func() (journal.Config, error) {
 		r, err := read(root, filepath.Base(images)+suffix)
 		return r.Files, err

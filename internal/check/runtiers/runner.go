@@ -89,10 +89,10 @@ func (r *runner) runStage(ctx context.Context, s stage) {
 		group.SetLimit(min(2, max(1, r.parallel/2)))
 	}
 	for _, b := range s.batches {
+		if ctx.Err() != nil {
+			break
+		}
 		group.Go(func() error {
-			if ctx.Err() != nil {
-				return nil
-			}
 			if err := r.runBatch(ctx, b); err != nil {
 				r.emit(map[string]any{"Action": "output", "Package": b.label(), "Output": err.Error() + "\n"})
 				r.emit(map[string]any{"Action": "fail", "Package": b.label()})
