@@ -15,6 +15,7 @@ import (
 // node that leads meanwhile, and ends as if nothing had been.
 func TestUrgentJob(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		c.bootAgain(3, 1, "--slots", "1")

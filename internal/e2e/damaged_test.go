@@ -17,6 +17,7 @@ import (
 // look: it goes on from the epoch before. The records that it finds list no page files.
 func TestRestartBehindADamagedEpoch(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		want := c.reference(2, 1, program(200))

@@ -86,6 +86,7 @@ func (c *cluster) spoil(id job.ID, epoch job.Epoch, pod int) int {
 // that one damaged as well it stops and names the rank.
 func TestDamagedImages(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		flags := []string{"-n", "2", "-ppn", "1", "--ckpt-interval", "1h"}
@@ -144,6 +145,7 @@ func (c *cluster) leader() string {
 // mpirun talked to one of them.
 func TestLossOfLeaders(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 3) // five voters
 		want := c.reference(2, 1, program(300))
@@ -162,6 +164,7 @@ func TestLossOfLeaders(t *testing.T) {
 // the first one's vote by then, and the two that are left go on with both ranks.
 func TestTwoLossesOfFour(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		want := c.reference(2, 1, program(900))
@@ -192,6 +195,7 @@ func TestTwoLossesOfFour(t *testing.T) {
 // go on, and die when the daemon is back, as a new boot.
 func TestFalseAlarm(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	outage := 15 * time.Second
 	if os.Getenv("LAM_TEST_LONG") != "" {
 		outage = time.Minute

@@ -54,6 +54,7 @@ func TestSameResultsAsHydra(t *testing.T) {
 
 func TestExitCodes(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asUsers(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		for _, p := range []struct {
@@ -138,6 +139,7 @@ func refuseOpenMPI(t *testing.T, c *cluster) {
 // Every line of every rank arrives once and whole, also a long stdin's.
 func TestStdio(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		var want []string
@@ -202,6 +204,7 @@ func whatRanksGet(t *testing.T, c *cluster) {
 // node and ranks.
 func TestNodeLossWithoutCheckpoint(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "lines", "100000", "1000")

@@ -86,6 +86,7 @@ func TestShieldUnderALauncher(t *testing.T) {
 // A protected job of Open MPI ends as its launcher says, and takes the orders that any job takes.
 func TestOpenMPIEndsAndOrders(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := needOpenMPI(t, u, "../../examples/exitcode.c", "../../examples/abort.c", "../../examples/segv.c", "../../examples/lines.c")
 		mpicc, _ := exec.LookPath(openMPI("mpicc")) // found above

@@ -330,6 +330,7 @@ func (m *machines) comeBack(want string) {
 // is started, and leaves nothing behind.
 func TestHostsThatDoNotFit(t *testing.T) {
 	tier.Site(t)
+	t.Parallel()
 	asUsers(t, func(t *testing.T, u user) {
 		if u.cred != nil {
 			t.Skip("is the same for root")

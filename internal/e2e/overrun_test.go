@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/chaos"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
 
@@ -24,6 +25,7 @@ const counter = `exec 3>>log.$PMI_RANK; i=0; until [ -e "$1" ]; do echo $i >&3; 
 // gone, mpirun warns at once and does not end with 0. The same holds for a node that leaves no report.
 func TestOverrun(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		blind := func(n job.NodeID) {
@@ -65,6 +67,7 @@ const notResumed = "do not resume"
 // That is no overrun. mpirun names a node that is still away at the end, and ends with 0 all the same.
 func TestNoOverrun(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 2)
 		faults := &round{cluster: c, Round: chaos.Round{Plan: chaos.Plan{Pods: 2, Spares: 2}}}
@@ -88,7 +91,9 @@ func TestNoOverrun(t *testing.T) {
 				c.await(time.Minute, "all nodes", func() bool { return len(c.living()) == 4 })
 			}
 			code, said := r.finish()
-			if code != 0 || !counts(t, r.log) || c.job(id).Recoveries != 1 || strings.Contains(said, notResumed+" "+string(node)) != o.away {
+			var ended control.JobDetail // lam may ask the node that is cut off, which does not know the end
+			c.await(time.Minute, "the end of the job", func() bool { ended = c.job(id); return ended.State.Final() })
+			if code != 0 || !counts(t, r.log) || ended.Recoveries != 1 || strings.Contains(said, notResumed+" "+string(node)) != o.away {
 				t.Errorf("job %v: exit code %d, log in order: %v\n%s", id, code, counts(t, r.log), said)
 			}
 		}

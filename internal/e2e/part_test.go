@@ -13,6 +13,7 @@ import (
 // checkpoint is the one that the program asks for.
 func TestRanksThatTakePart(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		const megabytes = 64
 		c := boot(t, u, 2, 1)

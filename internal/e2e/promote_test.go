@@ -80,6 +80,7 @@ func promoting(interval string) []string {
 // The connections of an ordinary user's job move to the hosts' own network, whoever has them.
 func TestPromotion(t *testing.T) {
 	tier.Site(t)
+	t.Parallel()
 	usersHosts(t, func(t *testing.T, m *machines) {
 		m.promoteAgain()
 		m.promoteShared()

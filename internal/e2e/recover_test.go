@@ -40,12 +40,14 @@ func (c *cluster) reference(ranks, ppn int, prog []string) string {
 // next loss.
 func TestJobPause(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asUsers(t, jobPause())
 }
 
 // The same over the network of real hosts.
 func TestJobPauseOverVxlan(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, jobPause("--network", "vxlan"))
 }
 
@@ -123,6 +125,7 @@ func sharesMemory(dir string) bool {
 // comes back. All ranks have the umask and the limits of mpirun's shell, the rebuilt ones as well.
 func TestMaintenance(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		c.bootAgain(2, 1, "--slots", "2")
@@ -281,6 +284,7 @@ func killOne(t *testing.T, dir, arg, name string) {
 // fresh one with half as many nodes restarts it.
 func TestVacateAndRestart(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asUsers(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 0)
 		want := c.reference(2, 1, program(200))
@@ -316,6 +320,7 @@ func lastLine(s string) string {
 // epoch.
 func TestSpareLostDuringRecovery(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 3, 2)
 		want := c.reference(2, 1, program(150))
@@ -342,6 +347,7 @@ func TestSpareLostDuringRecovery(t *testing.T) {
 // nodes left, a stop that can be restarted.
 func TestTwoLossesAtOnce(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 3, 2)
 		want := c.reference(3, 1, program(100))

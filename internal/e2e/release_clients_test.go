@@ -18,6 +18,7 @@ import (
 // TestReleasedClients runs the mpirun and lam of each release against today's daemons.
 func TestReleasedClients(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	forEachRelease(t, func(c *cluster, rel release.Commit) {
 		programs := rel.Programs(c.t)
 		c.bootAgain(2, 1, "--slots", "2")

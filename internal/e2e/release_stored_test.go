@@ -22,6 +22,7 @@ import (
 // TestReleasedVacatedJob follows an upgrade: vacate and halt with a release, boot and restart with today's build.
 func TestReleasedVacatedJob(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	forEachRelease(t, func(c *cluster, rel release.Commit) {
 		old := c.withPrograms(rel.Programs(c.t))
 		old.bootAgain(2, 0)
@@ -42,6 +43,7 @@ func TestReleasedVacatedJob(t *testing.T) {
 // stored nowhere else.
 func TestReleasedRaftState(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	forEachRelease(t, func(c *cluster, rel release.Commit) {
 		old := c.withPrograms(c.buildSnapshotting(rel))
 		old.bootAgain(2, 1)

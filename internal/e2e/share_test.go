@@ -15,6 +15,7 @@ import (
 // mpirun says, and have a node of their own again once it is back.
 func TestNoSpareShare(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		c.bootAgain(3, 0, "--slots", "1")

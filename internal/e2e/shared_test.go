@@ -20,6 +20,7 @@ import (
 // of an undisturbed run. The daemons are root's, and the job is another user's.
 func TestOtherHostsGoOn(t *testing.T) {
 	tier.Site(t)
+	t.Parallel()
 	asUsers(t, func(t *testing.T, u user) {
 		if u.cred != nil && os.Getenv("LAM_TEST_LONG") == "" {
 			t.Skip("the job is an ordinary user's above")

@@ -42,6 +42,7 @@ func (m *machines) startOnThree(prog []string) *run {
 // daemons are restarted, one after the other.
 func TestStrangerAndRollingRestart(t *testing.T) {
 	tier.Site(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		const id = job.ID(2)
 		prog := program(1200)

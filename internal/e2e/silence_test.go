@@ -59,6 +59,7 @@ func (c *cluster) firewall(node job.NodeID, closed bool) {
 // the hosts is named, at the start and while a job runs, which then goes on.
 func TestClosedPort(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("only root can close ports")
 	}

@@ -21,6 +21,7 @@ import (
 // had read since the epoch is given to it again, and each line comes out once.
 func TestInputSurvivesANodeLoss(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		// More than the pod takes ahead of its rank: some of it comes after the
@@ -63,6 +64,7 @@ func TestInputSurvivesANodeLoss(t *testing.T) {
 // so it is not committed.
 func TestCommittedOutputComesOnceOverARestart(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		const lines = 4000
@@ -169,6 +171,7 @@ var committed = regexp.MustCompile(`job 1: epoch \d+ committed`)
 // and the listings say which nodes are missing.
 func TestTerminalSignals(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "off", "--ckpt-signal", "USR1", "lines", "100000", "10000")

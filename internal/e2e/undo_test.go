@@ -25,6 +25,7 @@ import (
 // its images; one that is dropped leaves no journals.
 func TestFilesOfRanks(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asUsers(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		program := filepath.Join(c.dir, "writers")
@@ -118,6 +119,7 @@ func TestLockOutlivesItsNode(t *testing.T) {
 // power. Only what they change is kept.
 func TestLargeFileOfRanks(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	progtest.SkipIfBlocksAreShared(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)

@@ -54,6 +54,7 @@ func bootWithLesser(t *testing.T, u user, nodes, spares int, node job.NodeID) *c
 // ranks go to another one. When none is left but that, the job's end says so.
 func TestUnfitSpare(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootWithLesser(t, u, 2, 2, "n3")
 		if out := c.must("lam", "nodes"); !strings.Contains(out, "n[1-2]: the CPU lacks "+missing) {
