@@ -59,6 +59,12 @@ func (w word) Message() []byte {
 // Finished implements memberlist.Broadcast.
 func (word) Finished() {}
 
+// leaveNotice says that its sender is about to leave.
+type leaveNotice struct {
+	Node job.NodeID `json:"leaving"`
+	Boot job.Boot   `json:"b"`
+}
+
 // NodeMeta implements memberlist.Delegate. The size was checked by New; with
 // Leaving it grows by 9 bytes, which New has counted too.
 func (d *delegate) NodeMeta(limit int) []byte {
@@ -71,9 +77,14 @@ func (d *delegate) NodeMeta(limit int) []byte {
 	return b
 }
 
-// NotifyMsg implements memberlist.Delegate: a word of another member. Messages of
+// NotifyMsg implements memberlist.Delegate: a word or leaveNotice of another member. Messages of
 // other kinds come from newer versions and are ignored.
 func (d *delegate) NotifyMsg(b []byte) {
+	var notice leaveNotice
+	if json.Unmarshal(b, &notice) == nil && notice.Node != "" {
+		d.c.box.put(func(t *table) { t.leaving(notice.Node, notice.Boot) })
+		return
+	}
 	var w word
 	if err := json.Unmarshal(b, &w); err != nil || w.From == "" || w.Node == "" {
 		return

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -211,9 +212,17 @@ func (r *runner) knows(addr string) bool {
 }
 
 // goodbye tells the other members that this node leaves on purpose. memberlist does not tell its users
-// whether a member left or died, so the meta announces it first.
+// whether a member left or died, so the meta announces it first. Gossip can miss a member, so each is
+// also told directly.
 func (r *runner) goodbye() error {
 	r.d.leaving.Store(true)
+	notice, err := json.Marshal(leaveNotice{Node: r.c.cfg.Node, Boot: r.c.cfg.Boot})
+	if err != nil {
+		return fmt.Errorf("membership: leave: %w", err)
+	}
+	for _, g := range r.table.living() {
+		_ = r.ml.SendToAddress(memberlist.Address{Addr: g.addr.String(), Name: gossipName(g.node, g.boot)}, notice) // gossip follows
+	}
 	if err := r.ml.UpdateNode(leaveTimeout); err != nil {
 		return fmt.Errorf("membership: leave: %w", err)
 	}

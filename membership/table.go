@@ -188,13 +188,20 @@ func (t *table) seen(now time.Duration, m Meta, addr netip.AddrPort) {
 	t.clear(now, p, SourceGossip, newer)
 }
 
+// leaving records that a member has announced its departure.
+func (t *table) leaving(n job.NodeID, b job.Boot) {
+	if p := t.find(n, b); p != nil {
+		p.meta.Leaving = true
+	}
+}
+
 // gone takes memberlist's verdict on a member: left on purpose, or dead.
 func (t *table) gone(now time.Duration, n job.NodeID, b job.Boot, leaving bool) {
 	p := t.find(n, b)
 	if p == nil || p.state == Left {
 		return
 	}
-	if leaving {
+	if leaving || p.meta.Leaving {
 		p.doubt = false
 		t.enter(now, p, Left, SourceGossip)
 		return
