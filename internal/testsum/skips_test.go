@@ -15,6 +15,7 @@ func TestAllowedSkips(t *testing.T) {
 		want Counts
 	}{
 		"listed":          {skip("p", "TestA", "needs root"), Counts{Skipped: 1}},
+		"import path":     {skip("github.com/lampause/lampause/p", "TestA", "needs root"), Counts{Skipped: 1}},
 		"wildcards":       {skip("q as user", "TestB/x", "no (swap) here"), Counts{Skipped: 1}},
 		"another reason":  {skip("p", "TestA", "needs gcc"), Counts{Failed: 1}},
 		"another test":    {skip("p", "TestAB", "needs root"), Counts{Failed: 1}},
