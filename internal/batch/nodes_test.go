@@ -64,7 +64,6 @@ func sharesNodes(t *testing.T, c *slurmtest.Cluster) {
 // those that are left, without the spare that it asks mpirun for. All of it is in steps of the job,
 // counted and limited like these.
 func losesNode(t *testing.T, c *slurmtest.Cluster) {
-	c.NeedCgroups(t)
 	id := protected(t, c, "turn 100 100000 && mpirun --spares 1 turn 100 30000") // long enough for the accounting, which looks once a second
 	if strays := c.Strays(id); len(strays) > 0 {
 		t.Errorf("in no step:\n%s", strings.Join(strays, "\n"))
@@ -269,7 +268,6 @@ echo end $?
 // lacksMemory: the nodes have their temporary files in memory. A job that has too little of that for
 // checkpoints is told so, and runs to its end.
 func lacksMemory(t *testing.T, c *slurmtest.Cluster) {
-	c.NeedCgroups(t)
 	id := c.Submit(`#!/bin/bash
 #SBATCH --nodes=3 --ntasks-per-node=1 --exclusive --no-kill --mem=500
 export BALLAST=300 LAM_CKPT_INTERVAL=5s

@@ -45,7 +45,6 @@ type Cluster struct {
 	root     bool // the test's, never Slurm's
 	uid, gid int
 	site     bool                // set up like a site's; each machine has a network of its own
-	cgroups  bool                // each node has control groups of its own
 	top      string              // Dir of the whole cluster
 	all      []string            // its nodes
 	machines map[string]*machine // of the whole cluster: the same set as long as it runs

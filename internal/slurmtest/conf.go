@@ -78,9 +78,6 @@ func (c *Cluster) conf(ports []int) string {
 	if c.site {
 		text, node = text+siteSettings, fmt.Sprintf("CPUs=%d RealMemory=10000", runtime.NumCPU()) // jobs are bound to processors, which have to exist
 	}
-	if c.cgroups {
-		text += cgroupSettings
-	}
 	text = strings.NewReplacer("PORT", fmt.Sprint(ports[0]), "ADDR", c.addr("ctl"), "DBD", c.addr(dbd)).Replace(c.fill(text))
 	for i, n := range c.Nodes {
 		text += fmt.Sprintf("NodeName=%s NodeAddr=%s Port=%d %s\n", n, c.addr(n), ports[1+i], node)

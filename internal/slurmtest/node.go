@@ -76,11 +76,11 @@ func (c *Cluster) boot(name string, args ...string) {
 	// Not the test's context: it ends before the clean-up, which is to wait.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.t.Context()))
 	rights := c.drop()
-	if c.siteNode(name) {
+	if c.grouped(name) {
 		rights = nil
 	}
 	line := slices.Concat([]string{"/bin/sh", "-c", bringUp, "sh", name, c.top}, rights, args)
-	if c.siteNode(name) && c.cgroups {
+	if c.grouped(name) {
 		line = append([]string{"/bin/sh", "-c", ownGroups, "sh", c.groups(name), strings.Join(controllers(), " ")}, line...)
 	}
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)

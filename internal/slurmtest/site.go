@@ -18,25 +18,17 @@ import (
 // groups, accounting, and an epilog. They have a network card each, so that daemons of a job
 // on several nodes can use the same ports. Each has the processors of this machine, and 10 GB; a
 // job that does not say how much memory it needs gets 1 GB for each processor. It needs root.
-// Where the control groups are not of version 1, Slurm runs without them: see NeedCgroups.
 func StartSite(t testing.TB, n int, lines ...string) *Cluster {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("only root can connect the networks of machines, and give them control groups")
 	}
-	c := &Cluster{t: t, site: true, cgroups: true}
 	for _, name := range controllers() {
-		c.cgroups = c.cgroups && unix.Access("/sys/fs/cgroup/"+name+"/tasks", unix.W_OK) == nil
+		if err := unix.Access("/sys/fs/cgroup/"+name+"/tasks", unix.W_OK); err != nil {
+			t.Skipf("Slurm's control groups need those of version 1, and %s is not to be had here: %v", name, err)
+		}
 	}
-	return start(c, n, lines)
-}
-
-// NeedCgroups skips a test that depends on Slurm limiting and counting jobs by control groups.
-func (c *Cluster) NeedCgroups(t testing.TB) {
-	t.Helper()
-	if !c.cgroups {
-		t.Skip("needs control groups of version 1")
-	}
+	return start(&Cluster{t: t, site: true}, n, lines)
 }
 
 // dbd is the machine of the accounting's database.
@@ -45,22 +37,16 @@ const dbd = "dbd"
 // siteSettings are appended to settings. Slurm runs as root on the nodes.
 const siteSettings = `
 SlurmdUser=root
-TaskPlugin=task/affinity
+ProctrackType=proctrack/cgroup
+TaskPlugin=task/cgroup,task/affinity
 SelectTypeParameters=CR_Core_Memory
 DefMemPerCPU=1000
-JobAcctGatherType=jobacct_gather/linux
+JobAcctGatherType=jobacct_gather/cgroup
 JobAcctGatherFrequency=1
 AccountingStorageType=accounting_storage/slurmdbd
 AccountingStorageHost=DBD
 AccountingStoragePass=DIR/munge.sock
 Epilog=DIR/epilog
-`
-
-// cgroupSettings are appended to siteSettings.
-const cgroupSettings = `
-ProctrackType=proctrack/cgroup
-TaskPlugin=task/cgroup,task/affinity
-JobAcctGatherType=jobacct_gather/cgroup
 `
 
 const siteGroups = `CgroupPlugin=cgroup/v1
@@ -147,8 +133,8 @@ func (c *Cluster) writeSite() error {
 		os.WriteFile(conf, []byte(c.fill(siteDatabase)), 0o600), os.Chown(conf, c.uid, c.gid))
 }
 
-// siteNode reports whether a machine is a compute node of a site.
-func (c *Cluster) siteNode(name string) bool { return c.site && slices.Contains(c.Nodes, name) }
+// grouped reports whether a machine has control groups of its own.
+func (c *Cluster) grouped(name string) bool { return c.site && slices.Contains(c.Nodes, name) }
 
 // groups are the control groups of a node.
 func (c *Cluster) groups(node string) string { return "lam-" + filepath.Base(c.top) + "-" + node }
