@@ -44,6 +44,23 @@ func Within(path string, dirs []string) bool {
 	})
 }
 
+// Exempt reports whether an absolute path, or a directory above it, matches one of the patterns
+// (filepath.Match) or equals it. A pattern without a slash is compared with single names.
+func Exempt(path string, patterns []string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		for p := path; p != "/" && p != "."; p = filepath.Dir(p) {
+			name := p
+			if !strings.Contains(pattern, "/") {
+				name = filepath.Base(p)
+			}
+			if ok, _ := filepath.Match(pattern, name); ok || pattern == name { // a malformed pattern is a plain name
+				return true
+			}
+		}
+		return false
+	})
+}
+
 // SharedDir returns why dir counts as used by others too, "" when it does not. What others write there must
 // not be rolled back with a job that did not ask for it. dir and home, the user's home directory, have no
 // links; home may be empty.

@@ -13,11 +13,13 @@ const (
 	NoteOverrun     NoteKind = "overrun"     // see Overrun; it was not undone, and the job does not end with 0
 	NoteState       NoteKind = "state"       // a process differs from its image although it was restored, and the job does not end with 0
 	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
+	NoteOutput      NoteKind = "output"      // output was lost or repeated
 	NoteFile        NoteKind = "file"        // a file is not as it was
 	NoteOverwritten NoteKind = "overwritten" // the same, and a journal of its directory would have put it back
 	NoteDoubt       NoteKind = "doubt"       // it is not known whether a file is as it was
 	NoteCallback    NoteKind = "callback"    // a callback of the program failed
 	NoteAttribute   NoteKind = "attribute"   // a priority, a binding or a clock is not as it was
+	NoteInfo        NoteKind = "info"        // worth knowing, and the result is that of an undisturbed run
 	NoteMore        NoteKind = "more"        // stands for notes that were dropped
 )
 
@@ -26,13 +28,13 @@ func (k NoteKind) Severity() int {
 	switch k {
 	case NoteMore:
 		return 0
-	case NoteAttribute:
+	case NoteAttribute, NoteInfo:
 		return 1
 	case NoteCallback:
 		return 2
 	case NoteDoubt:
 		return 3
-	case NoteFile, NoteOverwritten:
+	case NoteFile, NoteOverwritten, NoteOutput:
 		return 4
 	case NoteDirectory:
 		return 5

@@ -99,6 +99,9 @@ type Spec struct {
 	Preflight    bool          `json:"preflight,omitempty"`
 	Promote      bool          `json:"promote,omitempty"`    // connections between pods move to the hosts' own network at checkpoints
 	StdinRank    Rank          `json:"stdin_rank,omitempty"` // the rank that reads the standard input
+
+	FilesExempt     []string `json:"files_exempt,omitempty"`            // patterns for Exempt: never rolled back, and never reported
+	FilesAsideLimit int64    `json:"files_aside_limit_bytes,omitempty"` // budget for what rollbacks set aside, 0 = the default
 }
 
 // Program is what some ranks of a job run. The fields are those of Spec.

@@ -82,6 +82,7 @@ func (p *Program) UnmarshalJSON(b []byte) error {
 func (s Spec) MarshalJSON() ([]byte, error) {
 	type plain Spec
 	s.Argv, s.Arg0, s.Env, s.Dir, s.FilesDirs = toTexts(s.Argv), toText(s.Arg0), toTexts(s.Env), toText(s.Dir), toTexts(s.FilesDirs)
+	s.FilesExempt = toTexts(s.FilesExempt)
 	return json.Marshal(plain(s))
 }
 
@@ -91,5 +92,5 @@ func (s *Spec) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(s)); err != nil {
 		return err
 	}
-	return decode(&s.Arg0, &s.Dir, s.Argv, s.Env, s.FilesDirs)
+	return decode(&s.Arg0, &s.Dir, s.Argv, s.Env, s.FilesDirs, s.FilesExempt)
 }

@@ -30,6 +30,9 @@ type Config struct {
 	// Block is how many bytes of a large file are kept together when a change of one of them is
 	// announced; the same for all users of the journals. 0: 64 KiB.
 	Block int64 `json:",omitempty"`
+
+	Exempt     []string `json:",omitempty"` // patterns for job.Exempt: what is neither rolled back nor reported
+	AsideLimit int64    `json:",omitempty"` // bytes that rollbacks may set aside on a file system. 0: 1 GiB
 }
 
 func (c Config) filled() Config {

@@ -6,9 +6,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
 )
 
 // Removed returns a name for a file that a program removed and still has open: it is in a
@@ -55,6 +58,21 @@ func (c Config) places() (all []string) {
 		all = append(all, filepath.Join(filepath.Dir(dir), PlacePrefix+c.Key), filepath.Join(dir, PlacePrefix+c.Key))
 	}
 	return all
+}
+
+// AsideDirs lists the directories in which rollbacks may have set data of a job aside. They exist
+// only while they hold something, and outlive the journals.
+func AsideDirs(c Config) (all []string) {
+	for _, place := range c.places() {
+		if dir := c.asideDir(place); !slices.Contains(all, dir) {
+			all = append(all, dir)
+		}
+	}
+	return all
+}
+
+func (c Config) asideDir(place string) string {
+	return filepath.Join(filepath.Dir(place), aside.Prefix+c.Key)
 }
 
 // stored is a link beside the journals, to a directory from which any cluster can restart the job.

@@ -190,6 +190,9 @@ func (v *volume) furnish() error {
 
 // volume returns where the journal of a name is, nil when the name is not covered.
 func (j *Journal) volume(s *spot) *volume {
+	if job.Exempt(s.path(), j.cfg.Exempt) {
+		return nil
+	}
 	for _, v := range j.volumes {
 		if v.mount == s.dir.mount && (v.covers(s.path()) || below(s.path(), v.place.path)) {
 			return v

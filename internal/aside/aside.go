@@ -1,0 +1,116 @@
+// Package aside guards the users' data when a job's files are rolled back. Every truncation,
+// replacement and removal goes through Store.Apply, which discards only what is known to be the job's
+// own, leaves alone what somebody else wrote, and keeps a copy of the rest.
+//
+// A store is a directory with two files for each item: ID holds the bytes, and ID.json says where they
+// came from. It exists only while it has items. Several nodes may use one store at a time.
+package aside
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/lampause/lampause/job"
+)
+
+// Prefix begins the name of a store; the key of the job's files follows.
+const Prefix = ".lampause.aside-"
+
+// DefaultLimit is the budget of a store, in bytes.
+const DefaultLimit = 1 << 30
+
+// leastCost is what an item counts against the budget at least. It bounds the number of files.
+const leastCost = 64 << 10
+
+// Writer says who wrote the bytes that a change discards.
+type Writer int
+
+// The writers, and what Apply does for each.
+const (
+	Unknown   Writer = iota // keep a copy within the budget, then make the change
+	Job                     // make the change
+	Other                   // keep a copy within the budget, as the resumed job may overwrite the file; change nothing
+	Overruled               // somebody else, but the user asked for the change: make it only after a copy, whatever the budget
+)
+
+// Range is the bytes of a file from At up to End.
+type Range struct {
+	At  int64 `json:"at"`
+	End int64 `json:"end"`
+}
+
+// Change is a truncation, replacement or removal of a regular file.
+type Change struct {
+	Path    string  // absolute, as the user knows the file
+	File    string  // leads to the file, such as /proc/self/fd/5; "" for Path
+	Ranges  []Range // what is discarded, ascending; nil for the whole file
+	Removes bool    // Do takes the file's name and leaves its contents, so a hard link keeps them
+	Writer  Writer
+	Do      func() error
+}
+
+// Outcome is what Apply did.
+type Outcome struct {
+	Left   bool  // the change was not made
+	Item   *Item // the copy; nil for none
+	Unkept error // why there is no copy although one was due; the user has to be told
+}
+
+// Store is where a job's discarded bytes are kept. It is not safe for concurrent use.
+type Store struct {
+	Dir   string
+	Limit int64                   // the budget in bytes; 0: DefaultLimit
+	Room  func(bytes int64) error // refuses a copy that the disk cannot spare; may be nil
+
+	used            int64
+	counted, pruned bool
+}
+
+// Apply makes a change as far as its Writer allows.
+//
+// Expected errors: that of Do; for Overruled, why no copy could be made.
+func (s *Store) Apply(c Change) (Outcome, error) {
+	out := Outcome{Left: c.Writer == Other}
+	if c.Writer != Job {
+		c.File = cmp.Or(c.File, c.Path)
+		out.Item, out.Unkept = s.keep(c)
+	}
+	switch {
+	case out.Left:
+		return out, nil
+	case c.Writer == Overruled && out.Unkept != nil:
+		return Outcome{Left: true}, fmt.Errorf("set %s aside: %w", c.Path, out.Unkept)
+	}
+	return out, c.Do()
+}
+
+// ErrLimit says that a copy does not fit into the budget.
+var ErrLimit = errors.New("over the limit for data that is set aside (--files-aside-limit)")
+
+// reserve takes bytes from the budget. It makes room only by dropping what is in its file again.
+func (s *Store) reserve(bytes int64) error {
+	limit, cost := cmp.Or(s.Limit, DefaultLimit), max(bytes, leastCost)
+	if !s.counted {
+		items, err := List(s.Dir)
+		if err != nil {
+			return err
+		}
+		s.used, s.counted = 0, true
+		for _, it := range items {
+			s.used += max(it.Bytes, leastCost)
+		}
+	}
+	if s.used+bytes <= limit {
+		s.used += cost
+		return nil
+	}
+	if s.pruned || bytes > limit {
+		return fmt.Errorf("%s: %w of %s", job.SizeText(bytes), ErrLimit, job.SizeText(limit))
+	}
+	s.pruned, s.counted = true, false
+	if err := prune(s.Dir, func(it Item) bool { return !it.Others }); err != nil {
+		return err
+	}
+	return s.reserve(bytes)
+}

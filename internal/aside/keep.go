@@ -1,0 +1,138 @@
+package aside
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// keep stores what a change discards. It returns no item if that is nothing.
+func (s *Store) keep(c Change) (*Item, error) {
+	from, err := os.OpenFile(c.File, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer from.Close()
+	m, err := describe(from, c)
+	if err != nil || m.Bytes == 0 {
+		return nil, err
+	}
+	if c.Writer != Overruled {
+		if s.Room != nil {
+			if err := s.Room(m.Bytes); err != nil {
+				return nil, err
+			}
+		}
+		if err := s.reserve(m.Bytes); err != nil {
+			return nil, err
+		}
+	}
+	if err := os.Mkdir(s.Dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	it := m.item(s.Dir, strings.ToLower(rand.Text()[:10]))
+	if !c.Removes || c.Writer == Other || os.Link(c.File, it.File) != nil {
+		err = m.copyTo(it.File, from)
+	}
+	if err == nil {
+		err = m.save(it.File + suffix)
+	}
+	if err != nil {
+		return nil, errors.Join(err, Remove(it))
+	}
+	return &it, nil
+}
+
+// describe finds the data that a change discards; holes need no copy.
+func describe(f *os.File, c Change) (manifest, error) {
+	st, err := f.Stat()
+	if err != nil {
+		return manifest{}, err
+	}
+	m := manifest{Path: []byte(c.Path), Time: time.Now().UTC(), Mode: st.Mode().Perm(), Others: c.Writer != Unknown}
+	if c.Ranges == nil {
+		c.Ranges = []Range{{0, st.Size()}}
+	}
+	for i, r := range c.Ranges {
+		if i == 0 {
+			m.Span.At = r.At
+		}
+		m.Span.End = min(r.End, st.Size())
+		data, err := dataIn(f, Range{r.At, m.Span.End})
+		if err != nil {
+			return m, err
+		}
+		m.Data = append(m.Data, data...)
+	}
+	for _, r := range m.Data {
+		m.Bytes += r.End - r.At
+	}
+	m.Whole = len(c.Ranges) == 1 && m.Span == Range{0, st.Size()}
+	return m, nil
+}
+
+// dataIn returns the parts of a range that are no holes.
+func dataIn(f *os.File, r Range) (data []Range, err error) {
+	for r.At < r.End {
+		at, err := f.Seek(r.At, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) || err == nil && at >= r.End {
+			break
+		}
+		if err == nil {
+			r.At, err = f.Seek(at, unix.SEEK_HOLE)
+		}
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, Range{at, min(r.At, r.End)})
+	}
+	return data, nil
+}
+
+// copyTo writes the data into a new file, which begins where the span does.
+func (m manifest) copyTo(name string, from *os.File) (err error) {
+	to, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, m.Mode|0o600)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err = errors.Join(err, to.Close()); err != nil {
+			_ = os.Remove(name) // incomplete
+		}
+	}()
+	for _, r := range m.Data {
+		if _, err := from.Seek(r.At, io.SeekStart); err != nil {
+			return err
+		}
+		if _, err := to.Seek(r.At-m.Span.At, io.SeekStart); err != nil {
+			return err
+		}
+		if _, err := io.CopyN(to, from, r.End-r.At); err != nil { // shares blocks where the file system can
+			return err
+		}
+	}
+	if err := to.Truncate(m.Span.End - m.Span.At); err != nil || !m.Others {
+		return err
+	}
+	return to.Sync()
+}
+
+// save makes the manifest appear whole.
+func (m manifest) save(name string) error {
+	text, err := json.Marshal(format.Stamp(m))
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(name+".new", text, 0o600); err != nil {
+		_ = os.Remove(name + ".new") // incomplete, if it is there
+		return err
+	}
+	return os.Rename(name+".new", name)
+}
