@@ -3,6 +3,7 @@ package pause
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -117,6 +119,7 @@ func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 				return err
 			}
 			clearRseq(c, r, have, want)
+			expectNewIDs(c, f, r, want)
 			for at := 0; at < len(have); at += pageSize {
 				if !bytes.Equal(have[at:at+pageSize], want[at:at+pageSize]) {
 					k := at
@@ -134,6 +137,42 @@ func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// expectNewIDs updates want, the checkpoint's copy of range r, for threads that a rollback has created
+// with another id, as it must without privilege: the C library's copy of the id has to be the new one.
+func expectNewIDs(c *captured, f *proc.Frozen, r kernel.Range, want []byte) {
+	for _, was := range c.image.Threads {
+		if !r.Contains(was.ClearTID) || f.Thread(was.TID) != nil {
+			continue
+		}
+		word := want[was.ClearTID-r.Start:]
+		for _, th := range f.Threads {
+			if kernel.Words(&th.Regs) == was.Regs && int(binary.LittleEndian.Uint32(word)) == was.TID {
+				binary.LittleEndian.PutUint32(word, uint32(th.TID))
+			}
+		}
+	}
+}
+
+// TestThreadWithNewID rolls back past the end of a thread whose id an ordinary user cannot choose. The
+// word that the kernel clears gets the new id if it held the old one, and is left alone otherwise.
+func TestThreadWithNewID(t *testing.T) {
+	for _, word := range []string{"id", "lock"} {
+		t.Run(word, func(t *testing.T) {
+			p := start(t, build(t, "leaves"), word)
+			pod, dir := newPodBacked(t, nil, BackingCopy, p)
+			checkpoint(t, pod, dir, 1)
+			if err := os.WriteFile(p.gate, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			await(t, "the thread ends", func() bool {
+				tids, err := proc.Tasks(p.pid())
+				return err == nil && len(tids) == 1
+			})
+			rollbackCompared(t, pod, 1)
+		})
 	}
 }
 

@@ -108,9 +108,14 @@ func makeThread(ctx context.Context, f *proc.Frozen, p *image.Process, t *image.
 			p.PTimers[i].TID = st.Inner()
 		}
 	}
+	old := t.TID
 	t.TID = st.Inner()
 	if t.ClearTID == 0 {
 		return th, nil
+	}
+	var word [4]byte // glibc keeps the id here, but musl a lock
+	if err := f.ReadMem(t.ClearTID, word[:]); err != nil || int(binary.LittleEndian.Uint32(word[:])) != old {
+		return th, err
 	}
 	return th, f.WriteMem(t.ClearTID, binary.LittleEndian.AppendUint32(nil, uint32(t.TID)))
 }
