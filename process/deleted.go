@@ -127,7 +127,7 @@ func (x *Descriptions) makeDeleted(root string, want []image.DeletedEntry) (err 
 		}
 		if errors.Is(err, unix.EEXIST) {
 			name = name[:min(len(name), 200)] + ".lam-" + rand.Text()[:8]
-			x.Note(job.Notef(job.NoteFile, "%s was deleted, and another file has that name: /proc shows it with .lam- and some letters behind", e.Path))
+			x.Note(job.Notef(job.NoteInfo, "%s was deleted, and another file has that name: /proc shows it with .lam- and some letters behind", e.Path))
 			err = makeEntry(dir, name, e)
 		}
 		if err != nil {

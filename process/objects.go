@@ -181,6 +181,6 @@ func MoveAway(root, name string, note func(job.Note)) error {
 	if err := os.Rename(root+name, root+name+MovedSuffix); err != nil {
 		return err
 	}
-	note(job.Notef(job.NoteFile, "%s did not exist at the epoch: renamed to %s", name, name+MovedSuffix))
+	note(job.Notef(job.NoteInfo, "%s did not exist at the epoch: renamed to %s", name, name+MovedSuffix))
 	return nil
 }

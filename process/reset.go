@@ -247,7 +247,7 @@ func (x *Descriptions) resetTimerfd(fd int, t *image.TimerState) error {
 // resetNetlink puts a netlink socket back, and says so if it has missed announcements.
 func (x *Descriptions) resetNetlink(fd int, n *image.NetlinkEnd) error {
 	if len(n.Groups) > 0 {
-		x.Note(job.Notef(job.NoteFile, "netlink socket of protocol %d: changes that were announced to its groups %v since the checkpoint are not told", n.Protocol, n.Groups))
+		x.Note(job.Notef(job.NoteInfo, "netlink socket of protocol %d: changes that were announced to its groups %v since the checkpoint are not told", n.Protocol, n.Groups))
 	}
 	return message.ResetNetlink(x.Sys, fd, n)
 }

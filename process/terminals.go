@@ -33,7 +33,7 @@ func (x *Descriptions) makePty(id int) error {
 			return err
 		}
 		if n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN); err == nil && n != m.Pty.Number && m.Pty.Mode != 0 {
-			x.Note(job.Notef(job.NoteFile, "pseudo-terminal /dev/pts/%d is /dev/pts/%d now", m.Pty.Number, n))
+			x.Note(job.Notef(job.NoteInfo, "pseudo-terminal /dev/pts/%d is /dev/pts/%d now", m.Pty.Number, n))
 		}
 	}
 	if err := pty.Permit(x.FD(master), x.Terminal(p.ID)); err != nil { // Reset forbids it again

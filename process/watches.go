@@ -91,7 +91,7 @@ func (x *Descriptions) tellChange(file int, w *image.Watch) error {
 	default:
 		return nil
 	}
-	x.Note(job.Notef(job.NoteFile, "%s changed since the epoch, and the program, which watches it, is not told", w.Path))
+	x.Note(job.Notef(job.NoteDoubt, "%s changed since the epoch, and the program, which watches it, is not told", w.Path))
 	return nil
 }
 

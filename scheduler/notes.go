@@ -28,12 +28,6 @@ func WorstNotes(lists ...[]job.Note) []job.Note {
 	return all
 }
 
-// suspect reports whether the job's result may be wrong for a reason that nobody could be warned of in
-// advance. Such a job does not end with 0.
-func (j *Job) suspect() bool {
-	return slices.ContainsFunc(j.Notes, func(n job.Note) bool { return n.Kind == job.NoteOverrun || n.Kind == job.NoteState })
-}
-
 // The number of consecutive failed checkpoints after which the user is warned. A transient cause, such as a
 // connection that is being set up, gets more time than a permanent one.
 const (

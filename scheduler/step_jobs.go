@@ -137,10 +137,7 @@ func (t *txn) end(c *End) *apierror.Error {
 // conductor then takes its pods away and retires it.
 func (t *txn) finish(j *Job, c *End) {
 	t.voidCheckpoint(j, "the job ended")
-	code := c.Code
-	if code == 0 && j.suspect() {
-		code = job.ExitInternal
-	}
+	code := job.Verdict(c.Code, job.FilePolicy(j.Spec.Files), j.Notes)
 	j.Unheard = !c.Keep && j.Spec.NoQuorum > 0 && len(j.Epochs) > 0
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages = &code, c.Reason, c.Exits, c.Own, c.Keep || j.Unheard
 	j.State, j.Recovery, j.Suspended, j.YieldsTo, j.Silent = job.Done, nil, false, 0, ""
@@ -301,7 +298,7 @@ func (t *txn) adopt(from *Job) (*Job, *apierror.Error) {
 	j := &Job{
 		ID: from.ID, Born: from.Born, Key: from.Key, Spec: from.Spec, State: job.Failed, ExitCode: &code, Incarnation: from.Incarnation,
 		LastEpoch: from.LastEpoch, Shared: from.Shared, Recoveries: from.Recoveries, Retired: true, KeepImages: true,
-		SubmittedMS: from.SubmittedMS,
+		SubmittedMS: from.SubmittedMS, Notes: WorstNotes(from.Notes),
 	}
 	for i, p := range from.Pods { // pods keep their old names, which the ranks know
 		j.Pods = append(j.Pods, newPod(cmp.Or(j.Born, j.ID), job.PodIndex(i), job.PodPlacement{Ranks: p.Ranks, Slots: p.Slots, Room: p.Room}, 0))

@@ -51,7 +51,7 @@ func (c *cluster) Start(context.Context, job.Program, Around) (Program, error) {
 	return c, nil
 }
 
-func (c *cluster) Restart(ctx context.Context, _ *image.JobDir, e job.Epoch, _ Around) (Program, []string, error) {
+func (c *cluster) Restart(ctx context.Context, _ *image.JobDir, e job.Epoch, _ Around) (Program, []job.Note, error) {
 	if c.from = e; c.cancel {
 		c.system.set(func() { c.system.outlook.Fate = Cancelled })
 		c.signals <- unix.SIGTERM

@@ -327,10 +327,11 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 		}
 	}
 	doubled := c.streams.doubled(&mark)
-	var notes []string
+	var notes []job.Note
 	var err error
 	around := c.around()
 	around.Printed = mark.Printed
+	around.Exact = mark.Last && !slices.ContainsFunc(c.step.Record.Runs, func(r Run) bool { return r.From >= e })
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {
 		err = fmt.Errorf("restart from checkpoint %d in %s: %w", e, c.step.Dir, err)
 		c.streams.drop()
@@ -342,9 +343,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	for _, path := range doubled {
 		c.Say("what the program wrote to " + path + " after that checkpoint may be there twice")
 	}
-	for _, n := range notes {
-		c.tell("%s", n)
-	}
+	c.report(notes)
 	return nil
 }
 

@@ -91,7 +91,7 @@ type actor struct {
 
 func (a *actor) Start(context.Context, job.Program, Around) (Program, error) { return a, nil }
 func (a *actor) Check(context.Context, *image.JobDir, job.Epoch) error       { return nil }
-func (a *actor) Restart(context.Context, *image.JobDir, job.Epoch, Around) (Program, []string, error) {
+func (a *actor) Restart(context.Context, *image.JobDir, job.Epoch, Around) (Program, []job.Note, error) {
 	return a, nil, nil
 }
 

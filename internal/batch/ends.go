@@ -125,6 +125,7 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	if err := errors.Join(c.program.Close(), c.streams.drain()); err != nil { // nobody writes any more
 		return 0, err
 	}
+	e.status = c.verdict(e.status)
 	m := Mark{Ran: c.ran(), Node: nodeName(), Last: true}
 	err := c.streams.ended(&m)
 	if err == nil {

@@ -41,6 +41,8 @@ type Around struct {
 	Step string
 	// Printed is the value that Hooks.Standing got at the epoch of a restart.
 	Printed string
+	// Exact says that the program has not run since the epoch of a restart.
+	Exact bool
 }
 
 // Engine starts programs so that they can be checkpointed, and restarts them.
@@ -55,7 +57,7 @@ type Engine interface {
 	//
 	// Precondition: Check found nothing.
 	// Expected errors: image.ErrMismatch, when another node may do.
-	Restart(ctx context.Context, images *image.JobDir, epoch job.Epoch, a Around) (Program, []string, error)
+	Restart(ctx context.Context, images *image.JobDir, epoch job.Epoch, a Around) (Program, []job.Note, error)
 }
 
 // ErrLost means that a program lost the nodes it ran on, and did not end by itself.

@@ -107,6 +107,8 @@ type Record struct {
 	Marks   map[job.Epoch]Mark `json:"marks"`              // what belongs to each image
 	Cluster bool               `json:"cluster,omitempty"`  // as in Config
 	Late    *Late              `json:"late,omitempty"`     // nil unless it has ended without its script
+
+	Findings []job.Note `json:"findings,omitempty"` // of all its restarts, for job.Verdict
 }
 
 // Run is one run of a step.

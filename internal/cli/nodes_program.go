@@ -67,7 +67,7 @@ func (n *onNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) er
 }
 
 // Restart implements batch.Engine.
-func (n *onNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []string, error) {
+func (n *onNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
 	p, err := n.run(ctx, a, &control.Shared{Dir: images.Path(), Epoch: e})
 	return p, nil, err
 }

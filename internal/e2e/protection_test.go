@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/job"
 )
 
 // talker is a client whose messages are read while it runs.
@@ -90,8 +91,8 @@ func TestWhatIsNotPromisedIsSaid(t *testing.T) {
 			err := k.cmd.Wait()
 			t.Logf("%v:\n%s", k.cmd.Args, k.said())
 			for _, text := range []string{"1 recovery", "results.0: it was overwritten", "with --files-dir DIR"} {
-				if err != nil || strings.Count(k.said(), text) != 1 {
-					t.Errorf("%v ended with %v, and not once with %q", k.cmd.Args, err, text)
+				if k.cmd.ProcessState.ExitCode() != job.ExitInternal || strings.Count(k.said(), text) != 1 {
+					t.Errorf("%v ended with %v, want status 70, and once %q", k.cmd.Args, err, text)
 				}
 			}
 		}

@@ -78,7 +78,11 @@ func layers() []struct {
 		{"internal/mpilib", nil, "a leaf"},
 		{"internal/config", []string{"internal/nearest"}, "a leaf"},
 		{"internal/batch", []string{"job", "image", "journal", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/engine", []string{
+			"job", "image", "journal", "migrate", "pause", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
+		}, "what a cluster and a single program do alike"},
 		{"internal/solo", []string{
+			"internal/engine",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
 			"internal/nsinit", "internal/pid1", "internal/proc", "internal/readers", "internal/statefile", "internal/stream",
 		}, "one program without a cluster; knows no command line and no daemon"},
@@ -89,7 +93,7 @@ func layers() []struct {
 		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
 		{"internal/doctor", []string{"job", "internal/kernel", "internal/mpich", "internal/paths", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
-			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor",
+			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
 			"internal/remote", "internal/statefile", "internal/stream", "internal/trust",

@@ -2,10 +2,12 @@ package solo
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
@@ -31,7 +34,9 @@ type carried struct {
 	ns         *nsinit.Namespace
 	inner, pid int
 	pod        *pause.Pod
-	files      *undo
+	files      *undo.Driver
+	temp       string    // belongs to the images
+	newest     job.Epoch // that a run may resume from
 	given      []pause.External
 	tried      job.Epoch // the last one
 
@@ -51,7 +56,10 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	files := watch(ctx, n, a.Files, a.Temp)
+	files, _, err := watch(ctx, n, a.Files) // the first checkpoint says if there is no witness
+	if err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
 	requests, heard, _ := hear(a) // on failure, the program finds out when it asks
 	defer func() {
 		if err != nil {
@@ -63,7 +71,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
 	}
-	c, err := newCarried(files, started.Inner, started.PID, a)
+	c, err := newCarried(n, files, started.Inner, started.PID, a)
 	if err = errors.Join(err, started.Pidfd.Close()); err == nil {
 		err = c.Signal(unix.SIGCONT)
 	}
@@ -94,7 +102,7 @@ func (Engine) Check(ctx context.Context, images *image.JobDir, e job.Epoch) erro
 }
 
 // Restart implements batch.Engine.
-func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (_ batch.Program, notes []string, err error) {
+func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (_ batch.Program, notes []job.Note, err error) {
 	img, err := images.Open(e, 0)
 	if err != nil {
 		return nil, nil, err
@@ -104,36 +112,51 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	if err != nil {
 		return nil, nil, err
 	}
-	files := watch(ctx, n, a.Files, a.Temp)
-	stay, err := files.back(ctx, e)
+	files, stay, err := rollBackFiles(ctx, n, e, a)
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
 	}
-	how := migrate.Config{Files: job.FilesTruncate, Undone: files.undone, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
+	how := migrate.Config{Files: job.FilesTruncate, Undone: files.Undone, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
 	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, &Extras{stdio: a.Stdio})
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	root := img.Manifest().Ranks[0]
-	c, err := newCarried(files, root, built.PIDs()[root], a)
+	c, err := newCarried(n, files, root, built.PIDs()[root], a)
 	requests, _, deaf := hear(a)
 	if deaf != nil {
-		stay = append(stay, deaf.Error())
+		stay = append(stay, job.Note{Kind: job.NoteInfo, Text: deaf.Error()})
 	}
 	var late []string
 	if err == nil {
-		c.requests = requests
+		c.requests, c.newest = requests, e
 		late, err = built.Release(ctx)
 	}
 	if err = errors.Join(err, built.Close()); err != nil {
 		return nil, nil, errors.Join(err, requests.Close(), n.Close())
 	}
-	return c, slices.Concat(stay, job.Texts(built.Notes), late), nil
+	return c, slices.Concat(stay, built.Notes, job.Notes(job.NoteCallback, late...)), nil
+}
+
+// rollBackFiles starts the witness in n, and restores the files to their state at an epoch.
+func rollBackFiles(ctx context.Context, n *nsinit.Namespace, e job.Epoch, a batch.Around) (*undo.Driver, []job.Note, error) {
+	files, _, err := watch(ctx, n, a.Files)
+	if err != nil {
+		return nil, nil, err
+	}
+	notes, err := files.RollBack(ctx, undo.Target{Epoch: e, Claim: rand.Text(), Exact: a.Exact})
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := files.Invalidate(ctx); err != nil {
+		notes = append(notes, job.Notef(job.NoteInfo, "old journals of files stay: %v", err))
+	}
+	return files, notes, nil
 }
 
 // newCarried makes the pod of a program that does not run yet.
-func newCarried(files *undo, inner, pid int, a batch.Around) (*carried, error) {
-	c := &carried{ns: files.ns, files: files, inner: inner, pid: pid}
+func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
+	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid}
 	for i, f := range a.Stdio {
 		var st unix.Stat_t
 		if err := unix.Fstat(int(f.Fd()), &st); err != nil {
@@ -216,7 +239,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	k.Standing = func() error {
 		err := h.Standing("")
 		if err == nil {
-			stay, err = c.files.begin(ctx, k.Epoch, c.pod)
+			stay, err = c.beginFiles(ctx, k.Epoch)
 		}
 		return err
 	}
@@ -228,10 +251,29 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	if err := k.Take(ctx, c.pod, images, Outsiders{given: c.given}, image.Options{Direct: true}); err != nil {
 		return batch.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
 	}
-	if err := c.files.committed(ctx, k.Epoch); err != nil && !last { // with last, its init may be gone
+	oldest := c.newest // two images are kept
+	c.newest = k.Epoch
+	if err := c.files.Drop(ctx, oldest); err != nil && !last { // with last, its init may be gone
 		stay = append(stay, "old journals of files stay: "+err.Error())
 	}
 	return batch.Saved{
 		Notes: append(stay, k.Notes...), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
 	}, nil
+}
+
+// beginFiles starts the journal of epoch e while the program is frozen, and lists what a restart from the
+// epoch will not restore.
+func (c *carried) beginFiles(ctx context.Context, e job.Epoch) ([]string, error) {
+	writers, err := writersOf(c.pod)
+	if err != nil {
+		return nil, err
+	}
+	stay, err := c.files.Begin(ctx, e, 0, writers)
+	for _, path := range stay.Outside {
+		if !job.Within(path, []string{c.temp}) {
+			stay.Notes = append(stay.Notes, fmt.Sprintf("files in %s do not go back with the program when a run is killed, as it runs in %s", filepath.Dir(path), c.files.Files.Dirs[0]))
+		}
+	}
+	slices.Sort(stay.Notes)
+	return slices.Compact(stay.Notes), err
 }

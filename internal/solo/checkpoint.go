@@ -59,11 +59,11 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files string, extra Outs
 	if c.Epoch, err = d.Next(); err != nil {
 		return nil, err
 	}
-	way, err := wayOf(c.PID, files)
+	way, err := filesOf(c.PID, files)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, way.close()) }()
+	defer func() { err = errors.Join(err, way.Close()) }()
 	c.Standing = func() (err error) {
 		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch))
 		return err
@@ -71,7 +71,7 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files string, extra Outs
 	if err := c.Take(ctx, pod, d, extra, o); err != nil {
 		return nil, err
 	}
-	if err := way.prune(); err != nil {
+	if err := way.Prune(); err != nil {
 		c.Notes = append(c.Notes, "old journals of files stay: "+err.Error())
 	}
 	return c, nil

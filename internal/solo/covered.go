@@ -1,6 +1,7 @@
 package solo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -29,7 +29,11 @@ type covered struct {
 	Why   string         `json:"why,omitempty"`   // why files are not rolled back, for the user
 	Epoch job.Epoch      `json:"epoch,omitempty"` // of the journal that belongs to an image; 0: none
 
-	final bool // the program has ended by itself
+	Findings []job.Note  `json:"findings,omitempty"` // in an image: those of the rollbacks and restarts before it
+	Log      findingsLog `json:"log,omitempty"`      // in filesEnv
+
+	log   *os.File // keeps Log
+	final bool     // the program has ended by itself
 }
 
 // coveredBy reads the state in an image.
@@ -62,17 +66,29 @@ func coveredAround(pid int) (c covered, init int, err error) {
 // start makes namespaces for a program whose files are covered. It is not an error if their changes
 // cannot be witnessed; the result none then says why.
 func (c *covered) start(ctx context.Context) (n *nsinit.Namespace, none, err error) {
-	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why})
+	if c.Log, c.log, err = newFindingsLog(); err != nil {
+		return nil, nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, c.log.Close())
+		}
+	}()
+	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why, Log: c.Log})
 	if err != nil {
 		return nil, nil, err
 	}
 	if n, err = StartNamespace(ctx, filesEnv+"="+string(text)); err != nil {
 		return nil, nil, err
 	}
-	if u := watch(ctx, n, c.Files, ""); u.none != nil {
-		none = fmt.Errorf("files in %s get only their length back, not their contents: %w", c.Files.Dirs[0], u.none)
+	files, none, err := watch(ctx, n, c.Files)
+	switch {
+	case err != nil:
+		return nil, nil, errors.Join(err, n.Close())
+	case none == nil || len(c.Files.Dirs) == 0:
+		return n, nil, nil
 	}
-	return n, none, nil
+	return n, errors.New(files.Unprotected(none)), nil
 }
 
 // unseen removes journals that no witness keeps up to date, so that no checkpoint relies on them.
@@ -83,15 +99,17 @@ func (c *covered) unseen(none error) (note string) {
 // ended turns the end of the program into our exit code.
 func (c *covered) ended(ws unix.WaitStatus, err error) error {
 	c.final = err == nil && !ws.Signaled()
-	if code := exitCode(ws); err == nil && code != 0 {
-		return &apierror.Exit{Code: code}
+	if err != nil {
+		return err
 	}
-	return err
+	findings, err := c.Log.read()
+	return cmp.Or(verdict(exitCode(ws), findings), err)
 }
 
 // end removes the journals if the files are final or no image can need them. Nothing runs in the
 // namespaces any more.
 func (c *covered) end() {
+	_ = c.log.Close() // only memory
 	if len(c.Files.Dirs) == 0 || !c.final && c.begun() {
 		return
 	}

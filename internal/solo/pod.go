@@ -21,7 +21,7 @@ func NewPod(sys *kernel.Sys, pid int, files string, extra Outsiders, own ...stri
 }
 
 // newPodWith is NewPod for a rollback that also restores files.
-func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *wayBack, own ...string) (*pause.Pod, error) {
+func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *procFiles, own ...string) (*pause.Pod, error) {
 	dirs, err := temporary(pid)
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *wa
 		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed,
 	}
 	if way != nil {
-		cfg.Undone, cfg.Undo = way.undone, way.undo
+		cfg.Undone, cfg.Undo = way.Undone, way.rollBack
 	}
 	p := pause.New(cfg)
 	if _, err := setRanks(p, pid, extra); err != nil {

@@ -63,11 +63,12 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		return err
 	}
 	defer func() { err = errors.Join(err, closeImage()) }()
-	way, c, err := again(ctx, img.Manifest().PMI, o.Files)
+	way, err := filesAgain(ctx, img.Manifest().PMI, o)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, way.close()) }()
+	defer func() { err = errors.Join(err, way.Close()) }()
+	c := &way.program
 	n, none, err := c.start(ctx)
 	if err != nil {
 		return err
@@ -79,12 +80,12 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		return err
 	}
 	if none != nil {
-		way.notes = append(way.notes, c.unseen(none))
+		way.notes = append(way.notes, job.Note{Kind: job.NoteInfo, Text: c.unseen(none)})
 	}
 	defer func() { err = errors.Join(err, built.Close()) }()
 	m := img.Manifest()
 	root := m.Ranks[0]
-	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Bytes, Notes: slices.Concat(way.notes, built.sockets.Notes, job.Texts(built.Notes)), TimesMS: map[string]float64{}}
+	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Bytes, Notes: slices.Concat(job.Texts(way.notes), built.sockets.Notes), TimesMS: map[string]float64{}}
 	for name, d := range built.Times {
 		r.TimesMS[name] = float64(d.Microseconds()) / 1000
 	}
@@ -101,7 +102,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		_ = unix.Kill(front, unix.SIGWINCH) //nolint:errcheck // it may have ended
 	}
 	r.RestoreMS = msSince(begin)
-	if err := errors.Join(writePID(o.PIDFile, r.PID), started(r), way.close()); err != nil {
+	if err := errors.Join(writePID(o.PIDFile, r.PID), started(r), way.Close()); err != nil {
 		return err
 	}
 	return c.ended(attend(ctx, n, root, r.PID, signals))
@@ -147,18 +148,20 @@ func (r *Rebuilt) Close() error {
 }
 
 // rebuildWith is Rebuild for processes whose files are restored first.
-func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, way *wayBack, extra *Extras) (*Rebuilt, error) {
-	if way.to > 0 { // a damaged image must not cost the files their newest state
+func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
+	if way.Plays() { // a damaged image must not cost the files their newest state
 		if err := img.Verify(ctx, Workers); err != nil {
 			return nil, err
 		}
 	}
-	if err := way.undo(ctx); err != nil {
+	if err := way.rollBack(ctx); err != nil {
 		return nil, err
 	}
-	built, err := Rebuild(ctx, kernel.New(nil), n, img, migrate.Config{Files: way.policy, Undone: way.undone}, extra)
+	built, err := Rebuild(ctx, kernel.New(nil), n, img, migrate.Config{Files: way.policy, Undone: way.Undone}, extra)
 	if err == nil {
-		if err = way.forget(ctx); err != nil {
+		way.notes = append(way.notes, built.Notes...)
+		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))
+		if err = errors.Join(way.restored(ctx), way.program.Log.add(findings)); err != nil {
 			err = errors.Join(err, built.Close())
 		}
 	}

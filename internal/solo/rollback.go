@@ -24,7 +24,12 @@ type Rollback struct {
 	RollbackMS    float64   `json:"rollback_ms"`
 	RestoredBytes int64     `json:"restored_bytes"`
 	Notes         []string  `json:"notes,omitempty"` // files that are not as they were
+
+	findings []job.Note
 }
+
+// Verdict is the error with which the command ends after its report, nil if everything was restored.
+func (r *Rollback) Verdict() error { return verdict(0, r.findings) }
 
 // killTree kills a process with its descendants.
 func killTree(pid int) error {
@@ -39,11 +44,11 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 	if err != nil {
 		return nil, err
 	}
-	way, err := wayOf(pid, files)
+	way, err := filesOf(pid, files)
 	if err != nil {
 		return nil, errors.Join(err, img.Close())
 	}
-	defer func() { err = errors.Join(err, way.close()) }()
+	defer func() { err = errors.Join(err, way.Close()) }()
 	written := img.Written()
 	pod, err := podOf(ctx, pid, img, way, extra)
 	if err != nil {
@@ -51,7 +56,7 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 	}
 	defer func() { err = errors.Join(err, pod.Close()) }()
 	limit := opLimit
-	if way.to > 0 {
+	if way.Plays() {
 		limit = filesLimit
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit+job.ReadingMax(written.Size()))
@@ -66,8 +71,11 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 	if errors.As(err, &refusal) { // nothing was touched: they run on when the pod is closed
 		return nil, explain(err)
 	}
+	var findings []job.Note
 	if err == nil {
-		err = way.forget(ctx)
+		way.notes = append(way.notes, r.Notes...)
+		findings = job.Findings(way.policy, way.notes)
+		err = errors.Join(way.restored(ctx), way.program.Log.add(findings))
 	}
 	var part *participants
 	if err == nil {
@@ -77,7 +85,7 @@ func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) 
 		return nil, errors.Join(fmt.Errorf("process %d is lost; restart it from the image: %w", pid, err), killTree(pid))
 	}
 	took := msSince(begin)
-	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(way.notes, job.Texts(r.Notes), part.end(ctx, false))}, nil
+	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(job.Texts(way.notes), part.end(ctx, false)), findings: findings}, nil
 }
 
 // release tells the program of process pid that it was rolled back, and lets it go on.
@@ -100,7 +108,7 @@ func release(ctx context.Context, pod *pause.Pod, pid int) (*participants, error
 const filesLimit = 10 * opLimit
 
 // podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.
-func podOf(ctx context.Context, pid int, img *image.Reader, way *wayBack, extra Outsiders) (*pause.Pod, error) {
+func podOf(ctx context.Context, pid int, img *image.Reader, way *procFiles, extra Outsiders) (*pause.Pod, error) {
 	if err := img.Verify(ctx, Workers); err != nil {
 		return nil, err
 	}
@@ -108,7 +116,7 @@ func podOf(ctx context.Context, pid int, img *image.Reader, way *wayBack, extra 
 	if err != nil {
 		return nil, err
 	}
-	way.aim(state)
+	way.aim(state, job.ConflictLeave)
 	pod, err := newPodWith(kernel.New(nil), pid, string(way.policy), extra, way)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -38,23 +40,21 @@ func TestNotUndone(t *testing.T) {
 	for name, seen := range map[string]bool{"no witness": false, "unknown epoch": true} {
 		t.Run(name, func(t *testing.T) {
 			files, file := noted(t)
-			u := &undo{files: files, none: witness.ErrNone}
+			d := &undo.Driver{Files: files, Witness: undo.Absent(witness.ErrNone)}
 			if seen {
 				n, err := StartNamespace(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer func() { _ = n.Close() }()
-				if u = watch(t.Context(), n, files, ""); u.none != nil {
-					t.Fatal(u.none)
+				var none error
+				if d, none, err = watch(t.Context(), n, files); none != nil || err != nil {
+					t.Fatal(none, err)
 				}
 			}
-			notes, err := u.back(t.Context(), 1)
-			if err != nil || len(notes) != 1 || u.undone(file) {
+			notes, err := d.RollBack(t.Context(), undo.Target{Epoch: 1, Claim: "test"})
+			if err = errors.Join(err, d.Invalidate(t.Context())); err != nil || len(job.Findings(job.FilesUndo, notes)) != 1 || d.Undone(file) {
 				t.Errorf("notes %q, error %v", notes, err)
-			}
-			if seen != (u.none == nil) {
-				t.Errorf("from the next checkpoint on: %v", u.none)
 			}
 			j, err := journal.Find(files)
 			if errors.Is(err, fs.ErrNotExist) && !seen {
@@ -78,9 +78,12 @@ func TestFilesStayHalfBack(t *testing.T) {
 	if err := os.Truncate(filepath.Join(filepath.Dir(filepath.Dir(file)), journal.PlacePrefix+files.Key, "playing"), 2); err != nil {
 		t.Fatal(err)
 	}
-	w := findWay(covered{Files: files}, "seek")
-	defer func() { _ = w.close() }()
-	if err := errors.Join(w.none, w.undo(t.Context())); err != nil {
+	d, err := undo.Find(files, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = d.Close() }()
+	if _, err := d.Play(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(file); err != nil {

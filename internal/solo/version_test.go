@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/journal"
@@ -19,13 +20,13 @@ func TestJournalVersion(t *testing.T) {
 	state, err := json.Marshal(covered{Files: files, Epoch: 2})
 	formattest.Must(t, err, os.Remove(place+"/version"), os.Symlink("99", place+"/version"))
 	before := progtest.Tree(t, top)
-	_, _, err = again(t.Context(), state, "undo")
+	_, err = filesAgain(t.Context(), state, &RestartOptions{Files: "undo"})
 	formattest.Names(t, err, place)
 
 	n, err := StartNamespace(t.Context())
 	formattest.Must(t, err)
 	defer func() { _ = n.Close() }()
-	_, err = watch(t.Context(), n, files, "").back(t.Context(), 2)
+	_, _, err = rollBackFiles(t.Context(), n, 2, batch.Around{Files: files})
 	formattest.Names(t, err, place)
 	if after := progtest.Tree(t, top); after != before {
 		t.Errorf("changed:%s", progtest.Difference(before, after))

@@ -38,6 +38,10 @@ type Order struct {
 	Writers []Writer   `json:"writers,omitempty"`
 	Node    job.NodeID `json:"node,omitempty"`
 	Playing bool       `json:"playing,omitempty"`
+
+	Exempt     []string       `json:"exempt,omitempty"`            // Open: as in journal.Config
+	AsideLimit int64          `json:"aside_limit_bytes,omitempty"` // likewise
+	OnConflict job.OnConflict `json:"on_conflict,omitempty"`       // Back
 }
 
 // Writer is a descriptor that is open for writing at an epoch.
@@ -70,4 +74,7 @@ type Answer struct {
 	Wrote     bool          `json:"wrote,omitempty"` // Back
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
+
+	// Findings are the notes of Back with their kinds. A line of Notes that is not among them is a job.NoteFile.
+	Findings []job.Note `json:"findings,omitempty"`
 }

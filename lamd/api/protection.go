@@ -112,6 +112,17 @@ func failedCallbacks(j *scheduler.Job) []string {
 	return job.Texts(slices.DeleteFunc(slices.Clone(j.Notes), func(n job.Note) bool { return n.Kind != job.NoteCallback }))
 }
 
+// heading returns the kind under whose headline a note is printed.
+func heading(k job.NoteKind) job.NoteKind {
+	switch {
+	case k == job.NoteOverwritten:
+		return job.NoteFile
+	case k.Severity() == job.NoteKind("").Severity():
+		return ""
+	}
+	return k
+}
+
 // notesText formats, for the user, what the recoveries of a job could not put back: a
 // headline for each kind, the worst first, and the remedy.
 func notesText(j *scheduler.Job) []string {
@@ -124,15 +135,17 @@ func notesText(j *scheduler.Job) []string {
 		{job.NoteOverrun, "the result may be wrong, as ranks that were replaced ran on for a moment; check their files"},
 		{job.NoteState, "the result may be wrong, as these processes are not as they were at the checkpoint"},
 		{job.NoteDirectory, "the result may be wrong, as a recovery rolled the ranks back but not their files"},
+		{job.NoteOutput, "output was lost or repeated"},
 		{job.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},
 		{job.NoteDoubt, "whether a recovery put these files back is not known"},
 		{job.NoteCallback, "callbacks of the program failed after a checkpoint or a recovery"},
 		{job.NoteAttribute, "a recovery did not put these attributes back, which does not change results"},
+		{job.NoteInfo, "notes on recoveries, which do not change results"},
 	} {
 		var lines []string
 		overwritten := false
 		for _, n := range j.Notes {
-			if n.Kind.Severity() == k.kind.Severity() {
+			if heading(n.Kind) == k.kind {
 				lines = append(lines, "  "+n.Text)
 				overwritten = overwritten || n.Kind == job.NoteOverwritten
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/logfile"
 	"github.com/lampause/lampause/internal/podapi"
@@ -130,10 +131,8 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 
 // filesOf returns the files that are rolled back with the job.
 func filesOf(spec *podapi.PodSpec) launch.Files {
-	if !spec.Spec.Undoes() {
-		return launch.Files{}
-	}
-	return launch.Files{Dirs: spec.Spec.FilesDirs, Key: spec.Spec.FilesKey, Shared: len(spec.Layout) > 1}
+	f := undo.FilesOf(&spec.Spec)
+	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1}
 }
 
 // hostsOf lists the pods of a job as its programs see them.

@@ -302,7 +302,7 @@ func TestAsks(t *testing.T) {
 		if err = errors.Join(err, p.Close()); err != nil {
 			t.Fatal(err)
 		}
-		var notes []string
+		var notes []job.Note
 		if p, notes, err = (solo.Engine{}).Restart(t.Context(), images, s.Epoch, around); err != nil || len(notes) > 0 {
 			t.Fatal(err, notes)
 		}

@@ -1,6 +1,7 @@
 package proctool
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,7 +43,8 @@ they were. The image is verified before anything is touched.`,
 					return err
 				}
 			}
-			return report(cmd, r, fmt.Sprintf("process %d is back at epoch %d: %d bytes in %.1f ms", pid, r.Epoch, r.RestoredBytes, r.RollbackMS))
+			err = report(cmd, r, fmt.Sprintf("process %d is back at epoch %d: %d bytes in %.1f ms", pid, r.Epoch, r.RestoredBytes, r.RollbackMS))
+			return cmp.Or(err, r.Verdict())
 		},
 	}
 	cmd.Flags().IntVar(&pid, "pid", 0, "the process")

@@ -1,18 +1,18 @@
 // Package files decides when the files of a job are saved, put back and released, in one
-// pod. Package journal does the work, and its witness in pod-init intercepts the changes.
+// pod. It adds leases and retries to the driver of the journal, internal/engine/undo.
 package files
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -38,18 +38,16 @@ type Config struct {
 // Files are the files that are rolled back with a job. The methods are called one at a time, except
 // Final; Undone and those of overrun.go may be called at any time.
 type Files struct {
-	cfg  Config
-	back atomic.Bool // the files are as at the epoch that the pod returns to
+	cfg    Config
+	driver undo.Driver
 
 	playing atomic.Bool // Back is under way
 	lapsed  atomic.Bool // the lease ran out during a Back that has ended since
-	wrote   atomic.Bool // some Back has found files in a journal
 	halts   halts
 	reports reports
 
-	begun  job.Epoch // the first epoch that was begun here, 0 = none
-	claim  string    // of the newest Back
-	failed error     // the result of that Back, nil = success
+	claim  string // of the newest Back
+	failed error  // the result of that Back, nil = success
 
 	final   sync.Once
 	removed chan struct{} // closed when no journal is left; made by final
@@ -57,7 +55,8 @@ type Files struct {
 
 // New returns the files of a pod, which may be none.
 func New(cfg Config) *Files {
-	f := &Files{cfg: cfg}
+	f := &Files{cfg: cfg, driver: undo.Driver{Files: undo.FilesOf(cfg.Spec), Node: cfg.Node}}
+	f.driver.Witness = func(ctx context.Context, o witness.Order) (witness.Answer, error) { return f.cfg.Witness(ctx, o) }
 	if cfg.Replaces {
 		f.halts.why = ByRecovery
 	}
@@ -70,17 +69,7 @@ func New(cfg Config) *Files {
 //
 // Expected errors: one that names what keeps the job from being protected now.
 func (f *Files) Begin(ctx context.Context, e, oldest job.Epoch, writers []witness.Writer) (stay job.Stay, err error) {
-	if !f.cfg.Spec.Undoes() {
-		return stay, nil
-	}
-	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Begin, Epoch: e, Oldest: oldest, Writers: writers})
-	if err == nil && f.begun == 0 {
-		f.begun = e
-	}
-	if errors.Is(err, witness.ErrNone) {
-		return job.Stay{Notes: []string{fmt.Sprintf("if a node dies, files get only their length back, not their contents: %s: %v", f.cfg.Node, err)}}, nil
-	}
-	return job.Stay{Outside: a.Outside, Notes: a.Notes}, err
+	return f.driver.Begin(ctx, e, oldest, writers)
 }
 
 const (
@@ -93,12 +82,9 @@ const (
 
 // Committed forgets the epochs before the oldest that the job may still return to; 0 is none.
 func (f *Files) Committed(ctx context.Context, oldest job.Epoch) {
-	if !f.cfg.Spec.Undoes() || oldest == 0 {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, dropMax)
 	defer cancel()
-	_ = f.tell(ctx, witness.Order{Op: witness.Drop, Epoch: oldest}) // logged; the next commit drops these epochs too
+	_ = f.logged(witness.Drop, f.driver.Drop(ctx, oldest)) // the next commit drops these epochs too
 }
 
 // Final removes the journals. It may be called at any time, and repeatedly.
@@ -114,7 +100,7 @@ func (f *Files) Final(ctx context.Context) error {
 			defer close(f.removed)
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalMax)
 			defer cancel()
-			for errors.Is(f.tell(ctx, witness.Order{Op: witness.End}), journal.ErrPlaying) && ctx.Err() == nil {
+			for errors.Is(f.logged(witness.End, f.driver.End(ctx)), journal.ErrPlaying) && ctx.Err() == nil {
 				time.Sleep(finalWait) // another pod is putting files back, for a leader that was lost
 			}
 		}()
@@ -128,11 +114,10 @@ func (f *Files) Final(ctx context.Context) error {
 	return fmt.Errorf("the journals of the job's files are being removed: %w", podapi.ErrRetry)
 }
 
-// tell sends the witness an order that affects only disk space.
-func (f *Files) tell(ctx context.Context, o witness.Order) error {
-	_, err := f.cfg.Witness(ctx, o)
+// logged logs the failure of an order that affects only disk space.
+func (f *Files) logged(op witness.Op, err error) error {
 	if err != nil && !errors.Is(err, witness.ErrNone) {
-		f.cfg.Log.Warn().Err(err).Str("op", string(o.Op)).Msg("journals of files stay for a while")
+		f.cfg.Log.Warn().Err(err).Str("op", string(op)).Msg("journals of files stay for a while")
 	}
 	return err
 }
@@ -142,10 +127,7 @@ func (f *Files) tell(ctx context.Context, o witness.Order) error {
 //
 // Expected errors: podapi.ErrRetry when a server takes too long.
 func (f *Files) Flush(ctx context.Context) error {
-	if !f.cfg.Spec.Undoes() {
-		return nil
-	}
-	if _, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Flush}); err != nil && !errors.Is(err, witness.ErrNone) {
+	if err := f.driver.Flush(ctx); err != nil {
 		return fmt.Errorf("%w: %w", err, podapi.ErrRetry)
 	}
 	return nil
@@ -162,7 +144,6 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 		return nil, f.failed
 	}
 	f.awaitLease(ctx)
-	f.back.Store(false)
 	f.playing.Store(true) // first: a lease that runs out from now on ends the pod
 	defer f.playing.Store(false)
 	if !f.cfg.Leased() {
@@ -173,34 +154,16 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	}
 	f.claim, f.failed = claim, nil
 	f.reports.forget()
-	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Back, Epoch: e, Claim: claim})
+	notes, f.failed = f.driver.RollBack(ctx, undo.Target{Epoch: e, Claim: claim, Optional: !f.cfg.First})
 	f.lapsed.Store(f.cfg.Overdue())
-	f.wrote.CompareAndSwap(false, a.Wrote)
-	switch {
-	case errors.Is(err, journal.ErrUnknownEpoch) && (f.cfg.First || f.begun > 0 && f.begun <= e):
-		return job.Notes(job.NoteDirectory, fmt.Sprintf("the files of %s did not go back with the job (%s: %v)", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
-	case errors.Is(err, witness.ErrNone), errors.Is(err, journal.ErrUnknownEpoch):
-		// The node has no such files, or never kept them; that was reported at the time.
-		return job.Notes(job.NoteFile, fmt.Sprintf("%s on %s: only lengths were put back: %v", strings.Join(f.cfg.Spec.FilesDirs, ", "), f.cfg.Node, err)), nil
-	case err != nil:
-		f.failed = err
-		return nil, err
-	}
-	f.back.Store(true)
-	return job.Notes(job.NoteFile, a.Notes...), nil
+	return notes, f.failed
 }
 
 // Refresh makes this node see the files as they were put back, maybe by another one. All pods have
 // returned from Back, and no rank of this one has been put back yet.
 //
 // Expected errors: those of the file system.
-func (f *Files) Refresh(ctx context.Context) error {
-	if !f.back.Load() {
-		return nil
-	}
-	_, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Refresh})
-	return err
-}
+func (f *Files) Refresh(ctx context.Context) error { return f.driver.Refresh(ctx) }
 
 // awaitLease gives a newly built pod time to get its first lease: a refusal would cost one more
 // recovery.
@@ -215,7 +178,7 @@ func (f *Files) awaitLease(ctx context.Context) {
 func (f *Files) Playing() bool { return f.playing.Load() }
 
 // Wrote reports whether a recovery has found that ranks write files which go back with the job.
-func (f *Files) Wrote() bool { return f.wrote.Load() }
+func (f *Files) Wrote() bool { return f.driver.Wrote() }
 
 // Undone reports whether the file at path is as at the epoch that the pod returns to.
-func (f *Files) Undone(path string) bool { return f.back.Load() && f.cfg.Spec.Covers(path) }
+func (f *Files) Undone(path string) bool { return f.driver.Undone(path) }

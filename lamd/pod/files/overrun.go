@@ -119,7 +119,8 @@ const heldUp = time.Second
 // up. The clock alone shows nothing, as that of a paused virtual machine stands still.
 func (f *Files) lookBack(ctx context.Context, why Halt, playing bool) error {
 	if playing {
-		_ = f.tell(ctx, witness.Order{Op: witness.Stop}) // logged; the look waits for the playback's end
+		_, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Stop})
+		_ = f.logged(witness.Stop, err) // the look waits for the playback's end
 	}
 	inTime := false
 	if why == ByLease { // other pods may soon put back what was written here

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )
 
@@ -15,6 +17,9 @@ type Files struct {
 	Dirs   []string // absolute
 	Key    string   // names the job's journals, the same on all nodes and after a restart; letters and digits
 	Shared bool     // the job has other pods
+
+	Exempt     []string // as in journal.Config
+	AsideLimit int64    // likewise
 }
 
 // watchFiles makes pod-init witness changes to files, from the first process on. A pod can also run
@@ -23,23 +28,20 @@ type Files struct {
 // Expected errors: context.DeadlineExceeded. A file server that is slow for a moment must not
 // cost a job its witness for good. statefile.ErrNewer: the job has journals, and needs them.
 func (p *Processes) watchFiles(ctx context.Context) error {
-	err := fmt.Errorf("%w: the job does not ask for it", witness.ErrNone)
-	if len(p.cfg.Files.Dirs) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, launchTimeout)
-		defer cancel()
-		_, err = witness.Ask(ctx, p.init.peer, witness.Order{Op: witness.Open, Dirs: p.cfg.Files.Dirs, Key: p.cfg.Files.Key, Shared: p.cfg.Files.Shared})
-		if errors.Is(err, context.DeadlineExceeded) {
-			return noAnswer(strings.Join(p.cfg.Files.Dirs, ", "))
-		}
-		if errors.Is(err, statefile.ErrNewer) {
-			return err
-		}
-		if err != nil && !errors.Is(err, witness.ErrNone) {
-			err = fmt.Errorf("%w: %w", witness.ErrNone, err)
-		}
-		if err != nil {
-			p.cfg.Log.Warn().Err(err).Msg("no witness")
-		}
+	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
+	defer cancel()
+	f := p.cfg.Files
+	ask := func(ctx context.Context, o witness.Order) (witness.Answer, error) {
+		return witness.Ask(ctx, p.init.peer, o)
+	}
+	err := undo.Open(ctx, ask, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return noAnswer(strings.Join(f.Dirs, ", "))
+	case errors.Is(err, statefile.ErrNewer):
+		return err
+	case err != nil && len(f.Dirs) > 0:
+		p.cfg.Log.Warn().Err(err).Msg("no witness")
 	}
 	p.mu.Lock()
 	p.blind = err

@@ -1,0 +1,128 @@
+package solo
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/pause"
+)
+
+// watch starts the witness of file changes, from the first process in n on. The program also runs
+// without a witness; none then says why.
+//
+// Expected errors: statefile.ErrNewer.
+func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config) (d *undo.Driver, none, err error) {
+	d = &undo.Driver{Files: files, Witness: n.Files}
+	if err = undo.Open(ctx, n.Files, files, false); errors.Is(err, witness.ErrNone) {
+		d.Witness = undo.Absent(err)
+		return d, err, nil
+	}
+	return d, nil, err
+}
+
+// writersOf lists the files that the frozen processes of pod have open for writing.
+func writersOf(pod *pause.Pod) ([]witness.Writer, error) {
+	open, err := pod.Writers()
+	writers := make([]witness.Writer, len(open))
+	for i, w := range open {
+		writers[i] = witness.Writer(w)
+	}
+	return writers, err
+}
+
+// procFiles are the files of a program, as one command of `lam proc` sees them.
+type procFiles struct {
+	*undo.Detached
+	program covered
+	policy  job.FilePolicy // what the user wants
+	notes   []job.Note     // of the rollback
+}
+
+// filesOf finds the files of the program that runs as process pid.
+func filesOf(pid int, policy string) (*procFiles, error) {
+	c, init, err := coveredAround(pid)
+	if err != nil {
+		return nil, err
+	}
+	d, err := undo.Find(c.Files, fmt.Sprintf("/proc/%d/root/proc", init))
+	return &procFiles{Detached: d, program: c, policy: job.FilePolicy(policy)}, err
+}
+
+// filesAgain finds the files of a program that is restarted from an image with the given state.
+func filesAgain(ctx context.Context, state []byte, o *RestartOptions) (*procFiles, error) {
+	c, err := coveredBy(state)
+	if err != nil {
+		return nil, err
+	}
+	d, err := undo.Find(c.Files, "")
+	if err != nil {
+		return nil, err
+	}
+	f := &procFiles{Detached: d, program: covered{Files: c.Files, Why: c.Why, Findings: c.Findings}, policy: job.FilePolicy(o.Files)}
+	if len(c.Files.Dirs) > 0 && !d.TakeOver(ctx) {
+		f.program.Files.Key = rand.Text() // an image knows its journal by key and number
+	}
+	f.aim(c, job.ConflictLeave)
+	return f, nil
+}
+
+// begin starts the journal for the image at path, while the processes of pod are frozen. state is to be
+// stored in that image.
+func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string) (state []byte, notes []string, err error) {
+	c := covered{Files: f.Files, Why: f.program.Why}
+	if c.Findings, err = f.program.Log.read(); err != nil {
+		return nil, nil, err
+	}
+	var stay job.Stay
+	switch {
+	case f.policy != job.FilesUndo:
+	case c.Why != "":
+		stay.Notes = []string{c.Why}
+	case len(c.Files.Dirs) > 0:
+		var writers []witness.Writer
+		if writers, err = writersOf(pod); err == nil {
+			c.Epoch, stay, err = f.BeginFor(ctx, path, writers)
+		}
+	}
+	if err == nil && len(c.Files.Dirs)+len(c.Findings) > 0 {
+		state, err = json.Marshal(c)
+	}
+	return state, stay.Notes, err
+}
+
+// aim prepares the rollback of the files to an image, given the state stored in it.
+func (f *procFiles) aim(stored covered, on job.OnConflict) {
+	if f.policy == job.FilesUndo && stored.Epoch > 0 {
+		f.notes = f.Aim(stored.Files.Key, stored.Epoch, on)
+	}
+}
+
+// rollBack carries out what aim has prepared.
+func (f *procFiles) rollBack(ctx context.Context) error {
+	notes, err := f.Play(ctx)
+	f.notes = append(f.notes, notes...)
+	return err
+}
+
+// restored follows the restore of the processes, which changes files under some policies.
+func (f *procFiles) restored(ctx context.Context) error {
+	if f.policy == job.FilesSeek || f.policy == job.FilesVerify {
+		return nil
+	}
+	return f.Invalidate(ctx)
+}
+
+// imagePath is where the image of an epoch is.
+func imagePath(dir string, e job.Epoch) string {
+	return filepath.Join(dir, strconv.FormatUint(uint64(e), 10))
+}
