@@ -69,6 +69,11 @@ func (p *player) takeOver(id, now fileID) error {
 	}
 	for _, n := range all {
 		in := epochName(n)
+		for _, kind := range []string{accesses, holdings} { // a file may have these alone
+			if err := p.disk.rename(place, path.Join(in, record(kind, id)), place, path.Join(in, record(kind, now)), 0); err != nil && !vanished(err) {
+				return err
+			}
+		}
 		if old, _, err := identify(place, path.Join(in, record(inodes, id))); err != nil {
 			return err
 		} else if newer, _, err := identify(place, path.Join(in, record(made, id))); err != nil {

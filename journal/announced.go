@@ -115,9 +115,10 @@ func (v *volume) onOpen(fd int, id fileID, keep func(e *epoch, s *spot) error) e
 	var asked *epoch // epoch in which we tried to note the file; a new one may begin at any time
 	for {
 		var without *epoch
+		deferred := false
 		err := v.change(func(e *epoch) error {
 			if e == nil || !e.has(record(inodes, id)) {
-				without = e
+				without, deferred = e, e != nil && (v.deferred[id] || e.has(record(holdings, id)))
 				return nil
 			}
 			if v.remote {
@@ -132,7 +133,7 @@ func (v *volume) onOpen(fd int, id fileID, keep func(e *epoch, s *spot) error) e
 			break
 		}
 		asked = without
-		if err := v.j.noteNamed(fd); err != nil && !errors.Is(err, ErrOutside) && !vanished(err) {
+		if err := v.j.noteNamed(fd, deferred); err != nil && !errors.Is(err, ErrOutside) && !vanished(err) {
 			return err
 		}
 	}

@@ -31,7 +31,7 @@ func (j *Journal) file(at At, follow bool, before func(e *epoch, s *spot, f file
 // Truncate is truncate(2). Files behind descriptors: see NoteFile.
 func (j *Journal) Truncate(at At, size int64) error {
 	return j.file(at, true, func(e *epoch, s *spot, f file) error {
-		if size < 0 || size >= int64(f.st.Size) || unix.Faccessat(s.dir.fd, s.name, unix.W_OK, unix.AT_EACCESS) != nil {
+		if e.changing(s, f); size < 0 || size >= int64(f.st.Size) || unix.Faccessat(s.dir.fd, s.name, unix.W_OK, unix.AT_EACCESS) != nil {
 			return nil
 		}
 		return e.keepContents(s, f, s.v.j.cfg.Largest)
@@ -50,7 +50,10 @@ func (j *Journal) Chown(at At, uid, gid, flags int) error {
 
 // Utimes is utimensat(2): the times of last access and change, nil for now.
 func (j *Journal) Utimes(at At, times []unix.Timespec, flags int) error {
-	return j.file(at, follow(flags), nil, func(at At) error { return unix.UtimesNanoAt(at.Dir, at.Name, times, flags) })
+	return j.file(at, follow(flags), func(e *epoch, s *spot, f file) error {
+		e.changing(s, f)
+		return nil
+	}, func(at At) error { return unix.UtimesNanoAt(at.Dir, at.Name, times, flags) })
 }
 
 // Setxattr is setxattr(2), and with AT_SYMLINK_NOFOLLOW in atFlags lsetxattr(2). Access
@@ -112,6 +115,9 @@ func (j *Journal) linkOpen(from, to At, flags int) error {
 	return j.at(to, func(e *epoch, s *spot) bool {
 		if source != nil && source.dir.mount == s.dir.mount {
 			e.keepName(source)
+		}
+		if f, err := look(fd, ""); err == nil && (source == nil || source.v == nil) {
+			e.loseSight(nil, f)
 		}
 		return false
 	}, func(dir int, name string) error {

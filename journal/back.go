@@ -18,7 +18,7 @@ import (
 const played = ".played"
 
 // back plays the journals of a volume back, unless another node has the claim.
-func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
+func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []job.Note, err error) {
 	v.forget()
 	v.inUse.Store(false)
 	v.claim = claimed + claim
@@ -45,7 +45,7 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 		return v.stay(to)
 	}
 	overruns, _ := v.overruns() // those that cannot be read stay
-	if notes, err = v.playTo(ctx, mark, to); err == nil {
+	if notes, err = v.playTo(ctx, mark, to, v.j.onConflict); err == nil {
 		if len(notes) == 0 { // else what was overrun may be among the files that stay
 			v.undone(overruns, to)
 		}
@@ -56,19 +56,16 @@ func (v *volume) back(ctx context.Context, to job.Epoch, claim string) (notes []
 
 // stay drops the journals of a former life of the job, whose epoch numbers differ from those it has
 // used elsewhere since then.
-func (v *volume) stay(to job.Epoch) (notes []string, err error) {
+func (v *volume) stay(to job.Epoch) (notes []job.Note, err error) {
 	for _, r := range v.roots {
-		notes = append(notes, fmt.Sprintf("files in %s stay as they are: nobody noted how they were at epoch %d", r.path, to))
+		notes = append(notes, job.Notef(job.NoteDirectory, "files in %s stay as they are: nobody noted how they were at epoch %d", r.path, to))
 	}
 	return notes, v.drop(func(job.Epoch) bool { return true })
 }
 
 // playTo plays the epochs back one by one, newest first. Until it succeeds, mark records that the
 // playback is unfinished.
-func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch) (notes []string, err error) {
-	if err := v.j.disk.truncate(mark, int64(to)); err != nil { //nolint:gosec // far from the limit
-		return nil, err
-	}
+func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch, on job.OnConflict) (notes []job.Note, err error) {
 	lock, err := v.takeLock(ctx) // a process may have been killed in the middle of a change
 	if err != nil {
 		return nil, err
@@ -81,12 +78,23 @@ func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch) (notes
 	if !slices.Contains(all, to) { // it was given up while we waited
 		return nil, errors.Join(ErrUnknownEpoch, v.j.disk.truncate(mark, 0))
 	}
+	pl, err := v.plan(ctx, to, on)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { notes = append(notes, pl.report()...) }()
+	if err := v.j.disk.truncate(mark, int64(to)); err != nil { //nolint:gosec // far from the limit
+		return nil, err
+	}
+	if err := v.dropStop(); err != nil {
+		return nil, err
+	}
 	for _, n := range slices.Backward(all) {
 		if n < to {
 			break
 		}
-		more, err := v.play(ctx, n, n == to)
-		notes = append(notes, more...)
+		more, err := v.play(ctx, pl, n, n == to)
+		notes = append(notes, job.Notes(job.NoteFile, more...)...)
 		if err != nil {
 			return notes, fmt.Errorf("epoch %d: %w", n, err)
 		}
@@ -98,13 +106,13 @@ func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch) (notes
 }
 
 // play restores the state of one epoch, starting from the state of the next.
-func (v *volume) play(ctx context.Context, n job.Epoch, keep bool) ([]string, error) {
+func (v *volume) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([]string, error) {
 	e, err := v.open(n)
 	if err != nil {
 		return nil, err
 	}
 	defer e.close()
-	p := &player{ctx: ctx, e: e, disk: v.j.disk}
+	p := &player{ctx: ctx, e: e, disk: v.j.disk, plan: pl}
 	if err := p.run(); err != nil {
 		return p.notes, err
 	}
@@ -112,7 +120,7 @@ func (v *volume) play(ctx context.Context, n job.Epoch, keep bool) ([]string, er
 		return p.notes, e.discard(n)
 	}
 	// The records remain valid.
-	for _, sub := range []string{files, copying} {
+	for _, sub := range []string{files, copying, accesses} {
 		if err := v.discard(e.dir.fd, sub); err != nil {
 			return p.notes, err
 		}
@@ -120,6 +128,7 @@ func (v *volume) play(ctx context.Context, n job.Epoch, keep bool) ([]string, er
 			return p.notes, err
 		}
 	}
+	e.resetAccesses()
 	return p.notes, nil
 }
 
@@ -129,6 +138,7 @@ type player struct {
 	ctx   context.Context
 	e     *epoch
 	disk  disk
+	plan  *plan
 	notes []string
 
 	names   map[fileID]map[string]fileID // by directory
@@ -338,7 +348,8 @@ func (p *player) leaveNewer(d folder, name string, f file, err error) error {
 	return nil
 }
 
-func (p *player) takeAway(d folder, name string, f file) error {
+// moveIn moves a file or directory into the journal.
+func (p *player) moveIn(d folder, name string, f file) error {
 	kept := record(files, f.id)
 	if k, err := look(p.e.dir.fd, kept); err != nil || k.id == f.id {
 		if err != nil {

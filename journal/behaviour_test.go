@@ -261,6 +261,7 @@ func TestSeveralDirectories(t *testing.T) {
 		dirs = append(dirs, d)
 	}
 	r := &rig{t, parent, journalOf(t, dirs...)}
+	r.j.WatchCloses(func() []Writer { return nil }) // so that nothing is set aside in parent
 	if n := len(r.j.volumes); n != 1 {
 		t.Fatalf("%d places", n)
 	}

@@ -41,8 +41,14 @@ func (j *Journal) Symlink(target string, at At) error {
 
 // Unlink is unlinkat(2), with AT_REMOVEDIR rmdir(2), too.
 func (j *Journal) Unlink(at At, flags int) error {
-	return j.at(at, func(e *epoch, s *spot) bool { return e.takeAway(s, flags) },
-		func(dir int, name string) error { return unix.Unlinkat(dir, name, flags) })
+	done := func() {}
+	return j.at(at, func(e *epoch, s *spot) bool {
+		done = e.unlinking(s)
+		return e.takeAway(s, flags)
+	}, func(dir int, name string) error {
+		defer func() { done(); done = func() {} }()
+		return unix.Unlinkat(dir, name, flags)
+	})
 }
 
 // takeAway gives a file of the epoch a name in the journal when it loses its last name. It does
@@ -106,6 +112,7 @@ func (j *Journal) Rename(from, to At, flags uint) error {
 	call := func(a, b At) error { return unix.Renameat2(a.Dir, a.Name, b.Dir, b.Name, flags) }
 	return j.pair(from, to, func(e *epoch, a, b *spot) error {
 		if flags == 0 {
+			defer e.unlinking(b)()
 			if done, err := e.replace(a, b); done {
 				return err
 			}
@@ -201,6 +208,7 @@ func (s spots) change(do func(e *epoch, a, b *spot) error) error {
 	return v.change(func(e *epoch) error {
 		e.keepName(a)
 		e.keepName(b)
+		defer e.moving(a, b)()
 		return do(e, a, b)
 	}, a, b)
 }

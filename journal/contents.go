@@ -151,6 +151,15 @@ func (e *epoch) copyLate(c *copyFirst) {
 	e.close()
 }
 
+// copyNow is keepContents for a playback, which keeps nobody waiting.
+func (e *epoch) copyNow(s *spot, f file) {
+	var late *copyFirst
+	if errors.As(e.keepContents(s, f, e.v.j.cfg.Largest), &late) {
+		e.users++
+		e.copyLate(late)
+	}
+}
+
 // build makes a copy, which appears in the journal when it is whole.
 func (e *epoch) build(c *copyFirst, wait bool, fill func(to *os.File) error) error {
 	to, tmp, err := e.draft(c.id, wait)

@@ -93,7 +93,7 @@ func (v *volume) warnOfUnseen(added amount, r room) {
 	if v.unseenBytes += added.bytes; v.unseenBytes >= much {
 		v.mu.Lock()
 		defer v.mu.Unlock()
-		v.tell(fmt.Sprintf("%s has kept %s so that files can go back: if you have a quota there, leave room for that, as %v",
+		v.advise(fmt.Sprintf("%s has kept %s so that files can go back: if you have a quota there, leave room for that, as %v",
 			v.place.path, job.SizeText(v.unseenBytes), r.unseen))
 	}
 }

@@ -327,8 +327,12 @@ func TestGivenUpUnderTheWayBack(t *testing.T) {
 	begin(1, "")
 	r.unlink("a")
 	begin(2, "/work/a could not be kept")
+	created := 0
 	command.disk.before = func(op string) error {
-		if op == "truncate" {
+		if op == "create" {
+			created++
+		}
+		if created == 2 { // the lock, after the mark
 			command.disk.before, q.files = nil, 1
 			r.j.volumes[0].ease()
 		}

@@ -29,6 +29,9 @@ type epoch struct {
 	free  []freeName        // names that were noted in this call
 
 	astray map[fileID]bool // directories that were not where this node took them to be
+
+	untracked bool                   // the file tracked is missing
+	watches   map[fileID]*closeWatch // of the files that this node alone has open for writing
 }
 
 // The directories of a journal.
@@ -45,10 +48,14 @@ const (
 	copying  = "copying"  // ID: a copy that is being made
 	samples  = "samples"  // ID: symlink to checksums of parts of a file that was too large to be copied
 	again    = "again"    // ID: symlink to the ID of the file that was made in its place
+	accesses = "accesses" // ID: symlink to whether the job has the file open for writing, or how it left it
+	holdings = "holdings" // ID: symlink to how the job had the file open for writing at the epoch
+	shared   = "shared"   // ID: symlink to the path of a file that somebody else has written to, too
+	unlinked = "unlinked" // ID: the job took a name from the file, which need not be in files
 )
 
 func kinds() []string {
-	return []string{names, inodes, xattrs, made, tops, contents, blocks, files, losses, copying, samples, again}
+	return []string{names, inodes, xattrs, made, tops, contents, blocks, files, losses, copying, samples, again, accesses, holdings, shared, unlinked}
 }
 
 // make creates the journal of an epoch. It becomes visible only when it is complete.
@@ -67,6 +74,9 @@ func (v *volume) make(n job.Epoch) (err error) {
 	f, err := d.create(v.place.fd, path.Join(tmp, whole), 0)
 	if err == nil {
 		err = f.Close()
+	}
+	if err == nil {
+		err = d.symlink("-", v.place.fd, path.Join(tmp, tracked))
 	}
 	if err == nil {
 		err = d.rename(v.place.fd, tmp, v.place.fd, epochName(n), 0)
@@ -91,6 +101,7 @@ func (v *volume) open(n job.Epoch) (*epoch, error) {
 			return nil, err
 		}
 	}
+	e.watches, e.untracked = map[fileID]*closeWatch{}, !e.has(tracked)
 	return e, nil
 }
 

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
 )
 
 // find looks for files of the epoch that no record leads to, because they have an untouched name.
@@ -84,7 +87,7 @@ func (p *player) eachRoot(do func(d folder) error) error {
 
 func (p *player) search(d folder, missing map[fileID]bool) error {
 	all, err := list(d.fd, "")
-	if err != nil || d.id == p.e.v.place.id {
+	if err != nil || d.id == p.e.v.place.id || d.path == p.plan.store.Dir {
 		return nil // a directory that we may not read
 	}
 	for _, name := range all {
@@ -110,6 +113,9 @@ func (p *player) search(d folder, missing map[fileID]bool) error {
 
 // found handles a file of the epoch that was found under an untouched name.
 func (p *player) found(d folder, name string, id fileID) error {
+	if p.leaves(id) && p.lacks[id] > 0 && !p.e.has(record(unlinked, id)) {
+		return p.leaveMoved(d, name, id)
+	}
 	if p.lacks[id] == 0 {
 		p.ready[id] = true
 		p.recheck(path.Join(d.path, name))
@@ -158,7 +164,7 @@ func (p *player) fillName(d folder, name string, want fileID) error {
 		p.changed[d.id] = true
 	} else if f.id != want {
 		lost, err := p.isGone(want)
-		if !lost {
+		if !lost && !p.leaves(f.id) {
 			p.note("%s/%s is of somebody else, and stays", d.path, name)
 		}
 		return err
@@ -177,6 +183,11 @@ func (p *player) fillName(d folder, name string, want fileID) error {
 
 func (p *player) note(format string, args ...any) {
 	p.notes = append(p.notes, fmt.Sprintf(format, args...))
+}
+
+// inform is note for what leaves the job's result as it would be.
+func (p *player) inform(format string, args ...any) {
+	p.plan.notes = append(p.plan.notes, job.Notef(job.NoteInfo, format, args...))
 }
 
 // put gives a file its name back. A file that is gone is recreated, with a new ID.
@@ -200,19 +211,14 @@ func (p *player) put(d folder, name string, id fileID) (fileID, error) {
 // restore restores everything about a file except its names.
 func (p *player) restore(d folder, name string, id fileID) error {
 	a, known := p.inodes[id]
-	if !known { // the disk had no room for the record
+	if !known || p.leaves(id) { // not known: the disk had no room for the record
 		return nil
 	}
 	if p.e.v.remote {
 		_, _ = fresh(d.fd, name)
 	}
 	if a.is(unix.S_IFREG) {
-		err := p.restoreContents(d, name, id, a)
-		if isFull(err) {
-			if err = p.removeNew(); err == nil {
-				err = p.restoreContents(d, name, id, a)
-			}
-		}
+		err := p.rollBackContents(d, name, id, a)
 		if err == nil {
 			err = p.compare(d, name, id, a)
 		}
@@ -225,7 +231,9 @@ func (p *player) restore(d folder, name string, id fileID) error {
 		do   func(d folder, name string, id fileID, a attributes) error
 	}{{"owner", p.restoreOwner}, {"extended attributes", p.restoreXattrs}, {"mode", p.restoreMode}, {"time of change", p.restoreTime}} {
 		err := step.do(d, name, id, a)
-		if err = p.spare(err, "%s keeps its %s", path.Join(d.path, name), step.what); err != nil {
+		if errors.Is(err, unix.EPERM) && step.what == "time of change" { // times differ between any two runs
+			p.inform("%s keeps its %s: %v", path.Join(d.path, name), step.what, err)
+		} else if err = p.spare(err, "%s keeps its %s", path.Join(d.path, name), step.what); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
 	}

@@ -53,6 +53,8 @@ type Journal struct {
 	found   bool    // opened by Find
 	last    *answer // result of the last Back
 
+	onConflict job.OnConflict // of the last RollBack
+
 	// Calls hold mu for reading; operations that need all processes frozen hold it for writing.
 	mu       sync.RWMutex
 	stands   atomic.Int32   // how many hold it for writing, or wait for that
@@ -61,6 +63,9 @@ type Journal struct {
 
 	stop     func() // ends watching
 	watching sync.WaitGroup
+
+	writers func() []Writer // see WatchCloses
+	closing sync.WaitGroup  // awaitCloses
 }
 
 // At names a file as the *at calls do: Name is absolute, or relative to the directory Dir.
@@ -115,6 +120,7 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 		v.oldest = oldest
 		v.inUse.Store(true)
 		v.begun(writers)
+		v.recordCloses()
 		if j.found {
 			notes = append(notes, v.lostByOthers()...)
 		}
@@ -139,6 +145,7 @@ func (j *Journal) Drop(before job.Epoch) error {
 	defer j.mu.RUnlock()
 	var errs []error
 	for _, v := range j.volumes {
+		v.tellNeighbours()
 		from := before
 		if from < v.oldest && v.nearlyFull() {
 			from = v.oldest
@@ -162,8 +169,19 @@ func (j *Journal) Drop(before job.Epoch) error {
 // Expected errors: ErrUnknownEpoch, when none has one; those of the file system, after which
 // another call, with a new claim, starts over and gives the right result.
 func (j *Journal) Back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
+	typed, err := j.RollBack(ctx, to, claim, job.ConflictLeave)
+	return job.Texts(typed), err
+}
+
+// RollBack is Back with typed notes, and a choice for files that somebody else has changed. Whatever the
+// choice, data that may not be the job's is set aside before it is discarded; see AsideDirs.
+//
+// Expected errors: as Back; a *job.ConflictError for job.ConflictRefuse. With several nodes, ask Conflicts
+// first: only then is no file system rolled back before another refuses.
+func (j *Journal) RollBack(ctx context.Context, to job.Epoch, claim string, on job.OnConflict) (notes []job.Note, err error) {
 	defer j.standStill()()
 	if j.last == nil || claim != j.last.claim {
+		j.onConflict = on
 		notes, err = j.back(ctx, to, claim)
 		j.last = &answer{claim, notes, err}
 	}
@@ -173,11 +191,11 @@ func (j *Journal) Back(ctx context.Context, to job.Epoch, claim string) (notes [
 // answer is what Back returned for a claim.
 type answer struct {
 	claim string
-	notes []string
+	notes []job.Note
 	err   error
 }
 
-func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
+func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes []job.Note, err error) {
 	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.has(to) }) {
 		for _, v := range j.volumes {
 			_ = v.joined(to) // else a playback of others may be mistaken for an overrun
@@ -186,8 +204,16 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 		return nil, fmt.Errorf("journal: epoch %d: %w", to, ErrUnknownEpoch)
 	}
 	for _, v := range j.volumes {
+		v.recordCloses()
+	}
+	if j.onConflict == job.ConflictRefuse {
+		if err := j.refuse(ctx, to, claim); err != nil {
+			return nil, err
+		}
+	}
+	for _, v := range j.volumes {
 		more, err := v.back(ctx, to, claim)
-		for _, n := range append(more, v.lost()...) {
+		for _, n := range append(more, v.lostNotes()...) {
 			if !slices.Contains(notes, n) {
 				notes = append(notes, n)
 			}
@@ -212,6 +238,8 @@ func (j *Journal) End() error {
 	j.wg.Wait()
 	var errs []error
 	for _, v := range j.volumes {
+		v.recordCloses()
+		v.tellNeighbours()
 		v.forget()
 		errs = append(errs, v.remove())
 	}
@@ -222,10 +250,16 @@ func (j *Journal) End() error {
 func (j *Journal) Close() error {
 	j.stop()
 	j.watching.Wait()
+	defer j.closing.Wait()
 	defer j.standStill()()
 	j.wg.Wait()
 	for _, v := range j.volumes {
 		v.forget()
+		if v.closes != nil {
+			_ = v.closes.file.Close()
+			v.closes = nil
+		}
+		_ = v.log.Close()
 		_ = v.count.Close()
 		v.place.close()
 		v.place.fd = -1

@@ -80,7 +80,7 @@ func (v *volume) current() *epoch {
 		}
 		if e != nil && !v.lockless.Load() {
 			if err := e.acquire(); err != nil && err != errHeld {
-				v.tell(fmt.Sprintf("%s: the file system has no locks (%v): files that several nodes change at the same moment may not go back", v.place.path, err))
+				v.advise(fmt.Sprintf("%s: the file system has no locks (%v): files that several nodes change at the same moment may not go back", v.place.path, err))
 				v.lockless.Store(true)
 			}
 		}

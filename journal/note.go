@@ -38,7 +38,12 @@ func (j *Journal) Note(at At, c Change) error {
 		if err != nil {
 			return err
 		}
-		return s.change(func(e *epoch, s *spot) error { return e.noteChange(s, c) })
+		return s.change(func(e *epoch, s *spot) error {
+			if f, _ := look(s.dir.fd, s.name); f.id == nothing || c == Naming || c == Removal {
+				e.untrack() // which file will have the name is not known
+			}
+			return e.noteChange(s, c)
+		})
 	})
 }
 
@@ -48,11 +53,11 @@ func (j *Journal) NoteFile(fd int, c Change) error { return j.noteOpen(j.spotOf,
 
 // noteNamed notes the attributes of a file whose writes are announced, if it has a name. One without
 // was noted when it was opened, or at the epoch, unless it is new. A record would make a new file
-// seem old, though other nodes keep nothing of it.
-func (j *Journal) noteNamed(fd int) error {
+// seem old, though other nodes keep nothing of it. A deferred file is known to be old.
+func (j *Journal) noteNamed(fd int, deferred bool) error {
 	return j.noteOpen(func(fd int) (*spot, error) {
 		s, err := j.spotOf(fd)
-		if err == nil && s.name == "" {
+		if err == nil && s.name == "" && !deferred {
 			s.close()
 			return nil, ErrOutside
 		}
@@ -92,6 +97,11 @@ func (j *Journal) noteOpen(find func(fd int) (*spot, error), fd int, c Change) e
 func (e *epoch) noteChange(s *spot, c Change) error {
 	e.keepName(s)
 	f, ok := e.ofEpoch(s)
+	if s.v.logWritten(s.path()); c == Attributes {
+		e.changing(s, f)
+	} else { // the program may open it
+		e.loseSight(s, f)
+	}
 	if !ok {
 		return nil
 	}

@@ -105,11 +105,57 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 			return -1, ErrOutside
 		}
 	}
+	writes := flags&unix.O_ACCMODE != unix.O_RDONLY || flags&unix.O_TRUNC != 0
+	if f.id != nothing && (exclusive(flags) || !writes) { // it changes nothing
+		return openFile(s.dir.fd, s.call, flags, mode)
+	}
+	deferred := announced && flags&unix.O_TRUNC == 0 && e.canDefer(s, f)
+	if !deferred {
+		if err := s.keepForOpen(e, f, flags, announced); err != nil {
+			return -1, err
+		}
+	}
+	return s.openTracked(e, f, flags, mode, deferred)
+}
+
+// openTracked opens a file, and records that the job can write to it. f is what the name led to before.
+func (s *spot) openTracked(e *epoch, f file, flags int, mode uint32, deferred bool) (int, error) {
+	empty := f.id == nothing || flags&unix.O_TRUNC != 0
+	e.readEvents()
+	alone := f.is(unix.S_IFREG) && e.opening(s, f.id, !empty && !deferred)
+	fd, err := openFile(s.dir.fd, s.call, flags, mode)
+	if err != nil {
+		return fd, err
+	}
+	id, _, unknown := identify(fd, "")
+	if unknown != nil {
+		e.untrack()
+	}
+	if id != f.id {
+		alone = e.opening(s, id, false)
+	}
+	if alone && flags&unix.O_ACCMODE != unix.O_RDONLY {
+		e.watchClose(s, id, opened{own: empty && flags&unix.O_APPEND == 0, deferred: deferred})
+	}
+	if !deferred {
+		s.v.logWritten(s.path())
+	}
+	if flags&unix.O_APPEND != 0 {
+		s.v.appending(id, s.path())
+	}
+	return fd, nil
+}
+
+// keepForOpen notes a name, and keeps what a descriptor with these flags could destroy.
+func (s *spot) keepForOpen(e *epoch, f file, flags int, announced bool) (err error) {
 	e.keepName(s)
 	if f.is(unix.S_IFREG) && changesOld(flags) && e.mustCopy(f.id) {
 		large := flags&unix.O_TRUNC != 0 && f.takes() > e.v.j.quick
+		if large {
+			e.unwatch(f.id) // the trial open would count as somebody else's
+		}
 		if err := s.mayOpen(flags, large); err != nil {
-			return -1, err // no copy for a call that fails
+			return err // no copy for a call that fails
 		}
 		switch {
 		case announced && flags&unix.O_TRUNC == 0:
@@ -117,11 +163,8 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 		case !large || !e.putInstead(s, f):
 			err = e.keepContents(s, f, e.v.j.cfg.Largest)
 		}
-		if err != nil {
-			return -1, err
-		}
 	}
-	return openFile(s.dir.fd, s.call, flags, mode)
+	return err
 }
 
 // mayOpen returns the error that an open would fail with. Watchers of the file see every open and

@@ -70,6 +70,9 @@ func (e *epoch) noteFree(rec string, d folder, name string) error {
 
 // ofOthers reports whether a new file, or something in a new directory, is not the job's.
 func (p *player) ofOthers(d folder, name string, f file) (found bool, err error) {
+	if p.leaves(f.id) {
+		return true, nil
+	}
 	if p.foreign(f) || !f.is(unix.S_IFDIR) {
 		return p.foreign(f), nil
 	}
@@ -125,13 +128,17 @@ func (p *player) eachNew(d folder, do func(name string, f file, known bool) erro
 // goRound leaves a file or directory of others under its name, and takes the job's files out of it.
 // If the job needs the name, the file or directory is renamed.
 func (p *player) goRound(d folder, name string, f file, want fileID, err error) error {
-	if err != nil {
+	if err != nil || p.leaves(f.id) { // the plan names it
 		return err
 	}
 	if f.is(unix.S_IFDIR) {
 		if err := p.within(d, name, p.weed); err != nil {
 			return err
 		}
+	}
+	if want == nothing && f.is(unix.S_IFDIR) {
+		p.inform("%s/%s stays: not all of it was made by this job", d.path, name)
+		return nil
 	}
 	if want == nothing || p.foreign(f) {
 		p.note("%s/%s stays: not all of it was made by this job", d.path, name)
@@ -177,7 +184,7 @@ func (v *volume) share() error {
 			for _, d := range all {
 				place := path.Join(dir, d.Name())
 				if strings.HasPrefix(d.Name(), PlacePrefix) && place != v.place.path && alsoCovers(place, r.path) {
-					v.shared = append(v.shared, fmt.Sprintf("%s is also the directory of another job: when files go back, a file that both write to loses what the other one wrote", r.path))
+					v.shared = append(v.shared, fmt.Sprintf("%s is also the directory of another job: a file that both write to cannot be rolled back", r.path))
 				}
 			}
 		}

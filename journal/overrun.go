@@ -59,7 +59,7 @@ func (v *volume) begun(writers []Writer) {
 // joined records that the programs stand still, and will go on from epoch n. They get their files
 // back without a call that the journal sees, so any file that the job wrote then may be theirs.
 func (v *volume) joined(n job.Epoch) (err error) {
-	v.did = activity{writes: !isEmpty(v.place.fd, path.Join(epochName(n), inodes))}
+	v.did = activity{writes: !isEmpty(v.place.fd, path.Join(epochName(n), inodes)) || !isEmpty(v.place.fd, path.Join(epochName(n), holdings))}
 	v.did.claims, err = v.links(claimed)
 	return err
 }
@@ -78,7 +78,9 @@ func (j *Journal) Wrote(since job.Epoch) bool {
 func (v *volume) knowsFiles(since job.Epoch) bool {
 	all, err := v.epochs()
 	return err != nil && !vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
-		return n >= since && (!isEmpty(v.place.fd, path.Join(epochName(n), inodes)) || !isEmpty(v.place.fd, path.Join(epochName(n), names)))
+		return n >= since && slices.ContainsFunc([]string{inodes, names, holdings}, func(kind string) bool {
+			return !isEmpty(v.place.fd, path.Join(epochName(n), kind))
+		})
 	})
 }
 

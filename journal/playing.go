@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
 )
 
@@ -107,6 +108,8 @@ func (v *volume) remove() error {
 	_ = v.drop(func(job.Epoch) bool { return true }) // atomically: no rollback may use half a journal
 	_ = mark.Close()                                 // a file server keeps what is open
 	_ = v.count.Close()
+	_ = v.log.Close()
+	_ = aside.Prune(v.j.cfg.asideDir(v.place.path)) // else more stays than has to
 	if kept, err := list(v.place.fd, left); err == nil && len(kept) > 0 {
 		return v.removeOthers()
 	}
@@ -150,7 +153,7 @@ func (v *volume) resume(ctx context.Context, mark *os.File) error {
 		return err
 	}
 	to := job.Epoch(st.Size) //nolint:gosec // a length
-	if _, err := v.playTo(ctx, mark, to); err != nil && !errors.Is(err, ErrUnknownEpoch) {
+	if _, err := v.playTo(ctx, mark, to, job.ConflictLeave); err != nil && !errors.Is(err, ErrUnknownEpoch) {
 		return fmt.Errorf("files are on their way back to epoch %d: %w", to, err)
 	}
 	return nil

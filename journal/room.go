@@ -68,7 +68,7 @@ func (e *epoch) warn(id fileID, text string) {
 
 func (e *epoch) noteLoss(id fileID, text string) {
 	e.remember(record(losses, id)) // else a call that needs the file would try for ever
-	_ = e.note(record(losses, id), text[:min(len(text), 1000)])
+	_ = e.note(record(losses, id), shorten(text))
 }
 
 // discard removes the journal of epoch n after its playback. A file that it could not restore is also wrong for
@@ -118,6 +118,24 @@ func (v *volume) tell(text string) {
 	case n == most:
 		v.losses = append(v.losses, v.place.path+": there is more that could not be kept")
 	}
+}
+
+// advise is tell for a risk that has not made any file differ, as far as is known.
+func (v *volume) advise(text string) {
+	if v.tell(text); !slices.Contains(v.advice, text) {
+		v.advice = append(v.advice, text)
+	}
+}
+
+// lostNotes is lost with the kind of each line.
+func (v *volume) lostNotes() []job.Note {
+	notes := job.Notes(job.NoteFile, v.lost()...)
+	for i, n := range notes {
+		if slices.Contains(v.advice, n.Text) {
+			notes[i].Kind = job.NoteInfo
+		}
+	}
+	return notes
 }
 
 // loseName gives up a name. From then on a missing record does not prove that a file is new:

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
 )
 
 // Snapshot describes all files below a directory but the journals, as the file server knows
@@ -29,7 +31,7 @@ func Snapshot(dir string) (map[string]string, error) {
 		if err != nil {
 			return err
 		}
-		if strings.HasPrefix(d.Name(), PlacePrefix) {
+		if strings.HasPrefix(d.Name(), PlacePrefix) || strings.HasPrefix(d.Name(), aside.Prefix) {
 			return filepath.SkipDir
 		}
 		if isSilly(d.Name()) {

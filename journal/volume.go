@@ -54,6 +54,13 @@ type volume struct {
 	losses []string   // since the last epoch, for people
 	did    activity
 
+	advice   []string            // those of losses that name no file
+	closes   *closeEvents        // nil until a file is watched
+	deferred map[fileID]bool     // files of the epoch that are noted at their first write
+	appended map[fileID]appended // since other jobs were told
+	log      *os.File            // this process's writtenLog
+	logged   map[string]bool     // what is in it
+
 	cloneless bool // the file system cannot share blocks between files
 	clones    bool // it was seen to share blocks
 
@@ -255,6 +262,7 @@ func (v *volume) has(e job.Epoch) bool {
 // begin makes the journal of an epoch, unless another node did.
 func (v *volume) begin(ctx context.Context, n job.Epoch) error {
 	v.forget()
+	v.deferred = nil
 	if f, err := look(v.place.fd, ""); err != nil || f.st.Nlink == 0 {
 		old := v.place
 		if err := v.settle(); err != nil { // somebody removed it
@@ -265,6 +273,9 @@ func (v *volume) begin(ctx context.Context, n job.Epoch) error {
 		old.close()
 	}
 	names, err := list(v.place.fd, "")
+	if err == nil && slices.Contains(names, stopDir) {
+		err = v.dropStop()
+	}
 	if err != nil {
 		return err
 	}
@@ -331,6 +342,7 @@ var errLate = errors.New("a later epoch has begun")
 // forget closes the journal of the newest epoch. The next change checks which epoch is the newest.
 func (v *volume) forget() {
 	if v.e != nil {
+		v.e.unwatchAll()
 		v.e.close()
 	} else if v.lock != nil {
 		_ = v.lock.Close()

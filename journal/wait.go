@@ -81,7 +81,7 @@ func (e *epoch) acquire() error {
 	}
 	err := e.v.j.acquire(e.lock, most)
 	if err == errHeld && !e.held {
-		e.v.tell(e.v.place.path + ": a node that seems to be lost holds the lock: files that several nodes change at the same moment may not go back")
+		e.v.advise(e.v.place.path + ": a node that seems to be lost holds the lock: files that several nodes change at the same moment may not go back")
 	}
 	e.held = err == errHeld
 	return err

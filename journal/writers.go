@@ -39,6 +39,9 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 			return notes, err
 		}
 		if late[i] {
+			for _, v := range j.volumes {
+				v.e.untrack()
+			}
 			name, _ := readLink(unix.AT_FDCWD, w.File)
 			notes = append(notes, name+" is still on its way to the file server, which is slow: what is changed in place may stay")
 			continue
@@ -78,8 +81,13 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 	if s.v == nil || below(s.path(), s.v.place.path) {
 		return "", nil
 	}
-	again, noted := false, false
+	again, noted, held := false, false, false
 	err = s.v.apart(func(e *epoch) error {
+		if !held { // once, though a large copy makes this run again
+			if held = true; e.hold(s, w) {
+				return nil
+			}
+		}
 		if e != nil && s.v.remote && !noted {
 			again, noted = e.noteAgain(s), true
 		}
@@ -166,7 +174,12 @@ func (j *Journal) Flush(ctx context.Context) error {
 func (j *Journal) flush() (waits []chan struct{}) {
 	defer j.standStill()()
 	for _, v := range j.volumes {
-		v.inUse.Store(false)
+		if v.recordCloses(); v.e != nil {
+			v.e.unwatchAll() // a rollback opens the files, too
+		}
+		if v.inUse.Swap(false) { // where locks are local, another node may have taken the job for stopped
+			_ = v.dropStop()
+		}
 		v.claim = ""
 		if !v.remote {
 			continue

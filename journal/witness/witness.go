@@ -87,6 +87,7 @@ func (w *Witness) open(o Order) (err error) {
 			err = fmt.Errorf("%w: %w", ErrNone, errors.Join(err, j.Close()))
 		}
 	}()
+	j.WatchCloses(func() []journal.Writer { return writing("/proc", func(int) bool { return true }) })
 	w.starter, w.reads = unix.Gettid(), o.Reads || o.Shared && j.CachesNames()
 	if w.heirs, err = inherited(); err != nil {
 		return err

@@ -1,0 +1,167 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// What somebody else did to a file; job.Conflict.What.
+const (
+	wasChanged  = "was changed"
+	wasAppended = "was appended to"
+	wasReplaced = "was replaced"
+	wasRemoved  = "was removed or renamed"
+)
+
+// conflict is evidence that somebody else has changed a file of the job.
+type conflict struct {
+	job.Conflict
+	id      fileID // of the file that was changed or removed, or that has taken the name
+	written bool   // the job has changed it since the epoch, too
+	stopped bool   // it happened after the job had stopped
+}
+
+// stops reports whether a restart has to ask. What others did beside the running job, to a file that it
+// did not change, an undisturbed run would have met as well; so would lines that are added to a log.
+func (c conflict) stops() bool { return c.written || c.stopped && c.What != wasAppended }
+
+// Conflicts lists the files that keep a job from being restarted at an epoch, because somebody else has
+// changed them. It changes no file. Missing journals have no conflicts.
+//
+// Expected errors: as Open.
+func Conflicts(cfg Config, to job.Epoch) ([]job.Conflict, error) {
+	j, err := Find(cfg)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	all, err := j.conflicts(context.Background(), to)
+	return all, errors.Join(err, j.Close())
+}
+
+func (j *Journal) conflicts(ctx context.Context, to job.Epoch) (all []job.Conflict, err error) {
+	for _, v := range j.volumes {
+		if !v.has(to) {
+			continue
+		}
+		s, err := v.survey(ctx, to)
+		if err != nil {
+			return nil, fmt.Errorf("journal: %s: %w", v.place.path, err)
+		}
+		found, err := s.conflicts()
+		if s.close(); err != nil {
+			return nil, fmt.Errorf("journal: %s: %w", v.place.path, err)
+		}
+		for _, c := range found {
+			if c.stops() && !v.isPlaying() {
+				all = append(all, c.Conflict)
+			}
+		}
+	}
+	return slices.CompactFunc(all, func(a, b job.Conflict) bool { return a.Path == b.Path }), nil
+}
+
+// refuse returns a *job.ConflictError if there are conflicts. Once another node has the claim it has found
+// none, and what this one sees is its playback.
+func (j *Journal) refuse(ctx context.Context, to job.Epoch, claim string) error {
+	found, err := j.conflicts(ctx, to)
+	for _, v := range j.volumes {
+		if claims, _ := v.links(claimed); slices.Contains(claims, claimed+claim) {
+			return nil
+		}
+	}
+	if err == nil && len(found) > 0 {
+		return &job.ConflictError{Conflicts: found}
+	}
+	return err
+}
+
+// conflicts gathers all evidence of other writers, ordered by path.
+func (s *survey) conflicts() ([]conflict, error) {
+	found := map[fileID]conflict{}
+	add := func(id fileID, path, what string, written bool) {
+		found[id] = conflict{Conflict: job.Conflict{Path: path, What: what}, id: id, written: written}
+	}
+	for i, l := range s.layers {
+		for id, path := range l.shared {
+			if _, here := s.present[id]; !here && s.history(id).shared {
+				add(id, path, wasChanged, true)
+			}
+		}
+		for id, hold := range l.holdings {
+			if hold.path == "" || slices.ContainsFunc(s.layers[i:], func(l *layer) bool { _, noted := l.inodes[id]; return noted }) {
+				continue
+			}
+			if f, err := s.v.lookFresh(unix.AT_FDCWD, hold.path); err == nil && f.id == id && s.v.differ(hold.stamp, f.stamp()) {
+				add(id, hold.path, wasChanged, i > 0 && s.history(id).written)
+			}
+		}
+	}
+	neighbours := sync.OnceValue(s.v.neighbours)
+	for id, f := range s.present {
+		switch h := s.history(id); {
+		case !s.v.covers(f.path), h.old && h.before == f.stamp():
+		case !h.old && !h.written:
+			// A node may have died between an open and its record; and what replaced a file that was
+			// given up outlives a playback.
+			if f.st.Size > 0 && isEmpty(s.v.place.fd, gone) {
+				add(id, f.path, wasReplaced, true)
+			}
+		case h.shared, h.last.closed() && s.v.differ(h.last.stamp, f.stamp()):
+			add(id, f.path, wasChanged, h.written)
+		case h.last.state != accessOwn && s.v.neighbourWrote(neighbours(), id, h.before.Size):
+			add(id, f.path, wasChanged, h.written)
+		}
+	}
+	for id, path := range s.missing() {
+		add(id, path, wasRemoved, true)
+	}
+	if err := s.compareWithStop(found); err != nil {
+		return nil, err
+	}
+	return slices.SortedFunc(maps.Values(found), func(a, b conflict) int {
+		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.What, a.What))
+	}), nil
+}
+
+// compareWithStop adds what has happened since the job stopped.
+func (s *survey) compareWithStop(found map[fileID]conflict) error {
+	stop, err := s.v.readStop()
+	for _, was := range stop.Files {
+		now, what := was.compare(s.v)
+		if what == "" {
+			continue
+		}
+		h := s.history(was.ID)
+		_, touched := s.present[now.id]
+		c := conflict{Conflict: job.Conflict{Path: string(was.Path), What: what}, id: now.id, stopped: true}
+		switch what {
+		case wasRemoved:
+			c.id, c.written = was.ID, h.old
+			if !h.old && h.written && s.tracked { // the job creates it again
+				continue
+			}
+		case wasReplaced:
+			c.written = touched
+		default:
+			c.written = touched && h.written && (!h.old || h.before != was.Stamp)
+			if h.inPlace { // the job would write over what was added
+				c.What = wasChanged
+			}
+		}
+		found[c.id] = c
+	}
+	return err
+}

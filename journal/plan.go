@@ -1,0 +1,223 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+// plan says what a playback may do to each file. It is made before the first of them changes.
+type plan struct {
+	on      job.OnConflict
+	store   aside.Store
+	writers map[fileID]aside.Writer // Unknown for those that it lacks
+	paths   map[fileID]string       // where the user saw the files last
+	notes   []job.Note
+	unkept  []error // of copies that were due
+}
+
+func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
+	pl := &plan{
+		on:      on,
+		store:   aside.Store{Dir: v.j.cfg.asideDir(v.place.path), Limit: v.j.cfg.AsideLimit, Room: v.affords},
+		writers: map[fileID]aside.Writer{}, paths: map[fileID]string{},
+	}
+	if on == job.ConflictSetAside {
+		if err := pl.restoreStop(ctx, v, to); err != nil {
+			return nil, err
+		}
+	}
+	s, err := v.survey(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	for id, f := range s.present {
+		if pl.paths[id] = f.path; s.history(id).last == (access{accessOwn, f.stamp()}) {
+			pl.writers[id] = aside.Job
+		}
+	}
+	found, err := s.conflicts()
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range found {
+		if err := pl.resolve(s, c); err != nil {
+			return nil, fmt.Errorf("%s: %w", c.Path, err)
+		}
+	}
+	return pl, nil
+}
+
+// resolve decides about one conflict, and records the decision for a playback that has to start over.
+func (pl *plan) resolve(s *survey, c conflict) error {
+	_, touched := s.present[c.id]
+	if pl.on == job.ConflictSetAside && c.stops() && touched && s.canRestore(c) {
+		pl.writers[c.id] = aside.Overruled
+		return s.dropRecords(c.id, shared)
+	}
+	pl.writers[c.id] = aside.Other
+	kind, text := job.NoteInfo, fmt.Sprintf("%s %s by somebody else", c.Path, c.What)
+	switch {
+	case c.What == wasRemoved && c.written:
+		return nil // playback makes it again, and reports where it finds the original
+	case !c.written && pl.on == job.ConflictSetAside && c.stops():
+		kind, text = job.NoteFile, text+", and no copy of the job's version was kept"
+	case c.written:
+		kind, text = job.NoteFile, text+" and was not rolled back: check it for what the job wrote twice"
+	default:
+		text += " and stays as it is"
+	}
+	if c.What != wasRemoved && c.stops() {
+		out, _ := pl.store.Apply(aside.Change{Path: c.Path, Writer: aside.Other}) // changes nothing, so it cannot fail
+		if out.Item != nil {
+			text += "; should the job overwrite it, `lam aside` has a copy"
+		}
+	}
+	if c.What != wasAppended || c.written {
+		pl.notes = append(pl.notes, job.Note{Kind: kind, Text: text})
+	}
+	if !c.written {
+		return s.accept(c.id)
+	}
+	s.layers[0].e.markShared(c.id, c.Path)
+	return nil
+}
+
+// canRestore reports whether the journals hold enough to undo a change by others.
+func (s *survey) canRestore(c conflict) bool {
+	if h := s.history(c.id); !h.old || c.What == wasAppended {
+		return true
+	}
+	return slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.hasAll(c.id) })
+}
+
+// accept makes a file that the job has not changed count as that of the epochs, as it is now.
+func (s *survey) accept(id fileID) error {
+	f, touched := s.present[id]
+	if !touched {
+		return nil
+	}
+	for _, l := range s.layers {
+		a, noted := l.inodes[id]
+		if !noted {
+			continue
+		}
+		a.size, a.mtime = f.stamp().Size, unix.NsecToTimespec(f.stamp().Mtime)
+		if err := l.e.rewrite(record(inodes, id), a.String()); err != nil {
+			return err
+		}
+	}
+	if err := s.dropRecords(id, contents, blocks, samples, shared); err != nil || !s.history(id).inPlace {
+		return err
+	}
+	// The job's descriptor writes to it unannounced.
+	at, err := s.v.j.spot(At{Dir: unix.AT_FDCWD, Name: f.path})
+	if err != nil {
+		return err
+	}
+	defer at.close()
+	s.layers[0].e.copyNow(at, f.file)
+	return nil
+}
+
+func (s *survey) dropRecords(id fileID, kinds ...string) error {
+	for _, l := range s.layers {
+		for _, kind := range kinds {
+			delete(l.e.noted, record(kind, id))
+			if err := l.disk.unlink(l.e.dir.fd, record(kind, id)); err != nil && !vanished(err) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// restoreStop sets aside what others have put in the place of the job's files since it stopped, and brings
+// those back, as far as they were copied.
+func (pl *plan) restoreStop(ctx context.Context, v *volume, to job.Epoch) error {
+	stop, err := v.readStop()
+	if err != nil {
+		return err
+	}
+	s, err := v.survey(ctx, to)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	found, err := s.conflicts()
+	if err != nil {
+		return err
+	}
+	for _, was := range stop.Files {
+		name := string(was.Path)
+		if !was.Copied || !slices.ContainsFunc(found, func(c conflict) bool { return c.Path == name && c.stopped && c.stops() }) {
+			continue
+		}
+		if err := pl.restoreStopped(s, was); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (pl *plan) restoreStopped(s *survey, was stoppedFile) error {
+	name := string(was.Path)
+	text, ok := was.copy(s.v)
+	now, what := was.compare(s.v)
+	if !ok || what != wasRemoved && !now.is(unix.S_IFREG) {
+		return nil // it stays a conflict
+	}
+	// The contents go into a new file: the changed one may have other names.
+	if what != wasRemoved {
+		err := pl.apply(aside.Change{Path: name, Removes: true, Writer: aside.Overruled, Do: func() error { return os.Remove(name) }})
+		if err != nil {
+			return err
+		}
+	}
+	if err := os.MkdirAll(path.Dir(name), 0o777); err != nil {
+		return err
+	}
+	f, err := s.v.j.disk.create(unix.AT_FDCWD, name, unix.O_EXCL)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, unix.NsecToTimespec(was.Stamp.Mtime)}
+	if err = errors.Join(err, f.Close(), unix.Chmod(name, was.Mode), unix.UtimesNano(name, times)); err != nil {
+		return err
+	}
+	id, _, err := identify(unix.AT_FDCWD, name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.dropRecords(was.ID, shared), s.layers[0].takeOver(was.ID, id))
+}
+
+// apply makes a change that discards data, and keeps what the user has to hear of it.
+func (pl *plan) apply(c aside.Change) error {
+	out, err := pl.store.Apply(c)
+	if out.Unkept != nil {
+		pl.unkept = append(pl.unkept, fmt.Errorf("%s: %w", c.Path, out.Unkept))
+	}
+	if out.Item != nil && c.Writer == aside.Overruled {
+		pl.notes = append(pl.notes, job.Notef(job.NoteInfo, "the changed %s was set aside as %s; `lam aside restore` gets it back", c.Path, out.Item.ID))
+	}
+	return err
+}
+
+// report returns the notes of the plan and of its execution.
+func (pl *plan) report() []job.Note {
+	if len(pl.unkept) == 0 {
+		return pl.notes
+	}
+	return append(pl.notes, job.Notef(job.NoteInfo, "no copy was set aside of what the rollback discarded from %d of the job's files, first %v", len(pl.unkept), pl.unkept[0]))
+}

@@ -1,0 +1,232 @@
+package journal
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/job"
+)
+
+// Beside the epochs.
+const (
+	writtenLog = "written-"        // prefix of a file for each process: the paths that it wrote, each ended by a NUL
+	stopDir    = "stop"            // how the job left its files: stopList, and copies of small ones under their IDs
+	stopList   = stopDir + "/list" // a stopRecord
+)
+
+// A stop happens close to a time limit, hence these bounds.
+const (
+	mostWritten  = 20000 // paths in a log
+	mostExamined = 500   // files that are sampled and copied; of the others only the stamp is recorded
+	stopTime     = 5 * time.Second
+)
+
+// logWritten adds a path to the files that a stop looks at. Those that do not fit are not compared.
+func (v *volume) logWritten(path string) {
+	if v.j.found || v.logged[path] || len(v.logged) >= mostWritten {
+		return
+	}
+	if v.logged == nil {
+		v.logged = map[string]bool{}
+		v.log, _ = v.j.disk.create(v.place.fd, writtenLog+rand.Text(), unix.O_APPEND)
+	}
+	v.logged[path] = true
+	_, _ = v.log.WriteString(path + "\x00")
+}
+
+// hasWrittenLog is false where a release that records no accesses witnesses the job.
+func (v *volume) hasWrittenLog() bool {
+	logs, _ := v.links(writtenLog)
+	return len(logs) > 0
+}
+
+// stopRecord is how a job left its files.
+type stopRecord struct {
+	Files []stoppedFile `json:"files"`
+}
+
+type stoppedFile struct {
+	Path    []byte `json:"path"` // need not be UTF-8
+	ID      fileID `json:"id"`
+	Stamp   stamp  `json:"stamp"`
+	Mode    uint32 `json:"mode"`
+	Samples string `json:"samples,omitempty"`
+	Copied  bool   `json:"copied,omitempty"`
+}
+
+// RecordStop records how a job that can be restarted has left the files that it wrote or had open for
+// writing. It does nothing while a process has the journals open, if there are none, or if the job has not
+// run since the last record.
+//
+// Expected errors: as Open; those of the file system. A restart then finds fewer conflicts, and sets aside
+// what it discards.
+func RecordStop(cfg Config) error {
+	if _, open, err := Needed(cfg); open || err != nil { // without opening them: that would put other callers off
+		return err
+	}
+	j, err := Find(cfg)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+	defer cancel()
+	for _, v := range j.volumes {
+		if failed := v.recordStop(ctx); failed != nil && !vanished(failed) {
+			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.place.path, failed))
+		}
+	}
+	return errors.Join(err, j.Close())
+}
+
+func (v *volume) recordStop(ctx context.Context) error {
+	if f, err := v.lookFresh(v.place.fd, stopDir); err != nil || f.id != nothing || v.isPlaying() {
+		return err
+	}
+	paths, err := v.writtenPaths(ctx)
+	if err != nil || len(paths) == 0 {
+		return err
+	}
+	if err := unix.Mkdirat(v.place.fd, stopDir, 0o700); errors.Is(err, unix.EEXIST) {
+		return nil // another node was quicker
+	} else if err != nil {
+		return err
+	}
+	var rec stopRecord
+	seen, budget := map[string]bool{}, int64(allAtEpoch)
+	for _, p := range paths {
+		if seen[p] || ctx.Err() != nil {
+			continue
+		}
+		seen[p] = true
+		f, err := v.lookFresh(unix.AT_FDCWD, p)
+		if err != nil || !f.is(unix.S_IFREG) {
+			continue
+		}
+		was := stoppedFile{Path: []byte(p), ID: f.id, Stamp: f.stamp(), Mode: uint32(f.st.Mode) & 0o7777}
+		if len(rec.Files) < mostExamined {
+			was.examine(v, &budget)
+		}
+		rec.Files = append(rec.Files, was)
+	}
+	return statefile.ReplaceJSON(in(v.place.fd, stopList), rec)
+}
+
+// writtenPaths lists the files of the job, recent ones first.
+func (v *volume) writtenPaths(ctx context.Context) (paths []string, err error) {
+	s, err := v.survey(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	if len(s.layers) == 0 {
+		return nil, nil
+	}
+	logs, err := v.links(writtenLog)
+	for _, name := range logs {
+		text, failed := os.ReadFile(in(v.place.fd, name))
+		paths, err = append(paths, strings.Split(string(text), "\x00")...), errors.Join(err, failed)
+	}
+	for _, f := range s.present {
+		paths = append(paths, f.path)
+	}
+	for _, hold := range s.layers[len(s.layers)-1].holdings {
+		paths = append(paths, hold.path)
+	}
+	slices.Reverse(paths)
+	return slices.DeleteFunc(paths, func(p string) bool { return !v.covers(p) }), err
+}
+
+// examine samples a file, and copies it if it is small. Where that fails, every change is a conflict.
+func (was *stoppedFile) examine(v *volume, budget *int64) {
+	from, err := os.Open(string(was.Path))
+	if err != nil {
+		return
+	}
+	defer from.Close()
+	size := was.Stamp.Size
+	if was.Samples = samplesOf(from, size, 0); size > min(largestAtEpoch, *budget) || v.affords(size) != nil {
+		return
+	}
+	*budget -= size
+	if to, err := v.j.disk.create(v.place.fd, record(stopDir, was.ID), 0); err == nil {
+		was.Copied = errors.Join(copySparse(to, from, size), to.Truncate(size), to.Close()) == nil
+	}
+}
+
+// dropStop discards the record of a stop: the job runs again.
+func (v *volume) dropStop() error {
+	if f, err := v.lookFresh(v.place.fd, stopDir); err != nil || f.id == nothing {
+		return err
+	}
+	return v.discard(v.place.fd, stopDir)
+}
+
+// readStop returns the record of the last stop, which is empty if the job has run since.
+func (v *volume) readStop() (rec stopRecord, err error) {
+	text, err := os.ReadFile(in(v.place.fd, stopList))
+	if vanished(err) || v.isPlaying() {
+		return rec, nil
+	}
+	if err == nil {
+		err = placeFormat.Unmarshal(path.Join(v.place.path, stopList), text, &rec)
+	}
+	rec.Files = slices.DeleteFunc(rec.Files, func(f stoppedFile) bool { return job.Exempt(string(f.Path), v.j.cfg.Exempt) })
+	return rec, err
+}
+
+// copy returns the contents at the stop, and whether they were kept.
+func (was stoppedFile) copy(v *volume) ([]byte, bool) {
+	text, err := os.ReadFile(in(v.place.fd, record(stopDir, was.ID)))
+	return text, was.Copied && err == nil && int64(len(text)) == was.Stamp.Size
+}
+
+// compare says what has happened to a file since the stop; "" if its contents are the same.
+func (was stoppedFile) compare(v *volume) (now file, what string) {
+	now, err := v.lookFresh(unix.AT_FDCWD, string(was.Path))
+	switch {
+	case err != nil || now.id == nothing:
+		return now, wasRemoved
+	case now.id == was.ID && !v.differ(was.Stamp, now.stamp()):
+		return now, ""
+	case was.Copied && now.stamp().Size == was.Stamp.Size && was.begins(v, now):
+		return now, ""
+	case now.id != was.ID:
+		return now, wasReplaced
+	case now.stamp().Size > was.Stamp.Size && was.begins(v, now):
+		return now, wasAppended
+	}
+	return now, wasChanged
+}
+
+// begins reports whether the file at the path begins with the contents at the stop.
+func (was stoppedFile) begins(v *volume, now file) bool {
+	if !now.is(unix.S_IFREG) {
+		return false
+	}
+	f, err := os.Open(string(was.Path))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	old, ok := was.copy(v)
+	if !ok {
+		return was.Samples == samplesOf(f, was.Stamp.Size, 0)
+	}
+	is := make([]byte, len(old))
+	return readPadded(f, is, 0) == nil && bytes.Equal(old, is)
+}
