@@ -39,6 +39,11 @@ func (f file) stamp() stamp {
 
 func (a attributes) stamp() stamp { return stamp{a.size, a.mtime.Nano()} }
 
+func (a attributes) with(s stamp) attributes {
+	a.size, a.mtime = s.Size, unix.NsecToTimespec(s.Mtime)
+	return a
+}
+
 // differ reports whether two stamps prove a change. A file server may correct a time after the close.
 func (v *volume) differ(a, b stamp) bool {
 	return a != b && (!v.remote || a.Size != b.Size || time.Duration(a.Mtime-b.Mtime).Abs() > 2*time.Second)
@@ -175,7 +180,9 @@ func (e *epoch) opening(s *spot, id fileID, check bool) (alone bool) {
 
 // changing records a change of a file's length or time that the job makes without opening it.
 func (e *epoch) changing(s *spot, f file) {
-	if e.tracks() && e.watches[f.id] == nil {
+	if e != nil && e.watches[f.id] != nil {
+		e.watches[f.id].idle = false
+	} else {
 		e.loseSight(s, f)
 	}
 }
@@ -240,16 +247,17 @@ func (e *epoch) moving(from, to *spot) (done func()) {
 type holding struct {
 	appends bool // and does nothing else
 	stamp
+	ends uint32 // endsOf a file that is appended to
 	path string // only of a file that is noted at its first write
 }
 
 func (h holding) String() string {
-	return shorten(fmt.Sprintf("%t %d %d :%s", h.appends, h.Size, h.Mtime, h.path))
+	return shorten(fmt.Sprintf("%t %d %d %d :%s", h.appends, h.Size, h.Mtime, h.ends, h.path))
 }
 
 func parseHolding(text string) (h holding) {
 	text, h.path, _ = strings.Cut(text, ":")
-	_, _ = fmt.Sscan(text, &h.appends, &h.Size, &h.Mtime) // what is missing counts as a change in place
+	_, _ = fmt.Sscan(text, &h.appends, &h.Size, &h.Mtime, &h.ends) // what is missing counts as a change in place
 	return h
 }
 
@@ -269,6 +277,9 @@ func (e *epoch) hold(s *spot, w Writer) (deferred bool) {
 		e.v.logWritten(s.path())
 	}
 	if rec := record(holdings, f.id); !h.appends || !e.has(rec) {
+		if h.appends && !w.Leased && !e.v.remote { // there, other nodes' writes may still be arriving
+			h.ends = endsOf(in(s.dir.fd, s.name), h.Size)
+		}
 		if e.rewrite(rec, h.String()) != nil {
 			e.untrack()
 		}
@@ -279,7 +290,7 @@ func (e *epoch) hold(s *spot, w Writer) (deferred bool) {
 	if mapped { // the last close comes when the mapping goes, and mappings are not counted
 		e.loseSight(nil, f)
 	} else if e.opening(s, f.id, false) {
-		e.watchClose(s, f.id, opened{earlier: true, deferred: deferred})
+		e.watchClose(s, f.id, opened{earlier: true, deferred: deferred, idle: w.Append, position: positionOf(w.File)})
 	}
 	return deferred
 }

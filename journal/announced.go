@@ -250,9 +250,9 @@ func (v *volume) needsBlocks() bool {
 	return v.cloneless || !v.clones
 }
 
-// Suspect looks for files that are kept in blocks but can still be written unannounced, because a
-// descriptor can be sent through a socket unnoticed. Back reports them. All processes of the node
-// must be frozen; writers is called only when there are blocks.
+// Suspect looks for files that are kept in blocks, or not yet at all, but can be written unannounced,
+// because a descriptor can be sent through a socket unnoticed. Back reports them. All processes of the node
+// must be frozen; writers is called only when there are such files.
 func (j *Journal) Suspect(writers func() []Writer) {
 	defer j.standStill()()
 	for _, v := range j.volumes {
@@ -267,7 +267,7 @@ func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
 		return
 	}
 	n := all[len(all)-1]
-	if ids, _ := list(v.place.fd, epochName(n)+"/"+blocks); len(ids) == 0 {
+	if ids, _ := list(v.place.fd, epochName(n)+"/"+blocks); len(ids) == 0 && len(v.deferred) == 0 {
 		return
 	}
 	e, err := v.open(n)
@@ -283,7 +283,8 @@ func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
 		if err != nil {
 			continue // it is closed, or removed by another node
 		}
-		if id, mount, _ := identify(fd, ""); mount == v.mount && e.has(record(blocks, id)) && e.mustCopy(id) && !e.hasAll(id) {
+		id, mount, _ := identify(fd, "")
+		if mount == v.mount && (e.has(record(blocks, id)) && e.mustCopy(id) && !e.hasAll(id) || v.deferred[id] && !e.has(record(inodes, id))) {
 			name, _ := pathOf(fd)
 			e.warn(id, name+" has a descriptor whose writes are not seen: what was changed through it stays")
 		}

@@ -32,8 +32,7 @@ type closeWatch struct {
 	expected int  // opens by the job whose events have not been read
 	others   int  // other opens, less the closes of readers
 	surplus  bool // there were more closes than opens by the job
-	own      bool // see opened
-	deferred bool
+	opened        // own and idle hold for all of them
 }
 
 // opened describes a descriptor that the job has got.
@@ -41,6 +40,9 @@ type opened struct {
 	earlier  bool // before the epoch
 	own      bool // it began with an empty file, and does not append, as it would beside other writers
 	deferred bool // the file is noted at its first write
+
+	idle     bool // it appends, and the job has changed the file since the epoch only if it has left its position
+	position int64
 }
 
 // WatchCloses makes the journal record how the job leaves each file that it writes, so that a rollback
@@ -52,7 +54,7 @@ func (j *Journal) WatchCloses(writers func() []Writer) { j.writers = writers }
 func (e *epoch) watchClose(s *spot, id fileID, o opened) {
 	w := e.watches[id]
 	if w != nil {
-		w.own = o.own && (w.own || w.open == 0)
+		w.own, w.idle = o.own && (w.own || w.open == 0), false
 		if w.open++; !o.earlier {
 			w.expected++
 			e.readEvents() // at once: the kernel would merge another open with this one
@@ -67,7 +69,7 @@ func (e *epoch) watchClose(s *spot, id fileID, o opened) {
 	if err != nil {
 		return
 	}
-	w = &closeWatch{wd: wd, path: s.path(), open: 1, own: o.own, deferred: o.deferred}
+	w = &closeWatch{wd: wd, path: s.path(), open: 1, opened: o}
 	e.watches[id], c.watches[wd] = w, w
 }
 
@@ -168,8 +170,8 @@ func (v *volume) recordCloses() {
 		e.unwatchAll()
 		return
 	}
-	open := sync.OnceValue(v.openFiles)
 	for ids := e.closedFiles(); len(ids) > 0; ids = e.closedFiles() {
+		open := sync.OnceValue(v.openFiles)
 		for _, id := range ids {
 			e.recordClose(id, open)
 		}
@@ -186,17 +188,22 @@ func (e *epoch) closedFiles() (ids []fileID) {
 }
 
 // recordClose records a file that writers have closed as often as the job opened it.
-func (e *epoch) recordClose(id fileID, open func() map[fileID]bool) {
+func (e *epoch) recordClose(id fileID, open func() map[fileID]string) {
 	w := e.watches[id]
 	if w == nil {
 		return
 	}
-	defer e.unwatch(id)
-	stillOpen := w.others > 0 && open()[id]
 	f, err := e.v.lookFresh(unix.AT_FDCWD, w.path)
 	if e.readEvents(); e.watches[id] == nil || e.access(id).state != accessOpen { // the events up to the look
+		e.unwatch(id)
 		return
 	}
+	stillOpen := w.others > 0 && open()[id] != ""
+	if stillOpen && err == nil && f.id == id && e.acceptAppended(w, f, open()[id]) {
+		w.open, w.surplus = 1, false
+		return
+	}
+	e.unwatch(id)
 	unwritten := w.deferred && !e.has(record(inodes, id))
 	switch {
 	case w.surplus || stillOpen:
@@ -214,16 +221,16 @@ func (e *epoch) recordClose(id fileID, open func() map[fileID]bool) {
 	}
 }
 
-// openFiles returns what this node's processes have open for writing on the volume.
-func (v *volume) openFiles() map[fileID]bool {
-	open := map[fileID]bool{}
+// openFiles returns a descriptor of each file that this node's processes have open for writing on the volume.
+func (v *volume) openFiles() map[fileID]string {
+	open := map[fileID]string{}
 	for _, w := range v.j.writers() {
 		fd, err := unix.Open(w.File, unix.O_PATH|unix.O_CLOEXEC, 0)
 		if err != nil {
 			continue // closed meanwhile
 		}
 		if id, mount, err := identify(fd, ""); err == nil && mount == v.mount {
-			open[id] = true
+			open[id] = w.File
 		}
 		_ = unix.Close(fd)
 	}

@@ -119,7 +119,7 @@ func (s *survey) conflicts() ([]conflict, error) {
 			if f.st.Size > 0 && isEmpty(s.v.place.fd, gone) {
 				add(id, f.path, wasReplaced, true)
 			}
-		case h.shared, h.last.closed() && s.v.differ(h.last.stamp, f.stamp()):
+		case h.shared, h.last.closed() && s.v.differ(h.last.stamp, f.stamp()), s.rewritten(f, h), s.outlived(f):
 			add(id, f.path, wasChanged, h.written)
 		case h.last.state != accessOwn && s.v.neighbourWrote(neighbours(), id, h.before.Size):
 			add(id, f.path, wasChanged, h.written)

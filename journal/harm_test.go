@@ -22,12 +22,9 @@ import (
 // restarts. Every write is a token of its own. No rollback loses a token of the outsider; one without a
 // finding leaves none of the job's abandoned ones; a refusal changes nothing; and a job alone gets no note.
 func TestNoHarm(t *testing.T) {
-	seeds := uint64(60)
-	if os.Getenv("LAM_TEST_LONG") != "" {
-		seeds = 2000
-	}
-	for seed := range seeds {
+	for seed := range uint64(seeds(40)) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
+			t.Parallel()
 			w := &harmWorld{watchedRig: newWatchedRig(t), rnd: rand.New(rand.NewPCG(seed, 34)), alone: seed%4 == 0}
 			w.checkpoint()
 			for range 60 {

@@ -104,6 +104,7 @@ func open(j *Journal) (*Journal, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	j.stop = stop
 	j.watching.Go(func() { j.watch(ctx) })
+	j.watching.Go(func() { j.heartbeat(ctx) })
 	return j, nil
 }
 

@@ -122,6 +122,7 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 func (s *spot) openTracked(e *epoch, f file, flags int, mode uint32, deferred bool) (int, error) {
 	empty := f.id == nothing || flags&unix.O_TRUNC != 0
 	e.readEvents()
+	idle := !empty && flags&unix.O_APPEND != 0 && e.tracks() && e.watches[f.id] == nil && e.access(f.id).state == accessNone
 	alone := f.is(unix.S_IFREG) && e.opening(s, f.id, !empty && !deferred)
 	fd, err := openFile(s.dir.fd, s.call, flags, mode)
 	if err != nil {
@@ -135,7 +136,7 @@ func (s *spot) openTracked(e *epoch, f file, flags int, mode uint32, deferred bo
 		alone = e.opening(s, id, false)
 	}
 	if alone && flags&unix.O_ACCMODE != unix.O_RDONLY {
-		e.watchClose(s, id, opened{own: empty && flags&unix.O_APPEND == 0, deferred: deferred})
+		e.watchClose(s, id, opened{own: empty && flags&unix.O_APPEND == 0, deferred: deferred, idle: idle})
 	}
 	if !deferred {
 		s.v.logWritten(s.path())

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -219,6 +220,24 @@ func TestOutsiderAndRecovery(t *testing.T) {
 			r.write(a, "+j")
 			r.outsider("a", appendFlags, "+x")
 		}},
+		"open, and appended to by others alone": {held: appendFlags, want: tree{"a": "old+x+y"}, act: func(r *watchedRig, _ *os.File) {
+			r.outsider("a", appendFlags, "+x")
+			r.outsider("a", appendFlags, "+y")
+		}},
+		"open, and appended to by others first": {want: tree{"a": "old+x"}, aside: []string{"a:+j"}, act: func(r *watchedRig, _ *os.File) {
+			a := r.hold("a", appendFlags)
+			r.outsider("a", appendFlags, "+x")
+			r.write(a, "+j")
+		}},
+		"a log, rewritten unseen": {held: appendFlags, want: tree{"a": "newer"}, named: "/a ", act: func(r *watchedRig, _ *os.File) {
+			r.die()
+			r.outsider("a", rewriteFlags, "newer")
+		}},
+		"rewritten long after a crash": {held: unix.O_WRONLY, want: tree{"a": "newer"}, named: "/a ", act: func(r *watchedRig, _ *os.File) {
+			r.die()
+			r.ok(os.Chtimes(filepath.Join(r.cfg.places()[0], counter), time.Time{}, time.Now().Add(-time.Hour)))
+			r.outsider("a", rewriteFlags, "newer")
+		}},
 		"appended to unseen": {held: appendFlags, want: tree{"a": "old"}, aside: []string{"a:+j+x"}, act: func(r *watchedRig, a *os.File) {
 			r.write(a, "+j")
 			r.die()
@@ -380,7 +399,7 @@ func TestJournalWithoutAccesses(t *testing.T) {
 	r.ok(os.Rename(r.path("a"), r.path("paper")))
 	r.replace("b", "newer b")
 	notes, err := r.resume(1, job.ConflictRefuse)
-	if r.ok(err); differs(notes) != nil {
+	if r.ok(err); differs(notes) != nil || len(notes) != 2 {
 		t.Errorf("notes %q", notes)
 	}
 	if got := r.setAside(); r.files()["a"] != "old" || !slices.Equal(got, []string{"a:newer a", "b:newer b"}) {

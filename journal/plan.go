@@ -22,6 +22,7 @@ type plan struct {
 	paths   map[fileID]string       // where the user saw the files last
 	notes   []job.Note
 	unkept  []error // of copies that were due
+	blind   bool    // a restart cannot look for conflicts, so it names all that it sets aside
 }
 
 func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
@@ -40,6 +41,7 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 		return nil, err
 	}
 	defer s.close()
+	pl.blind = on != job.ConflictLeave && !s.tracked
 	for id, f := range s.present {
 		if pl.paths[id] = f.path; s.history(id).last == (access{accessOwn, f.stamp()}) {
 			pl.writers[id] = aside.Job
@@ -111,8 +113,7 @@ func (s *survey) accept(id fileID) error {
 		if !noted {
 			continue
 		}
-		a.size, a.mtime = f.stamp().Size, unix.NsecToTimespec(f.stamp().Mtime)
-		if err := l.e.rewrite(record(inodes, id), a.String()); err != nil {
+		if err := l.e.rewrite(record(inodes, id), a.with(f.stamp()).String()); err != nil {
 			return err
 		}
 	}
@@ -210,6 +211,8 @@ func (pl *plan) apply(c aside.Change) error {
 	}
 	if out.Item != nil && c.Writer == aside.Overruled {
 		pl.notes = append(pl.notes, job.Notef(job.NoteInfo, "the changed %s was set aside as %s; `lam aside restore` gets it back", c.Path, out.Item.ID))
+	} else if out.Item != nil && pl.blind {
+		pl.notes = append(pl.notes, job.Notef(job.NoteInfo, "what %s got after the checkpoint was set aside as %s; if it was not the job's, `lam aside restore` gets it back", c.Path, out.Item.ID))
 	}
 	return err
 }

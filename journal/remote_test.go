@@ -163,6 +163,7 @@ func TestFlush(t *testing.T) {
 	}
 	close(server)
 	r.ok(r.j.Flush(t.Context()))
+	r.j.wg.Wait() // for the first request, which was given up
 	if n := asked.Load(); n != 2 {
 		t.Errorf("asked %d times", n)
 	}

@@ -52,6 +52,33 @@ func (v *volume) hasWrittenLog() bool {
 	return len(logs) > 0
 }
 
+// A job that crashes records no stop. Instead its nodes touch the counter while they live, and a file that was
+// written long after that was not written by them. Both times are the file system's.
+const (
+	heartbeatEvery = 10 * time.Second
+	heartbeatLost  = 2 * time.Minute
+)
+
+func (j *Journal) heartbeat(ctx context.Context) {
+	for !j.found {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(heartbeatEvery):
+		}
+		j.mu.RLock()
+		for _, v := range j.volumes {
+			_ = unix.UtimesNanoAt(v.place.fd, counter, nil, 0) // gone with the journals
+		}
+		j.mu.RUnlock()
+	}
+}
+
+// outlived reports whether a file was written long after the job's last heartbeat.
+func (s *survey) outlived(f located) bool {
+	return s.tracked && time.Unix(min(f.st.Mtime.Sec, f.st.Ctime.Sec), 0).Sub(s.alive) > heartbeatLost
+}
+
 // stopRecord is how a job left its files.
 type stopRecord struct {
 	Files []stoppedFile `json:"files"`
@@ -170,6 +197,7 @@ func (was *stoppedFile) examine(v *volume, budget *int64) {
 
 // dropStop discards the record of a stop: the job runs again.
 func (v *volume) dropStop() error {
+	_ = unix.UtimesNanoAt(v.place.fd, counter, nil, 0) // its first heartbeat
 	if f, err := v.lookFresh(v.place.fd, stopDir); err != nil || f.id == nothing {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,6 +21,7 @@ type survey struct {
 	present map[fileID]located
 	dirs    map[fileID]string // paths of the directories that were walked
 	tracked bool              // every write access of the job has a record
+	alive   time.Time         // the last heartbeat
 }
 
 // located is a regular file at a name that the job has touched.
@@ -39,6 +41,8 @@ type layer struct {
 // survey reads the journals from an epoch on. The caller closes the result.
 func (v *volume) survey(ctx context.Context, from job.Epoch) (*survey, error) {
 	s := &survey{v: v, present: map[fileID]located{}, dirs: map[fileID]string{}, tracked: !v.isPlaying() && v.hasWrittenLog()}
+	beat, err := fresh(v.place.fd, counter)
+	s.alive, s.tracked = time.Unix(beat.Mtime.Sec, 0), s.tracked && err == nil
 	all, err := v.epochs()
 	for _, n := range all {
 		if n >= from && err == nil {
