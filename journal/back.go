@@ -83,7 +83,7 @@ func (v *volume) playTo(ctx context.Context, mark *os.File, to job.Epoch, on job
 		return nil, err
 	}
 	defer func() { notes = append(notes, pl.report()...) }()
-	if err := v.j.disk.truncate(mark, int64(to)); err != nil { //nolint:gosec // far from the limit
+	if err := v.markTarget(mark, to); err != nil {
 		return nil, err
 	}
 	if err := v.dropStop(); err != nil {

@@ -258,7 +258,7 @@ func (v *volume) overruns() (all []job.Overrun, err error) {
 // undone removes the reports that a playback to an epoch has dealt with. They were made before it began.
 func (v *volume) undone(before []job.Overrun, to job.Epoch) {
 	for _, o := range before {
-		if to <= o.Epoch {
+		if o.Epoch > 0 && to <= o.Epoch {
 			_ = v.j.disk.unlink(v.place.fd, o.ID) // else it is found again, and the user is warned
 		}
 	}

@@ -152,7 +152,10 @@ func (v *volume) resume(ctx context.Context, mark *os.File) error {
 	if err := unix.Fstat(int(mark.Fd()), &st); err != nil || st.Size == 0 {
 		return err
 	}
-	to := job.Epoch(st.Size) //nolint:gosec // a length
+	to, err := v.markedTarget(st.Size)
+	if err != nil {
+		return err
+	}
 	if _, err := v.playTo(ctx, mark, to, job.ConflictLeave); err != nil && !errors.Is(err, ErrUnknownEpoch) {
 		return fmt.Errorf("files are on their way back to epoch %d: %w", to, err)
 	}

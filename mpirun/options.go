@@ -140,7 +140,7 @@ func launchOptions() []option {
 			o.timeout, err = timeLimit(v)
 			return err
 		})},
-		{names: []string{"q", "quiet"}, help: "no summary line", set: flag(func(o *options) { o.quiet = true })},
+		{names: []string{"q", "quiet"}, help: "no lines about recoveries", set: flag(func(o *options) { o.quiet = true })},
 		{names: []string{"v", "verbose"}, help: "tell the number of the job", set: flag(func(o *options) { o.verbose = true })},
 		{names: []string{"h", "help"}, help: "print this", set: flag(func(o *options) { o.help = true })},
 		{names: []string{"V", "version"}, help: "print the version", set: flag(func(o *options) { o.version = true })},

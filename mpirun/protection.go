@@ -21,8 +21,12 @@ import (
 func (s *session) tellProtection(ctx context.Context) {
 	exposed := exposure{id: s.id}
 	known := control.Protection{}
-	for {
+	for past := s.late; ; {
 		p, err := s.client.Protection(ctx, s.id, known)
+		if err == nil {
+			s.tellRecoveries(p.Reports, past)
+			past = false
+		}
 		switch {
 		case ctx.Err() != nil, p.Ended, apierror.CodeOf(err) == apierror.NoSuch:
 			return
@@ -62,6 +66,24 @@ func (s *session) tellProtection(ctx context.Context) {
 		if text := exposed.text(p); text != "" {
 			s.note(text)
 		}
+	}
+}
+
+// tellRecoveries reports losses and recoveries. Of those in the past of a client that came late, it reports
+// only one that is still under way.
+func (s *session) tellRecoveries(reports []control.RecoveryReport, past bool) {
+	for i, r := range reports {
+		if !s.quiet && (!past || i == len(reports)-1 && !r.Done) {
+			s.note(r.Text)
+		}
+	}
+}
+
+// awaitReports lets the report of a recovery come before the summary of a job that ended right after it.
+func (s *session) awaitReports() {
+	select {
+	case <-s.reported:
+	case <-time.After(lastWait):
 	}
 }
 

@@ -38,7 +38,7 @@ type session struct {
 	quiet  bool
 	late   bool        // the job was there before this client
 	resume bool        // go on where an earlier client stopped
-	given  atomic.Bool // the job has all of stdin
+	given  inputGiven  // the job has all of stdin
 	passed atomic.Bool // the job goes on elsewhere: its end here is not reported
 	early  []os.Signal // arrived before the job existed
 	ckpt   os.Signal   // takes a checkpoint; nil: none does
@@ -56,6 +56,7 @@ type session struct {
 	flow     flow
 	expired  atomic.Bool // the job was ended by limit
 	jobEnded chan struct{}
+	reported chan struct{} // closed when tellProtection has returned
 }
 
 // note prints one line on stderr, on a line of its own.
@@ -143,6 +144,9 @@ func (s *session) run(ctx context.Context) int {
 		return err
 	})
 	pos.close(waitErr == nil)
+	if ended.Summary != "" {
+		s.awaitReports()
+	}
 	code, lines := s.result(waitErr, readErr, ended)
 	if s.passed.Load() {
 		return code
@@ -166,7 +170,11 @@ func (s *session) accompany(ctx context.Context, cancel context.CancelCauseFunc)
 		giveUp: func() { cancel(errGivenUp) },
 	}
 	go w.run(ctx)
-	go s.tellProtection(ctx)
+	s.reported = make(chan struct{})
+	go func() {
+		defer close(s.reported)
+		s.tellProtection(ctx)
+	}()
 	if s.noQuorum > 0 {
 		go s.keepContact(ctx, cancel)
 	}

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -520,12 +519,12 @@ func TestAttachUnknownJob(t *testing.T) {
 
 func TestStdinSenderChecksTheAnswer(t *testing.T) {
 	for _, offset := range []int64{-1, 99} {
-		err := pumpStdin(t.Context(), answer(offset), 1, strings.NewReader("abc"), new(atomic.Bool))
+		err := pumpStdin(t.Context(), answer(offset), 1, strings.NewReader("abc"), new(inputGiven))
 		if err == nil {
 			t.Errorf("offset %d was believed", offset)
 		}
 	}
-	if err := pumpStdin(t.Context(), gone{}, 1, strings.NewReader("abc"), new(atomic.Bool)); err != nil {
+	if err := pumpStdin(t.Context(), gone{}, 1, strings.NewReader("abc"), new(inputGiven)); err != nil {
 		t.Errorf("a job that reads no more: %v", err)
 	}
 }

@@ -28,12 +28,18 @@ type stdinSender interface {
 // resent.
 const stdinProbe = time.Second
 
+// inputGiven says whether the job has all of its input.
+type inputGiven struct {
+	atomic.Bool               // for good
+	completeIn  atomic.Uint64 // or unless it starts again: see control.StdinTaken
+}
+
 // pumpStdin sends in to the rank that reads the standard input until no recovery can
 // ask for any of it again, ctx ends, or the job takes no more. A failure to read counts
 // as the end of the input. given is set when the job has all of it for good.
 //
 // Expected errors: those of the control client; not the job's end.
-func pumpStdin(ctx context.Context, to stdinSender, id job.ID, in io.Reader, given *atomic.Bool) error {
+func pumpStdin(ctx context.Context, to stdinSender, id job.ID, in io.Reader, given *inputGiven) error {
 	log, err := newInputLog()
 	if err != nil {
 		return err
@@ -52,6 +58,7 @@ func pumpStdin(ctx context.Context, to stdinSender, id job.ID, in io.Reader, giv
 			given.Store(true)
 			return nil
 		}
+		given.completeIn.Store(uint64(p.completeIn))
 		var probe <-chan time.Time
 		if p.eof || log.base < log.end {
 			probe = time.After(stdinProbe)
@@ -106,6 +113,8 @@ type stdinPump struct {
 	sent int64 // everything below was taken
 	eof  bool  // nothing follows the log
 	safe bool  // all that was taken, and the end, will not be asked for again
+
+	completeIn job.Incarnation // of the last answer
 }
 
 // flush sends until all is taken. It sends at least once, even nothing, as the answer
@@ -131,6 +140,7 @@ func (p *stdinPump) flush(ctx context.Context) error {
 		stuck := taken.Offset == p.sent && len(data) > 0
 		p.sent = taken.Offset
 		if p.sent == p.log.end && eof == p.eof {
+			p.completeIn = taken.CompleteIn
 			p.safe = taken.SafeEOF && taken.Safe >= p.log.end
 			return nil
 		}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,7 +74,7 @@ func TestStdinIsSentAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := &forgetful{losses: losses}
-			if err := pumpStdin(t.Context(), f, 1, strings.NewReader(text), new(atomic.Bool)); err != nil {
+			if err := pumpStdin(t.Context(), f, 1, strings.NewReader(text), new(inputGiven)); err != nil {
 				t.Fatal(err)
 			}
 			if string(f.got) != text || !f.eof {
@@ -89,7 +88,7 @@ func TestStdinIsSentAgain(t *testing.T) {
 // not silence.
 func TestStdinThatIsNotKept(t *testing.T) {
 	f := &forgetful{losses: []loss{{at: 32 << 10, to: 32 << 10, safe: 32 << 10}, {at: 64 << 10, to: 16 << 10}}}
-	err := pumpStdin(t.Context(), f, 1, strings.NewReader(strings.Repeat("x", 100<<10)), new(atomic.Bool))
+	err := pumpStdin(t.Context(), f, 1, strings.NewReader(strings.Repeat("x", 100<<10)), new(inputGiven))
 	if err == nil || !strings.Contains(err.Error(), "not kept") {
 		t.Error(err)
 	}
@@ -101,7 +100,7 @@ func TestStdinIsSentAgainWhileNothingComes(t *testing.T) {
 	in, typed := io.Pipe()
 	f := &forgetful{}
 	done := make(chan error, 1)
-	go func() { done <- pumpStdin(t.Context(), f, 1, in, new(atomic.Bool)) }()
+	go func() { done <- pumpStdin(t.Context(), f, 1, in, new(inputGiven)) }()
 	if _, err := io.WriteString(typed, "first line\n"); err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,8 @@ type Watched struct {
 
 	s   *session
 	pos *positions
+
+	inputIn job.Incarnation // in which the last Hold found the input complete; 0: for good
 }
 
 // errInput says that what a job has read could not be given again.
@@ -33,8 +35,10 @@ var errInput = errors.New("the program has not received all of its standard inpu
 //
 // Expected errors: errInput: a restarted job could not be given the rest of its input.
 func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err error) {
-	if w.s.stdin != nil && !w.s.given.Load() {
-		return nil, nil, errInput
+	if w.inputIn = 0; w.s.stdin != nil && !w.s.given.Load() {
+		if w.inputIn = job.Incarnation(w.s.given.completeIn.Load()); w.inputIn == 0 {
+			return nil, nil, errInput
+		}
 	}
 	for _, m := range w.s.muxes {
 		m.mu.Lock()
@@ -51,6 +55,17 @@ func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err e
 			}
 		})
 	}, nil
+}
+
+// CheckInput refuses a checkpoint that was taken after the last Hold, if the job has started again in
+// incarnation inc and may not have had all its input again by then.
+//
+// Expected errors: errInput.
+func (w *Watched) CheckInput(inc job.Incarnation) error {
+	if w.inputIn != 0 && inc > w.inputIn {
+		return errInput
+	}
+	return nil
 }
 
 // Rest writes to p what a job that has ended printed since a position.

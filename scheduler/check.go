@@ -74,10 +74,12 @@ func (s *State) checkRecovery(j *Job) error {
 	if r == nil {
 		return nil
 	}
-	e := j.Find(r.Epoch)
+	e := j.recoveryEpoch(r.Epoch)
 	switch {
 	case e == nil:
 		return fmt.Errorf("recovery to epoch %d, which is not committed", r.Epoch)
+	case r.Epoch == 0 && len(r.Lost) != len(j.Pods):
+		return fmt.Errorf("%d of %d pods start again", len(r.Lost), len(j.Pods))
 	case r.Incarnation != j.Incarnation:
 		return fmt.Errorf("recovery of incarnation %d in %d", r.Incarnation, j.Incarnation)
 	case r.Waiting != slices.ContainsFunc(r.Lost, func(l LostPod) bool { return l.To == "" }):
@@ -90,7 +92,7 @@ func (s *State) checkRecovery(j *Job) error {
 			return fmt.Errorf("lost pod %d on %q, not %q", l.Pod, p.Node, l.To)
 		case p.Built != r.Incarnation:
 			return fmt.Errorf("lost pod %d built in %d, not %d", l.Pod, p.Built, r.Incarnation)
-		case len(e.Images[l.Pod].Holders) == 0:
+		case r.Epoch > 0 && len(e.Images[l.Pod].Holders) == 0:
 			return fmt.Errorf("lost pod %d without an image", l.Pod)
 		}
 	}

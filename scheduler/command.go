@@ -114,6 +114,10 @@ type DeclareDead struct {
 type Submit struct {
 	Key  string   `json:"key"`
 	Spec job.Spec `json:"spec"`
+
+	// FromStart lets a loss before the first checkpoint start the job again. Entries of earlier releases lack
+	// it, so their logs replay to the state that they had.
+	FromStart bool `json:"from_start,omitempty"`
 }
 
 // Restart brings an ended job back from a committed epoch, on whatever nodes are alive. If the log does not

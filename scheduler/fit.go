@@ -20,7 +20,7 @@ func (s *State) home(j *Job, p Pod) home {
 	if p.Node != "" || j.Recovery == nil {
 		return home{p.Node, s.Nodes[p.Node].Machine}
 	}
-	return homeOf(j.Find(j.Recovery.Epoch), j.Recovery, p.Index)
+	return homeOf(j.recoveryEpoch(j.Recovery.Epoch), j.Recovery, p.Index)
 }
 
 // homeOf returns where the image was taken from which a recovery rebuilds pod p.

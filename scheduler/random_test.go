@@ -169,7 +169,7 @@ func wellPlaced(old, s *State, j *Job) error {
 		if err := inItsPlace(old, s, j, &j.Pods[l.Pod]); err != nil && l.To != l.From && l.To != old.Jobs[j.ID].Pods[l.Pod].Node {
 			return err
 		}
-		if why := s.Nodes[l.To].Machine.Lacks(j.Find(j.Recovery.Epoch).Images[l.Pod].Machine); why != "" && l.To != l.From {
+		if why := s.Nodes[l.To].Machine.Lacks(j.recoveryEpoch(j.Recovery.Epoch).Images[l.Pod].Machine); why != "" && l.To != l.From {
 			return fmt.Errorf("%v: pod %d moved to %s, where %s", j, l.Pod, l.To, why)
 		}
 		for _, o := range s.Jobs {
@@ -191,7 +191,7 @@ func inItsPlace(old, s *State, j *Job, p *Pod) error {
 		return fmt.Errorf("%v: node %s used twice", j, p.Node)
 	}
 	for _, n := range s.spares(j) {
-		if old.IsAlive(NodeRef{Node: n, Boot: s.Nodes[n].Boot}) && s.Nodes[n].Machine.Lacks(j.Find(j.Recovery.Epoch).Images[p.Index].Machine) == "" {
+		if old.IsAlive(NodeRef{Node: n, Boot: s.Nodes[n].Boot}) && s.Nodes[n].Machine.Lacks(j.recoveryEpoch(j.Recovery.Epoch).Images[p.Index].Machine) == "" {
 			return fmt.Errorf("%v: pod %d shares node %s, and %s is free", j, p.Index, p.Node, n)
 		}
 	}
@@ -208,7 +208,8 @@ func (h *history) command() Command {
 		if r < 3 || len(alive) < 3 {
 			return Command{Join: h.join()}
 		}
-		return Command{Submit: &Submit{Key: fmt.Sprint(h.rnd.IntN(40)), Spec: h.spec()}}
+		key := h.rnd.IntN(40)
+		return Command{Submit: &Submit{Key: fmt.Sprint(key), Spec: h.spec(), FromStart: key%2 == 0}}
 	} else if r < 13 && len(alive) > 0 {
 		c := &DeclareDead{DetectMS: 1}
 		for range 1 + h.rnd.IntN(2) {

@@ -86,6 +86,7 @@ type Job struct {
 	Tentative *TentativeEpoch `json:"open,omitempty"` // the checkpoint under way
 	Epochs    []Epoch         `json:"epochs"`         // committed and not collected, ascending
 	Shared    *Shared         `json:"shared,omitempty"`
+	FromStart bool            `json:"from_start,omitempty"` // see Submit
 
 	Pace *job.Pace `json:"pace,omitempty"` // of its checkpoints, nil as long as it is Spec.CkptInterval
 
@@ -184,16 +185,17 @@ type PodImage struct {
 // before it is done.
 type Recovery struct {
 	Incarnation job.Incarnation `json:"incarnation"` // equals the job's
-	Epoch       job.Epoch       `json:"epoch"`       // pinned: not collected before the recovery is done
+	Epoch       job.Epoch       `json:"epoch"`       // pinned: not collected before the recovery is done. 0: the job starts again
 	Lost        []LostPod       `json:"lost"`        // pods to be rebuilt, ascending
 	Old         []OldPod        `json:"old"`         // former builds of them, to be fenced before the release
 	Waiting     bool            `json:"waiting"`     // some lost pod has no node yet
 	Cause       string          `json:"cause"`       // for people
 	Tries       int             `json:"tries"`       // recoveries begun since the job last ran
 	DetectMS    float64         `json:"detect_ms"`
-	Skipped     job.Epoch       `json:"skipped,omitempty"` // newest committed epoch that had to be given up, 0 = none
-	Cures       []job.Note      `json:"cures,omitempty"`   // overruns without a stored report; they stand if a file does not go back
-	Doubts      []job.Overrun   `json:"doubts,omitempty"`  // such overruns without a cure; they stand if the job turns out to write files
+	Skipped     job.Epoch       `json:"skipped,omitempty"`   // newest committed epoch that had to be given up, 0 = none
+	Cures       []job.Note      `json:"cures,omitempty"`     // overruns without a stored report; they stand if a file does not go back
+	Doubts      []job.Overrun   `json:"doubts,omitempty"`    // such overruns without a cure; they stand if the job turns out to write files
+	Launching   bool            `json:"launching,omitempty"` // the job has never been RUNNING, so its files may have no journal yet
 }
 
 // LostPod is a pod that a recovery rebuilds.

@@ -14,6 +14,10 @@ import (
 // memory. A nil epoch means that there is none; rec is then the recovery to the newest epoch.
 func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 	newest := j.Newest()
+	if newest == nil { // the job starts again
+		l.pods = allPods(j)
+		return j.recoveryEpoch(0), t.nextRecovery(j, 0, l)
+	}
 	rec = t.nextRecovery(j, newest.Epoch, l)
 	older := j.Whole()
 	missing := len(withoutImage(newest, rec)) > 0
@@ -50,7 +54,7 @@ func (j *Job) doomed() bool {
 // run that is discarded.
 func (t *txn) fallBack(j *Job, to *Epoch, l loss) {
 	newest := j.Newest()
-	if newest.Epoch == to.Epoch {
+	if newest == nil || newest.Epoch == to.Epoch {
 		return
 	}
 	if l.again {
@@ -91,6 +95,9 @@ func withoutImage(epoch *Epoch, rec *Recovery) []job.PodIndex {
 // stop returns the end of a job that cannot go on. The job can be restarted when
 // some committed epoch has a holder for every image.
 func (t *txn) stop(j *Job, reason string) *End {
+	if j.Newest() == nil {
+		return noCheckpoint(reason)
+	}
 	e := j.Whole()
 	if e == nil {
 		newest := j.Newest()
@@ -170,7 +177,7 @@ func (t *txn) loseImages(j *Job, c *Damaged) *apierror.Error {
 // left. Without an older epoch it ends the job.
 func (t *txn) needImages(id job.ID, cause string) {
 	j := t.s.Jobs[id]
-	if j.Recovery == nil || len(withoutImage(j.Find(j.Recovery.Epoch), j.Recovery)) == 0 {
+	if j.Recovery == nil || j.Recovery.Epoch == 0 || len(withoutImage(j.Find(j.Recovery.Epoch), j.Recovery)) == 0 {
 		return
 	}
 	t.recover(loss{id: id, why: WhyRedo, cause: cause})

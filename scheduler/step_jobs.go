@@ -30,7 +30,7 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 	}
 	t.s.LastJob++
 	id := t.s.LastJob
-	j := &Job{ID: id, Key: c.Key, Life: c.Key, Spec: spec, State: job.Starting, Incarnation: 1, SubmittedMS: t.at}
+	j := &Job{ID: id, Key: c.Key, Life: c.Key, Spec: spec, State: job.Starting, Incarnation: 1, SubmittedMS: t.at, FromStart: c.FromStart}
 	for i, p := range pods {
 		j.Pods = append(j.Pods, newPod(id, job.PodIndex(i), p, t.s.Nodes[p.Node].Boot))
 		j.Pods[i].MAC = t.nextMAC()

@@ -31,7 +31,8 @@ func (t *txn) recoverPods(c *Recover) *apierror.Error {
 	if r != nil {
 		return r
 	}
-	if j.Newest() == nil {
+	fromStart := c.Why == WhyRedo && j.StartsAgain() || c.Why == WhyKilled && j.StartsAgainIfKilled()
+	if j.Newest() == nil && !fromStart {
 		return refuse(apierror.Busy, job.ExitNoNodes, "job %v has no committed epoch to return to", c.Job)
 	}
 	lost, move := c.Pods, c.Move
@@ -65,7 +66,7 @@ func (t *txn) recoverPods(c *Recover) *apierror.Error {
 		j.Crashes++
 	}
 	again := false
-	if c.Why == WhyKilled || c.Why == WhyCrash {
+	if !fromStart && (c.Why == WhyKilled || c.Why == WhyCrash) {
 		again = j.Failed == j.Newest().Epoch
 		j.Failed = j.Newest().Epoch
 	}
@@ -83,8 +84,8 @@ func (t *txn) recoverPods(c *Recover) *apierror.Error {
 // here and in restart.
 func (t *txn) recover(l loss) {
 	j := t.job(l.id)
-	if j.Newest() == nil {
-		t.finish(j, &End{Code: job.ExitNoNodes, Reason: t.lostText(j, l) + ": the job had no checkpoint yet"})
+	if !j.recoverable() {
+		t.finish(j, noCheckpoint(t.lostText(j, l)))
 		return
 	}
 	if l.why == WhyLost && j.Spec.OnFailure == job.OnFailureAbort {
@@ -138,7 +139,7 @@ func (t *txn) recover(l loss) {
 // nextRecovery merges new losses with those of a recovery that was under way:
 // a pod that was being rebuilt and was not released is built again.
 func (t *txn) nextRecovery(j *Job, epoch job.Epoch, l loss) *Recovery {
-	rec := &Recovery{Incarnation: j.Incarnation + 1, Epoch: epoch, Cause: l.cause, DetectMS: l.detectMS, Tries: 1}
+	rec := &Recovery{Incarnation: j.Incarnation + 1, Epoch: epoch, Cause: l.cause, DetectMS: l.detectMS, Tries: 1, Launching: j.State == job.Starting}
 	pods := slices.Clone(l.pods)
 	from := map[job.PodIndex]job.NodeID{}
 	if old := j.Recovery; old != nil {
@@ -147,7 +148,7 @@ func (t *txn) nextRecovery(j *Job, epoch job.Epoch, l loss) *Recovery {
 			rec.Tries = old.Tries
 		}
 		rec.DetectMS = max(rec.DetectMS, old.DetectMS)
-		rec.Skipped, rec.Cures, rec.Doubts = old.Skipped, old.Cures, old.Doubts
+		rec.Skipped, rec.Cures, rec.Doubts, rec.Launching = old.Skipped, old.Cures, old.Doubts, old.Launching
 		for _, lp := range old.Lost {
 			pods = append(pods, lp.Pod)
 			from[lp.Pod] = lp.From
@@ -297,7 +298,7 @@ func (t *txn) resumeWaiting(id job.ID) {
 	probe := &txn{s: t.s.clone(), moved: map[job.NodeID]job.NodeID{}}
 	pj := probe.job(id)
 	rec := probe.nextRecovery(pj, j.Recovery.Epoch, loss{why: WhyRedo})
-	probe.placeLost(pj, j.Find(j.Recovery.Epoch), rec, loss{})
+	probe.placeLost(pj, j.recoveryEpoch(j.Recovery.Epoch), rec, loss{})
 	if count(rec.Lost, placed) == count(j.Recovery.Lost, placed) {
 		return
 	}
@@ -328,7 +329,7 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 	}
 	rec := j.Recovery
 	if _, known := c.MS["lost_work"]; !known && rec.Cause != "restart" {
-		c.MS = t.withLostWork(c.MS, j.Find(rec.Epoch))
+		c.MS = t.withLostWork(c.MS, j.recoveryEpoch(rec.Epoch))
 	}
 	bill := Bill{Incarnation: rec.Incarnation, Epoch: rec.Epoch, Pods: rec.LostPods(), MS: c.MS, Skipped: rec.Skipped, Cause: rec.Cause, AtMS: t.at}
 	for _, lp := range rec.Lost {
@@ -346,6 +347,9 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 		data[k+"_ms"] = v
 	}
 	j.Wrote = j.Wrote || c.Wrote
+	if rec.Epoch == 0 && !j.Spec.Undoes() {
+		c.Notes = append(slices.Clip(c.Notes), startedWithoutJournal(j))
+	}
 	if len(c.Notes) > 0 {
 		j.Notes = WorstNotes(j.Notes, c.Notes, j.uncured(rec, c.Notes))
 		data["notes"] = job.Texts(c.Notes)

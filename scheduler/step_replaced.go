@@ -18,14 +18,14 @@ type Replaced struct {
 // replace records the pods that a job has on dead nodes. It comes before their recovery.
 func (t *txn) replace(id job.ID, dead []NodeRef) {
 	j := t.s.Jobs[id]
-	if !j.Spec.Undoes() || j.Newest() == nil {
+	if !j.Spec.Undoes() || !j.recoverable() {
 		return
 	}
 	var builds []OldPod
 	var covers job.Epoch
 	if j.Recovery != nil { // they may be in a playback, which no other one undoes
 		builds = slices.Clone(j.Recovery.Old)
-	} else if j.LastEpoch == j.Newest().Epoch { // the recovery removes the journals of later epochs
+	} else if e := j.Newest(); e != nil && j.LastEpoch == e.Epoch { // the recovery removes the journals of later epochs
 		covers = j.LastEpoch
 	}
 	for _, p := range j.Pods {

@@ -34,6 +34,9 @@ func storyLine(e control.Event) string {
 	case "node.dead":
 		return fmt.Sprintf("node %s is dead: noticed after %.0f ms", e.Node, ms("detect_ms"))
 	case "recovery.begun":
+		if e.Epoch == 0 {
+			return fmt.Sprintf("no checkpoint yet: the job starts again (%s)", words("to"))
+		}
 		return fmt.Sprintf("recovery to epoch %d: restart of %s (%s), rollback in place of all others", e.Epoch, words("lost"), words("to"))
 	case "recovery.waiting":
 		return "recovery waits for a spare"

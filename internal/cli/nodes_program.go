@@ -239,6 +239,11 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	}
 	if detail, err := r.client.Job(ctx, w.ID); err == nil { // else as the last time
 		s.Files = journal.Config{Dirs: detail.Spec.FilesDirs, Key: detail.Spec.FilesKey}
+		for _, b := range detail.Bills {
+			if err := w.CheckInput(b.Incarnation); err != nil && b.Epoch == 0 {
+				return s, err
+			}
+		}
 	}
 	if err := h.Written(s.Epoch, s.Bytes); err != nil || !last {
 		return s, err

@@ -160,6 +160,10 @@ type StdinTaken struct {
 	Offset  int64 `json:"offset"`
 	Safe    int64 `json:"safe"`
 	SafeEOF bool  `json:"safe_eof,omitempty"`
+
+	// CompleteIn is set before the first checkpoint, when all input has arrived in that incarnation. The
+	// checkpoint will hold it, unless the job starts again before.
+	CompleteIn job.Incarnation `json:"complete_in,omitempty"`
 }
 
 // Ended answers /wait.

@@ -40,6 +40,15 @@ type Protection struct {
 	Stay job.Stay `json:"stay,omitzero"` // files that a recovery leaves as they are
 
 	Stranded string `json:"stranded,omitempty"` // which ranks cannot leave drained nodes, and why; "" when all can
+
+	Reports  []RecoveryReport `json:"reports,omitempty"`  // those after the event that the caller named, oldest first
+	Reported uint64           `json:"reported,omitempty"` // number of the event to name in the next request
+}
+
+// RecoveryReport tells the user that a recovery has begun, or is done.
+type RecoveryReport struct {
+	Text string `json:"text"`
+	Done bool   `json:"done,omitempty"`
 }
 
 // StayMark stands for Stay in a question.
@@ -85,6 +94,7 @@ func (c *Client) Protection(ctx context.Context, id job.ID, known Protection) (P
 	ctx, cancel := context.WithTimeout(ctx, 2*ProtectionRound)
 	defer cancel()
 	q := url.Values{"known": {known.Exposed}, "unfit": {known.UnfitNodes()}, "silent": {known.Silent}, "shared": {known.SharedNodes}, "outside": {known.OutsideHosts()}, "every": {known.Pace.Every.String()}, "stay": {known.StayMark()}, "stranded": {known.Stranded}, "yields": {known.YieldsTo.String()}}
+	q.Set("reported", strconv.FormatUint(known.Reported, 10))
 	var p Protection
 	err := c.call(ctx, request{method: http.MethodGet, path: jobPath(id, "/protection?"+q.Encode()), again: true}, &p)
 	return p, err

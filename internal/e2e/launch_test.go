@@ -200,14 +200,14 @@ func whatRanksGet(t *testing.T, c *cluster) {
 	}
 }
 
-// Without a checkpoint a lost node ends the job, with a message that names
+// With checkpoints switched off a lost node ends the job, with a message that names
 // node and ranks.
 func TestNodeLossWithoutCheckpoint(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
-		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "lines", "100000", "1000")
+		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "off", "lines", "100000", "1000")
 		c.await(20*time.Second, "job 1 runs", func() bool { return c.job(1).State == "RUNNING" })
 		node := string(c.nodeOf(1, 1))
 		c.must("lam", "fail", node)

@@ -62,6 +62,9 @@ type PodSpec struct {
 	LinkReady bool               `json:"link_ready"`
 	// LamdSocket is lamd's socket, for PathBarrier; empty for DIR/../../lamd.sock.
 	LamdSocket string `json:"lamd_socket,omitempty"`
+
+	StartsAgain  bool `json:"starts_again,omitempty"`  // until its first commit, a loss starts the job again: all input is kept
+	JournalStart bool `json:"journal_start,omitempty"` // begin the files' journal of epoch 0, unless another pod has
 }
 
 // Op is a step that the leader asks of every pod of a job, in parallel,
@@ -87,7 +90,8 @@ const (
 // all pods, preceded by OpLoad while the leader waits for the fence. A new pod also gets OpLoad while its
 // image is checked. OpRestore goes to pods built with PodSpec.Restore, and OpRollback to survivors; both are
 // answered when the ranks are whole and frozen, with their sockets built. Then OpRelease goes to all. Between
-// OpStop and OpRelease a pod never resumes by itself.
+// OpStop and OpRelease a pod never resumes by itself. Epoch 0 is the start of the job: all pods are new,
+// OpRestore builds no ranks, and OpRelease starts them.
 const (
 	OpStop     Op = "stop"     // freeze, whatever the ranks do
 	OpLoad     Op = "load"     // start loading the memory of Epoch, which needs no file; answered at once; optional
@@ -164,6 +168,10 @@ type StdinTaken struct {
 	Offset  int64 `json:"offset"`
 	Safe    int64 `json:"safe"`
 	SafeEOF bool  `json:"safe_eof,omitempty"`
+
+	// CompleteIn is set before the first checkpoint, when all input has arrived in that incarnation. The
+	// checkpoint will hold it, unless the job starts again before.
+	CompleteIn job.Incarnation `json:"complete_in,omitempty"`
 }
 
 // Barrier is one pod's arrival at a PMI barrier: POST by the supervisor to its

@@ -12,6 +12,7 @@ type Op string
 // The ops are the methods of journal.Journal, except for Stop.
 const (
 	Open    Op = "open"    // cover Dirs under Key, maybe Shared; the calls are announced from then on. Before any process is started
+	Start   Op = "start"   // epoch 0, before any process is started; the next Begin or Back reports a failure
 	Begin   Op = "begin"   // Epoch, Oldest, Writers
 	Drop    Op = "drop"    // what is before Epoch
 	Flush   Op = "flush"   // before any pod gets Back

@@ -130,6 +130,10 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		var unseen []string
 		a.Outside, unseen = w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
+	case Start:
+		if err := w.files.Start(ctx); err != nil {
+			w.outside.add(&w.outside.unseen, err.Error())
+		}
 	case Drop:
 		err = w.files.Drop(o.Epoch)
 	case Flush:

@@ -199,7 +199,7 @@ func (a *API) submit(r *http.Request) (any, error) {
 	if key == "" {
 		key = rand.Text()
 	}
-	if err := a.cfg.Apply(r.Context(), scheduler.Command{Submit: &scheduler.Submit{Key: key, Spec: spec}}); err != nil {
+	if err := a.cfg.Apply(r.Context(), scheduler.Command{Submit: &scheduler.Submit{Key: key, Spec: spec, FromStart: true}}); err != nil {
 		return nil, err
 	}
 	id, ok := a.cfg.State().Keys[key]

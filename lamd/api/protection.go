@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
@@ -28,7 +29,10 @@ func (a *API) protection(r *http.Request) (any, error) {
 			p.Pace = *j.Pace
 		}
 		p.SharedNodes = job.NodeList(st.SharedNodes(j))
-		news := p.Exposed != q.Get("known")
+		if after, err := strconv.ParseUint(q.Get("reported"), 10, 64); err == nil { // else the client wants none
+			p.Reports, p.Reported = recoveryReports(st.Events, j.ID, after)
+		}
+		news := p.Exposed != q.Get("known") || len(p.Reports) > 0
 		for name, now := range map[string]string{"unfit": p.UnfitNodes(), "silent": p.Silent, "shared": p.SharedNodes, "outside": p.OutsideHosts(), "every": p.Pace.Every.String(), "stay": p.StayMark(), "stranded": p.Stranded, "yields": p.YieldsTo.String()} {
 			news = news || q.Has(name) && now != q.Get(name)
 		}

@@ -17,6 +17,11 @@ import (
 	"github.com/lampause/lampause/lamd/pod/record"
 )
 
+// tellStarted reports that a rank was started.
+func (s *supervisor) tellStarted(r job.Rank) {
+	s.events.Add(podapi.Event{Kind: record.Started, Rank: r})
+}
+
 // tellEnd ends the output of an ended rank, records its exit and reports it.
 func (s *supervisor) tellEnd(exit job.Exit) {
 	if err := s.stdio.End(exit.Rank); err != nil {

@@ -68,7 +68,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpRestore:
 		r, err = s.restore(ctx, q)
 	case podapi.OpRelease:
-		r, err = s.release(ctx, q.Suspended)
+		r, err = s.release(ctx, q.Epoch, q.Suspended)
 	case podapi.OpSuspend:
 		err = s.procs.Holds.Take(ctx, launch.ByUser)
 	case podapi.OpContinue:
@@ -365,6 +365,9 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	if err := s.files.Refresh(ctx); err != nil {
 		return podapi.PhaseReply{}, err
 	}
+	if q.Epoch == 0 { // the release starts the ranks
+		return podapi.PhaseReply{}, s.stdio.StartAgain(q.Incarnation)
+	}
 	s.standStill()
 	var x *extra
 	var unbound string
@@ -398,13 +401,16 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 // release lets the ranks go on. Those of a suspended job are stopped from the first moment: a
 // rebuilt pod does not know of the suspension yet, and a survivor's ranks were continued for the
 // rollback.
-func (s *supervisor) release(ctx context.Context, suspended bool) (podapi.PhaseReply, error) {
+func (s *supervisor) release(ctx context.Context, e job.Epoch, suspended bool) (podapi.PhaseReply, error) {
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
 	s.shield.Update()
 	if suspended {
 		s.procs.Holds.Note(launch.ByUser)
+	}
+	if e == 0 {
+		return podapi.PhaseReply{}, s.startAgain(ctx)
 	}
 	over, still := s.procs.Exits(), s.procs.Holds.Any()
 	if err := s.consent.Back(ctx, s.back, still); err != nil {
@@ -426,4 +432,12 @@ func (s *supervisor) release(ctx context.Context, suspended bool) (podapi.PhaseR
 	s.goOn()
 	s.engine.WantRoom()
 	return r, err
+}
+
+// startAgain is the release of a job that had no checkpoint: its ranks start from the beginning.
+func (s *supervisor) startAgain(ctx context.Context) error {
+	if err := s.files.GoOn(files.ByRecovery); err != nil {
+		return err
+	}
+	return s.procs.StartRanks(ctx, s.tellStarted)
 }

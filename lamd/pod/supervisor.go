@@ -132,7 +132,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 // filesOf returns the files that are rolled back with the job.
 func filesOf(spec *podapi.PodSpec) launch.Files {
 	f := undo.FilesOf(&spec.Spec)
-	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1}
+	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart}
 }
 
 // hostsOf lists the pods of a job as its programs see them.
@@ -153,6 +153,9 @@ func (s *supervisor) makeParts() error {
 	local := s.spec.Placement.Ranks
 	if s.stdio, err = stdio.New(s.dir, local, s.spec.Spec.StdinRank, s.log); err != nil {
 		return err
+	}
+	if s.spec.StartsAgain {
+		s.stdio.KeepInput(s.spec.Incarnation)
 	}
 	s.events = record.NewEvents(s.spec.Incarnation)
 	if s.consent, err = consent.New(s.takingPart()); err != nil {
@@ -237,7 +240,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 //
 // Expected errors: *launch.StartError; anything else is the machine's fault.
 func (s *supervisor) build(ctx context.Context, link string) error {
-	started := func(r job.Rank) { s.events.Add(podapi.Event{Kind: record.Started, Rank: r}) }
+	started := s.tellStarted
 	if s.spec.Restore {
 		started = nil
 	}
@@ -265,7 +268,7 @@ const confessMax = time.Second
 // was replaced before it noticed the end of its lease. It reports whether the look for an overrun is over.
 func (s *supervisor) stopWriting() (settled bool) {
 	empty := s.procs.InitPID() == 0
-	if !s.spec.Spec.Undoes() || empty && !s.spec.Restore { // without a checkpoint nobody replaces it
+	if !s.spec.Spec.Undoes() || empty && !s.spec.Restore { // no rank has run here
 		return true
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), confessMax)

@@ -248,6 +248,7 @@ func (c *conductor) podSpec(p job.PodIndex, restore bool) podapi.PodSpec {
 		Header: c.header(c.attempt), Spec: c.j.Spec, Node: c.j.Pods[p].Node, Boot: c.j.Pods[p].Boot,
 		Placement: c.layout[p], Book: c.book, Layout: c.layout,
 		Restore: restore, LeaseMS: c.l.cfg.Lease.Milliseconds(),
+		StartsAgain: c.j.StartsAgain(), JournalStart: c.j.StartsAgain() && (!restore || c.j.Recovery.Launching),
 	}
 }
 

@@ -127,7 +127,7 @@ func (c *conductor) judge() {
 	}
 	if c.mode == launching && len(c.gone) > 0 && c.hold <= c.l.now {
 		// The answer to StartPod, which carries the reason, has had time to arrive.
-		c.finish(scheduler.End{Code: job.ExitNoNodes, Reason: c.lossText()})
+		c.launchLost(c.gone, scheduler.End{Code: job.ExitNoNodes, Reason: c.lossText()})
 	}
 	if c.mode != running {
 		return
@@ -195,7 +195,7 @@ func (c *conductor) verdict() {
 	safe := c.j.Newest() != nil && c.j.Spec.OnFailure != job.OnFailureAbort
 	text := c.lossText() + c.countTear()
 	switch {
-	case killed && safe:
+	case killed && (safe || c.j.StartsAgainIfKilled()):
 		c.redo(scheduler.Recover{Pods: lost, Why: scheduler.WhyKilled, Cause: text})
 	case !killed && safe && c.j.Crashes < c.j.Spec.CrashRetries:
 		c.redo(scheduler.Recover{Pods: lost, Why: scheduler.WhyCrash, Cause: text})

@@ -82,5 +82,18 @@ func (c *conductor) launchFailed(p job.PodIndex, f *apierror.Error) {
 	default:
 		e.Code = job.ExitInternal
 	}
+	if f.Code == apierror.Unavailable || f.Code == apierror.Stale { // no answer, or the pod has come and gone
+		c.launchLost([]job.PodIndex{p}, e)
+		return
+	}
 	c.finish(e)
+}
+
+// launchLost starts a job again that has lost pods in its launch, or else ends it.
+func (c *conductor) launchLost(pods []job.PodIndex, e scheduler.End) {
+	if !c.j.StartsAgain() {
+		c.finish(e)
+		return
+	}
+	c.redo(scheduler.Recover{Pods: pods, Why: scheduler.WhyRedo, Cause: e.Reason})
 }

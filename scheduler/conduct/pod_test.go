@@ -191,6 +191,13 @@ func (w *world) backOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 
 // goBack puts the ranks back to an epoch.
 func (w *world) goBack(p *wpod, q podapi.PhaseRequest) Done {
+	if q.Epoch == 0 && q.Op == podapi.OpRestore {
+		if len(w.law.committed) > 0 && w.st.Jobs[p.spec.Job].Incarnation == q.Incarnation && p.spec.Job == 1 {
+			w.fail("pod %d starts again, and the job has a checkpoint", p.spec.Placement.Pod)
+		}
+		p.state = "rebuilt"
+		return fine()
+	}
 	if !w.law.committed[q.Epoch] {
 		w.fail("pod %d returns to epoch %d, which is not committed", p.spec.Placement.Pod, q.Epoch)
 	}

@@ -88,8 +88,22 @@ func (c *conductor) replaceLost() {
 	}
 	c.killOld()
 	for _, lp := range c.rec.r.Lost {
-		c.stage(lp)
+		if c.rec.r.Epoch == 0 {
+			c.stageEmpty(lp.Pod)
+		} else {
+			c.stage(lp)
+		}
 	}
+}
+
+// stageEmpty is stage for a job that starts again. There is no image: the release starts the ranks.
+func (c *conductor) stageEmpty(p job.PodIndex) {
+	c.killHere(p, func() {
+		c.build(p, func() {
+			c.rec.ready = append(c.rec.ready, p)
+			c.restoreReady()
+		})
+	})
 }
 
 // lose asks for a recovery that counts pod p among the lost.

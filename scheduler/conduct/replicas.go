@@ -208,6 +208,9 @@ func (c *conductor) oldest(e job.Epoch) job.Epoch {
 	if len(c.j.Epochs) > 0 {
 		return c.j.Epochs[0].Epoch // ascending
 	}
+	if c.j.StartsAgain() {
+		return 0
+	}
 	return e
 }
 

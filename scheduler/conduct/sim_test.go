@@ -32,7 +32,7 @@ func undo(s *job.Spec) { s.Files, s.FilesDirs, s.FilesKey = "undo", []string{"/t
 func (w *world) start(spec job.Spec) {
 	w.elect()
 	w.logf("submit a job of %d ranks", spec.Ranks)
-	if r := w.apply(scheduler.Command{Submit: &scheduler.Submit{Spec: spec}}); r != nil {
+	if r := w.apply(scheduler.Command{Submit: &scheduler.Submit{Spec: spec, FromStart: true}}); r != nil {
 		w.fail("submit: %s", r.Text)
 	}
 	w.toLeaders(nil)

@@ -38,7 +38,7 @@ func (w *world) finish() error {
 }
 
 // TestFaultAtEveryStep lets every kind of fault strike at every single action
-// of a leader, from the launch to the end. With a committed epoch the job must
+// of a leader, from the launch to the end. The job must
 // end as if nothing had happened.
 func TestFaultAtEveryStep(t *testing.T) {
 	tier.Cluster(t)
@@ -91,14 +91,10 @@ func TestFaultAtEveryStep(t *testing.T) {
 // strike plays the job with a fault at the n-th action.
 func strike(n, replicas int, fault func(*world), trace *strings.Builder) (struck bool, err error) {
 	w := stepWorld(uint64(n), replicas, trace)
-	safe := false
 	w.onAction = func() {
 		if w.actions == n && !w.ended() {
 			struck = true
-			w.after(0, func() {
-				safe = w.st.Jobs[1].Newest() != nil
-				fault(w)
-			})
+			w.after(0, func() { fault(w) })
 		}
 	}
 	if n <= w.actions { // the launch itself went by
@@ -108,7 +104,7 @@ func strike(n, replicas int, fault func(*world), trace *strings.Builder) (struck
 	if err := w.finish(); err != nil {
 		return struck, err
 	}
-	if code := *w.st.Jobs[1].ExitCode; safe && code != 0 {
+	if code := *w.st.Jobs[1].ExitCode; code != 0 {
 		return struck, fmt.Errorf("ended with %d: %s", code, w.st.Jobs[1].Reason)
 	}
 	return struck, nil
@@ -192,12 +188,20 @@ func TestVerdicts(t *testing.T) {
 		{"killed before any checkpoint", nil, func(w *world) {
 			w.run(2*time.Second, w.ended)
 			w.kill("n2", "rank")
+		}, 0, ""},
+		{"killed with checkpoints off", func(s *job.Spec) { s.CkptInterval = 0 }, func(w *world) {
+			w.run(2*time.Second, w.ended)
+			w.kill("n2", "rank")
 		}, 137, "rank 2 on n2 was ended by signal 9"},
 		{"killed after a checkpoint", nil, func(w *world) {
 			w.run(5*time.Second, w.ended)
 			w.kill("n2", "rank")
 		}, 0, ""},
 		{"node lost before any checkpoint", nil, func(w *world) {
+			w.run(2*time.Second, w.ended)
+			w.crash("n3", false)
+		}, 0, ""},
+		{"node lost with checkpoints off", func(s *job.Spec) { s.CkptInterval = 0 }, func(w *world) {
 			w.run(2*time.Second, w.ended)
 			w.crash("n3", false)
 		}, 69, "node n3 with ranks 4-5: the job had no checkpoint yet"},

@@ -17,6 +17,7 @@ type Files struct {
 	Dirs   []string // absolute
 	Key    string   // names the job's journals, the same on all nodes and after a restart; letters and digits
 	Shared bool     // the job has other pods
+	Start  bool     // they can be rolled back to how they are before the ranks start
 
 	Exempt     []string // as in journal.Config
 	AsideLimit int64    // likewise
@@ -35,6 +36,11 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 		return witness.Ask(ctx, p.init.peer, o)
 	}
 	err := undo.Open(ctx, ask, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared)
+	if err == nil && f.Start {
+		if _, err = ask(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
+			return initFailure(err)
+		}
+	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return noAnswer(strings.Join(f.Dirs, ", "))

@@ -52,6 +52,7 @@ type Processes struct {
 	calm     calm
 	known    atomic.Pointer[[]int] // the processes that Mourns saw last
 	launched chan struct{}         // closed when Launch has finished, successfully or not
+	starting sync.Mutex            // held by StartRanks, as a rank may end before it is known; taken before mu
 
 	mu     sync.Mutex // guards below
 	begun  bool       // Launch was called
@@ -94,7 +95,7 @@ func New(cfg Config) *Processes {
 const launchTimeout = 15 * time.Second
 
 // Launch calls prepare, starts pod-init and then the ranks, and calls started for
-// each. If started is nil no ranks are started: they come by Adopt. It runs once;
+// each. If started is nil no ranks are started: they come by Adopt or StartRanks. It runs once;
 // repetitions wait for the first one and get its result.
 //
 // Expected errors: *StartError; anything else is the machine's fault.
@@ -167,11 +168,15 @@ func (p *Processes) launch(ctx context.Context, prepare func() error, started fu
 	if started == nil {
 		return p.Holds.admit(ctx)
 	}
-	return p.startRanks(ctx, started)
+	return p.StartRanks(ctx, started)
 }
 
-// startRanks starts the ranks, and lets none run until all exist.
-func (p *Processes) startRanks(ctx context.Context, started func(job.Rank)) error {
+// StartRanks starts the ranks, and lets none run until all exist. Launch calls it, unless started is nil.
+//
+// Expected errors: as Launch.
+func (p *Processes) StartRanks(ctx context.Context, started func(job.Rank)) error {
+	p.starting.Lock()
+	defer p.starting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	null, err := os.Open(os.DevNull)

@@ -66,6 +66,8 @@ func (p *Processes) Watch(ctx context.Context, tell func(job.Exit)) error {
 
 // ended records the end of a process of the pod if it is a rank, and returns its exit.
 func (p *Processes) ended(e ended) *job.Exit {
+	p.starting.Lock()
+	defer p.starting.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, r := range p.ranks {

@@ -35,11 +35,12 @@ type stdin struct {
 	shut      bool  // the write end is closed: the rank sees end of file
 	closed    bool
 	paused    bool
-	tentative *stdinMark // at the epoch that is not committed yet, if there is one
-	newest    *stdinMark // at the newest committed epoch, nil before the first
-	older     *stdinMark // at the one before it
-	read      *os.File   // what rank 0 inherits; kept to empty the pipe
-	write     *os.File   // non-blocking
+	keepIn    job.Incarnation // see KeepInput
+	tentative *stdinMark      // at the epoch that is not committed yet, if there is one
+	newest    *stdinMark      // at the newest committed epoch, nil before the first
+	older     *stdinMark      // at the one before it
+	read      *os.File        // what rank 0 inherits; kept to empty the pipe
+	write     *os.File        // non-blocking
 	raw       syscall.RawConn
 }
 
@@ -311,6 +312,13 @@ func (s *stdin) taken() podapi.StdinTaken {
 		safe = s.tentative
 	case s.paused: // a checkpoint is taking the state, so its mark is not known yet
 		safe = &stdinMark{}
+	}
+	if s.keepIn != 0 && s.newest == nil { // the job may start again
+		taken := podapi.StdinTaken{Offset: s.received}
+		if safe.eof {
+			taken.CompleteIn = s.keepIn
+		}
+		return taken
 	}
 	return podapi.StdinTaken{Offset: s.received, Safe: safe.end, SafeEOF: safe.eof}
 }

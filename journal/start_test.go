@@ -1,0 +1,29 @@
+package journal
+
+import (
+	"errors"
+	"maps"
+	"testing"
+)
+
+// A rollback to the start that is killed at any step is completed to the start, not to epoch 1.
+func TestRollbackToStartIsCompleted(t *testing.T) {
+	for at, killed := 1, true; killed && !t.Failed(); at++ {
+		r := newRig(t)
+		r.create("input", "old")
+		want := snapshot(t, r.dir)
+		r.ok(r.j.Start(t.Context()))
+		r.rename("input", "moved")
+		r.begin(1)
+		r.create("result", "new")
+		changed := snapshot(t, r.dir)
+		dying := journalOf(t, r.dir)
+		dying.disk.before = killAt(at)
+		_, err := dying.Back(t.Context(), 0, "a")
+		killed = errors.Is(err, errKilled)
+		r.ok(r.j.Finish())
+		if got := snapshot(t, r.dir); !killed || !maps.Equal(changed, got) {
+			same(t, want, got)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package scheduler
+
+import "github.com/lampause/lampause/job"
+
+// StartsAgain reports whether a loss would start the job again from its beginning, as it has no checkpoint
+// yet. That is a recovery to epoch 0, which replaces all pods and needs no image.
+func (j *Job) StartsAgain() bool {
+	return j.FromStart && j.Newest() == nil && j.Spec.CkptInterval > 0 && j.Spec.OnFailure != job.OnFailureAbort
+}
+
+// StartsAgainIfKilled is StartsAgain for ranks or pods that were killed on a living node. A job that has
+// used up these recoveries has no checkpoint to keep, and ends with the status of its rank.
+func (j *Job) StartsAgainIfKilled() bool { return j.StartsAgain() && j.Kills < maxKills }
+
+// recoverable reports whether a recovery has an epoch to return to.
+func (j *Job) recoverable() bool { return j.Newest() != nil || j.StartsAgain() }
+
+// recoveryEpoch is Find for the epoch of a recovery. The images of epoch 0 are empty, and fit any machine.
+func (j *Job) recoveryEpoch(e job.Epoch) *Epoch {
+	if e == 0 && j.StartsAgain() {
+		return &Epoch{AtMS: j.startedMS(), Images: make([]PodImage, len(j.Pods))}
+	}
+	return j.Find(e)
+}
+
+// startedMS returns when a job without a checkpoint was last started, by the wall clock.
+func (j *Job) startedMS() int64 {
+	if n := len(j.Bills); n > 0 {
+		return j.Bills[n-1].AtMS
+	}
+	return j.SubmittedMS
+}
+
+// noCheckpoint returns the end of a job that cannot go on, and has nothing to be restarted from.
+func noCheckpoint(reason string) *End {
+	return &End{Code: job.ExitNoNodes, Reason: reason + ": the job had no checkpoint yet"}
+}
+
+// startedWithoutJournal is the note of a job that started again on the files that its first run left. Without
+// a journal or a checkpoint, not even their former lengths are known.
+func startedWithoutJournal(j *Job) job.Note {
+	return job.Notef(job.NoteDirectory, "the job started again, and what it had changed in %s was not rolled back", j.Spec.Dir)
+}
