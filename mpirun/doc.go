@@ -13,5 +13,5 @@
 //
 // Output passes three stages: replay drops what a rollback produced again,
 // mux keeps the lines of different ranks apart, a positions file remembers
-// how much reached the reader. Lock order: mux.mu, then positions.
+// how much reached the reader, and acks tells the nodes. Lock order: mux.mu, then positions.
 package mpirun

@@ -56,16 +56,16 @@ func (f *files) write(rank job.Rank, offset int64, data []byte) error {
 }
 
 // rewind implements sink. The reader of a file is not disturbed.
-func (f *files) rewind(rank job.Rank, to int64) (bool, error) {
+func (f *files) rewind(rank job.Rank, to int64) error {
 	file, err := f.file(rank, to)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if err := file.Truncate(to); err != nil {
-		return false, fmt.Errorf("output file: %w", err)
+		return fmt.Errorf("output file: %w", err)
 	}
 	f.reached(rank, to)
-	return false, nil
+	return nil
 }
 
 // end implements sink. A rank that wrote nothing has a file, too.
@@ -106,7 +106,7 @@ func (l *lines) write(rank job.Rank, offset int64, data []byte) error {
 }
 
 // rewind implements sink.
-func (l *lines) rewind(rank job.Rank, to int64) (bool, error) { return l.rank(rank).rewind(rank, to) }
+func (l *lines) rewind(rank job.Rank, to int64) error { return l.rank(rank).rewind(rank, to) }
 
 // end implements sink.
 func (l *lines) end(rank job.Rank, offset int64) error { return l.rank(rank).end(rank, offset) }

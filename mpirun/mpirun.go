@@ -139,6 +139,7 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 	}
 	if id := p.Earlier.Job; id != 0 {
 		s := &session{p: p, client: p.client(), id: id, style: o.style, quiet: o.quiet, limit: o.timeout, ckpt: ckptSignal(spec.CkptSignal)}
+		s.merged = spec.Launcher != ""
 		return s.run(ctx)
 	}
 	if p.Begun != nil { // lam srun has set the spares aside, less those that earlier programs used up
@@ -172,7 +173,7 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 		return p.complain(err)
 	}
 	s := &session{p: p, client: client, id: id, early: early, style: o.style, quiet: o.quiet, limit: o.timeout, noQuorum: spec.NoQuorum, ckpt: ckptSignal(spec.CkptSignal)}
-	s.stdin = p.Stdin
+	s.stdin, s.merged = p.Stdin, spec.Launcher != ""
 	if o.noStdin {
 		s.stdin = strings.NewReader("") // ends at once; otherwise ranks that read would wait
 	}
@@ -341,6 +342,7 @@ func Attach(ctx context.Context, p Process, id job.ID, o AttachOptions) int {
 		look.prefix = rankPrefix
 	}
 	s := &session{p: p, client: client, id: id, early: early, style: look, late: true, resume: !o.FromStart, ckpt: ckptSignal(is.Spec.CkptSignal)}
+	s.key, s.merged = is.Key, is.Spec.Launcher != ""
 	return s.run(ctx)
 }
 

@@ -28,7 +28,7 @@ const (
 )
 
 // mux merges the streams of many ranks into one writer, whole lines at a time.
-// A line is written when it is complete or its stream ends; on a terminal an
+// A line is written when it is complete or the mux is closed; on a terminal an
 // unfinished one is shown after a moment. It is safe for concurrent use.
 type mux struct {
 	w        io.Writer
@@ -76,8 +76,9 @@ func (m *mux) write(rank job.Rank, offset int64, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.stream(rank, offset)
-	if len(h.buf) == 0 {
-		h.at = offset
+	if at := offset - int64(len(h.buf)); at != h.at { // lines were dropped, or have moved
+		h.at = at
+		m.reached(rank, at)
 	}
 	h.buf = append(h.buf, data...)
 	switch {
@@ -95,58 +96,63 @@ func (m *mux) write(rank job.Rank, offset int64, data []byte) error {
 }
 
 // rewind implements sink.
-func (m *mux) rewind(rank job.Rank, to int64) (bool, error) {
+func (m *mux) rewind(rank job.Rank, to int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := m.stream(rank, to)
 	if to >= h.at { // the rest was only buffered
 		h.buf = h.buf[:min(int64(len(h.buf)), to-h.at)]
-		return false, m.err
+		return m.err
 	}
 	if m.open == h {
 		m.breakLine()
 	}
 	h.at, h.buf, h.begun = to, h.buf[:0], false
-	return true, m.err
+	return m.err
 }
 
-// end implements sink.
+// end implements sink. A buffered unfinished line stays: the rank may have been killed in the middle
+// of it, and complete it after a recovery.
 func (m *mux) end(rank job.Rank, _ int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	h := m.streams[rank]
-	if h == nil {
-		return m.err
-	}
-	if len(h.buf) > 0 {
-		if m.open != nil && m.open != h {
-			m.breakLine()
-		}
-		m.emit(h, len(h.buf))
-	}
-	if m.open == h {
-		m.open = nil // its line stays as the program left it
-		h.begun = false
-		m.drain()
+	if h := m.streams[rank]; h != nil && m.open == h {
+		m.leaveOpen()
 	}
 	return m.err
+}
+
+// leaveOpen leaves the open line as the program left it, and lets the other streams go on.
+func (m *mux) leaveOpen() {
+	if m.open != nil {
+		m.open.begun, m.open = false, nil
+	}
+	m.drain()
+}
+
+// dropUnfinished discards the buffered unfinished lines, which the next client prints whole.
+func (m *mux) dropUnfinished() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, h := range m.streams {
+		h.buf = h.buf[:completeLines(h.buf)]
+	}
 }
 
 // close writes everything that is still held, a rank's line at a time, and
 // stops the timer.
 func (m *mux) close() error {
 	m.mu.Lock()
-	ranks := m.ranks()
+	defer m.mu.Unlock()
 	m.closed = true
 	if m.timer != nil {
 		m.timer.Stop()
 	}
-	m.mu.Unlock()
-	for _, r := range ranks {
-		_ = m.end(r, 0) // m.err keeps it
+	m.leaveOpen()
+	for _, r := range m.ranks() {
+		h := m.streams[r]
+		m.emit(h, len(h.buf))
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	return m.err
 }
 

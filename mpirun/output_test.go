@@ -49,6 +49,14 @@ func (r *reader) take(t *testing.T, frames ...job.Output) {
 	}
 }
 
+// end is the end of the job.
+func (r *reader) end(t *testing.T) {
+	t.Helper()
+	if err := errors.Join(r.replay.finish(), r.stdout.close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func frame(rank, offset int, text string) job.Output {
 	return job.Output{Rank: job.Rank(rank), FD: 1, Offset: int64(offset), Data: []byte(text)}
 }
@@ -64,6 +72,7 @@ func TestLinesOfRanksAreNotMixed(t *testing.T) {
 func TestLabels(t *testing.T) {
 	r := newReader(true)
 	r.take(t, frame(0, 0, "a\nb"), frame(12, 0, "x\n\ny\n"), job.Output{Rank: 0, FD: 1, Offset: 3, EOF: true})
+	r.end(t)
 	if want := "[0] a\n[12] x\n[12] \n[12] y\n[0] b"; r.out.String() != want {
 		t.Errorf("%q", r.out.String())
 	}
@@ -80,10 +89,11 @@ func TestRepeatedBytesAreDropped(t *testing.T) {
 func TestDifferentLineIsPrintedAgainUnderANotice(t *testing.T) {
 	r := newReader(false)
 	r.take(t, frame(0, 0, "step 1\ntime 17\nstep 2\n"), frame(0, 7, "time 18\nstep"), frame(0, 19, " 2\nstep 3\n"))
-	if want := "step 1\ntime 17\nstep 2\ntime 18\nstep 2\nstep 3\n"; r.out.String() != want {
+	r.end(t)
+	if want := "step 1\ntime 17\nstep 2\ntime 18\nstep 3\n"; r.out.String() != want {
 		t.Errorf("%q", r.out.String())
 	}
-	if want := []string{"rank 0: rolled back; 15 bytes differ from those printed and follow again"}; !slices.Equal(r.notices, want) {
+	if want := []string{"rank 0: 1 of the lines printed were rolled back and came out differently afterwards; the output has both versions"}; !slices.Equal(r.notices, want) {
 		t.Errorf("%q", r.notices)
 	}
 }
@@ -100,13 +110,11 @@ func TestDifferenceInAHeldLineNeedsNoNotice(t *testing.T) {
 func TestShorterOutputReplacesWhatWasPrinted(t *testing.T) {
 	r := newReader(false)
 	r.take(t, frame(0, 0, "a\nb\nc\n"), frame(0, 2, ""), job.Output{FD: 1, Offset: 2, Data: []byte("b"), EOF: true})
-	if err := r.replay.finish(); err != nil {
-		t.Fatal(err)
-	}
+	r.end(t)
 	if r.out.String() != "a\nb\nc\nb" {
 		t.Errorf("%q", r.out.String())
 	}
-	if want := []string{"rank 0: rolled back; the last 3 bytes printed are no longer part of the output"}; !slices.Equal(r.notices, want) {
+	if want := []string{"rank 0: 2 of the lines printed were rolled back and came out differently afterwards; the output has both versions"}; !slices.Equal(r.notices, want) {
 		t.Errorf("%q", r.notices)
 	}
 }
@@ -134,21 +142,6 @@ func TestMalformedFrames(t *testing.T) {
 		if err := newReader(false).replay.take(f); err == nil {
 			t.Errorf("%+v was accepted", f)
 		}
-	}
-}
-
-func TestOldOutputIsTakenToBeEqual(t *testing.T) {
-	r := newReader(false)
-	line := strings.Repeat("x", 1023) + "\n"
-	big := strings.Repeat(line, 3*windowBytes/len(line))
-	r.take(t, frame(0, 0, big))
-	before := r.out.Len()
-	r.take(t, frame(0, 0, strings.ReplaceAll(big[:windowBytes/2], "x", "y")), frame(0, windowBytes/2, big[windowBytes/2:]), frame(0, len(big), "end\n"))
-	if r.out.Len() != before+4 || len(r.notices) != 0 {
-		t.Errorf("%d bytes more, notices %q", r.out.Len()-before, r.notices)
-	}
-	if c := r.replay.cursor()[control.Stream{Rank: 0, FD: 1}]; c <= 0 || c > int64(len(big)) {
-		t.Errorf("cursor %d", c)
 	}
 }
 

@@ -1,6 +1,7 @@
 package mpirun
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,6 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
@@ -22,10 +26,11 @@ import (
 // another user's) nothing is remembered and a later attach starts from the beginning.
 //
 // Layout: for rank r and descriptor d, 8 bytes little endian at offset
-// 16*r + 8*(d-1): the number of bytes written. Missing bytes are 0.
+// 16*r + 8*(d-1): the number of bytes written. Missing bytes are 0. lastLines follow.
 type positions struct {
 	file  *os.File // nil: not kept
 	path  string
+	found bool  // an earlier client has left the file
 	newer error // why the file that is there is left alone
 
 	mu sync.Mutex // guards below
@@ -39,7 +44,7 @@ const positionsFormat statefile.Format = 1
 // convenience. No file is kept in another user's runtime directory: that user could make root follow symlinks
 // there.
 func openPositions(d paths.Dirs, id job.ID) *positions {
-	p := &positions{path: filepath.Join(d.Clients(), id.String()+".pos"), at: control.Cursor{}}
+	p := &positions{path: positionsPath(d, id), at: control.Cursor{}}
 	if owner, err := control.Owner(d.Runtime); err != nil || owner != os.Geteuid() {
 		return p
 	}
@@ -50,8 +55,11 @@ func openPositions(d paths.Dirs, id job.ID) *positions {
 		p.newer = err
 		return p
 	}
+	_, err := os.Lstat(p.path)
+	p.found = err == nil
 	if f, err := os.OpenFile(p.path, os.O_RDWR|os.O_CREATE, 0o600); err == nil {
 		p.file = f
+		_ = unix.Flock(int(f.Fd()), unix.LOCK_SH) // for AwaitClient
 	}
 	return p
 }
@@ -76,13 +84,43 @@ func (p *positions) load() (control.Cursor, error) {
 	return c, nil
 }
 
+// clientWait bounds AwaitClient.
+const clientWait = 10 * time.Second
+
+// AwaitClient waits until no client on this host prints the output of job id, if that has ended. After
+// a restart, that client and the next would print the same lines.
+//
+// Expected errors: one that says that a client is still printing.
+func AwaitClient(ctx context.Context, d paths.Dirs, id job.ID, ended func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, clientWait)
+	defer cancel()
+	if owner, err := control.Owner(d.Runtime); err != nil || owner != os.Geteuid() {
+		return nil //nolint:nilerr // no positions are kept there
+	}
+	for {
+		if locked, _ := statefile.IsLocked(positionsPath(d, id)); !locked || !ended() { // an error: not locked
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fail(job.ExitUsage, "the mpirun of job %v is still printing its output; restart the job when that has ended", id)
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+func positionsPath(d paths.Dirs, id job.ID) string {
+	return filepath.Join(d.Clients(), id.String()+".pos")
+}
+
 // Restarted notes that job id goes on from an epoch at which its output had reached
-// the positions in at, so that the next `lam attach` begins there. It is a
-// convenience, see openPositions.
+// the positions in at, so that the next `lam attach` begins there, unless it is known
+// where a client stopped: nobody may have read the output since. See openPositions.
 func Restarted(d paths.Dirs, id job.ID, at control.Cursor) {
-	openPositions(d, id).close(true) // the file from before the restart
 	p := openPositions(d, id)
-	p.start(at)
+	if !p.found {
+		p.start(at)
+	}
 	p.close(false)
 }
 
@@ -122,7 +160,7 @@ func (p *positions) close(forget bool) {
 	if p.file == nil {
 		return
 	}
-	_ = p.file.Close()
+	defer func() { _ = p.file.Close() }() // last: AwaitClient waits for it
 	if !forget {
 		return
 	}

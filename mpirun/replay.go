@@ -1,71 +1,102 @@
 package mpirun
 
 import (
-	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
 
-// windowBytes is how much of each stream is remembered for comparison with
-// what a rollback produces again. A stream keeps up to twice as much; what is
-// older is taken to be equal.
-const windowBytes = 1 << 20
-
 // sink is where the streams of one descriptor go. Calls come from one
 // goroutine at a time.
 type sink interface {
-	// write takes the bytes of rank's stream at offset, which is where the last
-	// write of rank ended or rewind went to. data is not retained.
+	// write takes the bytes of rank's stream at offset. data is not retained.
 	write(rank job.Rank, offset int64, data []byte) error
-	// rewind forgets what was written from offset `to` on, the start of a line.
-	// It returns whether the reader has seen any of it.
-	rewind(rank job.Rank, to int64) (seen bool, err error)
+	// rewind forgets what was written from offset `to` on, as far as it can.
+	rewind(rank job.Rank, to int64) error
 	// end says that nothing follows at offset for now. A rollback may change
 	// that.
 	end(rank job.Rank, offset int64) error
 }
 
-// replay passes on what the reader has not seen yet. The server repeats bytes after a
-// lost connection, and the program does so after a rollback. Bytes equal to those
-// delivered are dropped; from the first line that differs on, the output is delivered
-// again, after a notice. It is not safe for concurrent use.
+// replay passes on what the reader has not seen yet. The server repeats bytes after a lost
+// connection, and the program does so after a rollback. A file of one stream is truncated then; for
+// every other sink dedup drops the repeated lines. It is not safe for concurrent use.
 type replay struct {
 	sinks   [3]sink // by descriptor, 1 and 2
 	streams map[control.Stream]*stream
 	notice  func(string)
 	late    bool // the reader attached late: its output starts at the first byte it gets
+	merged  bool // a launcher inside the job merges the lines of its ranks, in any order
 	missing bool // bytes that should have been delivered never came
+
+	earlier  [3]lastLines              // of the client before, by descriptor
+	saveLast func(fd int, l lastLines) // may be nil
+
+	unsettled atomic.Int32 // streams in which no offset tells what was printed; for any goroutine
 }
 
 // stream is one output stream of one rank.
 type stream struct {
-	next   int64  // offset of the byte that the server sends next
-	end    int64  // everything below was delivered
-	window []byte // the delivered bytes [end-len(window), end)
-	short  bool   // it has ended at next, before end: for good if nothing follows
+	dedup
+	gen     job.Incarnation // of the last data
+	file    bool            // its sink can be truncated: of dedup, only Next is used
+	counted bool            // in replay.unsettled
+	eof     bool            // the last frame was its end
 }
 
 func newReplay(stdout, stderr sink, notice func(string)) *replay {
 	return &replay{sinks: [3]sink{1: stdout, 2: stderr}, streams: make(map[control.Stream]*stream), notice: notice}
 }
 
-// resume starts at a position that an earlier client reached.
+func (r *replay) stream(name control.Stream) *stream {
+	s := r.streams[name]
+	if s == nil {
+		s = &stream{dedup: dedup{rank: name.Rank, to: r.sinks[name.FD]}}
+		_, s.file = s.to.(*files)
+		r.streams[name] = s
+	}
+	return s
+}
+
+// names lists the streams, stdout of the lowest rank first.
+func (r *replay) names() []control.Stream {
+	return slices.SortedFunc(maps.Keys(r.streams), func(a, b control.Stream) int {
+		return cmp.Or(cmp.Compare(a.Rank, b.Rank), cmp.Compare(a.FD, b.FD))
+	})
+}
+
+// resume starts at a position that an earlier client reached. What precedes it is read, too, as a
+// rollback may go back there.
 func (r *replay) resume(c control.Cursor) {
-	for s, offset := range c {
-		r.streams[s] = &stream{next: offset, end: offset}
+	for name, offset := range c {
+		if s := r.stream(name); s.file {
+			s.Next = offset
+		} else {
+			s.Skip = offset
+		}
 	}
 }
 
-// cursor is where a new connection should start: as far back as there is
-// something to compare with, for the job may have been rolled back meanwhile.
+// cursor is where a new connection should start. The server goes back from there if the job was rolled
+// back meanwhile.
 func (r *replay) cursor() control.Cursor {
 	c := make(control.Cursor, len(r.streams))
 	for name, s := range r.streams {
-		c[name] = s.end - int64(len(s.window))
+		c[name] = s.Next
 	}
 	return c
+}
+
+// ack returns the acknowledgement of a frame that was taken.
+func (r *replay) ack(o job.Output) control.OutputAck {
+	s := r.stream(control.Stream{Rank: o.Rank, FD: o.FD})
+	return control.OutputAck{Rank: o.Rank, FD: o.FD, Offset: s.Next, Gen: s.gen}
 }
 
 // take handles one frame.
@@ -76,114 +107,129 @@ func (r *replay) take(o job.Output) error {
 		return fmt.Errorf("output of rank %d, descriptor %d at %d: malformed", o.Rank, o.FD, o.Offset)
 	}
 	name := control.Stream{Rank: o.Rank, FD: o.FD}
-	s := r.streams[name]
-	if s == nil {
-		s = &stream{}
-		r.streams[name] = s
+	s := r.stream(name)
+	if len(o.Data) == 0 && !o.EOF { // it may announce an old rollback; the next data shows a new one
+		r.count(s, s.counted || r.merged && o.Gen > s.gen && o.Offset < s.Next)
+		return nil
 	}
-	if o.Offset > s.end {
-		r.missing = r.missing || s.end > 0 || !r.late
-		if s.end == 0 {
-			r.notice(fmt.Sprintf("%s: the first %d bytes are not kept any more", describe(name), o.Offset))
-		} else {
-			r.notice(fmt.Sprintf("%s: %d bytes are missing here", describe(name), o.Offset-s.end))
-		}
-		s.end, s.window = o.Offset, nil
+	if o.Gen != 0 && o.Gen == s.gen && o.Offset < s.Next { // sent again
+		o.Data, o.Offset = o.Data[min(s.Next-o.Offset, int64(len(o.Data))):], s.Next
 	}
-	s.next = o.Offset
-	fresh, err := r.compare(name, s, o.Data)
-	s.short = err == nil && o.EOF && s.next < s.end
-	if err != nil || s.short {
+	s.gen, s.eof = o.Gen, o.EOF
+	switch had := max(s.Next, s.Skip); {
+	case o.Offset <= had:
+	case had == 0:
+		r.missing = r.missing || !r.late
+		r.notice(fmt.Sprintf("%s: the first %d bytes are not kept any more", describe(name), o.Offset))
+	default:
+		r.missing = true
+		r.notice(fmt.Sprintf("%s: %d bytes are missing here", describe(name), o.Offset-had))
+	}
+	pass := r.toLines
+	if s.file {
+		pass = toFile
+	}
+	if err := pass(s, o); err != nil || !o.EOF {
 		return err
 	}
-	return r.pass(name, s, fresh, o.EOF)
+	return s.to.end(o.Rank, s.Next)
 }
 
-// pass delivers what comes next in a stream.
-func (r *replay) pass(name control.Stream, s *stream, fresh []byte, ended bool) error {
-	if len(fresh) > 0 {
-		if err := r.sinks[name.FD].write(name.Rank, s.end, fresh); err != nil {
+func toFile(s *stream, o job.Output) error {
+	if o.Offset < s.Next {
+		if err := s.to.rewind(o.Rank, o.Offset); err != nil {
 			return err
 		}
-		s.deliver(fresh)
 	}
-	if ended {
-		return r.sinks[name.FD].end(name.Rank, s.end)
-	}
-	return nil
+	s.Next = o.Offset + int64(len(o.Data))
+	return s.to.write(o.Rank, o.Offset, o.Data)
 }
 
-// finish retracts what programs printed before a rollback and did not print again. It is called
-// after all output was read: until then, a killed rank may still be restarted and print it.
+func (r *replay) toLines(s *stream, o job.Output) error {
+	if o.Offset != s.Next {
+		if err := s.seek(o.Offset); err != nil {
+			return err
+		}
+		r.count(s, r.merged)
+	}
+	launcher := r.merged && o.Rank == 0
+	if launcher && s.Skip > 0 && r.earlier[o.FD].differs(o) {
+		s.Repeated = true
+	}
+	cost := s.History.Cost
+	err := s.write(o.Data)
+	if launcher && r.saveLast != nil && s.Skip == 0 && !s.replaying() {
+		r.saveLast(o.FD, s.History.lastLines())
+	}
+	if r.count(s, s.replaying() && (r.merged || s.diverged)); s.History.Cost > cost {
+		r.trim()
+	}
+	return err
+}
+
+// count keeps r.unsettled up to date.
+func (r *replay) count(s *stream, unsettled bool) {
+	was := s.counted
+	switch s.counted = unsettled; {
+	case s.counted && !was:
+		r.unsettled.Add(1)
+	case was && !s.counted:
+		r.unsettled.Add(-1)
+	}
+}
+
+// trim shortens the longest histories until all fit in historyBytes.
+func (r *replay) trim() {
+	for {
+		total, longest := 0, &history{}
+		for _, s := range r.streams {
+			if total += s.History.Cost; s.History.Cost > longest.Cost {
+				longest = &s.History
+			}
+		}
+		if total <= historyBytes {
+			return
+		}
+		longest.forget()
+	}
+}
+
+// finish is called when the job has ended for good and all its output was read. It passes on the
+// unfinished lines, and reports the lines that belong to a discarded part of the run.
 func (r *replay) finish() error {
-	for name, s := range r.streams {
-		if !s.short {
+	lines, where := 0, []string{}
+	for _, name := range r.names() {
+		s := r.streams[name]
+		if s.file {
 			continue
 		}
-		fresh, err := r.diverge(name, s, max(0, len(s.window)-int(s.end-s.next)), nil)
-		if err == nil {
-			err = r.pass(name, s, fresh, true)
-		}
-		if err != nil {
+		if err := s.finish(); err != nil {
 			return err
 		}
+		if n := s.surplus(); n > 0 {
+			lines, where = lines+n, append(where, describe(name))
+		}
+	}
+	if r.merged {
+		where = []string{"the job"}
+	}
+	if lines > 0 {
+		r.notice(fmt.Sprintf("%s: %d of the lines printed were rolled back and came out differently afterwards; the output has both versions", firstOf(where), lines))
 	}
 	return nil
 }
 
-// compare returns the part of data to deliver at s.end: all but what was
-// delivered before.
-func (r *replay) compare(name control.Stream, s *stream, data []byte) ([]byte, error) {
-	start := s.end - int64(len(s.window))
-	if skip := min(start-s.next, int64(len(data))); skip > 0 {
-		s.next += skip // older than the window
-		data = data[skip:]
+// verdict returns why the output is not whole, or nil.
+func (r *replay) verdict() error {
+	if r.missing {
+		return errors.New("bytes are missing (see above)")
 	}
-	if s.next >= s.end || len(data) == 0 {
-		return data, nil
+	for _, name := range r.names() {
+		if s := r.streams[name]; s.Repeated || s.Unchecked && r.merged {
+			return fmt.Errorf("%s: lines may be repeated or missing, as a rollback went back further than they can be compared; --output committed avoids that", describe(name))
+		}
 	}
-	known := s.window[s.next-start:]
-	n := min(len(known), len(data))
-	same := 0
-	for same < n && known[same] == data[same] {
-		same++
-	}
-	if same == n {
-		s.next += int64(n)
-		return data[n:], nil
-	}
-	return r.diverge(name, s, int(s.next-start)+same, data[same:])
-}
-
-// diverge rewinds to the start of the line in which window[at] differs from the new output, rest. It returns
-// the beginning of that line followed by rest.
-func (r *replay) diverge(name control.Stream, s *stream, at int, rest []byte) ([]byte, error) {
-	from := bytes.LastIndexByte(s.window[:at], '\n') + 1
-	fresh := append(bytes.Clone(s.window[from:at]), rest...)
-	dropped := len(s.window) - from
-	s.end -= int64(dropped)
-	s.window = s.window[:from]
-	s.next = s.end
-	seen, err := r.sinks[name.FD].rewind(name.Rank, s.end)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case seen && len(rest) == 0:
-		r.notice(fmt.Sprintf("%s: rolled back; the last %d bytes printed are no longer part of the output", describe(name), dropped-len(fresh)))
-	case seen:
-		r.notice(fmt.Sprintf("%s: rolled back; %d bytes differ from those printed and follow again", describe(name), dropped))
-	}
-	return fresh, nil
-}
-
-func (s *stream) deliver(data []byte) {
-	s.window = append(s.window, data...)
-	if len(s.window) > 2*windowBytes {
-		s.window = append([]byte(nil), s.window[len(s.window)-windowBytes:]...)
-	}
-	s.end += int64(len(data))
-	s.next = s.end
+	return nil
 }
 
 func describe(s control.Stream) string {

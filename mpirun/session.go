@@ -1,11 +1,13 @@
 package mpirun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -28,6 +30,9 @@ var errUnread = errors.New("nobody reads it")
 // drainLimit is how long the rest of the output is waited for once the job has ended.
 const drainLimit = 30 * time.Second
 
+// detailWait bounds the question about a job whose output another client may continue.
+const detailWait = 5 * time.Second
+
 // session connects one job to the streams of this process.
 type session struct {
 	p      Process
@@ -42,6 +47,10 @@ type session struct {
 	passed atomic.Bool // the job goes on elsewhere: its end here is not reported
 	early  []os.Signal // arrived before the job existed
 	ckpt   os.Signal   // takes a checkpoint; nil: none does
+
+	merged bool   // a launcher inside the job merges the output of the ranks
+	key    string // control.JobDetail.Key, if known
+	acks   *acks
 
 	limit    time.Duration // --timeout; 0: none
 	noQuorum time.Duration // the job must not go on without contact for so long; 0: it may
@@ -110,7 +119,7 @@ func (s *session) run(ctx context.Context) int {
 		return s.failed(err)
 	}
 	if s.p.Begun != nil {
-		s.p.Begun(&Watched{ID: s.id, s: s, pos: pos})
+		s.p.Begun(&Watched{ID: s.id, s: s, pos: pos, out: out})
 	}
 	session, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -138,10 +147,13 @@ func (s *session) run(ctx context.Context) int {
 	readErr := patiently(session, errUnread, func() error {
 		err := <-read
 		s.flow.begin()
-		if e := finish(); err == nil {
-			err = e
+		if errors.Is(waitErr, errDetached) || ended.ExitCode == job.ExitCheckpoint || ended.ExitCode == job.ExitNoNodes {
+			return errors.Join(err, s.suspendOutput(ctx, out, pos, finish))
 		}
-		return err
+		if err == nil {
+			err = cmp.Or(out.finish(), out.verdict())
+		}
+		return cmp.Or(err, finish())
 	})
 	pos.close(waitErr == nil)
 	if ended.Summary != "" {
@@ -210,7 +222,8 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 	}
 	finish = func() error { return errors.Join(ends[1](), ends[2](), files.close()) }
 	out = newReplay(sinks[1], sinks[2], s.note)
-	out.late = s.late
+	out.late, out.merged, s.acks = s.late, s.merged, newAcks()
+	out.saveLast = pos.saveLastLines
 	if c := s.p.Earlier.Printed; c != nil {
 		pos.start(c)
 		out.resume(c)
@@ -221,8 +234,39 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 			return nil, nil, err
 		}
 		out.resume(c)
+		pos.start(c)
+		out.earlier = [3]lastLines{1: pos.loadLastLines(1), 2: pos.loadLastLines(2)}
+		if c, err = out.takeOver(s.p.handoverPath(s.key)); err != nil {
+			return nil, nil, err
+		}
+		pos.start(c)
 	}
 	return out, finish, nil
+}
+
+// suspendOutput ends the output of a job that another client may continue, after a hang-up or a
+// restart.
+func (s *session) suspendOutput(ctx context.Context, out *replay, pos *positions, finish func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, detailWait)
+	defer cancel()
+	detail, err := s.client.Job(ctx, s.id)
+	if err != nil || detail.Own || detail.State.Final() && detail.Epoch == 0 { // the exit code may be the program's own
+		return cmp.Or(out.finish(), finish(), out.verdict())
+	}
+	if !slices.ContainsFunc(detail.Exits, func(e job.Exit) bool { return e.Status() != 0 }) { // else they may say why
+		for _, m := range s.muxes {
+			m.dropUnfinished()
+		}
+	}
+	if err := finish(); err != nil {
+		return err
+	}
+	if path := s.p.handoverPath(detail.Key); path != "" && s.p.Begun == nil { // a batch job has its own marks
+		if err := out.handOver(path, pos.now(), detail.Spec.Ranks); err != nil {
+			s.note(fmt.Sprintf("the next client of job %v may print lines again: %v", s.id, err))
+		}
+	}
+	return out.verdict()
 }
 
 // read passes the job's output on until it ends with the job. After an error of
@@ -232,29 +276,28 @@ func (s *session) read(ctx context.Context, out *replay) error {
 	take := func(o job.Output) error {
 		s.flow.begin()
 		defer s.flow.end()
-		if writing != nil {
-			return nil
+		ack := control.OutputAck{Rank: o.Rank, FD: o.FD, Offset: o.Offset + int64(len(o.Data)), Gen: o.Gen}
+		if writing == nil {
+			if writing = out.take(o); writing != nil {
+				s.breakOne.Do(func() { close(s.broken) })
+			} else {
+				ack = out.ack(o)
+			}
 		}
-		if writing = out.take(o); writing != nil {
-			s.breakOne.Do(func() { close(s.broken) })
-		}
+		s.acks.add(ack, len(o.Data), len(o.Data) == 0)
 		return nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.flow.watch(ctx, s.jobEnded, cancel)
-	}()
+	var helpers sync.WaitGroup
+	helpers.Go(func() { s.flow.watch(ctx, s.jobEnded, cancel) })
+	helpers.Go(func() {
+		s.acks.run(ctx, func(ctx context.Context, batch []control.OutputAck) error {
+			return s.client.Acknowledge(ctx, s.id, batch)
+		})
+	})
 	err := s.client.Output(ctx, s.id, out.cursor, take)
 	cancel(nil)
-	<-done
-	if err == nil && writing == nil {
-		writing = out.finish()
-	}
-	if err == nil && out.missing {
-		err = errors.New("bytes are missing (see above)")
-	}
+	helpers.Wait()
 	return errors.Join(writing, err)
 }
 

@@ -351,14 +351,14 @@ func TestHangUpLeavesTheJobToAttach(t *testing.T) {
 	if code := Main(t.Context(), p, []string{"--no-quorum", "abort", "--stdin", "none", "sh"}); code != 129 || !strings.Contains(stderr.String(), "lam attach 3") || !f.hasLeft() {
 		t.Errorf("exit code %d, %q; the job needs mpirun no more: %t", code, stderr.String(), f.hasLeft())
 	}
-	// "two" was printed when mpirun ended, as an unfinished line.
+	// The unfinished line "two" is left to attach.
 	f.frames = []job.Output{frame(0, 0, "one\ntwo"), frame(0, 7, " three\n")}
 	close(f.finish)
 	p.Stdout = stdout
 	if code := Attach(t.Context(), p, 3, AttachOptions{}); code != 0 || stdout.String() != "one\ntwo three\n" {
 		t.Errorf("exit code %d, stdout %q", code, stdout.String())
 	}
-	if last := f.froms[len(f.froms)-1]; last != "0.1:7" {
+	if last := f.froms[len(f.froms)-1]; last != "" { // a rollback may go back to what was printed
 		t.Errorf("attached from %q", last)
 	}
 }
@@ -388,7 +388,7 @@ func TestEarlierOutput(t *testing.T) {
 	}
 	f.frames = []job.Output{frame(0, 4, "two three\n")}
 	p.Stdout, p.Earlier = stdout, Earlier{3, printed}
-	if c := Main(t.Context(), p, []string{"sh"}); c != 0 || stdout.String() != "one\ntwo three\n" || f.froms[len(f.froms)-1] != "0.1:4" {
+	if c := Main(t.Context(), p, []string{"sh"}); c != 0 || stdout.String() != "one\ntwo three\n" || f.froms[len(f.froms)-1] != "" {
 		t.Errorf("exit code %d, stdout %q, from %q", c, stdout.String(), f.froms)
 	}
 }

@@ -22,6 +22,7 @@ type Watched struct {
 
 	s   *session
 	pos *positions
+	out *replay
 
 	inputIn job.Incarnation // in which the last Hold found the input complete; 0: for good
 }
@@ -29,11 +30,18 @@ type Watched struct {
 // errInput says that what a job has read could not be given again.
 var errInput = errors.New("the program has not received all of its standard input yet")
 
+// errReplaying says that no position describes what has been printed: lines come in another order.
+var errReplaying = errors.New("the program has not caught up with its output from before a recovery yet")
+
+// Retain makes every checkpoint hold all output that has not been printed yet, until done is called.
+// Ranks that print much meanwhile are blocked.
+func (w *Watched) Retain() (done func()) { return w.s.acks.pause() }
+
 // Hold stops the printing of output until release is called, and returns how much of it was
 // printed: an unterminated line does not count. With drop the rest is never printed, nor how
 // the job ends, as it goes on elsewhere. It may be called again.
 //
-// Expected errors: errInput: a restarted job could not be given the rest of its input.
+// Expected errors: errInput: a restarted job could not be given the rest of its input; errReplaying.
 func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err error) {
 	if w.inputIn = 0; w.s.stdin != nil && !w.s.given.Load() {
 		if w.inputIn = job.Incarnation(w.s.given.completeIn.Load()); w.inputIn == 0 {
@@ -42,6 +50,12 @@ func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err e
 	}
 	for _, m := range w.s.muxes {
 		m.mu.Lock()
+	}
+	if w.out.unsettled.Load() > 0 {
+		for _, m := range w.s.muxes {
+			m.mu.Unlock()
+		}
+		return nil, nil, errReplaying
 	}
 	var once sync.Once
 	return w.pos.now(), func(drop bool) {
@@ -81,5 +95,5 @@ func Rest(ctx context.Context, p Process, id job.ID, since control.Cursor) error
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.read(ctx, out), finish())
+	return errors.Join(s.read(ctx, out), out.finish(), out.verdict(), finish())
 }

@@ -39,6 +39,7 @@ type Command struct {
 
 	Note    *Note    `json:"note,omitempty"`
 	Silence *Silence `json:"silence,omitempty"`
+	Backlog *Backlog `json:"backlog,omitempty"`
 	Late    *Late    `json:"late,omitempty"`
 	Stay    *Stay    `json:"stay,omitempty"`
 	Object  *Object  `json:"object,omitempty"`

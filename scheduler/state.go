@@ -106,6 +106,7 @@ type Job struct {
 	Missed      int        `json:"missed,omitempty"`      // checkpoints that failed since the newest commit
 	Passing     bool       `json:"passing,omitempty"`     // each of these had a cause that may be transient
 	Silent      string     `json:"silent,omitempty"`      // which ranks do not reach each other, "" when all do
+	Backlogs    []Backlog  `json:"backlogs,omitempty"`    // those that are full; replaced, never changed
 	Stays       string     `json:"stays,omitempty"`       // see Stay; since the last Drain of one of its nodes
 	Notes       []job.Note `json:"notes,omitempty"`       // what recoveries could not put back, see WorstNotes
 	ExitCode    *int       `json:"exit_code,omitempty"`   // set when the job ended

@@ -93,6 +93,8 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return t.recovered(c.Recovered)
 	case c.Silence != nil:
 		return t.silence(c.Silence)
+	case c.Backlog != nil:
+		return t.backlog(c.Backlog)
 	case c.Late != nil:
 		return t.late(c.Late)
 	case c.Stay != nil:

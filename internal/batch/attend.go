@@ -209,8 +209,12 @@ func (c *carrier) next() (wait time.Duration, last bool) {
 // save takes a checkpoint.
 func (c *carrier) save(ctx context.Context, last bool) saved {
 	var m Mark
+	_, relayed := c.program.(Remains) // on several nodes: mpirun has to finish its write, whatever the reader does
+	c.streams.setEager(relayed)
+	defer c.streams.setEager(false)
 	s, err := c.program.Checkpoint(ctx, c.images, last, Hooks{
 		Standing: func(printed string) (err error) {
+			c.streams.setEager(false)
 			if m, err = c.streams.standing(); err != nil {
 				return err
 			}

@@ -33,6 +33,7 @@ type spool struct {
 	over   bool  // nothing comes any more
 	broken error // of reading or writing the file
 	deaf   bool  // the reader is gone
+	eager  bool  // back-pressure is off
 	wg     sync.WaitGroup
 }
 
@@ -85,7 +86,7 @@ func (s *spool) pull() {
 			return
 		}
 		s.mu.Lock()
-		for s.have-s.sent > ahead && !s.over {
+		for s.have-s.sent > ahead && !s.over && !s.eager {
 			s.change.Wait()
 		}
 		done, err := s.take()
@@ -115,12 +116,17 @@ func (s *spool) take() (done bool, err error) {
 		return true, nil
 	}
 	buf := make([]byte, 64<<10)
+	size, err := unix.FcntlInt(uintptr(s.in), unix.F_GETPIPE_SZ, 0)
+	if err != nil {
+		return true, err
+	}
+	limit := s.have + int64(len(s.rest)+size) // a fast writer never lets the pipe run empty
 	for {
 		n, err := s.file.WriteAt(s.rest, s.have)
 		s.have += int64(n)
 		s.rest = s.rest[n:]
 		s.change.Broadcast()
-		if err != nil {
+		if err != nil || s.have > limit {
 			return false, err
 		}
 		n, err = unix.Read(s.in, buf)
@@ -136,6 +142,14 @@ func (s *spool) take() (done bool, err error) {
 		}
 		s.rest = buf[:n]
 	}
+}
+
+// setEager turns back-pressure off, or on again.
+func (s *spool) setEager(eager bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.eager = eager
+	s.change.Broadcast()
 }
 
 // finish says that nothing comes any more.

@@ -292,6 +292,13 @@ func (t *streams) doubled(m *Mark) (names []string) {
 	return names
 }
 
+// setEager turns the back-pressure of readers off, or on again.
+func (t *streams) setEager(eager bool) {
+	for _, s := range t.spools {
+		s.setEager(eager)
+	}
+}
+
 // drain waits until all that the program wrote before its end is passed on.
 func (t *streams) drain() error {
 	var err error

@@ -120,6 +120,9 @@ func (a *App) restart(ctx context.Context, what, noSpare string) (is control.Sub
 	if err != nil {
 		return is, err
 	}
+	if err := a.awaitClient(ctx, c, id); err != nil {
+		return is, err
+	}
 	defer time.AfterFunc(3*time.Second, func() {
 		a.note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
 	}).Stop()

@@ -217,6 +217,11 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		return s, errors.New("the program has not begun")
 	}
 	begin := time.Now()
+	before, err := r.client.Job(ctx, w.ID)
+	if err != nil {
+		return s, err
+	}
+	defer w.Retain()()
 	printed, release, err := w.Hold()
 	if err != nil {
 		return s, err
@@ -238,6 +243,9 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		Epoch: done.Epoch, Stall: time.Duration(done.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: done.Bytes, New: done.Stored,
 	}
 	if detail, err := r.client.Job(ctx, w.ID); err == nil { // else as the last time
+		if detail.Spec.Launcher != "" && (before.State == job.Recovering || detail.Incarnation != before.Incarnation) {
+			return s, errors.New("a recovery may have reordered the output meanwhile")
+		}
 		s.Files = journal.Config{Dirs: detail.Spec.FilesDirs, Key: detail.Spec.FilesKey}
 		for _, b := range detail.Bills {
 			if err := w.CheckInput(b.Incarnation); err != nil && b.Epoch == 0 {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -29,7 +30,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 	if a.Format == formatWide {
 		header = append(header, "PLACEMENT")
 	}
-	exposed := slices.ContainsFunc(jobs, func(j control.Job) bool { return j.Exposed != "" })
+	exposed := slices.ContainsFunc(jobs, func(j control.Job) bool { return j.Exposed != "" || j.Blocked != "" })
 	if exposed {
 		header = append(header, "OBSTACLE")
 	}
@@ -43,7 +44,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 			row = append(row, placementText(j.Placement))
 		}
 		if exposed {
-			row = append(row, j.Exposed)
+			row = append(row, cmp.Or(j.Blocked, j.Exposed))
 		}
 		rows = append(rows, row)
 	}

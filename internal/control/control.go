@@ -70,6 +70,7 @@ type Job struct {
 	ExitCode   *int               `json:"exit_code"`         // nil until the job ended
 	Protected  string             `json:"protected"`         // YES, NO, AT_RISK
 	Exposed    string             `json:"exposed,omitempty"` // why no checkpoint succeeds, for a while or at all
+	Blocked    string             `json:"blocked,omitempty"` // says that its ranks wait for a reader of their output
 	Old        bool               `json:"old,omitempty"`     // as in Node
 
 	// Submitted and Ended are times of the leader's wall clock, for people only. Zero: not known, and
@@ -82,6 +83,7 @@ type Job struct {
 type JobDetail struct {
 	Job
 	Spec        job.Spec         `json:"spec"`
+	Key         string           `json:"key,omitempty"`  // of its submission; the same after every restart
 	Pace        *job.Pace        `json:"pace,omitempty"` // of its checkpoints, where it is not the one of Spec
 	Incarnation job.Incarnation  `json:"incarnation"`
 	Book        []job.PodAddress `json:"book"`

@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -18,22 +17,18 @@ import (
 // read; it is asked whenever the stream is opened anew, because the lamd at its
 // other end died. Frames may repeat what was seen before and go back to lower
 // offsets after a rollback of the job. Frames are passed on from one goroutine,
-// the caller's.
+// the caller's, who has to Acknowledge them.
 //
 // Expected errors: *apierror.Error, also when a part of the output is lost for good;
 // the context's; whatever take returned.
 func (c *Client) Output(ctx context.Context, id job.ID, at func() Cursor, take func(job.Output) error) error {
 	path := func() string {
 		if from := at().String(); from != "" {
-			return jobPath(id, "/output?from="+url.QueryEscape(from))
+			return jobPath(id, "/output?ack=1&from="+url.QueryEscape(from))
 		}
-		return jobPath(id, "/output")
+		return jobPath(id, "/output?ack=1")
 	}
-	type line struct {
-		job.Output
-		StreamEnd
-	}
-	return follow(ctx, c, path, func(l line, _ bool) (bool, error) {
+	return follow(ctx, c, path, func(l outputLine, _ bool) (bool, error) {
 		switch {
 		case l.Lost != "":
 			return true, apierror.New(apierror.Ended, "%s", l.Lost).WithExit(job.ExitInternal)
@@ -105,7 +100,7 @@ func lines[T any](ctx context.Context, c *Client, path string, take func(line T,
 	}
 	defer func() { _ = resp.Body.Close() }()
 	old := c.isOld(resp)
-	dec := json.NewDecoder(resp.Body)
+	dec := NewLineDecoder(resp.Body)
 	for {
 		var v T
 		if err := dec.Decode(&v); err != nil {

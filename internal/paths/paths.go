@@ -176,6 +176,9 @@ func (d Dirs) HolderLog() string { return filepath.Join(d.Runtime, "holder.log")
 // Clients is the directory of the files of mpirun.
 func (d Dirs) Clients() string { return filepath.Join(d.Runtime, "clients") }
 
+// Printed is the directory in which mpirun records what it has printed of jobs that may resume.
+func (d Dirs) Printed() string { return filepath.Join(d.State, "printed.lam") }
+
 // Node is the runtime directory of a node.
 func (d Dirs) Node(n job.NodeID) string { return filepath.Join(d.Runtime, string(n)) }
 

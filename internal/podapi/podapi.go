@@ -284,3 +284,6 @@ type Signal struct {
 	Header
 	Signal int `json:"signal"`
 }
+
+// PathOutputAck takes a POST of []control.OutputAck.
+const PathOutputAck = PathOutput + "/ack"

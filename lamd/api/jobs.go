@@ -88,6 +88,7 @@ func (a *API) Handler() http.Handler {
 	get(mux, "POST /v1/jobs/{job}/preflight", a.preflight)
 	get(mux, "POST /v1/jobs/{job}/signal", a.signal)
 	get(mux, "POST /v1/jobs/{job}/contact", a.contact)
+	get(mux, "POST /v1/jobs/{job}/output/ack", a.acknowledge)
 	mux.HandleFunc("GET /v1/jobs/{job}/wait", a.wait)
 	mux.HandleFunc("POST /v1/jobs/{job}/stdin", a.stdin)
 	mux.HandleFunc("GET /v1/jobs/{job}/output", a.output)

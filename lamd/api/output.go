@@ -55,6 +55,7 @@ func (a *API) output(w http.ResponseWriter, r *http.Request) {
 	readers := newReaders(ctx, a, j, cur, tail)
 	all, ctx := errgroup.WithContext(ctx) // if one reader fails, all start over
 	for _, rd := range readers {
+		rd.acks = r.URL.Query().Get("ack") == "1"
 		all.Go(func() error { return rd.run(ctx, frames) })
 	}
 	ends := make(chan error, 1)
@@ -162,7 +163,8 @@ type podReader struct {
 	gen job.Incarnation // Output.Gen of the last data
 	eof map[control.Stream]bool
 
-	tail int // as in the request, 0 = everything
+	tail int  // as in the request, 0 = everything
+	acks bool // the client acknowledges what arrives
 
 	again func() control.Cursor // API.printedAgain, for all readers of the request
 
@@ -281,6 +283,9 @@ func (p *podReader) read(ctx context.Context, node job.NodeID, out chan<- job.Ou
 	default:
 		path += "&committed=1"
 	}
+	if p.acks {
+		path += "&ack=1"
+	}
 	if p.tail > 0 {
 		path += fmt.Sprintf("&tail=%d", p.tail)
 	}
@@ -289,7 +294,7 @@ func (p *podReader) read(ctx context.Context, node job.NodeID, out chan<- job.Ou
 		return err
 	}
 	defer func() { _ = body.Close() }()
-	dec := json.NewDecoder(body)
+	dec := control.NewLineDecoder(body)
 	for {
 		var f job.Output
 		if err := dec.Decode(&f); errors.Is(err, io.EOF) && p.complete() {

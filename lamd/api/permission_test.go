@@ -22,7 +22,7 @@ import (
 // ownerOnly are the requests that only a job's owner may make.
 var ownerOnly = []string{
 	"POST /v1/jobs/7/checkpoint", "POST /v1/jobs/7/suspend", "POST /v1/jobs/7/resume", "POST /v1/jobs/7/vacate",
-	"POST /v1/jobs/7/kill", "POST /v1/jobs/7/signal?n=9", "POST /v1/jobs/7/stdin?offset=0",
+	"POST /v1/jobs/7/kill", "POST /v1/jobs/7/output/ack", "POST /v1/jobs/7/signal?n=9", "POST /v1/jobs/7/stdin?offset=0",
 	"POST /v1/jobs/7/restart", "GET /v1/jobs/7/output",
 	"POST /v1/jobs/7/checkpoint?to=/tmp", "POST /v1/jobs/7/vacate?to=/tmp",
 	"GET /v1/jobs/7", "GET /v1/jobs/7/wait", "GET /v1/jobs/7/protection", "POST /v1/jobs/7/preflight",

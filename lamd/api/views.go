@@ -58,7 +58,7 @@ func jobView(st *scheduler.State, j *scheduler.Job) control.Job {
 	v := control.Job{
 		Job: j.ID, Name: j.Spec.Name, State: j.Shown(), Ranks: j.Spec.Processes(), Nodes: []job.NodeID{},
 		Recoveries: j.Recoveries, Placement: j.Placement(), ExitCode: j.ExitCode, Protected: st.Protected(j),
-		Exposed: j.Exposed(),
+		Exposed: j.Exposed(), Blocked: j.Blocked(),
 	}
 	if e := j.Newest(); e != nil {
 		v.Epoch = e.Epoch
@@ -83,12 +83,15 @@ func wall(atMS int64) time.Time {
 // detailView renders `lam job J`.
 func detailView(st *scheduler.State, j *scheduler.Job) control.JobDetail {
 	d := control.JobDetail{
-		Job: jobView(st, j), Spec: j.Spec, Pace: j.Pace, Incarnation: j.Incarnation, Book: st.Book(j),
+		Job: jobView(st, j), Spec: j.Spec, Key: j.Key, Pace: j.Pace, Incarnation: j.Incarnation, Book: st.Book(j),
 		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own,
 		Notes: job.Texts(j.Notes), Callbacks: failedCallbacks(j), SharedNodes: st.SharedNodes(j), YieldsTo: j.YieldsTo,
 	}
 	if d.Reason == "" {
 		d.Reason = silent(j)
+	}
+	if d.Reason == "" {
+		d.Reason = d.Blocked
 	}
 	if d.Reason == "" {
 		d.Reason = j.Unprotected

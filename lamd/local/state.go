@@ -93,7 +93,7 @@ func releaseState(d paths.Dirs, purge, files bool) (kept bool, err error) {
 	for _, n := range nodes { // only what nodes of ours made
 		err = errors.Join(err, os.RemoveAll(filepath.Dir(n)))
 	}
-	err = errors.Join(err, os.Remove(lock))
+	err = errors.Join(err, os.RemoveAll(d.Printed()), os.Remove(lock))
 	_ = os.Remove(d.State) // fails when something else is in it
 	return false, err
 }

@@ -79,7 +79,7 @@ var errCut = errors.New("output cut short")
 //
 // Expected errors: errCut when the pod was ended meanwhile.
 func (p *localPod) copyOutput(ctx context.Context, w io.Writer) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://pod"+podapi.PathOutput, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://pod"+podapi.PathOutput+"?ack=1", nil) // and none follows: a client may be behind
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (p *localPod) copyOutput(ctx context.Context, w io.Writer) error {
 	}
 	buf := bufio.NewWriter(w)
 	ended := map[control.Stream]bool{}
-	dec, enc := json.NewDecoder(resp.Body), json.NewEncoder(buf)
+	dec, enc := control.NewLineDecoder(resp.Body), json.NewEncoder(buf)
 	for {
 		var o job.Output
 		if err := dec.Decode(&o); errors.Is(err, io.EOF) {
@@ -187,7 +187,7 @@ func (a *archive) serve(w http.ResponseWriter, r *http.Request, id job.PodID) bo
 			return true
 		}
 	}
-	dec := json.NewDecoder(f)
+	dec := control.NewLineDecoder(f)
 	for {
 		var o job.Output
 		if dec.Decode(&o) != nil { // its end
@@ -211,7 +211,7 @@ func (a *archive) serve(w http.ResponseWriter, r *http.Request, id job.PodID) bo
 // longer known, so the frames in back retract all of it.
 func newest(f *os.File, bytes int64, cur control.Cursor, had job.Incarnation) (at control.Cursor, back []job.Output, err error) {
 	at = control.Cursor{}
-	for dec := json.NewDecoder(f); ; {
+	for dec := control.NewLineDecoder(f); ; {
 		var o job.Output
 		if dec.Decode(&o) != nil { // its end
 			break

@@ -99,6 +99,7 @@ func (s *supervisor) routes() http.Handler {
 	mux.HandleFunc("POST "+podapi.PathKill, s.postKill)
 	mux.HandleFunc("GET "+podapi.PathEvents, s.getEvents)
 	mux.HandleFunc("GET "+podapi.PathOutput, s.getOutput)
+	mux.HandleFunc("POST "+podapi.PathOutputAck, s.postOutputAck)
 	return mux
 }
 

@@ -1,11 +1,16 @@
 package pod
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/lamd/pod/stdio"
 )
 
 // jsonLines begins an answer of JSON lines.
@@ -36,4 +41,31 @@ func (s *supervisor) getOutput(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		s.log.Error().Err(err).Msg("output stream cut")
 	}
+}
+
+// postOutputAck takes a reader's acknowledgements.
+func (s *supervisor) postOutputAck(w http.ResponseWriter, r *http.Request) {
+	var acks []control.OutputAck
+	if !decode(w, r, &acks) {
+		return
+	}
+	for _, a := range acks {
+		s.stdio.Acknowledge(a.Rank, a.FD, a.Offset, a.Gen)
+	}
+	answerJSON(w, struct{}{})
+}
+
+// watchBacklog reports ranks that wait for a reader of their output, until ctx ends.
+func (s *supervisor) watchBacklog(ctx context.Context) error {
+	b := stdio.Backlog{Blocked: func(blocked bool) {
+		kind := record.Unblocked
+		if blocked {
+			kind = record.Blocked
+		}
+		s.events.Add(podapi.Event{Kind: kind})
+	}}
+	if s.spec.Spec.Output == job.OutputCommitted {
+		b.Checkpoint = s.askCheckpoint
+	}
+	return s.stdio.WatchBacklog(ctx, b)
 }

@@ -207,6 +207,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return logfile.Bound(ctx, s.log) })
 	g.Go(func() error { return s.mpi.Run(ctx) })
 	g.Go(func() error { return s.stdio.Run(ctx) })
+	g.Go(func() error { return s.watchBacklog(ctx) })
 	g.Go(func() error { return s.phases.Watch(ctx) })
 	g.Go(func() error { return s.keepLease(ctx) })
 	g.Go(func() error { return s.watchDir(ctx) })

@@ -42,6 +42,9 @@ func (c *conductor) report(ev PodReport) {
 		if o := ev.Event.Overrun; o != nil && !slices.ContainsFunc(c.overruns, func(p job.Overrun) bool { return p.ID == o.ID }) {
 			c.overruns = append(c.overruns, *o)
 		}
+	case "blocked", "unblocked":
+		b := scheduler.Backlog{Job: c.id, Incarnation: c.j.Incarnation, Pod: ev.Pod, Full: ev.Event.Kind == "blocked"}
+		c.l.propose(c.scope, scheduler.Command{Backlog: &b}, func(Done) {})
 	case "silent":
 		c.silence.hear(ev.Pod, ev.Event.Silence)
 	case "takes-part", "waits", "objects":

@@ -24,6 +24,8 @@ const (
 	LeaseFrozen = "lease-frozen" // the lease ran out; ranks are stopped
 	LeaseThawed = "lease-thawed" // it was renewed
 	Silent      = "silent"       // the set of unreachable pods has changed
+	Blocked     = "blocked"      // ranks wait for a reader of their output
+	Unblocked   = "unblocked"    // it is read again
 	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
 	Overrun     = "overrun"      // ranks that were replaced have run on, and may have changed files
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint

@@ -36,12 +36,15 @@ type outStream struct {
 	file  *os.File
 	base  int64  // offset of the file's first byte
 	low   int64  // offset of the first byte that is kept, base or higher
-	seen  int64  // the highest offset that a reader has reached
 	size  int64  // offset of the next byte
 	eof   bool   // the rank has ended and everything was read
 	last  bool   // the rank has ended: the stream ends once everything was read
 	held  []byte // read from the pipe, but not yet written because the disk is full
 	told  bool   // the full file was logged
+
+	acked    int64           // a reader has the bytes below this offset
+	ackedGen job.Incarnation // and has seen the rollbacks up to this one
+	peeked   int             // bytes at the front of the pipe that are in the file already
 }
 
 // rewind says that the bytes from offset at on are new: a recovery, in incarnation gen, discarded
@@ -64,6 +67,12 @@ type outputs struct {
 	gen     job.Incarnation     // of the last rewind
 	covered map[streamKey]int64 // what the newest committed epoch covers, see cursor.covered; nil before the first
 	readers map[*cursor]bool    // the readers that are following now
+
+	room     *sync.Cond    // signalled when back-pressure may have ended
+	filled   chan struct{} // wakes WatchBacklog
+	progress time.Time     // of the last acknowledgement or rollback
+	raised   int64         // added to maxBacklog, see commitBacklog
+	closed   bool
 }
 
 func newOutputs(dir string, ranks []job.Rank, log zerolog.Logger) (*outputs, error) {
@@ -71,6 +80,7 @@ func newOutputs(dir string, ranks []job.Rank, log zerolog.Logger) (*outputs, err
 		return nil, fmt.Errorf("outputs: %w", err)
 	}
 	o := &outputs{dir: dir, log: log, streams: map[streamKey]*outStream{}, changed: make(chan struct{}), readers: map[*cursor]bool{}}
+	o.room, o.filled, o.progress = sync.NewCond(&o.mu), make(chan struct{}, 1), time.Now()
 	for _, r := range ranks {
 		for fd := 1; fd <= 2; fd++ {
 			s, err := o.open(streamKey{r, fd})
@@ -140,6 +150,8 @@ func (o *outputs) close() {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.closed = true
+	o.room.Broadcast()
 	o.notify()
 }
 
@@ -158,6 +170,7 @@ const storeRetry = 100 * time.Millisecond
 func (o *outputs) collect(s *outStream) {
 	buf := make([]byte, 64<<10)
 	for {
+		o.awaitRoom(s)
 		err := s.raw.Read(func(uintptr) bool { return o.collectOne(s, buf) })
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = s.read.SetReadDeadline(time.Time{})
@@ -175,6 +188,9 @@ func (o *outputs) collectOne(s *outStream, buf []byte) bool {
 	defer o.mu.Unlock()
 	if s.eof { // a rollback may open it again
 		return false
+	}
+	if o.blocked(s) {
+		return true
 	}
 	n, err := s.take(buf)
 	if errors.Is(err, unix.EAGAIN) && s.last {
@@ -200,7 +216,8 @@ func (s *outStream) take(buf []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		s.held = buf[:n]
+		stored := min(n, s.peeked)
+		s.held, s.peeked = buf[stored:n], s.peeked-stored
 	}
 	n, err := s.file.WriteAt(s.held, s.size-s.base)
 	s.size += int64(n)
@@ -226,7 +243,7 @@ func (s *outStream) fromPipe(buf []byte) (int, error) {
 	return n, cmp.Or(cerr, err)
 }
 
-// drain empties the pipes of the given ranks, all ranks when none are given,
+// drain stores what is in the pipes of the given ranks, all ranks when none are given,
 // and returns where each stream stands. Precondition for an exact answer: the
 // ranks are frozen or gone.
 func (o *outputs) drain(ranks ...job.Rank) (map[streamKey]int64, error) {
@@ -238,7 +255,8 @@ func (o *outputs) drain(ranks ...job.Rank) (map[streamKey]int64, error) {
 		if len(ranks) > 0 && !slices.Contains(ranks, k.rank) {
 			continue
 		}
-		for {
+		stored := o.blocked(s) && len(s.held) == 0 && s.peek() == nil
+		for !stored {
 			if _, err := s.take(buf); errors.Is(err, unix.EAGAIN) {
 				break
 			} else if err != nil {
@@ -265,6 +283,7 @@ func (o *outputs) ended(r job.Rank) error {
 			err = errors.Join(err, s.read.SetReadDeadline(time.Now().Add(storeRetry)))
 		}
 	}
+	o.room.Broadcast()
 	o.notify()
 	return err
 }
@@ -277,7 +296,7 @@ func (o *outputs) rewindTo(at map[streamKey]int64, gen job.Incarnation) error {
 	buf := make([]byte, 64<<10)
 	for k, off := range at {
 		s := o.streams[k]
-		if s == nil || off > s.size || off < s.low {
+		if s == nil || off > s.size || off < s.base {
 			return fmt.Errorf("rewind output of rank %d: offset %d is not kept", k.rank, off)
 		}
 		var err error
@@ -290,7 +309,8 @@ func (o *outputs) rewindTo(at map[streamKey]int64, gen job.Incarnation) error {
 		if err := s.file.Truncate(off - s.base); err != nil {
 			return fmt.Errorf("rewind output of rank %d: %w", k.rank, err)
 		}
-		s.size, s.eof, s.last, s.seen = off, false, false, min(s.seen, off)
+		s.size, s.eof, s.last, s.peeked = off, false, false, 0
+		s.low, s.acked = min(s.low, off), min(s.acked, off)
 	}
 	o.tell(rewind{gen: gen, at: at})
 	return nil
@@ -298,7 +318,8 @@ func (o *outputs) rewindTo(at map[streamKey]int64, gen job.Incarnation) error {
 
 // tell lets readers know of a rewind. Precondition: mu is held.
 func (o *outputs) tell(rw rewind) {
-	o.gen = rw.gen
+	o.gen, o.progress = rw.gen, time.Now()
+	o.room.Broadcast()
 	o.rewinds = append(o.rewinds, rw)
 	o.notify()
 }
@@ -326,6 +347,7 @@ func (o *outputs) tail(k streamKey, from, to int64) (int64, []byte, error) {
 func (o *outputs) seed(past State, gen job.Incarnation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	at := past.at()
 	for _, p := range past.Outputs {
 		s := o.streams[streamKey{p.Rank, p.FD}]
 		if s == nil {
@@ -338,9 +360,10 @@ func (o *outputs) seed(past State, gen job.Incarnation) error {
 			return fmt.Errorf("output of rank %d: %w", p.Rank, err)
 		}
 		base := p.Offset - int64(len(p.Tail))
-		s.base, s.low, s.seen, s.size = base, base, base, p.Offset
+		s.base, s.low, s.acked, s.size = base, base, base, p.Offset
+		at[s.key] -= p.Rewritten
 	}
-	o.tell(rewind{gen: gen, at: past.at()})
+	o.tell(rewind{gen: gen, at: at})
 	return nil
 }
 
@@ -354,6 +377,8 @@ type cursor struct {
 	eof     map[streamKey]bool
 	covered bool  // it gets only what no rollback takes back; the rest is in the archive of the ended job
 	tail    int64 // of an onlooker, which gets the newest bytes of each stream and has none kept for it; 0 = read all
+	acks    bool  // it acknowledges what arrives; otherwise what is sent counts as acknowledged
+	begun   bool  // next has been called
 }
 
 // next returns the frames that a reader has not seen, at most one per stream, and a channel that
@@ -361,6 +386,12 @@ type cursor struct {
 func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, done bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	// Acknowledgements may have gone to a pod that is lost. An empty frame asks for another.
+	ask := false
+	if c.acks && (!c.begun || c.gen != o.gen) {
+		all, _ := o.backlog()
+		ask, c.begun = all > liveBacklog/4, true
+	}
 	frames = o.rewound(c)
 	done = true
 	for k, pos := range c.pos {
@@ -384,17 +415,17 @@ func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, do
 			}
 		}
 		c.pos[k] = pos + max(n, 0)
-		if c.tail == 0 {
-			s.seen = max(s.seen, min(c.pos[k], s.size))
+		if c.tail == 0 && !c.acks {
+			o.acknowledge(s, c.pos[k], o.gen)
 		}
 		f.EOF = s.eof && c.pos[k] == s.size && !c.covered // a rollback may yet take the end back
-		if n > 0 || f.EOF && !c.eof[k] {
+		if n > 0 || f.EOF && !c.eof[k] || ask && pos > s.acked {
 			frames = append(frames, f)
 		}
 		c.eof[k] = f.EOF
 		done = done && f.EOF
 	}
-	if o.covered == nil { // nothing is ever taken back: what was read can go
+	if !c.acks {
 		o.trim()
 	}
 	return frames, o.changed, done, nil

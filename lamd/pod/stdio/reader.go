@@ -24,7 +24,8 @@ type Reader struct {
 // streams from the start). gen is Output.Gen of the last data that the reader has; what recoveries
 // have taken back since then is sent again. With follow=0 it stops at the current end; with
 // committed=1 it gets only what a committed epoch covers, and does not end before the pod does. With
-// tail=BYTES it is an onlooker, which skips ahead when it falls further behind than that.
+// tail=BYTES it is an onlooker, which skips ahead when it falls further behind than that. With ack=1
+// output stays in the backlog until Acknowledge is called.
 //
 // Expected errors: one that says what is wrong with the query.
 func (s *Streams) Reader(q url.Values) (*Reader, error) {
@@ -66,7 +67,7 @@ func (r *Reader) Copy(ctx context.Context, send func([]job.Output) error, over f
 func (o *outputs) cursorOf(q url.Values) (*cursor, error) {
 	c := &cursor{
 		pos: map[streamKey]int64{}, eof: map[streamKey]bool{},
-		covered: q.Get("committed") == "1",
+		covered: q.Get("committed") == "1", acks: q.Get("ack") == "1",
 	}
 	if v := q.Get("gen"); v != "" {
 		g, err := strconv.ParseUint(v, 10, 64)

@@ -15,6 +15,8 @@ const (
 	// next image takes the newest bytes along (maxTail); people like to see
 	// where a job is when they attach.
 	spoolKeep = 16 << 20
+	// podKeep is shared by the ranks of a pod if they are many; no stream keeps less than 2*minTail.
+	podKeep = 4 * spoolKeep
 	// spoolStep is how much space is freed at a time, in bytes.
 	spoolStep = 1 << 20
 )
@@ -24,26 +26,23 @@ const (
 func (o *outputs) cover(at map[streamKey]int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.covered = at
+	o.covered, o.raised = at, 0
 	o.trim()
 	o.notify()
 }
 
-// trim frees the space of bytes that every reader has and that no rollback takes back: those below
-// the newest committed epoch or, before the first epoch, those that were read. Unread bytes are
-// kept: if they fill the disk, the ranks block on their pipes. Precondition: mu is held.
+// trim frees the space of acknowledged bytes. They stay for a slower reader, up to maxBacklog for all
+// ranks together. Precondition: mu is held.
 func (o *outputs) trim() {
+	ranks := int64(len(o.streams) / 2)
 	for k, s := range o.streams {
-		to := s.seen
+		to := s.acked
 		for c := range o.readers {
 			if pos, ok := c.pos[k]; ok {
 				to = min(to, pos)
 			}
 		}
-		if o.covered != nil {
-			to = min(to, o.covered[k])
-		}
-		to -= spoolKeep
+		to = max(to, s.acked-maxBacklog/ranks) - max(min(spoolKeep, podKeep/ranks), 2*minTail)
 		if to-s.low < spoolStep {
 			continue
 		}
@@ -68,5 +67,6 @@ func (o *outputs) follow(c *cursor) (leave func()) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		delete(o.readers, c)
+		o.room.Broadcast()
 	}
 }

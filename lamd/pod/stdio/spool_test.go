@@ -37,7 +37,7 @@ func kept(t *testing.T, o *outputs) (low int64, space int64) {
 	return s.low >> 20, st.Blocks * 512 >> 20
 }
 
-// What was read and cannot be taken back is given up, but for the newest part.
+// What was read is given up, but for the newest part.
 func TestOutputThatIsNotKept(t *testing.T) {
 	const keep = spoolKeep >> 20
 	o := collecting(t)
@@ -56,28 +56,28 @@ func TestOutputThatIsNotKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.cover(at)
+	leave() // with it, the rank would block
 	chatter(t, o, 2*keep, 2*keep)
 	read(t, o, c, 2*keep<<20)
-	if low, _ := kept(t, o); low != keep {
-		t.Fatalf("a rollback may take it back, and only %d MB on are kept", low)
+	if low, space := kept(t, o); low != 3*keep || space > keep+2 {
+		t.Fatalf("since a checkpoint: kept from %d MB on, want %d; %d MB on disk", low, 3*keep, space)
 	}
 	// A rollback still works, and the same bytes come again.
 	if err := o.rewindTo(at, 1); err != nil {
 		t.Fatal(err)
 	}
 	chatter(t, o, 2*keep, 2*keep)
-	slow := reader(o, keep<<20)
+	slow := reader(o, 2*keep<<20)
 	leaveSlow := o.follow(slow)
 	read(t, o, c, 2*keep<<20)
 	if at, err = o.drain(); err != nil {
 		t.Fatal(err)
 	}
 	o.cover(at)
-	if low, _ := kept(t, o); low != keep {
-		t.Fatalf("a reader is at %d MB, and %d MB on are kept", keep, low)
+	if low, _ := kept(t, o); low != 2*keep {
+		t.Fatalf("a reader is at %d MB, and %d MB on are kept", 2*keep, low)
 	}
 	leaveSlow()
-	leave()
 	o.cover(at)
 	if low, space := kept(t, o); low != 3*keep || space > keep+2 {
 		t.Fatalf("kept from %d MB on, want %d; %d MB on disk", low, 3*keep, space)
@@ -88,8 +88,8 @@ func TestOutputThatIsNotKept(t *testing.T) {
 	if frames[0].Offset != 3*keep<<20 || len(got) != keep<<20 || got[0] != 'a'+byte(3*keep%26) {
 		t.Errorf("from %d on, %d bytes", frames[0].Offset, len(got))
 	}
-	if err := o.rewindTo(map[streamKey]int64{stdout(): 1}, 2); err == nil {
-		t.Error("went back to what is not kept")
+	if err := o.rewindTo(map[streamKey]int64{stdout(): 5 * keep << 20}, 2); err == nil {
+		t.Error("went to what was never written")
 	}
 }
 

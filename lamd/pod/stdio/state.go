@@ -1,6 +1,7 @@
 package stdio
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/lampause/lampause/image"
@@ -13,22 +14,28 @@ type State struct {
 	Stdin   *stdinState   `json:"stdin,omitempty"`
 }
 
-// outputState is one output stream at an epoch. Tail holds the bytes just before Offset: those
-// written since the previous epoch, and at least minTail. A reader that lost them with a node finds
-// them in the rebuilt pod.
+// outputState is one output stream at an epoch. Tail holds the bytes just before Offset: the
+// backlog, those written since the previous epoch, and at least minTail. A reader that lost them with
+// a node finds them in the rebuilt pod.
 type outputState struct {
 	Rank   job.Rank `json:"rank"`
 	FD     int      `json:"fd"`
 	Offset int64    `json:"offset"`
 	Tail   []byte   `json:"tail,omitempty"`
+
+	// Rewritten is how many bytes before Offset follow a rollback that the reader may not have seen.
+	Rewritten int64 `json:"rewritten,omitempty"`
 }
 
-// Bounds of the tail of one stream, in bytes. Output beyond maxTail since the last epoch is kept
+// Bounds of the tail of one stream, in bytes. Acknowledged output beyond maxTail is kept
 // only on its node. Most programs never write more than minTail.
 const (
 	minTail = job.OutputTail
 	maxTail = 4 << 20
 )
+
+// maxUnfinished is the length above which clients print a line before it is complete.
+const maxUnfinished = 64 << 10
 
 // at returns the offsets of all outputs.
 func (x *State) at() map[streamKey]int64 {
@@ -39,14 +46,19 @@ func (x *State) at() map[streamKey]int64 {
 	return out
 }
 
-// Counts returns the offsets in the form that the image stores.
+// Counts returns the offsets in the form that the image stores. An output counts up to the start of
+// its unfinished line, which the client of a restart prints whole.
 func (x *State) Counts() []image.StdioCount {
 	out := make([]image.StdioCount, 0, len(x.Outputs)+1)
 	if x.Stdin != nil {
 		out = append(out, image.StdioCount{Rank: x.Stdin.Rank, FD: 0, Bytes: x.Stdin.Consumed})
 	}
 	for _, o := range x.Outputs {
-		out = append(out, image.StdioCount{Rank: o.Rank, FD: o.FD, Bytes: o.Offset})
+		unfinished := len(o.Tail) - bytes.LastIndexByte(o.Tail, '\n') - 1
+		if unfinished > maxUnfinished {
+			unfinished = 0
+		}
+		out = append(out, image.StdioCount{Rank: o.Rank, FD: o.FD, Bytes: o.Offset - int64(unfinished)})
 	}
 	return out
 }
@@ -96,6 +108,11 @@ func (s *Streams) WithTails(x, before State) (State, error) {
 		o := &x.Outputs[i]
 		k := streamKey{o.Rank, o.FD}
 		from := max(min(had[k], o.Offset-minTail), o.Offset-maxTail)
+		s.out.mu.Lock()
+		stream := s.out.streams[k]
+		from = min(from, max(stream.acked-maxUnfinished, o.Offset-4*maxBacklog)) // more only if commitBacklog has raised the limit
+		o.Rewritten = o.Offset - s.out.unchanged(k, o.Offset, stream.ackedGen)
+		s.out.mu.Unlock()
 		var err error
 		if _, o.Tail, err = s.out.tail(k, from, o.Offset); err != nil {
 			return x, err

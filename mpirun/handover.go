@@ -1,0 +1,110 @@
+package mpirun
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/job"
+)
+
+// handover is what a client leaves to the next one when it hangs up, or when the job ends to be
+// restarted. With it, the lines that follow the checkpoint are not printed a second time.
+type handover struct {
+	Ended   bool           `json:"ended"` // every stream was read to its end
+	Streams []handedStream `json:"streams"`
+}
+
+type handedStream struct {
+	Rank    job.Rank `json:"rank"`
+	FD      int      `json:"fd"`
+	Printed int64    `json:"printed"` // as in positions
+	State   dedup    `json:"state"`
+}
+
+// handoverFormat is the version of a stored handover.
+const handoverFormat statefile.Format = 1
+
+// handoverPath returns the file for the job with a submission key, or "" if there can be none. As with
+// openPositions, nothing is kept in another user's directory.
+func (p Process) handoverPath(key string) string {
+	mine := func(dir string) bool {
+		owner, err := control.Owner(dir)
+		return key != "" && err == nil && owner == os.Geteuid()
+	}
+	name := fmt.Sprintf("%016x.json", xxh3.HashString(key))
+	if mine(p.Dirs.State) {
+		return filepath.Join(p.Dirs.Printed(), name)
+	}
+	if home := getenv(p.Environ, "HOME"); mine(home) {
+		return filepath.Join(home, ".cache", "lam", "printed", name)
+	}
+	return ""
+}
+
+// handOver stores the state of r at path. printed is what has reached the reader.
+func (r *replay) handOver(path string, printed control.Cursor, ranks int) error {
+	h := handover{Ended: len(r.streams) == 2*ranks}
+	for name, s := range r.streams {
+		h.Ended = h.Ended && s.eof
+		state := s.dedup
+		if s.file {
+			state = dedup{Skip: s.Next}
+		}
+		if printed[name] != s.OpenAt+int64(len(s.Open)) { // the sink has only buffered it
+			state.Open = nil
+		}
+		h.Streams = append(h.Streams, handedStream{Rank: name.Rank, FD: name.FD, Printed: printed[name], State: state})
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return handoverFormat.Save(path, h)
+}
+
+// takeOver continues from the handover at path, if there is one, and removes it. It is called after
+// resume. It returns the positions that the handover has.
+//
+// Expected errors: statefile.ErrNewer; those of the file system and of decoding.
+func (r *replay) takeOver(path string) (control.Cursor, error) {
+	printed := control.Cursor{}
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return printed, nil
+	}
+	var h handover
+	if err == nil {
+		err = handoverFormat.Unmarshal(path, data, &h)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("record of printed output: %w; `lam attach --from-start` does without it", err)
+	}
+	if !h.Ended { // output from before the checkpoint may not have been read
+		for name := range r.streams {
+			printed[name] = 0
+		}
+		clear(r.streams)
+	}
+	for _, o := range h.Streams {
+		if o.FD != 1 && o.FD != 2 {
+			continue
+		}
+		name := control.Stream{Rank: o.Rank, FD: o.FD}
+		s := r.stream(name)
+		if s.file && !h.Ended {
+			s.Next, printed[name] = o.Printed, o.Printed
+		}
+		if s.file || h.Ended && s.Skip > max(o.State.Next, o.State.Reached, o.Printed) { // a client elsewhere has got further
+			continue
+		}
+		o.State.rank, o.State.to = s.rank, s.to
+		s.dedup, printed[name] = o.State, o.Printed
+	}
+	return printed, os.Remove(path)
+}
