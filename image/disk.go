@@ -272,6 +272,8 @@ func parsePart(name string) (kind uint32, id uint64, epoch job.Epoch, ok bool) {
 		kind = kindProcess
 	case 'o':
 		kind = kindObject
+	case 'u':
+		kind = kindInputs
 	default:
 		return 0, 0, 0, false
 	}

@@ -9,6 +9,7 @@
 //	STATE/jobs/JOB/EPOCH/podN/manifest
 //	STATE/jobs/JOB/EPOCH/podN/pPID-E.pages    memory of one process, written by epoch E
 //	STATE/jobs/JOB/EPOCH/podN/oID-E.pages     contents of one Object, likewise
+//	STATE/jobs/JOB/EPOCH/podN/u1-E.pages      copies of the user's code and small inputs, likewise
 //
 // Directories are 0700, files 0600. A pod directory is written under a
 // temporary name, every file of it is synced, it is renamed, and its parent is

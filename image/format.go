@@ -26,7 +26,7 @@ import (
 //	24  8  epoch
 //	32  8  incarnation
 //	40  4  pod
-//	44  4  kind: 1 process, 2 object
+//	44  4  kind: 1 process, 2 object, 3 copies of inputs
 //	48  8  pid or object id
 //	56  4  page size, 4096
 //	60  4  compression: 0 none, 1 s2, 2 zstd
@@ -82,6 +82,7 @@ const (
 
 	kindProcess = 1
 	kindObject  = 2
+	kindInputs  = 3
 
 	// maxRunPages bounds the pages of a run with data, hence the memory a
 	// reader needs for one run: 1 MB.
@@ -116,6 +117,9 @@ type partID struct {
 }
 
 func (p partID) name() string {
+	if p.kind == kindInputs {
+		return partName('u', int(p.id), p.Epoch)
+	}
 	if p.kind == kindObject {
 		return ObjectFile(int(p.id), p.Epoch) //nolint:gosec // ids are small counters
 	}

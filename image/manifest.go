@@ -1,6 +1,7 @@
 package image
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -34,6 +35,8 @@ type Manifest struct {
 	Objects      []Object            `json:"objects"`
 	Places       []Place             `json:"places,omitempty"` // directories before what is in them
 	Deleted      []DeletedEntry      `json:"deleted,omitempty"`
+	Inputs       []Input             `json:"inputs,omitempty"`
+	Dirs         []MappedFile        `json:"dirs,omitempty"` // working directories and those above, parents first
 	SysV         *SysV               `json:"sysv,omitempty"`
 	Queues       []Queue             `json:"queues,omitzero"` // nil: they were not looked at
 	Stdio        []StdioCount        `json:"stdio"`
@@ -213,7 +216,7 @@ func (m *Manifest) Validate() error {
 			return fmt.Errorf("%w: object %d: negative size", ErrCorrupt, i+1)
 		}
 	}
-	return m.validateDeleted()
+	return errors.Join(m.validateDeleted(), m.validateInputs())
 }
 
 func (m *Manifest) validateProcess(p *Process) error {

@@ -264,12 +264,19 @@ func (r *Reader) Close() error {
 //
 // Expected errors: ErrMismatch, naming the file.
 func (m *Manifest) CheckFiles(root string) error {
+	return m.CheckFilesExcept(root, func(string) bool { return false })
+}
+
+// CheckFilesExcept is CheckFiles without the files that skip selects.
+func (m *Manifest) CheckFilesExcept(root string, skip func(path string) bool) error {
 	seen := map[string]bool{}
 	check := func(f *MappedFile) error {
 		if f == nil || seen[f.Path] || (f.BuildID == "" && f.SHA256 == "") {
 			return nil
 		}
-		seen[f.Path] = true
+		if seen[f.Path] = true; skip(f.Path) {
+			return nil
+		}
 		now, err := IdentifyFile(filepath.Join("/", root, f.Path))
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrMismatch, err)

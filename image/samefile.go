@@ -27,6 +27,11 @@ func (f *MappedFile) IsAt(path string) (bool, error) {
 	return now == f.Birth, err
 }
 
+// SameVersion reports whether a file has the size and the modification time that f records.
+func (f *MappedFile) SameVersion(st *unix.Stat_t) bool {
+	return st.Size == f.Size && st.Mtim.Nano() == f.Written
+}
+
 // Birth returns what distinguishes a file from others that have its inode number
 // before or after it: the file handle, which contains the generation of the number
 // and needs no rights to read; on file systems without handles the time of birth;

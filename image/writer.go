@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -194,6 +195,10 @@ func (m *Manifest) checkFiles() error {
 	}
 	for i := range m.Objects {
 		want[ObjectFile(i+1, m.Epoch)] = true
+	}
+	inputs := inputsPart(m.Identity).name()
+	if _, has := m.Files[inputs]; has || slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.Copy != 0 }) {
+		want[inputs] = true
 	}
 	for n := range want {
 		if _, ok := m.Files[n]; !ok {

@@ -80,6 +80,9 @@ func (b *builder) awaitFiles(ctx context.Context, before map[string]stamp) error
 	if !maps.Equal(before, now) {
 		return errors.New("a mapped file has changed")
 	}
+	if err := b.checkInputs(ctx); err != nil {
+		return err
+	}
 	b.ahead = false // from here on, a retry without Ahead would not help
 	return b.awaitLocks(ctx)
 }

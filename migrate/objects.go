@@ -100,6 +100,9 @@ func (b *builder) compareObject(ctx context.Context, f *os.File, pages *image.Pa
 }
 
 func (b *builder) fillObject(ctx context.Context, f *os.File, id int, o *image.Object) error {
+	if in := b.copies[id]; in != nil {
+		return b.fillCopy(ctx, f, in)
+	}
 	pages, err := b.r.Object(id)
 	if err != nil {
 		return err

@@ -46,6 +46,10 @@ type Config struct {
 	// Verified says that the image was just read whole and found intact. It is not read twice
 	// then; each page is still checked as it is stored.
 	Verified bool
+	// OnConflict says what becomes of open and mapped files that have changed since the epoch: see Conflicts.
+	OnConflict job.OnConflict
+	// Exempt selects files that are taken as they are: see job.Exempt.
+	Exempt []string
 	// Ahead is set if the files are not yet restored to the epoch.
 	Ahead *Ahead
 }
@@ -78,12 +82,12 @@ type rebuilt struct {
 }
 
 // Restore rebuilds every process of the image, frozen. Before that, all of r is
-// verified (see Config.Verified), and the files that the processes had mapped are compared
+// verified (see Config.Verified), and the files that the processes had open or mapped are compared
 // with those of this machine. The caller keeps r open until Restore returns.
 //
 // On an error no process is left, and the seeds run on.
 //
-// Expected errors: those of image.Reader.Verify, image.ErrMismatch (files,
+// Expected errors: those of image.Reader.Verify, *job.ConflictError, image.ErrMismatch (files,
 // host), *kernel.Error (EEXIST: a pid is taken; EPERM: the seed lacks the
 // capability), kernel.ErrGone, ErrAhead, those of Sources and of ctx.
 func Restore(ctx context.Context, cfg Config, r *image.Reader) (*Restored, error) {
@@ -110,6 +114,8 @@ type builder struct {
 	root string // the pod's file tree, seen from here
 
 	ahead bool // the files are not back yet
+
+	copies map[int]*image.Input // objects of m that stand for inputs
 
 	places   []*image.Place // what was missing, as it was made
 	sysv     image.SysV     // what was made of Manifest.SysV
@@ -233,11 +239,13 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 		if stamps, err = b.stamps(); err == nil {
 			err = b.checkPrograms(stamps)
 		}
-		if err != nil {
-			return nil, err
+		if err == nil {
+			err = b.m.CheckFiles(b.root)
 		}
+	} else {
+		err = b.checkInputs(ctx)
 	}
-	if err := b.m.CheckFiles(b.root); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if !b.cfg.Verified {

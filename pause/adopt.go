@@ -69,7 +69,7 @@ func (s *snapshot) adoptMaps(c *captured, built bool) error {
 			s.objects[v.Object-1].key = fileKey{live[k].Dev, live[k].Ino}
 		case built && v.File != nil:
 			f := *v.File
-			f.Dev, f.Ino = live[k].Dev, live[k].Ino
+			f.Path, f.Dev, f.Ino = process.MappedName(&live[k]), live[k].Dev, live[k].Ino
 			v.File = &f
 		}
 	}

@@ -52,6 +52,13 @@ type Config struct {
 	// Whole keeps the files in Own whatever their size; otherwise image.SpareLimit applies to them too.
 	Whole bool
 
+	// KeepInputs puts copies of the user's programs, libraries and small input files into the images, for the
+	// case that they are replaced. Epochs share these copies.
+	KeepInputs bool
+	// Started is a time before the processes started. Files that they have open for reading and writing count as
+	// inputs if they were last written before it. Zero: none does.
+	Started time.Time
+
 	// Servers says that a connection to a unix socket outside, such as that of a name service, is no obstacle:
 	// after a recovery it looks as if the server had closed it. With Streams, see stream.Within.
 	Servers bool

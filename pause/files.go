@@ -416,7 +416,7 @@ func (t *fileTable) captureFile(d *description, o *openFile) error {
 	}
 	d.Path = path
 	d.File = &image.FileState{
-		MappedFile: image.MappedFile{Path: path, Dev: o.stat.Dev, Ino: o.stat.Ino, Size: o.stat.Size, Birth: birth},
+		MappedFile: image.MappedFile{Path: path, Dev: o.stat.Dev, Ino: o.stat.Ino, Size: o.stat.Size, Birth: birth, Written: o.stat.Mtim.Nano()},
 		Offset:     o.info.Pos, Mode: o.stat.Mode, Deleted: gone,
 	}
 	return nil

@@ -27,6 +27,9 @@ func (p *Pod) increment(snap *snapshot) increment {
 	if p.committed == nil || p.tentative != snap {
 		return inc
 	}
+	if p.cfg.KeepInputs { // their copies are shared even if no memory is
+		inc.base = p.committed.epoch
+	}
 	for _, c := range snap.procs {
 		k := slices.IndexFunc(p.committed.procs, func(o *captured) bool { return o.pid == c.pid && o.image.PID == c.image.PID })
 		if k < 0 {

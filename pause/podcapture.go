@@ -45,6 +45,7 @@ func (pc *podCapture) run(ctx context.Context, procs []*tracee, r *Report) (err 
 		return err
 	}
 	pc.snap.describe(pc.group, pc.files)
+	pc.snap.identifyDirs(pc.snap.root(pc.group))
 	return pc.checkRoots()
 }
 

@@ -90,6 +90,7 @@ func (rb *podRollback) clear(ctx context.Context) error {
 	if err := ownDirs(rb.cfg.Own).rollBackNames(rb.snap.root(rb.group), rb.snap); err != nil {
 		rb.lost.all(rb.snap, err)
 	}
+	rb.followNames()
 	return rb.lost.err()
 }
 

@@ -48,7 +48,8 @@ func (pl *filePlan) madeAnew(want *image.Description, h holder, o *openFile) boo
 		return false
 	}
 	var now unix.Stat_t
-	return unix.Lstat(proc.Root(h.c.pid)+want.Path, &now) == nil && (now.Ino != o.stat.Ino || now.Dev != o.stat.Dev)
+	at := proc.Root(h.c.pid) + want.Path
+	return unix.Lstat(at, &now) == nil && (now.Ino != o.stat.Ino || now.Dev != o.stat.Dev) && process.Recreated(want, at)
 }
 
 // misnamed reports whether another node has given a file its name back. The live description would go on

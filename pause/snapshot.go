@@ -28,6 +28,7 @@ type snapshot struct {
 	objects []*object
 	places  []image.Place
 	deleted []image.DeletedEntry
+	dirs    []image.MappedFile
 	record  *stream.Record // nil without TCP
 	paired  bool           // record was completed by pair
 	clock   image.Clock
@@ -209,7 +210,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 	}
 	m := &image.Manifest{
 		Node: cfg.Node, Ranks: map[job.Rank]int{}, Descriptions: slices.Clone(s.descs),
-		Stdio: x.Stdio, PMI: x.PMI, Host: host, Clock: s.clock,
+		Stdio: x.Stdio, PMI: x.PMI, Host: host, Clock: s.clock, Dirs: s.dirs,
 	}
 	for _, o := range s.objects {
 		m.Objects = append(m.Objects, o.Object)
@@ -232,7 +233,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 // has not run since.
 func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
 	m := r.Manifest()
-	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, record: rec, clock: m.Clock, whole: true, reader: r}
+	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, dirs: m.Dirs, record: rec, clock: m.Clock, whole: true, reader: r}
 	pids, err := g.innerPIDs()
 	if err != nil {
 		return nil, err

@@ -76,6 +76,9 @@ func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.Job
 	inc := p.increment(snap)
 	p.compareObjects(snap, &inc)
 	written, err := snap.store(ctx, p.cfg, x, &p.group.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		p.group.files.inputs.tighten()
+	}
 	if snap.record != nil {
 		written.Outside = snap.record.Outside
 	}
@@ -131,6 +134,7 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 	}()
 	eg, ectx := errgroup.WithContext(ctx)
 	eg.SetLimit(2) // the ranks need the cores
+	eg.Go(func() error { return files.inputs.record(ectx, &cfg, s.tree(), m, w) })
 	for _, c := range s.procs {
 		eg.Go(func() error {
 			return storePages(ectx, c.pages, inc.same[c.pid], func() (*image.PageWriter, error) { return w.Process(c.image.PID) })
@@ -173,6 +177,8 @@ func storePages(ctx context.Context, p pages, same []kernel.Range, open func() (
 type identities struct {
 	mu    sync.Mutex
 	known map[string]identified
+
+	inputs inputFiles
 }
 
 // identified is a file that was read, and how it looked then.

@@ -229,6 +229,15 @@ func lockOf(flags []string) string {
 	return ""
 }
 
+// MappedName returns the name of a mapped file as /proc shows it, with the mark of a deleted one. Layout keeps
+// a mapping whose file has that path.
+func MappedName(l *proc.Map) string {
+	if l.Gone {
+		return l.Path + " (deleted)"
+	}
+	return l.Path
+}
+
 // sameMapping reports whether l maps what s did, protection aside.
 func sameMapping(s *image.Mapping, l *proc.Map) bool {
 	now, why := Describe(l)
@@ -243,6 +252,9 @@ func sameMapping(s *image.Mapping, l *proc.Map) bool {
 	}
 	if s.File == nil || l.Ino == 0 && !IsSegment(l.Path) { // the first segment has number 0
 		return s.File == nil && l.Ino == 0
+	}
+	if l.Gone && s.File.Path == MappedName(l) { // it is known to have lost its name
+		return s.File.Ino == l.Ino && s.Offset-s.Start == l.Offset-l.Start
 	}
 	if s.Object != 0 && now.Gone != nil { // a private mapping of an object
 		now.File = now.Gone

@@ -44,9 +44,13 @@ func (x *Descriptions) open(id, flags int) (int, error) {
 		switch f := d.File; {
 		case f == nil:
 		case x.undone(d.Path): // it may have been created anew
-			if x.NowIs != nil {
-				return x.NowIs(d, self(fd))
+			if x.NowIs == nil {
+				break
 			}
+			if err := checkSame(fd, f); err != nil && !Recreated(d, self(fd)) {
+				return err
+			}
+			return x.NowIs(d, self(fd))
 		case x.NowIs != nil:
 			return checkSame(fd, f)
 		case f.Mode&unix.S_IFMT == unix.S_IFREG && flags&unix.O_ACCMODE != unix.O_RDONLY && x.Files != job.FilesSeek && x.Files != job.FilesVerify:
@@ -54,6 +58,17 @@ func (x *Descriptions) open(id, flags int) (int, error) {
 		}
 		return nil
 	})
+}
+
+// Recreated reports whether the file at path, which is not the one that d had, can be what a rollback of files has
+// made in its place. Otherwise somebody has replaced an input, which must not be read at the old offset.
+func Recreated(d *image.Description, path string) bool {
+	f := d.File
+	if f.Mode&unix.S_IFMT != unix.S_IFREG || d.Flags&unix.O_ACCMODE == unix.O_WRONLY || f.Written == 0 { // older images have no time
+		return true
+	}
+	var st unix.Stat_t
+	return unix.Stat(path, &st) == nil && (f.SameVersion(&st) || f.Size == 0 && st.Size == 0)
 }
 
 // find opens path as with O_PATH. A link is not followed.

@@ -28,7 +28,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	}
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: "/", Temporary: append(dirs, own...), Own: own,
-		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed,
+		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true,
 	}
 	if way != nil {
 		cfg.Undone, cfg.Undo = way.Undone, way.rollBack

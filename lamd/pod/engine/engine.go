@@ -116,6 +116,7 @@ func New(cfg Config) (*Engine, error) {
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Lingered: cfg.Lingered,
 			Undone: cfg.Undone, Permit: cfg.permit, Removed: journal.Removed,
+			KeepInputs: true, Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		}),
 	}, nil

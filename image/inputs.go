@@ -1,0 +1,76 @@
+package image
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+)
+
+// Input is a regular file that the processes can read through a descriptor or a mapping, and that a
+// restart opens by its path. MappedFile identifies it at the epoch.
+type Input struct {
+	MappedFile
+	Mode    uint32 `json:"mode"`              // permissions
+	Changed int64  `json:"changed,omitempty"` // st_ctime in ns
+	Dir     string `json:"dir,omitempty"`     // Birth of its directory, which a copy on another machine does not share
+
+	Code     bool `json:"code,omitempty"`     // it is executed
+	Private  bool `json:"private,omitempty"`  // it is mapped privately
+	Writable bool `json:"writable,omitempty"` // a process can write to it, too
+
+	// XXH3 of the first Size bytes, and their SumFile; 0 where they are not known.
+	Sum    uint64 `json:"sum,omitempty"`
+	Sample uint64 `json:"sample,omitempty"`
+
+	// Copy is the address of its contents in the page file of Writer.Inputs; 0 if they are not kept.
+	Copy uint64 `json:"copy,omitempty"`
+}
+
+// Span returns the pages that hold the copy.
+func (in *Input) Span() Span {
+	return Span{in.Copy, in.Copy + (uint64(in.Size)+pageSize-1)&^(pageSize-1)}
+}
+
+func (m *Manifest) validateInputs() error {
+	for i := range m.Inputs {
+		if in := &m.Inputs[i]; !filepath.IsAbs(in.Path) || in.Size < 0 || in.Copy%pageSize != 0 || in.Span().End < in.Copy {
+			return fmt.Errorf("%w: input %q", ErrCorrupt, in.Path)
+		}
+	}
+	return nil
+}
+
+func inputsPart(id Identity) partID { return partID{Identity: id, kind: kindInputs, id: 1} }
+
+// Inputs begins the page file that holds the copies of all inputs.
+//
+// Expected errors: as Process.
+func (w *Writer) Inputs() (*PageWriter, error) { return w.part(inputsPart(w.id)) }
+
+// BaseInputs returns the inputs of the base, whose copies PageWriter.Keep can reuse at their addresses.
+func (w *Writer) BaseInputs() []Input {
+	if w.base == nil {
+		return nil
+	}
+	return w.base.manifest.Inputs
+}
+
+// CopyInput writes the kept contents of an input to a file of in.Size zero bytes.
+//
+// Expected errors: ErrIncomplete, ErrCorrupt, those of reading and writing, ctx's.
+func (r *Reader) CopyInput(ctx context.Context, in *Input, to io.WriterAt) error {
+	pages, err := r.partNamed(inputsPart(r.manifest.Identity).name())
+	if err != nil || in.Size == 0 {
+		return err
+	}
+	end := in.Copy + uint64(in.Size)
+	return pages.EachOf(ctx, 1, pages.Overlapping(in.Copy, end), func(run Run, data []byte) error {
+		if run.Zero {
+			return nil
+		}
+		from := max(run.Addr, in.Copy)
+		_, err := to.WriteAt(data[from-run.Addr:min(run.End(), end)-run.Addr], int64(from-in.Copy))
+		return err
+	})
+}

@@ -1,0 +1,97 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+)
+
+// change is what has happened to an input since the epoch. It completes a sentence that begins with the path.
+type change string
+
+const (
+	unchanged change = "" // also a copy, or the same file with more at its end
+	removed   change = "was removed or renamed"
+	replaced  change = "was replaced"
+	extended  change = "was replaced by a longer file" // that begins with the same contents
+	modified  change = "was changed"
+	unproven  change = "is a copy that is too large to have been compared in full"
+)
+
+// compare finds out what has happened to an input, and describes the regular file at its path in the tree root.
+func compare(ctx context.Context, root string, in *image.Input) (what change, now image.MappedFile, err error) {
+	fd, err := image.OpenPath(root, in.Path, unix.O_PATH, 0)
+	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP) {
+		return removed, now, nil
+	}
+	if err != nil {
+		return unchanged, now, err
+	}
+	defer func() { _ = unix.Close(fd) }() // O_PATH
+	at := "/proc/self/fd/" + strconv.Itoa(fd)
+	var st unix.Stat_t
+	askServer := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &unix.Statx_t{})
+	birth, err := image.Birth(at)
+	if err := errors.Join(askServer, err, unix.Fstat(fd, &st)); err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return removed, now, err
+	}
+	now = image.MappedFile{Path: in.Path, Dev: st.Dev, Ino: st.Ino, Birth: birth, Size: st.Size, Written: st.Mtim.Nano()}
+	same := now.Ino == in.Ino && birth == in.Birth // device numbers of network file systems differ between nodes
+	// Changes in place to what the job can write are the business of the journal and of the file policy.
+	if same && (in.Writable && !in.Private || in.SameVersion(&st) && st.Ctim.Nano() == in.Changed) {
+		return unchanged, now, nil
+	}
+	if what = replaced; same {
+		what = modified
+	}
+	if now.Size < in.Size || in.Code && now.Size != in.Size {
+		return what, now, nil
+	}
+	if differs, err := contentsDiffer(ctx, at, in); differs || err != nil {
+		return what, now, err
+	}
+	switch {
+	case now.Size > in.Size && same:
+		what = unchanged
+	case now.Size > in.Size && in.Sample != 0:
+		what = extended
+	case in.Sum != 0 || in.SameVersion(&st):
+		what = unchanged
+	case in.Sample != 0 && in.Dir != "" && !same:
+		if dir, err := image.Birth(root + filepath.Dir(in.Path)); err == nil && dir != in.Dir {
+			what = unproven
+		}
+	}
+	return what, now, nil
+}
+
+// contentsDiffer reports whether the checksums that are known of an input show that the file at path does not
+// begin with it.
+func contentsDiffer(ctx context.Context, path string, in *image.Input) (bool, error) {
+	if in.Sample == 0 {
+		return false, nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = f.Close() }() // read only
+	if sample, err := image.SumFile(int(f.Fd()), in.Size, false); err != nil || sample != in.Sample || in.Sum == 0 {
+		return sample != in.Sample, err
+	}
+	const piece = 16 << 20
+	h := xxh3.New()
+	for left := in.Size; left > 0 && err == nil; left -= piece {
+		_, err = io.CopyN(h, f, min(left, piece))
+		err = errors.Join(err, ctx.Err())
+	}
+	return h.Sum64() != in.Sum, err
+}

@@ -1,0 +1,232 @@
+package pause
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+)
+
+// A checksum tells a copy of an input from another file. Each input is read once for that, after the stall.
+const (
+	hashTime    = 5 * time.Second // for large inputs, at each checkpoint; the next one continues
+	largestHash = 16 << 30
+)
+
+// inputFiles finds the image.Inputs of a pod's epochs. It is safe for concurrent use.
+type inputFiles struct {
+	mu    sync.Mutex
+	known map[string]inputFile // of the last epoch, by path
+	tight bool                 // an image with copies has not fitted on its disk
+}
+
+// inputFile is an input with what has been read of it.
+type inputFile struct {
+	image.Input
+	program  bool        // some process has it as its executable
+	users    bool        // the user can replace it
+	readable bool        // it could be opened, and was as at the epoch
+	volatile bool        // it was seen to change, so reading all of it would be wasted
+	hash     xxh3.Hasher // of the first hashed bytes
+	hashed   int64
+}
+
+// ofMachine reports whether a file describes the machine or its kernel, so that it differs between nodes and
+// over time without harm.
+func ofMachine(path string) bool {
+	return job.Within(path, []string{"/proc", "/sys", "/dev", "/etc", "/run/nscd", "/run/systemd", "/var/cache", "/var/db", "/var/lib/nscd", "/var/lib/sss", "/var/log"})
+}
+
+// ofSystem reports whether a file is part of the operating system's packages.
+func ofSystem(path string) bool {
+	return job.Within(path, []string{"/usr", "/bin", "/sbin", "/lib", "/lib64"}) && !job.Within(path, []string{"/usr/local", "/usr/src"})
+}
+
+// listInputs returns the inputs of m, smallest first, as far as m describes them. Files in the directories own
+// are part of the image.
+func listInputs(m *image.Manifest, own []string) []*inputFile {
+	all, read := map[string]*inputFile{}, map[string]bool{}
+	use := func(f *image.MappedFile, reads, writes bool) *inputFile {
+		if all[f.Path] == nil {
+			all[f.Path] = &inputFile{Input: image.Input{MappedFile: *f}}
+		}
+		in := all[f.Path]
+		read[f.Path], in.Writable = read[f.Path] || reads, in.Writable || writes
+		in.BuildID, in.SHA256 = cmp.Or(in.BuildID, f.BuildID), cmp.Or(in.SHA256, f.SHA256)
+		return in
+	}
+	for i := range m.Descriptions {
+		d := &m.Descriptions[i]
+		if d.Kind != image.FDFile || d.Object != 0 || d.Flags&unix.O_PATH != 0 || d.File.Mode&unix.S_IFMT != unix.S_IFREG {
+			continue
+		}
+		in := use(&d.File.MappedFile, d.Flags&unix.O_ACCMODE != unix.O_WRONLY, d.Flags&unix.O_ACCMODE != unix.O_RDONLY)
+		if s := d.File.Stamp; s != nil && s.Summed {
+			in.Sample = s.Sum
+		}
+	}
+	for i := range m.Processes {
+		p := &m.Processes[i]
+		for k := range p.Maps {
+			if v := &p.Maps[k]; v.File != nil && v.Object == 0 {
+				in := use(v.File, true, v.Shared && v.Prot&unix.PROT_WRITE != 0)
+				in.Private, in.Code = in.Private || !v.Shared, in.Code || !v.Shared && v.Prot&unix.PROT_EXEC != 0
+				in.program = in.program || p.Exe.Path == in.Path
+			}
+		}
+	}
+	for i := range m.Objects {
+		if m.Objects[i].Kind == image.ObjectMapped {
+			delete(all, m.Objects[i].Name)
+		}
+	}
+	maps.DeleteFunc(all, func(path string, _ *inputFile) bool { return !read[path] || ofMachine(path) || job.Within(path, own) })
+	return slices.SortedFunc(maps.Values(all), func(a, b *inputFile) int {
+		return cmp.Or(cmp.Compare(a.Size, b.Size), cmp.Compare(a.Path, b.Path))
+	})
+}
+
+// observed returns the files and directories in which the processes would notice that we read: by a lease or
+// by inotify.
+func observed(m *image.Manifest) map[string]bool {
+	paths := map[string]bool{}
+	for i := range m.Processes {
+		for _, l := range m.Processes[i].Leases {
+			paths[l.Path] = paths[l.Path] || !l.Plain()
+		}
+	}
+	for i := range m.Descriptions {
+		for _, w := range m.Descriptions[i].Watches {
+			paths[w.Path] = paths[w.Path] || w.Mask&(unix.IN_ACCESS|unix.IN_OPEN|unix.IN_CLOSE_NOWRITE) != 0
+		}
+	}
+	return paths
+}
+
+// tree returns the file tree of the snapshot's processes, which may be running; ours if all have ended.
+func (s *snapshot) tree() string {
+	for _, c := range s.procs {
+		if root := proc.Root(c.pid); unix.Access(root, unix.F_OK) == nil {
+			return root
+		}
+	}
+	return ""
+}
+
+// record sets m.Inputs, and writes the copies that cfg asks for.
+func (x *inputFiles) record(ctx context.Context, cfg *Config, root string, m *image.Manifest, w *image.Writer) error {
+	x.mu.Lock() // not held meanwhile: a write that hangs must not block the next
+	known, tight := x.known, x.tight
+	x.mu.Unlock()
+	// Manifest.CheckFiles covers the mapped files of others.
+	list := slices.DeleteFunc(listInputs(m, cfg.Own), func(in *inputFile) bool {
+		in.users = cfg.KeepInputs && in.isUsers(root)
+		return in.Private && (in.Code || ofSystem(in.Path)) && !in.users && in.BuildID+in.SHA256 != ""
+	})
+	hashing, cancel := context.WithTimeout(ctx, hashTime)
+	defer cancel()
+	next, noticed := map[string]inputFile{}, observed(m)
+	for _, in := range list {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if !noticed[in.Path] && !noticed[filepath.Dir(in.Path)] {
+			in.examine(hashing, root, known[in.Path])
+		}
+		next[in.Path] = *in
+	}
+	x.mu.Lock()
+	x.known = next
+	x.mu.Unlock()
+	err := writeCopies(ctx, root, chooseCopies(list, cfg.Started, tight), w)
+	for _, in := range list {
+		m.Inputs = append(m.Inputs, in.Input)
+	}
+	return err
+}
+
+// tighten keeps large copies out of later images: a checkpoint is worth more than they are.
+func (x *inputFiles) tighten() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.tight = true
+}
+
+// isUsers reports whether the file is data, the program, or a library that the user can replace. Our own
+// program, which runs inside some jobs, is not the user's.
+func (in *inputFile) isUsers(root string) bool {
+	if ofSystem(in.Path) {
+		return false
+	}
+	if ours, _ := in.IsAt("/proc/self/exe"); ours { // else it is merely kept without need
+		return false
+	}
+	return !in.Code || in.program || unix.Access(root+in.Path, unix.W_OK) == nil || unix.Access(root+filepath.Dir(in.Path), unix.W_OK) == nil
+}
+
+// open opens the file for reading if it is still as at the epoch, and returns nil otherwise.
+func (in *inputFile) open(root string) (*os.File, *unix.Stat_t) {
+	fd, err := image.OpenPath(root, in.Path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME, 0)
+	if err != nil { // O_NOATIME is for the owner
+		if fd, err = image.OpenPath(root, in.Path, unix.O_RDONLY|unix.O_NONBLOCK, 0); err != nil {
+			return nil, nil
+		}
+	}
+	f := os.NewFile(uintptr(fd), in.Path)
+	st, same := in.stat(f)
+	if !same {
+		_ = f.Close() // read only
+		return nil, nil
+	}
+	return f, st
+}
+
+// stat reports whether f is the file as it was at the epoch.
+func (in *inputFile) stat(f *os.File) (st *unix.Stat_t, same bool) {
+	st = &unix.Stat_t{}
+	return st, unix.Fstat(int(f.Fd()), st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG && st.Ino == in.Ino && in.SameVersion(st)
+}
+
+// examine adds the checksums, starting from what the last epoch found at the path. A large file is read until
+// ctx ends. One that cannot be read, or has changed since the stall, is known by its identity, size and time.
+func (in *inputFile) examine(ctx context.Context, root string, last inputFile) {
+	in.Dir, _ = image.Birth(root + filepath.Dir(in.Path)) // without it no file passes for a node's own copy
+	f, st := in.open(root)
+	if f == nil {
+		return
+	}
+	defer func() { _ = f.Close() }() // read only
+	now, err := *in, error(nil)
+	now.Mode, now.Changed = st.Mode&0o777, st.Ctim.Nano()
+	same := last.Ino == in.Ino && last.Birth == in.Birth
+	now.volatile = same && (last.Size != in.Size || last.Written != in.Written)
+	if same && !now.volatile && last.readable && last.Changed == now.Changed {
+		now.Sample, now.hash, now.hashed = last.Sample, last.hash, last.hashed
+	} else {
+		now.Sample, err = image.SumFile(int(f.Fd()), in.Size, false)
+	}
+	small := in.Size <= largestData || in.Code && in.Size <= allCode
+	for err == nil && now.hashed < in.Size && (small || !now.volatile && in.Size <= largestHash && ctx.Err() == nil) {
+		var n int64
+		n, err = io.CopyN(&now.hash, io.NewSectionReader(f, now.hashed, unitSize), min(unitSize, in.Size-now.hashed))
+		now.hashed += n
+	}
+	if now.hashed == in.Size {
+		now.Sum = now.hash.Sum64()
+	}
+	if _, now.readable = in.stat(f); now.readable && err == nil {
+		*in = now
+	}
+}
