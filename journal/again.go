@@ -168,10 +168,14 @@ func (p *player) missGone() {
 }
 
 // makeTops recreates covered directories that were removed from outside the job. A directory
-// created there since then takes the place of the epoch's.
+// created there since then takes the place of the epoch's. One that may still exist elsewhere is only named.
 func (p *player) makeTops() error {
 	for id, top := range p.tops {
 		if p.seen[id] || !p.e.v.covers(top) {
+			continue
+		}
+		if p.lacks[id] == 0 && !p.e.v.sawRemoval(top) {
+			p.note("%s was moved or removed, and the files in it were not rolled back", top)
 			continue
 		}
 		f, err := look(unix.AT_FDCWD, top)

@@ -246,7 +246,7 @@ func (p *player) records(dir string, each func(name, text string) error) error {
 // eachTop calls do for each directory whose parent has no record.
 func (p *player) eachTop(do func(d folder) error) error {
 	for _, id := range slices.SortedFunc(maps.Keys(p.tops), func(a, b fileID) int { return strings.Compare(p.tops[a], p.tops[b]) }) {
-		d, err := openFolder(unix.AT_FDCWD, p.tops[id])
+		d, err := openFolder(unix.AT_FDCWD, p.topPath(id))
 		if err == unix.ENOENT || err == unix.ENOTDIR {
 			continue // moved: it will be found elsewhere
 		}

@@ -107,7 +107,7 @@ func leadsNowhere(err error) bool {
 // toRecheck lists the covered directories, and the paths that playbacks have left.
 func (v *volume) toRecheck() (paths []string, err error) {
 	for _, r := range v.roots {
-		paths = append(paths, r.path)
+		paths = append(paths, v.follow(r.path))
 	}
 	links, err := v.links(recheck)
 	if err != nil {

@@ -70,7 +70,7 @@ func (p *player) searchOlder(missing map[fileID]bool) error {
 
 func (p *player) eachRoot(do func(d folder) error) error {
 	for _, r := range p.e.v.roots {
-		d, err := openFolder(unix.AT_FDCWD, r.path)
+		d, err := openFolder(unix.AT_FDCWD, p.e.v.follow(r.path))
 		if err == unix.ENOENT {
 			continue
 		}

@@ -145,7 +145,7 @@ func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is
 // findRoots opens the covered directories. During a playback a directory may have no name.
 func (v *volume) findRoots() {
 	for _, dir := range v.j.cfg.Dirs {
-		r, err := openFolder(unix.AT_FDCWD, dir)
+		r, err := v.j.cfg.openRoot(dir)
 		if err != nil {
 			r = folder{fd: -1, mount: v.mount, path: dir}
 		}

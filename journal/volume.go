@@ -85,7 +85,7 @@ func (j *Journal) cover() error {
 	dirs := slices.Clone(j.cfg.Dirs)
 	slices.Sort(dirs)
 	for _, name := range dirs {
-		r, err := openFolder(unix.AT_FDCWD, name)
+		r, err := j.cfg.openRoot(name)
 		if err != nil {
 			return fmt.Errorf("journal: %s: %w", name, err)
 		}
@@ -129,7 +129,10 @@ func (j *Journal) cover() error {
 // programs can remove the directory, or else inside it.
 func (v *volume) settle() error {
 	name := PlacePrefix + v.j.cfg.Key
-	beside, err := openFolder(v.roots[0].fd, "..")
+	beside, err := openFolder(unix.AT_FDCWD, path.Dir(v.roots[0].path))
+	if err != nil { // that was renamed, too
+		beside, err = openFolder(v.roots[0].fd, "..")
+	}
 	if err != nil {
 		return err
 	}

@@ -61,6 +61,8 @@ type Driver struct {
 	begun job.Epoch   // the first epoch that was begun here, 0 = none
 	back  atomic.Bool // the files are as at the epoch that the pod returns to
 	wrote atomic.Bool // some rollback has found files in a journal
+
+	renamed atomic.Pointer[[]string] // where the last rollback found directories that the user had renamed
 }
 
 func (d *Driver) ask(ctx context.Context, o witness.Order) (witness.Answer, error) {
@@ -137,6 +139,8 @@ func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	if err != nil {
 		return nil, err
 	}
+	renamed := journal.RenamedDirs(d.Files)
+	d.renamed.Store(&renamed)
 	d.back.Store(true)
 	return typed(a), nil
 }
@@ -175,4 +179,7 @@ func (d *Driver) End(ctx context.Context) error { return d.tell(ctx, witness.Ord
 func (d *Driver) Wrote() bool { return d.wrote.Load() }
 
 // Undone reports whether the journal restores the file at path, so that nobody else has to.
-func (d *Driver) Undone(path string) bool { return d.back.Load() && job.Within(path, d.Files.Dirs) }
+func (d *Driver) Undone(path string) bool {
+	renamed := d.renamed.Load()
+	return d.back.Load() && (job.Within(path, d.Files.Dirs) || renamed != nil && job.Within(path, *renamed))
+}

@@ -1,0 +1,93 @@
+package journal
+
+import (
+	"cmp"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/finddir"
+)
+
+// The user may rename a covered directory, which a running job does not notice. A root keeps the path that it
+// had at first, beside which the journals stay; its descriptor says where it is.
+
+// rootIDs returns the IDs that the covered directory at a path has had.
+func (c Config) rootIDs(dir string) (ids []fileID) {
+	place := path.Join(path.Dir(dir), PlacePrefix+c.Key)
+	all, _ := os.ReadDir(place) // there may be no journals yet
+	for _, e := range all {
+		if id, ok := strings.CutPrefix(e.Name(), root); ok {
+			if to, err := os.Readlink(path.Join(place, e.Name())); err == nil && to == dir {
+				ids = append(ids, fileID(id))
+			}
+		}
+	}
+	return ids
+}
+
+// openRoot opens a covered directory, also if it was renamed since the journals were first opened.
+func (c Config) openRoot(name string) (folder, error) {
+	r, err := openFolder(unix.AT_FDCWD, name)
+	first := cmp.Or(r.path, name)
+	ids := c.rootIDs(first)
+	if len(ids) == 0 || slices.Contains(ids, r.id) {
+		return r, err
+	}
+	now := finddir.Near("", first, func(dir string) bool {
+		id, _, err := identify(unix.AT_FDCWD, dir)
+		return err == nil && slices.Contains(ids, id)
+	})
+	if now == "" {
+		return r, err
+	}
+	r.close()
+	r, err = openFolder(unix.AT_FDCWD, now)
+	r.path = first
+	return r, err
+}
+
+// RenamedDirs returns the present paths of the covered directories that were renamed.
+func RenamedDirs(c Config) (dirs []string) {
+	for _, name := range c.Dirs {
+		r, err := c.openRoot(name)
+		if err != nil {
+			continue
+		}
+		if now, err := pathOf(r.fd); err == nil && now != r.path {
+			dirs = append(dirs, now)
+		}
+		r.close()
+	}
+	return dirs
+}
+
+// follow returns the path that a covered file has after its root was renamed.
+func (v *volume) follow(p string) string {
+	for _, r := range v.roots {
+		if !below(p, r.path) {
+			continue
+		}
+		if now, err := pathOf(r.fd); err == nil && !isRemoved(r.fd, now) && !below(now, v.place.path) {
+			return now + p[len(r.path):]
+		}
+	}
+	return p
+}
+
+// topPath returns where to look for a directory whose parent has no record.
+func (p *player) topPath(id fileID) string {
+	v := p.e.v
+	if i := slices.IndexFunc(v.roots, func(r folder) bool { return r.id == id }); i >= 0 {
+		return v.follow(v.roots[i].path)
+	}
+	return p.tops[id]
+}
+
+// sawRemoval reports whether the covered directory at a path is known to be removed, and not just elsewhere.
+func (v *volume) sawRemoval(dir string) bool {
+	return slices.ContainsFunc(v.roots, func(r folder) bool { return r.path == dir && r.fd >= 0 && isNameless(r.fd) })
+}
