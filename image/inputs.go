@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+
+	"github.com/zeebo/xxh3"
 )
 
 // Input is a regular file that the processes can read through a descriptor or a mapping, and that a
@@ -30,6 +32,31 @@ type Input struct {
 // Span returns the pages that hold the copy.
 func (in *Input) Span() Span {
 	return Span{in.Copy, in.Copy + (uint64(in.Size)+pageSize-1)&^(pageSize-1)}
+}
+
+// InputSum computes Input.Sum, in several sittings if need be. The zero value is ready, and it may be copied.
+type InputSum struct {
+	hash xxh3.Hasher
+	read int64
+}
+
+// Continue reads what is left of the first size bytes of f, and returns their sum.
+//
+// Expected errors: those of reading; ctx's, after which it can be continued.
+func (s *InputSum) Continue(ctx context.Context, f io.ReaderAt, size int64) (uint64, error) {
+	buf := make([]byte, min(size-s.read, MaxRunBytes))
+	for s.read < size {
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		n, err := f.ReadAt(buf[:min(size-s.read, MaxRunBytes)], s.read)
+		if err != nil {
+			return 0, err
+		}
+		_, _ = s.hash.Write(buf[:n]) // cannot fail
+		s.read += int64(n)
+	}
+	return s.hash.Sum64(), nil
 }
 
 func (m *Manifest) validateInputs() error {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/finddir"
+	"github.com/lampause/lampause/job"
 )
 
 // The user may rename a covered directory, which a running job does not notice. A root keeps the path that it
@@ -48,6 +49,17 @@ func (c Config) openRoot(name string) (folder, error) {
 	r, err = openFolder(unix.AT_FDCWD, now)
 	r.path = first
 	return r, err
+}
+
+// lostRoots lists the covered directories that have journals, and cannot be found.
+func (c Config) lostRoots() (lost []job.Conflict) {
+	for _, name := range c.Dirs {
+		r, err := c.openRoot(name)
+		if r.close(); absent(err) && len(c.rootIDs(name)) > 0 {
+			lost = append(lost, job.Conflict{Path: name, What: wasRemoved})
+		}
+	}
+	return lost
 }
 
 // RenamedDirs returns the present paths of the covered directories that were renamed.

@@ -44,6 +44,9 @@ func TestDirectoryMovedFarAway(t *testing.T) {
 	far := filepath.Join(filepath.Dir(r.dir), "a/b/c/d/e")
 	r.ok(os.MkdirAll(far, 0o755))
 	r.ok(os.Rename(r.dir, far+"/work"))
+	if found, err := Conflicts(r.j.cfg, 1); err != nil || len(found) != 1 || found[0].Path != r.dir {
+		t.Errorf("conflicts: %v, %v", found, err)
+	}
 	r.ok(os.Mkdir(r.dir, 0o755))
 	r.ok(os.WriteFile(r.dir+"/result", []byte("of the next run"), 0o644))
 	other := snapshot(t, r.dir)

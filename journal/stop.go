@@ -174,6 +174,9 @@ func (v *volume) writtenPaths(ctx context.Context) (paths []string, err error) {
 	for _, hold := range s.layers[len(s.layers)-1].holdings {
 		paths = append(paths, hold.path)
 	}
+	for i := range paths {
+		paths[i] = v.follow(paths[i])
+	}
 	slices.Reverse(paths)
 	return slices.DeleteFunc(paths, func(p string) bool { return !v.covers(p) }), err
 }
@@ -212,6 +215,9 @@ func (v *volume) readStop() (rec stopRecord, err error) {
 	}
 	if err == nil {
 		err = placeFormat.Unmarshal(path.Join(v.place.path, stopList), text, &rec)
+	}
+	for i := range rec.Files {
+		rec.Files[i].Path = []byte(v.follow(string(rec.Files[i].Path)))
 	}
 	rec.Files = slices.DeleteFunc(rec.Files, func(f stoppedFile) bool { return job.Exempt(string(f.Path), v.j.cfg.Exempt) })
 	return rec, err

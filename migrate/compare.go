@@ -3,12 +3,10 @@ package migrate
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -87,11 +85,6 @@ func contentsDiffer(ctx context.Context, path string, in *image.Input) (bool, er
 	if sample, err := image.SumFile(int(f.Fd()), in.Size, false); err != nil || sample != in.Sample || in.Sum == 0 {
 		return sample != in.Sample, err
 	}
-	const piece = 16 << 20
-	h := xxh3.New()
-	for left := in.Size; left > 0 && err == nil; left -= piece {
-		_, err = io.CopyN(h, f, min(left, piece))
-		err = errors.Join(err, ctx.Err())
-	}
-	return h.Sum64() != in.Sum, err
+	sum, err := new(image.InputSum).Continue(ctx, f, in.Size)
+	return sum != in.Sum, err
 }

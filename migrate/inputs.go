@@ -138,14 +138,18 @@ func (p *inputPlan) substitute(in *image.Input) {
 // checkInputs decides which files the processes get, once files are rolled back. Processes that were built ahead
 // have those at the paths of the image already.
 func (b *builder) checkInputs(ctx context.Context) error {
-	p, err := planInputs(ctx, &b.cfg, b.root, b.m, nil)
+	cfg := b.cfg
+	if b.ahead { // the choice is not known yet: every change counts
+		cfg.OnConflict = job.ConflictRefuse
+	}
+	p, err := planInputs(ctx, &cfg, b.root, b.m, nil)
 	switch {
 	case err != nil:
 		return err
-	case len(p.conflicts) > 0:
-		return &job.ConflictError{Conflicts: p.conflicts}
 	case p.differs && b.ahead:
 		return fmt.Errorf("%w: an open or mapped file has changed", image.ErrMismatch)
+	case len(p.conflicts) > 0:
+		return &job.ConflictError{Conflicts: p.conflicts}
 	case p.differs:
 		b.m, b.copies = p.m, p.copies
 	}

@@ -3,7 +3,6 @@ package pause
 import (
 	"cmp"
 	"context"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -35,12 +33,11 @@ type inputFiles struct {
 // inputFile is an input with what has been read of it.
 type inputFile struct {
 	image.Input
-	program  bool        // some process has it as its executable
-	users    bool        // the user can replace it
-	readable bool        // it could be opened, and was as at the epoch
-	volatile bool        // it was seen to change, so reading all of it would be wasted
-	hash     xxh3.Hasher // of the first hashed bytes
-	hashed   int64
+	program  bool // some process has it as its executable
+	users    bool // the user can replace it
+	readable bool // it could be opened, and was as at the epoch
+	volatile bool // it was seen to change, so reading all of it would be wasted
+	sum      image.InputSum
 }
 
 // ofMachine reports whether a file describes the machine or its kernel, so that it differs between nodes and
@@ -213,18 +210,16 @@ func (in *inputFile) examine(ctx context.Context, root string, last inputFile) {
 	same := last.Ino == in.Ino && last.Birth == in.Birth
 	now.volatile = same && (last.Size != in.Size || last.Written != in.Written)
 	if same && !now.volatile && last.readable && last.Changed == now.Changed {
-		now.Sample, now.hash, now.hashed = last.Sample, last.hash, last.hashed
+		now.Sample, now.sum = last.Sample, last.sum
 	} else {
 		now.Sample, err = image.SumFile(int(f.Fd()), in.Size, false)
 	}
 	small := in.Size <= largestData || in.Code && in.Size <= allCode
-	for err == nil && now.hashed < in.Size && (small || !now.volatile && in.Size <= largestHash && ctx.Err() == nil) {
-		var n int64
-		n, err = io.CopyN(&now.hash, io.NewSectionReader(f, now.hashed, unitSize), min(unitSize, in.Size-now.hashed))
-		now.hashed += n
+	if small {
+		ctx = context.WithoutCancel(ctx)
 	}
-	if now.hashed == in.Size {
-		now.Sum = now.hash.Sum64()
+	if small || !now.volatile && in.Size <= largestHash {
+		now.Sum, _ = now.sum.Continue(ctx, f, in.Size) // else it is 0, and the next epoch tries again
 	}
 	if _, now.readable = in.stat(f); now.readable && err == nil {
 		*in = now
