@@ -28,8 +28,9 @@ type dedup struct {
 
 	rank     job.Rank
 	to       sink
-	diverged bool // lines were printed since the last rollback
-	dropped  bool // lines were dropped since the sink last learned its offset
+	torn     *torn // nil unless a launcher's stream was rolled back
+	diverged bool  // lines were printed since the last rollback
+	dropped  bool  // lines were dropped since the sink last learned its offset
 }
 
 // replaying reports whether the job has yet to repeat what it printed before a rollback.
@@ -61,9 +62,15 @@ func (d *dedup) seek(offset int64) error {
 	if len(d.Surplus) == 0 {
 		d.Surplus = map[uint64]uint32{}
 	}
+	if d.torn != nil {
+		d.torn.rolledBack()
+	}
 	return h.truncate(max(offset, h.kept()), func(lines iter.Seq[[]byte]) {
 		for line := range lines {
 			d.Surplus[xxh3.Hash(line)]++
+			if d.torn != nil {
+				d.torn.count(line, 1)
+			}
 		}
 	})
 }
@@ -80,7 +87,7 @@ func (d *dedup) write(data []byte) error {
 			return err
 		}
 	}
-	if d.replaying() { // an unfinished line may turn out to be in the surplus
+	if d.replaying() || d.holds() { // an unfinished line may turn out to be in the surplus
 		return nil
 	}
 	return d.flush()
@@ -135,23 +142,45 @@ func (d *dedup) verify(data []byte) []byte {
 
 // filter prints those of the complete lines at an offset that are not in the surplus.
 func (d *dedup) filter(at int64, lines []byte) error {
+	if d.torn != nil && d.torn.holding {
+		n, err := d.hold(at, lines)
+		if err != nil {
+			return err
+		}
+		at, lines = at+int64(n), lines[n:]
+	}
 	from, to := 0, 0 // of the lines that are new and not printed yet
 	for line := range bytes.Lines(lines) {
 		if len(d.Surplus) == 0 {
 			break
 		}
-		if key := xxh3.Hash(line); d.Surplus[key] > 0 {
-			if d.Surplus[key]--; d.Surplus[key] == 0 {
-				delete(d.Surplus, key)
-			}
+		if d.match(line) {
 			if err := d.printLines(at+int64(from), lines[from:to]); err != nil {
 				return err
 			}
-			from, d.dropped = to+len(line), true
+			from = to + len(line)
 		}
 		to += len(line)
 	}
 	return d.printLines(at+int64(from), lines[from:])
+}
+
+// match takes a line from the surplus, if it is there.
+func (d *dedup) match(line []byte) bool {
+	key := xxh3.Hash(line)
+	switch d.Surplus[key] {
+	case 0:
+		if d.torn != nil {
+			d.torn.search(line, d.Surplus)
+		}
+		return false
+	case 1:
+		delete(d.Surplus, key)
+	default:
+		d.Surplus[key]--
+	}
+	d.dropped = true
+	return true
 }
 
 func (d *dedup) printLines(at int64, lines []byte) error {

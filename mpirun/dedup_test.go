@@ -1,12 +1,15 @@
 package mpirun
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
@@ -41,12 +44,13 @@ func TestLinesInAnotherOrderAppearOnce(t *testing.T) {
 		}
 		want, r, at := sorted(text), newReader(false), 0
 		for gen := range job.Incarnation(5) {
+			r.replay.merged = seed%3 != 0
 			to := at + rnd.IntN(len(text)-at)
 			r.send(t, rnd, gen, text, at, to)
 			r.send(t, rnd, gen, text, to/2, to) // a new connection
 			if rnd.IntN(8) == 0 {
 				path, next := filepath.Join(t.TempDir(), "printed"), newReader(false)
-				if err := r.replay.handOver(path, nil, 1); err != nil {
+				if err := errors.Join(r.replay.release(true), r.replay.handOver(path, nil, 1)); err != nil {
 					t.Fatal(err)
 				}
 				if _, err := next.replay.takeOver(path); err != nil {
@@ -128,4 +132,41 @@ func TestReorderedAfterAKilledClient(t *testing.T) {
 		}
 		pos.close(true)
 	}
+}
+
+func TestTornLines(t *testing.T) {
+	const whole, torn = "first line\nsecond one\n", "first second one\nline\n"
+	for _, c := range []struct {
+		name, before, after, added string
+		fails                      bool
+	}{
+		{"torn before", torn, whole + "end\n", "end\n", false},
+		{"torn after", whole, torn + "end\n", "end\n", false},
+		{"joined", "first linesecond one\n\n", whole, "", false},
+		{"among new lines", torn, "new\n" + whole, "new\n" + whole, true},
+		{"the same bytes", "rank 1 line 2\n", "rank 2 line 1\nrank 1 line 2\n", "rank 2 line 1\n", false},
+		{"a time", "2.5 s\n", "12.5 s\n", "12.5 s\n", false},
+	} {
+		r := newReader(false)
+		r.replay.merged = true
+		r.take(t, frame(0, 0, c.before), frame(0, 0, c.after))
+		if r.end(t); r.out.String() != c.before+c.added || (r.replay.verdict() != nil) != c.fails {
+			t.Errorf("%s: %q, %v", c.name, r.out.String(), r.replay.verdict())
+		}
+	}
+}
+
+// The job never prints as much as before its rollback.
+func TestHeldLineAppearsSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out buffer
+		to := &receiver{out: newReplay(newMux(&out, nil, false, nil), nil, nil), acks: newAcks()}
+		to.out.merged = true
+		to.take(frame(0, 0, "a long warning\n"))
+		to.take(frame(0, 0, "ready\n"))
+		time.Sleep(2 * tornWait)
+		if got := out.String(); got != "a long warning\nready\n" || to.close() != nil {
+			t.Errorf("%q", got)
+		}
+	})
 }

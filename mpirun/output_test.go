@@ -52,7 +52,7 @@ func (r *reader) take(t *testing.T, frames ...job.Output) {
 // end is the end of the job.
 func (r *reader) end(t *testing.T) {
 	t.Helper()
-	if err := errors.Join(r.replay.finish(), r.stdout.close()); err != nil {
+	if err := errors.Join(r.replay.release(true), r.replay.finish(), r.stdout.close()); err != nil {
 		t.Fatal(err)
 	}
 }

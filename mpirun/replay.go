@@ -33,6 +33,7 @@ type replay struct {
 	notice  func(string)
 	late    bool // the reader attached late: its output starts at the first byte it gets
 	merged  bool // a launcher inside the job merges the lines of its ranks, in any order
+	torn    bool // after finish: torn lines were printed in two versions
 	missing bool // bytes that should have been delivered never came
 
 	earlier  [3]lastLines              // of the client before, by descriptor
@@ -93,12 +94,6 @@ func (r *replay) cursor() control.Cursor {
 	return c
 }
 
-// ack returns the acknowledgement of a frame that was taken.
-func (r *replay) ack(o job.Output) control.OutputAck {
-	s := r.stream(control.Stream{Rank: o.Rank, FD: o.FD})
-	return control.OutputAck{Rank: o.Rank, FD: o.FD, Offset: s.Next, Gen: s.gen}
-}
-
 // take handles one frame.
 //
 // Expected errors: a malformed frame; those of the sinks.
@@ -147,6 +142,9 @@ func toFile(s *stream, o job.Output) error {
 
 func (r *replay) toLines(s *stream, o job.Output) error {
 	if o.Offset != s.Next {
+		if r.merged && s.torn == nil {
+			s.torn = &torn{}
+		}
 		if err := s.seek(o.Offset); err != nil {
 			return err
 		}
@@ -161,7 +159,7 @@ func (r *replay) toLines(s *stream, o job.Output) error {
 	if launcher && r.saveLast != nil && s.Skip == 0 && !s.replaying() {
 		r.saveLast(o.FD, s.History.lastLines())
 	}
-	if r.count(s, s.replaying() && (r.merged || s.diverged)); s.History.Cost > cost {
+	if r.count(s, s.holds() || s.replaying() && (r.merged || s.diverged)); s.History.Cost > cost {
 		r.trim()
 	}
 	return err
@@ -206,6 +204,7 @@ func (r *replay) finish() error {
 		if err := s.finish(); err != nil {
 			return err
 		}
+		r.torn = r.torn || s.torn != nil && s.torn.found(s.Surplus)
 		if n := s.surplus(); n > 0 {
 			lines, where = lines+n, append(where, describe(name))
 		}
@@ -223,6 +222,9 @@ func (r *replay) finish() error {
 func (r *replay) verdict() error {
 	if r.missing {
 		return errors.New("bytes are missing (see above)")
+	}
+	if r.torn {
+		return errors.New("some lines are repeated: the launcher mixed pieces of lines of different ranks, in another way after the rollback; --output committed avoids that")
 	}
 	for _, name := range r.names() {
 		if s := r.streams[name]; s.Repeated || s.Unchecked && r.merged {

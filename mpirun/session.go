@@ -269,22 +269,13 @@ func (s *session) suspendOutput(ctx context.Context, out *replay, pos *positions
 	return out.verdict()
 }
 
-// read passes the job's output on until it ends with the job. After an error of
-// writing it reads and drops the rest, so that the job can end.
+// read passes the job's output on until it ends with the job.
 func (s *session) read(ctx context.Context, out *replay) error {
-	var writing error
+	to := &receiver{out: out, acks: s.acks, broken: func() { s.breakOne.Do(func() { close(s.broken) }) }}
 	take := func(o job.Output) error {
 		s.flow.begin()
 		defer s.flow.end()
-		ack := control.OutputAck{Rank: o.Rank, FD: o.FD, Offset: o.Offset + int64(len(o.Data)), Gen: o.Gen}
-		if writing == nil {
-			if writing = out.take(o); writing != nil {
-				s.breakOne.Do(func() { close(s.broken) })
-			} else {
-				ack = out.ack(o)
-			}
-		}
-		s.acks.add(ack, len(o.Data), len(o.Data) == 0)
+		to.take(o)
 		return nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -298,7 +289,7 @@ func (s *session) read(ctx context.Context, out *replay) error {
 	err := s.client.Output(ctx, s.id, out.cursor, take)
 	cancel(nil)
 	helpers.Wait()
-	return errors.Join(writing, err)
+	return errors.Join(to.close(), err)
 }
 
 // flow watches whether frames come. Time that is spent on printing them does
