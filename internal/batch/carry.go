@@ -340,9 +340,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	c.earlier = mark.Ran
 	c.tell("run %d, on %s: goes on from checkpoint %d, taken on %s after %s (%s)",
 		len(c.step.Record.Runs)+1, nodeName(), e, mark.Node, short(mark.Ran), job.SizeText(mark.Bytes))
-	for _, path := range doubled {
-		c.Say("what the program wrote to " + path + " after that checkpoint may be there twice")
-	}
+	c.report(doubled)
 	c.report(notes)
 	return nil
 }

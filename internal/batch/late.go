@@ -121,9 +121,7 @@ func (c *carrier) passOn(ctx context.Context) error {
 		return nil
 	}
 	c.earlier = from.Ran
-	for _, path := range c.streams.doubled(from) {
-		c.Say("what the program wrote to " + path + " after its last checkpoint may be there twice")
-	}
+	c.report(c.streams.doubled(from))
 	return nil
 }
 

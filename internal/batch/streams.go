@@ -280,18 +280,6 @@ func (t *streams) keep(ctx context.Context, m *Mark) error {
 	})
 }
 
-// doubled names the files that may have lines twice when a program goes on from m:
-// others write to them, too, so that the files cannot be truncated.
-func (t *streams) doubled(m *Mark) (names []string) {
-	for _, f := range t.files {
-		was, known := m.Outputs[f.path]
-		if at, err := f.end(); f.number != 0 && err == nil && known && !m.Last && at > was {
-			names = append(names, f.path)
-		}
-	}
-	return names
-}
-
 // setEager turns the back-pressure of readers off, or on again.
 func (t *streams) setEager(eager bool) {
 	for _, s := range t.spools {
