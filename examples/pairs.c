@@ -11,7 +11,8 @@
  *
  * Rank 0 prints a line with a hash of all that was received every EVERY steps
  * (default 100) and at the end. The output depends on nothing but the
- * arguments and the number of ranks. A mismatch ends the job with status 3. */
+ * arguments and the number of ranks. A mismatch ends the job with status 3.
+ * With ALL_PRINT in the environment, every rank prints two lines in each step. */
 #include <getopt.h>
 #include <mpi.h>
 #include <stdint.h>
@@ -311,6 +312,10 @@ int main(int argc, char **argv)
 
 			if (rank == 0)
 				printf("step %ld hash %016llx\n", s + 1, (unsigned long long)h);
+		}
+		if (getenv("ALL_PRINT")) {
+			printf("rank %d step %ld\nrank * at work\n", rank, s);
+			fflush(stdout);
 		}
 		if (pause_us > 0)
 			usleep((useconds_t)pause_us);

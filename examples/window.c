@@ -8,7 +8,8 @@
  *
  * Rank 0 prints a line with a hash of what all read every EVERY steps (default
  * 100) and at the end. Which ranks share a node has to be what their host names
- * say. A mismatch ends the job with status 3. */
+ * say. A mismatch ends the job with status 3. With ALL_PRINT
+ * in the environment, every rank prints two lines in each step. */
 #include <getopt.h>
 #include <mpi.h>
 #include <stdint.h>
@@ -104,6 +105,10 @@ int main(int argc, char **argv)
 				printf("step %ld hash %016llx\n", s + 1, (unsigned long long)all);
 				fflush(stdout);
 			}
+		}
+		if (getenv("ALL_PRINT")) {
+			printf("rank %d step %ld\nrank * at work\n", rank, s);
+			fflush(stdout);
 		}
 		if (pause_us)
 			usleep(pause_us);

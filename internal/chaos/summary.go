@@ -36,12 +36,15 @@ type End struct {
 	Code  int  // of mpirun
 	Same  bool // output and files are those of the undisturbed run
 
+	Harmed  bool // the files of the outsider, or the result of the second job in the directory, are wrong
 	Overrun bool // mpirun has warned of a job.Overrun
 }
 
 // Judge compares an end with the promise.
 func (p Plan) Judge(e End) Verdict {
 	switch {
+	case e.Harmed:
+		return Wrong
 	case e.Hung:
 		return Hung
 	case e.Code == 0 && e.Same:

@@ -83,6 +83,7 @@ type round struct {
 	id     job.ID
 	client *run // mpirun, or the lam attach that took its place
 	disks  map[job.NodeID]*disk
+	others neighbours
 }
 
 // result is what a job leaves.
@@ -101,9 +102,11 @@ func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 	slow, quick := r.programs()
 	r.bootAgain(p.Pods, p.Spares, "--network", p.Network, "--slots", "2")
 	want := r.undisturbedResult(quick)
+	r.others.cluster = boot(t, u, 1, 2)
 	r.id++
 	r.client = r.startIn("work", slow, "--replicas", fmt.Sprint(p.Replicas), "--ckpt-interval", p.Interval.String(),
 		"--output", p.Output, "--backing", p.Backing)
+	r.others.begin(filepath.Join(r.dir, "work"), u, p.Seed)
 	r.await(patience, "the job", func() bool { return r.job(r.id).Job.Job == r.id || r.client.ended() })
 	var end chaos.End
 	over := func() bool { return r.client.ended() || interrupt.Err() != nil }
@@ -111,6 +114,7 @@ func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 		if end.Hung = !b.Early && !eventually(patience, r.protectedAnew(over)); end.Hung {
 			break
 		}
+		r.others.disturb()
 		time.Sleep(b.After)
 		if over() || !r.deal(b) {
 			break
@@ -127,6 +131,10 @@ func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 // judge gives the round its verdict.
 func (r *round) judge(end chaos.End, want result) {
 	r.Recoveries = r.job(r.id).Recoveries
+	if err := r.others.collect(); err != nil {
+		end.Harmed = true
+		r.t.Log(err)
+	}
 	var got result
 	if !end.Hung {
 		end.Code, got = r.resultOf(r.client, "work")
@@ -211,7 +219,7 @@ func (r *round) need(program string) string {
 func (r *round) startIn(dir string, program []string, flags ...string) *run {
 	dir = filepath.Join(r.dir, dir)
 	r.must("/bin/mkdir", dir)
-	shape := []string{"-n", fmt.Sprint(r.Plan.Pods * r.Plan.PerPod), "-N", fmt.Sprint(r.Plan.PerPod), "-wdir", dir}
+	shape := []string{"-n", fmt.Sprint(r.Plan.Pods * r.Plan.PerPod), "-N", fmt.Sprint(r.Plan.PerPod), "-wdir", dir, "-x", "ALL_PRINT=1"}
 	return r.start(time.Hour, slices.Concat(flags, shape, program)...)
 }
 

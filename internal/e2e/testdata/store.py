@@ -42,6 +42,8 @@ async def work():
     for _ in range(STEPS):
         writer.write(b"%d\n" % x)
         x = (int(await reader.readline()) * 6364136223846793005 + RANK) % 2**64
+        if "ALL_PRINT" in os.environ:
+            print("rank", RANK, x, flush=True)
         await asyncio.sleep(PAUSE)
     writer.close()
 

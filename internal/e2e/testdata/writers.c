@@ -1,7 +1,8 @@
 // writers STEPS PAUSE_US [lock]: every rank changes files of its own and one that all share, in
 // each way that programs have. What a step writes depends on what the steps before left
 // there, so a step that is done twice, or not at all, shows in the end. With "lock",
-// each rank has its log locked all the time; with "flock" by that call.
+// each rank has its log locked all the time; with "flock" by that call. With ALL_PRINT in the
+// environment, every rank prints two lines in each step.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <linux/magic.h>
@@ -157,6 +158,10 @@ int main(int argc, char **argv)
 		}
 		if (fs.f_type == NFS_SUPER_MAGIC)
 			cached(i, ranks);
+		if (getenv("ALL_PRINT")) {
+			printf("rank %d step %d\nrank * at work\n", rank, i);
+			fflush(stdout);
+		}
 		barrier(500 + pause / 20);
 		usleep(pause);
 	}
