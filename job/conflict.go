@@ -47,3 +47,6 @@ func (e *ConflictError) Error() string {
 
 // Unwrap returns ErrConflict.
 func (e *ConflictError) Unwrap() error { return ErrConflict }
+
+// ExitCode returns ExitConflict.
+func (e *ConflictError) ExitCode() int { return ExitConflict }

@@ -61,6 +61,27 @@ func Exempt(path string, patterns []string) bool {
 	})
 }
 
+// ExemptPattern turns what a user typed in the directory dir into a pattern for Exempt. One with a slash becomes
+// absolute, and the links in the part of it that exists are resolved.
+func ExemptPattern(dir, typed string) (string, error) {
+	if _, err := filepath.Match(typed, ""); err != nil || typed == "" {
+		return "", fmt.Errorf("%q is not a pattern such as '*.log' or ./cache", typed)
+	}
+	if !strings.Contains(typed, "/") && typed != "." && typed != ".." {
+		return typed, nil
+	}
+	if !filepath.IsAbs(typed) {
+		typed = filepath.Join(dir, typed)
+	}
+	typed = filepath.Clean(typed)
+	for head := typed; head != filepath.Dir(head); head = filepath.Dir(head) {
+		if target, err := filepath.EvalSymlinks(head); err == nil {
+			return filepath.Join(target, typed[len(head):]), nil
+		}
+	}
+	return typed, nil
+}
+
 // SharedDir returns why dir counts as used by others too, "" when it does not. What others write there must
 // not be rolled back with a job that did not ask for it. dir and home, the user's home directory, have no
 // links; home may be empty.

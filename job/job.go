@@ -129,6 +129,7 @@ func (e Exit) Status() int {
 // sysexits.h where that has a word.
 const (
 	ExitUsage      = 64 // wrong usage, or an unknown program
+	ExitConflict   = 65 // a restart was refused, as somebody else changed the job's files
 	ExitNoNodes    = 69 // no nodes or slots, or a node was lost and not replaced
 	ExitInternal   = 70 // a fault of lampause itself, or a result that it cannot vouch for
 	ExitCheckpoint = 75 // stopped, and a usable checkpoint is kept

@@ -35,6 +35,7 @@ import (
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/images"
 	"github.com/lampause/lampause/lamd/lead"
+	"github.com/lampause/lampause/lamd/leftover"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/member"
 	"github.com/lampause/lampause/lamd/metrics"
@@ -273,8 +274,8 @@ func (d *Daemon) alive() []job.NodeID {
 func (d *Daemon) serve(ctx context.Context) error {
 	handlers := api.New(api.Config{
 		State: d.sched.State, Changed: d.news.after, Apply: d.lead.Apply, Lead: d.lead, Raft: d.quorum.Roles, Absent: d.member.Absent,
-		Images: d.stores,
-		Peers:  d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile,
+		Images: d.stores, Conflicts: leftover.Conflicts,
+		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile,
 	}).Handler()
 	tcp := http.NewServeMux()
 	d.node.Routes(tcp)

@@ -52,6 +52,8 @@ type options struct {
 	replicas     int
 	files        string
 	filesDirs    []string
+	filesExempt  []string
+	asideLimit   int64
 	backing      string
 	output       string
 	crashRetries int
@@ -178,6 +180,14 @@ func lamOptions() []option {
 		{names: []string{"files-dir"}, values: []string{"DIR"}, help: "with --files undo, also what is below DIR, not only below the working directory; several are allowed", set: one(func(o *options, v string) error {
 			o.filesDirs = append(o.filesDirs, v)
 			return nil
+		})},
+		{names: []string{"files-exempt"}, values: []string{"PATTERN"}, env: "LAM_FILES_EXEMPT", help: "never roll back or report the files that match PATTERN, or are below a directory that does; several are allowed", set: one(func(o *options, v string) error {
+			o.filesExempt = append(o.filesExempt, v)
+			return nil
+		})},
+		{names: []string{"files-aside-limit"}, values: []string{"SIZE"}, env: "LAM_FILES_ASIDE_LIMIT", help: "keep up to SIZE of the data that rollbacks discard and that may not be the job's (default 1GiB)", set: one(func(o *options, v string) (err error) {
+			o.asideLimit, err = job.ParseSize(v)
+			return err
 		})},
 		{names: []string{"backing"}, values: []string{"auto|copy|fork|disk"}, env: "LAM_BACKING", help: "copy memory while the ranks are stopped, or from a fork while they run, or keep it in the image alone (default auto)", set: one(func(o *options, v string) error {
 			return word(&o.backing, v, "auto", "copy", "fork", "disk")

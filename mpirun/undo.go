@@ -18,6 +18,14 @@ import (
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
 func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
+	spec.FilesAsideLimit = o.asideLimit
+	for _, typed := range o.filesExempt {
+		pattern, err := job.ExemptPattern(p.Dir, typed)
+		if err != nil {
+			return nil, fail(job.ExitUsage, "--files-exempt: %v", err)
+		}
+		spec.FilesExempt = append(spec.FilesExempt, pattern)
+	}
 	if spec.Files != string(job.FilesUndo) {
 		if len(o.filesDirs) > 0 {
 			return []string{fmt.Sprintf("--files-dir has no effect: --files %s puts no directory back", spec.Files)}, nil

@@ -197,6 +197,8 @@ type Recovery struct {
 	Cures       []job.Note      `json:"cures,omitempty"`     // overruns without a stored report; they stand if a file does not go back
 	Doubts      []job.Overrun   `json:"doubts,omitempty"`    // such overruns without a cure; they stand if the job turns out to write files
 	Launching   bool            `json:"launching,omitempty"` // the job has never been RUNNING, so its files may have no journal yet
+
+	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // of a restart
 }
 
 // LostPod is a pod that a recovery rebuilds.

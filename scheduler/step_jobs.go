@@ -241,7 +241,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 	if j.Spec.Validate() != nil {
 		return refuse(apierror.Malformed, job.ExitUsage, "%v", j.Spec.Validate())
 	}
-	rec := &Recovery{Incarnation: j.Incarnation + 1, Epoch: e.Epoch, Cause: "restart", Tries: 1}
+	rec := &Recovery{Incarnation: j.Incarnation + 1, Epoch: e.Epoch, Cause: "restart", Tries: 1, OnConflict: c.OnConflict}
 	for i := range j.Pods {
 		if len(e.Images[i].Holders) == 0 {
 			return refuse(apierror.NoSuch, job.ExitNoNodes, "no intact image of %s at epoch %d was found", ranksText(j, []job.PodIndex{job.PodIndex(i)}), e.Epoch)

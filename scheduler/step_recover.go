@@ -149,6 +149,7 @@ func (t *txn) nextRecovery(j *Job, epoch job.Epoch, l loss) *Recovery {
 		}
 		rec.DetectMS = max(rec.DetectMS, old.DetectMS)
 		rec.Skipped, rec.Cures, rec.Doubts, rec.Launching = old.Skipped, old.Cures, old.Doubts, old.Launching
+		rec.OnConflict = old.OnConflict
 		for _, lp := range old.Lost {
 			pods = append(pods, lp.Pod)
 			from[lp.Pod] = lp.From

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 )
 
 // Config is what Carry works with.
@@ -33,6 +34,10 @@ type Config struct {
 	Say      func(text string) // for people, into the job's log
 	Quiet    bool              // say only what went wrong
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
+
+	Scope      journal.Config // only Exempt and AsideLimit
+	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
+	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
 }
 
 // ErrSaved says that the program was checkpointed and goes on in the next run.
@@ -257,10 +262,14 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 // goOn restarts the program from its newest image and returns that epoch, or starts it from the beginning.
 func (c *carrier) goOn(ctx context.Context) (job.Epoch, error) {
 	epoch, err := c.newest(ctx)
+	resumes := false
+	if epoch > 0 {
+		resumes, err = c.resumable(epoch)
+	}
 	switch {
 	case err != nil:
 		return 0, err
-	case epoch == 0:
+	case !resumes:
 		return 0, c.startNew(ctx)
 	}
 	return epoch, c.restart(ctx, epoch)
@@ -333,8 +342,10 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	around.Printed = mark.Printed
 	around.Exact = mark.Last && !slices.ContainsFunc(c.step.Record.Runs, func(r Run) bool { return r.From >= e })
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {
-		err = fmt.Errorf("restart from checkpoint %d in %s: %w", e, c.step.Dir, err)
 		c.streams.drop()
+		if err = c.notRestarted(e, err); errors.Is(err, job.ErrConflict) {
+			return err
+		}
 		return c.elsewhere(ctx, err)
 	}
 	c.earlier = mark.Ran
@@ -346,7 +357,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 }
 
 func (c *carrier) around() Around {
-	return Around{Stdio: c.streams.program, Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir}
+	return Around{Stdio: c.streams.program, Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict}
 }
 
 // makeTemp gives the program a TMPDIR of its own, below the usual one, so that only

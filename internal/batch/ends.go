@@ -202,6 +202,9 @@ var errEarly = errors.New("the run ended before the first checkpoint of the prog
 // that run would end as this one did.
 func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 	c.streams.drop()
+	if !c.Cluster { // it records the state of its files, for which no time is left after the requeue
+		_ = c.program.Close() // attend reports the error
+	}
 	newest, err := c.step.Newest()
 	if err != nil {
 		return 0, err

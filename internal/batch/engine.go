@@ -43,6 +43,8 @@ type Around struct {
 	Printed string
 	// Exact says that the program has not run since the epoch of a restart.
 	Exact bool
+	// OnConflict is as in Config.
+	OnConflict job.OnConflict
 }
 
 // Engine starts programs so that they can be checkpointed, and restarts them.
@@ -56,7 +58,7 @@ type Engine interface {
 	// Restart also returns notes for the user on what was not restored.
 	//
 	// Precondition: Check found nothing.
-	// Expected errors: image.ErrMismatch, when another node may do.
+	// Expected errors: image.ErrMismatch, when another node may do; job.ErrConflict.
 	Restart(ctx context.Context, images *image.JobDir, epoch job.Epoch, a Around) (Program, []job.Note, error)
 }
 

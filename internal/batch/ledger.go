@@ -109,6 +109,7 @@ type Record struct {
 	Late    *Late              `json:"late,omitempty"`     // nil unless it has ended without its script
 
 	Findings []job.Note `json:"findings,omitempty"` // of all its restarts, for job.Verdict
+	Aside    []string   `json:"aside,omitempty"`    // stores of data that was set aside; they outlive Files
 }
 
 // Run is one run of a step.

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
@@ -30,6 +31,8 @@ type Stored struct {
 	Epoch   job.Epoch     `json:"epoch"`          // newest checkpoint; 0 for none
 	Bytes   int64         `json:"size_bytes"`     // on disk
 	Late    bool          `json:"late,omitempty"` // it has ended, and its script does not know that yet
+
+	SetAside []aside.Item `json:"set_aside,omitempty"` // by its rollbacks
 }
 
 // State is the state of a stored program.
@@ -81,6 +84,7 @@ func (s *Step) stored() (Stored, error) {
 		Job: filepath.Base(filepath.Dir(s.Dir)), Step: s.Name, Dir: s.Dir, Program: r.Program,
 		State: StateWaits, Status: r.Status, Runs: len(r.Runs), Ran: r.End.Ran, Late: r.Late != nil,
 	}
+	out.SetAside, _ = r.setAside() // an unreadable store must not keep a job from running; lam aside reports it
 	if n := len(r.Runs); n > 0 {
 		out.Node = r.Runs[n-1].Node
 	}

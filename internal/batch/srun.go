@@ -10,7 +10,7 @@ import (
 // Command is a command line of srun, as people type it.
 type Command struct {
 	Options []string // srun's own
-	Own     []string // those that begin with --lam-
+	Own     []string // those of lam: ownLong, and all that begin with --lam-
 	Program []string // with its arguments
 	Tasks   int      // -n, 0 when it was not given
 	CPUs    int      // -c, likewise
@@ -25,8 +25,12 @@ const (
 	bareShort = "EHIkKlOQsuvXZhV"
 	bareLong  = " compress contiguous disable-status exact exclusive external-launcher help hold immediate interactive kill-on-bad-exit " +
 		"label lam-quiet multi-prog nice no-allocate no-kill overcommit overlap oversubscribe preserve-env propagate pty quiet " +
-		"quit-on-interrupt reboot resv-ports send-libs spread-job test-only unbuffered usage use-min-nodes verbose version x11 "
+		"quit-on-interrupt reboot resv-ports send-libs spread-job test-only unbuffered usage use-min-nodes verbose version x11 " +
+		"keep-changed set-aside-changed start-afresh "
 )
+
+// ownLong are the options of lam that have the same name in its other commands.
+const ownLong = " files-exempt files-aside-limit keep-changed set-aside-changed start-afresh "
 
 // refused says why some options of srun cannot be followed.
 func refused() map[string]string {
@@ -97,7 +101,7 @@ func ParseSrun(args []string) (c Command, err error) {
 		case "nodes":
 			c.Nodes = value
 		default:
-			if strings.HasPrefix(name, "lam-") {
+			if strings.HasPrefix(name, "lam-") || strings.Contains(ownLong, " "+name+" ") {
 				c.Own = append(c.Own, options...)
 				continue
 			}

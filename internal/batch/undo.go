@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -43,7 +44,7 @@ func (c *carrier) cover() {
 	if why != "" {
 		c.Say(why)
 	}
-	c.step.Record.Files = files
+	c.step.Record.Files = undo.WithScope(files, c.Scope)
 }
 
 // final removes the journals that roll the step's files back to its checkpoints. The record
@@ -54,6 +55,10 @@ func (r *Record) final() error {
 		err := journal.Remove(f)
 		errs = append(errs, err)
 		return err == nil
+	})
+	r.Aside = slices.DeleteFunc(append(r.Aside, journal.AsideDirs(r.Files)...), func(dir string) bool {
+		_, err := os.Lstat(dir)
+		return err != nil
 	})
 	r.Files = journal.Config{}
 	return errors.Join(errs...)

@@ -16,8 +16,10 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 )
 
 const batchLong = `Run a program that outlives the time limit of its batch job. It is checkpointed
@@ -43,7 +45,13 @@ type batchOptions struct {
 	spares           int      // of srun on several nodes
 	ports            string   // likewise: the range from which its clusters take their ports
 	cluster          *onNodes // of the program there; nil: it runs here
+
+	scope      journal.Config
+	onConflict job.OnConflict
+	afresh     bool
 }
+
+const afreshHelp = "discard the checkpoint, and start from the beginning"
 
 // common adds the flags that both commands have.
 func (o *batchOptions) common(f *pflag.FlagSet) {
@@ -52,6 +60,9 @@ func (o *batchOptions) common(f *pflag.FlagSet) {
 	f.DurationVar(&o.interval, "lam-interval", 10*time.Minute, "time between two checkpoints")
 	f.DurationVar(&o.margin, "lam-margin", 0, "the last checkpoint begins that long before the time limit (default: as measured)")
 	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
+	fileflags.Scope(f, &o.scope)
+	fileflags.Choice(f, &o.onConflict)
+	f.BoolVar(&o.afresh, "start-afresh", false, "if others changed the program's files: "+afreshHelp)
 	f.StringVar(&o.stdio, "lam-stdio", "", "socket that the standard streams come from")
 	_ = f.MarkHidden("lam-stdio") //nolint:errcheck // the flag exists
 }
@@ -159,6 +170,9 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 // carry runs the program with the streams of link.
 func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals chan os.Signal, link *batch.Link) (r batch.Result, err error) {
 	system, err := o.batchSystem(a.Env.Get)
+	if o.afresh && o.onConflict != job.ConflictRefuse {
+		err = usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
+	}
 	if err != nil {
 		return batch.Result{Code: apierror.ExitCode(err)}, err
 	}
@@ -179,6 +193,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: launcherEnv(os.Environ()), Dir: wd},
 		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
+		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh,
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})
 	switch {
@@ -186,7 +201,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		j, jerr := system.Job(ctx)
 		return batch.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
 	case err != nil:
-		return batch.Result{Code: apierror.ExitCode(err)}, err
+		return batch.Result{Code: apierror.ExitCode(err)}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
 	case status.Signaled():
 		return batch.Result{Code: 128 + int(status.Signal())}, nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
@@ -65,6 +66,7 @@ func (a *App) store(cmd *cobra.Command, id job.ID, dir string, do func(context.C
 func newRestart(a *App) *cobra.Command {
 	var attach bool
 	var noSpare string
+	var on job.OnConflict
 	cmd := &cobra.Command{
 		Use:   "restart JOB[@EPOCH] | DIR[@EPOCH]",
 		Short: "Start an ended or vacated job again from its images",
@@ -76,9 +78,9 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 		Example: "  lam restart 3\n  lam restart 3@12\n  lam restart /scratch/me/run7",
 		Args:    exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			is, err := a.restart(cmd.Context(), args[0], noSpare)
+			is, err := a.restart(cmd.Context(), args[0], noSpare, on)
 			if err != nil {
-				return err
+				return fileflags.Explain(err, "To start afresh instead, run the program with mpirun.")
 			}
 			if is.Normal != "" {
 				a.note("job %v was urgent, and goes on as a normal one: %s", is.Job, is.Normal)
@@ -103,11 +105,12 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 	}
 	cmd.Flags().BoolVar(&attach, "attach", false, "show the job's output and end with its exit code, as mpirun does")
 	cmd.Flags().StringVar(&noSpare, "no-spare", "", "as of mpirun, from now on: `wait`, share or abort; with share, fewer nodes than before are enough")
+	fileflags.Choice(cmd.Flags(), &on)
 	return cmd
 }
 
 // restart starts a job that is named by number, or by the directory of its checkpoints.
-func (a *App) restart(ctx context.Context, what, noSpare string) (is control.Submitted, err error) {
+func (a *App) restart(ctx context.Context, what, noSpare string, on job.OnConflict) (is control.Submitted, err error) {
 	dir, epoch, err := dirArg(what)
 	id := job.ID(0)
 	if err == nil && dir == "" {
@@ -127,9 +130,9 @@ func (a *App) restart(ctx context.Context, what, noSpare string) (is control.Sub
 		a.note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
 	}).Stop()
 	if dir != "" {
-		return c.RestartFrom(ctx, control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare})
+		return c.RestartFrom(ctx, control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on})
 	}
-	return c.Restart(ctx, id, epoch, noSpare)
+	return c.RestartWith(ctx, id, epoch, noSpare, on)
 }
 
 // dirArg reads DIR or DIR@EPOCH; dir is "" when the text names no directory.

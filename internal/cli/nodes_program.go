@@ -15,9 +15,9 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -68,9 +68,17 @@ func (n *onNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) er
 
 // Restart implements batch.Engine.
 func (n *onNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
-	p, err := n.run(ctx, a, &control.Shared{Dir: images.Path(), Epoch: e})
+	p, err := n.run(ctx, a, &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict})
+	if apierror.ExitCode(err) == job.ExitConflict {
+		err = conflictError{err}
+	}
 	return p, nil, err
 }
+
+// conflictError is a cluster's refusal to restart a program whose files were changed.
+type conflictError struct{ error }
+
+func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflict} }
 
 // run boots the cluster, and has mpirun start the program or follow it from an epoch on.
 func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared) (_ batch.Program, err error) {
@@ -246,7 +254,7 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		if detail.Spec.Launcher != "" && (before.State == job.Recovering || detail.Incarnation != before.Incarnation) {
 			return s, errors.New("a recovery may have reordered the output meanwhile")
 		}
-		s.Files = journal.Config{Dirs: detail.Spec.FilesDirs, Key: detail.Spec.FilesKey}
+		s.Files = undo.FilesOf(&detail.Spec)
 		for _, b := range detail.Bills {
 			if err := w.CheckInput(b.Incarnation); err != nil && b.Epoch == 0 {
 				return s, err
@@ -346,6 +354,9 @@ func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-r.gone:
+		if r.status.ExitStatus() == job.ExitConflict { // mpirun has listed the files; another run would end alike
+			return 0, WithExit(job.ExitConflict, job.ErrConflict)
+		}
 		return 0, batch.ErrLost
 	case <-r.ended:
 	}

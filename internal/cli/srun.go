@@ -30,7 +30,7 @@ where it says nothing:
 
 The program is checkpointed in the background and before the run is over, the job is
 requeued, and the same script goes on where the program was, on whatever node it
-gets. Options of srun stay what they are; those of lam begin with --lam-.
+gets. Options of srun stay what they are; those of lam are listed below.
 
 In a job with several nodes the program outlives the loss of nodes, too.
 "lam srun --lam-spares 1" keeps a node free for that:`

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
@@ -53,7 +54,7 @@ func (a *App) srunNodes(ctx context.Context, o *batchOptions, c batch.Command, a
 			return err
 		}
 		defer release()
-		o.cluster = &onNodes{a: a, on: on, args: a.command(c, placed), ranks: placed.ranks}
+		o.cluster = &onNodes{a: a, on: on, args: append(fileflags.ScopeArgs(o.scope), a.command(c, placed)...), ranks: placed.ranks}
 		return a.batch(ctx, o, c.Program)
 	}
 	if err := a.heeded(c); err != nil {

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -37,10 +40,17 @@ Without JOB, list the programs of batch jobs that are stored in --lam-dir (see
 				if err != nil {
 					return err
 				}
-				if a.Format == formatJSON {
-					return a.emitJSON(d)
+				items, err := setAsideBy(&d.Spec)
+				if err != nil && !errors.Is(err, fs.ErrPermission) { // the job may be another user's
+					a.note("cannot list what was set aside: %v", err)
 				}
-				return a.describeJob(d)
+				if a.Format == formatJSON {
+					return a.emitJSON(struct {
+						control.JobDetail
+						SetAside []aside.Item `json:"set_aside,omitempty"`
+					}{d, items})
+				}
+				return a.describeJob(d, items...)
 			})
 		},
 	}
@@ -49,7 +59,7 @@ Without JOB, list the programs of batch jobs that are stored in --lam-dir (see
 }
 
 // describeJob prints all that is known of a job, for people.
-func (a *App) describeJob(d control.JobDetail) error {
+func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Job %v: %s\n", d.Job.Job, d.Name)
 	for _, l := range jobFacts(d) {
@@ -67,6 +77,7 @@ func (a *App) describeJob(d control.JobDetail) error {
 		{"Epochs", []string{"EPOCH", "TIME", "SIZE", "NEW", "STALL", "COPIES", "REPLICAS"}, epochRows(d.Epochs)},
 		{"Recoveries (ms)", slices.Concat([]string{"INC", "EPOCH", "LOST", "SPARES"}, upper(billParts()), []string{"CAUSE"}), billRows(d.Bills)},
 		{"Not put back by recoveries", []string{"WHAT"}, noteRows(d.Notes, d.Callbacks)},
+		{asideTitle, asideHeader(), asideRows(items)},
 		{"Callbacks that failed", []string{"WHICH"}, noteRows(d.Callbacks, nil)},
 		{"Ranks that failed", []string{"RANK", "STATUS"}, exitRows(d.Exits)},
 	} {

@@ -179,7 +179,17 @@ func (c *Client) Do(ctx context.Context, id job.ID, v Verb) error {
 //
 // Expected errors: *apierror.Error.
 func (c *Client) Restart(ctx context.Context, id job.ID, epoch job.Epoch, noSpare string) (s Submitted, err error) {
+	return c.RestartWith(ctx, id, epoch, noSpare, job.ConflictRefuse)
+}
+
+// RestartWith is Restart with a choice for files that somebody else has changed.
+//
+// Expected errors: *apierror.Error, with job.ExitConflict for a refusal because of such files.
+func (c *Client) RestartWith(ctx context.Context, id job.ID, epoch job.Epoch, noSpare string, on job.OnConflict) (s Submitted, err error) {
 	path := jobPath(id, "/restart?epoch="+strconv.FormatUint(uint64(epoch), 10)+"&no_spare="+url.QueryEscape(noSpare))
+	if on != job.ConflictRefuse {
+		path += "&on_conflict=" + url.QueryEscape(string(on))
+	}
 	err = c.call(ctx, request{method: http.MethodPost, path: path}, &s)
 	return s, err
 }

@@ -19,7 +19,8 @@ type Shared struct {
 	Dir   string    `json:"dir"`
 	Epoch job.Epoch `json:"epoch,omitempty"` // 0 is the newest
 
-	NoSpare string `json:"no_spare,omitempty"` // replaces that of the job, unless it is empty
+	NoSpare    string         `json:"no_spare,omitempty"`    // replaces that of the job, unless it is empty
+	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // "" is job.ConflictRefuse
 }
 
 // CheckpointTo is Checkpoint, and returns once the epoch is whole and durable in the shared

@@ -123,6 +123,8 @@ type PhaseRequest struct {
 	Oldest     job.Epoch          `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
 	Suspended  bool               `json:"suspended,omitempty"`  // Release: the ranks stay stopped, and execute nothing before OpContinue
 	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
+
+	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // Files; a refusal has the exit status job.ExitConflict
 }
 
 // PhaseReply is the answer to an op.

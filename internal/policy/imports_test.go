@@ -78,7 +78,7 @@ func layers() []struct {
 		{"internal/trust", []string{"job", "internal/statefile"}, "who belongs to a cluster"},
 		{"internal/mpilib", nil, "a leaf"},
 		{"internal/config", []string{"internal/nearest"}, "a leaf"},
-		{"internal/batch", []string{"job", "image", "journal", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},

@@ -144,7 +144,7 @@ func rollBackFiles(ctx context.Context, n *nsinit.Namespace, e job.Epoch, a batc
 	if err != nil {
 		return nil, nil, err
 	}
-	notes, err := files.RollBack(ctx, undo.Target{Epoch: e, Claim: rand.Text(), Exact: a.Exact})
+	notes, err := files.RollBack(ctx, undo.Target{Epoch: e, Claim: rand.Text(), OnConflict: a.OnConflict, Exact: a.Exact})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -222,6 +222,7 @@ func (c *carried) Close() error {
 	c.once.Do(func() {
 		c.closed = errors.Join(c.requests.Close(), c.pod.Close(), c.ns.Close())
 		c.front()
+		warnUnrecorded(c.files.Stopped())
 	})
 	return c.closed
 }

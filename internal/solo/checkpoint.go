@@ -45,8 +45,18 @@ type Checkpoint struct {
 
 // TakeCheckpoint stores one image. With Stop or Kill the processes stay frozen from the moment of the
 // capture, so that they do nothing that the image does not record.
-func TakeCheckpoint(ctx context.Context, c *Checkpoint, files string, extra Outsiders, own []string, o image.Options) (_ *Checkpoint, err error) {
-	pod, err := NewPod(kernel.New(nil), c.PID, files, extra, own...)
+func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra Outsiders, own []string, o image.Options) (_ *Checkpoint, err error) {
+	way, err := filesOf(c.PID, files)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { // after the pod is closed: traced processes cannot finish exiting
+		if err == nil && c.Kill {
+			way.killed(ctx)
+		}
+		err = errors.Join(err, way.Close())
+	}()
+	pod, err := NewPod(kernel.New(nil), c.PID, files.Files, extra, own...)
 	if err != nil {
 		return nil, err
 	}
@@ -59,11 +69,6 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files string, extra Outs
 	if c.Epoch, err = d.Next(); err != nil {
 		return nil, err
 	}
-	way, err := filesOf(c.PID, files)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, way.Close()) }()
 	c.Standing = func() (err error) {
 		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch))
 		return err

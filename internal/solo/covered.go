@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -33,6 +34,7 @@ type covered struct {
 	Log      findingsLog `json:"log,omitempty"`      // in filesEnv
 
 	log   *os.File // keeps Log
+	ran   bool     // the program has run under this command
 	final bool     // the program has ended by itself
 }
 
@@ -98,7 +100,7 @@ func (c *covered) unseen(none error) (note string) {
 
 // ended turns the end of the program into our exit code.
 func (c *covered) ended(ws unix.WaitStatus, err error) error {
-	c.final = err == nil && !ws.Signaled()
+	c.ran, c.final = true, err == nil && !ws.Signaled()
 	if err != nil {
 		return err
 	}
@@ -106,11 +108,14 @@ func (c *covered) ended(ws unix.WaitStatus, err error) error {
 	return cmp.Or(verdict(exitCode(ws), findings), err)
 }
 
-// end removes the journals if the files are final or no image can need them. Nothing runs in the
-// namespaces any more.
+// end removes the journals if the files are final or no image can need them, and else records the stop.
+// Nothing runs in the namespaces any more.
 func (c *covered) end() {
 	_ = c.log.Close() // only memory
 	if len(c.Files.Dirs) == 0 || !c.final && c.begun() {
+		if c.ran {
+			warnUnrecorded(undo.RecordStop(c.Files))
+		}
 		return
 	}
 	if err := journal.Remove(c.Files); err != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strconv"
 
@@ -40,6 +41,20 @@ func writersOf(pod *pause.Pod) ([]witness.Writer, error) {
 	return writers, err
 }
 
+// warnUnrecorded reports a failure to record a stop. That is no reason for another exit status: a restart
+// then sets aside what it discards.
+func warnUnrecorded(err error) {
+	if err != nil {
+		_, _ = fmt.Fprintln(os.Stderr, "lam:", err) // nowhere to report it
+	}
+}
+
+// FileOptions are the flags of `lam proc` about a program's files.
+type FileOptions struct {
+	Files string         // a job.FilePolicy
+	Scope journal.Config // only Exempt and AsideLimit, in addition to those of the program
+}
+
 // procFiles are the files of a program, as one command of `lam proc` sees them.
 type procFiles struct {
 	*undo.Detached
@@ -49,13 +64,13 @@ type procFiles struct {
 }
 
 // filesOf finds the files of the program that runs as process pid.
-func filesOf(pid int, policy string) (*procFiles, error) {
+func filesOf(pid int, o FileOptions) (*procFiles, error) {
 	c, init, err := coveredAround(pid)
 	if err != nil {
 		return nil, err
 	}
-	d, err := undo.Find(c.Files, fmt.Sprintf("/proc/%d/root/proc", init))
-	return &procFiles{Detached: d, program: c, policy: job.FilePolicy(policy)}, err
+	d, err := undo.Find(undo.WithScope(c.Files, o.Scope), fmt.Sprintf("/proc/%d/root/proc", init))
+	return &procFiles{Detached: d, program: c, policy: job.FilePolicy(o.Files)}, err
 }
 
 // filesAgain finds the files of a program that is restarted from an image with the given state.
@@ -64,6 +79,7 @@ func filesAgain(ctx context.Context, state []byte, o *RestartOptions) (*procFile
 	if err != nil {
 		return nil, err
 	}
+	c.Files = undo.WithScope(c.Files, o.Scope)
 	d, err := undo.Find(c.Files, "")
 	if err != nil {
 		return nil, err
@@ -72,7 +88,7 @@ func filesAgain(ctx context.Context, state []byte, o *RestartOptions) (*procFile
 	if len(c.Files.Dirs) > 0 && !d.TakeOver(ctx) {
 		f.program.Files.Key = rand.Text() // an image knows its journal by key and number
 	}
-	f.aim(c, job.ConflictLeave)
+	f.aim(c, o.OnConflict)
 	return f, nil
 }
 
@@ -120,6 +136,14 @@ func (f *procFiles) restored(ctx context.Context) error {
 		return nil
 	}
 	return f.Invalidate(ctx)
+}
+
+// killed records the stop of a program that this command has killed, so that the user cannot change its
+// files before that is done.
+func (f *procFiles) killed(ctx context.Context) {
+	if f.TakeOver(ctx) {
+		warnUnrecorded(errors.Join(f.Close(), undo.RecordStop(f.Files)))
+	}
 }
 
 // imagePath is where the image of an epoch is.

@@ -36,8 +36,10 @@ type Restart struct {
 
 // RestartOptions are the flags of `lam proc restart`.
 type RestartOptions struct {
-	Files, PIDFile string
-	Extra          []string
+	FileOptions
+	OnConflict job.OnConflict
+	PIDFile    string
+	Extra      []string
 }
 
 // RunAgain rebuilds the processes of the image that arg names, calls started, and supervises them until

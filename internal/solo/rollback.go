@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -39,16 +40,22 @@ func killTree(pid int) error {
 
 // RollBack puts process pid and what belongs to it back to the image that arg names. After a
 // refusal they run on as they were; after another error they are killed.
-func RollBack(ctx context.Context, pid int, arg, files string, extra Outsiders) (_ *Rollback, err error) {
+func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra Outsiders) (_ *Rollback, err error) {
 	img, err := ownImage(arg)
 	if err != nil {
 		return nil, err
 	}
+	state, err := coveredBy(img.Manifest().PMI)
+	if err != nil {
+		return nil, errors.Join(err, img.Close())
+	}
+	files.Scope = undo.WithScope(state.Files, files.Scope)
 	way, err := filesOf(pid, files)
 	if err != nil {
 		return nil, errors.Join(err, img.Close())
 	}
 	defer func() { err = errors.Join(err, way.Close()) }()
+	way.aim(state, job.ConflictLeave)
 	written := img.Written()
 	pod, err := podOf(ctx, pid, img, way, extra)
 	if err != nil {
@@ -112,11 +119,6 @@ func podOf(ctx context.Context, pid int, img *image.Reader, way *procFiles, extr
 	if err := img.Verify(ctx, Workers); err != nil {
 		return nil, err
 	}
-	state, err := coveredBy(img.Manifest().PMI)
-	if err != nil {
-		return nil, err
-	}
-	way.aim(state, job.ConflictLeave)
 	pod, err := newPodWith(kernel.New(nil), pid, string(way.policy), extra, way)
 	if err != nil {
 		return nil, err

@@ -15,10 +15,12 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/readers"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -37,8 +39,8 @@ func ProgramPID() int {
 	return FirstPID + os.Getpid()%span
 }
 
-// Run runs a program in private namespaces, and supervises it until it ends.
-func Run(ctx context.Context, argv []string, pidFile string) (err error) {
+// Run runs a program in private namespaces, and supervises it until it ends. scope is as in FileOptions.
+func Run(ctx context.Context, argv []string, pidFile string, scope journal.Config) (err error) {
 	path, err := lookPath(argv[0])
 	if err != nil {
 		return err
@@ -51,6 +53,7 @@ func Run(ctx context.Context, argv []string, pidFile string) (err error) {
 	defer signal.Stop(signals)
 	var c covered
 	c.Files, c.Why = batch.Cover(dir)
+	c.Files = undo.WithScope(c.Files, scope)
 	n, none, err := c.start(ctx)
 	if err != nil {
 		return err

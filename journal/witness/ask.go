@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -24,7 +25,8 @@ type Asker interface {
 // said is an Answer as it is transmitted.
 type said struct {
 	Answer
-	Failure *apierror.Error `json:"failure,omitempty"`
+	Failure  *apierror.Error    `json:"failure,omitempty"`
+	Conflict *job.ConflictError `json:"conflict,omitempty"` // in place of Failure
 }
 
 // sentinels are the errors that callers look for, by the code under which each travels.
@@ -47,7 +49,7 @@ func (f *failed) Unwrap() error { return f.is }
 // Ask gives the witness an order. If ctx ends, the order is still carried out, except for Back: Back stops
 // early, and Ask returns once it has stopped, because no other Back may begin before then.
 //
-// Expected errors: ErrNone; journal.ErrUnknownEpoch, journal.ErrPlaying, statefile.ErrNewer; others of
+// Expected errors: ErrNone; *job.ConflictError; journal.ErrUnknownEpoch, journal.ErrPlaying, statefile.ErrNewer; others of
 // package journal, as text; those of the transport.
 func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	question, err := json.Marshal(o)
@@ -66,6 +68,9 @@ func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	var s said
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return Answer{}, fmt.Errorf("files: %s: answer: %w", o.Op, err)
+	}
+	if s.Conflict != nil {
+		return s.Answer, s.Conflict
 	}
 	if s.Failure == nil {
 		return s.Answer, nil
@@ -88,7 +93,7 @@ func stopWith(ctx context.Context, stop func()) (end func()) {
 // answered packs what the witness says, for Ask.
 func answered(a Answer, err error) ([]byte, error) {
 	s := said{Answer: a}
-	if err != nil {
+	if err != nil && !errors.As(err, &s.Conflict) {
 		s.Failure = &apierror.Error{Code: apierror.Internal, Text: err.Error()}
 		codes := sentinels()
 		for _, code := range slices.Sorted(maps.Keys(codes)) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -142,7 +143,8 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		}
 	case Back:
 		a.Wrote = w.files.Wrote(o.Epoch)
-		a.Notes, err = w.files.Back(ctx, o.Epoch, o.Claim)
+		a.Findings, err = w.files.RollBack(ctx, o.Epoch, o.Claim, o.OnConflict)
+		a.Notes = job.Texts(a.Findings)
 		_, unseen := w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
 	case Refresh:

@@ -56,6 +56,9 @@ type Config struct {
 	Peers   *nodeapi.Peers
 	Site    string // configuration file of the machine
 	Log     zerolog.Logger
+
+	// Conflicts lists the files that keep a job from being restarted at an epoch. If it is nil, only the pods check.
+	Conflicts func(context.Context, *job.Spec, job.Epoch) ([]job.Conflict, error)
 }
 
 // API answers requests of lam and mpirun from the replicated state. Requests carry

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -28,6 +29,7 @@ func (a *API) restart(r *http.Request) (any, error) {
 	}
 	j, former := a.cfg.State().Jobs[id], ""
 	cmd := scheduler.Restart{Job: scheduler.Job{ID: id}, Epoch: job.Epoch(epoch), NoSpare: r.URL.Query().Get("no_spare")}
+	cmd.OnConflict = job.OnConflict(r.URL.Query().Get("on_conflict"))
 	if j != nil {
 		former, err = a.known(r, j, &cmd)
 	} else {
@@ -81,6 +83,30 @@ func (a *API) found(r *http.Request, cmd *scheduler.Restart) (*scheduler.Job, er
 	}
 	cmd.Job = j
 	return &j, nil
+}
+
+// checkFiles refuses the restart of j, which runs nowhere, if somebody else has changed its files and the
+// user has not said what to do about that. The pods check again, also what this node cannot see.
+func (a *API) checkFiles(ctx context.Context, cmd *scheduler.Restart, j *scheduler.Job) error {
+	switch cmd.OnConflict = cmp.Or(cmd.OnConflict, job.ConflictRefuse); cmd.OnConflict {
+	case job.ConflictKeep, job.ConflictSetAside:
+		return nil
+	case job.ConflictRefuse:
+	default:
+		return apierror.New(apierror.Malformed, "on_conflict %q: not one of refuse, keep, set-aside", cmd.OnConflict)
+	}
+	newest := cmp.Or(j.Whole(), cmd.Job.Newest(), j.Newest())
+	if newest == nil || a.cfg.Conflicts == nil {
+		return nil
+	}
+	found, err := a.cfg.Conflicts(ctx, &j.Spec, cmp.Or(cmd.Epoch, newest.Epoch))
+	if err != nil {
+		a.cfg.Log.Warn().Err(err).Msg("files not checked ahead of a restart")
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return apierror.New(apierror.Refused, "%w", &job.ConflictError{Conflicts: found}).WithExit(job.ExitConflict)
 }
 
 // awaitRetired waits until the pods of a job that has just ended are gone: they outlive its

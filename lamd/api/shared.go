@@ -102,7 +102,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 		return nil, err
 	}
 	j.Life = "" // the images are in the directory, whichever life wrote them
-	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare}
+	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare, OnConflict: from.OnConflict}
 	if cmd.Job.ID = 0; j.Born == 0 {
 		cmd.Job.Born = j.ID
 	}
@@ -178,6 +178,9 @@ func (a *API) begin(ctx context.Context, cmd scheduler.Restart, j *scheduler.Job
 		err = a.cfg.Images.Take(ctx, dir, j, cmd.Job.Life, former)
 	}
 	if err == nil || apierror.CodeOf(err) == apierror.NoSuch {
+		err = a.checkFiles(ctx, &cmd, j)
+	}
+	if err == nil {
 		err = a.cfg.Apply(ctx, scheduler.Command{Restart: &cmd})
 	}
 	if dir != "" && apierror.CodeOf(err) != "" { // else the log may have it

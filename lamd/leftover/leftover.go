@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -43,7 +44,8 @@ type record struct {
 	GID    uint32         `json:"gid"`
 	Groups []uint32       `json:"groups,omitempty"`
 
-	Finished bool `json:"finished,omitempty"` // for Main; no note says so
+	Finished bool      `json:"finished,omitempty"` // for Main; no note says so
+	Check    job.Epoch `json:"check,omitempty"`    // likewise: remove nothing, and print the conflicts of a restart from this epoch
 }
 
 // Note remembers whose files may be rolled back by journals that are made from here. images
@@ -55,7 +57,7 @@ func Note(images string, s *job.Spec) error {
 		return nil
 	}
 	return noteFormat.Save(images+suffix, record{
-		Files: journal.Config{Dirs: s.FilesDirs, Key: s.FilesKey}, UID: s.UID, GID: s.GID, Groups: s.Groups,
+		Files: undo.FilesOf(s), UID: s.UID, GID: s.GID, Groups: s.Groups,
 	})
 }
 
@@ -138,7 +140,7 @@ func remove(ctx context.Context, in *os.Root, note string, finished bool) error 
 	}
 	if err == nil {
 		r.Finished = finished
-		err = r.remove(ctx)
+		_, err = r.run(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("journals of files in %s stay: %w", strings.Join(r.Files.Dirs, ", "), err)
@@ -171,11 +173,31 @@ func read(in *os.Root, note string) (r record, err error) {
 // Command is the first argument with which a program must call Main.
 const Command = "forget"
 
-// remove leaves the removal to a separate process, which may hang as long as a file server does.
-func (r *record) remove(ctx context.Context) error {
+// checkMax bounds the search for conflicts.
+const checkMax = time.Minute
+
+// Conflicts is journal.Conflicts with the rights of the job's owner.
+//
+// Expected errors: those of journal.Conflicts, as text.
+func Conflicts(ctx context.Context, s *job.Spec, e job.Epoch) (found []job.Conflict, err error) {
+	if !s.Undoes() || e == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkMax)
+	defer cancel()
+	r := record{Files: undo.FilesOf(s), UID: s.UID, GID: s.GID, Groups: s.Groups, Check: e}
+	said, err := r.run(ctx)
+	if err == nil {
+		err = json.Unmarshal(said, &found)
+	}
+	return found, err
+}
+
+// run calls Main in a separate process, which may hang as long as a file server does, and returns its output.
+func (r *record) run(ctx context.Context) ([]byte, error) {
 	text, err := json.Marshal(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", Command)
 	cmd.Dir, cmd.Env = "/", []string{}
@@ -185,19 +207,25 @@ func (r *record) remove(ctx context.Context) error {
 	}
 	said, err := cmd.CombinedOutput()
 	if err != nil && cmd.ProcessState != nil && cmd.ProcessState.ExitCode() == job.ExitCheckpoint {
-		return errUsed
+		return nil, errUsed
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %s", err, bytes.TrimSpace(said))
+		return nil, fmt.Errorf("%w: %s", err, bytes.TrimSpace(said))
 	}
-	return nil
+	return said, nil
 }
 
 // Main is `lamd forget`: it removes the journals that the record on in names, unless somebody
-// else needs them.
+// else needs them. It also serves Conflicts.
 func Main(in io.Reader, out io.Writer) int {
 	var r record
 	err := json.NewDecoder(in).Decode(&r)
+	if err == nil && r.Check > 0 {
+		found, failed := journal.Conflicts(r.Files, r.Check)
+		if err = errors.Join(failed, json.NewEncoder(out).Encode(found)); err == nil {
+			return 0
+		}
+	}
 	if err == nil && !r.Finished {
 		kept, open, err1 := journal.Needed(r.Files)
 		switch err = err1; {

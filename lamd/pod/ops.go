@@ -60,7 +60,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 		s.engine.Load(q.Epoch, s.procs.Launched)
 	case podapi.OpFiles:
 		if err = s.procs.Launched(ctx); err == nil { // the witness starts with pod-init
-			r.Notes, err = s.files.Back(ctx, q.Epoch, q.Claim)
+			r.Notes, err = s.files.RollBack(ctx, q.Epoch, q.Claim, q.OnConflict)
 			r.Wrote = s.files.Wrote()
 		}
 	case podapi.OpRollback:

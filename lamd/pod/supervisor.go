@@ -304,6 +304,7 @@ func (s *supervisor) endPod() error {
 	if err := s.procs.Kill(s.engine.Close); err != nil {
 		return err
 	}
+	s.files.RecordStop()
 	// Orphaned sockets of killed ranks would hold memory and the namespace for minutes.
 	if err := stream.New(kernel.New(nil), -1, s.log).Forget(); err != nil {
 		s.log.Warn().Err(err).Msg("connections of the pod live on for a while")

@@ -8,6 +8,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/scheduler"
 )
 
 // filesStep is a recovery's progress in rolling back the job's files. They are rolled back only when nothing
@@ -62,13 +63,18 @@ func (c *conductor) filesOn() {
 	f.asked = true
 	r.ms["fence"] = ms(c.l.now - f.since)
 	begun, claim := c.l.now, c.claim()
-	ph := c.recoveryPhase(podapi.OpFiles, func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Claim = claim })
+	ph := c.recoveryPhase(podapi.OpFiles, func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Claim, q.OnConflict = claim, r.r.OnConflict })
 	ph.limit = c.l.cfg.FilesMax
 	f.ask = ph
 	c.all(ph, c.pods(), func(_ job.PodIndex, rep *podapi.PhaseReply) {
 		r.bill(rep)
 		c.wroteFiles = c.wroteFiles || rep.Wrote
 	}, func(p job.PodIndex, fail *apierror.Error) {
+		if fail.Exit == job.ExitConflict { // in a directory that the leader does not see
+			c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
+				"not restarted (choose --keep-changed or --set-aside-changed, or start afresh): %s: %s", c.podText(p), fail.Text)})
+			return
+		}
 		c.lose(p, r.r.IsLost(p), "files", fail)
 	}, func() {
 		f.done = true

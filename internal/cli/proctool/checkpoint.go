@@ -10,16 +10,17 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/process/wishes"
 )
 
 func newCheckpoint() *cobra.Command {
 	var pid int
-	var out string
+	var out, compress string
 	var kill, stop, goOn bool
 	var o image.Options
-	var compress, files string
+	var files solo.FileOptions
 	var extra, own []string
 	var patience time.Duration
 	cmd := &cobra.Command{
@@ -49,7 +50,7 @@ What cannot be stored is named, and nothing is changed then.`,
 			default:
 				return usage("--compress %q: not one of none, s2, zstd", compress)
 			}
-			if err := filesWord(files); err != nil {
+			if err := filesWord(files.Files); err != nil {
 				return err
 			}
 			nums, err := solo.ParseOutsiders(extra)
@@ -86,7 +87,8 @@ What cannot be stored is named, and nothing is changed then.`,
 	f.BoolVar(&stop, "stop", false, "leave them stopped (SIGCONT lets them go on)")
 	f.BoolVar(&goOn, "continue", false, "let them go on (default)")
 	f.StringVar(&compress, "compress", "none", "none, s2 or zstd")
-	f.StringVar(&files, "files", "undo", "undo: all files in the program's directory can go back to this moment; save keeps the contents of those open for writing in the image; else truncate, seek, verify")
+	fileflags.Scope(f, &files.Scope)
+	f.StringVar(&files.Files, "files", "undo", "undo: all files in the program's directory can go back to this moment; save keeps the contents of those open for writing in the image; else truncate, seek, verify")
 	f.StringArrayVar(&extra, "extra-file", nil, "`FD` comes from outside: restart is told what replaces it (repeatable)")
 	f.StringArrayVar(&own, "own", nil, "`DIR` is used by the processes alone, as their $TMPDIR may be: all that is in it belongs to the image (repeatable)")
 	f.DurationVar(&patience, "patience", wishes.Patience, "how long to wait for callbacks and critical sections of programs that have some (docs/extend.md); 0: take the checkpoint without asking them")

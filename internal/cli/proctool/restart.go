@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/solo"
 )
 
@@ -46,6 +48,9 @@ lam's own unless they were files, or pipes that the program made itself.`,
 				}
 				return printJSON(cmd.ErrOrStderr(), r)
 			})
+			if !reported {
+				err = fileflags.Explain(err, "To start afresh instead, use lam proc run.")
+			}
 			if err != nil && !reported && o.reportFD > 0 {
 				return errors.Join(tell(o.reportFD, err), &apierror.Exit{Code: apierror.ExitCode(err)})
 			}
@@ -55,6 +60,8 @@ lam's own unless they were files, or pipes that the program made itself.`,
 	f := cmd.Flags()
 	f.BoolVar(&detach, "detach", false, "return when the processes run; they go on without a terminal")
 	f.StringVar(&o.Files, "files", "undo", filesHelp)
+	fileflags.Scope(f, &o.Scope)
+	fileflags.Choice(f, &o.OnConflict)
 	f.StringVar(&o.PIDFile, "pid-file", "", "file to write the program's pid to")
 	f.StringArrayVar(&o.Extra, "extra-file", nil, "what replaces a descriptor that came from outside: `FD=PATH`, or FD=&N for lam's own (repeatable)")
 	f.IntVar(&o.reportFD, "report-fd", 0, "descriptor to write the report to, as JSON")
@@ -95,6 +102,7 @@ func detached(cmd *cobra.Command, arg string, o *restartOptions) error {
 	defer r.Close() //nolint:errcheck // read only
 	const reportFD = 3
 	args := []string{"proc", "restart", "--files", o.Files, "--pid-file", o.PIDFile, "--report-fd", strconv.Itoa(reportFD)}
+	args = slices.Concat(args, fileflags.ScopeArgs(o.Scope), fileflags.ChoiceArgs(o.OnConflict))
 	for _, e := range o.Extra {
 		if strings.Contains(e, "=&") {
 			return errors.Join(usage("--extra-file %s: a detached restart has no descriptors of its caller; name a path", e), w.Close())

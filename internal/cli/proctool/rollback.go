@@ -8,13 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 )
 
 func newRollback() *cobra.Command {
 	var pid int
-	var files string
+	var files solo.FileOptions
 	var extra []string
 	cmd := &cobra.Command{
 		Use:   "rollback --pid P DIR[@EPOCH]",
@@ -27,7 +28,7 @@ they were. The image is verified before anything is touched.`,
 			if pid <= 1 {
 				return usage("--pid is needed")
 			}
-			if err := filesWord(files); err != nil {
+			if err := filesWord(files.Files); err != nil {
 				return err
 			}
 			nums, err := solo.ParseOutsiders(extra)
@@ -48,7 +49,8 @@ they were. The image is verified before anything is touched.`,
 		},
 	}
 	cmd.Flags().IntVar(&pid, "pid", 0, "the process")
-	cmd.Flags().StringVar(&files, "files", "undo", filesHelp)
+	fileflags.Scope(cmd.Flags(), &files.Scope)
+	cmd.Flags().StringVar(&files.Files, "files", "undo", filesHelp)
 	cmd.Flags().StringArrayVar(&extra, "extra-file", nil, "`FD` comes from outside and stays as it is (repeatable)")
 	return cmd
 }

@@ -5,11 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/solo"
+	"github.com/lampause/lampause/journal"
 )
 
 func newRun() *cobra.Command {
 	var pidFile string
+	var scope journal.Config
 	cmd := &cobra.Command{
 		Use:   "run CMD [ARG]...",
 		Short: "Run a program so that it can be restarted",
@@ -23,10 +26,11 @@ when signal n ended it.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return solo.Run(context.WithoutCancel(cmd.Context()), args, pidFile)
+			return solo.Run(context.WithoutCancel(cmd.Context()), args, pidFile, scope)
 		},
 	}
 	cmd.Flags().SetInterspersed(false)
 	cmd.Flags().StringVar(&pidFile, "pid-file", "", "file to write the program's pid to")
+	fileflags.Scope(cmd.Flags(), &scope)
 	return cmd
 }

@@ -61,7 +61,7 @@ func (d *Detached) do(ctx context.Context, o witness.Order) (a witness.Answer, e
 		if d.proc != "" {
 			d.journal.Suspect(func() []journal.Writer { return witness.Unseen(d.proc) })
 		}
-		a.Notes, err = d.journal.Back(ctx, o.Epoch, o.Claim)
+		a.Findings, err = d.journal.RollBack(ctx, o.Epoch, o.Claim, o.OnConflict)
 	default:
 		err = fmt.Errorf("files: %s: %w", o.Op, errors.ErrUnsupported)
 	}

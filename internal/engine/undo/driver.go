@@ -6,10 +6,12 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 
 	"github.com/lampause/lampause/internal/statefile"
@@ -27,6 +29,14 @@ func FilesOf(s *job.Spec) journal.Config {
 		return journal.Config{}
 	}
 	return journal.Config{Dirs: s.FilesDirs, Key: s.FilesKey, Exempt: s.FilesExempt, AsideLimit: s.FilesAsideLimit}
+}
+
+// WithScope returns files with the exempt patterns of scope added, and with its budget if it has one.
+func WithScope(files, scope journal.Config) journal.Config {
+	files.Exempt = slices.Concat(files.Exempt, scope.Exempt)
+	slices.Sort(files.Exempt)
+	files.Exempt, files.AsideLimit = slices.Compact(files.Exempt), cmp.Or(scope.AsideLimit, files.AsideLimit)
+	return files
 }
 
 // Open starts the witness, before the first process of a pod. shared says that the job has other pods.
@@ -60,6 +70,7 @@ type Driver struct {
 
 	begun job.Epoch   // the first epoch that was begun here, 0 = none
 	back  atomic.Bool // the files are as at the epoch that the pod returns to
+	used  atomic.Bool // an epoch was begun or restored
 	wrote atomic.Bool // some rollback has found files in a journal
 
 	renamed atomic.Pointer[[]string] // where the last rollback found directories that the user had renamed
@@ -90,6 +101,7 @@ func (d *Driver) Begin(ctx context.Context, e, oldest job.Epoch, writers []witne
 	if errors.Is(err, witness.ErrNone) {
 		return job.Stay{Notes: []string{d.Unprotected(err)}}, nil
 	}
+	d.used.Store(true)
 	if err == nil && d.begun == 0 {
 		d.begun = e
 	}
@@ -142,6 +154,7 @@ func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	renamed := journal.RenamedDirs(d.Files)
 	d.renamed.Store(&renamed)
 	d.back.Store(true)
+	d.used.Store(true)
 	return typed(a), nil
 }
 

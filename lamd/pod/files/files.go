@@ -140,6 +140,13 @@ func (f *Files) Flush(ctx context.Context) error {
 // Expected errors: podapi.ErrRetry without a lease, and nothing was done; those of the file
 // system, after which another claim may succeed.
 func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []job.Note, err error) {
+	return f.RollBack(ctx, e, claim, job.ConflictLeave)
+}
+
+// RollBack is Back with a choice for files that somebody else has changed.
+//
+// Expected errors: as Back; job.ErrConflict.
+func (f *Files) RollBack(ctx context.Context, e job.Epoch, claim string, on job.OnConflict) (notes []job.Note, err error) {
 	if f.failed != nil && f.claim == claim {
 		return nil, f.failed
 	}
@@ -154,7 +161,7 @@ func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []jo
 	}
 	f.claim, f.failed = claim, nil
 	f.reports.forget()
-	notes, f.failed = f.driver.RollBack(ctx, undo.Target{Epoch: e, Claim: claim, Optional: !f.cfg.First})
+	notes, f.failed = f.driver.RollBack(ctx, undo.Target{Epoch: e, Claim: claim, OnConflict: on, Optional: !f.cfg.First})
 	f.lapsed.Store(f.cfg.Overdue())
 	return notes, f.failed
 }
@@ -171,6 +178,17 @@ func (f *Files) awaitLease(ctx context.Context) {
 	const long, short = 100 * time.Millisecond, 2 * time.Millisecond
 	for begin := time.Now(); !f.cfg.Leased() && ctx.Err() == nil && time.Since(begin) < long; {
 		time.Sleep(short)
+	}
+}
+
+// RecordStop records how the job leaves its files, once all processes of the pod have ended. A pod that
+// lost its lease long ago does not know who has changed them since.
+func (f *Files) RecordStop() {
+	if f.cfg.Overdue() {
+		return
+	}
+	if err := f.driver.Stopped(); err != nil {
+		f.cfg.Log.Warn().Err(err).Msg("state of the files not recorded")
 	}
 }
 

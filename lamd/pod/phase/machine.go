@@ -248,6 +248,8 @@ func failure(err error) error {
 	switch {
 	case errors.Is(err, podapi.ErrRetry):
 		code = apierror.NotNow
+	case errors.Is(err, job.ErrConflict):
+		return apierror.New(code, "%w", err).WithExit(job.ExitConflict)
 	case apierror.FullDisk(err):
 		code = apierror.NoSpace
 	}

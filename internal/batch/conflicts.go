@@ -1,0 +1,46 @@
+package batch
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+)
+
+// resumable reports whether the program resumes from epoch e, before any file or output is touched. If
+// others have changed its files and the user wants to start afresh then, it discards the checkpoints.
+//
+// Expected errors: job.ErrConflict; those of the file system.
+func (c *carrier) resumable(e job.Epoch) (bool, error) {
+	r := &c.step.Record
+	r.Files = undo.WithScope(r.Files, c.Scope)
+	err := undo.Check(r.Files, e, c.OnConflict)
+	switch {
+	case !errors.Is(err, job.ErrConflict):
+		return true, nil // the rollback checks again, and reports a journal that cannot be read
+	case !c.Afresh:
+		return false, c.notRestarted(e, err)
+	}
+	c.Say(fmt.Sprintf("starting afresh, as %v", err))
+	r.Findings = nil
+	return false, c.step.Keep(0)
+}
+
+// notRestarted says which checkpoint an error is about. No requeue follows a conflict, so that error also
+// says how another job finds the checkpoint.
+func (c *carrier) notRestarted(e job.Epoch, err error) error {
+	hint := ""
+	if j := &c.step.ledger.job; j.ID != "" && errors.Is(err, job.ErrConflict) {
+		hint = j.goOn()
+	}
+	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", e, c.step.Dir, hint, err)
+}
+
+// setAside lists what the rollbacks of the program have set aside.
+func (r *Record) setAside() ([]aside.Item, error) {
+	return aside.ListAll(slices.Concat(r.Aside, journal.AsideDirs(r.Files)))
+}

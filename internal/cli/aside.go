@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+)
+
+const asideLong = `Before a rollback discards data that somebody other than the job may have written,
+it sets a copy aside. The copy stays until you restore or remove it.
+
+JOB is the number of a job of the cluster. DIR, a job's working directory, needs no
+cluster and also serves lam batch, lam srun and lam proc; the default is the current
+directory. An ITEM is an ID from the list, or the file that the data came from.`
+
+// asides is the command `lam aside`.
+type asides struct {
+	app *App
+	to  string // --to of restore
+}
+
+func newAside(a *App) *cobra.Command {
+	s := &asides{app: a}
+	atMostOne := func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		return exactly("JOB or DIR")(cmd, args)
+	}
+	atLeastOne := func(cmd *cobra.Command, args []string) error {
+		return exactly("JOB or DIR")(cmd, args[:min(1, len(args))])
+	}
+	cmd := &cobra.Command{
+		Use: "aside [JOB | DIR]", Short: "List, restore or remove data that rollbacks have set aside", Long: asideLong, Args: atMostOne, RunE: s.list,
+	}
+	restore := &cobra.Command{
+		Use: "restore JOB|DIR [ITEM]...", Short: "Get data back that was set aside", Args: atLeastOne, RunE: s.restore,
+		Long: `Get the named items back, or all. Nothing is overwritten: a whole file gets its old
+name if that is free, and anything else becomes FILE.aside-ID.`,
+	}
+	restore.Flags().StringVar(&s.to, "to", "", "new `FILE` for a single item")
+	cmd.AddCommand(
+		&cobra.Command{Use: "list [JOB | DIR]", Short: "List the data that was set aside", Args: atMostOne, RunE: s.list},
+		restore,
+		&cobra.Command{Use: "remove JOB|DIR [ITEM]...", Short: "Delete the named items, or all", Args: atLeastOne, RunE: s.remove},
+	)
+	return cmd
+}
+
+// find returns the items of a job or a directory.
+func (s *asides) find(ctx context.Context, of string) (items []aside.Item, err error) {
+	if _, notJob := job.ParseID(of); notJob == nil {
+		err = s.app.withJob(of, func(c *control.Client, id job.ID) error {
+			d, err := c.Job(ctx, id)
+			if err == nil {
+				items, err = setAsideBy(&d.Spec)
+			}
+			return err
+		})
+		return items, err
+	}
+	if st, err := os.Stat(of); err != nil || !st.IsDir() {
+		return nil, usage("%s: neither the number of a job nor a directory", of)
+	}
+	return aside.Find(resolved(of))
+}
+
+// resolved makes a path absolute and follows its links, as far as that is possible.
+func resolved(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		return target
+	}
+	return path
+}
+
+// setAsideBy lists what a job of the cluster has set aside, as far as this host sees its directories.
+func setAsideBy(spec *job.Spec) ([]aside.Item, error) {
+	return aside.ListAll(journal.AsideDirs(undo.FilesOf(spec)))
+}
+
+// chosen returns the items that the arguments JOB|DIR [ITEM]... name.
+func (s *asides) chosen(ctx context.Context, args []string) ([]aside.Item, error) {
+	items, err := s.find(ctx, args[0])
+	if err != nil || len(args) == 1 {
+		return items, err
+	}
+	named := map[string]bool{}
+	for _, name := range args[1:] {
+		path, found := resolved(name), false
+		for _, it := range items {
+			if it.ID == name || it.Path == path {
+				named[it.File], found = true, true
+			}
+		}
+		if !found {
+			return nil, usage("%s: no such item; lam aside %s lists them", name, args[0])
+		}
+	}
+	return slices.DeleteFunc(items, func(it aside.Item) bool { return !named[it.File] }), nil
+}
+
+func (s *asides) list(cmd *cobra.Command, args []string) error {
+	of := "."
+	if len(args) > 0 {
+		of = args[0]
+	}
+	items, err := s.find(cmd.Context(), of)
+	if err != nil && len(items) == 0 {
+		return err
+	}
+	return errors.Join(s.app.emit(append([]aside.Item{}, items...), asideHeader(), asideRows(items)), err)
+}
+
+func (s *asides) restore(cmd *cobra.Command, args []string) error {
+	items, err := s.chosen(cmd.Context(), args)
+	if err != nil {
+		return err
+	}
+	if s.to != "" && len(items) != 1 {
+		return usage("--to takes one item, and there are %d: name its ID", len(items))
+	}
+	slices.Reverse(items) // the newest version gets the file's own name
+	return s.each(items, "RESTORED-AS", func(it aside.Item) (string, error) { return aside.Restore(it, s.to) })
+}
+
+func (s *asides) remove(cmd *cobra.Command, args []string) error {
+	items, err := s.chosen(cmd.Context(), args)
+	if err != nil {
+		return err
+	}
+	return s.each(items, "REMOVED", func(it aside.Item) (string, error) { return it.File, aside.Remove(it) })
+}
+
+// each applies do to all items, and prints those for which it succeeded with the file that it returned.
+func (s *asides) each(items []aside.Item, column string, do func(aside.Item) (string, error)) (err error) {
+	done, rows := []aside.Item{}, [][]string{}
+	for _, it := range items {
+		file, failed := do(it)
+		if failed != nil {
+			err = errors.Join(err, fmt.Errorf("%s of %s: %w", it.ID, it.Path, failed))
+			continue
+		}
+		it.File = file
+		done, rows = append(done, it), append(rows, []string{it.ID, it.Path, file})
+	}
+	return errors.Join(s.app.emit(done, []string{"ID", "FILE", column}, rows), err)
+}
+
+// asideTitle heads the items in the output of `lam job`.
+const asideTitle = "Set aside (lam aside restore gets it back, lam aside remove deletes it)"
+
+func asideHeader() []string { return []string{"ID", "TIME", "SIZE", "PART", "WRITER", "FILE"} }
+
+func asideRows(items []aside.Item) (rows [][]string) {
+	for _, it := range items {
+		part, writer := "whole", "unknown"
+		if !it.Whole {
+			part = fmt.Sprintf("from byte %d", it.Offset)
+		}
+		if it.Others {
+			writer = "other"
+		}
+		rows = append(rows, []string{it.ID, it.Time.Local().Format(time.DateTime), job.SizeText(it.Bytes), part, writer, it.Path})
+	}
+	return rows
+}

@@ -1,0 +1,85 @@
+// Package fileflags has the flags about a program's files that several commands of lam share.
+package fileflags
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+
+	"github.com/spf13/pflag"
+
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+)
+
+// Scope adds the flags that set Exempt and AsideLimit of c.
+func Scope(f *pflag.FlagSet, c *journal.Config) {
+	f.Func("files-exempt", "never roll back or report the files that match `PATTERN`, or are below a directory that does (repeatable)", func(v string) error {
+		wd, err := os.Getwd()
+		if err == nil {
+			v, err = job.ExemptPattern(wd, v)
+		}
+		c.Exempt = append(c.Exempt, v)
+		return err
+	})
+	f.Func("files-aside-limit", "keep up to `SIZE` of the data that rollbacks discard and that may not be the program's (default 1GiB)", func(v string) (err error) {
+		c.AsideLimit, err = job.ParseSize(v)
+		return err
+	})
+}
+
+// ScopeArgs returns the flags that pass the values of Scope on to lam or mpirun.
+func ScopeArgs(c journal.Config) (args []string) {
+	for _, pattern := range c.Exempt {
+		args = append(args, "--files-exempt", pattern)
+	}
+	if c.AsideLimit > 0 {
+		args = append(args, "--files-aside-limit", strconv.FormatInt(c.AsideLimit, 10))
+	}
+	return args
+}
+
+// Choice adds the flags that say what a restart does about files that somebody else has changed. Without
+// them it refuses.
+func Choice(f *pflag.FlagSet, on *job.OnConflict) {
+	*on = job.ConflictRefuse
+	for choice, help := range map[job.OnConflict]string{job.ConflictKeep: keepHelp, job.ConflictSetAside: setAsideHelp} {
+		f.BoolFunc(flagOf(choice), "if others changed the program's files: "+help, func(v string) error {
+			if yes, err := strconv.ParseBool(v); !yes {
+				return err
+			}
+			if *on != job.ConflictRefuse && *on != choice {
+				return errors.New("--keep-changed and --set-aside-changed exclude each other")
+			}
+			*on = choice
+			return nil
+		})
+	}
+}
+
+const (
+	keepHelp     = "resume with these files as they are"
+	setAsideHelp = "set the changed versions aside (see lam aside), roll back and resume"
+)
+
+func flagOf(on job.OnConflict) string { return string(on) + "-changed" }
+
+// ChoiceArgs returns the flags that pass the value of Choice on to lam.
+func ChoiceArgs(on job.OnConflict) []string {
+	if on == job.ConflictRefuse {
+		return nil
+	}
+	return []string{"--" + flagOf(on)}
+}
+
+// Explain adds the user's choices to the error of a restart that was refused because of changed files; other
+// errors are returned as they are. afresh is the last line, which says how to start from the beginning.
+func Explain(err error, afresh string) error {
+	if apierror.ExitCode(err) != job.ExitConflict {
+		return err
+	}
+	return fmt.Errorf("%w\nNot restarted; the checkpoint is still usable. Repeat the command with one of:\n  --keep-changed       %s\n  --set-aside-changed  %s\n%s",
+		err, keepHelp, setAsideHelp, afresh)
+}
