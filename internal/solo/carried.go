@@ -135,7 +135,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	if err = errors.Join(err, built.Close()); err != nil {
 		return nil, nil, errors.Join(err, requests.Close(), n.Close())
 	}
-	return c, slices.Concat(stay, built.Notes, job.Notes(job.NoteCallback, late...)), nil
+	return c, slices.Concat(stay, built.Notes(), job.Notes(job.NoteCallback, late...)), nil
 }
 
 // rollBackFiles starts the witness in n, and restores the files to their state at an epoch.

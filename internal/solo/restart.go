@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/signal"
 	"slices"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/pid1"
@@ -87,8 +88,8 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	defer func() { err = errors.Join(err, built.Close()) }()
 	m := img.Manifest()
 	root := m.Ranks[0]
-	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Bytes, Notes: slices.Concat(job.Texts(way.notes), built.sockets.Notes), TimesMS: map[string]float64{}}
-	for name, d := range built.Times {
+	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: map[string]float64{}}
+	for name, d := range built.Processes.Times {
 		r.TimesMS[name] = float64(d.Microseconds()) / 1000
 	}
 	back, resized := terminal(m)
@@ -111,11 +112,10 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 }
 
 // Rebuilt are the processes with their connections, all of them still frozen.
-type Rebuilt struct {
-	*migrate.Restored
-	sockets  *stream.Restored
-	released bool // set even if the release failed part-way
-}
+type Rebuilt struct{ restart.Pod }
+
+// PIDs maps the pids of the image to those that the caller sees.
+func (r *Rebuilt) PIDs() map[int]int { return r.Processes.PIDs() }
 
 // Release resumes connections and processes, and returns when the callbacks have run. notes lists their
 // failures, for the user.
@@ -126,27 +126,10 @@ func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = r.sockets.Release(limit); err == nil {
-		err = r.sockets.Close()
-	}
-	if err == nil {
-		r.released = true
-		err = r.Restored.Release(ctx)
-	}
-	if err != nil {
+	if err := r.Pod.Release(limit, false); err != nil {
 		return nil, errors.Join(err, part.Close())
 	}
 	return part.end(limit, false), nil
-}
-
-// Close closes our duplicates of the sockets, and kills processes that were not released: their
-// namespace cannot end as long as we trace them. It may be called again.
-func (r *Rebuilt) Close() error {
-	err := r.sockets.Close()
-	if !r.released {
-		err = errors.Join(err, r.Kill())
-	}
-	return err
 }
 
 // rebuildWith is Rebuild for processes whose files are restored first.
@@ -161,7 +144,7 @@ func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, wa
 	}
 	built, err := Rebuild(ctx, kernel.New(nil), n, img, migrate.Config{Files: way.policy, Undone: way.Undone}, extra)
 	if err == nil {
-		way.notes = append(way.notes, built.Notes...)
+		way.notes = append(way.notes, built.Notes()...)
 		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))
 		if err = errors.Join(way.restored(ctx), way.program.Log.add(findings)); err != nil {
 			err = errors.Join(err, built.Close())
@@ -172,70 +155,37 @@ func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, wa
 
 // Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
 func Rebuild(ctx context.Context, sys *kernel.Sys, n *nsinit.Namespace, img *image.Reader, cfg migrate.Config, extra *Extras) (_ *Rebuilt, err error) {
-	host, err := image.LocalHost()
-	if err != nil {
-		return nil, err
-	}
-	clock := img.Manifest().Clock
-	note, err := n.SetClocks(ctx, pid1.Clocks{MonotonicNS: clock.MonotonicNS, BoottimeNS: clock.BoottimeNS})
-	if err != nil {
-		return nil, err
-	}
-	seed, done, err := startSeed(ctx, n, max(FirstPID, img.Manifest().LastPID()+1))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, done()) }()
 	written := img.Written()
 	ctx, cancel := context.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+cfg.AwaitLocks)
 	defer cancel()
-	record := stream.FromDescriptions(img.Manifest().Descriptions)
-	sockets, err := stream.NewTree(sys, logTo()).Restore(ctx, record, nil, 0)
+	cfg.Sys, cfg.Log, cfg.Workers, cfg.Sources = sys, logTo(), Workers, outside{extra}
+	r := &Rebuilt{}
+	if err = r.Connect(ctx, stream.NewTree(sys, logTo()), img.Manifest(), 0); err == nil {
+		err = r.Build(ctx, seeding{n}, img, cfg)
+	}
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, r.Close())
 	}
-	cfg.Sys, cfg.Log, cfg.Workers, cfg.Owner = sys, logTo(), Workers, &host
-	cfg.Seeds, cfg.Sources = []int{seed}, outside{sockets, extra}
-	built, err := migrate.Restore(ctx, cfg, img)
-	if err != nil {
-		return nil, errors.Join(err, sockets.Close())
-	}
-	if note != "" {
-		built.Notes = append(built.Notes, job.Note{Kind: job.NoteAttribute, Text: note})
-	}
-	return &Rebuilt{Restored: built, sockets: sockets}, nil
+	return r, nil
 }
 
-// startSeed starts a seed; done ends it. Processes that the program starts later are numbered from pid on, so
-// that none gets an id that a thread of init may have at the next restart, which could then not restore it.
-func startSeed(ctx context.Context, n *nsinit.Namespace, pid int) (seed int, done func() error, err error) {
-	program, err := migrate.SeedFile()
+// seeding is a namespace as a restart.Init.
+type seeding struct{ *nsinit.Namespace }
+
+// Start implements restart.Init. A program that lam did not start may have pids below FirstPID.
+func (n seeding) Start(ctx context.Context, s pid1.Spec, files ...*os.File) (pid1.Process, error) {
+	p, err := n.Spawn(ctx, nsinit.Spec{PID: max(FirstPID, s.PID), Path: s.Path, Argv: s.Argv, Dir: s.Dir}, files...)
 	if err != nil {
-		return 0, nil, err
+		return pid1.Process{}, err
 	}
-	p, err := n.Spawn(ctx, nsinit.Spec{PID: pid, Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/"}, program)
-	if err = errors.Join(err, program.Close()); err != nil {
-		return 0, nil, err
-	}
-	return p.PID, func() error {
-		return errors.Join(syscall.Kill(p.PID, syscall.SIGKILL), p.Pidfd.Close())
-	}, nil
+	return pid1.Process{Outer: p.PID, Inner: p.Inner, Pidfd: p.Pidfd}, nil
 }
 
-// outside gives our own standard streams to the processes, and the connections
-// that were made for them.
-type outside struct {
-	sockets *stream.Restored
-	extra   *Extras
-}
+// outside gives our own standard streams to the processes, and the files that the user has named.
+type outside struct{ extra *Extras }
 
 // Descriptor implements migrate.Sources.
 func (o outside) Descriptor(_ context.Context, _ int, d *image.Description) (int, error) {
-	if d.TCP != nil {
-		if fd, ok := o.sockets.Socket(d.TCP.Cookie); ok {
-			return fd, nil
-		}
-	}
 	for i, name := range pause.StdioNames() {
 		if d.External == name {
 			return o.extra.standard(i), nil

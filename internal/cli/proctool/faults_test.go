@@ -173,7 +173,7 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 			t.Fatal(cerr)
 		}
 		if err == nil && hit != "" && x.name == "tcp" { // its end would hold the addresses for a minute
-			if err := errors.Join(built.Kill(), built.Close()); err != nil {
+			if err := built.Close(); err != nil {
 				t.Fatal(err)
 			}
 			continue
@@ -198,7 +198,7 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 // an undisturbed run.
 func runOn(t *testing.T, w *world, n *nsinit.Namespace, built *solo.Rebuilt, root int, x fixture, want, hit string) {
 	if hit == "" {
-		progtest.WantSettled(t, job.Texts(built.Notes)...)
+		progtest.WantSettled(t, job.Texts(built.Notes())...)
 	}
 	if _, err := built.Release(t.Context()); err != nil {
 		t.Fatalf("after %q: %v", hit, err)

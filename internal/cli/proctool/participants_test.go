@@ -272,7 +272,7 @@ func TestNotReleased(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(30 * time.Second):
-		_ = built.Kill()
+		_ = built.Processes.Kill()
 		t.Error("the namespaces do not end", <-ended)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -295,7 +294,7 @@ func (e *Engine) Release(ctx context.Context, stopped bool) (podapi.PhaseReply, 
 	if e.rebuilt == nil {
 		return outcome(e.pod.Release(ctx))
 	}
-	if err := e.rebuilt.release(ctx, stopped); err != nil {
+	if err := e.rebuilt.pod.Release(ctx, stopped); err != nil {
 		return podapi.PhaseReply{}, err
 	}
 	e.rebuilt = nil
@@ -311,9 +310,6 @@ func (e *Engine) Close() error {
 	}
 	return errors.Join(err, e.pod.Close())
 }
-
-// maxSeeds bounds the processes that are rebuilt at the same time.
-const maxSeeds = 4
 
 // Restore rebuilds ranks from the image of an epoch, and returns them with their new process numbers.
 // accept receives the extra that was passed to Write, before the ranks get their descriptors.
@@ -331,9 +327,9 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 	}
 	e.rebuilt = b
 	reply.TimesMS = map[string]float64{}
-	if b.procs != nil {
-		reply.Bytes, reply.Notes = b.procs.Bytes, slices.Concat(b.procs.Notes, b.notes)
-		for name, d := range b.procs.Times {
+	if procs := b.pod.Processes; procs != nil {
+		reply.Bytes, reply.Notes = procs.Bytes, b.pod.Notes()
+		for name, d := range procs.Times {
 			reply.TimesMS[name] = float64(d.Microseconds()) / 1000
 		}
 	}

@@ -75,10 +75,9 @@ func (l *loading) build(ctx context.Context, e *Engine) error {
 		l.built = b
 		return nil
 	}
-	seeds := b.seeds
 	err := b.undo()
-	for _, s := range seeds { // the next seeds need these process numbers
-		err = errors.Join(err, proc.AwaitReaped(ctx, s.Outer))
+	for _, pid := range b.pod.Seeds { // the next seeds need these process numbers
+		err = errors.Join(err, proc.AwaitReaped(ctx, pid))
 	}
 	if err != nil || b.order != nil && !errors.Is(why, migrate.ErrAhead) {
 		l.err = errors.Join(why, err)

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
@@ -28,13 +26,11 @@ type rebuilding struct {
 	orders <-chan order  // delivers it in that case
 	image  *image.Reader // handed over to pause at the end of build
 	from   sources
-	procs  *migrate.Restored
-	seeds  []pid1.Process
-	notes  []job.Note // beside those of procs
+	pod    restart.Pod
 }
 
 // connect waits for the order, and creates the resources that the processes get from outside the image.
-func (b *rebuilding) connect(ctx context.Context) (err error) {
+func (b *rebuilding) connect(ctx context.Context) error {
 	if b.order == nil {
 		select {
 		case o := <-b.orders:
@@ -52,8 +48,7 @@ func (b *rebuilding) connect(ctx context.Context) (err error) {
 	}
 	b.from = sources{ranks: e.cfg.Ranks(), manifest: m}
 	b.from.move(e.cfg.Processes.Moved)
-	b.from.socks, err = e.streams.Restore(ctx, stream.FromDescriptions(m.Descriptions), nil, uint64(b.order.Incarnation))
-	return err
+	return b.pod.Connect(ctx, e.streams, m, b.order.Incarnation)
 }
 
 // build makes sockets and processes. Nothing runs and nothing is sent when it returns.
@@ -77,49 +72,30 @@ func (b *rebuilding) build(ctx context.Context, epoch job.Epoch) error {
 	if err := e.setRanks(b.from.ranks); err != nil {
 		return err
 	}
-	if err := e.pod.Adopt(ctx, r, b.from.socks.Record()); err != nil {
+	if err := e.pod.Adopt(ctx, r, b.pod.Sockets.Record()); err != nil {
 		return err
 	}
 	b.image = nil // owned by pause now
-	return b.endSeeds()
+	return nil
 }
 
 // buildProcesses builds the processes of the image, from seeds, and notes the
 // ranks' new numbers.
 func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error {
 	e, m := b.engine, r.Manifest()
-	host, err := image.LocalHost()
-	if err != nil {
-		return err
-	}
-	note, err := e.cfg.Processes.SetClocks(ctx, pid1.Clocks{MonotonicNS: m.Clock.MonotonicNS, BoottimeNS: m.Clock.BoottimeNS})
-	if err != nil {
-		return err
-	}
-	for i := range min(len(m.Ranks), maxSeeds) {
-		s, err := e.startSeed(ctx, m.LastPID()+1+i)
-		if err != nil {
-			return fmt.Errorf("seed: %w", err)
-		}
-		b.seeds = append(b.seeds, s)
-	}
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: &b.from,
 		Verified: true, // by the daemon, before the order
 		Fatal:    true, // as in New
-		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Permit: e.cfg.permit, Owner: &host, AwaitLocks: job.LocksOutlive,
+		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
 	}
-	for _, s := range b.seeds {
-		cfg.Seeds = append(cfg.Seeds, s.Outer)
-	}
-	if b.procs, err = migrate.Restore(ctx, cfg, r); err != nil {
+	if err := b.pod.Build(ctx, e.cfg.Processes, r, cfg); err != nil {
 		return err
 	}
-	b.notes = job.Notes(job.NoteAttribute, note)
-	pids := b.procs.PIDs()
+	pids := b.pod.Processes.PIDs()
 	for i := range b.from.ranks {
 		if inner, ok := m.Ranks[b.from.ranks[i].Rank]; ok {
 			b.from.ranks[i].Inner, b.from.ranks[i].PID = inner, pids[inner]
@@ -128,55 +104,19 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	return nil
 }
 
-// endSeeds ends the seeds: the processes are children of pod-init.
-func (b *rebuilding) endSeeds() error {
-	var errs []error
-	for _, s := range b.seeds {
-		err := unix.PidfdSendSignal(pid1.FD(s.Pidfd), unix.SIGKILL, nil, 0)
-		if errors.Is(err, unix.ESRCH) {
-			err = nil
-		}
-		errs = append(errs, err, s.Pidfd.Close())
-	}
-	b.seeds = nil
-	return errors.Join(errs...)
-}
-
-// release releases the connections, then the processes; stopped leaves the processes stopped.
-func (b *rebuilding) release(ctx context.Context, stopped bool) error {
-	if err := b.from.socks.Release(ctx); err != nil {
-		return err
-	}
-	if err := b.from.socks.Close(); err != nil {
-		return err
-	}
-	if b.procs == nil {
-		return nil
-	}
-	b.procs.LeaveStopped = stopped
-	return b.procs.Release(ctx)
-}
-
 // undo ends what was built.
 func (b *rebuilding) undo() error {
-	var errs []error
-	if b.procs != nil {
-		errs = append(errs, b.procs.Kill())
-	}
-	if b.from.socks != nil {
-		errs = append(errs, b.from.socks.Close())
-	}
+	err := b.pod.Close()
 	if b.image != nil {
-		errs = append(errs, b.image.Close())
+		err = errors.Join(err, b.image.Close())
 	}
-	return errors.Join(append(errs, b.endSeeds())...)
+	return err
 }
 
 // sources gives rebuilt processes what comes from outside of the image.
 type sources struct {
 	ranks    []Rank
 	manifest *image.Manifest
-	socks    *stream.Restored
 }
 
 // move assigns the threads of the image to processors of this node. It changes the manifest itself,
@@ -197,11 +137,6 @@ func (s *sources) move(moved func(job.Rank, []uint64) []uint64) {
 func (s *sources) Descriptor(_ context.Context, id int, d *image.Description) (int, error) {
 	switch d.Kind {
 	case image.FDTCP, image.FDListener:
-		if d.TCP != nil {
-			if fd, ok := s.socks.Socket(d.TCP.Cookie); ok {
-				return fd, nil
-			}
-		}
 		return -1, fmt.Errorf("%w: connection without a record", image.ErrMismatch)
 	case image.FDExternal:
 		r, ok := s.owner(id)
@@ -242,15 +177,4 @@ func (s *sources) rankOf(p *image.Process) (job.Rank, bool) {
 		p = s.manifest.Process(p.PPID)
 	}
 	return 0, false
-}
-
-// startSeed starts a seed in the pod, with a process number above those of the image. Processes that
-// ranks start later are numbered from there, clear of pod-init's threads.
-func (e *Engine) startSeed(ctx context.Context, pid int) (pid1.Process, error) {
-	program, err := migrate.SeedFile()
-	if err != nil {
-		return pid1.Process{}, err
-	}
-	defer func() { _ = program.Close() }() // the seed has its copy
-	return e.cfg.Processes.Start(ctx, pid1.Spec{PID: pid, Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Umask: -1}, program)
 }

@@ -1,0 +1,147 @@
+// Package restart rebuilds the processes of a pod from its image, for a cluster and for a single program
+// alike: connections, clocks, seeds, processes, and then their release or their end. The caller provides the
+// namespaces, and rolls the files back first (package undo).
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/migrate"
+)
+
+// Init is the init of the namespaces in which processes are rebuilt.
+type Init interface {
+	Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error)
+	SetClocks(ctx context.Context, to pid1.Clocks) (note string, err error)
+}
+
+// maxSeeds bounds the ranks that are rebuilt at the same time.
+const maxSeeds = 4
+
+// Pod is a pod that is being rebuilt. Nothing runs and nothing is sent before Release. The zero value is
+// empty; Close follows every use, also a failed one.
+type Pod struct {
+	Sockets   *stream.Restored  // nil before Connect
+	Processes *migrate.Restored // nil before Build
+	Seeds     []int             // pids of the seeds that Build started and killed; init reaps them
+}
+
+// Connect recreates the connections of an image. It precedes Build, or is called by its Ahead.Await.
+func (p *Pod) Connect(ctx context.Context, streams *stream.Streams, m *image.Manifest, inc job.Incarnation) (err error) {
+	p.Sockets, err = streams.Restore(ctx, stream.FromDescriptions(m.Descriptions), nil, uint64(inc))
+	return err
+}
+
+// Build recreates the processes below init. It sets Seeds and Owner of cfg; Sources is asked for what is
+// not a connection of the image.
+//
+// Expected errors: those of migrate.Restore.
+func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migrate.Config) (err error) {
+	host, err := image.LocalHost()
+	if err != nil {
+		return err
+	}
+	m := img.Manifest()
+	note, err := init.SetClocks(ctx, pid1.Clocks{MonotonicNS: m.Clock.MonotonicNS, BoottimeNS: m.Clock.BoottimeNS})
+	if err != nil {
+		return err
+	}
+	var seeds []pid1.Process
+	defer func() { err = errors.Join(err, endSeeds(seeds)) }()
+	for i := range min(len(m.Ranks), maxSeeds) {
+		s, err := startSeed(ctx, init, m.LastPID()+1+i)
+		if err != nil {
+			return fmt.Errorf("seed: %w", err)
+		}
+		seeds, p.Seeds = append(seeds, s), append(p.Seeds, s.Outer)
+	}
+	cfg.Owner, cfg.Sources, cfg.Seeds = &host, sources{p, cfg.Sources}, p.Seeds
+	if p.Processes, err = migrate.Restore(ctx, cfg, img); err != nil {
+		return err
+	}
+	p.Processes.Notes = append(p.Processes.Notes, job.Notes(job.NoteAttribute, note)...)
+	return nil
+}
+
+// Notes lists what is not as it was at the checkpoint.
+//
+// Precondition: Connect has succeeded.
+func (p *Pod) Notes() []job.Note {
+	notes := job.Notes(job.NoteInfo, p.Sockets.Notes...)
+	if p.Processes != nil {
+		notes = append(notes, p.Processes.Notes...)
+	}
+	return notes
+}
+
+// Release resumes the connections, then the processes; stopped leaves those stopped, as by SIGSTOP.
+func (p *Pod) Release(ctx context.Context, stopped bool) error {
+	if err := p.Sockets.Release(ctx); err != nil {
+		return err
+	}
+	if err := p.Sockets.Close(); err != nil || p.Processes == nil {
+		return err
+	}
+	p.Processes.LeaveStopped = stopped
+	return p.Processes.Release(ctx)
+}
+
+// Close kills the processes unless they were released: their namespace cannot end while we trace them. It may
+// be called again.
+func (p *Pod) Close() (err error) {
+	if p.Processes != nil {
+		err = p.Processes.Kill()
+	}
+	if p.Sockets != nil {
+		err = errors.Join(err, p.Sockets.Close())
+	}
+	return err
+}
+
+// startSeed starts a seed with a pid above those of the image. Later processes are numbered from there, clear
+// of the ids that the threads of init may have at the next restart.
+func startSeed(ctx context.Context, init Init, pid int) (pid1.Process, error) {
+	program, err := migrate.SeedFile()
+	if err != nil {
+		return pid1.Process{}, err
+	}
+	defer func() { _ = program.Close() }() // the seed has its copy
+	return init.Start(ctx, pid1.Spec{PID: pid, Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Umask: -1}, program)
+}
+
+// endSeeds kills the seeds; the rebuilt processes are children of init.
+func endSeeds(seeds []pid1.Process) error {
+	var errs []error
+	for _, s := range seeds {
+		if err := unix.PidfdSendSignal(pid1.FD(s.Pidfd), unix.SIGKILL, nil, 0); !errors.Is(err, unix.ESRCH) {
+			errs = append(errs, err)
+		}
+		errs = append(errs, s.Pidfd.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// sources adds the connections of a pod to what its caller provides.
+type sources struct {
+	pod    *Pod
+	others migrate.Sources
+}
+
+// Descriptor implements migrate.Sources.
+func (s sources) Descriptor(ctx context.Context, id int, d *image.Description) (int, error) {
+	if d.TCP != nil {
+		if fd, ok := s.pod.Sockets.Socket(d.TCP.Cookie); ok {
+			return fd, nil
+		}
+	}
+	return s.others.Descriptor(ctx, id, d)
+}
