@@ -181,11 +181,11 @@ func lamOptions() []option {
 			o.filesDirs = append(o.filesDirs, v)
 			return nil
 		})},
-		{names: []string{"files-exempt"}, values: []string{"PATTERN"}, env: "LAM_FILES_EXEMPT", help: "never roll back or report the files that match PATTERN, or are below a directory that does; several are allowed", set: one(func(o *options, v string) error {
+		{names: []string{"files-exempt"}, values: []string{"PATTERN"}, help: "never roll back or report the files that match PATTERN, or are below a directory that does; several are allowed", set: one(func(o *options, v string) error {
 			o.filesExempt = append(o.filesExempt, v)
 			return nil
 		})},
-		{names: []string{"files-aside-limit"}, values: []string{"SIZE"}, env: "LAM_FILES_ASIDE_LIMIT", help: "keep up to SIZE of the data that rollbacks discard and that may not be the job's (default 1GiB)", set: one(func(o *options, v string) (err error) {
+		{names: []string{"files-aside-limit"}, values: []string{"SIZE"}, help: "keep up to SIZE of the data that rollbacks discard and that may not be the job's (default 1GiB)", set: one(func(o *options, v string) (err error) {
 			o.asideLimit, err = job.ParseSize(v)
 			return err
 		})},
