@@ -109,6 +109,23 @@ func (a *API) checkFiles(ctx context.Context, cmd *scheduler.Restart, j *schedul
 	return apierror.New(apierror.Refused, "%w", &job.ConflictError{Conflicts: found}).WithExit(job.ExitConflict)
 }
 
+// awaitStop gives the pods of a job that has just ended time to record the state of its files: what the user
+// changes before that would pass for the job's work.
+func (a *API) awaitStop(ctx context.Context, id job.ID) {
+	ctx, cancel := context.WithTimeout(ctx, nodeapi.KillMax)
+	defer cancel()
+	for ctx.Err() == nil {
+		st := a.cfg.State()
+		if j := st.Jobs[id]; j == nil || !j.Spec.Undoes() || !j.State.Final() || j.Retired {
+			return
+		}
+		select {
+		case <-a.cfg.Changed(st.Index):
+		case <-ctx.Done():
+		}
+	}
+}
+
 // awaitRetired waits until the pods of a job that has just ended are gone: they outlive its
 // mpirun for a moment. A job must stay ended while its mpirun may still be waiting for it.
 func (a *API) awaitRetired(ctx context.Context, id job.ID) error {

@@ -59,7 +59,11 @@ func orInternal(c apierror.Code) apierror.Code {
 func (a *API) vacate(r *http.Request) (any, error) {
 	dir := r.URL.Query().Get("to")
 	if _, j, err := a.find(r); dir == "" || err != nil || j.State.Final() { // the verb reports these cases
-		return a.verb(conduct.Verb{Kind: conduct.VerbVacate})(r)
+		done, err := a.verb(conduct.Verb{Kind: conduct.VerbVacate})(r)
+		if err == nil && j != nil {
+			a.awaitStop(r.Context(), j.ID)
+		}
+		return done, err
 	}
 	done, err := a.saved(r, dir, conduct.VerbSave)
 	if err != nil {
