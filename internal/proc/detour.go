@@ -1,9 +1,7 @@
 package proc
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"math"
 	"time"
@@ -20,8 +18,7 @@ import (
 // where a signal frame would be: they last as long as the call does, even while a handler runs.
 //
 // The page is mapped on first use and stays: a handler that interrupted a call may return to it at
-// any time. The page never changes and is ordinary program memory, so it is restored with an
-// image.
+// any time. The page is ordinary program memory, so it is restored with an image.
 
 // Offsets of rip in the page.
 const (
@@ -88,19 +85,11 @@ func (f *Frozen) readDetour(r *kernel.Regs) (*frame, error) {
 	if !isDetour(r.Rip) || !f.isDetourPage(r.Rip&^0xfff) {
 		return nil, nil //nolint:nilnil // most threads are in none
 	}
-	b := make([]byte, frameSize)
-	if err := f.ReadMem(r.Rsp, b); err != nil {
-		return nil, err
-	}
 	fr := &frame{}
-	return fr, binary.Read(bytes.NewReader(b), binary.LittleEndian, fr)
+	return fr, f.readStruct(r.Rsp, fr)
 }
 
-func (f *Frozen) isDetourPage(addr uint64) bool {
-	code := detourCode()
-	b := make([]byte, len(code))
-	return f.ReadMem(addr, b) == nil && bytes.Equal(b, code)
-}
+func (f *Frozen) isDetourPage(addr uint64) bool { return f.holds(addr, detourCode()) }
 
 // leave undoes what the detour with frame fr changed in r, as if the program's
 // own call had been stopped.
@@ -118,8 +107,11 @@ func (fr *frame) leave(r *kernel.Regs) {
 
 // detours sends threads that will repeat an interrupted wait to the page, so that
 // they wait only for the time that is left. Where the address space or the stack
-// has no room for that, they wait for the whole time again.
+// has no room for that, they wait for the whole time again. Interrupted transfers resume, too.
 func (f *Frozen) detours(ctx context.Context) (err error) {
+	if err := f.resumeTransfers(ctx, true); err != nil {
+		return err
+	}
 	var page uint64
 	for _, th := range f.Threads {
 		r := th.Regs
@@ -178,11 +170,7 @@ func (f *Frozen) detour(th *Thread, r kernel.Regs, l limit, page uint64) error {
 		fr.Arg = [2]uint64{uint64(left / time.Second), uint64(left % time.Second / l.frac)}
 		*arguments(&r)[l.arg] = r.Rsp + frameArg
 	}
-	var b bytes.Buffer
-	if err := binary.Write(&b, binary.LittleEndian, &fr); err != nil {
-		return err
-	}
-	if err := f.WriteMem(r.Rsp, b.Bytes()); err != nil {
+	if err := f.writeStruct(r.Rsp, &fr); err != nil {
 		return err
 	}
 	th.Regs, th.dirty, th.end, th.left = interrupted(r), true, 0, 0

@@ -274,6 +274,7 @@ func (f *Frozen) readThread(th *Thread) error {
 			}
 			return err
 		},
+		func() error { return f.readTransfer(th) },
 		func() error { return f.readWait(th) },
 	} {
 		if err := twice(read); err != nil {
@@ -321,6 +322,8 @@ func (f *Frozen) giveUp() {
 	if !stuck && !unread && f.checkThreads() == nil && f.Leader() != nil {
 		ctx := context.Background()
 		_ = errors.Join(f.detours(ctx), f.dropStub(ctx)) // otherwise calls restart with their full timeout
+	} else {
+		_ = f.resumeTransfers(context.Background(), false) // otherwise they return their count so far
 	}
 	_ = f.stopAgain()                               // fails only if the process is not ours to signal any more
 	for _, th := range slices.Backward(f.Threads) { // as in Thaw

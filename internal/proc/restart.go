@@ -21,9 +21,9 @@ const (
 // Normalise returns r as an image has it. A system call that the stop
 // interrupted, and that the kernel would restart, is made again wherever a tracer
 // loads the registers, unless the handler of a pending signal comes first.
-// [Frozen.Left] says how long it may still wait.
+// [Frozen.Left] says how long it may still wait. A transfer that is half done keeps its call, too.
 func Normalise(r kernel.Regs) kernel.Regs {
-	if int64(r.Orig_rax) < 0 {
+	if int64(r.Orig_rax) < 0 || shapeOf(&r) != noTransfer {
 		return r
 	}
 	switch -int64(r.Rax) {

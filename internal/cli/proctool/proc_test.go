@@ -218,6 +218,7 @@ func fixtures() []fixture {
 		{name: "worker", args: []string{"4", "12", "8", "log"}},
 		{name: "tree", exit: 3},
 		{name: "unixpair"},
+		{name: "transfers"},
 		{name: "files"},
 		{name: "maps"},
 		{name: "signals"},

@@ -1,0 +1,204 @@
+package proc
+
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// A transfer is a blocking system call that returns only when it has moved all its bytes, such as a
+// write to a pipe. If a stop interrupts it half done, the kernel returns the count so far. Such a
+// thread keeps the call's number in orig_rax and that count in rax, also in an image, and transfers
+// the remainder when it is thawed (remainder.go).
+
+const (
+	maxTransfer = 0x7ffff000 // no call moves more bytes: write(2)
+	maxIovecs   = 1024
+	iovecSize   = 16
+)
+
+// callShape says where a call has its buffers.
+type callShape int
+
+const (
+	noTransfer  callShape = iota
+	plainCall             // descriptor, address, length
+	vectorCall            // descriptor, iovecs, their number
+	messageCall           // descriptor, msghdr, flags
+	fileCall              // sendfile(2), which advances the offset itself
+	randomCall            // getrandom(2): address, length
+)
+
+// shapeOf returns the shape of the call that r returns from, if it has moved some bytes.
+func shapeOf(r *kernel.Regs) callShape {
+	if int64(r.Rax) <= 0 {
+		return noTransfer
+	}
+	switch r.Orig_rax {
+	case unix.SYS_WRITE, unix.SYS_READ, unix.SYS_SENDTO, unix.SYS_RECVFROM:
+		return plainCall
+	case unix.SYS_WRITEV, unix.SYS_READV, unix.SYS_PWRITEV2:
+		return vectorCall
+	case unix.SYS_SENDMSG, unix.SYS_RECVMSG:
+		return messageCall
+	case unix.SYS_SENDFILE:
+		return fileCall
+	case unix.SYS_GETRANDOM:
+		return randomCall
+	}
+	return noTransfer
+}
+
+// iovec and msghdr are the kernel's structures, with addresses of the traced process.
+type (
+	iovec  struct{ Base, Len uint64 }
+	msghdr struct{ Name, NameLen, Iov, IovLen, Control, ControlLen, Flags uint64 }
+)
+
+// remainder is what a transfer has still to move.
+type remainder struct {
+	first     iovec  // the rest of the buffer in which it stopped; empty if it is complete
+	iov, more uint64 // address and number of the program's iovecs after that buffer
+}
+
+// remainderOf reads the arguments of the call that r returns from.
+func (f *Frozen) remainderOf(r *kernel.Regs) (remainder, error) {
+	msg, buffers := msghdr{}, []iovec{{r.Rsi, r.Rdx}}
+	switch shapeOf(r) {
+	case noTransfer, plainCall:
+	case fileCall:
+		buffers[0] = iovec{Len: r.R10}
+	case randomCall:
+		buffers[0] = iovec{r.Rdi, r.Rsi}
+	case vectorCall:
+		msg.Iov, msg.IovLen = r.Rsi, uint64(uint32(r.Rdx))
+	case messageCall:
+		// The kernel has overwritten the size of a control buffer, so a second receive could not use it.
+		if err := f.readStruct(r.Rsi, &msg); err != nil || r.Orig_rax == unix.SYS_RECVMSG && msg.Control != 0 {
+			return remainder{}, err
+		}
+	}
+	if msg.IovLen != 0 {
+		buffers = make([]iovec, min(msg.IovLen, maxIovecs))
+		if err := f.readStruct(msg.Iov, buffers); err != nil {
+			return remainder{}, err
+		}
+	}
+	var rest remainder
+	var start uint64
+	for i, b := range buffers {
+		end := start + min(b.Len, maxTransfer-start)
+		if start <= r.Rax && r.Rax < end {
+			rest = remainder{first: iovec{b.Base + r.Rax - start, end - r.Rax}, iov: msg.Iov + uint64(i+1)*iovecSize}
+		} else if rest.first.Len > 0 && start < maxTransfer {
+			rest.more++
+		}
+		start = end
+	}
+	return rest, nil
+}
+
+// readTransfer finds out whether the stop has interrupted a transfer of th, or the remainder of one.
+func (f *Frozen) readTransfer(th *Thread) error {
+	r := th.Regs
+	if r.Cs != userCS {
+		return nil
+	}
+	end, err := f.leaveRemainder(&r)
+	if err != nil || shapeOf(&r) == noTransfer {
+		return err
+	}
+	rest, err := f.remainderOf(&r)
+	if err != nil {
+		return err
+	}
+	partial := false
+	if rest.first.Len > 0 {
+		if partial, err = f.movesAll(&r); err != nil {
+			return err
+		}
+	}
+	switch {
+	case !partial:
+		r.Orig_rax = ^uint64(0) // the result stands
+	case end != 0:
+		th.end = end
+	default:
+		th.end = f.endOf(th, &r, 0)
+	}
+	th.Regs, th.dirty = r, true
+	return nil
+}
+
+// movesAll reports whether the call of r, undisturbed, waits until it has moved all its bytes.
+func (f *Frozen) movesAll(r *kernel.Regs) (bool, error) {
+	if r.Orig_rax == unix.SYS_GETRANDOM {
+		return true, nil
+	}
+	kind, err := f.blockingKind(r.Rdi)
+	if err != nil {
+		return false, err
+	}
+	flags := r.R10
+	if shapeOf(r) == messageCall {
+		flags = r.Rdx
+	}
+	const never = unix.MSG_DONTWAIT | unix.MSG_OOB | unix.MSG_PEEK | unix.MSG_ERRQUEUE | unix.MSG_ZEROCOPY | unix.MSG_FASTOPEN
+	switch r.Orig_rax {
+	case unix.SYS_READ, unix.SYS_READV:
+		return kind == endlessDevice, nil
+	case unix.SYS_RECVFROM, unix.SYS_RECVMSG:
+		return kind == streamSocket && flags&(never|unix.MSG_WAITALL) == unix.MSG_WAITALL, nil
+	case unix.SYS_SENDTO, unix.SYS_SENDMSG:
+		return kind == streamSocket && flags&never == 0, nil
+	case unix.SYS_SENDFILE:
+		return kind == streamSocket, nil
+	case unix.SYS_PWRITEV2:
+		return kind != otherFile && r.R9&unix.RWF_NOWAIT == 0, nil
+	}
+	return kind != otherFile, nil
+}
+
+// fileKind sorts open files by how calls on them block.
+type fileKind int
+
+const (
+	otherFile fileKind = iota // also all that are non-blocking
+	pipeOrTerminal
+	streamSocket
+	endlessDevice // /dev/zero, /dev/random, /dev/urandom
+)
+
+// blockingKind returns the kind of descriptor fd of the process.
+func (f *Frozen) blockingKind(fd uint64) (fileKind, error) {
+	own, err := f.duplicate(int(int32(fd)))
+	if errors.Is(err, unix.EBADF) { // another thread has closed it
+		return otherFile, nil
+	} else if err != nil {
+		return otherFile, err
+	}
+	defer func() { _ = unix.Close(own) }() // a duplicate
+	var st unix.Stat_t
+	flags, err := unix.FcntlInt(uintptr(own), unix.F_GETFL, 0)
+	if err = errors.Join(err, unix.Fstat(own, &st)); err != nil || flags&unix.O_NONBLOCK != 0 {
+		return otherFile, err
+	}
+	switch st.Mode & unix.S_IFMT {
+	case unix.S_IFIFO:
+		return pipeOrTerminal, nil
+	case unix.S_IFSOCK:
+		if kind, err := unix.GetsockoptInt(own, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || kind == unix.SOCK_STREAM {
+			return streamSocket, err
+		}
+	case unix.S_IFCHR:
+		if st.Rdev == unix.Mkdev(1, 5) || st.Rdev == unix.Mkdev(1, 8) || st.Rdev == unix.Mkdev(1, 9) {
+			return endlessDevice, nil
+		}
+		if _, err := unix.IoctlGetTermios(own, unix.TCGETS); err == nil {
+			return pipeOrTerminal, nil
+		}
+	}
+	return otherFile, nil
+}
