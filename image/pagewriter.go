@@ -26,7 +26,7 @@ type Options struct {
 	// Modest leaves room on the disk for others: writing fails with ENOSPC before the
 	// disk is full.
 	Modest bool
-	// Memory is the limit that a modest writer respects on an in-memory file system; nil for none.
+	// Memory is the limit that the writer respects on an in-memory file system; nil for none.
 	Memory Memory
 }
 
@@ -97,6 +97,7 @@ func (p *PageWriter) Write(addr uint64, data []byte) error {
 	}
 	for len(data) > 0 && p.err == nil {
 		n, zero := span(data)
+		p.w.due.Add(-int64(n))
 		if zero {
 			p.WriteZero(addr, n/pageSize)
 		} else {
@@ -219,8 +220,11 @@ func (p *PageWriter) flush() {
 		return
 	}
 	err := p.w.step.before("write " + p.part.name())
+	if err == nil {
+		err = p.w.roomInMemory(p.end - p.off)
+	}
 	if err == nil && p.w.opts.Modest {
-		err = room(p.f.File, p.end-p.off, p.w.opts.Memory)
+		err = room(p.f.File, p.end-p.off, nil)
 	}
 	if err != nil {
 		p.err = err

@@ -77,7 +77,7 @@ func bounds(f *os.File, memory Memory) ([]bound, error) {
 		return nil, fmt.Errorf("free space: %w", err)
 	}
 	var all []bound
-	if memory != nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC) {
+	if memory != nil && inMemory(&fs) {
 		left, size, err := memory()
 		if err != nil {
 			return nil, fmt.Errorf("free memory, of which images take some here: %w", err)
@@ -104,6 +104,44 @@ func room(f *os.File, more int64, memory Memory) error {
 		}
 	}
 	return nil
+}
+
+func inMemory(fs *unix.Statfs_t) bool {
+	return fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC
+}
+
+// InMemory reports whether the directory is known to be on a file system in memory.
+func (d *JobDir) InMemory() bool {
+	var fs unix.Statfs_t
+	return unix.Fstatfs(int(d.dir.Fd()), &fs) == nil && inMemory(&fs)
+}
+
+// Reserve announces how many bytes of pages will be written. On a file system in memory, it and every
+// write fail unless Options.Memory has room for all that is still to come. So an image that cannot be
+// completed does not fill the memory first, even if others are written at the same time. The size of
+// compressed pages is not known ahead; they are checked write by write.
+//
+// Expected errors: ENOSPC; those of fstatfs(2) and of Options.Memory.
+func (w *Writer) Reserve(bytes int64) error {
+	if w.opts.Compression == CompressNone {
+		w.due.Store(bytes)
+	}
+	return w.roomInMemory(0)
+}
+
+// roomInMemory checks that Options.Memory has room for a write of more bytes, and for those still to come.
+func (w *Writer) roomInMemory(more int64) error {
+	if w.opts.Memory == nil {
+		return nil
+	}
+	need := uint64(more + max(0, w.due.Load())) //nolint:gosec // positive
+	all, err := bounds(w.dir, w.opts.Memory)
+	for _, b := range all {
+		if free := b.free - min(b.free, lowWater(b.size)); errors.Is(b.full, errMemory) && free < need {
+			return fmt.Errorf("the image is stored in memory, needs %d MB more and may take %d (use a directory on a disk): %w", need>>20, free>>20, b.full)
+		}
+	}
+	return err
 }
 
 // Space is what a node has for images, in bytes.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -26,7 +27,8 @@ type Writer struct {
 	tmp    string
 	name   string
 
-	base *Reader // image that pages are taken over from; nil for none
+	base *Reader      // image that pages are taken over from; nil for none
+	due  atomic.Int64 // bytes of Reserve that are still to come
 
 	mu    sync.Mutex
 	files map[string]job.File // also those shared with base

@@ -63,6 +63,10 @@ type Config struct {
 	// after a recovery it looks as if the server had closed it. With Streams, see stream.Within.
 	Servers bool
 
+	// ImagesInMemory says that images and replicas are stored on a file system in memory: copies leave
+	// room for them.
+	ImagesInMemory bool
+
 	// Fatal has ranks that are frozen die with this process, instead of running on.
 	Fatal bool
 

@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"path"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,6 +12,7 @@ import (
 // every time, but mounts, memberships and limits only once in gaugeKeeps. Safe for concurrent use.
 type gauge struct {
 	fs.FS
+	share atomic.Pointer[share] // set while a capture shares the memory with others
 
 	mu    sync.Mutex // guards below
 	since time.Time
@@ -38,7 +40,7 @@ func (g *gauge) available(pids ...int) int64 {
 	if err != nil {
 		return 0
 	}
-	return max(0, left)
+	return g.share.Load().of(max(0, left))
 }
 
 // forget has the next look read all files.

@@ -103,6 +103,17 @@ func (o *object) unchanged(before *object) []kernel.Range {
 	return same
 }
 
+// bytes returns how much of the memory of snap has to be written.
+func (inc increment) bytes(snap *snapshot) (sum int64) {
+	for _, c := range snap.procs {
+		sum += c.pages.bytes() - total(inc.same[c.pid])
+	}
+	for i, o := range snap.objects {
+		sum += o.pages.bytes() - total(inc.objects[i+1])
+	}
+	return sum
+}
+
 // begin starts the image, based on the committed epoch's image if that is available here. Call release
 // once the image is written.
 func (inc increment) begin(dir *image.JobDir, id image.Identity, o image.Options) (w *image.Writer, release func() error, err error) {

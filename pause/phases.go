@@ -114,6 +114,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	}
 	r.Bytes = residentOf(p.group.pids())
 	p.tentative = newSnapshot(e.Epoch)
+	p.tentative.resident, p.tentative.claim = r.Bytes, p.claimMemory(r.Bytes)
 	return nil
 }
 
@@ -141,14 +142,13 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	snap := p.tentative
 	obs := &obstacles{retry: true}
 	procs := p.group.list()
-	p.group.gauge.forget() // a checkpoint goes by the limits of this moment
-	snap.lean = p.cfg.Backing != BackingDisk && (p.thrift.left > 0 || !p.group.copiesFit())
-	if p.cfg.Backing != BackingCopy || snap.lean {
-		begin := time.Now()
-		if err := p.group.askReapers(ctx); err != nil {
-			return err
-		}
-		r.TimesMS["reapers"] = ms(time.Since(begin))
+	done, err := p.reserve(snap)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if err := p.planCopies(ctx, r); err != nil {
+		return err
 	}
 	snap.procs = make([]*captured, len(procs))
 	var eg errgroup.Group
@@ -209,6 +209,22 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		r.Marks = p.inventory.set.Marks()
 	}
 	return nil
+}
+
+// planCopies decides whether the tentative epoch has room for copies, and which processes can be forked.
+func (p *Pod) planCopies(ctx context.Context, r *Report) error {
+	snap := p.tentative
+	snap.lean = p.cfg.Backing != BackingDisk && (p.thrift.left > 0 || !p.group.copiesFit())
+	if snap.lean && p.cfg.ImagesInMemory {
+		p.group.dropSpares()
+	}
+	if p.cfg.Backing == BackingCopy && !snap.lean {
+		return nil
+	}
+	begin := time.Now()
+	err := p.group.askReapers(ctx)
+	r.TimesMS["reapers"] = ms(time.Since(begin))
+	return err
 }
 
 // captureOne starts the copy of a process' memory and describes it meanwhile.

@@ -47,18 +47,14 @@ func (g *group) crowds(due int64) (_ bool, again time.Duration) {
 }
 
 // copiesFit reports whether all processes and what they share can be copied within half of the available memory, and the
-// copies would not have to be freed as soon as they are made.
+// copies would not have to be freed as soon as they are made. Images that are stored in memory come first.
 func (g *group) copiesFit() bool {
 	pids := g.pids()
-	more := residentOf(pids)
-	more += more / 8 // as in makeBuffer
+	resident := residentOf(pids)
+	more := g.copyMemory(resident)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, b := range g.spares {
-		more -= int64(len(b.mem))
-	}
-	more = max(0, more)
-	available := g.available(pids...)
+	available := g.available(pids...) - g.cfg.imageMemory(resident)
 	crowds, _ := pressure(g.inUse+more, available-more, 1)
 	return more <= available/2 && !crowds
 }

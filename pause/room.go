@@ -13,34 +13,48 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory returns what is available to us, as an image.Memory: size is the machine's memory, or the
-// limit of a control group that would be reached first.
+// Memory returns what is available for images, as an image.Memory: size is the machine's memory, or the
+// limit of a control group that would be reached first. An image cannot be freed when the ranks grow,
+// so an eighth of size, 256 MB at most, is left to them.
 //
 // Expected errors: those of /proc and of the control groups.
 func Memory() (left, size int64, err error) {
 	left, size, err = availableIn(os.DirFS("/"), nil)
-	return max(0, left), size, err
+	return max(0, left-min(size/8, headroom)), size, err
 }
 
 // noLimit is the room in a group without a limit. It is also what version 1 groups report when they
 // have no limit.
 const noLimit = math.MaxInt64 &^ 0xfff
 
-// availableIn is Memory that also considers the groups of pids and reads its files below root.
-func availableIn(root fs.FS, pids []int) (least, size int64, err error) {
+// availableIn returns what is left to us and to pids, and of what limit. It reads its files below root.
+func availableIn(root fs.FS, pids []int) (left, size int64, err error) {
+	limit, err := tightest(root, pids, false)
+	return limit.left, limit.size, err
+}
+
+// memoryLimit is the memory of the machine or of a control group, in bytes.
+type memoryLimit struct {
+	left, size int64
+	dir        string // stands for it in claims; without the leading slash
+}
+
+// tightest returns the limit that leaves the least to us and to pids. With hard, what is left is counted
+// until the kernel kills a process, not until it slows one down by writing back or swapping.
+func tightest(root fs.FS, pids []int, hard bool) (memoryLimit, error) {
 	text, err := fs.ReadFile(root, "proc/meminfo")
 	if err != nil {
-		return 0, 0, err
+		return memoryLimit{}, err
 	}
-	least, ok := counted(text, "MemAvailable:")
+	free, ok := counted(text, "MemAvailable:")
 	size, known := counted(text, "MemTotal:")
 	if !ok || !known {
-		return 0, 0, errors.New("/proc/meminfo does not tell what is available")
+		return memoryLimit{}, errors.New("/proc/meminfo does not tell what is available")
 	}
-	least, size = least<<10, size<<10 // kB
+	least := memoryLimit{left: free << 10, size: size << 10, dir: "dev"} // kB
 	mounts, err := fs.ReadFile(root, "proc/self/mountinfo")
 	if err != nil {
-		return 0, 0, err
+		return memoryLimit{}, err
 	}
 	procs := []string{"self"}
 	for _, pid := range pids {
@@ -53,7 +67,7 @@ func availableIn(root fs.FS, pids []int) (least, size int64, err error) {
 			continue // it has ended
 		}
 		if err != nil {
-			return 0, 0, err
+			return memoryLimit{}, err
 		}
 		if seen[string(groups)] { // most processes are in the same groups
 			continue
@@ -62,12 +76,12 @@ func availableIn(root fs.FS, pids []int) (least, size int64, err error) {
 		for _, g := range memoryGroups(string(mounts), string(groups)) {
 			for dir := g.dir; !seen[dir]; dir = path.Dir(dir) {
 				seen[dir] = true
-				room, limit, err := g.room(root, dir)
+				room, limit, err := g.room(root, dir, hard)
 				if err != nil {
-					return 0, 0, err
+					return memoryLimit{}, err
 				}
-				if room < least {
-					least, size = room, limit
+				if room <= least.left {
+					least = memoryLimit{left: room, size: limit, dir: dir}
 				}
 				if dir == g.top {
 					break
@@ -75,7 +89,10 @@ func availableIn(root fs.FS, pids []int) (least, size int64, err error) {
 			}
 		}
 	}
-	return least, size, nil
+	if swap, _ := counted(text, "SwapFree:"); hard {
+		least.left += swap << 10
+	}
+	return least, nil
 }
 
 // memoryGroup is a control group that may limit memory. Source: cgroups(7).
@@ -124,10 +141,15 @@ func below(group, mounted string) string {
 
 // room returns what the lowest limit of the group in dir leaves, and that limit. The page cache can be
 // reclaimed, so it does not count as used, except for pages that are still to be written back.
-func (g *memoryGroup) room(root fs.FS, dir string) (left, limit int64, err error) {
+// hard is as for tightest.
+func (g *memoryGroup) room(root fs.FS, dir string, hard bool) (left, limit int64, err error) {
 	limits, usage, files := []string{"memory.limit_in_bytes"}, "memory.usage_in_bytes", "total_"
 	if g.unified {
 		limits, usage, files = []string{"memory.max", "memory.high"}, "memory.current", ""
+	}
+	unwritten := g.unwritten()
+	if hard {
+		limits, unwritten = limits[:1], nil
 	}
 	limit = noLimit
 	for _, name := range limits {
@@ -155,7 +177,7 @@ func (g *memoryGroup) room(root fs.FS, dir string) (left, limit int64, err error
 		n, _ := counted(stat, files+key) // what is not reported counts as used
 		used -= n
 	}
-	for _, key := range g.unwritten() {
+	for _, key := range unwritten {
 		n, _ := counted(stat, key)
 		used += n
 	}

@@ -22,6 +22,9 @@ const (
 
 // snapshot is the state of all processes of a pod at an epoch.
 type snapshot struct {
+	resident int64  // bytes that the processes had at the freeze
+	claim    *claim // until it is written; may be nil
+
 	epoch   job.Epoch
 	procs   []*captured
 	descs   []image.Description
@@ -93,6 +96,7 @@ func (s *snapshot) release(g *group) {
 	s.endForks()
 	s.letGo(true)
 	s.brake.release()
+	s.claim.release()
 	free := func() {
 		for _, c := range s.procs {
 			if c.pages == nil {

@@ -32,6 +32,7 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 	}
 	context.AfterFunc(ctx, func() { p.stopWaiting(snap, true) }) // store may hang with the disk
 	written, err := p.store(ctx, snap, x, dir, o)
+	snap.claim.release()
 	var r *image.Reader // of an image that will stand in for memory, or may have to before a brake ends
 	if err == nil && (p.cfg.Backing == BackingDisk || snap.lean || slices.ContainsFunc(snap.contents(), isSource)) {
 		r, err = p.open(dir, epoch, p.cfg.Pod)
@@ -132,6 +133,9 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 		}
 		err = errors.Join(err, release())
 	}()
+	if err := w.Reserve(inc.bytes(s)); err != nil {
+		return job.Written{}, err
+	}
 	eg, ectx := errgroup.WithContext(ctx)
 	eg.SetLimit(2) // the ranks need the cores
 	eg.Go(func() error { return files.inputs.record(ectx, &cfg, s.tree(), m, w) })

@@ -153,6 +153,7 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 		return err
 	}
 	begin := time.Now()
+	o.Memory = pause.Memory
 	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state})
 	c.WriteMS = msSince(begin)
 	if err != nil {

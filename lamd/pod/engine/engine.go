@@ -114,7 +114,7 @@ func New(cfg Config) (*Engine, error) {
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Lingered: cfg.Lingered,
-			Undone: cfg.Undone, Permit: cfg.permit, Removed: journal.Removed,
+			Undone: cfg.Undone, Permit: cfg.permit, Removed: journal.Removed, ImagesInMemory: images.InMemory(),
 			KeepInputs: true, Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		}),

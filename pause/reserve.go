@@ -1,0 +1,92 @@
+package pause
+
+import (
+	"fmt"
+
+	"github.com/lampause/lampause/job"
+)
+
+// A checkpoint claims its memory at the freeze, and reads the claims of others before it copies or forks
+// anything. All pods of a job are frozen by then, so none counts on memory that another is about to take.
+
+// claimMemory claims the most that a checkpoint of resident bytes can take. It returns nil if the
+// limits cannot be read or locked.
+func (p *Pod) claimMemory(resident int64) *claim {
+	g := p.group
+	g.gauge.forget()                               // a checkpoint goes by the limits of this moment
+	need := resident + p.cfg.imageMemory(resident) // a fork may double every page
+	if p.cfg.Backing != BackingDisk {
+		need += g.copyMemory(resident)
+	}
+	var c *claim
+	limit, err := tightest(g.gauge, g.pids(), false)
+	if err == nil {
+		c, err = newClaim("/"+limit.dir, need)
+	}
+	if err != nil {
+		p.cfg.Log.Warn().Err(err).Msg("other checkpoints on this machine cannot see what memory this one takes")
+	}
+	return c
+}
+
+// imageMemory estimates the memory for the image of resident bytes, and for a replica from another node.
+func (c *Config) imageMemory(resident int64) int64 {
+	if c.ImagesInMemory {
+		return 2 * resident
+	}
+	return 0
+}
+
+// copyMemory returns what a copy of resident bytes takes beyond the spare buffers.
+func (g *group) copyMemory(resident int64) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	more := resident + resident/8 // as in makeBuffer
+	for _, b := range g.spares {
+		more -= int64(len(b.mem))
+	}
+	return max(0, more)
+}
+
+// reserve restricts the capture of snap to its share of the free memory, until done is called.
+//
+// Expected errors: *Refusal, if not even the buffers for writing an image have room.
+func (p *Pod) reserve(snap *snapshot) (done func(), err error) {
+	g := p.group
+	n, others, err := snap.claim.others()
+	if err != nil {
+		return nil, fmt.Errorf("read what memory other checkpoints take: %w", err)
+	}
+	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.pids()))
+	// Where the limits cannot be read, the gauge allows no copy.
+	if limit, err := tightest(g.gauge, nil, true); err == nil && limit.left+p.Copies() < need {
+		return nil, &Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(
+			"too little memory is left for a checkpoint: it needs %s, and %s of %s are free; ask for more memory",
+			job.SizeText(need), job.SizeText(max(0, limit.left)), job.SizeText(limit.size))}}
+	}
+	if n > 0 {
+		g.gauge.share.Store(&share{own: snap.claim.bytes, others: others})
+	}
+	return func() { g.gauge.share.Store(nil) }, nil
+}
+
+// mostWriters bounds the other checkpoints whose buffers count: any user can lock a directory, and that
+// must not stop the checkpoints of a job that has room.
+const mostWriters = 7
+
+// writeMemory is what the leanest checkpoint takes: read buffers, page tables, checksums and a manifest.
+func writeMemory(resident int64, procs int) int64 {
+	return min(resident, int64(min(procs, 2))*2*sourceBytes) + resident/256 + 4<<20
+}
+
+// share has the bytes that concurrent checkpoints have claimed.
+type share struct{ own, others int64 }
+
+// of returns our part of the free bytes: what the others leave, or a part in proportion to the claims,
+// and always a little for small objects that must be copied. s is nil for a checkpoint that is alone.
+func (s *share) of(free int64) int64 {
+	if s == nil {
+		return free
+	}
+	return max(free-s.others, int64(float64(free)*float64(s.own)/float64(s.own+s.others)), free/16)
+}

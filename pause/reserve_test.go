@@ -1,0 +1,118 @@
+package pause
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+)
+
+// limitedTo returns the files of a machine on which our control group has free bytes left.
+func limitedTo(t *testing.T, free int64) fstest.MapFS {
+	t.Helper()
+	dir, all := t.TempDir(), fstest.MapFS{}
+	for name, text := range map[string]string{
+		"/proc/meminfo":         "MemTotal: 99000000 kB\nMemAvailable: 90000000 kB\n",
+		"/proc/self/mountinfo":  "1 1 0:1 / " + dir + " rw - cgroup2 none rw\n",
+		"/proc/self/cgroup":     "0::/\n",
+		dir + "/memory.max":     fmt.Sprint(1<<30 + free),
+		dir + "/memory.current": fmt.Sprint(1 << 30),
+		dir + "/memory.stat":    "",
+	} {
+		all[name[1:]] = &fstest.MapFile{Data: []byte(text)}
+	}
+	return all
+}
+
+// TestPodsShareMemory: there is room for the copy of one pod, but not for those of three at once, nor
+// for a copy beside images in memory.
+func TestPodsShareMemory(t *testing.T) {
+	limit, exe := limitedTo(t, 72<<20), build(t, "big")
+	for _, c := range []struct {
+		pods           int
+		inMemory, lean bool
+	}{{pods: 3, lean: true}, {pods: 1}, {pods: 1, inMemory: true, lean: true}} {
+		var pods []*Pod
+		for range c.pods {
+			pod, _ := newPodBacked(t, nil, BackingCopy, start(t, exe, "16", "0"))
+			pod.group.gauge.FS, pod.cfg.ImagesInMemory, pod.group.cfg.ImagesInMemory = limit, c.inMemory, c.inMemory
+			pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
+			if _, err := pod.Freeze(testCtx(t), 1); err != nil {
+				t.Fatal(err)
+			}
+			pods = append(pods, pod)
+		}
+		for _, pod := range pods {
+			if _, err := pod.CaptureSend(testCtx(t), 1); err != nil || (pod.Copies() < 16<<20) != c.lean {
+				t.Errorf("%+v: copies take %d bytes: %v", c, pod.Copies(), err)
+			}
+		}
+		for _, pod := range pods { // which withdraws the claims
+			if err := pod.Abandon(testCtx(t), 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// TestSkippedWithoutMemory: a checkpoint whose buffers have no room takes nothing, and says why.
+func TestSkippedWithoutMemory(t *testing.T) {
+	p := start(t, build(t, "big"), "16", "0")
+	pod, dir := newPod(t, nil, p)
+	pod.group.gauge.FS = limitedTo(t, 8<<20)
+	var no *Refusal
+	if _, err := capture(testCtx(t), pod, 1); !errors.As(err, &no) || !no.Retry || !strings.Contains(err.Error(), "ask for more memory") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	if forks := copies(t, p); len(forks) > 0 || pod.Copies() > 0 {
+		t.Errorf("it took the forks %v and %d bytes", forks, pod.Copies())
+	}
+	if err := pod.Abandon(testCtx(t), 1); err != nil {
+		t.Fatal(err)
+	}
+	runsFree(t, p.pid(), "after the refusal")
+	pod.group.gauge.FS = limitedTo(t, 1<<30)
+	checkpoint(t, pod, dir, 2)
+}
+
+// TestImageInMemory: an image on tmpfs stops as soon as its rest has no room, although the next write has.
+func TestImageInMemory(t *testing.T) {
+	top, err := os.MkdirTemp("/dev/shm", "lam-test")
+	if err != nil {
+		t.Skipf("no file system in memory: %v", err)
+	}
+	dir, err := image.OpenJob(top, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = errors.Join(dir.Close(), os.RemoveAll(top)) })
+	if !dir.InMemory() {
+		t.Skip("/dev/shm is not in memory")
+	}
+	pod, _ := newPodBacked(t, nil, BackingCopy, start(t, build(t, "big"), "24", "0"))
+	if _, err := capture(testCtx(t), pod, 1); err != nil {
+		t.Fatal(err)
+	}
+	const never = 1000
+	for _, shortFrom := range []int{1, 3, never} {
+		checks := 0
+		memory := func() (left, size int64, err error) {
+			if checks++; checks >= shortFrom {
+				return 20 << 20, 100 << 20, nil
+			}
+			return 32 << 20, 100 << 20, nil
+		}
+		_, err := pod.Write(testCtx(t), 1, dir, image.Options{Memory: memory}, Extra{})
+		if shortFrom == never && err != nil || shortFrom != never && (!errors.Is(err, unix.ENOSPC) || checks != shortFrom) {
+			t.Errorf("memory is short from check %d on: after %d checks: %v", shortFrom, checks, err)
+		}
+	}
+}
