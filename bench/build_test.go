@@ -20,12 +20,15 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "ft.S", "cg.W", "mg.W", "is.W"}
+	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "ft.S"}
+	if !tier.Sampled() {
+		programs = append(programs, "cg.W", "mg.W", "is.W")
+	}
 	if err := Build(ctx, dir, programs...); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range programs {
-		for _, ranks := range []string{"1", "2", "4"} {
+		for _, ranks := range tier.Pick([]string{"1", "2", "4"}, []string{"1", "2"}) {
 			t.Run(name+"/"+ranks, func(t *testing.T) {
 				first := hydra(ctx, t, ranks, filepath.Join(dir, name))
 				if !strings.Contains(first, "VERIFICATION SUCCESSFUL") {
@@ -56,7 +59,7 @@ func TestApplicationsVerifyUnderHydra(t *testing.T) {
 				t.Fatal(err)
 			}
 			said := map[string]string{}
-			for _, ranks := range []string{"1", "2", "2", "4"} {
+			for _, ranks := range tier.Pick([]string{"1", "2", "2", "4"}, []string{"2", "2"}) {
 				out := Digits(hydra(ctx, t, ranks, filepath.Join(dir, name)))
 				if !strings.Contains(out, name+" VERIFICATION SUCCESSFUL") {
 					t.Errorf("no verification in\n%s", out)

@@ -31,7 +31,7 @@ func fullCheck(d *JobDir, id Identity) error {
 func TestCorruptions(t *testing.T) {
 	tier.Engine(t)
 	n := 10000
-	if testing.Short() {
+	if testing.Short() || tier.Sampled() {
 		n = 500
 	}
 	for _, o := range []Options{{}, {Compression: CompressS2}} {

@@ -250,7 +250,7 @@ func nextEpoch(d *JobDir, m model) (job.Written, error) {
 func TestSharedCorruptions(t *testing.T) {
 	tier.Engine(t)
 	n := 1000
-	if testing.Short() {
+	if testing.Short() || tier.Sampled() {
 		n = 300
 	}
 	d := testDir(t)

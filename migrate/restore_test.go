@@ -301,7 +301,7 @@ func TestFailEveryCall(t *testing.T) {
 	dir := captured(t, out, "step 2 ", args...)
 	n := namespace(t)
 	kinds := map[string]int{}
-	stride := int64(1)
+	stride := tier.Pick[int64](1, 3)
 	if testing.Short() {
 		stride = 13
 	}

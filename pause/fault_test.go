@@ -177,7 +177,7 @@ func TestRollbackFaults(t *testing.T) {
 	exe := build(t, "mix")
 	const steps = "600"
 	want := reference(t, exe, steps)
-	stride := 2
+	stride := tier.Pick(2, 7)
 	if os.Getenv("LAM_TEST_LONG") != "" {
 		stride = 1
 	}

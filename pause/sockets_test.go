@@ -70,7 +70,7 @@ func picks(count int) []int {
 	var out []int
 	step := 1
 	if os.Getenv("LAM_TEST_LONG") == "" {
-		step = max(1, count/3)
+		step = max(1, tier.Pick(count/3, count))
 	}
 	for n := 1; n <= count; n += step {
 		out = append(out, n)

@@ -22,7 +22,7 @@ import (
 func TestRandomHistories(t *testing.T) {
 	tier.Cluster(t)
 	seeds := 2000
-	if testing.Short() {
+	if testing.Short() || tier.Sampled() {
 		seeds = 300
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))

@@ -130,6 +130,8 @@ func runScripts(t *testing.T, dir, bin, path, uid string) {
 			switch name {
 			case "demo":
 				return uid != "" || os.Getuid() != 0, nil
+			case "sampled":
+				return tier.Sampled(), nil
 			case "two-cores":
 				return runtime.GOMAXPROCS(0) >= 2, nil
 			case "mpich":

@@ -47,6 +47,9 @@ func TestOwnLaunchers(t *testing.T) {
 		c := boot(t, u, 2, 1)
 		c.buildOpenMPI("testdata/spawn.c", "../../examples/ring.c", "../../examples/window.c")
 		for _, k := range cases {
+			if tier.Sampled() && slices.Contains([]string{"ring", "spawn", "window", "no MPI"}, k.name) {
+				continue // the sample is the applications and hydra
+			}
 			t.Run(k.name, func(t *testing.T) { k.run(t, c, 500*time.Millisecond, 4*time.Minute) })
 		}
 		t.Run("ssh", func(t *testing.T) { loseSSH(t, c) })

@@ -16,6 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 )
 
@@ -86,7 +87,7 @@ func inClusters(t *testing.T, f func(t *testing.T), everybody bool) {
 	progtest.NeedMPI(t)
 	uids := []int{os.Getuid()}
 	if os.Getuid() == 0 && everybody {
-		uids = append(uids, 1500)
+		uids = tier.Pick([]int{0, 1500}, []int{1500}) // root has the tests of inOneCluster
 	}
 	bin := reachable(t)
 	for _, uid := range uids {

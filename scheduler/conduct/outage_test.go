@@ -15,7 +15,7 @@ import (
 // no other.
 func TestOutage(t *testing.T) {
 	tier.Cluster(t)
-	seeds := uint64(600)
+	seeds := tier.Pick[uint64](600, 150)
 	if testing.Short() {
 		seeds = 100
 	}

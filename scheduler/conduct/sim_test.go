@@ -149,7 +149,7 @@ func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	seeds := *seedsFlag
 	if seeds == 0 {
-		seeds = 1000
+		seeds = tier.Pick[uint64](1000, 300)
 		if os.Getenv("LAM_TEST_LONG") != "" {
 			seeds = 3000
 		}

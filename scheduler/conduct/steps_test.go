@@ -132,7 +132,7 @@ func TestSecondFaultAtEveryStep(t *testing.T) {
 	for name, fault := range second {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for n := 1; n < 200; n++ {
+			for n := 1; n < 200; n += tier.Pick(1, 3) {
 				if err := strikeTwice(n, fault, nil); err != nil {
 					var trace strings.Builder
 					_ = strikeTwice(n, fault, &trace)

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // The marks of package tier. Tests marked final are the end of the quick tier.
@@ -26,6 +28,21 @@ var oneUser = []string{
 	"cmd/lam", "internal/e2e", "lamd/local", "lamd/nodelink", "lamd/pod",
 	"bench/eval", "bench/report", "bench/scale", "internal/check/compat", "internal/check/runtiers", "internal/policy",
 	"membership", "membership/tree", "scheduler", "scheduler/conduct",
+}
+
+// onceInSample are slow tests that a sampled run does not repeat as an ordinary user: sweeps of faults
+// and of real programs. That user still takes every fixture through checkpoint, rollback and restart.
+var onceInSample = map[string][]string{
+	"image":   {"TestCorruptions", "TestSharedCorruptions"},
+	"journal": {"TestKilledAnywhere"},
+	"internal/cli/proctool": {
+		"TestCheckpointFaults", "TestRollbackFaults", "TestRestartFaults", "TestImagesOfTheReleaseBefore",
+		"TestForeignPrograms", "TestForeignServersRollback", "TestFilesOfHabits",
+	},
+	"pause": {
+		"TestCheckpointFaults", "TestSignalFaults", "TestObjectFaults", "TestLoadFaults",
+		"TestSocketCheckpointFaults", "TestSocketRollbackFaults", "TestNoLeak",
+	},
 }
 
 // batch is one `go test` of one package.
@@ -77,6 +94,9 @@ func (all inventory) stages(asUser bool, marks ...string) []stage {
 		b := batch{dir: dir, tier: marks[0], asUser: asUser}
 		for _, mark := range marks {
 			b.tests = append(b.tests, all[dir][mark]...)
+		}
+		if asUser && tier.Sampled() {
+			b.tests = slices.DeleteFunc(b.tests, func(test string) bool { return slices.Contains(onceInSample[dir], test) })
 		}
 		switch {
 		case len(b.tests) == 0, asUser && slices.Contains(oneUser, dir):

@@ -70,7 +70,16 @@ func TestPlan(t *testing.T) {
 }
 
 // The tiers together run each test of this module once, and those of the engine as an ordinary user, too.
+// A sample leaves out only the second run of the tests that plan.go names.
 func TestTiersCoverTheModule(t *testing.T) {
+	t.Setenv("LAM_TEST_SAMPLE", "")
+	wantCovered(t, nil)
+	t.Setenv("LAM_TEST_SAMPLE", "1")
+	wantCovered(t, onceInSample)
+}
+
+func wantCovered(t *testing.T, once map[string][]string) {
+	t.Helper()
 	all, err := scan(os.DirFS("../../.."))
 	if err != nil {
 		t.Fatal(err)
@@ -89,9 +98,16 @@ func TestTiersCoverTheModule(t *testing.T) {
 				if n := runs[dir+" "+test]; n != 1 {
 					t.Errorf("%s %s runs %d times", dir, test, n)
 				}
-				if tier == engine && runs[dir+" as user "+test] != 1 {
-					t.Errorf("%s %s does not run as an ordinary user", dir, test)
+				if n := runs[dir+" as user "+test]; tier == engine && (n == 1) == slices.Contains(once[dir], test) {
+					t.Errorf("%s %s runs %d times as an ordinary user", dir, test, n)
 				}
+			}
+		}
+	}
+	for dir, tests := range once {
+		for _, test := range tests {
+			if !slices.Contains(all[dir][engine], test) {
+				t.Errorf("plan.go names %s %s, which is not in the engine tier", dir, test)
 			}
 		}
 	}

@@ -27,6 +27,17 @@ func Site(t *testing.T) { t.Helper(); check(t, "site") }
 // Final marks a test of the quick tier that runs after all others.
 func Final(t *testing.T) { t.Helper(); check(t, "final") }
 
+// Sampled reports whether large matrices are cut to a fixed sample, as in CI: LAM_TEST_SAMPLE=1.
+func Sampled() bool { return os.Getenv("LAM_TEST_SAMPLE") == "1" }
+
+// Pick returns sample in a sampled run, and full otherwise.
+func Pick[T any](full, sample T) T {
+	if Sampled() {
+		return sample
+	}
+	return full
+}
+
 // check fails a test whose mark stands where runtiers does not look for it.
 func check(t *testing.T, name string) {
 	t.Helper()
