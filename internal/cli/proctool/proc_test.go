@@ -218,7 +218,6 @@ func fixtures() []fixture {
 		{name: "worker", args: []string{"4", "12", "8", "log"}},
 		{name: "tree", exit: 3},
 		{name: "unixpair"},
-		{name: "transfers"},
 		{name: "files"},
 		{name: "maps"},
 		{name: "signals"},
@@ -242,6 +241,7 @@ func fixtures() []fixture {
 		{name: "upgraded"},
 		{name: "watches"},
 		{name: "watches", args: []string{"files"}, files: "undo"},
+		{name: "transfers"},
 	}
 }
 

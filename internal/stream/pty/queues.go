@@ -238,7 +238,7 @@ func (p *pair) give(e *image.PtyEnd) (err error) {
 		if err := p.with(&plain); err != nil {
 			return err
 		}
-		if err := write(p.side, e.Output); err != nil {
+		if err := p.writeOutput(e.Output); err != nil {
 			return fmt.Errorf("output: %w", err)
 		}
 	}

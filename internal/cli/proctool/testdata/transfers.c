@@ -88,6 +88,7 @@ int main(int argc, char **argv) {
   need(write(file = memfd_create("data", 0), data, SIZE) == SIZE);
   EACH {
     t->got = malloc(SIZE);
+    if (t->over == TCP && argc == 1) t->over = UNIX; // a restart would have to wait for the addresses
     connect_ends(t->over, t->fd);
     need(!pthread_create(&t->thread, NULL, call, t));
   }
