@@ -68,6 +68,9 @@ const (
 	sampleCount = 62
 )
 
+// SummedWhole is the largest size of which SumFile reads every byte.
+const SummedWhole = wholeFile
+
 // errNotCached: the contents would have to be fetched from a disk.
 var errNotCached = errors.New("contents are not in memory")
 

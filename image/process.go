@@ -84,6 +84,7 @@ type Mapping struct {
 	AIO        *AIORing    `json:",omitempty"` // of kind aio
 	Grows      bool        // MAP_GROWSDOWN
 	Advice     []string    `json:",omitempty"` // VmFlags that matter: hg nh dd wf dc lo nr sl ...
+	ReadOnly   bool        `json:",omitempty"` // of kind shared-file: mprotect(2) cannot make it writable
 }
 
 // SharesFile reports whether the process has a shared mapping of a file that some selects and whose

@@ -45,6 +45,7 @@ func (p *parts) lacks(block, at, n int64) (i, end int64) {
 //
 // Expected errors: ErrOutside, and those of a look-up.
 func (j *Journal) NoteWrite(fd int, at, n int64) error {
+	j.writeOutside(fd, opWrite, at, n)
 	v, id, err := j.volumeOf(fd)
 	if err != nil {
 		return err
@@ -63,6 +64,7 @@ func (j *Journal) NoteWrite(fd int, at, n int64) error {
 //
 // Expected errors: as NoteWrite.
 func (j *Journal) NoteUnannounced(fd int) error {
+	j.writeOutside(fd, opBlind, 0, 0)
 	v, id, err := j.volumeOf(fd)
 	if err != nil || v.isKept(id, 0, ToEnd) {
 		return err

@@ -69,7 +69,12 @@ func (j *Journal) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 				all = append(all, c.Conflict)
 			}
 		}
+		outside, err := v.outsideConflicts(to)
+		if all = append(all, outside...); err != nil {
+			return nil, fmt.Errorf("journal: %w", err)
+		}
 	}
+	slices.SortStableFunc(all, func(a, b job.Conflict) int { return cmp.Compare(a.Path, b.Path) })
 	return slices.CompactFunc(all, func(a, b job.Conflict) bool { return a.Path == b.Path }), nil
 }
 

@@ -30,6 +30,9 @@ type epoch struct {
 
 	astray map[fileID]bool // directories that were not where this node took them to be
 
+	outside map[string]*outsideTally // by path
+	copied  int64                    // see mayCopy
+
 	untracked bool                   // the file tracked is missing
 	watches   map[fileID]*closeWatch // of the files that this node alone has open for writing
 }

@@ -53,7 +53,8 @@ type Journal struct {
 	found   bool    // opened by Find
 	last    *answer // result of the last Back
 
-	onConflict job.OnConflict // of the last RollBack
+	onConflict job.OnConflict  // of the last RollBack
+	settled    map[string]bool // likewise
 
 	// Calls hold mu for reading; operations that need all processes frozen hold it for writing.
 	mu       sync.RWMutex
@@ -83,6 +84,10 @@ type Writer struct {
 
 	Announced bool        // each write through it comes to NoteWrite
 	Mapped    func() bool // some process has the file in shared memory; asked only of large files. Nil: none has
+
+	Map    bool // a shared mapping that is writable or can be made so, not a descriptor
+	Imaged bool // that mapping is writable, and the engine keeps the contents of the file
+	Copy   bool // worth a longer checkpoint, if only a copy can keep it
 }
 
 // Open finds the place of the journals, or makes it: beside the directories, on the same
@@ -210,6 +215,13 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	if j.onConflict == job.ConflictRefuse {
 		if err := j.refuse(ctx, to, claim); err != nil {
 			return nil, err
+		}
+	}
+	j.settled = map[string]bool{}
+	for _, v := range j.volumes { // first: a playback would look like a change by somebody else
+		more, err := v.backOutside(ctx, to)
+		if notes = append(notes, more...); err != nil {
+			return notes, fmt.Errorf("journal: files outside of %s: %w", v.roots[0].path, err)
 		}
 	}
 	for _, v := range j.volumes {

@@ -108,10 +108,7 @@ func isEmpty(dir int, name string) bool {
 // written returns the paths of the writers' files on this volume, up to most.
 func (v *volume) written(writers []Writer, most int) (paths []string) {
 	for _, w := range writers {
-		p, err := readLink(unix.AT_FDCWD, w.File)
-		if err != nil {
-			p = w.File // no descriptor
-		}
+		p := w.path()
 		if v.covers(p) && !slices.Contains(paths, p) {
 			if paths = append(paths, p); len(paths) == most {
 				break

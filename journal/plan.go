@@ -28,7 +28,7 @@ type plan struct {
 func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
 	pl := &plan{
 		on:      on,
-		store:   aside.Store{Dir: v.j.cfg.asideDir(v.place.path), Limit: v.j.cfg.AsideLimit, Room: v.affords},
+		store:   *v.asideStore(),
 		writers: map[fileID]aside.Writer{}, paths: map[fileID]string{},
 	}
 	if on == job.ConflictSetAside {
@@ -223,4 +223,8 @@ func (pl *plan) report() []job.Note {
 		return pl.notes
 	}
 	return append(pl.notes, job.Notef(job.NoteInfo, "no copy was set aside of what the rollback discarded from %d of the job's files, first %v", len(pl.unkept), pl.unkept[0]))
+}
+
+func (v *volume) asideStore() *aside.Store {
+	return &aside.Store{Dir: v.j.cfg.asideDir(v.place.path), Limit: v.j.cfg.AsideLimit, Room: v.affords}
 }

@@ -113,7 +113,7 @@ func RecordStop(cfg Config) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
 	for _, v := range j.volumes {
-		if failed := v.recordStop(ctx); failed != nil && !vanished(failed) {
+		if failed := errors.Join(v.recordStop(ctx), v.recordOutsideStop()); failed != nil && !vanished(failed) {
 			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.place.path, failed))
 		}
 	}
@@ -201,10 +201,16 @@ func (was *stoppedFile) examine(v *volume, budget *int64) {
 // dropStop discards the record of a stop: the job runs again.
 func (v *volume) dropStop() error {
 	_ = unix.UtimesNanoAt(v.place.fd, counter, nil, 0) // its first heartbeat
-	if f, err := v.lookFresh(v.place.fd, stopDir); err != nil || f.id == nothing {
-		return err
+	for _, name := range []string{stopDir, outsideStop} {
+		f, err := v.lookFresh(v.place.fd, name)
+		if err == nil && f.id != nothing {
+			err = v.discard(v.place.fd, name)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return v.discard(v.place.fd, stopDir)
+	return nil
 }
 
 // readStop returns the record of the last stop, which is empty if the job has run since.

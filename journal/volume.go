@@ -68,6 +68,7 @@ type volume struct {
 	inUse atomic.Bool // programs run, as far as this process has seen
 	claim string      // link name of the last Back's claim, until Flush; guarded by Journal.mu
 	added tally
+	met   atomic.Int32 // calls of meetAppenders for a new file
 
 	easing      sync.Mutex // guards below; taken before mu
 	measured    *measured  // nil while there is plenty of room
@@ -284,7 +285,7 @@ func (v *volume) begin(ctx context.Context, n job.Epoch) error {
 	}
 	for _, name := range names {
 		// The claims stay, for nodes that missed them.
-		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, played) || strings.HasPrefix(name, recheck) {
+		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, played) || strings.HasPrefix(name, recheck) || name == outsideStop {
 			_ = v.j.disk.unlink(v.place.fd, name)
 		}
 	}
@@ -387,7 +388,7 @@ func (v *volume) drop(old func(job.Epoch) bool) error {
 			err = errors.Join(err, v.discard(v.place.fd, epochName(e)))
 		}
 	}
-	return err
+	return errors.Join(err, v.dropOutside(old))
 }
 
 // discard takes a file or directory away at once, to be removed when there is time.

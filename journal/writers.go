@@ -33,17 +33,21 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 		}
 	})
 	left := int64(allAtEpoch)
-	late := j.send(ctx, writers)
+	late, imaged := j.send(ctx, writers), map[string]bool{}
+	for _, w := range writers {
+		imaged[w.File] = w.Imaged
+	}
 	for i, w := range writers {
 		if err := ctx.Err(); err != nil {
 			return notes, err
 		}
+		j.holdOutside(w, late[i])
+		w.Imaged = imaged[w.path()]
 		if late[i] {
 			for _, v := range j.volumes {
 				v.e.untrack()
 			}
-			name, _ := readLink(unix.AT_FDCWD, w.File)
-			notes = append(notes, name+" is still on its way to the file server, which is slow: what is changed in place may stay")
+			notes = append(notes, w.path()+" is still on its way to the file server, which is slow: what is changed in place may stay")
 			continue
 		}
 		var note string
@@ -63,7 +67,7 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 
 func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 	fd, err := unix.Open(w.File, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err == unix.ESTALE {
+	if err == unix.ESTALE || w.Map && err != nil {
 		return "", nil // another node removed it
 	}
 	if err != nil {
@@ -106,10 +110,13 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 		}
 		if again || size <= min(largestAtEpoch, *left) {
 			*left -= size
-			return e.keepContents(s, f, largestAtEpoch)
+			return e.keepContents(s, f, j.cfg.Largest)
 		}
-		if e.shares(s, f) {
+		if w.Imaged || e.shares(s, f) {
 			return nil
+		}
+		if w.Copy && e.mayCopy(min(size, f.takes())) {
+			return e.keepContents(s, f, j.cfg.Largest)
 		}
 		if !w.Update {
 			return e.sample(s, f)
@@ -118,6 +125,28 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 		return e.note(record(losses, f.id), note)
 	}, s)
 	return note, err
+}
+
+// mayCopy takes bytes from what is copied at an epoch beyond the quick limits: a longer checkpoint is better than
+// a file that cannot be rolled back.
+func (e *epoch) mayCopy(bytes int64) bool {
+	most := e.v.j.cfg.Largest
+	if e.v.remote {
+		most /= 8
+	}
+	if e.copied+bytes > most {
+		return false
+	}
+	e.copied += bytes
+	return true
+}
+
+// path returns the name of the file.
+func (w *Writer) path() string {
+	if name, err := readLink(unix.AT_FDCWD, w.File); err == nil {
+		return name
+	}
+	return w.File // no descriptor
 }
 
 // send flushes this node's writes to files on a server, all in parallel, and reports which files

@@ -44,10 +44,14 @@ func (b *builder) newDescriptions() *process.Descriptions {
 	for i := range procs {
 		procs[i] = &b.m.Processes[i]
 	}
+	var guard process.Guard
+	if b.cfg.Guard != nil {
+		guard = b.cfg.Guard()
+	}
 	return &process.Descriptions{
 		Sys: b.cfg.Sys, Want: b.m.Descriptions, Procs: procs, Root: b.root, Files: b.cfg.Files,
 		Undone: func(path string) bool { return b.placed(path) || b.cfg.Undone != nil && b.cfg.Undone(path) },
-		Object: b.openObject, PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit,
+		Object: b.openObject, PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit, Guard: guard,
 	}
 }
 

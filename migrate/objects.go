@@ -121,7 +121,7 @@ func (b *builder) fillObject(ctx context.Context, f *os.File, id int, o *image.O
 			kept = append(kept, kernel.Range{Start: r.Addr, End: r.End()})
 		}
 	}
-	err = process.WriteObject(int(f.Fd()), o, b.cfg.Permit, kept, func(fn func(uint64, []byte) error) error {
+	err = b.newDescriptions().RestoreObject(int(f.Fd()), o, kept, func(fn func(uint64, []byte) error) error {
 		return pages.Each(ctx, b.cfg.Workers, func(r image.Run, data []byte) error {
 			if r.Zero {
 				return nil

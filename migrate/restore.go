@@ -35,7 +35,8 @@ type Config struct {
 	Files   job.FilePolicy
 	Undone  func(path string) bool // files that the caller has already restored; nil: none
 	Permit  process.Permit
-	Workers int // goroutines that store pages, per process; default 4
+	Guard   func() process.Guard // nil: the zero Guard
+	Workers int                  // goroutines that store pages, per process; default 4
 	// Fatal has processes that are not released yet die with this one, instead of running on.
 	Fatal bool
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 )
 
 // cover says which files are rolled back with a job: those below the working directories of its
@@ -59,7 +60,7 @@ func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
 			}
 		}
 	}
-	spec.FilesDirs = outermost(dirs)
+	spec.FilesDirs = journal.WithLinked(outermost(dirs), home)
 	if len(spec.FilesDirs) > 0 {
 		spec.FilesKey = cmp.Or(p.FilesKey, rand.Text())
 	}

@@ -83,6 +83,8 @@ type Config struct {
 	Undone func(path string) bool
 	// Permit is asked before a rollback writes to a file. After a refusal the ranks are lost.
 	Permit process.Permit
+	// Guard is asked in each rollback, before and after Undo. Nil: the zero Guard.
+	Guard func() process.Guard
 	// Undo restores those files. A rollback calls it after all checks that could refuse the rollback.
 	// After an error the ranks are lost. Nil: the files were restored beforehand.
 	Undo func(ctx context.Context) error

@@ -91,6 +91,7 @@ func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (priv
 		} else if v.Gone != nil {
 			p.orphaned = append(p.orphaned, readable(p.frozen, m.Range))
 		}
+		v.ReadOnly = v.Kind == image.MapSharedFile && !mayWrite(m)
 		c.image.Maps = append(c.image.Maps, v)
 		if process.IsPrivate(&v) {
 			private = append(private, m.Range)

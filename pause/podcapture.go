@@ -94,7 +94,8 @@ func (pc *podCapture) findObjects(ctx context.Context) (err error) {
 // addMapped gives a mapping its object, if its contents are shared and have to be kept.
 func (pc *podCapture) addMapped(v *image.Mapping) {
 	shm := v.Kind == image.MapSharedFile && shmPath(v.File.Path)
-	file := v.Kind == image.MapSharedFile && !shm && v.Prot&unix.PROT_WRITE != 0 && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify
+	writes := v.Prot&unix.PROT_WRITE != 0 || !v.ReadOnly && pc.cfg.Files == job.FilesSave
+	file := v.Kind == image.MapSharedFile && !shm && writes && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify
 	if v.Kind != image.MapObject && !shm && !file {
 		return
 	}

@@ -77,7 +77,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 		return -1, err
 	}
 	defer func() { err = errors.Join(err, unix.Close(fd)) }()
-	if err := o.rollBackFile(context.Background(), fd, nil); err != nil {
+	if err := o.rollBackFile(context.Background(), fd, pl.ours); err != nil {
 		return -1, err
 	}
 	if err := process.Seal(fd, &o.Object); err != nil {

@@ -60,6 +60,9 @@ func planFiles(snap *snapshot, jobs []*processRollback, live *fileTable, back *s
 		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, NowIs: snap.nowIs, Object: pl.openObjectOf, PID: pl.pidOf,
 		Note: pl.note, Bound: live.bound(), MakeWay: pl.makeWay, Permit: cfg.Permit,
 	}
+	if cfg.Guard != nil {
+		pl.ours.Guard = cfg.Guard()
+	}
 	holders := make([][]holder, len(snap.descs))
 	var first holder // stands in for those that are only in flight
 	for _, j := range jobs {

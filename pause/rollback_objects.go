@@ -30,7 +30,7 @@ func (rb *podRollback) rollBackObjects(ctx context.Context, pl *filePlan) (err e
 				rb.lost.all(rb.snap, fmt.Errorf("%s: %w", o.Name, err))
 			}
 		case o.Kind == image.ObjectMapped && rb.cfg.Files == job.FilesSave:
-			err = rb.rollBackKept(ctx, o)
+			err = rb.rollBackKept(ctx, pl, o)
 		}
 		if err != nil {
 			err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
@@ -72,7 +72,7 @@ func (rb *podRollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) e
 		return err
 	}
 	defer a.close()
-	return rb.rollBackObject(ctx, pl.snap.objects[id-1], a)
+	return rb.rollBackObject(ctx, pl, pl.snap.objects[id-1], a)
 }
 
 // openObject finds a way to write to object id through the descriptions that
@@ -122,9 +122,9 @@ func borrow(fd int) (*objectAccess, error) {
 }
 
 // rollBackObject puts the contents back to what they were.
-func (rb *podRollback) rollBackObject(ctx context.Context, o *object, a *objectAccess) error {
+func (rb *podRollback) rollBackObject(ctx context.Context, pl *filePlan, o *object, a *objectAccess) error {
 	if a.fd >= 0 {
-		return o.rollBackFile(ctx, a.fd, rb.cfg.Permit)
+		return o.rollBackFile(ctx, a.fd, pl.ours)
 	}
 	kept := kernel.Joined(o.pages.ranges())
 	now, err := a.data(ctx, o.Size)
@@ -164,10 +164,10 @@ func (a *objectAccess) compare(r kernel.Range, data []byte, why error) error {
 
 // rollBackFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
 // which is checked by comparing it.
-func (o *object) rollBackFile(ctx context.Context, fd int, may process.Permit) error {
+func (o *object) rollBackFile(ctx context.Context, fd int, x *process.Descriptions) error {
 	kept := kernel.Joined(o.pages.ranges())
 	each := func(fn func(uint64, []byte) error) error { return o.pages.each(ctx, 1, nil, fn) }
-	if err := process.WriteObject(fd, &o.Object, may, kept, each); err != nil {
+	if err := x.RestoreObject(fd, &o.Object, kept, each); err != nil {
 		if err := o.compareFile(ctx, fd, kept, err); err != nil {
 			return err
 		}

@@ -150,13 +150,13 @@ func openKept(root string, o *object, flags int) (*objectAccess, error) {
 }
 
 // rollBackKept restores a kept file that no process has open or mapped any more.
-func (rb *podRollback) rollBackKept(ctx context.Context, o *object) error {
+func (rb *podRollback) rollBackKept(ctx context.Context, pl *filePlan, o *object) error {
 	a, err := openKept(rb.snap.root(rb.group), o, unix.O_RDWR|unix.O_CREAT)
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	return rb.rollBackObject(ctx, o, a)
+	return rb.rollBackObject(ctx, pl, o, a)
 }
 
 // checkFiles refuses a rollback, before anything is changed, if a file of the epoch is gone, has lost
@@ -196,6 +196,15 @@ func (rb *podRollback) willBeBack(path string) bool {
 	return rb.cfg.Undo != nil && rb.cfg.Undone != nil && rb.cfg.Undone(path)
 }
 
+// settled reports whether the caller has already rolled the file at path back, or decided that it stays.
+func (rb *podRollback) settled(path string) bool {
+	if rb.cfg.Guard == nil {
+		return false
+	}
+	g := rb.cfg.Guard()
+	return g.Settles(path, rb.cfg.Undone != nil && rb.cfg.Undone(path))
+}
+
 // checkFile returns why the file of d prevents a rollback, or "". It was descriptor num of process pid
 // at the epoch.
 func (rb *podRollback) checkFile(pid, num int, d *image.Description) (why string, err error) {
@@ -213,7 +222,7 @@ func (rb *podRollback) checkFile(pid, num int, d *image.Description) (why string
 	}
 	f, writes := d.File, d.Flags&unix.O_ACCMODE != unix.O_RDONLY && d.File.Mode&unix.S_IFMT == unix.S_IFREG
 	switch {
-	case rb.cfg.Files == job.FilesSeek || !writes:
+	case rb.cfg.Files == job.FilesSeek || !writes || rb.settled(d.Path):
 		return "", nil
 	case rb.cfg.Files == job.FilesVerify && st.Size != f.Size:
 		return fmt.Sprintf("its length is %d, it was %d", st.Size, f.Size), nil
@@ -252,7 +261,9 @@ func (pl *filePlan) noteSince() {
 		if used[d] || !writes || o.stat.Mode&unix.S_IFMT != unix.S_IFREG || o.stat.Nlink == 0 || shmPath(o.link) || kept[o.link] || pl.undone(o.link) {
 			continue
 		}
-		pl.note(job.Notef(job.NoteFile, "%s was opened for writing since the epoch: what was written to it stays", o.link))
+		if pl.ours.Guard.Reports(o.link) {
+			pl.note(job.Notef(job.NoteFile, "%s was opened for writing since the epoch: what was written to it stays", o.link))
+		}
 	}
 }
 

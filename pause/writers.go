@@ -2,8 +2,10 @@ package pause
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -22,10 +24,13 @@ type Writer struct {
 	Leased bool   // has a lease that another open of the file would break
 
 	Lowest, Highest int // of the numbers that processes have for it; Lowest is -1 while it is in flight
+
+	Map    bool // a shared mapping of Path that is writable or can be made so, not a descriptor
+	Imaged bool // that mapping is writable, so the checkpoint has the contents of the file
 }
 
 // Writers lists the files that the ranks have open for writing, one for each time that they were
-// opened. Precondition: Freeze has succeeded, and the ranks are frozen.
+// opened, and those that they can write through a mapping. Precondition: Freeze has succeeded, and the ranks are frozen.
 func (p *Pod) Writers() ([]Writer, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,6 +59,33 @@ func (p *Pod) Writers() ([]Writer, error) {
 			w.PID, w.FD = st.Inner(), o.num
 		}
 		out = append(out, w)
+	}
+	mapped, err := p.group.mappedWriters()
+	return append(out, mapped...), err
+}
+
+// mayWrite reports whether a mapping is writable, or mprotect(2) can make it so.
+func mayWrite(m *proc.Map) bool { return m.Prot&unix.PROT_WRITE != 0 || m.HasFlag("mw") }
+
+// mappedWriters lists the files that can be written through a mapping, each once.
+func (g *group) mappedWriters() (out []Writer, err error) {
+	writable := map[string]bool{}
+	for _, q := range g.list() {
+		if q.frozen == nil {
+			continue
+		}
+		list, err := q.maps()
+		if err != nil {
+			return nil, err
+		}
+		for i := range list {
+			if m := &list[i]; m.Shared && !m.Gone && mayWrite(m) && strings.HasPrefix(m.Path, "/") && !strings.HasPrefix(m.Path, "/dev/") {
+				writable[m.Path] = writable[m.Path] || m.Prot&unix.PROT_WRITE != 0
+			}
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(writable)) {
+		out = append(out, Writer{Path: path, Update: true, Map: true, Imaged: writable[path]})
 	}
 	return out, nil
 }

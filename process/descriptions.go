@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
@@ -31,6 +32,7 @@ type Descriptions struct {
 	// Undone reports whether another component has already restored a file. Nil: no such files.
 	Undone func(path string) bool
 	Permit Permit
+	Guard  Guard
 
 	// NowIs is set for a rollback in place, where a path must lead to the very file of the epoch. It is
 	// told where the file of d is when that was restored, and so may be a new one. A restart accepts a copy.
@@ -47,8 +49,9 @@ type Descriptions struct {
 	// MakeWay makes live UDP sockets that are not kept release their addresses. Nil: there are none.
 	MakeWay func(udp *message.UDP) error
 
-	tables  []*table // since Install
-	sockets *sockets // between MakeAll and ResetAll
+	aside   *aside.Store // of Guard
+	tables  []*table     // since Install
+	sockets *sockets     // between MakeAll and ResetAll
 
 	fds     []int // 0: none
 	lent    []bool

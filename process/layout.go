@@ -196,7 +196,7 @@ func sourceOf(m *image.Mapping) (s source, ok bool) {
 	case m.Object != 0:
 		return source{object: m.Object}, true
 	case m.File != nil:
-		return source{path: m.File.Path, write: m.Shared}, true
+		return source{path: m.File.Path, write: m.Shared && !m.ReadOnly}, true
 	}
 	return s, false
 }

@@ -178,9 +178,13 @@ func MoveAway(root, name string, note func(job.Note)) error {
 	if err := unix.Lstat(root+name, &st); errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) {
 		return nil
 	}
-	if err := os.Rename(root+name, root+name+MovedSuffix); err != nil {
+	to := name + MovedSuffix
+	for n := 2; unix.Lstat(root+to, &st) == nil; n++ { // of an earlier rollback
+		to = fmt.Sprint(name, MovedSuffix, "-", n)
+	}
+	if err := os.Rename(root+name, root+to); err != nil {
 		return err
 	}
-	note(job.Notef(job.NoteInfo, "%s did not exist at the epoch: renamed to %s", name, name+MovedSuffix))
+	note(job.Notef(job.NoteInfo, "%s did not exist at the epoch: renamed to %s", name, to))
 	return nil
 }

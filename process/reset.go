@@ -71,42 +71,16 @@ func (x *Descriptions) resetFile(w *image.Description, fd int) error {
 	}
 	// Another node may have restored the file: ask the file server, for the program's sake too.
 	var st unix.Statx_t
-	if err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, &st); err != nil {
+	if err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE|unix.STATX_MTIME, &st); err != nil {
 		return err
 	}
-	size := int64(st.Size) //nolint:gosec // a length
 	if f.Mode&unix.S_IFMT != unix.S_IFREG || w.Object != 0 || w.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 		return nil
 	}
 	if err := ForgetContents(fd); err != nil {
 		return fmt.Errorf("drop the cached contents of %s: %w", f.Path, err)
 	}
-	var why job.Note
-	if !x.undone(f.Path) {
-		var err error
-		if why, err = overwritten(f, fd); err != nil {
-			return err
-		}
-	}
-	if why.Text == "" && size < f.Size && x.Files != job.FilesSeek || x.Files == job.FilesVerify && size != f.Size {
-		why = job.Notef(job.NoteFile, "it had %d bytes, and has %d", f.Size, size)
-	}
-	switch {
-	case x.Files == job.FilesVerify && why.Text != "", x.Files != job.FilesSeek && size < f.Size:
-		return fmt.Errorf("%w: %s: %s", image.ErrMismatch, f.Path, why.Text)
-	case why.Text != "":
-		x.Note(job.Notef(why.Kind, "%s: %s", f.Path, why.Text))
-	}
-	if size == f.Size || x.Files == job.FilesSeek {
-		return nil
-	}
-	if err := x.Permit.ask(f.Path); err != nil {
-		return err
-	}
-	if err := unix.Ftruncate(fd, f.Size); err != nil {
-		return fmt.Errorf("put length back: %w", err)
-	}
-	return nil
+	return x.resetLength(f, w.Flags, fd, &st)
 }
 
 // ForgetContents drops what this node has cached of a file on NFS. While a file is open for writing, the

@@ -30,7 +30,7 @@ func Cover(dir string) (files journal.Config, why string) {
 	if why := job.SharedDir(dir, home); why != "" {
 		return files, fmt.Sprintf("files in %s do not go back with the program, as it is %s: start it in a directory of its own", dir, why)
 	}
-	return journal.Config{Dirs: []string{dir}, Key: rand.Text()}, ""
+	return journal.Config{Dirs: journal.WithLinked([]string{dir}, home), Key: rand.Text()}, ""
 }
 
 // cover arranges for files to be rolled back with the program when a run continues from an image taken before

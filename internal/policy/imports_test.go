@@ -63,7 +63,7 @@ func layers() []struct {
 		{"scheduler", []string{"job", "internal/apierror", "internal/podapi", "internal/control", "internal/statefile", "internal/trust"}, "a sibling"},
 		{"pmi", []string{"job", "internal/statefile"}, "a sibling"},
 		{"journal", []string{"job", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/statefile"}, "a sibling"},
-		{"process", []string{"job", "image", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/limits"}, "what the kernel keeps of a process"},
+		{"process", []string{"job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/limits"}, "what the kernel keeps of a process"},
 		{"pause", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi"}, "a sibling"},
 		{"migrate", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
 		{"internal/cpus", []string{"job"}, "a leaf"},
@@ -80,7 +80,7 @@ func layers() []struct {
 		{"internal/config", []string{"internal/nearest"}, "a leaf"},
 		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
-			"job", "image", "journal", "migrate", "pause", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"internal/solo", []string{
 			"internal/engine",
@@ -100,7 +100,7 @@ func layers() []struct {
 			"internal/remote", "internal/statefile", "internal/stream", "internal/trust",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/statefile"}, "a client"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/statefile"}, "a client"},
 	}
 }
 

@@ -31,7 +31,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true,
 	}
 	if way != nil {
-		cfg.Undone, cfg.Undo = way.Undone, way.rollBack
+		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack
 	}
 	p := pause.New(cfg)
 	if _, err := setRanks(p, pid, extra); err != nil {

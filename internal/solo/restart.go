@@ -142,7 +142,7 @@ func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, wa
 	if err := way.rollBack(ctx); err != nil {
 		return nil, err
 	}
-	built, err := Rebuild(ctx, kernel.New(nil), n, img, migrate.Config{Files: way.policy, Undone: way.Undone}, extra)
+	built, err := Rebuild(ctx, kernel.New(nil), n, img, migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard}, extra)
 	if err == nil {
 		way.notes = append(way.notes, built.Notes()...)
 		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))

@@ -64,6 +64,9 @@ func (r *request) onFile(c journal.Change) {
 	if r.NR == unix.SYS_FCNTL && !r.appends() {
 		return
 	}
+	if r.NR == unix.SYS_FCNTL && isSeen(r.arg(0)) { // its writes would be counted as appended
+		r.files.NoteOutside(r.linkOf(unix.AT_FDCWD, ofSelf(fd)), journal.OutsideWrite)
+	}
 	r.noteFile(fd, c)
 }
 
@@ -138,6 +141,9 @@ func (r *request) finish(fd int, err error) {
 	default:
 		if errors.Is(err, errNote) && (r.NR == unix.SYS_LINK || r.NR == unix.SYS_LINKAT) {
 			r.noteSource()
+		}
+		if errors.Is(err, errNote) || errors.Is(err, journal.ErrOutside) {
+			r.noteOutside(errors.Is(err, errNote))
 		}
 		for _, at := range r.names {
 			switch {

@@ -159,9 +159,13 @@ func (r *request) open(at []journal.At) (int, error) {
 
 func (r *request) openFile(at journal.At, flags int, mode uint32) (fd int, err error) {
 	if !r.suits(flags) {
-		return r.files.Open(at, flags, mode)
+		fd, err = r.files.Open(at, flags, mode)
+	} else {
+		fd, r.announce, err = r.files.OpenAnnounced(at, flags, mode)
 	}
-	fd, r.announce, err = r.files.OpenAnnounced(at, flags, mode)
+	if errors.Is(err, journal.ErrOutside) {
+		return r.openOutside(at, flags, mode)
+	}
 	return fd, err
 }
 

@@ -57,6 +57,9 @@ type Writer struct {
 	// Lowest and Highest bound the descriptor numbers under which processes have it.
 	Lowest  int `json:"lowest,omitempty"`
 	Highest int `json:"highest,omitempty"`
+
+	Map    bool `json:"map,omitempty"`    // as in journal.Writer
+	Imaged bool `json:"imaged,omitempty"` // likewise
 }
 
 // File leads to the open file, in a file tree with the processes' /proc at proc.
@@ -78,4 +81,6 @@ type Answer struct {
 
 	// Findings are the notes of Back with their kinds. A line of Notes that is not among them is a job.NoteFile.
 	Findings []job.Note `json:"findings,omitempty"`
+	// Settled is journal.Journal.Settled after Back.
+	Settled map[string]bool `json:"settled,omitempty"`
 }

@@ -106,14 +106,86 @@ func (r *request) linkOf(dir int, name string) string {
 	return string(r.buf[:n])
 }
 
+// openOutside has the journal open a regular file outside of the job's directories. Appended writes are
+// announced there, too: their sum tells the job's lines from those of others.
+//
+// Expected errors: as journal.Journal.OpenOutside.
+func (r *request) openOutside(at journal.At, flags int, mode uint32) (int, error) {
+	e, err := r.follow(at)
+	if kind := e.kind(); err != nil || flags&unix.O_DIRECTORY != 0 || kind != 0 && kind != unix.S_IFREG || e.name == "" {
+		return none, journal.ErrOutside
+	}
+	if asked, _, _ := r.how(); e.kind() != 0 && asked&unix.O_CREAT != 0 { // open has dropped it
+		flags |= unix.O_CREAT
+		if r.takeUmask() != nil {
+			return none, errNote
+		}
+	}
+	r.announce = flags&unix.O_EXCL == 0 && r.suits(flags&^unix.O_APPEND)
+	fd, err := r.files.OpenOutside(at, path.Join(e.path, e.name), flags, mode, r.announce)
+	if err == nil {
+		r.tell(at)
+	}
+	return fd, err
+}
+
+// kind returns the type of the file, 0 if there is none.
+func (e end) kind() uint32 {
+	var st unix.Stat_t
+	_ = unix.Fstatat(e.dir, e.name, &st, unix.AT_SYMLINK_NOFOLLOW)
+	return st.Mode & unix.S_IFMT
+}
+
+// noteOutside logs what a call that the program makes itself does outside of the job's directories. Unless it
+// is only noted, an open has been through openOutside.
+func (r *request) noteOutside(onlyNoted bool) {
+	for i, at := range r.names {
+		what := calls[r.NR].change
+		if what == journal.Contents && (onlyNoted || r.NR == unix.SYS_TRUNCATE) {
+			if e, err := r.follow(at); err == nil && (e.kind() == 0 || e.kind() == unix.S_IFREG) {
+				r.files.NoteOutside(path.Join(e.path, e.name), r.contentChange())
+			}
+		}
+		if what != journal.Removal && what != journal.Naming {
+			continue
+		}
+		dir, base := path.Split(strings.TrimRight(at.Name, "/"))
+		e, err := r.follow(journal.At{Dir: at.Dir, Name: dir + "."})
+		e.name = base
+		switch name := path.Join(e.path, base); {
+		case err != nil:
+		case i == 1, what == journal.Naming && e.kind() == 0:
+			r.files.NoteOutside(name, journal.OutsideReplace)
+		case what == journal.Naming, e.kind() == 0: // the call fails
+		case len(r.names) == 2:
+			r.files.NoteOutside(name, journal.OutsideMove)
+		default:
+			r.files.NoteOutside(name, journal.OutsideRemove)
+		}
+	}
+}
+
+// contentChange says what truncate(2), or an open whose writes are not announced, does to its file.
+func (r *request) contentChange() journal.OutsideChange {
+	empties := r.Args[1] == 0
+	if r.NR != unix.SYS_TRUNCATE {
+		flags, _, err := r.how()
+		empties = err == nil && flags&(unix.O_TRUNC|unix.O_EXCL) != 0
+	}
+	if empties {
+		return journal.OutsideReplace
+	}
+	return journal.OutsideWrite
+}
+
 // tell remembers a file that the caller may change and that will not be rolled back.
 func (r *request) tell(at journal.At) {
 	if r.outside.full() {
 		return
 	}
 	e, err := r.follow(at)
-	if err != nil || strings.HasPrefix(e.path, "/proc") || strings.HasPrefix(e.path, "/dev") || strings.HasPrefix(e.path, "/sys") {
-		return // of the pod or the machine
+	if err != nil || !r.files.LogsOutside(path.Join(e.path, e.name)) {
+		return
 	}
 	var st unix.Stat_t
 	err = unix.Fstatat(e.dir, e.name, &st, unix.AT_SYMLINK_NOFOLLOW)

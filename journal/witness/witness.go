@@ -145,6 +145,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Wrote = w.files.Wrote(o.Epoch)
 		a.Findings, err = w.files.RollBack(ctx, o.Epoch, o.Claim, o.OnConflict)
 		a.Notes = job.Texts(a.Findings)
+		a.Settled = w.files.Settled()
 		_, unseen := w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
 	case Refresh:

@@ -22,6 +22,7 @@ func Writers(procDir string, list []Writer) []journal.Writer {
 	for i, w := range list {
 		file := w.File(procDir)
 		out[i] = journal.Writer{File: file, Append: w.Append, Update: w.Update, Leased: w.Leased, Announced: isSeen(w.Lowest) && isSeen(w.Highest)}
+		out[i].Map, out[i].Imaged, out[i].Copy = w.Map, w.Imaged, w.Update
 		out[i].Mapped = func() bool {
 			var st unix.Stat_t
 			inodes, err := shared()

@@ -175,7 +175,7 @@ func (s *supervisor) makeParts() error {
 		return err
 	}
 	s.engine, err = engine.New(engine.Config{
-		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Overdue: s.overdue, Hosts: s.link, Log: s.log,
+		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Hosts: s.link, Log: s.log,
 	})
 	if err != nil {
 		return err

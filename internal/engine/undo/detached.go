@@ -62,6 +62,7 @@ func (d *Detached) do(ctx context.Context, o witness.Order) (a witness.Answer, e
 			d.journal.Suspect(func() []journal.Writer { return witness.Unseen(d.proc) })
 		}
 		a.Findings, err = d.journal.RollBack(ctx, o.Epoch, o.Claim, o.OnConflict)
+		a.Settled = d.journal.Settled()
 	default:
 		err = fmt.Errorf("files: %s: %w", o.Op, errors.ErrUnsupported)
 	}

@@ -73,7 +73,8 @@ type Driver struct {
 	used  atomic.Bool // an epoch was begun or restored
 	wrote atomic.Bool // some rollback has found files in a journal
 
-	renamed atomic.Pointer[[]string] // where the last rollback found directories that the user had renamed
+	renamed atomic.Pointer[[]string]        // where the last rollback found directories that the user had renamed
+	settled atomic.Pointer[map[string]bool] // of the last rollback
 }
 
 func (d *Driver) ask(ctx context.Context, o witness.Order) (witness.Answer, error) {
@@ -153,6 +154,7 @@ func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	}
 	renamed := journal.RenamedDirs(d.Files)
 	d.renamed.Store(&renamed)
+	d.settled.Store(&a.Settled)
 	d.back.Store(true)
 	d.used.Store(true)
 	return typed(a), nil

@@ -25,6 +25,7 @@ import (
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process"
 )
 
 // Config is what an Engine needs. All fields are required.
@@ -33,6 +34,7 @@ type Config struct {
 	Ranks     func() []Rank
 	Processes Processes
 	Lingered  func(ctx context.Context, stood time.Duration) error // as in pause.Config
+	Guard     func() process.Guard                                 // likewise
 	Undone    func(path string) bool                               // likewise
 	Overdue   func() bool                                          // the lease ran out so long ago that the pod may have been replaced
 	Hosts     stream.Hosts                                         // for a job whose connections are promoted
@@ -114,7 +116,7 @@ func New(cfg Config) (*Engine, error) {
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Lingered: cfg.Lingered,
-			Undone: cfg.Undone, Permit: cfg.permit, Removed: journal.Removed, ImagesInMemory: images.InMemory(),
+			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, Removed: journal.Removed, ImagesInMemory: images.InMemory(),
 			KeepInputs: true, Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		}),

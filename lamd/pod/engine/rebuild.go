@@ -87,7 +87,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 		Log: e.cfg.Log, Sources: &b.from,
 		Verified: true, // by the daemon, before the order
 		Fatal:    true, // as in New
-		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
+		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Guard: e.cfg.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}

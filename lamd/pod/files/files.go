@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/process"
 )
 
 // Config is what Files need. All fields are required.
@@ -200,3 +201,6 @@ func (f *Files) Wrote() bool { return f.driver.Wrote() }
 
 // Undone reports whether the file at path is as at the epoch that the pod returns to.
 func (f *Files) Undone(path string) bool { return f.driver.Undone(path) }
+
+// Guard protects the files that the engine rolls back itself.
+func (f *Files) Guard() process.Guard { return f.driver.Guard() }

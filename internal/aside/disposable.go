@@ -1,0 +1,15 @@
+package aside
+
+import "github.com/lampause/lampause/job"
+
+// Disposable reports whether a file outside of a job's directories is a cache, or temporary space of the
+// job or of its MPI. No result depends on whether it is rolled back.
+func Disposable(path string) bool {
+	const hex = "[0-9a-f][0-9a-f][0-9a-f][0-9a-f]"
+	return job.Exempt(path, []string{
+		"/dev", "/proc", "/sys", "/var/cache",
+		".cache", "__pycache__", ".ccache", ".nv", ".fontconfig", "hsperfdata_*",
+		"ompi.*.[0-9]*", "ompi.[0-9]*", "openmpi-sessions-*", "prte.*.[0-9]*", "prterun.*.[0-9]*", "pmix.*.[0-9]*", "spmix_appdir_*",
+		"lam-" + hex + hex, // $TMPDIR under lam batch
+	})
+}

@@ -1,0 +1,247 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+// Settled says, for files that the job had open or mapped at the epoch of the last RollBack, who has the last
+// word. True: the file must stay as it is now. False: the engine rolls it back, even in a covered directory.
+func (j *Journal) Settled() map[string]bool {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	return j.settled
+}
+
+// outsideLogs are the logs from some epoch on, as this node sees them.
+type outsideLogs struct {
+	files     []*outsideFile               // ordered by path
+	elsewhere map[job.Epoch][]outsideEvent // on file systems of other nodes; a key for each log
+}
+
+func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
+	all, err := v.outsideEpochs()
+	if err != nil {
+		return nil, err
+	}
+	logs, files := &outsideLogs{elsewhere: map[job.Epoch][]outsideEvent{}}, map[string]*outsideFile{}
+	for _, n := range slices.DeleteFunc(all, func(n job.Epoch) bool { return n < from }) {
+		events, err := v.loadEvents(outsideLog(n))
+		if err != nil {
+			return nil, err
+		}
+		logs.elsewhere[n] = nil
+		for _, ev := range events {
+			name := string(ev.Path)
+			if files[name] == nil {
+				files[name] = &outsideFile{now: examineOutside(name)}
+			}
+			if f := files[name]; f.now.sees(&ev) {
+				f.add(ev, n == from)
+			} else {
+				logs.elsewhere[n] = append(logs.elsewhere[n], ev)
+			}
+		}
+	}
+	maps.DeleteFunc(files, func(name string, f *outsideFile) bool { return f.base.Op == "" || job.Exempt(name, v.j.cfg.Exempt) })
+	stop, err := v.loadEvents(outsideStop)
+	for _, ev := range stop {
+		if f := files[string(ev.Path)]; f != nil && f.now.sees(&ev) {
+			f.add(ev, false)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		logs.files = append(logs.files, files[name])
+	}
+	return logs, err
+}
+
+// recordOutsideStop is RecordStop for the files in the logs.
+func (v *volume) recordOutsideStop() error {
+	if _, err := fresh(v.place.fd, outsideStop); !vanished(err) {
+		return err
+	}
+	logs, err := v.readOutside(0)
+	if err != nil || len(logs.files) == 0 {
+		return err
+	}
+	events := make([]outsideEvent, len(logs.files))
+	for i, f := range logs.files {
+		events[i] = f.now
+		events[i].Op = opStopped
+	}
+	return v.replaceEvents(outsideStop, events)
+}
+
+// outsideConflicts is Conflicts for the files in the logs.
+func (v *volume) outsideConflicts(to job.Epoch) (found []job.Conflict, err error) {
+	logs, err := v.readOutside(to)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range logs.files {
+		if what := f.conflict(); what != "" {
+			found = append(found, job.Conflict{Path: string(f.now.Path), What: what})
+		}
+	}
+	return found, nil
+}
+
+// backOutside deals with the logged files that this node can see. It replaces their events by the outcome,
+// so that other nodes, and later rollbacks, come to the same result and take nothing back twice.
+func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Note, err error) {
+	if all, err := v.outsideEpochs(); err != nil || len(all) == 0 || !v.has(to) {
+		return nil, err
+	}
+	lock, err := v.openFile(outsideLock)
+	if err != nil {
+		return nil, err
+	}
+	defer lock.Close()
+	_ = v.j.acquire(lock, 20*v.j.patience) // a lost node may have it, or there are no locks
+	logs, err := v.readOutside(to)
+	if err != nil {
+		return nil, err
+	}
+	store, rest := v.asideStore(), logs.elsewhere
+	for _, f := range logs.files {
+		if err := ctx.Err(); err != nil {
+			return notes, err
+		}
+		outcome, err := v.settleOutside(f, store)
+		if err != nil {
+			return notes, err
+		}
+		if outcome.Note.Text != "" && !v.inTempDir(string(outcome.Path)) {
+			notes = append(notes, outcome.Note)
+		}
+		if f.held && (f.late || outcome.Op == opSettled) {
+			v.j.settled[string(outcome.Path)] = !f.late
+		}
+		if len(f.atEpoch) > 0 || outcome.Note.Text != "" {
+			rest[to] = append(append(rest[to], f.atEpoch...), outcome)
+		}
+	}
+	for _, n := range slices.Sorted(maps.Keys(rest)) {
+		if err := v.replaceEvents(outsideLog(n), rest[n]); err != nil {
+			return notes, err
+		}
+	}
+	return notes, v.discard(v.place.fd, outsideStop)
+}
+
+// inTempDir reports whether a file is in $TMPDIR, unless the job's own directory is there, too.
+func (v *volume) inTempDir(name string) bool {
+	dir := path.Clean(os.Getenv("TMPDIR"))
+	return below(name, dir) && !slices.ContainsFunc(v.j.cfg.Dirs, func(d string) bool { return below(d, dir) })
+}
+
+// settleOutside rolls a file back as far as is safe, and returns the event that stands for all of its past: opSettled,
+// or opBlind if the file is left to the engine.
+func (v *volume) settleOutside(f *outsideFile, store *aside.Store) (outcome outsideEvent, err error) {
+	name := string(f.now.Path)
+	digest := string(handleID(f.now.Path))
+	overruled := f.conflict() != "" && v.j.onConflict == job.ConflictSetAside
+	if overruled {
+		if _, err := store.Apply(aside.Change{Path: name, Writer: aside.Overruled, Do: func() error { return nil }}); err != nil {
+			return outcome, err
+		}
+	}
+	_, alone := fresh(v.place.fd, outsideShared+digest)
+	f.foreign = f.foreign || f.changedSinceStop() && !overruled || f.counted() && f.now.File.Size > f.end || !f.counted() && alone == nil
+	if f.forEngine() {
+		outcome = f.base
+		outcome.Op = opBlind
+		return outcome, nil
+	}
+	if f.created != "" && f.created == f.now.File.ID && !f.changedSinceStop() {
+		if err := v.j.disk.symlink(fmt.Sprint(f.now.File), v.place.fd, outsideCreated+digest); err != nil && !errors.Is(err, unix.EEXIST) {
+			return outcome, err
+		}
+	}
+	note := f.rollBack(store, v.j.onConflict)
+	if f.note.Kind == job.NoteFile || note.Text == "" {
+		note = f.note
+	}
+	outcome = examineOutside(name)
+	outcome.Op, outcome.Note = opSettled, note
+	if f.base.Sum != 0 {
+		outcome.Sum = outcome.checksum()
+	}
+	return outcome, nil
+}
+
+// forEngine reports whether the image knows more about a file than the logs do.
+func (f *outsideFile) forEngine() bool {
+	switch {
+	case f.late:
+		return true
+	case !f.held || f.settled || f.moved:
+		return false
+	case f.imaged:
+		return !f.foreign || f.now.File.ID == ""
+	}
+	return f.now.File.ID != f.first.ID || f.blind && !f.foreign && !f.inPlace && !f.replaced
+}
+
+// rollBack takes back what the job alone has added to the end of a file. The note names anything else.
+func (f *outsideFile) rollBack(store *aside.Store, on job.OnConflict) job.Note {
+	name, now := string(f.now.Path), f.now.File
+	stays := func(what string) job.Note {
+		return job.Notef(job.NoteFile, "%s %s after the checkpoint, and is not rolled back: it is outside of the job's directories", name, what)
+	}
+	switch {
+	case f.moved && now.ID != f.first.ID:
+		return stays("was renamed")
+	case f.removed && now.ID == "":
+		return stays("was removed")
+	case now.ID == "", f.replaced && !f.inPlace && (f.blind || f.foreign && f.first.ID != ""):
+		return job.Note{}
+	case f.conflict() != "" && on == job.ConflictSetAside:
+		return stays("was changed by somebody else")
+	case !f.changed() && f.held && f.positioned && now != f.first && !f.wrote && !f.replaced:
+		return job.Notef(job.NoteInfo, "%s was changed by somebody else while the job had it open, and stays as it is", name)
+	case !f.changed():
+		return job.Note{}
+	case f.foreign || f.base.File.ID != "" && now.ID != f.base.File.ID:
+		return job.Notef(job.NoteFile, "%s is not rolled back, because somebody else writes to it, too: check it for what the job has written twice", name)
+	case f.inPlace || f.blind || now.Size < f.base.File.Size || strings.HasSuffix(name, "-wal"): // SQLite has an index of that log in another file
+		return stays("was changed")
+	}
+	c := aside.Change{Path: name, Ranges: []aside.Range{{At: f.base.File.Size, End: now.Size}}, Do: f.truncate}
+	if f.counted() && !f.positioned && now.Size == f.end {
+		c.Writer = aside.Job
+	}
+	switch out, err := store.Apply(c); {
+	case err != nil:
+		return job.Notef(job.NoteFile, "%s is not rolled back: %v", name, err)
+	case out.Unkept != nil:
+		return job.Notef(job.NoteInfo, "%s: what was added after the checkpoint was discarded without a copy: %v", name, out.Unkept)
+	}
+	return job.Note{}
+}
+
+var errInUse = errors.New("somebody else is writing to it")
+
+func (f *outsideFile) truncate() error {
+	name := string(f.now.Path)
+	file, err := os.OpenFile(name, os.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	if examineOutside(name).File != f.now.File {
+		return errors.Join(errInUse, file.Close())
+	}
+	return errors.Join(file.Truncate(f.base.File.Size), file.Close())
+}

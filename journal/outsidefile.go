@@ -1,0 +1,166 @@
+package journal
+
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// outsideFile is what the logs from some epoch on say about a path.
+type outsideFile struct {
+	now     outsideEvent
+	atEpoch []outsideEvent // what the job gets back in a rollback
+	first   outsideState   // when the job first came to the path
+	base    outsideEvent   // before its first change
+	end     int64          // the length that its counted writes explain
+	stop    *outsideState  // as the stopped job left it
+	created fileID         // made with O_EXCL
+	note    job.Note       // of an earlier rollback
+
+	held, imaged, late bool // at the epoch
+	settled            bool // by an earlier rollback: the length in the image may be out of date
+	positioned         bool // opened without O_APPEND
+	updated            bool // opened in a way that needs the former contents
+	wrote, inPlace     bool // by announced changes
+	blind, uncounted   bool
+	foreign            bool // it has grown by more than the job wrote
+	replaced           bool // the resumed job makes it anew
+	removed, moved     bool // the file of the epoch
+}
+
+// add takes the next event. atEpoch says that it is in the log of the epoch that the job returns to.
+func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
+	if f.base.Op == "" {
+		f.first = ev.File
+	}
+	if !f.wrote && !f.blind && (f.base.Op == "" || f.base.File != ev.File) { // the job has no part in what happened so far
+		f.base, f.end = ev, ev.File.Size
+	}
+	if f.base.Sum == 0 && f.base.File == ev.File {
+		f.base.Sum = ev.Sum
+	}
+	f.blind = f.blind || ev.Blind
+	switch ev.Op {
+	case opHold, opView, opImage, opLate:
+		f.hold(ev, atEpoch)
+	case opOpen:
+		f.open(ev)
+	case opWrite, opCut, opRewrite:
+		f.write(ev)
+	case opUncounted:
+		f.wrote, f.uncounted = true, true
+	case opCreated:
+		if f.replace(); ev.Flags&unix.O_APPEND == 0 {
+			f.created = ev.File.ID
+		}
+	case opReplace:
+		f.replace()
+	case opRemove, opMove:
+		if !f.replaced && f.first.ID != "" {
+			f.removed, f.moved = ev.File.Size > 0 && !f.held, ev.Op == opMove
+		}
+		f.replace()
+	case opSettled:
+		if f.note.Kind != job.NoteFile {
+			f.note = ev.Note
+		}
+		f.settled, f.first, f.base, f.end = true, ev.File, ev, ev.File.Size
+	case opStopped:
+		f.stop = &ev.File
+	default: // opBlind, or that of a later release
+		f.blind = true
+	}
+}
+
+func (f *outsideFile) hold(ev outsideEvent, atEpoch bool) {
+	f.positioned = f.positioned || ev.Flags&unix.O_APPEND == 0
+	f.blind = f.blind || ev.Op != opHold && ev.Op != opLate
+	if !atEpoch {
+		return
+	}
+	if ev.File.Size > f.base.File.Size && !f.wrote && !f.settled { // another node has flushed its writes
+		f.base, f.end = ev, ev.File.Size
+	}
+	f.atEpoch, f.updated = append(f.atEpoch, ev), f.updated || ev.Op != opHold || ev.Flags != 0
+	f.held, f.imaged, f.late = f.held || ev.Op != opView, f.imaged || ev.Op == opImage, f.late || ev.Op == opLate
+}
+
+func (f *outsideFile) open(ev outsideEvent) {
+	appends := ev.Flags&unix.O_APPEND != 0
+	f.positioned = !appends || f.positioned && !f.replaced
+	f.updated = f.updated || ev.Flags&(unix.O_ACCMODE|unix.O_CREAT) == unix.O_RDWR
+	if appends { // others may append, too
+		f.created = ""
+	}
+}
+
+// replace forgets the earlier writes, except for those in place: the job may read them before it comes here again. So it
+// may read a file that it had open at the epoch, unless that is plain output.
+func (f *outsideFile) replace() {
+	if f.held && f.updated {
+		f.wrote, f.inPlace = true, f.inPlace || !f.blind && f.base.File.Size > 0
+		f.uncounted, f.positioned = true, true
+		return
+	}
+	f.replaced, f.positioned = true, true
+	f.wrote, f.blind, f.uncounted, f.foreign = false, false, false, false
+}
+
+func (f *outsideFile) write(ev outsideEvent) {
+	switch {
+	case f.replaced && f.positioned, ev.Op == opWrite && ev.N == 0 && !f.positioned:
+		return
+	case ev.Op == opRewrite && !f.held && !f.updated:
+		f.inPlace = false
+		f.replace()
+		return
+	}
+	f.wrote, f.foreign = true, f.foreign || f.counted() && ev.File.Size > f.end
+	switch {
+	case ev.Op == opWrite && ev.N == 0: // fallocate(2)
+		f.uncounted = true
+	case ev.Op == opWrite && !f.positioned:
+		f.end += ev.N
+	default:
+		f.inPlace, f.end = f.inPlace || ev.At < f.base.File.Size, max(f.end, ev.At+ev.N)
+	}
+}
+
+// counted reports whether the logs have every write of the job.
+func (f *outsideFile) counted() bool { return !f.blind && !f.uncounted }
+
+// changed reports whether the job may have changed the contents.
+func (f *outsideFile) changed() bool {
+	last, was := f.now.File, f.base.File
+	if f.stop != nil {
+		last = *f.stop
+	}
+	switch {
+	case f.inPlace:
+		return true
+	case !f.blind || !f.positioned || last.Size != was.Size || last.Size == 0:
+		return (f.wrote || f.blind) && last.Size != was.Size
+	case f.base.Sum != 0 && last == f.now.File:
+		return f.base.Sum != f.now.checksum()
+	}
+	return last != was
+}
+
+// changedSinceStop reports whether somebody has changed the file while the job did not run.
+func (f *outsideFile) changedSinceStop() bool { return f.stop != nil && *f.stop != f.now.File }
+
+// conflict returns what keeps the job from being restarted, or "". Lines that were added to a log do not. The
+// engine checks whether an open file is still there, or has been copied.
+func (f *outsideFile) conflict() string {
+	switch now := f.now.File; {
+	case !f.changedSinceStop() || f.replaced || f.late || now.ID == "" || len(f.atEpoch) == 0 && !f.changed():
+		return ""
+	case now.ID != f.stop.ID && f.held && !f.imaged:
+		return ""
+	case now.ID != f.stop.ID:
+		return wasReplaced
+	case !f.positioned && now.Size >= f.stop.Size:
+		return ""
+	}
+	return wasChanged
+}

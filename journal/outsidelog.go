@@ -1,0 +1,200 @@
+package journal
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc64"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// Entries beside the epochs. They are not in the journal of an epoch, because every node reads them in a
+// rollback, while one node plays those journals back and removes them.
+const (
+	outsidePrefix  = "outside-"         // and the name of an epoch: one outsideEvent to a line
+	outsideLock    = "outside-lock"     // held by the node that evaluates the logs
+	outsideStop    = "outside-stop"     // a log of how the stopped job left the files
+	outsideAppends = "outside-appends-" // and a digest of a path: this job appends to the file
+	outsideShared  = "outside-shared-"  // and a digest of a path: so does another job
+	outsideCreated = "outside-created-" // and a digest of a path: the state of a file that abandoned work created exclusively
+)
+
+// outsideOp is what an outsideEvent records.
+type outsideOp string
+
+// What the job has at an epoch.
+const (
+	opHold  outsideOp = "hold"  // a descriptor for writing, with Flags
+	opView  outsideOp = "view"  // a shared mapping that can be made writable
+	opImage outsideOp = "image" // a writable shared mapping, whose contents are in the image
+	opLate  outsideOp = "late"  // a descriptor of a file that could not be examined in time
+)
+
+// What the job is about to do.
+const (
+	opOpen      outsideOp = "open"      // with Flags, without emptying the file
+	opBlind     outsideOp = "blind"     // write unannounced from now on
+	opWrite     outsideOp = "write"     // N bytes at At
+	opUncounted outsideOp = "uncounted" // write more, of which only a change in place is logged
+	opCut       outsideOp = "cut"       // set the length to At
+	opRewrite   outsideOp = "rewrite"   // opCut that leaves only what was written since the open
+	opReplace   outsideOp = "replace"   // empty the file, or put a new one at the name
+	opRemove    outsideOp = "remove"
+	opMove      outsideOp = "move"
+)
+
+// What has happened.
+const (
+	opCreated outsideOp = "created" // the job has made the file with O_EXCL
+	opSettled outsideOp = "settled" // a rollback has left the file in this state, maybe with a Note
+	opStopped outsideOp = "stopped"
+)
+
+// outsideEvent is a line of a log.
+type outsideEvent struct {
+	Op    outsideOp    `json:"op"`
+	Path  []byte       `json:"path"`           // need not be UTF-8
+	Dir   fileID       `json:"dir"`            // another node may have another directory at that path
+	Boot  string       `json:"boot,omitempty"` // of the machine, for a local file system
+	File  outsideState `json:"file"`           // before the operation
+	Sum   uint64       `json:"sum,omitempty"`  // of a small file
+	Flags int          `json:"flags,omitempty"`
+	Blind bool         `json:"blind,omitempty"` // writes through the descriptor are not announced
+	At    int64        `json:"at,omitempty"`
+	N     int64        `json:"n,omitempty"`
+	Note  job.Note     `json:"note,omitzero"`
+}
+
+// outsideState is what a path leads to; the zero value is nothing.
+type outsideState struct {
+	ID    fileID `json:"id,omitempty"`
+	Size  int64  `json:"size,omitempty"`
+	Mtime int64  `json:"mtime_ns,omitempty"`
+}
+
+// examineOutside returns an event that describes the present state of a path. It has no Dir if the
+// directory cannot be reached.
+func examineOutside(name string) outsideEvent {
+	ev := outsideEvent{Path: []byte(name)}
+	d, err := openFolder(unix.AT_FDCWD, path.Dir(name))
+	if err != nil {
+		return ev
+	}
+	defer d.close()
+	if ev.Dir = d.id; !isRemote(d) {
+		boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it the directory alone decides
+		ev.Boot = string(boot[:min(len(boot), 8)])
+	}
+	stable := tellsApart(d) == nil
+	if !stable {
+		ev.Dir = "any"
+	}
+	if st, err := fresh(d.fd, path.Base(name)); err == nil {
+		ev.File = outsideState{ID: "any", Size: int64(st.Size), Mtime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec)}
+		if stable {
+			ev.File.ID, _, _ = identify(d.fd, path.Base(name))
+		}
+	}
+	return ev
+}
+
+// sees reports whether an event concerns the file that this node has at its path.
+func (ev *outsideEvent) sees(logged *outsideEvent) bool {
+	return ev.Dir == logged.Dir && (ev.Boot == logged.Boot || ev.Boot == "" || logged.Boot == "" || ev.File.ID == logged.File.ID)
+}
+
+// checksum returns that of a small file, 0 for others.
+func (ev *outsideEvent) checksum() uint64 {
+	if ev.File.Size == 0 || ev.File.Size > 256<<10 {
+		return 0
+	}
+	f, err := os.OpenFile(string(ev.Path), os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	text := make([]byte, ev.File.Size)
+	if readPadded(f, text, 0) != nil {
+		return 0
+	}
+	return crc64.Checksum(text, crc64.MakeTable(crc64.ECMA))
+}
+
+func outsideLog(n job.Epoch) string { return outsidePrefix + epochName(n) }
+
+// outsideEpochs lists the epochs that have a log, oldest first.
+func (v *volume) outsideEpochs() (all []job.Epoch, err error) {
+	names, err := v.links(outsidePrefix)
+	for _, name := range names {
+		if n, ok := epochNamed(strings.TrimPrefix(name, outsidePrefix)); ok {
+			all = append(all, n)
+		}
+	}
+	slices.Sort(all)
+	return all, err
+}
+
+// dropOutside removes the logs of some epochs.
+func (v *volume) dropOutside(old func(job.Epoch) bool) error {
+	all, err := v.outsideEpochs()
+	for _, n := range all {
+		if old(n) {
+			err = errors.Join(err, v.discard(v.place.fd, outsideLog(n)))
+		}
+	}
+	return err
+}
+
+// appendEvents adds to a log. Closing it sends it to a file server. A line begins with its newline, so that
+// one that was cut short does not spoil the next.
+func (v *volume) appendEvents(log string, events ...outsideEvent) error {
+	var text []byte
+	for i := range events {
+		line, err := json.Marshal(&events[i])
+		if err != nil {
+			return err
+		}
+		text = append(append(text, '\n'), line...)
+	}
+	f, err := v.j.disk.create(v.place.fd, log, unix.O_APPEND)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	return errors.Join(err, f.Close())
+}
+
+func (v *volume) replaceEvents(log string, events []outsideEvent) error {
+	tmp := "making-" + rand.Text()
+	if err := v.withRoom(func() error {
+		_ = v.j.disk.unlink(v.place.fd, tmp) // of an attempt that had no room
+		return v.appendEvents(tmp, events...)
+	}); err != nil {
+		return err
+	}
+	return v.j.disk.rename(v.place.fd, tmp, v.place.fd, log, 0)
+}
+
+// loadEvents skips lines that were cut short: their writer died before the change, or recorded a loss.
+func (v *volume) loadEvents(log string) (events []outsideEvent, err error) {
+	text, err := os.ReadFile(in(v.place.fd, log))
+	if err != nil && !vanished(err) {
+		return nil, fmt.Errorf("%s/%s: %w", v.place.path, log, err)
+	}
+	for line := range bytes.Lines(text) {
+		var ev outsideEvent
+		if json.Unmarshal(line, &ev) == nil {
+			events = append(events, ev)
+		}
+	}
+	return events, nil
+}

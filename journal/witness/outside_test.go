@@ -1,0 +1,53 @@
+package witness_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/witness"
+)
+
+// TestChangesOutside: what a script does to the file f outside of its directory is taken back, named, or
+// harmless, also for a node other than the one that ran it.
+func TestChangesOutside(t *testing.T) {
+	cases := map[string]struct {
+		script, want string
+		named        bool
+	}{
+		"appended":            {"echo new | tee -a f", "old\n", false},
+		"appended by a shell": {"echo new >>f", "old\nnew\n", true},
+		"changed in place":    {"printf n 1<>f", "nld\n", true},
+		"shortened":           {"truncate -s 2 f", "ol", true},
+		"removed":             {"rm f", "", true},
+		"rotated":             {"mv f f.1; echo new >f", "new\n", true},
+		"rewritten":           {"echo new >f; echo more >>f", "new\nmore\n", false},
+		"replaced":            {"echo new >g; mv g f", "new\n", false},
+		"removed and made":    {"rm f; echo new >f", "new\n", false},
+		"only opened":         {": >>f; : <>f; touch f", "old\n", false},
+		"temporary":           {"mkdir d; echo 1 >>d/t; echo 1 >>t; rm -r d t $(mktemp -p .)", "old\n", false},
+		"caches":              {"mkdir .cache __pycache__; echo 1 >>.cache/f; echo 1 >>__pycache__/f", "old\n", false},
+	}
+	lost, out := newPod(t, t.TempDir(), true), t.TempDir()
+	for name := range cases {
+		lost.run("/bin/sh", "-ec", `mkdir "$0"; echo old >"$0/f"`, filepath.Join(out, name))
+	}
+	lost.order(witness.Order{Op: witness.Begin, Epoch: 1})
+	for name, c := range cases {
+		lost.run("/bin/sh", "-ec", `cd "$0"; `+c.script, filepath.Join(out, name))
+	}
+	spare := newPod(t, lost.dir, true)
+	for _, attempt := range []string{"first", "second"} {
+		a := spare.order(witness.Order{Op: witness.Back, Epoch: 1, Claim: attempt})
+		for name, c := range cases {
+			got, _ := os.ReadFile(filepath.Join(out, name, "f"))
+			named := slices.ContainsFunc(a.Findings, func(n job.Note) bool { return n.Kind == job.NoteFile && strings.Contains(n.Text, "/"+name+"/") })
+			if string(got) != c.want || named != c.named {
+				t.Errorf("%s rollback, %s: %q, want %q; notes %q", attempt, name, got, c.want, a.Findings)
+			}
+		}
+	}
+}
