@@ -2,7 +2,6 @@ package proctool
 
 import (
 	"cmp"
-	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
