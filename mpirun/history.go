@@ -61,7 +61,7 @@ func (h *history) add(data []byte) (n int, lines []byte) {
 	b := block{Packed: packed, Cost: len(packed) + lineCost*bytes.Count(text, []byte{'\n'})}
 	h.Sums, h.Blocks, h.Cost = append(h.Sums, xxh3.Hash(text[h.Head:])), append(h.Blocks, b), h.Cost+b.Cost
 	to := linesOfBlock(text)
-	h.Text, h.Head = bytes.Clone(text[to:]), len(text)-to
+	h.Text, h.Head = append(make([]byte, 0, len(text)-to+blockBytes), text[to:]...), len(text)-to
 	return n, text[from:to]
 }
 

@@ -52,7 +52,11 @@ type outputLine struct {
 func (d LineDecoder) Decode(v any) (err error) {
 	var line []byte
 	for len(line) == 0 {
-		line, err = d.r.ReadBytes('\n')
+		if line, err = d.r.ReadSlice('\n'); errors.Is(err, bufio.ErrBufferFull) {
+			head := bytes.Clone(line)
+			line, err = d.r.ReadBytes('\n')
+			line = append(head, line...)
+		}
 		if line = bytes.TrimSpace(line); err != nil && (len(line) == 0 || !errors.Is(err, io.EOF)) {
 			return err
 		}

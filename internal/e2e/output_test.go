@@ -140,7 +140,7 @@ func TestDetachedJobWaitsForAReader(t *testing.T) {
 	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 1, 0)
-		const size = 80_000_000
+		const size = 40_000_000
 		r := c.start(patience, "--ckpt-interval", "off", "sh", "-c", fmt.Sprint("echo ready; until [ -e gate ]; do sleep 0.05; done; head -c ", size, " /dev/zero"))
 		c.await(patience, "the job", func() bool { return r.out.String() != "" })
 		if err := r.cmd.Process.Signal(syscall.SIGHUP); err != nil {

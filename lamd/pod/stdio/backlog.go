@@ -19,7 +19,7 @@ const (
 	// liveBacklog applies while a reader is connected that gets output at once.
 	liveBacklog = 8 << 20
 	// maxBacklog applies to detached jobs and to committed output.
-	maxBacklog = 64 << 20
+	maxBacklog = 32 << 20
 	// streamBacklog is what any stream may add to the limit, so that one rank does not silence the others.
 	streamBacklog = 64 << 10
 )

@@ -39,8 +39,11 @@ func TestBackPressure(t *testing.T) {
 		t.Fatalf("the backlog has %d bytes", size)
 	}
 	got, _ := read(t, o, c, int(size))
-	if x, err = s.WithTails(x, x); err != nil || string(x.Outputs[0].Tail) != string(text[:size]) {
-		t.Fatalf("the image has %d of %d bytes: %v", len(x.Outputs[0].Tail), size, err)
+	if x, err = s.WithTails(x, x); err != nil {
+		t.Fatal(err)
+	}
+	if stored, err := io.ReadAll(x.Outputs[0].text()); err != nil || string(stored) != string(text[:size]) {
+		t.Fatalf("the image has %d of %d bytes: %v", len(stored), size, err)
 	}
 	s.Acknowledge(0, 1, int64(len(got)), 0)
 	rest, _ := read(t, o, c, len(text)-len(got))

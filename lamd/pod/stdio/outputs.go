@@ -353,13 +353,14 @@ func (o *outputs) seed(past State, gen job.Incarnation) error {
 		if s == nil {
 			return fmt.Errorf("output: no stream %d of rank %d", p.FD, p.Rank)
 		}
-		if _, err := s.file.WriteAt(p.Tail, 0); err != nil {
+		n, err := io.Copy(io.NewOffsetWriter(s.file, 0), p.text())
+		if err != nil {
 			return fmt.Errorf("output of rank %d: %w", p.Rank, err)
 		}
-		if err := s.file.Truncate(int64(len(p.Tail))); err != nil {
+		if err := s.file.Truncate(n); err != nil {
 			return fmt.Errorf("output of rank %d: %w", p.Rank, err)
 		}
-		base := p.Offset - int64(len(p.Tail))
+		base := p.Offset - n
 		s.base, s.low, s.acked, s.size = base, base, base, p.Offset
 		at[s.key] -= p.Rewritten
 	}

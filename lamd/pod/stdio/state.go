@@ -14,14 +14,15 @@ type State struct {
 	Stdin   *stdinState   `json:"stdin,omitempty"`
 }
 
-// outputState is one output stream at an epoch. Tail holds the bytes just before Offset: the
-// backlog, those written since the previous epoch, and at least minTail. A reader that lost them with
+// outputState is one output stream at an epoch. Tail holds the bytes just before Offset: those
+// written since the previous epoch, and at least minTail. A reader that lost them with
 // a node finds them in the rebuilt pod.
 type outputState struct {
 	Rank   job.Rank `json:"rank"`
 	FD     int      `json:"fd"`
 	Offset int64    `json:"offset"`
 	Tail   []byte   `json:"tail,omitempty"`
+	Packed []byte   `json:"packed,omitempty"` // the part of the backlog before Tail, as DEFLATE
 
 	// Rewritten is how many bytes before Offset follow a rollback that the reader may not have seen.
 	Rewritten int64 `json:"rewritten,omitempty"`
@@ -110,11 +111,14 @@ func (s *Streams) WithTails(x, before State) (State, error) {
 		from := max(min(had[k], o.Offset-minTail), o.Offset-maxTail)
 		s.out.mu.Lock()
 		stream := s.out.streams[k]
-		from = min(from, max(stream.acked-maxUnfinished, o.Offset-4*maxBacklog)) // more only if commitBacklog has raised the limit
+		unread := max(stream.acked-maxUnfinished, o.Offset-8*maxBacklog) // more only if commitBacklog has raised the limit
 		o.Rewritten = o.Offset - s.out.unchanged(k, o.Offset, stream.ackedGen)
 		s.out.mu.Unlock()
 		var err error
 		if _, o.Tail, err = s.out.tail(k, from, o.Offset); err != nil {
+			return x, err
+		}
+		if o.Packed, err = s.out.pack(k, unread, from); err != nil {
 			return x, err
 		}
 	}
