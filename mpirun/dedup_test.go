@@ -170,3 +170,23 @@ func TestHeldLineAppearsSoon(t *testing.T) {
 		}
 	})
 }
+
+// A checkpoint of a batch job waits for a replay, but not for ever.
+func TestPositionDuringAReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, at := newReader(false), control.Cursor{{FD: 1}: 4}
+		r.replay.merged = true
+		r.take(t, frame(0, 0, "a\nb\n"), frame(0, 0, "b\na\n"))
+		if err := r.replay.unsettled.lower(at); err != nil || at.String() != "0.1:4" {
+			t.Errorf("caught up: %v, %v", at, err)
+		}
+		r.take(t, job.Output{FD: 1, Offset: 2, Gen: 2})
+		if err := r.replay.unsettled.lower(at); !errors.Is(err, errReplaying) {
+			t.Errorf("rolled back: %v", err)
+		}
+		time.Sleep(settleWait)
+		if err := r.replay.unsettled.lower(at); err != nil || at.String() != "0.1:2" {
+			t.Errorf("later: %v, %v", at, err)
+		}
+	})
+}

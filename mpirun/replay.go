@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
@@ -39,16 +38,15 @@ type replay struct {
 	earlier  [3]lastLines              // of the client before, by descriptor
 	saveLast func(fd int, l lastLines) // may be nil
 
-	unsettled atomic.Int32 // streams in which no offset tells what was printed; for any goroutine
+	unsettled unsettled
 }
 
 // stream is one output stream of one rank.
 type stream struct {
 	dedup
-	gen     job.Incarnation // of the last data
-	file    bool            // its sink can be truncated: of dedup, only Next is used
-	counted bool            // in replay.unsettled
-	eof     bool            // the last frame was its end
+	gen  job.Incarnation // of the last data
+	file bool            // its sink can be truncated: of dedup, only Next is used
+	eof  bool            // the last frame was its end
 }
 
 func newReplay(stdout, stderr sink, notice func(string)) *replay {
@@ -104,7 +102,9 @@ func (r *replay) take(o job.Output) error {
 	name := control.Stream{Rank: o.Rank, FD: o.FD}
 	s := r.stream(name)
 	if len(o.Data) == 0 && !o.EOF { // it may announce an old rollback; the next data shows a new one
-		r.count(s, s.counted || r.merged && o.Gen > s.gen && o.Offset < s.Next)
+		if r.merged && o.Gen > s.gen && o.Offset < s.Next {
+			r.unsettled.set(name, true, o.Offset)
+		}
 		return nil
 	}
 	if o.Gen != 0 && o.Gen == s.gen && o.Offset < s.Next { // sent again
@@ -141,6 +141,7 @@ func toFile(s *stream, o job.Output) error {
 }
 
 func (r *replay) toLines(s *stream, o job.Output) error {
+	name := control.Stream{Rank: o.Rank, FD: o.FD}
 	if o.Offset != s.Next {
 		if r.merged && s.torn == nil {
 			s.torn = &torn{}
@@ -148,7 +149,7 @@ func (r *replay) toLines(s *stream, o job.Output) error {
 		if err := s.seek(o.Offset); err != nil {
 			return err
 		}
-		r.count(s, r.merged)
+		r.unsettled.set(name, r.merged, o.Offset)
 	}
 	launcher := r.merged && o.Rank == 0
 	if launcher && s.Skip > 0 && r.earlier[o.FD].differs(o) {
@@ -159,21 +160,13 @@ func (r *replay) toLines(s *stream, o job.Output) error {
 	if launcher && r.saveLast != nil && s.Skip == 0 && !s.replaying() {
 		r.saveLast(o.FD, s.History.lastLines())
 	}
-	if r.count(s, s.holds() || s.replaying() && (r.merged || s.diverged)); s.History.Cost > cost {
+	if !s.holds() {
+		r.unsettled.set(name, s.replaying() && (r.merged || s.diverged), s.Next-int64(len(s.History.unfinished())))
+	}
+	if s.History.Cost > cost {
 		r.trim()
 	}
 	return err
-}
-
-// count keeps r.unsettled up to date.
-func (r *replay) count(s *stream, unsettled bool) {
-	was := s.counted
-	switch s.counted = unsettled; {
-	case s.counted && !was:
-		r.unsettled.Add(1)
-	case was && !s.counted:
-		r.unsettled.Add(-1)
-	}
 }
 
 // trim shortens the longest histories until all fit in historyBytes.

@@ -30,9 +30,6 @@ type Watched struct {
 // errInput says that what a job has read could not be given again.
 var errInput = errors.New("the program has not received all of its standard input yet")
 
-// errReplaying says that no position describes what has been printed: lines come in another order.
-var errReplaying = errors.New("the program has not caught up with its output from before a recovery yet")
-
 // Retain makes every checkpoint hold all output that has not been printed yet, until done is called.
 // Ranks that print much meanwhile are blocked.
 func (w *Watched) Retain() (done func()) { return w.s.acks.pause() }
@@ -51,14 +48,15 @@ func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err e
 	for _, m := range w.s.muxes {
 		m.mu.Lock()
 	}
-	if w.out.unsettled.Load() > 0 {
+	printed = w.pos.now()
+	if err := w.out.unsettled.lower(printed); err != nil {
 		for _, m := range w.s.muxes {
 			m.mu.Unlock()
 		}
-		return nil, nil, errReplaying
+		return nil, nil, err
 	}
 	var once sync.Once
-	return w.pos.now(), func(drop bool) {
+	return printed, func(drop bool) {
 		once.Do(func() {
 			w.s.passed.Store(drop)
 			for _, m := range w.s.muxes {

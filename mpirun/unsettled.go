@@ -1,0 +1,61 @@
+package mpirun
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/lampause/lampause/internal/control"
+)
+
+// settleWait is how long a replay may put off the checkpoints of a batch job. It has a limit because
+// a program need not print again what it printed before a rollback.
+const settleWait = 2 * time.Minute
+
+var errReplaying = errors.New("the program has not caught up with its output from before a recovery yet")
+
+// unsettled are the streams in which no offset tells what has been printed, because their replay may
+// differ from the first run. It is safe for concurrent use.
+type unsettled struct {
+	mu      sync.Mutex
+	streams map[control.Stream]replayed
+}
+
+type replayed struct {
+	since   time.Time
+	printed int64 // everything below has been printed, and some of what follows
+}
+
+// set records whether a stream is unsettled.
+func (u *unsettled) set(name control.Stream, is bool, printed int64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !is {
+		delete(u.streams, name)
+		return
+	}
+	s, known := u.streams[name]
+	if !known {
+		s.since = time.Now()
+	}
+	if s.printed = printed; u.streams == nil {
+		u.streams = map[control.Stream]replayed{}
+	}
+	u.streams[name] = s
+}
+
+// lower moves positions back so that a client that starts there loses no line. Standard error is not
+// waited for: it has the complaints about the lost node, which do not come again.
+//
+// Expected errors: errReplaying.
+func (u *unsettled) lower(c control.Cursor) error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for name, s := range u.streams {
+		if name.FD == 1 && time.Since(s.since) < settleWait {
+			return errReplaying
+		}
+		c[name] = min(c[name], s.printed)
+	}
+	return nil
+}
