@@ -32,6 +32,7 @@ type cluster struct {
 	actor
 	begun  func(*cluster) // nil: it runs
 	refuse error          // to restart it
+	notes  []job.Note     // of a restart
 	starts int
 
 	system  *queue // of the run
@@ -59,7 +60,7 @@ func (c *cluster) Restart(ctx context.Context, _ *image.JobDir, e job.Epoch, _ A
 		return nil, nil, ctx.Err()
 	}
 	c.begun(c)
-	return c, nil, c.refuse
+	return c, c.notes, c.refuse
 }
 
 func (c *cluster) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h Hooks) (Saved, error) {

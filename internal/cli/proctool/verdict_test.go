@@ -1,0 +1,32 @@
+package proctool
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/job"
+)
+
+// What a restart could not restore decides its status, and that of every restart from a later image.
+func TestFindingsStayWithTheProgram(t *testing.T) {
+	w := newWorld(t)
+	l := w.start("run", "sh", "-c", "echo ready; until [ -e gate ]; do sleep 0.05; done")
+	w.until("ready")
+	checkpoint := func(more ...string) {
+		w.lam(&struct{}{}, append([]string{"checkpoint", "--pid", pidArg(l), "--out", "ckpt"}, more...)...)
+	}
+	checkpoint("--kill")
+	l.end()
+	l = w.start("restart", "--files", "truncate", "ckpt") // drops the journal of the image
+	checkpoint("--kill")
+	l.end()
+	l = w.start("restart", "ckpt@1")
+	checkpoint("--kill")
+	l.wantEnd(128 + 9)
+	l = w.start("restart", "ckpt")
+	w.open()
+	l.wantEnd(job.ExitInternal)
+	if s := l.errs.String(); !strings.Contains(s, "the result may differ") || !strings.Contains(s, w.dir) {
+		t.Errorf("%q", s)
+	}
+}
