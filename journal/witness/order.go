@@ -75,7 +75,7 @@ type Answer struct {
 	Notes   []string `json:"notes,omitempty"`   // lines for people: what does not go back, and why
 	Outside []string `json:"outside,omitempty"` // Begin: files outside of Dirs that were changed since the last one, some of them
 
-	Wrote     bool          `json:"wrote,omitempty"` // Back
+	Wrote     bool          `json:"wrote,omitempty"` // Begin, Back
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
 

@@ -128,6 +128,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 	switch o.Op {
 	case Begin:
 		a.Notes, err = w.files.Begin(ctx, o.Epoch, o.Oldest, Writers("/proc", o.Writers))
+		a.Wrote = w.files.Wrote(0)
 		var unseen []string
 		a.Outside, unseen = w.outside.take()
 		a.Notes = append(a.Notes, unseen...)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
@@ -27,6 +28,8 @@ type extra struct {
 	CPUs  map[job.Rank]cpus.Set `json:"cpus,omitempty"` // that each rank could run on; nil in older images
 
 	TakesPart bool `json:"takes_part,omitempty"` // some programs want to be notified of a recovery
+
+	Files undo.Footprint `json:"files,omitzero"`
 }
 
 const extraVersion = 1

@@ -236,6 +236,7 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	if full.State, err = s.stdio.WithTails(x.State, before); err != nil {
 		return podapi.PhaseReply{}, err
 	}
+	full.Files = s.files.Footprint()
 	blob, err := full.encode()
 	if err != nil {
 		return podapi.PhaseReply{}, err
@@ -381,6 +382,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		return r, err
 	}
 	r.Notes = append(r.Notes, job.Notes(job.NoteAttribute, unbound)...)
+	r.Notes = append(r.Notes, s.files.Inherit(x.Files)...)
 	var rebuilt []launch.Rank
 	for _, m := range ranks {
 		if m.PID != 0 {

@@ -120,7 +120,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
-		Replaces: spec.Restore, Overdue: s.overdue, Settled: filepath.Join(dir, podapi.Settled),
+		Replaces: spec.Restore, FromStart: spec.StartsAgain, Overdue: s.overdue, Settled: filepath.Join(dir, podapi.Settled),
 		Overrun: func(o job.Overrun) { s.events.Add(podapi.Event{Kind: record.Overrun, Overrun: &o}) },
 	})
 	if err := s.makeParts(); err != nil {

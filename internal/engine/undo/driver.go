@@ -26,7 +26,7 @@ type Witness func(context.Context, witness.Order) (witness.Answer, error)
 // FilesOf returns the files that are rolled back with a job of a cluster.
 func FilesOf(s *job.Spec) journal.Config {
 	if !s.Undoes() {
-		return journal.Config{}
+		return journal.Config{Exempt: s.FilesExempt, AsideLimit: s.FilesAsideLimit}
 	}
 	return journal.Config{Dirs: s.FilesDirs, Key: s.FilesKey, Exempt: s.FilesExempt, AsideLimit: s.FilesAsideLimit}
 }
@@ -61,12 +61,18 @@ func Absent(why error) Witness {
 	return func(context.Context, witness.Order) (witness.Answer, error) { return witness.Answer{}, why }
 }
 
-// Driver drives the journal of one pod. Begin and RollBack are called one at a time, the other methods
-// at any time.
+// Driver drives the journal of one pod. Begin, RollBack, Footprint and Inherit are called one at a
+// time, the other methods at any time.
 type Driver struct {
 	Files   journal.Config // without Dirs, the methods do nothing
 	Witness Witness
 	Node    job.NodeID // for messages; "" without a cluster
+	// FromStart says that the journal sees the job's changes from its start on, not only from the first Begin.
+	FromStart bool
+
+	changed   bool       // as in Footprint
+	inherited bool       // Inherit was called
+	held      []job.Note // for Inherit
 
 	begun job.Epoch   // the first epoch that was begun here, 0 = none
 	back  atomic.Bool // the files are as at the epoch that the pod returns to
@@ -103,6 +109,7 @@ func (d *Driver) Begin(ctx context.Context, e, oldest job.Epoch, writers []witne
 		return job.Stay{Notes: []string{d.Unprotected(err)}}, nil
 	}
 	d.used.Store(true)
+	d.changed = d.changed || a.Wrote
 	if err == nil && d.begun == 0 {
 		d.begun = e
 	}
@@ -132,6 +139,8 @@ type Target struct {
 	// Optional says that the pod does not depend on the journal that its predecessor kept, which may
 	// be on the disk of a lost node.
 	Optional bool
+	// Rebuilds says that the pod was built empty, and calls Inherit when it has read its image.
+	Rebuilds bool
 	// Exact says that the processes were killed while they were frozen for the epoch, so they changed nothing
 	// after it.
 	Exact bool
@@ -144,9 +153,14 @@ type Target struct {
 // another claim may succeed.
 func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	d.back.Store(false)
+	d.held = nil
 	a, err := d.ask(ctx, witness.Order{Op: witness.Back, Epoch: to.Epoch, Claim: to.Claim, OnConflict: to.OnConflict})
 	d.wrote.CompareAndSwap(false, a.Wrote)
 	if errors.Is(err, witness.ErrNone) || errors.Is(err, journal.ErrUnknownEpoch) {
+		if to.Rebuilds && to.Epoch > 0 && d.begun == 0 && !d.inherited {
+			d.held = []job.Note{d.withoutJournal(to, err)}
+			return typed(a), nil
+		}
 		return append(typed(a), d.withoutJournal(to, err)), nil
 	}
 	if err != nil {

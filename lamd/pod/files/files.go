@@ -34,6 +34,8 @@ type Config struct {
 	Settled  string            // path of podapi.Settled
 
 	Log zerolog.Logger
+
+	FromStart bool // epoch 0 is journaled; optional
 }
 
 // Files are the files that are rolled back with a job. The methods are called one at a time, except
@@ -56,7 +58,7 @@ type Files struct {
 
 // New returns the files of a pod, which may be none.
 func New(cfg Config) *Files {
-	f := &Files{cfg: cfg, driver: undo.Driver{Files: undo.FilesOf(cfg.Spec), Node: cfg.Node}}
+	f := &Files{cfg: cfg, driver: undo.Driver{Files: undo.FilesOf(cfg.Spec), Node: cfg.Node, FromStart: cfg.FromStart}}
 	f.driver.Witness = func(ctx context.Context, o witness.Order) (witness.Answer, error) { return f.cfg.Witness(ctx, o) }
 	if cfg.Replaces {
 		f.halts.why = ByRecovery
@@ -162,7 +164,7 @@ func (f *Files) RollBack(ctx context.Context, e job.Epoch, claim string, on job.
 	}
 	f.claim, f.failed = claim, nil
 	f.reports.forget()
-	notes, f.failed = f.driver.RollBack(ctx, undo.Target{Epoch: e, Claim: claim, OnConflict: on, Optional: !f.cfg.First})
+	notes, f.failed = f.driver.RollBack(ctx, undo.Target{Epoch: e, Claim: claim, OnConflict: on, Optional: !f.cfg.First, Rebuilds: f.cfg.Replaces})
 	f.lapsed.Store(f.cfg.Overdue())
 	return notes, f.failed
 }
@@ -192,6 +194,13 @@ func (f *Files) RecordStop() {
 		f.cfg.Log.Warn().Err(err).Msg("state of the files not recorded")
 	}
 }
+
+// Footprint is to be stored in the image of the last Begin.
+func (f *Files) Footprint() undo.Footprint { return f.driver.Footprint() }
+
+// Inherit takes the Footprint of the image that the pod is rebuilt from. Only then is it known what a missing
+// journal means, so that note comes from here and not from Back.
+func (f *Files) Inherit(before undo.Footprint) []job.Note { return f.driver.Inherit(before) }
 
 // Playing reports whether files are being put back at this moment.
 func (f *Files) Playing() bool { return f.playing.Load() }
