@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 )
 
@@ -219,9 +218,8 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 				return err
 			}
 			m.Ran, m.Node, m.Last, m.Printed = c.ran(), nodeName(), last, printed
-			temp, err := onDisk(c.step.Record.Temp)
-			m.Temp = temp <= image.SpareLimit
-			return err
+			m.Temp = true
+			return nil
 		},
 		Written: func(e job.Epoch, bytes int64) error {
 			m.Bytes = bytes
@@ -260,7 +258,7 @@ func (c *carrier) judge(r saved) bool {
 		}
 	}
 	if c.saves++; c.saves == 1 && !r.last {
-		c.warn(r)
+		c.warn()
 	}
 	if r.last {
 		c.tell("checkpoint %d after %s: %s, %s of it new, in %v",
@@ -276,14 +274,10 @@ func (c *carrier) judge(r saved) bool {
 }
 
 // warn says after the first checkpoint what cannot be promised.
-func (c *carrier) warn(r saved) {
+func (c *carrier) warn() {
 	if g := c.outlook.Grace; g > 0 && c.took > g {
 		c.Say(fmt.Sprintf("a checkpoint takes %v, and whoever preempts the job gives it %v: then it goes on from the last one before, at most %v earlier",
 			c.took.Round(time.Second), g, max(c.Interval, most*c.took).Round(time.Second)))
-	}
-	if !c.step.Record.Marks[r.Epoch].Temp {
-		c.Say(fmt.Sprintf("more than %s in %s: checkpoints do not have them, and the program can go on only on this node (set TMPDIR to storage that all nodes share)",
-			job.SizeText(image.SpareLimit), c.step.Record.Temp))
 	}
 }
 

@@ -39,7 +39,7 @@ type Mark struct {
 	At      int64            `json:"at,omitempty"`      // where a file at standard input was
 	Piped   bool             `json:"piped,omitempty"`   // standard input was a pipe
 	Input   []byte           `json:"input,omitempty"`   // what was left in it
-	Temp    bool             `json:"temp,omitempty"`    // the image has all of its temporary files
+	Temp    bool             `json:"temp,omitempty"`    // the image has all of its temporary files; earlier releases left out large ones
 	Last    bool             `json:"last,omitempty"`    // nothing ran on after it
 	Printed string           `json:"printed,omitempty"` // see Hooks.Standing
 }

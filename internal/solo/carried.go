@@ -168,7 +168,7 @@ func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch
 		}
 	}
 	var err error
-	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", Outsiders{given: c.given}, a.Temp); err != nil {
+	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", Outsiders{given: c.given, unattended: true}, a.Temp); err != nil {
 		return nil, err
 	}
 	c.front = foreground(pid)

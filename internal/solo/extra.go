@@ -19,6 +19,10 @@ import (
 type Outsiders struct {
 	nums  []int            // descriptors of its first process
 	given []pause.External // files, whoever has them open
+
+	// unattended sets Servers and Whole of pause.Config, as in a cluster. A refusal would cost a batch job its
+	// work, whereas the user of `lam proc` can name the descriptor or bring the file along.
+	unattended bool
 }
 
 // extraName returns the name in an image of the external descriptor num.
