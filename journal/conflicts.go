@@ -42,7 +42,7 @@ func (c conflict) stops() bool { return c.written || c.stopped && c.What != wasA
 func Conflicts(cfg Config, to job.Epoch) ([]job.Conflict, error) {
 	j, err := Find(cfg)
 	if errors.Is(err, fs.ErrNotExist) {
-		return cfg.lostRoots(), nil
+		return LostDirs(cfg), nil
 	}
 	if err != nil {
 		return nil, err

@@ -51,12 +51,12 @@ func (c Config) openRoot(name string) (folder, error) {
 	return r, err
 }
 
-// lostRoots lists the covered directories that have journals, and cannot be found.
-func (c Config) lostRoots() (lost []job.Conflict) {
+// LostDirs lists the covered directories that have journals, and cannot be found.
+func LostDirs(c Config) (lost []job.Conflict) {
 	for _, name := range c.Dirs {
 		r, err := c.openRoot(name)
 		if r.close(); absent(err) && len(c.rootIDs(name)) > 0 {
-			lost = append(lost, job.Conflict{Path: name, What: wasRemoved})
+			lost = append(lost, job.Conflict{Path: name, What: wasRemoved + ": give it this name again"})
 		}
 	}
 	return lost

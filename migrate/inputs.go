@@ -14,12 +14,12 @@ import (
 )
 
 // Conflicts lists the open and mapped files of an image that were replaced, removed or changed, so that Restore
-// would refuse it. It looks at the caller's file tree, and changes nothing. Of cfg it uses Files, OnConflict and
+// would refuse it. It looks at the file tree root, and changes nothing. Of cfg it uses Files, OnConflict and
 // Exempt. pending, which may be nil, reports the files that are rolled back before Restore; they are left out.
 //
 // Expected errors: image.ErrMismatch for a program or library of the system that differs; those of reading.
-func Conflicts(ctx context.Context, cfg Config, m *image.Manifest, pending func(path string) bool) ([]job.Conflict, error) {
-	p, err := planInputs(ctx, &cfg, "", m, pending)
+func Conflicts(ctx context.Context, cfg Config, root string, m *image.Manifest, pending func(path string) bool) ([]job.Conflict, error) {
+	p, err := planInputs(ctx, &cfg, root, m, pending)
 	if err != nil {
 		return nil, err
 	}

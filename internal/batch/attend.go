@@ -222,7 +222,7 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 			return nil
 		},
 		Written: func(e job.Epoch, bytes int64) error {
-			m.Bytes = bytes
+			m.Bytes, m.InputFile = bytes, c.streams.identifyInput(ctx)
 			if c.step.Record.Marks == nil {
 				c.step.Record.Marks = map[job.Epoch]Mark{}
 			}

@@ -264,7 +264,7 @@ func (c *carrier) goOn(ctx context.Context) (job.Epoch, error) {
 	epoch, err := c.newest(ctx)
 	resumes := false
 	if epoch > 0 {
-		resumes, err = c.resumable(epoch)
+		resumes, err = c.resumable(ctx, epoch)
 	}
 	switch {
 	case err != nil:

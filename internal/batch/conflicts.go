@@ -1,10 +1,12 @@
 package batch
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
@@ -15,10 +17,14 @@ import (
 // others have changed its files and the user wants to start afresh then, it discards the checkpoints.
 //
 // Expected errors: job.ErrConflict; those of the file system.
-func (c *carrier) resumable(e job.Epoch) (bool, error) {
+func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
-	err := undo.Check(r.Files, e, c.OnConflict)
+	inputs, err := c.inputConflicts(ctx, e)
+	if errors.Is(err, image.ErrMismatch) {
+		return false, c.elsewhere(ctx, c.notRestarted(e, err))
+	}
+	err = undo.Check(r.Files, e, c.OnConflict, inputs...)
 	switch {
 	case !errors.Is(err, job.ErrConflict):
 		return true, nil // the rollback checks again, and reports a journal that cannot be read

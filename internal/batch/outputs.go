@@ -42,6 +42,8 @@ type Mark struct {
 	Temp    bool             `json:"temp,omitempty"`    // the image has all of its temporary files; earlier releases left out large ones
 	Last    bool             `json:"last,omitempty"`    // nothing ran on after it
 	Printed string           `json:"printed,omitempty"` // see Hooks.Standing
+
+	InputFile *InputFile `json:"input_file,omitempty"` // the file that At is in
 }
 
 // length returns where an output was, 0 when that is not known.

@@ -29,13 +29,15 @@ type streams struct {
 	spools  map[int]*spool // by number, each once
 	input   *os.File       // a pipe at standard input; nil for anything else
 	refill  sync.WaitGroup // ends when the script has written all of its own pipe again
+
+	inputFile *InputFile // at the last checkpoint
 }
 
 // open makes the streams as they were at from, nil for the start of the program.
 // writes is false for a program that ended in an earlier run.
 func (t *streams) open(ctx context.Context, step *Step, own Stdio, from *Mark, writes bool) error {
 	*t = streams{program: own, own: own, step: step, spools: map[int]*spool{}}
-	err := t.openInput(from)
+	err := t.openInput(ctx, from)
 	out, err1 := own[1].Stat()
 	errs, err2 := own[2].Stat()
 	if err = errors.Join(err, err1, err2); err != nil {
@@ -157,7 +159,7 @@ func (t *streams) openScripts(ctx context.Context, from *Mark, writes bool) erro
 // before it in the script, stood. A pipe is given to the program as it is; in a later
 // run, in which the script writes all of it again, the program gets what it had not
 // read.
-func (t *streams) openInput(from *Mark) error {
+func (t *streams) openInput(ctx context.Context, from *Mark) error {
 	st, err := t.own[0].Stat()
 	if err != nil {
 		return err
@@ -166,7 +168,11 @@ func (t *streams) openInput(from *Mark) error {
 		t.input = t.own[0]
 	}
 	if from != nil && st.Mode().IsRegular() {
-		if _, err := t.own[0].Seek(from.At, io.SeekStart); err != nil {
+		at := from.At
+		if from.inputConsumed() && from.inputChanged(ctx, t.own[0]) {
+			at = st.Size()
+		}
+		if _, err := t.own[0].Seek(at, io.SeekStart); err != nil {
 			return fmt.Errorf("standard input: %w", err)
 		}
 	}

@@ -3,16 +3,20 @@ package e2e
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/job"
 )
 
 // While a job runs, the user prepares the next one: edits the inputs, rebuilds the program and renames the
 // directory. Ranks that are rolled back in place and ranks that are rebuilt both keep what they had.
 func TestInputsAndCodeStay(t *testing.T) {
 	tier.Cluster(t)
+	t.Parallel()
 	progtest.NeedMPI(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
@@ -46,6 +50,60 @@ func TestInputsAndCodeStay(t *testing.T) {
 		if _, err := os.Stat(c.dir + "/job"); err == nil {
 			t.Error("the directory was recreated under its old name")
 		}
-		t.Log(r.err.String())
 	})
+}
+
+// gatedReader reads a line of descriptor $1 before a gate in the directory $0, and another after it.
+const gatedReader = `[ $1 = 0 ] || exec 3<in; read x <&$1; echo at a; until [ -e $0/a ]; do sleep 0.05; done; read x <&$1; echo $x >result`
+
+func TestRestartRefusesChangedInput(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		s := newStoppedJob(boot(t, u, 2, 0))
+		s.put(s.work, "in", "first\nold\n")
+		r := s.begin("run", "-n", "2", "-ppn", "1", "sh", "-c", gatedReader, s.dir, "3")
+		s.reach(r, "a\nat a")
+		s.await(time.Minute, "vacate", func() bool { return s.command(time.Minute, "lam", "vacate", "1").Run() == nil })
+		r.wait()
+		s.put(s.work, "in", "first\nnew\n")
+		s.put(s.dir, "a", "")
+		s.lam(job.ExitConflict, []string{"restart", "1", "--attach"}, "/in was changed", "--keep-changed")
+		s.lam(0, []string{"restart", "1", "--attach", "--set-aside-changed"})
+		s.has("result", "old\n")
+		s.has("in", "first\nnew\n")
+	})
+}
+
+func TestBatchRefusesChangedInput(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	for name, fd := range map[string]string{"stdin": "0", "opened": "3"} {
+		t.Run(name, func(t *testing.T) {
+			asOneUser(t, func(t *testing.T, u user) {
+				s := newStoppedJob(prepare(t, u))
+				batch := func(flag string) *run {
+					stdin := map[string]string{"0": " <in"}[fd]
+					return s.startCommand(time.Minute, "/bin/sh", "-c", `cd "$0" && exec lam batch `+flag+` sh -c "$@"`+stdin, s.work, gatedReader, s.dir, fd)
+				}
+				s.put(s.work, "in", "first\nold\n")
+				r := batch("")
+				s.reach(r, "a")
+				if err := r.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+					t.Fatal(err)
+				}
+				r.endsWith(job.ExitCheckpoint)
+				s.put(s.work, "in", "first\nnew\n")
+				s.put(s.dir, "a", "")
+				r = batch("")
+				if r.endsWith(job.ExitConflict); !strings.Contains(r.err.String(), s.work+"/in ") {
+					t.Errorf("the input is not named:\n%s", r.err.String())
+				}
+				if out := batch("--keep-changed").endsWith(0); out != "at a\n" {
+					t.Errorf("output %q", out)
+				}
+				s.has("result", "new\n")
+			})
+		})
+	}
 }

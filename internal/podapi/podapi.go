@@ -95,6 +95,7 @@ const (
 const (
 	OpStop     Op = "stop"     // freeze, whatever the ranks do
 	OpLoad     Op = "load"     // start loading the memory of Epoch, which needs no file; answered at once; optional
+	OpInputs   Op = "inputs"   // of a restart, before OpFiles: compare the files that the ranks of Epoch read; changes nothing
 	OpFiles    Op = "files"    // roll the job's files back to Epoch; nothing else changes them until all pods have answered
 	OpRollback Op = "rollback" // memory, files and every connection back to Epoch, in place
 	OpRestore  Op = "restore"  // rebuild every rank of the pod from the image of Epoch
@@ -124,7 +125,7 @@ type PhaseRequest struct {
 	Suspended  bool               `json:"suspended,omitempty"`  // Release: the ranks stay stopped, and execute nothing before OpContinue
 	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
 
-	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // Files; a refusal has the exit status job.ExitConflict
+	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // Inputs, Files, Restore; a refusal has the exit status job.ExitConflict
 }
 
 // PhaseReply is the answer to an op.

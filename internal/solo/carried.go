@@ -117,6 +117,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	how := migrate.Config{Files: job.FilesTruncate, Undone: files.Undone, Guard: files.Guard, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
+	how.OnConflict, how.Exempt = a.OnConflict, a.Files.Exempt
 	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, &Extras{stdio: a.Stdio})
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())

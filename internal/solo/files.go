@@ -60,6 +60,7 @@ type procFiles struct {
 	*undo.Detached
 	program covered
 	policy  job.FilePolicy // what the user wants
+	choice  job.OnConflict // of a restart
 	notes   []job.Note     // of the rollback
 }
 
@@ -88,6 +89,7 @@ func filesAgain(ctx context.Context, state []byte, o *RestartOptions) (*procFile
 	if len(c.Files.Dirs) > 0 && !d.TakeOver(ctx) {
 		f.program.Files.Key = rand.Text() // an image knows its journal by key and number
 	}
+	f.choice = o.OnConflict
 	f.aim(c, o.OnConflict)
 	return f, nil
 }

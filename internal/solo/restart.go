@@ -139,10 +139,14 @@ func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, wa
 			return nil, err
 		}
 	}
+	if err := way.CheckInputs(ctx, img.Manifest(), way.policy, way.choice); err != nil {
+		return nil, err
+	}
 	if err := way.rollBack(ctx); err != nil {
 		return nil, err
 	}
-	built, err := Rebuild(ctx, kernel.New(nil), n, img, migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard}, extra)
+	how := migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard, OnConflict: way.choice, Exempt: way.Files.Exempt}
+	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, extra)
 	if err == nil {
 		way.notes = append(way.notes, built.Notes()...)
 		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))

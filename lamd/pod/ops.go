@@ -58,6 +58,10 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 		r, err = s.stop(ctx)
 	case podapi.OpLoad:
 		s.engine.Load(q.Epoch, s.procs.Launched)
+	case podapi.OpInputs:
+		if err = s.procs.Launched(ctx); err == nil {
+			err = s.engine.CheckInputs(ctx, q.Epoch, q.OnConflict, s.procs.InitPID())
+		}
 	case podapi.OpFiles:
 		if err = s.procs.Launched(ctx); err == nil { // the witness starts with pod-init
 			r.Notes, err = s.files.RollBack(ctx, q.Epoch, q.Claim, q.OnConflict)

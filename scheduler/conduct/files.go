@@ -23,6 +23,9 @@ type filesStep struct {
 	asked   bool
 	ask     phase // how OpFiles was sent
 	done    bool  // also set when no files are rolled back
+
+	// A restart changes no file and restores no pod until all pods have checked their inputs.
+	unchecked, checking bool
 }
 
 // loadEarly has pods restore their memory if their files have to wait for the fence.
@@ -70,12 +73,7 @@ func (c *conductor) filesOn() {
 		r.bill(rep)
 		c.wroteFiles = c.wroteFiles || rep.Wrote
 	}, func(p job.PodIndex, fail *apierror.Error) {
-		if fail.Exit == job.ExitConflict { // in a directory that the leader does not see
-			c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
-				"not restarted (choose --keep-changed or --set-aside-changed, or start afresh): %s: %s", c.podText(p), fail.Text)})
-			return
-		}
-		c.lose(p, r.r.IsLost(p), "files", fail)
+		c.failFiles(p, "files", fail)
 	}, func() {
 		f.done = true
 		r.ms["files"] = ms(c.l.now - begun)
@@ -83,6 +81,34 @@ func (c *conductor) filesOn() {
 		c.rollback()
 		c.restoreReady()
 	})
+}
+
+// checkInputs has the pods of a restart check the files that their ranks read, once all have their images.
+func (c *conductor) checkInputs() {
+	r := c.rec
+	f := &r.files
+	if f.checking || f.loading > 0 || len(r.ready) < len(r.r.Lost) {
+		return
+	}
+	f.checking = true
+	ph := c.recoveryPhase(podapi.OpInputs, func(_ job.PodIndex, q *podapi.PhaseRequest) { q.OnConflict = r.r.OnConflict })
+	ph.limit = c.l.cfg.FilesMax
+	c.all(ph, r.r.LostPods(), func(job.PodIndex, *podapi.PhaseReply) {}, func(p job.PodIndex, fail *apierror.Error) {
+		c.failFiles(p, "inputs", fail)
+	}, func() {
+		f.unchecked = false
+		c.restoreReady()
+	})
+}
+
+// failFiles ends a restart that a pod refuses because of changed files. After any other failure the pod is lost.
+func (c *conductor) failFiles(p job.PodIndex, what string, fail *apierror.Error) {
+	if fail.Exit != job.ExitConflict {
+		c.lose(p, c.rec.r.IsLost(p), what, fail)
+		return
+	}
+	c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
+		"not restarted (choose --keep-changed or --set-aside-changed, or start afresh): %s: %s", c.podText(p), fail.Text)})
 }
 
 // afterFiles calls then once no pod is rolling back files any more. The job has ended meanwhile, but killing
@@ -116,7 +142,7 @@ func (c *conductor) claim() string {
 // restoreReady restores the lost pods that only wait for the files.
 func (c *conductor) restoreReady() {
 	r := c.rec
-	if !r.files.done {
+	if !r.files.done || r.files.unchecked {
 		return
 	}
 	ready := r.ready

@@ -61,6 +61,7 @@ func (c *conductor) recover(adopted bool) {
 		building: map[job.PodIndex]bool{}, left: len(c.j.Pods), ms: map[string]float64{},
 	}
 	r.files = filesStep{done: !c.j.Spec.Undoes(), unbuilt: len(r.r.Lost)}
+	r.files.unchecked = r.r.OnConflict != job.ConflictLeave && r.r.Epoch > 0 && len(r.r.Lost) > 0
 	if e := c.j.Find(r.r.Epoch); e != nil {
 		for _, im := range e.Images {
 			r.reading = max(r.reading, job.ReadingMax(im.Bytes))
@@ -282,7 +283,7 @@ func (c *conductor) build(p job.PodIndex, ready func()) {
 func (c *conductor) restore(p job.PodIndex) {
 	r, begun := c.rec, c.l.now
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
-		q.Book, q.Placement, q.Lost = c.book, c.layout, r.r.LostPods()
+		q.Book, q.Placement, q.Lost, q.OnConflict = c.book, c.layout, r.r.LostPods(), r.r.OnConflict
 	}
 	c.call(c.returnPhase(podapi.OpRestore, fill), p, func(d Done) {
 		if d.Failure != nil {
@@ -327,6 +328,10 @@ func (c *conductor) fenced() bool {
 func (c *conductor) recoverOn() {
 	r := c.rec
 	if r == nil || r.released || c.busy {
+		return
+	}
+	if r.files.unchecked {
+		c.checkInputs()
 		return
 	}
 	if !r.files.done {

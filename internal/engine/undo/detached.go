@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -133,6 +134,17 @@ func (d *Detached) Aim(key string, e job.Epoch, on job.OnConflict) []job.Note {
 
 // Plays reports whether Aim has found its epoch.
 func (d *Detached) Plays() bool { return d.to.Epoch > 0 }
+
+// CheckInputs refuses a restart, before Play, if others have changed the files that the processes of m read.
+//
+// Expected errors: those of Check and of Inputs.Conflicts.
+func (d *Detached) CheckInputs(ctx context.Context, m *image.Manifest, policy job.FilePolicy, on job.OnConflict) error {
+	found, err := Inputs{Files: d.Files, Epoch: d.to.Epoch, Policy: policy, OnConflict: on}.Conflicts(ctx, m)
+	if len(found) > 0 {
+		return Check(d.Files, d.to.Epoch, on, found...)
+	}
+	return err
+}
 
 // Play rolls the files back, however long that takes, because a partial rollback is useless. For the same
 // reason it completes one during which an earlier command was killed, even without an epoch to restore.

@@ -11,13 +11,19 @@ import (
 )
 
 // Check returns a *job.ConflictError if a restart from epoch e has to be refused. It changes nothing.
+// inputs, from Inputs.Conflicts, join the list.
 //
 // Expected errors: also those of journal.Conflicts.
-func Check(files journal.Config, e job.Epoch, on job.OnConflict) error {
-	if on != job.ConflictRefuse || len(files.Dirs) == 0 {
-		return nil
+func Check(files journal.Config, e job.Epoch, on job.OnConflict, inputs ...job.Conflict) (err error) {
+	var found []job.Conflict
+	if on == job.ConflictRefuse && len(files.Dirs) > 0 {
+		found, err = journal.Conflicts(files, e)
 	}
-	found, err := journal.Conflicts(files, e)
+	for _, c := range inputs {
+		if !names(found, c.Path) {
+			found = append(found, c)
+		}
+	}
 	if len(found) > 0 {
 		return &job.ConflictError{Conflicts: found}
 	}

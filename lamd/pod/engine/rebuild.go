@@ -91,6 +91,8 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	}
 	if b.order == nil {
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
+	} else {
+		cfg.OnConflict, cfg.Exempt = b.order.OnConflict, e.cfg.Pod.Spec.FilesExempt
 	}
 	if err := b.pod.Build(ctx, e.cfg.Processes, r, cfg); err != nil {
 		return err

@@ -107,7 +107,7 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 		ok = at.ranks == unbuilt || current && at.permits(podapi.OpRollback)
 	case podapi.OpFiles:
 		ok = at.rebuildable() || at.Phase == pause.Stopped && current
-	case podapi.OpRestore:
+	case podapi.OpInputs, podapi.OpRestore:
 		ok = at.rebuildable()
 	case podapi.OpAbandon: // if it has overtaken its own freeze, an older attempt may be under way here
 		ok, preempt = !at.recovering(), at != idle() && !current

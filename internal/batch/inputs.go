@@ -1,0 +1,88 @@
+package batch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/job"
+)
+
+// InputFile identifies the contents of a regular file at standard input. The script opens it in every run,
+// so it is no part of an image.
+type InputFile struct {
+	Size    int64  `json:"size_bytes"`
+	Written int64  `json:"written_ns"`
+	Sum     uint64 `json:"sum"`
+}
+
+// largestSummed bounds the standard input that is read in full. Of a larger one, samples and the time count.
+const largestSummed = 1 << 30
+
+func sumInput(ctx context.Context, f *os.File, size int64) (uint64, error) {
+	if size > largestSummed {
+		return image.SumFile(int(f.Fd()), size, false)
+	}
+	return new(image.InputSum).Continue(ctx, f, size)
+}
+
+// identifyInput describes the standard input; nil unless it is a regular file that can be read.
+func (t *streams) identifyInput(ctx context.Context) *InputFile {
+	st, err := t.own[0].Stat()
+	if err != nil || !st.Mode().IsRegular() {
+		return nil
+	}
+	now := &InputFile{Size: st.Size(), Written: st.ModTime().UnixNano()}
+	if last := t.inputFile; last != nil && last.Size == now.Size && last.Written == now.Written {
+		return last
+	}
+	if now.Sum, err = sumInput(ctx, t.own[0], now.Size); err != nil {
+		return nil
+	}
+	t.inputFile = now
+	return now
+}
+
+// inputChanged reports whether f does not begin with what the file at standard input held at the mark.
+func (m *Mark) inputChanged(ctx context.Context, f *os.File) bool {
+	was := m.InputFile
+	if was == nil {
+		return false
+	}
+	st, err := f.Stat()
+	if err != nil || !st.Mode().IsRegular() || st.Size() < was.Size {
+		return true
+	}
+	sum, err := sumInput(ctx, f, was.Size)
+	return err != nil || sum != was.Sum || was.Size > largestSummed && st.Size() == was.Size && st.ModTime().UnixNano() != was.Written
+}
+
+// inputConsumed reports whether the program had read all of the file at standard input. It then gets nothing of a
+// changed one, such as a here-document that holds the number of the job.
+func (m *Mark) inputConsumed() bool { return m.InputFile != nil && m.At >= m.InputFile.Size }
+
+// inputConflicts lists the changed inputs that keep the program from resuming at epoch e. Of a job on several
+// nodes this one sees only the job's directories; its pods check the rest.
+//
+// Expected errors: image.ErrMismatch, when another node may do; others, which the restart meets again.
+func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.Conflict, err error) {
+	r := &c.step.Record
+	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep && !m.inputConsumed() && m.inputChanged(ctx, c.Stdio[0]) {
+		path, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", c.Stdio[0].Fd())) // for the message only
+		found = append(found, job.Conflict{Path: cmp.Or(path, "/dev/stdin"), What: "is not the standard input that the program was reading"})
+	}
+	img, err := c.images.Summary(e, 0)
+	if err != nil {
+		return found, err
+	}
+	more, err := undo.Inputs{Files: r.Files, Epoch: e, Policy: job.FilesUndo, OnConflict: c.OnConflict}.Conflicts(ctx, img.Manifest())
+	if c.Cluster || r.Cluster {
+		more, err = slices.DeleteFunc(more, func(f job.Conflict) bool { return !job.Within(f.Path, r.Files.Dirs) }), nil
+	}
+	return append(found, more...), errors.Join(err, img.Close())
+}

@@ -1,0 +1,83 @@
+package proctool
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/job"
+)
+
+func (w *world) shell(script string) string {
+	w.t.Helper()
+	cmd := exec.CommandContext(w.t.Context(), "sh", "-ec", script)
+	cmd.Dir = w.dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		w.t.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return string(out)
+}
+
+// A program has read the first line of its input at the checkpoint, and reads the second after the restart.
+func TestChangedInputs(t *testing.T) {
+	tier.Engine(t)
+	const (
+		large   = "truncate -s 20M in"
+		replace = "sed s/old/new/ in >tmp; mv tmp in"
+		patch   = "printf 'first\nnew' 1<>in"
+	)
+	for name, c := range map[string]struct {
+		before, own, since string // own is the program's work after the checkpoint
+		open               string
+		flag               string // resolves the refusal; "": there is none
+		want               string
+	}{
+		"replaced":                  {since: replace, want: "old"},
+		"program rebuilt":           {since: "rm prog; cp /bin/false prog", want: "old"},
+		"changed in place":          {since: patch, flag: "--keep-changed", want: "new"},
+		"changed, old one chosen":   {since: patch, flag: "--set-aside-changed", want: "old"},
+		"open for update, replaced": {open: ">", since: replace + "; echo more >>in", flag: "--keep-changed", want: "new"},
+		"large, replaced":           {before: large, since: replace, flag: "--keep-changed", want: "new"},
+		"large, one byte and the same time": {
+			before: large, since: "cp in tmp; printf x | dd of=tmp bs=1 seek=200000 conv=notrunc; touch -r in tmp; mv tmp in", flag: "--keep-changed", want: "old",
+		},
+		"large, copied again":       {before: large, since: "cp in tmp; mv tmp in", want: "old"},
+		"large, appended to":        {before: large, since: "echo more >>in", want: "old"},
+		"large, renamed by the job": {before: large, own: "mv in done; echo other >in", want: "old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			w.shell("cp /bin/sh prog; mkfifo go; printf 'first\nold\n' >in; " + c.before)
+			l := w.start("run", "./prog", "-c", "exec 3<"+c.open+"in 4</proc/uptime 5<>go; read x <&3; echo ready; read x <&5\n"+
+				c.own+"\necho once >>result; echo worked; read x <&5; read x <&3; echo $x")
+			w.until("ready")
+			w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
+			w.shell("echo >go")
+			w.until("worked")
+			if err := unix.Kill(l.pid, unix.SIGKILL); err != nil {
+				t.Fatal(err)
+			}
+			l.wantEnd(128 + int(unix.SIGKILL))
+			w.shell(c.since)
+			const state = "cksum in prog result"
+			left, args := w.shell(state), []string{"restart", "ckpt"}
+			if c.flag != "" {
+				if out, code := w.tryLam(args...); code != job.ExitConflict || !strings.Contains(out, w.dir+"/in was") || w.shell(state) != left {
+					t.Fatalf("want a refusal that changes nothing: exit code %d: %s", code, out)
+				}
+				args = []string{"restart", c.flag, "ckpt"}
+			}
+			l = w.start(args...)
+			w.shell("printf '\n\n' >go")
+			l.wantEnd(0)
+			if got, files := w.text(), w.shell(state); !strings.HasSuffix(got, "worked\n"+c.want+"\n") || files != left {
+				t.Errorf("output %q, want %q at its end; files:\n%swant:\n%s", got, c.want, files, left)
+			}
+		})
+	}
+}
