@@ -18,7 +18,7 @@ const (
 	allCode     = 1 << 30
 	allData     = 64 << 20
 	largestData = 16 << 20
-	allIfTight  = 4 << 20 // of code, and of data
+	allIfTight  = 16 << 20 // of code, and of data, where room is short
 )
 
 // chooseCopies returns the inputs whose contents the image keeps: programs first, then in the order of list.

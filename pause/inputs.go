@@ -147,7 +147,7 @@ func (x *inputFiles) record(ctx context.Context, cfg *Config, root string, m *im
 	x.mu.Lock()
 	x.known = next
 	x.mu.Unlock()
-	err := writeCopies(ctx, root, chooseCopies(list, cfg.Started, tight), w)
+	err := writeCopies(ctx, root, chooseCopies(list, cfg.Started, tight || cfg.ImagesInMemory), w)
 	for _, in := range list {
 		m.Inputs = append(m.Inputs, in.Input)
 	}

@@ -79,6 +79,9 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 		Args:    exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			is, err := a.restart(cmd.Context(), args[0], noSpare, on)
+			if err == nil && !attach {
+				err = a.awaitRefusal(cmd.Context(), is.Job)
+			}
 			if err != nil {
 				return fileflags.Explain(err, "To start afresh instead, run the program with mpirun.")
 			}
@@ -133,6 +136,27 @@ func (a *App) restart(ctx context.Context, what, noSpare string, on job.OnConfli
 		return c.RestartFrom(ctx, control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on})
 	}
 	return c.RestartWith(ctx, id, epoch, noSpare, on)
+}
+
+// awaitRefusal gives the nodes of a restarted job some seconds to check its inputs, and returns their refusal.
+// A later one shows in `lam job`.
+func (a *App) awaitRefusal(ctx context.Context, id job.ID) error {
+	const limit, poll = 10 * time.Second, 50 * time.Millisecond
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	j, err := c.Job(ctx, id)
+	for err == nil && j.State == job.Recovering {
+		time.Sleep(poll)
+		j, err = c.Job(ctx, id)
+	}
+	if err == nil && j.ExitCode != nil && *j.ExitCode == job.ExitConflict {
+		return WithExit(job.ExitConflict, fmt.Errorf("job %v: %s", id, j.Reason))
+	}
+	return nil
 }
 
 // dirArg reads DIR or DIR@EPOCH; dir is "" when the text names no directory.

@@ -69,6 +69,7 @@ func TestRestartRefusesChangedInput(t *testing.T) {
 		s.put(s.work, "in", "first\nnew\n")
 		s.put(s.dir, "a", "")
 		s.lam(job.ExitConflict, []string{"restart", "1", "--attach"}, "/in was changed", "--keep-changed")
+		s.lam(job.ExitConflict, []string{"restart", "1"}, "/in was changed")
 		s.lam(0, []string{"restart", "1", "--attach", "--set-aside-changed"})
 		s.has("result", "old\n")
 		s.has("in", "first\nnew\n")

@@ -301,6 +301,9 @@ func PostPhase(ctx context.Context, c *http.Client, url string, in podapi.PhaseR
 		return nil, fmt.Errorf("phase %s: %s: %w", in.Op, resp.Status, err)
 	}
 	no := &apierror.Error{Code: out.Code, Text: out.Text}
+	if out.Exit == job.ExitConflict { // the only status that a pod decides
+		no.Exit = out.Exit
+	}
 	switch {
 	case resp.StatusCode == http.StatusOK:
 		return &out.PhaseReply, nil
