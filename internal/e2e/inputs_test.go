@@ -68,7 +68,7 @@ func TestRestartRefusesChangedInput(t *testing.T) {
 		r.wait()
 		s.put(s.work, "in", "first\nnew\n")
 		s.put(s.dir, "a", "")
-		s.lam(job.ExitConflict, []string{"restart", "1", "--attach"}, "/in was changed", "--keep-changed")
+		s.begin("restart", "1", "--attach").endsWith(job.ExitConflict)
 		s.lam(job.ExitConflict, []string{"restart", "1"}, "/in was changed")
 		s.lam(0, []string{"restart", "1", "--attach", "--set-aside-changed"})
 		s.has("result", "old\n")

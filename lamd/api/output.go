@@ -182,7 +182,7 @@ func (p *podReader) run(ctx context.Context, out chan<- job.Output) error {
 			return errCut
 		}
 		node := j.Pods[p.pod].Node
-		err, retired := errNodeLost, j.Retired
+		err := errNodeLost
 		if node != "" && st.Nodes[node].State == scheduler.Alive {
 			err = p.readWhileThere(ctx, j.Pods[p.pod], out)
 		}
@@ -192,8 +192,6 @@ func (p *podReader) run(ctx context.Context, out chan<- job.Output) error {
 		case j == nil || int(p.pod) >= len(j.Pods):
 			return errCut
 		case j.State.Final() && err == nil:
-			return nil
-		case retired && j.State == job.Failed && errors.Is(err, errCut): // a restart has ended before it had ranks
 			return nil
 		case j.State.Final() && gone(err):
 			p.lost = lostOutput(j, j.Pods[p.pod])

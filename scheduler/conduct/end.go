@@ -13,6 +13,7 @@ type closing struct {
 	left  int           // pods whose end is not known yet
 	at    time.Duration // the job is not retired before this time
 	asked bool
+	empty []job.PodIndex // pods that a restart has started and not restored: their output would never end
 }
 
 func (k *closing) next(d *deadline) {
@@ -33,6 +34,9 @@ func (c *conductor) end(rec *recovery) {
 	c.broker.reset()
 	c.l.attempt++
 	c.closing = closing{at: c.l.now}
+	if rec != nil && rec.r.OnConflict != job.ConflictLeave && (rec.files.unchecked || !rec.files.done) {
+		c.closing.empty = rec.r.LostPods()
+	}
 	if c.adopted { // former builds are not known
 		c.closing.at = max(c.l.now, c.l.guard.over(c.l.guard.former))
 	}
@@ -60,7 +64,7 @@ func (c *conductor) end(rec *recovery) {
 
 // killLast kills a pod of an ended job, and retries as long as its node is alive.
 func (c *conductor) killLast(o scheduler.OldPod) {
-	drain := o.Place == c.where(o.Pod)
+	drain := o.Place == c.where(o.Pod) && !slices.Contains(c.closing.empty, o.Pod)
 	final := !c.j.KeepImages || c.j.Unheard // by the time mpirun learns of the end, no pod is left to remove journals
 	if s := c.j.Shared; s != nil && len(s.Epochs) > 0 && c.j.State != job.Done {
 		final = false // it can be restarted from there

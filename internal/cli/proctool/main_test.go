@@ -32,7 +32,7 @@ func lam(args []string) int {
 	}
 	var coded *apierror.Exit
 	if !errors.As(err, &coded) {
-		coded = &apierror.Exit{Code: 70, Err: err}
+		coded = &apierror.Exit{Code: apierror.ExitCode(err), Err: err}
 	}
 	if !coded.Silent() {
 		fmt.Fprintln(os.Stderr, "lam:", err)
