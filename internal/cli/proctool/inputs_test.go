@@ -40,7 +40,7 @@ func TestChangedInputs(t *testing.T) {
 		"program rebuilt":           {since: "rm prog; cp /bin/false prog", want: "old"},
 		"changed in place":          {since: patch, flag: "--keep-changed", want: "new"},
 		"changed, old one chosen":   {since: patch, flag: "--set-aside-changed", want: "old"},
-		"open for update, replaced": {open: ">", since: replace + "; echo more >>in", flag: "--keep-changed", want: "new"},
+		"open for update, replaced": {open: "+", since: replace + "; echo more >>in", flag: "--keep-changed", want: "new"},
 		"large, replaced":           {before: large, since: replace, flag: "--keep-changed", want: "new"},
 		"large, one byte and the same time": {
 			before: large, since: "cp in tmp; printf x | dd of=tmp bs=1 seek=200000 conv=notrunc; touch -r in tmp; mv tmp in", flag: "--keep-changed", want: "old",
@@ -52,9 +52,10 @@ func TestChangedInputs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			w.shell("cp /bin/sh prog; mkfifo go; printf 'first\nold\n' >in; " + c.before)
-			l := w.start("run", "./prog", "-c", "exec 3<"+c.open+"in 4</proc/uptime 5<>go; read x <&3; echo ready; read x <&5\n"+
-				c.own+"\necho once >>result; echo worked; read x <&5; read x <&3; echo $x")
+			w.shell("cp $(command -v perl) prog; mkfifo go; printf 'first\nold\n' >in; " + c.before)
+			l := w.start("run", "./prog", "-e", `$| = 1; open(F, "$ARGV[0]<in") && open(U, "</proc/uptime") && open(G, "+<go") or die $!;
+				sysread F, $x, 6; print "ready\n"; sysread G, $x, 1; system "$ARGV[1]\necho once >>result";
+				print "worked\n"; sysread G, $x, 1; sysread F, $x, 4; print $x`, c.open, c.own)
 			w.until("ready")
 			w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
 			w.shell("echo >go")
