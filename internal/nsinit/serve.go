@@ -21,7 +21,7 @@ const sockFD = 3
 // Expected errors: when it is not run by Start; those of mounting /proc.
 func Serve(ctx context.Context) error {
 	var files witness.Witness
-	if err := pid1.Serve(ctx, sockFD, complete, files.Handle); err != nil {
+	if err := pid1.Serve(ctx, sockFD, complete, files.Handle, files.Reap); err != nil {
 		return fmt.Errorf("nsinit: %w", err)
 	}
 	return nil

@@ -19,6 +19,11 @@ import (
 // being started. It returns the work that may take longer, which runs concurrently.
 type Handler func(question []byte) (work func() (answer []byte, err error))
 
+// Reaper returns the next child of init that has ended, or pid 0, without waiting. It is the
+// caller's, because wait(2) also reports the tracees of a Handler. It is called after every
+// SIGCHLD, on the same thread as the Handler.
+type Reaper func() (pid int, status unix.WaitStatus, err error)
+
 // Serve is the main loop of an init. It calls complete, which finishes the namespaces, and reports
 // readiness through the socket sock. Then it starts processes on request, reaps all that end, and
 // returns nil when the Client is gone.
@@ -27,12 +32,13 @@ type Handler func(question []byte) (work func() (answer []byte, err error))
 // after complete, and no other goroutine waits for children.
 //
 // Expected errors: not pid 1; those of complete, which are also sent to the Client.
-func Serve(ctx context.Context, sock int, complete func() error, handle Handler) error {
+func Serve(ctx context.Context, sock int, complete func() error, handle Handler, next Reaper) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if os.Getpid() != 1 {
 		return errors.New("not pid 1 of a pid namespace")
 	}
+	runtime.GOMAXPROCS(max(minProcs, runtime.GOMAXPROCS(0))) // also ends automatic changes, which stop the world
 	warmUp()
 	if err := complete(); err != nil {
 		return errors.Join(err, send(sock, failure(err)))
@@ -72,7 +78,7 @@ func Serve(ctx context.Context, sock int, complete func() error, handle Handler)
 				return err
 			}
 		}
-		if err := reap(sock); err != nil {
+		if err := reap(sock, next); err != nil {
 			return err
 		}
 	}
@@ -80,7 +86,10 @@ func Serve(ctx context.Context, sock int, complete func() error, handle Handler)
 
 // spareThreads is how many threads init makes before it starts anything: enough for handlers that
 // occupy some threads, or wait for disks.
-const spareThreads = 20
+const spareThreads = 24
+
+// minProcs keeps the threads of a Handler running while a fork occupies one P of the Go runtime.
+const minProcs = 4
 
 // warmUp makes threads and leaves them idle, so that the Go runtime needs no new one later: a
 // thread created between the choice of a pid and the fork would take that pid, and keep it.
@@ -205,19 +214,11 @@ func failure(err error) message {
 }
 
 // reap collects the status of every child that has ended and reports it.
-func reap(sock int) error {
+func reap(sock int, next Reaper) error {
 	for {
-		var ws unix.WaitStatus
-		pid, err := unix.Wait4(-1, &ws, unix.WNOHANG|unix.WALL, nil)
-		switch {
-		case errors.Is(err, unix.EINTR):
-			continue
-		case errors.Is(err, unix.ECHILD), err == nil && pid == 0:
-			return nil
-		case err != nil:
-			return fmt.Errorf("wait: %w", err)
-		case !ws.Exited() && !ws.Signaled():
-			continue
+		pid, ws, err := next()
+		if err != nil || pid == 0 {
+			return err
 		}
 		if err := send(sock, message{PID: pid, Exit: true, Status: uint32(ws)}); err != nil {
 			return fmt.Errorf("report exit: %w", err)

@@ -3,7 +3,9 @@ package pid1
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"syscall"
 
@@ -99,6 +101,7 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 		return 0, -1, err
 	}
 	defer undo()
+	defer suspendGC()()
 	if s.PID > 1 {
 		if err := os.WriteFile("/proc/sys/kernel/ns_last_pid", []byte(strconv.Itoa(s.PID-1)), 0); err != nil {
 			return 0, -1, fmt.Errorf("choose process number: %w", err)
@@ -134,6 +137,17 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 		return 0, -1, errors.Join(fmt.Errorf("start: detach from %d: %w", pid, err), discard(pid, pidfd))
 	}
 	return pid, pidfd, nil
+}
+
+// suspendGC keeps the Go runtime from stopping the world. A forking thread cannot stop until the
+// child has executed its program, and the child's calls may wait for a Handler's threads.
+func suspendGC() (resume func()) {
+	limit := debug.SetMemoryLimit(math.MaxInt64)
+	percent := debug.SetGCPercent(-1) // waits for a collection that is under way
+	return func() {
+		debug.SetGCPercent(percent)
+		debug.SetMemoryLimit(limit)
+	}
 }
 
 // bind restricts a single-threaded process to the given processors.

@@ -193,8 +193,11 @@ func (f *Frozen) detourPage(ctx context.Context) (uint64, error) {
 			return m.Start, nil
 		}
 	}
+	if f.resident {
+		return 0, errNoDetourPage
+	}
 	b := f.Batch(f.Leader())
-	mmap := b.Call(unix.SYS_MMAP, 0, 4096, unix.PROT_READ|unix.PROT_EXEC, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS, ^uint64(0), 0)
+	mmap := b.Call(unix.SYS_MMAP, detourPageArgs()...)
 	if err := b.Run(ctx); err != nil {
 		return 0, err
 	}
@@ -205,4 +208,9 @@ func (f *Frozen) detourPage(ctx context.Context) (uint64, error) {
 	}
 	f.t.detours[f.PID] = at
 	return at, nil
+}
+
+// detourPageArgs are the arguments of the mmap(2) that makes the page.
+func detourPageArgs() []uint64 {
+	return []uint64{0, 4096, unix.PROT_READ | unix.PROT_EXEC, unix.MAP_PRIVATE | unix.MAP_ANONYMOUS, ^uint64(0), 0}
 }

@@ -52,8 +52,13 @@
 // except ReadMem, ReadMemV, WriteMem and WriteMemV, which are safe from any
 // goroutine while the process is frozen. Different Tracers are independent.
 //
+// # A tracer that stays
+//
+// The init of a pid namespace may trace a process all the time (internal/sigtrace, with a
+// [Resident]). Freeze borrows such a process and Thaw returns it: see [Loan].
+//
 // # What it does not do
 //
-// It knows nothing of images, epochs or sockets, and it never stays attached:
-// a Frozen is thawed, or killed.
+// It knows nothing of images, epochs or sockets, and a Frozen never stays attached:
+// it is thawed, or killed.
 package proc

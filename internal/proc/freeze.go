@@ -44,6 +44,9 @@ func (t *Tracer) Freeze(ctx context.Context, pid int) (*Frozen, error) {
 		}
 		return nil
 	})
+	if errors.Is(err, kernel.ErrGone) {
+		awaitParentTold(pid)
+	}
 	if err != nil {
 		return nil, errorf(pid, "freeze: %w", err)
 	}
@@ -112,6 +115,7 @@ func Ended(pid int) bool {
 			return false
 		}
 		if tids, err := Tasks(pid); err != nil || len(tids) < 2 {
+			awaitParentTold(pid)
 			return true
 		}
 		time.Sleep(time.Millisecond)
@@ -194,7 +198,7 @@ func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
 			continue
 		}
 		seen++
-		ok, err := f.seize(tid)
+		ok, err := f.seize(tid, deadline)
 		if err != nil {
 			return 0, err
 		}
@@ -222,8 +226,19 @@ func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
 }
 
 // seize attaches to tid; false means that the thread ended meanwhile.
-func (f *Frozen) seize(tid int) (bool, error) {
+func (f *Frozen) seize(tid int, deadline time.Time) (bool, error) {
 	err := f.sys.Seize(tid, 0)
+	// A Resident drops a process at execve, and may take it again before we have it.
+	for tries := 5; tries > 0 && errors.Is(err, unix.EPERM) && f.loan == nil; tries-- {
+		resident := residentOf(tid)
+		if resident == 0 {
+			break
+		}
+		if err := f.borrow(resident, deadline); err != nil {
+			return false, err
+		}
+		err = f.sys.Seize(tid, 0)
+	}
 	if err == nil {
 		return true, nil
 	}
@@ -267,6 +282,7 @@ func (f *Frozen) firstStop(th *Thread, deadline time.Time) error {
 func (f *Frozen) readThread(th *Thread) error {
 	for _, read := range []func() error{
 		func() (err error) { th.Regs, err = f.sys.GetRegs(th.TID); return err },
+		func() error { return f.unpark(th) },
 		func() (err error) { th.SigMask, err = f.sys.GetSigMask(th.TID); return err },
 		func() (err error) {
 			if th.Signal != 0 {
@@ -282,6 +298,7 @@ func (f *Frozen) readThread(th *Thread) error {
 		}
 	}
 	th.known = true
+	f.newHandlers = f.newHandlers || th.Regs.Orig_rax == unix.SYS_RT_SIGACTION
 	return nil
 }
 
@@ -325,6 +342,10 @@ func (f *Frozen) giveUp() {
 	} else {
 		_ = f.resumeTransfers(context.Background(), false) // otherwise they return their count so far
 	}
+	if !unread {
+		f.parkAll()
+	}
+	defer f.endLoan(100 * time.Millisecond)
 	_ = f.stopAgain()                               // fails only if the process is not ours to signal any more
 	for _, th := range slices.Backward(f.Threads) { // as in Thaw
 		if th.running {

@@ -62,6 +62,10 @@ type Frozen struct {
 	filters *[2]int // seccomp mode and number of filters of the first thread, once they were found harmless
 	options int     // of ptrace(2), for all threads: SuspendFilters sets one
 
+	loan        *borrowed // from the Resident that traces it otherwise
+	newHandlers bool      // signal handlers were set, so a Resident may want it
+	resident    bool      // one thread of a Resident: no batch can run
+
 	t      *Tracer
 	sys    *kernel.Sys
 	stub   uint64 // address of the stub, 0 when not mapped
@@ -258,6 +262,8 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 		err = errors.Join(err, f.stopAgain())
 		gone := 0
 		clear(f.t.waiting)
+		f.parkAll()
+		defer f.endLoan(waitLimit)
 		for _, th := range slices.Backward(f.Threads) { // the kernel reports the end of a killed leader last
 			e := f.release(th)
 			if errors.Is(e, kernel.ErrGone) {
@@ -294,6 +300,7 @@ func (f *Frozen) stopAgain() error {
 func (f *Frozen) Kill() error {
 	return f.t.Do(func() error {
 		f.over = true
+		defer f.endLoan(0)
 		if f.mem != nil {
 			_ = f.mem.Close()
 		}

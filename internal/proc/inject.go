@@ -95,6 +95,7 @@ func (b *Batch) Alloc(n int) uint64 {
 func (b *Batch) Call(nr uint64, args ...uint64) *Call {
 	c := &Call{Nr: nr}
 	copy(c.Args[:], args)
+	b.f.newHandlers = b.f.newHandlers || nr == unix.SYS_RT_SIGACTION && c.Args[1] != 0
 	b.calls = append(b.calls, c)
 	return c
 }

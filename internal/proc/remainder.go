@@ -188,7 +188,7 @@ func (f *Frozen) placeRemainderCode(ctx context.Context, inject bool) (uint64, e
 	if inject {
 		page, err = f.detourPage(ctx)
 	}
-	if err != nil && !errors.Is(err, kernel.ErrGone) {
+	if err != nil && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, errNoDetourPage) {
 		page, err = f.paddedPage()
 	}
 	if err != nil || page == 0 {

@@ -76,6 +76,9 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	if f.stub != 0 {
 		return nil
 	}
+	if f.resident {
+		return errorf(f.PID, "inject: the process is running: %w", ErrUnsupported)
+	}
 	st, err := ReadStatus(f.PID)
 	if err != nil {
 		return err

@@ -19,6 +19,9 @@ func (r *request) answer() {
 		r.goOn()
 		return
 	}
+	if r.forTracer() {
+		return
+	}
 	c := calls[r.NR]
 	for _, n := range c.names {
 		r.names = append(r.names, r.at(n[0], n[1]))

@@ -158,7 +158,7 @@ func (r *request) open(at []journal.At) (int, error) {
 }
 
 func (r *request) openFile(at journal.At, flags int, mode uint32) (fd int, err error) {
-	if !r.suits(flags) {
+	if !suits(flags) {
 		fd, err = r.files.Open(at, flags, mode)
 	} else {
 		fd, r.announce, err = r.files.OpenAnnounced(at, flags, mode)

@@ -11,18 +11,17 @@
 //	        <-------- descriptor, result or errno, or: go on ------------'
 //
 // The filter is on the one thread of init that starts processes, and every process inherits it; other threads
-// of init have none, so the witness never waits for itself. That thread's own calls are let through. Between
-// fork and execve it must make no announced call, because the Go runtime is stopped then.
+// of init have none, so the witness never waits for itself. That thread's own calls are let through. Its
+// children make announced calls before execve, so package pid1 keeps the Go runtime running meanwhile.
 //
 // A worker makes a call only for a process with the same rights as its own: meanwhile it drops the
 // capabilities that init has and the processes lack. A process that has changed its user, sees
 // another file tree or is confined by Landlock makes its calls itself, once the journal has noted
 // what they may change. Another process may change the file between the note and the call.
 //
-// What programs can notice: a call that waits for a worker is interrupted by a signal whose
-// handler lacks SA_RESTART, and open(2) then fails with EINTR, as it can on a slow device (4 of
-// 100 signals in a loop of nothing but opens), and so may a write that is announced; such a
-// descriptor is not the lowest that is free; the program cannot install a seccomp
-// listener of its own (EBUSY); and a call takes some 50 us more. 32-bit programs are not
-// seen.
+// A signal interrupts a call that waits for a worker; package sigtrace hides that from the program.
+//
+// What programs can notice: a descriptor whose writes are announced is not the lowest that is free;
+// the program cannot install a seccomp listener of its own (EBUSY); it may have a tracer; and a
+// call takes some 50 us more. 32-bit programs are not seen.
 package witness

@@ -52,6 +52,29 @@ type test struct {
 	want bool
 }
 
+// holds evaluates the test as the filter does.
+func (t test) holds(args [6]uint64) bool {
+	v := uint32(args[t.arg]) //nolint:gosec // the lower half
+	switch t.op {
+	case unix.BPF_JEQ:
+		return (v == t.k) == t.want
+	case unix.BPF_JGE:
+		return (v >= t.k) == t.want
+	case unix.BPF_JGT:
+		return (v > t.k) == t.want
+	}
+	return (v&t.k != 0) == t.want
+}
+
+// matcher returns a function that reports whether the rules announce a call.
+func matcher(all []rule) func(nr uint64, args [6]uint64) bool {
+	return func(nr uint64, args [6]uint64) bool {
+		return slices.ContainsFunc(all, func(r rule) bool {
+			return uint64(r.nr) == nr && !slices.ContainsFunc(r.tests, func(t test) bool { return !t.holds(args) })
+		})
+	}
+}
+
 // unread are the flags of an open that reads no file.
 const unread = unix.O_PATH | unix.O_DIRECTORY
 
@@ -83,6 +106,7 @@ func rules(reads bool) []rule {
 		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
 		rule{unix.SYS_SENDMSG, []test{{2, unix.BPF_JSET, unix.MSG_NOSIGNAL, false}}},
 		rule{unix.SYS_PIDFD_GETFD, seen(1)})
+	all = append(all, tracerRules()...)
 	if reads {
 		all = append(all, rule{unix.SYS_OPENAT, []test{{2, unix.BPF_JSET, unread, false}}}, rule{unix.SYS_OPEN, []test{{1, unix.BPF_JSET, unread, false}}})
 	}

@@ -121,7 +121,7 @@ func (r *request) openOutside(at journal.At, flags int, mode uint32) (int, error
 			return none, errNote
 		}
 	}
-	r.announce = flags&unix.O_EXCL == 0 && r.suits(flags&^unix.O_APPEND)
+	r.announce = flags&unix.O_EXCL == 0 && suits(flags&^unix.O_APPEND)
 	fd, err := r.files.OpenOutside(at, path.Join(e.path, e.name), flags, mode, r.announce)
 	if err == nil {
 		r.tell(at)

@@ -76,10 +76,9 @@ func (r *rights) asInit(look func() error) error {
 
 // person is a thread's identity, as far as it decides what the thread may do to files.
 type person struct {
-	ids    string // lines of users and groups
-	caps   caps
-	umask  int
-	caught uint64 // signals that have a handler
+	ids   string // lines of users and groups
+	caps  caps
+	umask int
 	// bound says that the thread, or its starter, has no_new_privs. Landlock itself cannot be seen,
 	// but requires this flag of a thread without capabilities.
 	bound bool
@@ -96,8 +95,6 @@ func personOf(status []byte) (p person, err error) {
 			p.umask = int(n) //nolint:gosec // 16 bits
 		case "Uid", "Gid", "Groups":
 			p.ids += string(value) + "\n"
-		case "SigCgt":
-			p.caught, err = strconv.ParseUint(string(value), 16, 64)
 		case "CapEff":
 			n, err = strconv.ParseUint(string(value), 16, 64)
 			p.caps = caps(n) | 1<<unix.CAP_CHECKPOINT_RESTORE

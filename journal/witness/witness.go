@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/sigtrace"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -25,6 +26,7 @@ const workers = 8
 type Witness struct {
 	files   *journal.Journal // nil before Open
 	calls   *kernel.Announcer
+	tracer  *sigtrace.Tracer
 	starter int  // thread of init that starts processes
 	heirs   caps // capabilities of the processes that it starts
 	reads   bool // opens for reading are announced, too
@@ -106,6 +108,9 @@ func (w *Witness) open(o Order) (err error) {
 	}
 	for range workers {
 		err = errors.Join(err, <-ready)
+	}
+	if err == nil {
+		w.tracer, err = sigtrace.Start(matcher(rules(w.reads)))
 	}
 	if err == nil {
 		w.calls, err = kernel.Announce(filter(w.reads))

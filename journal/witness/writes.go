@@ -282,20 +282,9 @@ func (r *request) noteTaken() {
 
 // suits reports whether the file of an open is to get a number whose writes are announced. Files that are
 // emptied or made for writing alone are filled from beginning to end, and would only be slowed down.
-func (r *request) suits(flags int) bool {
+func suits(flags int) bool {
 	mode := flags & unix.O_ACCMODE
-	if flags&unix.O_APPEND != 0 || mode != unix.O_RDWR && (mode != unix.O_WRONLY || flags&(unix.O_TRUNC|unix.O_EXCL) != 0) {
-		return false
-	}
-	// Signals interrupt a call that waits to be received, which a program that writes to a file
-	// does not expect. Whether a handler has SA_RESTART cannot be seen.
-	const realTime = ^uint64(0) >> 33 << 33 // the C library has two below them, with SA_RESTART
-	frequent := realTime
-	for _, s := range []unix.Signal{unix.SIGALRM, unix.SIGVTALRM, unix.SIGPROF, unix.SIGIO, unix.SIGCHLD} {
-		frequent |= 1 << (s - 1)
-	}
-	p, err := r.caller()
-	return err == nil && p.caught&frequent == 0
+	return flags&unix.O_APPEND == 0 && (mode == unix.O_RDWR || mode == unix.O_WRONLY && flags&(unix.O_TRUNC|unix.O_EXCL) == 0)
 }
 
 // giveSeen gives the caller a descriptor whose writes are announced. It returns none when

@@ -219,7 +219,7 @@ func (r *Refusal) err() error {
 // stopped reports whether a process was stopped as by SIGSTOP.
 func stopped(pid int) bool {
 	s, err := proc.ReadStat(pid)
-	return err == nil && s.State == 'T'
+	return err == nil && (s.State == 'T' || s.State == 't') // the latter under the tracer of init
 }
 
 // slice is how soon a wait notices that its context or the process has ended.

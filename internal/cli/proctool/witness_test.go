@@ -20,7 +20,7 @@ import (
 // TestFilesGoBack: with a witness, a program that goes back to its checkpoint several times,
 // and is then killed and rebuilt, finds its files each time as they were, too.
 func TestFilesGoBack(t *testing.T) {
-	eachFixture(t, func(t *testing.T, w *world, x fixture, argv []string, want string) {
+	eachOf(t, "", "testdata", append(fixtures(), fixture{name: "interrupts"}), func(t *testing.T, w *world, x fixture, argv []string, want string) {
 		n := w.witnessed()
 		out, err := os.OpenFile(w.out, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 		if err != nil {

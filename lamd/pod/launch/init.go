@@ -50,7 +50,7 @@ func startInit(ctx context.Context, conf initConf, id Owner, log *os.File) (*ini
 	}
 	defer func() { _ = file.Close() }() // pod-init has its copy
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", initArgs()...)
-	cmd.Env = []string{"GOMAXPROCS=2", "HOME=/", "PATH=/usr/local/bin:/usr/bin:/bin"}
+	cmd.Env = []string{"GOMAXPROCS=4", "HOME=/", "PATH=/usr/local/bin:/usr/bin:/bin"}
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{theirs, file} // numbers initSock, initConfFD

@@ -35,7 +35,7 @@ type initConf struct {
 // (pid_namespaces(7)).
 func RunInit(ctx context.Context, log zerolog.Logger) error {
 	var files witness.Witness
-	if err := pid1.Serve(ctx, initSock, completePod, files.Handle); err != nil {
+	if err := pid1.Serve(ctx, initSock, completePod, files.Handle, files.Reap); err != nil {
 		return fmt.Errorf("podinit: %w", err)
 	}
 	log.Info().Msg("supervisor is gone; the pod ends")

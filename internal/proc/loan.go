@@ -1,0 +1,255 @@
+package proc
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// ResidentName begins the name of the thread that runs a Resident. The rest is the number of a
+// socket in its process, so only those who may trace that process can reach it.
+const ResidentName = "lam-tracer:"
+
+// Loan is the message by which a Freeze borrows a process from a Resident. Ids are those of the
+// Resident's pid namespace.
+//
+//  1. The borrower passes one end of a new stream through the Resident's socket, and sends PID.
+//  2. The Resident parks the threads and answers with their state. PID is 0 if it has no interest
+//     in the process, and the loan ends here.
+//  3. To thaw, the borrower sends the new state, parks the threads, and shuts the stream down.
+//  4. The Resident takes the threads back and closes the stream. It does so whenever the stream
+//     ends, so a borrower that is killed leaves no thread parked.
+type Loan struct {
+	PID     int            `json:"pid"`
+	Threads map[int]Parked `json:"threads"`
+}
+
+// borrowed is the borrower's side of a Loan.
+type borrowed struct {
+	Loan
+	stream *os.File
+	depth  int         // index of the Resident's namespace in Status.NSPid
+	stop   uint64      // signals that may stop the parked threads
+	naps   map[int]nap // from before the Resident stopped the threads
+}
+
+// residentSocket returns the number of the socket of thread tid, if that runs a Resident.
+func residentSocket(tid int) (int, bool) {
+	name, err := readProc(tid, "comm")
+	number, ok := strings.CutPrefix(strings.TrimSpace(string(name)), ResidentName)
+	fd, nerr := strconv.Atoi(number)
+	return fd, err == nil && ok && nerr == nil
+}
+
+// tracingResident returns the thread of the Resident that traces tid, or 0.
+func tracingResident(tid int) int {
+	if st, err := ReadStatus(tid); err == nil && st.TracerPid != 0 {
+		if _, ok := residentSocket(st.TracerPid); ok {
+			return st.TracerPid
+		}
+	}
+	return 0
+}
+
+// residentOf returns the thread of the Resident that traces pid, or else of that in its init, or 0.
+func residentOf(pid int) int {
+	if resident := tracingResident(pid); resident != 0 {
+		return resident
+	}
+	st, err := ReadStatus(pid)
+	for err == nil && st.Inner() != 1 {
+		st, err = ReadStatus(st.PPid)
+	}
+	if err != nil {
+		return 0
+	}
+	tids, _ := Tasks(st.Tgid) //nolint:errcheck // it ends, and so does the process
+	for _, tid := range tids {
+		if _, ok := residentSocket(tid); ok {
+			return tid
+		}
+	}
+	return 0
+}
+
+// awaitParentTold waits until a Resident has passed the end of process pid on to the parent, which
+// gets SIGCHLD only then. A checkpoint in between would have the zombie without the signal.
+func awaitParentTold(pid int) {
+	for end := time.Now().Add(waitLimit); tracingResident(pid) != 0 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// dialResident opens a stream to the Resident that runs on thread tid of process pid.
+func dialResident(pid, tid int) (*os.File, error) {
+	var sys *kernel.Sys
+	number, ok := residentSocket(tid)
+	if !ok {
+		return nil, kernel.ErrGone
+	}
+	pidfd, err := sys.PidfdOpen(pid)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = unix.Close(pidfd) }() // nothing is behind it
+	sock, err := sys.PidfdGetfd(pidfd, pid, number)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = unix.Close(sock) }() // a duplicate
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = unix.Close(pair[1]) }() // the Resident has its copy
+	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+		err = unix.Sendmsg(sock, []byte{0}, unix.UnixRights(pair[1]), nil, unix.MSG_NOSIGNAL) // the socket has a timeout
+	}
+	if err != nil {
+		return nil, errors.Join(err, unix.Close(pair[0]))
+	}
+	return os.NewFile(uintptr(pair[0]), "loan"), nil
+}
+
+// borrow asks the Resident on thread resident for the process. Call endLoan even after an error.
+//
+// Expected errors: kernel.ErrTimeout if a thread does not stop; kernel.ErrGone.
+func (f *Frozen) borrow(resident int, deadline time.Time) error {
+	init, ierr := ReadStatus(resident)
+	st, serr := ReadStatus(f.PID)
+	tids, terr := Tasks(f.PID)
+	if err := errors.Join(ierr, serr, terr); errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return kernel.ErrGone
+	} else if err != nil {
+		return err
+	}
+	if len(init.NSPid) == 0 || len(st.NSTgid) < len(init.NSPid) {
+		return kernel.ErrGone
+	}
+	stream, err := dialResident(init.Tgid, resident)
+	if err != nil {
+		return fmt.Errorf("reach the tracer in init: %w", err)
+	}
+	b := &borrowed{stream: stream, depth: len(init.NSPid) - 1, naps: map[int]nap{}}
+	f.loan = b
+	for _, tid := range tids {
+		b.naps[tid] = f.napOf(tid)
+	}
+	if err = b.send(Loan{PID: st.NSTgid[b.depth]}, deadline); err == nil {
+		err = json.NewDecoder(stream).Decode(&b.Loan)
+	}
+	switch {
+	case err == nil:
+		if b.PID == 0 {
+			f.endLoan(0)
+		}
+		return nil
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		err = kernel.ErrTimeout
+	case errors.Is(err, io.EOF), errors.Is(err, unix.EPIPE), errors.Is(err, unix.ECONNRESET):
+		err = kernel.ErrGone // init has ended, and the process ends with it
+	}
+	return fmt.Errorf("take over from the tracer in init: %w", err)
+}
+
+func (b *borrowed) send(l Loan, deadline time.Time) error {
+	if err := b.stream.SetDeadline(deadline); err != nil {
+		return err
+	}
+	return json.NewEncoder(b.stream).Encode(l)
+}
+
+// unpark restores the state of th if th.Regs show it parked.
+func (f *Frozen) unpark(th *Thread) error {
+	if !isParked(&th.Regs) {
+		return nil
+	}
+	st, err := ReadStatus(th.TID)
+	if err != nil {
+		return err
+	}
+	p, ok := Parked{}, false
+	if f.loan != nil && f.loan.depth < len(st.NSPid) {
+		p, ok = f.loan.Threads[st.NSPid[f.loan.depth]]
+	}
+	if !ok {
+		return fmt.Errorf("thread %d is on its way to another tracer: %w", th.TID, kernel.ErrTimeout)
+	}
+	if err := p.restore(f.sys, th.TID); err != nil {
+		return err
+	}
+	th.Regs = p.Regs
+	if th.nap = f.loan.naps[th.TID]; th.nap != (nap{}) {
+		th.nap.sleeps += st.Sleeps - p.Sleeps // the handover's, not the program's
+	}
+	if p.Call != 0 {
+		f.t.waiting[th.TID] = waiting{regs: callKey(p.Regs), nr: p.Call, end: p.End}
+	}
+	return nil
+}
+
+// parkAll makes release park the threads, if a Resident wants them. A thread for which that fails
+// resumes directly, and the Resident attaches to it a moment later.
+func (f *Frozen) parkAll() {
+	deadline := time.Now().Add(waitLimit)
+	if f.loan == nil && f.newHandlers {
+		if resident := residentOf(f.PID); resident == 0 || f.borrow(resident, deadline) != nil {
+			return
+		}
+	}
+	if f.loan == nil || f.loan.PID == 0 {
+		return
+	}
+	back := Loan{PID: f.loan.PID, Threads: map[int]Parked{}}
+	var ready []*Thread
+	for _, th := range f.Threads {
+		if th.running {
+			continue
+		}
+		if st, err := f.readyForCall(th); err == nil && f.loan.depth < len(st.NSPid) {
+			back.Threads[st.NSPid[f.loan.depth]] = Parked{Regs: th.Regs, Mask: th.SigMask}
+			ready = append(ready, th)
+		}
+	}
+	if f.loan.send(back, deadline) != nil {
+		return
+	}
+	f.loan.stop = 1 << (unix.SIGSTOP - 1)
+	if f.LeaveStopped {
+		f.loan.stop |= 1 << (f.stopSignal() - 1)
+	}
+	for _, th := range ready {
+		f.noteWait(th)
+		th.Regs, th.SigMask, th.dirty = f.parkedRegs(th), ^f.loan.stop, true
+	}
+}
+
+// endLoan returns the process, and waits up to limit until the Resident has it. Errors do not
+// matter: closing the stream has the same effect.
+func (f *Frozen) endLoan(limit time.Duration) {
+	if f.loan == nil {
+		return
+	}
+	stream, deadline := f.loan.stream, time.Now().Add(limit)
+	// A pending stop must begin first: while one thread reports it to a tracer, the others would run.
+	for ; time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
+		if st, err := ReadStatus(f.PID); err != nil || st.ShdPnd&f.loan.stop == 0 || st.State != 'R' && st.State != 'S' {
+			break
+		}
+	}
+	f.loan = nil
+	if raw, err := stream.SyscallConn(); err == nil && stream.SetDeadline(deadline) == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_WR) })
+		_, _ = io.Copy(io.Discard, stream)
+	}
+	_ = stream.Close()
+}

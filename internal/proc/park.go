@@ -1,0 +1,73 @@
+package proc
+
+import (
+	"errors"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// A thread has one tracer at a time, and runs between two of them. To pass from one to the next
+// without executing the program or handling a signal, it is parked: it waits in pause(2) with all
+// signals blocked, until the next tracer restores its state.
+
+// Parked is the state of a parked thread.
+type Parked struct {
+	Regs   kernel.Regs `json:"regs"`
+	Mask   uint64      `json:"mask"`
+	Sleeps int64       `json:"sleeps"` // Status.Sleeps at the stop
+	// Call is the call behind a restart_syscall(2), and End its timeout; 0 if unknown.
+	Call uint64        `json:"call"`
+	End  time.Duration `json:"end"`
+}
+
+// parkedMark identifies a parked thread, in two registers that pause(2) ignores.
+const parkedMark = 0x6c616d7061726b21
+
+func isParked(r *kernel.Regs) bool { return r.Rdi == parkedMark && r.Rsi == ^r.Rdi }
+
+// parkedRegs returns the registers that park th. Precondition: readyForCall.
+func (f *Frozen) parkedRegs(th *Thread) kernel.Regs {
+	r := callRegs(th, f.gadget)
+	r.Rax, r.Rdi, r.Rsi = unix.SYS_PAUSE, parkedMark, ^uint64(parkedMark)
+	return r
+}
+
+// readyForCall prepares th for a system call of ours that its seccomp filters will see, and returns
+// its status.
+//
+// Expected errors: ErrUnsupported if the call might kill the program.
+func (f *Frozen) readyForCall(th *Thread) (*Status, error) {
+	st, err := ReadStatus(th.TID)
+	if err != nil {
+		return nil, err
+	}
+	own, ferr := ownFilters(st)
+	dispatches, derr := f.sys.DispatchesCalls(th.TID)
+	if err := errors.Join(ferr, derr); err != nil {
+		return nil, err
+	}
+	if own || dispatches || th.Regs.Cs != userCS {
+		return nil, ErrUnsupported
+	}
+	if f.gadget == 0 {
+		maps, err := Maps(th.TID)
+		if err == nil {
+			err = f.findGadget(maps)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return st, f.abortRseq(th)
+}
+
+// restore gives a stopped thread the state p.
+func (p *Parked) restore(sys *kernel.Sys, tid int) error {
+	if err := sys.SetSigMask(tid, p.Mask); err != nil {
+		return err
+	}
+	return sys.SetRegs(tid, &p.Regs) // last: until then it counts as parked
+}

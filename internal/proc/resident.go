@@ -1,0 +1,166 @@
+package proc
+
+import (
+	"context"
+	"errors"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// Resident does the work on registers for a tracer that stays attached (internal/sigtrace). Its
+// methods take one stopped thread of a running process, and never wait. Call them within
+// Tracer.Do; threads must be seized with PTRACE_O_TRACESYSGOOD.
+type Resident struct {
+	t       *Tracer
+	mapping map[int]Parked // threads that are mapping the page of detours
+	tried   map[int]bool   // threads that have just done so, perhaps in vain
+}
+
+// errNoDetourPage asks a Resident to map the page of detours.
+var errNoDetourPage = errors.New("the process has no page of detours")
+
+// NewResident returns a Resident for the tracees of t.
+func NewResident(t *Tracer) *Resident {
+	return &Resident{t: t, mapping: map[int]Parked{}, tried: map[int]bool{}}
+}
+
+// Forget drops what is known of a thread that is not traced any more.
+func (r *Resident) Forget(tid int) {
+	delete(r.mapping, tid)
+	delete(r.tried, tid)
+	delete(r.t.waiting, tid)
+	delete(r.t.detours, tid)
+}
+
+// view presents a stopped thread as a frozen process.
+func (r *Resident) view(pid, tid int) (f *Frozen, th *Thread, err error) {
+	th = &Thread{TID: tid, known: true}
+	f = &Frozen{PID: pid, Threads: []*Thread{th}, t: r.t, sys: r.t.sys, resident: true}
+	if th.Regs, err = f.sys.GetRegs(tid); err == nil {
+		th.SigMask, err = f.sys.GetSigMask(tid)
+	}
+	return f, th, err
+}
+
+// Park parks a thread and returns its state.
+//
+// Expected errors: ErrUnsupported, and the thread is unchanged; kernel.ErrGone.
+func (r *Resident) Park(pid, tid int) (Parked, error) {
+	f, th, err := r.view(pid, tid)
+	if err != nil {
+		return Parked{}, err
+	}
+	st, err := f.readyForCall(th)
+	if err != nil {
+		return Parked{}, err
+	}
+	p := Parked{Regs: th.Regs, Mask: th.SigMask, Sleeps: st.Sleeps}
+	if w, ok := r.t.waiting[tid]; ok && w.regs == callKey(th.Regs) {
+		p.Call, p.End = w.nr, w.end
+	}
+	parked := Parked{Regs: f.parkedRegs(th), Mask: ^uint64(0)}
+	return p, parked.restore(f.sys, tid)
+}
+
+// Unpark gives a thread the state p if it is parked, and reports whether it was.
+func (r *Resident) Unpark(tid int, p Parked) bool {
+	regs, err := r.t.sys.GetRegs(tid)
+	return err == nil && isParked(&regs) && p.restore(r.t.sys, tid) == nil
+}
+
+// InterruptedCall returns the system call that a thread with regs leaves with EINTR if a handler
+// without SA_RESTART runs next, and repeats otherwise. Such a call has had no effect.
+func InterruptedCall(regs *kernel.Regs) (nr uint64, args [6]uint64, ok bool) {
+	return regs.Orig_rax, argValues(regs), InCall(regs) && -int64(regs.Rax) == restartSys
+}
+
+// InCall reports whether a thread with regs has stopped on its way out of a 64-bit system call.
+func InCall(regs *kernel.Regs) bool { return regs.Cs == userCS && int64(regs.Orig_rax) >= 0 }
+
+// CallStop is the signal in the status of a stop at the entry or exit of a system call.
+const CallStop = unix.SIGTRAP | 0x80
+
+// Restart is the result that makes the kernel repeat a call after any signal handler.
+const Restart = unix.Errno(restartNoIntr)
+
+// RestartCall makes a thread repeat its InterruptedCall after the handler.
+func (r *Resident) RestartCall(tid int, regs kernel.Regs) error {
+	regs.Rax = errnoResult(Restart)
+	return r.t.sys.SetRegs(tid, &regs)
+}
+
+// HideStop lets a call continue that only a tracer's stop interrupted, as Thaw does. If it returns
+// busy, the thread is running a call of ours: pass its stops to Step.
+//
+// Expected errors: kernel.ErrGone.
+func (r *Resident) HideStop(ctx context.Context, pid, tid int) (busy bool, err error) {
+	f, th, err := r.view(pid, tid)
+	if err != nil {
+		return false, err
+	}
+	before := Parked{Regs: th.Regs, Mask: th.SigMask}
+	if err := f.readTransfer(th); err != nil {
+		return false, err
+	}
+	if err := f.readWait(th); err != nil {
+		return false, err
+	}
+	if err = f.detours(ctx); errors.Is(err, errNoDetourPage) {
+		if _, err = f.readyForCall(th); err == nil && !r.tried[tid] {
+			r.mapping[tid] = before
+			return true, mapPage(f, th)
+		}
+		err = f.resumeTransfers(ctx, false)
+	}
+	delete(r.tried, tid)
+	f.noteWait(th)
+	return false, errors.Join(err, f.settle(th))
+}
+
+func mapPage(f *Frozen, th *Thread) error {
+	call := Parked{Regs: callRegs(th, f.gadget), Mask: ^uint64(0)}
+	call.Regs.Rax = unix.SYS_MMAP
+	for i, arg := range detourPageArgs() {
+		*arguments(&call.Regs)[i] = arg
+	}
+	if err := call.restore(f.sys, th.TID); err != nil {
+		return err
+	}
+	return unix.PtraceSyscall(th.TID, 0)
+}
+
+// Busy reports whether HideStop has a thread run a call of ours.
+func (r *Resident) Busy(tid int) bool {
+	_, ok := r.mapping[tid]
+	return ok
+}
+
+// Step handles a stop of a Busy thread. After the call, the thread reports PTRACE_EVENT_STOP in the
+// state in which HideStop found it; that also shows a group stop that has begun meanwhile.
+//
+// Expected errors: those of a thread that was killed.
+func (r *Resident) Step(tid int, ws unix.WaitStatus) error {
+	f, th, err := r.view(tid, tid)
+	switch sig := ws.StopSignal(); {
+	case err != nil:
+		return err
+	case int(ws)>>16 == 0 && sig != CallStop:
+		return unix.PtraceSyscall(tid, int(sig))
+	case sig != CallStop || th.Regs.Rax == errnoResult(unix.ENOSYS): // the latter: at its entry
+		return unix.PtraceSyscall(tid, 0)
+	}
+	r.tried[tid] = true
+	if at := th.Regs.Rax; Errno(int64(at)) == 0 && f.WriteForce(at, detourCode()) == nil {
+		if st, err := ReadStatus(tid); err == nil {
+			r.t.detours[st.Tgid] = at
+		}
+	}
+	if f.mem != nil {
+		_ = f.mem.Close() // nothing is buffered
+	}
+	before := r.mapping[tid]
+	delete(r.mapping, tid)
+	return errors.Join(before.restore(f.sys, tid), f.sys.Interrupt(tid), f.sys.Cont(tid, 0))
+}

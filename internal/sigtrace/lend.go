@@ -1,0 +1,131 @@
+package sigtrace
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/proc"
+)
+
+// accept takes the stream of a borrower from the socket.
+func (t *Tracer) accept(sock int) {
+	control := make([]byte, unix.CmsgSpace(4))
+	_, n, _, _, err := unix.Recvmsg(sock, make([]byte, 1), control, unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
+	if err != nil {
+		return
+	}
+	messages, err := unix.ParseSocketControlMessage(control[:n])
+	if err != nil || len(messages) == 0 {
+		return
+	}
+	fds, _ := unix.ParseUnixRights(&messages[0]) // none in other kinds
+	for _, fd := range fds {
+		go t.serve(os.NewFile(uintptr(fd), "loan")) // ends with the stream
+	}
+}
+
+// serve is the lender's side of a proc.Loan.
+func (t *Tracer) serve(stream *os.File) {
+	defer func() { _ = stream.Close() }() // tells the borrower that the process is back
+	var asked proc.Loan
+	in := json.NewDecoder(stream)
+	if in.Decode(&asked) != nil {
+		return
+	}
+	var p *process // belongs to the tracer's thread
+	t.post(func() {
+		p = t.lend(asked.PID, func(l proc.Loan) {
+			go func() { _ = json.NewEncoder(stream).Encode(l) }() // fails if the borrower has given up
+		})
+	})
+	parked := map[int]proc.Parked{}
+	for back := (proc.Loan{}); in.Decode(&back) == nil; {
+		maps.Copy(parked, back.Threads)
+	}
+	t.await(func(done func()) {
+		if p == nil {
+			done()
+			return
+		}
+		maps.Copy(p.parked, parked)
+		p.lent, p.granted, p.returned = false, nil, done
+		if t.moving[p.pid] == p {
+			t.advance(p)
+		}
+	})
+}
+
+// lend begins a loan. It returns nil if the process is not the tracer's to lend.
+func (t *Tracer) lend(pid int, granted func(proc.Loan)) *process {
+	p := t.moving[pid]
+	if ours, _ := t.threadsOf(pid); p == nil && len(ours) == 0 || p != nil && p.lent {
+		granted(proc.Loan{})
+		return nil
+	}
+	p = t.move(pid)
+	p.lent, p.granted = true, granted
+	t.advance(p)
+	return p
+}
+
+// debuggerTime is how long a thread is left free for a debugger whose call is already waiting.
+const debuggerTime = 2 * time.Second
+
+// Yield detaches from the thread that thread caller knows as target and is about to trace. The
+// tracer attaches again when that thread is free.
+func (t *Tracer) Yield(caller, target int) {
+	for _, tid := range threadsKnownAs(caller, target) {
+		if st, err := proc.ReadStatus(tid); err == nil && st.TracerPid == t.tid && tid != caller {
+			t.await(func(done func()) { t.yield(st.Tgid, tid, done) })
+		}
+	}
+}
+
+// YieldCaller is Yield for a thread that waits in an announced PTRACE_TRACEME, where it cannot
+// stop. If it returns true, answer the call with proc.Restart: the thread repeats it untraced.
+func (t *Tracer) YieldCaller(tid int) bool {
+	st, err := proc.ReadStatus(tid)
+	return err == nil && st.TracerPid == t.tid && t.await(func(done func()) {
+		t.yield(st.Tgid, tid, func() {})
+		done()
+	})
+}
+
+func (t *Tracer) yield(pid, tid int, free func()) {
+	p := t.move(pid)
+	p.yielding[tid] = free
+	t.advance(p)
+}
+
+// yielded tells a debugger that waits for a thread that it is free.
+func (p *process) yielded(tid int) {
+	if free := p.yielding[tid]; free != nil {
+		delete(p.yielding, tid)
+		p.absent = time.Now().Add(debuggerTime)
+		free()
+	}
+}
+
+// threadsKnownAs returns the threads that have the id inner in a pid namespace as deep as that of
+// thread caller.
+func threadsKnownAs(caller, inner int) (found []int) {
+	from, err := proc.ReadStatus(caller)
+	if err != nil || len(from.NSPid) < 2 {
+		return []int{inner}
+	}
+	depth := len(from.NSPid) - 1
+	pids, _ := proc.Tree(1) //nolint:errcheck // init exists
+	for _, pid := range pids {
+		tids, _ := proc.Tasks(pid) //nolint:errcheck // it has ended
+		for _, tid := range tids {
+			if st, err := proc.ReadStatus(tid); err == nil && depth < len(st.NSPid) && st.NSPid[depth] == inner {
+				found = append(found, tid)
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,82 @@
+package witness_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/journal/witness"
+)
+
+// TestSignalsWithoutRestart: a program whose handlers lack SA_RESTART behaves as without a witness.
+func TestSignalsWithoutRestart(t *testing.T) {
+	prog := progtest.Build(t, "testdata/signals.c", "-pthread")
+	for _, way := range []string{"family", "blocking", "ignored", "fast", "stops", "debugger", "exec"} {
+		t.Run(way, func(t *testing.T) {
+			for _, seen := range []bool{false, true} {
+				p := newPod(t, t.TempDir(), seen)
+				if seen {
+					p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+				}
+				if said := p.run(prog, way); said != "" {
+					t.Errorf("witness %v: %s", seen, said)
+				}
+			}
+		})
+	}
+}
+
+// TestSignalsAcrossFreezes: no call fails while a process passes to the engine and back, and a
+// stopped process stays stopped.
+func TestSignalsAcrossFreezes(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	p := newPod(t, t.TempDir(), true)
+	x := p.start(progtest.Build(t, "testdata/signals.c", "-pthread"), "endless")
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatalf("%v: %s", err, p.said())
+		}
+	}
+	size := func() int64 {
+		st, err := os.Stat(filepath.Join(p.dir, "young", "log"))
+		if err != nil {
+			return 0
+		}
+		return st.Size()
+	}
+	tracer := proc.NewTracer(nil)
+	defer func() { _ = tracer.Close() }()
+	for i := range 40 {
+		for before := size(); size() == before; time.Sleep(time.Millisecond) {
+			check(ctx.Err())
+		}
+		f, err := tracer.Freeze(ctx, x.PID)
+		check(err)
+		f.LeaveStopped = i%4 == 0
+		check(f.Thaw(ctx))
+		if !f.LeaveStopped {
+			continue
+		}
+		for range 2 {
+			f, err = tracer.Freeze(ctx, x.PID)
+			check(err)
+			if f.GroupStop != unix.SIGSTOP {
+				t.Errorf("round %d: it was left stopped, and runs", i)
+			}
+			check(f.Thaw(ctx))
+		}
+		check(unix.Kill(x.PID, unix.SIGCONT))
+	}
+	check(unix.Kill(-x.PID, unix.SIGUSR1))
+	if ws, err := p.Wait(ctx, x.Inner); err != nil || ws != 0 || p.said() != "" {
+		t.Errorf("ended with %#x (%v): %s", uint32(ws), err, p.said())
+	}
+}
