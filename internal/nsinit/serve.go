@@ -12,16 +12,13 @@ import (
 	"github.com/lampause/lampause/journal/witness"
 )
 
-// sockFD is the number under which init inherits its socket.
-const sockFD = 3
-
 // Serve is the body of init: pid 1 of the namespaces that Start made, with the
 // socket at descriptor 3. It returns when the caller is gone.
 //
 // Expected errors: when it is not run by Start; those of mounting /proc.
 func Serve(ctx context.Context) error {
 	var files witness.Witness
-	if err := pid1.Serve(ctx, sockFD, complete, files.Handle, files.Reap); err != nil {
+	if err := pid1.Serve(ctx, pid1.Socket, complete, files.Handle, files.Reap); err != nil {
 		return fmt.Errorf("nsinit: %w", err)
 	}
 	return nil
@@ -32,7 +29,7 @@ func Serve(ctx context.Context) error {
 func complete() error {
 	_ = kernel.WithoutIoUring() // if this is refused, a checkpoint reports the rings that it finds
 	// Programs must not inherit what our ancestors forgot to close.
-	if err := unix.CloseRange(sockFD, ^uint(0), unix.CLOSE_RANGE_CLOEXEC); err != nil {
+	if err := unix.CloseRange(pid1.Socket, ^uint(0), unix.CLOSE_RANGE_CLOEXEC); err != nil {
 		return fmt.Errorf("close on exec: %w", err)
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {

@@ -2,7 +2,6 @@ package nsinit
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,19 +15,17 @@ import (
 	"github.com/lampause/lampause/journal/witness"
 )
 
-// startLimit bounds the wait for init to be ready, and for it to end.
-const startLimit = 20 * time.Second
+// killLimit bounds the wait for init to end. The kernel first frees the memory of all programs.
+const killLimit = 2 * time.Minute
 
 // Namespace is a running init with its programs.
 type Namespace struct {
-	cmd    *exec.Cmd
-	client *pid1.Client
+	client *pid1.Init
 
 	mu     sync.Mutex
 	exits  map[int]unix.WaitStatus
 	exited chan struct{} // closed and renewed at every exit
 	gone   bool          // no more exits will be reported
-	done   chan struct{} // closed when the reader ends
 }
 
 // Start makes namespaces and runs argv in them as init: a command that calls
@@ -37,35 +34,18 @@ type Namespace struct {
 //
 // Expected errors: EPERM and the like where user namespaces are forbidden.
 func Start(ctx context.Context, argv, env []string) (*Namespace, error) {
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("nsinit: %w", err)
-	}
-	theirs := os.NewFile(uintptr(fds[1]), "init")
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), argv[0], argv[1:]...)
-	cmd.Env, cmd.Stderr, cmd.ExtraFiles = env, os.Stderr, []*os.File{theirs}
-	cmd.SysProcAttr = attributes()
-	err = cmd.Start()
-	err = errors.Join(err, theirs.Close())
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("nsinit: start in new namespaces: %w", err), unix.Close(fds[0]))
-	}
-	n := &Namespace{
-		cmd: cmd, client: pid1.NewClient(fds[0]), exits: map[int]unix.WaitStatus{},
-		exited: make(chan struct{}), done: make(chan struct{}),
-	}
-	go n.read()
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
-	defer cancel()
-	if err := n.client.Ready(ctx); err != nil {
-		return nil, errors.Join(fmt.Errorf("nsinit: start: %w", err), n.Close())
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = env, os.Stderr, attributes()
+	n := &Namespace{exits: map[int]unix.WaitStatus{}, exited: make(chan struct{})}
+	var err error
+	if n.client, err = pid1.Launch(ctx, pid1.Config{Cmd: cmd, Exited: n.noteExit, Gone: n.noteGone, KillLimit: killLimit}); err != nil {
+		return nil, fmt.Errorf("nsinit: %w", err)
 	}
 	return n, nil
 }
 
-// attributes asks for new namespaces; root needs no user namespace. Pdeathsig is not
-// set, because it would kill init at the end of the thread that started it: init sees
-// the end of the caller on the socket.
+// attributes asks for new namespaces; root needs no user namespace. Init sees the end of the
+// caller on its socket.
 func attributes() *syscall.SysProcAttr {
 	a := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWIPC, Setpgid: true}
 	uid, gid := os.Geteuid(), os.Getegid()
@@ -75,21 +55,19 @@ func attributes() *syscall.SysProcAttr {
 	a.Cloneflags |= unix.CLONE_NEWUSER
 	a.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 	a.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
-	a.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_CHECKPOINT_RESTORE, unix.CAP_SYS_PTRACE, unix.CAP_SETPCAP, unix.CAP_SYS_TIME}
+	a.AmbientCaps = pid1.Capabilities()
 	return a
 }
 
-// read receives init's messages until init is gone.
-func (n *Namespace) read() {
-	defer close(n.done)
-	n.client.Receive(func(pid int, status unix.WaitStatus) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.exits[pid] = status
-		close(n.exited)
-		n.exited = make(chan struct{})
-	})
-	n.client.Close()
+func (n *Namespace) noteExit(pid int, status unix.WaitStatus) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.exits[pid] = status
+	close(n.exited)
+	n.exited = make(chan struct{})
+}
+
+func (n *Namespace) noteGone() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.gone = true
@@ -171,18 +149,7 @@ func (n *Namespace) Wait(ctx context.Context, inner int) (unix.WaitStatus, error
 }
 
 // PID returns init's pid as the caller sees it.
-func (n *Namespace) PID() int { return n.cmd.Process.Pid }
+func (n *Namespace) PID() int { return n.client.Process.Pid }
 
 // Close kills everything in the namespaces and waits for init to end.
-func (n *Namespace) Close() error {
-	err := n.cmd.Process.Kill()
-	if errors.Is(err, os.ErrProcessDone) {
-		err = nil
-	}
-	var exit *exec.ExitError
-	if werr := n.cmd.Wait(); werr != nil && !errors.As(werr, &exit) {
-		err = errors.Join(err, werr)
-	}
-	<-n.done // init's end of the socket is closed
-	return err
-}
+func (n *Namespace) Close() error { return n.client.Kill(nil) }

@@ -11,7 +11,7 @@
 // that may be large (arguments, environment) travels in a memory file. Both ends are the same
 // program, so the protocol has no version.
 //
-// The callers make the namespaces and set them up (mounts, capabilities). A Client is safe for
+// Launch starts an init; its callers choose the namespaces and set them up. A Client is safe for
 // concurrent use. Serve runs as one goroutine on one locked thread, because tracing and the choice
 // of pid are per thread; further goroutines read the socket and the alarm.
 package pid1

@@ -15,8 +15,8 @@ import (
 // initSock is the number under which pod-init inherits its socket, and
 // initConfFD that of the memory file with its initConf.
 const (
-	initSock   = 3
-	initConfFD = 4
+	initSock   = pid1.Socket
+	initConfFD = initSock + 1
 )
 
 // initConf is what pod-init needs to know.

@@ -334,5 +334,5 @@ func (p *Processes) Kill(letGo func() error) error {
 	if init == nil {
 		return nil
 	}
-	return init.kill(letGo)
+	return init.peer.Kill(letGo)
 }

@@ -19,7 +19,7 @@ func (p *Processes) InitPID() int {
 	if p.init == nil {
 		return 0
 	}
-	return p.init.cmd.Process.Pid
+	return p.init.peer.Process.Pid
 }
 
 // Ranks lists the ranks of the pod, in the order of Config.Local.
