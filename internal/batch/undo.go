@@ -44,6 +44,10 @@ func (c *carrier) cover() {
 	if why != "" {
 		c.Say(why)
 	}
+	// Every run removes the temporary directory, and the next one gets it from the image.
+	if temp, err := filepath.EvalSymlinks(c.step.Record.Temp); err == nil && job.Within(temp, files.Dirs) {
+		files.Exempt = append(files.Exempt, temp)
+	}
 	c.step.Record.Files = undo.WithScope(files, c.Scope)
 }
 

@@ -70,7 +70,7 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 		return nil, err
 	}
 	c.Standing = func() (err error) {
-		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch))
+		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch), own)
 		return err
 	}
 	if err := c.Take(ctx, pod, d, extra, o); err != nil {

@@ -6,10 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
@@ -74,14 +78,14 @@ func filesOf(pid int, o FileOptions) (*procFiles, error) {
 	return &procFiles{Detached: d, program: c, policy: job.FilePolicy(o.Files)}, err
 }
 
-// filesAgain finds the files of a program that is restarted from an image with the given state.
-func filesAgain(ctx context.Context, state []byte, o *RestartOptions) (*procFiles, error) {
-	c, err := coveredBy(state)
+// filesAgain finds the files of a program that is restarted from an image.
+func filesAgain(ctx context.Context, m *image.Manifest, o *RestartOptions) (*procFiles, error) {
+	c, err := coveredBy(m.PMI)
 	if err != nil {
 		return nil, err
 	}
 	c.Files = undo.WithScope(c.Files, o.Scope)
-	d, err := undo.Find(c.Files, "")
+	d, err := undo.Find(undo.WithScope(c.Files, journal.Config{Exempt: recreated(m, c.Own)}), "")
 	if err != nil {
 		return nil, err
 	}
@@ -94,10 +98,24 @@ func filesAgain(ctx context.Context, state []byte, o *RestartOptions) (*procFile
 	return f, nil
 }
 
+// recreated lists what is missing in a program's own temporary directories. The image brings it back, so its
+// removal is no conflict.
+func recreated(m *image.Manifest, own []string) (missing []string) {
+	for _, at := range m.Places {
+		if !job.Within(at.Path, own) || at.Mode&unix.S_IFMT != unix.S_IFREG || at.Object == 0 {
+			continue
+		}
+		if _, err := os.Lstat(at.Path); errors.Is(err, fs.ErrNotExist) {
+			missing = append(missing, at.Path)
+		}
+	}
+	return missing
+}
+
 // begin starts the journal for the image at path, while the processes of pod are frozen. state is to be
 // stored in that image.
-func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string) (state []byte, notes []string, err error) {
-	c := covered{Files: f.Files, Why: f.program.Why}
+func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own []string) (state []byte, notes []string, err error) {
+	c := covered{Files: f.Files, Why: f.program.Why, Own: own}
 	if c.Findings, err = f.program.Log.read(); err != nil {
 		return nil, nil, err
 	}

@@ -66,7 +66,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		return err
 	}
 	defer func() { err = errors.Join(err, closeImage()) }()
-	way, err := filesAgain(ctx, img.Manifest().PMI, o)
+	way, err := filesAgain(ctx, img.Manifest(), o)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/progtest"
@@ -20,7 +21,7 @@ func TestJournalVersion(t *testing.T) {
 	state, err := json.Marshal(covered{Files: files, Epoch: 2})
 	formattest.Must(t, err, os.Remove(place+"/version"), os.Symlink("99", place+"/version"))
 	before := progtest.Tree(t, top)
-	_, err = filesAgain(t.Context(), state, &RestartOptions{FileOptions: FileOptions{Files: "undo"}})
+	_, err = filesAgain(t.Context(), &image.Manifest{PMI: state}, &RestartOptions{FileOptions: FileOptions{Files: "undo"}})
 	formattest.Names(t, err, place)
 
 	n, err := StartNamespace(t.Context())
