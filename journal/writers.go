@@ -101,7 +101,7 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 			return nil
 		}
 		if w.Leased {
-			note = s.path() + " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
+			note = s.path() + leasedText
 			return e.note(record(losses, f.id), note)
 		}
 		size := int64(f.st.Size)
@@ -271,3 +271,7 @@ func (e *epoch) shares(s *spot, f file) bool {
 	defer func() { _ = from.Close() }()
 	return e.clone(&copyFirst{id: f.id, path: s.path(), from: from, size: int64(f.st.Size)}) == nil
 }
+
+// leasedText follows the path in the record of a file that could not be read at the epoch. Its length is
+// restored, and nothing shows whether more has changed.
+const leasedText = " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
