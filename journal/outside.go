@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -192,9 +193,10 @@ func (v *volume) addOutside(ev outsideEvent) {
 }
 
 // holdOutside logs a file that the job can write at an epoch, unless the journal takes care of it. A late
-// file is not examined, as that would block.
+// file is not examined, as that would block. It is left to the engine, like one in a mount below a covered directory.
 func (j *Journal) holdOutside(w Writer, late bool) {
 	name := w.path()
+	late = late || j.concerns(name) && !w.Map && j.inOtherMount(w)
 	if !j.LogsOutside(name) && (!j.concerns(name) || !late && !w.Imaged) {
 		return
 	}
@@ -216,6 +218,17 @@ func (j *Journal) holdOutside(w Writer, late bool) {
 		ev.Flags = unix.O_RDWR
 	}
 	v.addOutside(ev.about(name))
+}
+
+// inOtherMount reports whether no journal is on the mount of a file.
+func (j *Journal) inOtherMount(w Writer) bool {
+	fd, err := unix.Open(w.File, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = unix.Close(fd) }()
+	_, _, err = j.volumeOf(fd)
+	return errors.Is(err, ErrOutside)
 }
 
 // meetAppenders lets jobs that append to one file know of each other, if their journals are side by side or

@@ -36,7 +36,7 @@ const (
 	opHold  outsideOp = "hold"  // a descriptor for writing, with Flags
 	opView  outsideOp = "view"  // a shared mapping that can be made writable
 	opImage outsideOp = "image" // a writable shared mapping, whose contents are in the image
-	opLate  outsideOp = "late"  // a descriptor of a file that could not be examined in time
+	opLate  outsideOp = "late"  // a descriptor of a file that is left to the engine unexamined
 )
 
 // What the job is about to do.
