@@ -22,6 +22,7 @@ type Command struct {
 	End     *End     `json:"end,omitempty"`
 	Retire  *Retire  `json:"retire,omitempty"`
 	Unbind  *Unbind  `json:"unbind,omitempty"`
+	Input   *Input   `json:"input,omitempty"`
 
 	BeginEpoch *BeginEpoch `json:"begin_epoch,omitempty"`
 	Commit     *Commit     `json:"commit,omitempty"`

@@ -1,6 +1,26 @@
 package scheduler
 
-import "github.com/lampause/lampause/job"
+import (
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/job"
+)
+
+// Input says that a job without a checkpoint gets standard input, or only its end. Unless it is empty, the
+// job needs its mpirun to start again.
+type Input struct {
+	Job   job.ID `json:"job"`
+	Empty bool   `json:"empty,omitempty"`
+}
+
+func (t *txn) input(c *Input) *apierror.Error {
+	j, r := t.find(c.Job)
+	if r != nil {
+		return r
+	}
+	j.Input = c
+	t.changed(j.ID)
+	return nil
+}
 
 // StartsAgain reports whether a loss would start the job again from its beginning, as it has no checkpoint
 // yet. That is a recovery to epoch 0, which replaces all pods and needs no image.

@@ -87,6 +87,7 @@ type Job struct {
 	Epochs    []Epoch         `json:"epochs"`         // committed and not collected, ascending
 	Shared    *Shared         `json:"shared,omitempty"`
 	FromStart bool            `json:"from_start,omitempty"` // see Submit
+	Input     *Input          `json:"input,omitempty"`      // nil: none has come while it could start again
 
 	Pace *job.Pace `json:"pace,omitempty"` // of its checkpoints, nil as long as it is Spec.CkptInterval
 

@@ -69,6 +69,8 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return t.end(c.End)
 	case c.Retire != nil:
 		return t.retire(c.Retire)
+	case c.Input != nil:
+		return t.input(c.Input)
 	case c.Unbind != nil:
 		return t.unbind(c.Unbind)
 	case c.BeginEpoch != nil:

@@ -78,6 +78,30 @@ func (c *cluster) loseEarly(program string, plain []string, flags ...string) {
 	c.sameFiles(r, "loss", want)
 }
 
+// The leader dies with ranks on it, and mpirun is gone, too. An empty input ends all the same.
+func TestEarlyLossOfLeaderAndMpirun(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 3, 1)
+		c.must("/bin/mkdir", "work")
+		r := c.start(2*time.Minute, "-n", "3", "-ppn", "1", "--ckpt-interval", "1h", "-wdir", c.dir+"/work",
+			"sh", "-c", "cat; echo once | tee -a log.$PMI_RANK; until [ -e ../gate ]; do sleep 0.05; done")
+		const want = "once\nonce\nonce\n"
+		c.await(time.Minute, "the ranks print", func() bool { return r.out.String() == want })
+		if err := r.cmd.Process.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		c.must("lam", "fail", c.leader())
+		c.await(time.Minute, "the recovery", func() bool { return c.job(1).Recoveries > 0 })
+		c.must("/bin/touch", "gate")
+		out := c.must("lam", "attach", "--from-start", "1")
+		if logs := c.must("/bin/sh", "-c", "cat work/*"); out != want || logs != want {
+			t.Errorf("output %q, files %q, want %q", out, logs, want)
+		}
+	})
+}
+
 // A rank that is killed in every run does not start the job again for ever.
 func TestStartsAgainFiveTimes(t *testing.T) {
 	tier.Cluster(t)

@@ -65,6 +65,8 @@ type PodSpec struct {
 
 	StartsAgain  bool `json:"starts_again,omitempty"`  // until its first commit, a loss starts the job again: all input is kept
 	JournalStart bool `json:"journal_start,omitempty"` // begin the files' journal of epoch 0, unless another pod has
+	EmptyInput   bool `json:"empty_input,omitempty"`   // the job starts again, and its input had ended without a byte
+	NeedsInput   bool `json:"needs_input,omitempty"`   // it had input: the event "no-input" says that nobody sends it again
 }
 
 // Op is a step that the leader asks of every pod of a job, in parallel,

@@ -38,6 +38,10 @@ func (a *API) stdin(w http.ResponseWriter, r *http.Request) {
 		apierror.Write(w, apierror.New(apierror.Malformed, "stdin: %w", err))
 		return
 	}
+	if j.StartsAgain() && j.Input == nil && (len(data) > 0 || r.URL.Query().Get("eof") == "1") {
+		input := scheduler.Input{Job: j.ID, Empty: offset+len(data) == 0}
+		_ = a.cfg.Apply(r.Context(), scheduler.Command{Input: &input}) //nolint:errcheck // the sender asks every second until the first commit
+	}
 	for began := time.Now(); r.Context().Err() == nil; {
 		st := a.cfg.State()
 		now := st.Jobs[j.ID]

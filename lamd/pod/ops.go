@@ -439,11 +439,3 @@ func (s *supervisor) release(ctx context.Context, e job.Epoch, suspended bool) (
 	s.engine.WantRoom()
 	return r, err
 }
-
-// startAgain is the release of a job that had no checkpoint: its ranks start from the beginning.
-func (s *supervisor) startAgain(ctx context.Context) error {
-	if err := s.files.GoOn(files.ByRecovery); err != nil {
-		return err
-	}
-	return s.procs.StartRanks(ctx, s.tellStarted)
-}

@@ -210,6 +210,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.watchBacklog(ctx) })
 	g.Go(func() error { return s.phases.Watch(ctx) })
 	g.Go(func() error { return s.keepLease(ctx) })
+	g.Go(func() error { return s.watchInput(ctx) })
 	g.Go(func() error { return s.watchDir(ctx) })
 	g.Go(func() error { return s.files.Watch(ctx) })
 	g.Go(func() error { return s.link.Run(ctx) })

@@ -47,6 +47,7 @@ type conductor struct {
 	bad      []job.Rank     // ended with an error, in order of arrival
 	gone     []job.PodIndex // vanished on living nodes
 	goneWhy  string
+	noInput  string                         // why the job cannot get its standard input again
 	why      string                         // the message of an abort
 	alien    map[job.Rank]string            // ranks with an unsupported MPI, and what their pod reported
 	absent   map[job.PodIndex]time.Duration // since when each pod has been missing from roll calls
@@ -221,7 +222,7 @@ func (c *conductor) next(d *deadline) {
 	if c.mode == launching && !c.busy && len(c.gone) > 0 {
 		d.by(max(c.hold, c.pause))
 	}
-	if c.mode == running && !c.busy && (c.hold > 0 || len(c.exits) == c.j.Spec.Ranks || c.unserved() || len(c.overruns) > 0) {
+	if c.mode == running && !c.busy && (c.hold > 0 || len(c.exits) == c.j.Spec.Ranks || c.unserved() || c.noInput != "" || len(c.overruns) > 0) {
 		d.by(max(c.hold, c.pause))
 	}
 	if c.mayBegin() {
@@ -244,11 +245,13 @@ func (c *conductor) header(attempt uint64) podapi.Header {
 
 // podSpec returns what a pod's supervisor is started with.
 func (c *conductor) podSpec(p job.PodIndex, restore bool) podapi.PodSpec {
+	again := restore && c.j.StartsAgain() && c.j.Input != nil
 	return podapi.PodSpec{
 		Header: c.header(c.attempt), Spec: c.j.Spec, Node: c.j.Pods[p].Node, Boot: c.j.Pods[p].Boot,
 		Placement: c.layout[p], Book: c.book, Layout: c.layout,
 		Restore: restore, LeaseMS: c.l.cfg.Lease.Milliseconds(),
 		StartsAgain: c.j.StartsAgain(), JournalStart: c.j.StartsAgain() && (!restore || c.j.Recovery.Launching),
+		EmptyInput: again && c.j.Input.Empty, NeedsInput: again && !c.j.Input.Empty,
 	}
 }
 

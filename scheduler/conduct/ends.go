@@ -15,7 +15,7 @@ import (
 func (c *conductor) forgetEnds() {
 	c.exits, c.bad, c.gone, c.why, c.goneWhy, c.hold = map[job.Rank]job.Exit{}, nil, nil, "", "", 0
 	c.alien, c.silence.said = map[job.Rank]string{}, nil
-	c.promotion.torn, c.overruns = false, nil
+	c.promotion.torn, c.overruns, c.noInput = false, nil, ""
 }
 
 // report takes an event of a pod's stream.
@@ -49,6 +49,8 @@ func (c *conductor) report(ev PodReport) {
 		c.silence.hear(ev.Pod, ev.Event.Silence)
 	case "takes-part", "waits", "objects":
 		c.hearProgram(ev.Pod, ev.Event)
+	case "no-input":
+		c.noInput = ev.Event.Text
 	case "unserved":
 		c.alien[ev.Event.Rank] = ev.Event.Text
 	case "abort":
@@ -137,6 +139,10 @@ func (c *conductor) judge() {
 	}
 	if len(c.overruns) > 0 { // before any end: it may have caused one, and it changes what an end means
 		c.passOverrun()
+		return
+	}
+	if c.noInput != "" {
+		c.finish(scheduler.End{Code: job.ExitNoNodes, Reason: c.noInput})
 		return
 	}
 	if c.unserved() {

@@ -26,6 +26,7 @@ const (
 	Silent      = "silent"       // the set of unreachable pods has changed
 	Blocked     = "blocked"      // ranks wait for a reader of their output
 	Unblocked   = "unblocked"    // it is read again
+	NoInput     = "no-input"     // the job has started again, and nobody sends its standard input again
 	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
 	Overrun     = "overrun"      // ranks that were replaced have run on, and may have changed files
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint
