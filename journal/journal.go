@@ -154,6 +154,9 @@ func (j *Journal) Drop(before job.Epoch) error {
 	for _, v := range j.volumes {
 		v.tellNeighbours()
 		from := before
+		if v.keepsStart() {
+			from = 0
+		}
 		if from < v.oldest && v.nearlyFull() {
 			from = v.oldest
 		}

@@ -61,6 +61,10 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 
 // resolve decides about one conflict, and records the decision for a playback that has to start over.
 func (pl *plan) resolve(s *survey, c conflict) error {
+	if s.resetToStart(c.id) {
+		pl.writers[c.id] = aside.Other
+		return s.accept(c.id)
+	}
 	_, touched := s.present[c.id]
 	if pl.on == job.ConflictSetAside && c.stops() && touched && s.canRestore(c) {
 		pl.writers[c.id] = aside.Overruled

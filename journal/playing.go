@@ -105,6 +105,9 @@ func (v *volume) remove() error {
 	if err != nil {
 		return err
 	}
+	if v.keepsStart() {
+		return mark.Close()
+	}
 	_ = v.drop(func(job.Epoch) bool { return true }) // atomically: no rollback may use half a journal
 	_ = mark.Close()                                 // a file server keeps what is open
 	_ = v.count.Close()

@@ -2,10 +2,14 @@ package journal
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path"
+	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -26,6 +30,83 @@ func (j *Journal) Start(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// keptStart is a link beside the epochs, from KeepStart until ReleaseStart.
+const keptStart = "keep-start"
+
+// KeepStart is Start for a job that its batch system starts again as long as no checkpoint is stored, even
+// if its cluster has had some. Until ReleaseStart, End and Remove leave the journals, and Drop does unless
+// the disk is nearly full.
+//
+// Expected errors: as Open and Start.
+func KeepStart(ctx context.Context, c Config) error {
+	j, err := Open(c)
+	if err != nil {
+		return err
+	}
+	err = j.Start(ctx)
+	for _, v := range j.volumes {
+		err = errors.Join(err, j.disk.symlink("-", v.place.fd, keptStart))
+	}
+	return errors.Join(err, j.Close())
+}
+
+// ReleaseStart undoes KeepStart. It may be repeated.
+//
+// Expected errors: those of CheckVersion and of the file system.
+func ReleaseStart(c Config) error {
+	if err := CheckVersion(c); err != nil {
+		return err
+	}
+	var errs []error
+	for _, place := range c.places() {
+		link := filepath.Join(place, keptStart)
+		if _, err := os.Lstat(link); !absent(err) { // a read-only disk refuses to remove even what is missing
+			errs = append(errs, os.Remove(link))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (v *volume) keepsStart() bool {
+	_, err := fresh(v.place.fd, keptStart)
+	return err == nil
+}
+
+// resetToStart reports whether somebody has put a file back as it was at epoch 0, as a batch script does
+// that prepares its files in every run. Nothing of the job's is in it then.
+func (s *survey) resetToStart(id fileID) bool {
+	f, here := s.present[id]
+	if !here || s.layers[0].e.n != 0 {
+		return false
+	}
+	e := s.layers[0].e
+	if a, noted := s.layers[0].inodes[id]; !noted || a.size != f.stamp().Size {
+		return false
+	}
+	if slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.has(record(blocks, id)) || l.e.has(record(losses, id)) }) {
+		return false
+	}
+	if e.has(record(contents, id)) {
+		was := headDigest(in(e.dir.fd, record(contents, id)), f.stamp().Size)
+		return was != "" && was == headDigest(f.path, f.stamp().Size)
+	}
+	return !slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.has(record(contents, id)) }) // the job has only appended
+}
+
+// headDigest returns a hash of the first bytes of a file, "" if they cannot be read.
+func headDigest(name string, size int64) string {
+	f, err := os.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	h := sha256.New()
+	if _, err := io.CopyN(h, f, size); err != nil {
+		return ""
+	}
+	return string(h.Sum(nil))
 }
 
 // toStart names a link that makes the length 1 of the file playing stand for epoch 0, as the length 0

@@ -27,3 +27,21 @@ func TestRollbackToStartIsCompleted(t *testing.T) {
 		}
 	}
 }
+
+// The start outlives the checkpoints and the end of a cluster's job, until it is released.
+func TestKeptStart(t *testing.T) {
+	r := newRig(t)
+	want := snapshot(t, r.dir)
+	r.ok(KeepStart(t.Context(), r.j.cfg))
+	r.create("early", "a")
+	r.begin(1)
+	r.create("late", "b")
+	r.ok(errors.Join(r.j.Drop(1), r.j.End(), Remove(r.j.cfg)))
+	_, err := r.j.Back(t.Context(), 0, "a")
+	r.ok(err)
+	same(t, want, snapshot(t, r.dir))
+	r.ok(errors.Join(ReleaseStart(r.j.cfg), r.j.End()))
+	if r.j.Has(0) {
+		t.Error("the start is kept after its release")
+	}
+}

@@ -41,6 +41,8 @@ type Process struct {
 	Earlier  Earlier        // a restarted job to follow instead of submitting a new one
 	Ranks    int            // if the command line gives no number of ranks; 0: one
 	FilesKey string         // of the job's files, "": a new one
+
+	Submitting func(*job.Spec) error // called before a job is submitted, when its directories are known; may be nil
 }
 
 // OSProcess returns this process as seen by a command called name. Signals are
@@ -146,6 +148,9 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 		spec.Spares = 0
 	}
 	stay, err := p.cover(o, &spec)
+	if err == nil && p.Submitting != nil {
+		err = p.Submitting(&spec)
+	}
 	if err != nil {
 		return p.complain(err)
 	}

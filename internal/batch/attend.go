@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 )
 
 const (
@@ -267,7 +268,7 @@ func (c *carrier) judge(r saved) bool {
 	if r.Files.Key != "" {
 		c.step.Record.Files = r.Files
 	}
-	if err := errors.Join(c.step.Keep(kept), c.step.Save()); err != nil {
+	if err := errors.Join(c.step.Keep(kept), c.step.Save(), journal.ReleaseStart(c.step.Record.Files)); err != nil {
 		c.Say("old checkpoints stay: " + err.Error())
 	}
 	return true

@@ -270,7 +270,7 @@ func (c *carrier) goOn(ctx context.Context) (job.Epoch, error) {
 	case err != nil:
 		return 0, err
 	case !resumes:
-		return 0, c.startNew(ctx)
+		return 0, c.startNew(ctx, epoch > 0)
 	}
 	return epoch, c.restart(ctx, epoch)
 }
@@ -300,9 +300,16 @@ func (c *carrier) newest(ctx context.Context) (job.Epoch, error) {
 	return 0, nil
 }
 
-func (c *carrier) startNew(ctx context.Context) error {
+// startNew starts the program from the beginning; with afresh, on the files as they are.
+func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	if err := c.streams.open(ctx, c.step, c.Stdio, nil, true); err != nil {
 		return err
+	}
+	if !afresh {
+		if err := c.rollBackToStart(ctx); err != nil {
+			c.streams.drop()
+			return err
+		}
 	}
 	var err error
 	if c.Cluster {
@@ -312,12 +319,14 @@ func (c *carrier) startNew(ctx context.Context) error {
 	}
 	if err == nil {
 		c.cover()
-		c.program, err = c.Engine.Start(ctx, c.Program, c.around())
+		around := c.around()
+		around.Covered = c.keepStart
+		c.program, err = c.Engine.Start(ctx, c.Program, around)
 	}
 	if err != nil {
 		c.streams.drop()
 		if further, perr := c.step.progress(); c.Cluster && further && perr == nil {
-			return c.elsewhere(ctx, err) // a node may have died meanwhile
+			return c.elsewhere(ctx, errors.Join(err, c.step.Record.final())) // a node may have died meanwhile
 		}
 		return errors.Join(err, c.step.Forget(ctx))
 	}

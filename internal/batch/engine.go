@@ -34,6 +34,9 @@ type Around struct {
 	Stdio Stdio
 	// Files are rolled back with the program, unless Dirs is empty.
 	Files journal.Config
+	// Covered, unless nil, is called by Engine.Start before the program runs, with the files whose changes
+	// will be recorded.
+	Covered func(context.Context, journal.Config) error
 	// Temp is a directory of this node that nobody else uses. What is in it belongs to
 	// the program, and to its images. Empty with Config.Cluster.
 	Temp string

@@ -18,7 +18,7 @@ import (
 func TestSlurm(t *testing.T) {
 	tier.Site(t)
 	progtest.NeedMPI(t)
-	c := slurmtest.StartSite(t, 15, "KillWait=60", "PartitionName=many Nodes=ALL OverSubscribe=FORCE:20")
+	c := slurmtest.StartSite(t, 17, "KillWait=60", "PartitionName=many Nodes=ALL OverSubscribe=FORCE:20")
 	install(t, c.Dir)
 	if err := progtest.BuildMPI(t.Context(), "testdata", filepath.Join(c.Dir, "turn"), "turn.c"); err != nil {
 		t.Fatal(err)
@@ -37,6 +37,7 @@ func TestSlurm(t *testing.T) {
 		slurmtest.Story{Name: "script-without-spare", Nodes: 4, Tell: losesWithoutSpare(0)},
 		slurmtest.Story{Name: "loses-script", Nodes: 3, Tell: losesScript},
 		slurmtest.Story{Name: "loses-node", Nodes: 3, Tell: losesNode},
+		slurmtest.Story{Name: "loses-early", Nodes: 3, Tell: losesEarly},
 	)
 }
 

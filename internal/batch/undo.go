@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -34,8 +35,7 @@ func Cover(dir string) (files journal.Config, why string) {
 }
 
 // cover arranges for files to be rolled back with the program when a run continues from an image taken before
-// its end. An earlier run may have set that up, too, and been killed before its first image: that state is
-// never returned to.
+// its end. It removes the journals of earlier runs.
 func (c *carrier) cover() {
 	if err := c.step.Record.final(); err != nil {
 		c.Say("journals of files stay for a while: " + err.Error())
@@ -56,10 +56,16 @@ func (c *carrier) cover() {
 func (r *Record) final() error {
 	var errs []error
 	r.Left = slices.DeleteFunc(append(r.Left, r.Files), func(f journal.Config) bool {
-		err := journal.Remove(f)
+		err := journal.ReleaseStart(f)
+		if err == nil {
+			err = journal.Remove(f)
+		}
 		errs = append(errs, err)
 		return err == nil
 	})
+	for _, dir := range r.Aside { // of runs before the program started again
+		_ = aside.Prune(dir) //nolint:errcheck // more stays than has to
+	}
 	r.Aside = slices.DeleteFunc(append(r.Aside, journal.AsideDirs(r.Files)...), func(dir string) bool {
 		_, err := os.Lstat(dir)
 		return err != nil

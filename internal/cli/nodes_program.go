@@ -112,6 +112,15 @@ func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 	}
 	p.Stdin, p.Stdout, p.Stderr = own[0], own[1], own[2]
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
+	covered := make(chan struct{})
+	if a.Covered == nil {
+		close(covered)
+	} else {
+		p.Submitting = func(s *job.Spec) error {
+			defer close(covered)
+			return a.Covered(ctx, undo.FilesOf(s))
+		}
+	}
 	go func() { // ends when stop is called, at the latest
 		defer close(r.ended)
 		r.follow(ctx, func(ctx context.Context) int { return mpirun.Main(ctx, p, n.args) })
@@ -124,6 +133,11 @@ func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 			_ = f.Close() // the program's output ends
 		}
 	}()
+	select { // a.Covered must not run beside the caller
+	case <-covered:
+	case <-r.gone:
+	case <-r.ended:
+	}
 	return r, nil
 }
 

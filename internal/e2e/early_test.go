@@ -83,7 +83,7 @@ func TestEarlyLossOfLeaderAndMpirun(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
-		c := boot(t, u, 3, 1)
+		c := boot(t, u, 3, 0)
 		c.must("/bin/mkdir", "work")
 		r := c.start(2*time.Minute, "-n", "3", "-ppn", "1", "--ckpt-interval", "1h", "-wdir", c.dir+"/work",
 			"sh", "-c", "cat; echo once | tee -a log.$PMI_RANK; until [ -e ../gate ]; do sleep 0.05; done")
@@ -92,7 +92,10 @@ func TestEarlyLossOfLeaderAndMpirun(t *testing.T) {
 		if err := r.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		c.must("lam", "fail", c.leader())
+		leader := c.leader()
+		c.must("lam", "fail", leader)
+		c.await(time.Minute, "the job waits for a node", func() bool { return c.job(1).State == "RECOVERING" })
+		c.must("lam", "revive", leader)
 		c.await(time.Minute, "the recovery", func() bool { return c.job(1).Recoveries > 0 })
 		c.must("/bin/touch", "gate")
 		out := c.must("lam", "attach", "--from-start", "1")

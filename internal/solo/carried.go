@@ -56,7 +56,10 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	files, _, err := watch(ctx, n, a.Files) // the first checkpoint says if there is no witness
+	files, none, err := watch(ctx, n, a.Files) // the first checkpoint says if there is no witness
+	if err == nil && none == nil && a.Covered != nil {
+		err = a.Covered(ctx, a.Files)
+	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
