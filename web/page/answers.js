@@ -82,7 +82,7 @@ function safetyOf(job, protection, losses) {
   const name = 'Loss of a node';
   if (protection.exposed) return { name, value: job.epoch ? 'Checkpoints fail' : 'Not protected', detail: protection.exposed, level: 'bad' };
   if (!job.spec.ckpt_interval_ns) return { name, value: 'Not protected', detail: 'the job was started without checkpoints', level: 'bad' };
-  if (!job.epoch) return { name, value: 'Not protected yet', detail: `the first checkpoint comes ${span(every(job))} after the start`, level: 'care' };
+  if (!job.epoch) return { name, value: 'No checkpoint yet', detail: `the first checkpoint comes ${span(every(job))} after the start`, level: 'care' };
   if (!losses) return { name, value: unknown, detail: 'what it would mean is being found out', level: '' };
   const worst = ['ends', 'stands-still', 'waits', 'yields', 'shares'].map((fate) => losses.filter((l) => l.fate === fate)).find((l) => l.length);
   if (worst) return { name, ...worstOf(worst, worst.length === losses.length ? 'any node' : list(worst.map((l) => l.node))) };

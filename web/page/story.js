@@ -51,7 +51,7 @@ function recoveriesOf(events, job, until) {
         open = { at: open?.at ?? ms(e), cause: d.cause, pods: d.pods ?? [], from: d.from ?? [], waits: e.event === 'recovery.waiting' };
         break;
       case 'recovery.done':
-        out.push(done({ ...d, epoch: e.epoch, at: ms(e), cause: open?.cause, ms: stepsMS(d) }));
+        out.push(done({ ...d, epoch: e.epoch ?? 0, at: ms(e), cause: open?.cause, ms: stepsMS(d) }));
         open = null;
         break;
       case 'job.ended':
