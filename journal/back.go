@@ -201,7 +201,14 @@ func (p *player) load() error {
 	if err != nil {
 		return err
 	}
-	err = p.records(losses, func(_, text string) error { p.notes = append(p.notes, text); return nil })
+	err = p.records(losses, func(_, rec string) error {
+		if text, ok := strings.CutPrefix(rec, inDoubt); ok && p.plan != nil {
+			p.plan.notes = append(p.plan.notes, job.Note{Kind: job.NoteDoubt, Text: text})
+		} else {
+			p.notes = append(p.notes, rec)
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}

@@ -136,6 +136,8 @@ func (s *survey) conflicts() ([]conflict, error) {
 	if err := s.compareWithStop(found); err != nil {
 		return nil, err
 	}
+	// A restart may exempt files that have records. One that is gone needs no protection either.
+	maps.DeleteFunc(found, func(_ fileID, c conflict) bool { return c.What == wasRemoved && job.Exempt(c.Path, s.v.j.cfg.Exempt) })
 	return slices.SortedFunc(maps.Values(found), func(a, b conflict) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.What, a.What))
 	}), nil

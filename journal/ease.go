@@ -226,7 +226,10 @@ func (v *volume) lostByOthers() (lines []string) {
 	v.forget()
 	if e, _ := v.newest(); e != nil {
 		p := &player{e: e}
-		_ = p.records(losses, func(_, text string) error { lines = append(lines, text); return nil }) // a rollback reports them too
+		_ = p.records(losses, func(_, rec string) error { // a rollback reports them too
+			lines = append(lines, strings.TrimPrefix(rec, inDoubt))
+			return nil
+		})
 	}
 	return lines
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -231,9 +230,6 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	for _, v := range j.volumes {
 		more, err := v.back(ctx, to, claim)
 		for _, n := range append(more, v.lostNotes()...) {
-			if strings.HasSuffix(n.Text, leasedText) {
-				n.Kind = job.NoteDoubt
-			}
 			if !slices.Contains(notes, n) {
 				notes = append(notes, n)
 			}

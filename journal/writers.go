@@ -101,8 +101,8 @@ func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 			return nil
 		}
 		if w.Leased {
-			note = s.path() + leasedText
-			return e.note(record(losses, f.id), note)
+			note = s.path() + " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
+			return e.note(record(losses, f.id), inDoubt+note)
 		}
 		size := int64(f.st.Size)
 		if !again && w.Announced && size > min(fewBlocks*j.cfg.Block, *left) && (w.Mapped == nil || !w.Mapped()) {
@@ -272,6 +272,6 @@ func (e *epoch) shares(s *spot, f file) bool {
 	return e.clone(&copyFirst{id: f.id, path: s.path(), from: from, size: int64(f.st.Size)}) == nil
 }
 
-// leasedText follows the path in the record of a file that could not be read at the epoch. Its length is
+// inDoubt begins the record in losses of a file that could not be read at the epoch. Its length is
 // restored, and nothing shows whether more has changed.
-const leasedText = " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
+const inDoubt = "? "
