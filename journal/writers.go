@@ -67,7 +67,7 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 
 func (j *Journal) keepWriter(w Writer, left *int64) (note string, err error) {
 	fd, err := unix.Open(w.File, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err == unix.ESTALE || w.Map && err != nil {
+	if errors.Is(err, unix.ESTALE) || w.Map && err != nil {
 		return "", nil // another node removed it
 	}
 	if err != nil {

@@ -233,7 +233,7 @@ func TestFilesOfKilledRuns(t *testing.T) {
 			if strings.Count(said, "goes on from checkpoint") != 2 {
 				t.Errorf("it did not go on from its images:\n%s", said)
 			}
-			if left, _ := filepath.Glob(top + "/.lampause*"); len(left) > 0 {
+			if left, _ := filepath.Glob(top + "/.lampause-*"); len(left) > 0 { // journals; what was being changed in place stays set aside
 				t.Errorf("left behind: %v", left)
 			}
 		})

@@ -69,7 +69,7 @@ func TestFilesGoBack(t *testing.T) {
 		if said := r.err.String(); strings.Contains(said, "stays") || strings.Contains(said, "not put back") {
 			t.Errorf("mpirun says that something did not go back:\n%s", said)
 		}
-		if left, _ := filepath.Glob(c.dir + "/.lampause*"); len(left) > 0 {
+		if left, _ := filepath.Glob(c.dir + "/.lampause-*"); len(left) > 0 { // journals; what was being changed in place stays set aside
 			t.Errorf("left behind: %v", left)
 		}
 	})

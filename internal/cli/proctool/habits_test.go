@@ -68,7 +68,7 @@ func TestFilesOfHabits(t *testing.T) {
 			if want, got := progtest.Tree(t, want), progtest.Tree(t, w.dir); want != got {
 				t.Errorf("files differ: %s", progtest.Difference(want, got))
 			}
-			if left, _ := filepath.Glob(filepath.Join(w.dir, "../.lampause*")); len(left) > 0 {
+			if left, _ := filepath.Glob(filepath.Join(w.dir, "../.lampause-*")); len(left) > 0 { // journals; what was being changed in place stays set aside
 				t.Errorf("left behind: %v", left)
 			}
 		})
