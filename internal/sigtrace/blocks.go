@@ -118,7 +118,7 @@ func hasOtherEnd(fifo [3]uint64, mode int) bool {
 			if _, id := identify(ofDescriptor(pid, fd)); id != fifo {
 				continue
 			}
-			if info, err := proc.ReadFDInfo(pid, fd); err == nil && info.Flags&unix.O_PATH == 0 && int(info.Flags&unix.O_ACCMODE) != mode {
+			if info, err := proc.ReadFDInfo(pid, fd); err == nil && info.Flags&unix.O_PATH == 0 && info.Flags&unix.O_ACCMODE != mode {
 				return true
 			}
 		}
