@@ -119,3 +119,23 @@ func TestStartsAgainFiveTimes(t *testing.T) {
 		}
 	})
 }
+
+// Before the first checkpoint there is no copy of the program: a new version must not pass for the old one.
+func TestStartsAgainWithRebuiltProgram(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 2, 1)
+		build := func(body string) {
+			c.must("/bin/sh", "-ec", `mkdir -p work; printf '#!/bin/sh\n%s\n' "$0" >new; chmod +x new; mv new program`, body)
+		}
+		build("echo ready; sleep 600")
+		r := c.start(2*time.Minute, "-n", "1", "--ckpt-interval", "1h", "-wdir", c.dir+"/work", c.dir+"/program")
+		c.await(time.Minute, "the start", func() bool { return r.out.String() == "ready\n" })
+		build("echo ready")
+		c.must("lam", "fail", string(c.nodeOf(1, 0)))
+		if r.endsWith(70); !strings.Contains(r.err.String(), c.dir+"/program was changed") {
+			t.Errorf("the program is not named:\n%s", r.err.String())
+		}
+	})
+}

@@ -59,7 +59,8 @@ func TestFilesOfRanks(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(c.dir, "restart", "state.0.0"), []byte("spoilt"), 0o644); err != nil { //nolint:gosec // as the program has it
 			t.Fatal(err)
 		}
-		c.must("lam", "restart", "3")
+		c.follow(c.command(time.Minute, "lam", "restart", "3")).endsWith(job.ExitConflict)
+		c.must("lam", "restart", "3", "--set-aside-changed")
 		c.await(time.Minute, "the end of the restarted job", func() bool { return c.job(3).State.Final() })
 		c.sameFiles(r, "restart", "")
 
