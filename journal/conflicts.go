@@ -28,7 +28,7 @@ type conflict struct {
 	job.Conflict
 	id      fileID // of the file that was changed or removed, or that has taken the name
 	written bool   // the job has changed it since the epoch, too
-	stopped bool   // it happened after the job had stopped
+	stopped bool   // it may have happened after the job had stopped
 }
 
 // stops reports whether a restart has to ask. What others did beside the running job, to a file that it
@@ -60,10 +60,8 @@ func (j *Journal) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 		if err != nil {
 			return nil, fmt.Errorf("journal: %s: %w", v.place.path, err)
 		}
-		found, err := s.conflicts()
-		if s.close(); err != nil {
-			return nil, fmt.Errorf("journal: %s: %w", v.place.path, err)
-		}
+		found := s.conflicts()
+		s.close()
 		for _, c := range found {
 			if c.stops() && !v.isPlaying() {
 				all = append(all, c.Conflict)
@@ -94,7 +92,7 @@ func (j *Journal) refuse(ctx context.Context, to job.Epoch, claim string) error 
 }
 
 // conflicts gathers all evidence of other writers, ordered by path.
-func (s *survey) conflicts() ([]conflict, error) {
+func (s *survey) conflicts() []conflict {
 	found := map[fileID]conflict{}
 	add := func(id fileID, path, what string, written bool) {
 		found[id] = conflict{Conflict: job.Conflict{Path: path, What: what}, id: id, written: written}
@@ -106,11 +104,8 @@ func (s *survey) conflicts() ([]conflict, error) {
 			}
 		}
 		for id, hold := range l.holdings {
-			if hold.path == "" || slices.ContainsFunc(s.layers[i:], func(l *layer) bool { _, noted := l.inodes[id]; return noted }) {
-				continue
-			}
-			if f, err := s.v.lookFresh(unix.AT_FDCWD, hold.path); err == nil && f.id == id && s.v.differ(hold.stamp, f.stamp()) {
-				add(id, hold.path, wasChanged, i > 0 && s.history(id).written)
+			if s.changedUnwritten(i, id) {
+				found[id] = conflict{job.Conflict{Path: hold.path, What: wasChanged}, id, i > 0 && s.history(id).written, true}
 			}
 		}
 	}
@@ -133,20 +128,31 @@ func (s *survey) conflicts() ([]conflict, error) {
 	for id, path := range s.missing() {
 		add(id, path, wasRemoved, true)
 	}
-	if err := s.compareWithStop(found); err != nil {
-		return nil, err
-	}
+	s.compareWithStop(found)
 	// A restart may exempt files that have records. One that is gone needs no protection either.
 	maps.DeleteFunc(found, func(_ fileID, c conflict) bool { return c.What == wasRemoved && job.Exempt(c.Path, s.v.j.cfg.Exempt) })
 	return slices.SortedFunc(maps.Values(found), func(a, b conflict) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.What, a.What))
-	}), nil
+	})
+}
+
+// changedUnwritten reports whether a file has changed that the job had open for update at the epoch of layer i,
+// and has not written since.
+func (s *survey) changedUnwritten(i int, id fileID) bool {
+	hold := s.layers[i].holdings[id]
+	for n, l := range s.layers {
+		// Where several nodes wrote it before, one of them may have missed that epoch.
+		if _, noted := l.inodes[id]; hold.path == "" || n >= i && noted || n < i && l.accesses[id].state == accessUnknown {
+			return false
+		}
+	}
+	f, err := s.v.lookFresh(unix.AT_FDCWD, hold.path)
+	return err == nil && f.id == id && s.v.differ(hold.stamp, s.asLeft(f).stamp())
 }
 
 // compareWithStop adds what has happened since the job stopped.
-func (s *survey) compareWithStop(found map[fileID]conflict) error {
-	stop, err := s.v.readStop()
-	for _, was := range stop.Files {
+func (s *survey) compareWithStop(found map[fileID]conflict) {
+	for _, was := range s.stop.Files {
 		now, what := was.compare(s.v)
 		if what == "" {
 			continue
@@ -170,5 +176,4 @@ func (s *survey) compareWithStop(found map[fileID]conflict) error {
 		}
 		found[c.id] = c
 	}
-	return err
 }

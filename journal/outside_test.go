@@ -138,3 +138,13 @@ func TestWithLinked(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+// TestOutsideToOlderEpoch: a rollback to a newer epoch comes first.
+func TestOutsideToOlderEpoch(t *testing.T) {
+	h := newHolder(t, t.TempDir(), "a", unix.O_WRONLY|unix.O_APPEND, true)
+	h.write("1\n")
+	h.checkpoint(2)
+	h.write("2\n")
+	h.back(2, "newer")
+	h.rollsBackTo("older", job.ConflictLeave, "", 0)
+}

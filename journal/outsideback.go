@@ -153,8 +153,9 @@ func (v *volume) settleOutside(f *outsideFile, store *aside.Store) (outcome outs
 	name := string(f.now.Path)
 	digest := string(handleID(f.now.Path))
 	overruled := f.conflict() != "" && v.j.onConflict == job.ConflictSetAside
-	if overruled {
-		if _, err := store.Apply(aside.Change{Path: name, Writer: aside.Overruled, Do: func() error { return nil }}); err != nil {
+	copied := ""
+	if overruled || f.changedSinceStop() && f.positioned && f.now.File.ID != "" && (f.held || f.replaced || f.changed()) {
+		if copied, err = copyChanged(store, name, overruled); err != nil {
 			return outcome, err
 		}
 	}
@@ -171,7 +172,10 @@ func (v *volume) settleOutside(f *outsideFile, store *aside.Store) (outcome outs
 		}
 	}
 	note := f.rollBack(store, v.j.onConflict)
-	if f.note.Kind == job.NoteFile || note.Text == "" {
+	if note.Text == "" && copied != "" {
+		note = job.Notef(job.NoteInfo, "%s %s by somebody else", name, wasChanged)
+	}
+	if note.Text += copied; f.note.Kind == job.NoteFile || note.Text == "" {
 		note = f.note
 	}
 	outcome = examineOutside(name)

@@ -64,7 +64,9 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		if f.note.Kind != job.NoteFile {
 			f.note = ev.Note
 		}
-		f.settled, f.first, f.base, f.end = true, ev.File, ev, ev.File.Size
+		if atEpoch { // a rollback to a later epoch has left what the job wrote before that
+			f.settled, f.first, f.base, f.end = true, ev.File, ev, ev.File.Size
+		}
 	case opStopped:
 		f.stop = &ev.File
 	default: // opBlind, or that of a later release

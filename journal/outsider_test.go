@@ -421,3 +421,71 @@ func TestTemporaryFilesLeaveNoRecords(t *testing.T) {
 		t.Errorf("%q, %v", all, err)
 	}
 }
+
+// TestSameContentsAgain: a script that prepares its files in every run is no other writer.
+func TestSameContentsAgain(t *testing.T) {
+	r := newWatchedRig(t)
+	r.outsider("state", rewriteFlags, "initial")
+	r.ok(r.j.Start(t.Context()))
+	for _, prepare := range []func(){
+		func() { r.outsider("state", rewriteFlags, "Initial") },
+		func() { r.replace("state", "initial") },
+	} {
+		r.patch("state", "I")
+		r.settle()
+		r.stop()
+		prepare()
+		if notes, err := r.resume(0, job.ConflictLeave); err != nil || len(notes) > 0 {
+			t.Fatal(notes, err)
+		}
+		same(t, tree{"state": "initial"}, r.files())
+	}
+}
+
+// TestHeldFileChangedAfterCrash: the resumed job would write into the newer result.
+func TestHeldFileChangedAfterCrash(t *testing.T) {
+	r := newWatchedRig(t)
+	r.cfg.AsideLimit = 1
+	r.write(r.hold("fort.10", unix.O_RDWR|unix.O_CREAT), "old")
+	r.begin(1, r.writers()...)
+	r.die()
+	r.outsider("fort.10", rewriteFlags, "newer")
+	if _, err := r.resume(1, job.ConflictRefuse); !errors.Is(err, job.ErrConflict) {
+		t.Fatal(err)
+	}
+	notes, err := r.resume(1, job.ConflictSetAside)
+	if got := r.setAside(); err != nil || len(differs(notes)) != 1 || !slices.Equal(got, []string{"fort.10:newer"}) {
+		t.Errorf("%v; notes %q, set aside %q", err, notes, got)
+	}
+}
+
+// TestWriterMissesEpoch: a node that takes no part in an abandoned checkpoint is still the job's.
+func TestWriterMissesEpoch(t *testing.T) {
+	a := newWatchedRig(t)
+	b := startJob(t, a.cfg)
+	a.create("f", "old")
+	a.hold("f", unix.O_RDWR)
+	f := b.hold("f", unix.O_WRONLY)
+	a.begin(1, a.writers()...)
+	b.begin(1, b.writers()...)
+	a.begin(2, a.writers()...)
+	b.write(f, "newer")
+	if notes, err := a.resume(1, job.ConflictLeave); err != nil || len(notes) > 0 {
+		t.Error(notes, err)
+	}
+	same(t, tree{"f": "old"}, a.files())
+}
+
+// TestNewerResultOutside: the resumed job rewrites a file that another run has filled since the stop.
+func TestNewerResultOutside(t *testing.T) {
+	r := newWatchedRig(t)
+	r.begin(1)
+	r.j.NoteOutside(r.path("../result"), OutsideReplace)
+	r.outsider("../result", rewriteFlags, "job")
+	r.stop()
+	r.outsider("../result", rewriteFlags, "newer")
+	notes, err := r.resume(1, job.ConflictRefuse)
+	if got := r.setAside(); err != nil || len(notes) != 1 || !slices.Equal(got, []string{r.path("../result") + ":newer"}) {
+		t.Errorf("%v; notes %q, set aside %q", err, notes, got)
+	}
+}

@@ -47,9 +47,11 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 			pl.writers[id] = aside.Job
 		}
 	}
-	found, err := s.conflicts()
-	if err != nil {
+	found := s.conflicts()
+	if adopted, err := s.adoptRecreated(found); err != nil {
 		return nil, err
+	} else if adopted {
+		return v.plan(ctx, to, on)
 	}
 	for _, c := range found {
 		if err := pl.resolve(s, c); err != nil {
@@ -82,11 +84,12 @@ func (pl *plan) resolve(s *survey, c conflict) error {
 	default:
 		text += " and stays as it is"
 	}
-	if c.What != wasRemoved && c.stops() {
-		out, _ := pl.store.Apply(aside.Change{Path: c.Path, Writer: aside.Other}) // changes nothing, so it cannot fail
-		if out.Item != nil {
-			text += "; should the job overwrite it, `lam aside` has a copy"
+	if c.What != wasRemoved && (c.written || c.stops() && pl.on != job.ConflictLeave) {
+		copied, err := copyChanged(&pl.store, c.Path, pl.on == job.ConflictSetAside)
+		if err != nil {
+			return err
 		}
+		text += copied
 	}
 	if c.What != wasAppended || c.written {
 		pl.notes = append(pl.notes, job.Note{Kind: kind, Text: text})
@@ -96,6 +99,26 @@ func (pl *plan) resolve(s *survey, c conflict) error {
 	}
 	s.layers[0].e.markShared(c.id, c.Path)
 	return nil
+}
+
+// copyChanged sets aside a copy of a file that stays, as the resumed job may overwrite it. It returns the end
+// of a note. A copy that the user has asked for has no budget, and must succeed.
+func copyChanged(store *aside.Store, name string, asked bool) (string, error) {
+	if st, err := os.Lstat(name); absent(err) || err == nil && !st.Mode().IsRegular() {
+		return "", nil
+	}
+	c := aside.Change{Path: name, Writer: aside.Other, Do: func() error { return nil }}
+	if asked {
+		c.Writer = aside.Overruled
+	}
+	out, err := store.Apply(c)
+	switch {
+	case out.Item != nil:
+		return "; should the job overwrite it, `lam aside` has a copy", err
+	case out.Unkept != nil:
+		return fmt.Sprintf("; the job may overwrite it, and no copy was set aside (%v)", out.Unkept), err
+	}
+	return "", err
 }
 
 // canRestore reports whether the journals hold enough to undo a change by others.
@@ -149,20 +172,13 @@ func (s *survey) dropRecords(id fileID, kinds ...string) error {
 // restoreStop sets aside what others have put in the place of the job's files since it stopped, and brings
 // those back, as far as they were copied.
 func (pl *plan) restoreStop(ctx context.Context, v *volume, to job.Epoch) error {
-	stop, err := v.readStop()
-	if err != nil {
-		return err
-	}
 	s, err := v.survey(ctx, to)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	found, err := s.conflicts()
-	if err != nil {
-		return err
-	}
-	for _, was := range stop.Files {
+	found := s.conflicts()
+	for _, was := range s.stop.Files {
 		name := string(was.Path)
 		if !was.Copied || !slices.ContainsFunc(found, func(c conflict) bool { return c.Path == name && c.stopped && c.stops() }) {
 			continue

@@ -105,6 +105,27 @@ func (s *survey) resetToStart(id fileID) bool {
 	return !slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.has(record(contents, id)) }) // the job has only appended
 }
 
+// adoptRecreated is for a script that removes a file before it puts it back as it was at epoch 0: the new file
+// takes over the records of the old one. It reports whether there was such a file; the survey is then out of date.
+func (s *survey) adoptRecreated(found []conflict) (adopted bool, err error) {
+	first := s.layers[0]
+	for i := 1; i < len(found) && first.e.n == 0; i++ {
+		now, old := found[i-1], found[i]
+		f, here := s.present[now.id]
+		size := first.inodes[old.id].size
+		if !here || now.Path != old.Path || now.What != wasReplaced || old.What != wasRemoved || f.stamp().Size != size || first.e.hasBlocks(old.id) {
+			continue
+		}
+		if was := headDigest(in(first.e.dir.fd, record(contents, old.id)), size); was != "" && was == headDigest(f.path, size) {
+			if err := first.takeOver(old.id, now.id); err != nil {
+				return false, err
+			}
+			adopted = true
+		}
+	}
+	return adopted, nil
+}
+
 // headDigest returns a hash of the first bytes of a file, "" if they cannot be read.
 func headDigest(name string, size int64) string {
 	f, err := os.Open(name)

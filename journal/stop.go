@@ -253,6 +253,19 @@ func (was stoppedFile) compare(v *volume) (now file, what string) {
 	return now, wasChanged
 }
 
+// asLeft gives a file the time that it had at the stop, if only that has changed.
+func (s *survey) asLeft(f file) file {
+	for _, was := range s.stop.Files[:min(len(s.stop.Files), mostExamined)] {
+		if was.ID == f.id && was.Stamp != f.stamp() && was.Stamp.Size == f.stamp().Size && was.Copied {
+			if now, what := was.compare(s.v); what == "" && now.id == f.id {
+				t := unix.NsecToTimespec(was.Stamp.Mtime)
+				f.st.Mtime.Sec, f.st.Mtime.Nsec = t.Sec, uint32(t.Nsec)
+			}
+		}
+	}
+	return f
+}
+
 // begins reports whether the file at the path begins with the contents at the stop.
 func (was stoppedFile) begins(v *volume, now file) bool {
 	if !now.is(unix.S_IFREG) {

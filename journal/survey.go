@@ -22,6 +22,7 @@ type survey struct {
 	dirs    map[fileID]string // paths of the directories that were walked
 	tracked bool              // every write access of the job has a record
 	alive   time.Time         // the last heartbeat
+	stop    stopRecord
 }
 
 // located is a regular file at a name that the job has touched.
@@ -43,6 +44,9 @@ func (v *volume) survey(ctx context.Context, from job.Epoch) (*survey, error) {
 	s := &survey{v: v, present: map[fileID]located{}, dirs: map[fileID]string{}, tracked: !v.isPlaying() && v.hasWrittenLog()}
 	beat, err := fresh(v.place.fd, counter)
 	s.alive, s.tracked = time.Unix(beat.Mtime.Sec, 0), s.tracked && err == nil
+	if s.stop, err = v.readStop(); err != nil {
+		return nil, err
+	}
 	all, err := v.epochs()
 	for _, n := range all {
 		if n >= from && err == nil {
@@ -115,7 +119,7 @@ func (s *survey) walk(ctx context.Context, d folder) error {
 		f, err := s.v.lookFresh(d.fd, name)
 		switch {
 		case f.is(unix.S_IFREG):
-			s.present[f.id] = located{f, path.Join(d.path, name)}
+			s.present[f.id] = located{s.asLeft(f), path.Join(d.path, name)}
 		case f.is(unix.S_IFDIR) && f.mount == s.v.mount:
 			err = s.layers[0].within(d, name, func(sub folder) error { return s.walk(ctx, sub) })
 		}
