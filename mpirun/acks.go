@@ -13,6 +13,8 @@ const (
 	ackBytes = 1 << 20
 	// ackStreams bounds the streams in one request.
 	ackStreams = 4096
+	// ackDelay is how long less than that waits: it may be what keeps a backlog at its limit.
+	ackDelay = time.Second
 	// ackRetry is the pause after a request has failed.
 	ackRetry = 200 * time.Millisecond
 )
@@ -20,7 +22,8 @@ const (
 // acks tells the nodes which output has arrived; until then they keep it in every checkpoint. It is
 // safe for concurrent use.
 type acks struct {
-	due chan struct{}
+	due   chan struct{}
+	begun chan struct{} // pending has got its first entry
 
 	mu      sync.Mutex // guards below
 	pending map[control.Stream]control.OutputAck
@@ -29,13 +32,19 @@ type acks struct {
 }
 
 func newAcks() *acks {
-	return &acks{due: make(chan struct{}, 1), pending: map[control.Stream]control.OutputAck{}}
+	return &acks{due: make(chan struct{}, 1), begun: make(chan struct{}, 1), pending: map[control.Stream]control.OutputAck{}}
 }
 
 // add records a frame with n bytes of data. With asked, it is acknowledged at once.
 func (a *acks) add(ack control.OutputAck, n int, asked bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if len(a.pending) == 0 {
+		select {
+		case a.begun <- struct{}{}:
+		default: // run has been told already
+		}
+	}
 	a.pending[control.Stream{Rank: ack.Rank, FD: ack.FD}] = ack
 	if a.bytes += n; asked || a.bytes >= ackBytes {
 		a.wake()
@@ -64,17 +73,20 @@ func (a *acks) pause() (resume func()) {
 
 // run sends acknowledgements until ctx ends.
 func (a *acks) run(ctx context.Context, send func(context.Context, []control.OutputAck) error) {
-	var retry <-chan time.Time
+	var timer <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-a.begun:
+			timer = time.After(ackDelay)
+			continue
 		case <-a.due:
-		case <-retry:
+		case <-timer:
 		}
 		if batch := a.take(); len(batch) > 0 && send(ctx, batch) != nil {
 			a.putBack(batch)
-			retry = time.After(ackRetry)
+			timer = time.After(ackRetry)
 		}
 	}
 }

@@ -177,15 +177,15 @@ func TestPositionDuringAReplay(t *testing.T) {
 		r, at := newReader(false), control.Cursor{{FD: 1}: 4}
 		r.replay.merged = true
 		r.take(t, frame(0, 0, "a\nb\n"), frame(0, 0, "b\na\n"))
-		if err := r.replay.unsettled.lower(at); err != nil || at.String() != "0.1:4" {
+		if repeats, err := r.replay.unsettled.lower(at); err != nil || repeats || at.String() != "0.1:4" {
 			t.Errorf("caught up: %v, %v", at, err)
 		}
 		r.take(t, job.Output{FD: 1, Offset: 2, Gen: 2})
-		if err := r.replay.unsettled.lower(at); !errors.Is(err, errReplaying) {
+		if _, err := r.replay.unsettled.lower(at); !errors.Is(err, errReplaying) {
 			t.Errorf("rolled back: %v", err)
 		}
 		time.Sleep(settleWait)
-		if err := r.replay.unsettled.lower(at); err != nil || at.String() != "0.1:2" {
+		if repeats, err := r.replay.unsettled.lower(at); err != nil || !repeats || at.String() != "0.1:2" {
 			t.Errorf("later: %v, %v", at, err)
 		}
 	})

@@ -24,21 +24,24 @@ func newFiles(name string, reached func(job.Rank, int64)) *files {
 	return &files{name: name, reached: reached, open: make(map[job.Rank]*os.File)}
 }
 
-// file opens the file of rank; it is truncated if offset is 0, and continued if an earlier client
-// began it.
+// file opens the file of rank; it is truncated at offset, as an earlier client may have written
+// output that a restart has discarded.
 func (f *files) file(rank job.Rank, offset int64) (*os.File, error) {
 	if file := f.open[rank]; file != nil {
 		return file, nil
 	}
-	flags := os.O_WRONLY | os.O_CREATE
-	if offset == 0 {
-		flags |= os.O_TRUNC
-	}
-	file, err := os.OpenFile(ofRank(f.name, rank), flags, 0o666)
+	file, err := os.OpenFile(ofRank(f.name, rank), os.O_WRONLY|os.O_CREATE, 0o666)
 	if err != nil {
 		return nil, fmt.Errorf("output file: %w", err)
 	}
 	f.open[rank] = file
+	st, err := file.Stat()
+	if err == nil && st.Size() > offset {
+		err = file.Truncate(offset)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("output file: %w", err)
+	}
 	return file, nil
 }
 

@@ -31,9 +31,9 @@ func (h *history) lastLines() lastLines {
 	return lastLines{at: h.end() - int64(len(h.Text)-from), text: h.Text[from:to]}
 }
 
-// differs reports whether a frame has other bytes at the same offsets.
-func (l lastLines) differs(o job.Output) bool {
-	from, to := max(l.at, o.Offset), min(l.at+int64(len(l.text)), o.Offset+int64(len(o.Data)))
+// differs reports whether a frame has other bytes at the same offsets, below limit.
+func (l lastLines) differs(o job.Output, limit int64) bool {
+	from, to := max(l.at, o.Offset), min(l.at+int64(len(l.text)), o.Offset+int64(len(o.Data)), limit)
 	return from < to && !bytes.Equal(l.text[from-l.at:to-l.at], o.Data[from-o.Offset:to-o.Offset])
 }
 

@@ -114,12 +114,17 @@ func positionsPath(d paths.Dirs, id job.ID) string {
 }
 
 // Restarted notes that job id goes on from an epoch at which its output had reached
-// the positions in at, so that the next `lam attach` begins there, unless it is known
-// where a client stopped: nobody may have read the output since. See openPositions.
+// the positions in at, so that the next `lam attach` begins there, or where a client stopped
+// if that is earlier. It never begins later: the job may print other text this time. See openPositions.
 func Restarted(d paths.Dirs, id job.ID, at control.Cursor) {
 	p := openPositions(d, id)
 	if !p.found {
 		p.start(at)
+	} else if stopped, err := p.load(); err == nil { // the next client reports the error
+		for s, offset := range stopped {
+			stopped[s] = min(offset, at[s])
+		}
+		p.start(stopped)
 	}
 	p.close(false)
 }

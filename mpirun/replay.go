@@ -152,7 +152,7 @@ func (r *replay) toLines(s *stream, o job.Output) error {
 		r.unsettled.set(name, r.merged, o.Offset)
 	}
 	launcher := r.merged && o.Rank == 0
-	if launcher && s.Skip > 0 && r.earlier[o.FD].differs(o) {
+	if launcher && s.Skip > 0 && r.earlier[o.FD].differs(o, s.Skip) {
 		s.Repeated = true
 	}
 	cost := s.History.Cost
@@ -196,6 +196,10 @@ func (r *replay) finish() error {
 		}
 		if err := s.finish(); err != nil {
 			return err
+		}
+		if 0 < s.Next && s.Next < s.Skip {
+			r.missing = r.missing || name.FD == 1 // complaints about a lost node on stderr do not come again
+			r.notice(describe(name) + ": the output became shorter after a rollback, and its last lines may not have been printed")
 		}
 		r.torn = r.torn || s.torn != nil && s.torn.found(s.Surplus)
 		if n := s.surplus(); n > 0 {

@@ -25,6 +25,7 @@ type Watched struct {
 	out *replay
 
 	inputIn job.Incarnation // in which the last Hold found the input complete; 0: for good
+	repeats bool            // see Repeats
 }
 
 // errInput says that what a job has read could not be given again.
@@ -49,7 +50,7 @@ func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err e
 		m.mu.Lock()
 	}
 	printed = w.pos.now()
-	if err := w.out.unsettled.lower(printed); err != nil {
+	if w.repeats, err = w.out.unsettled.lower(printed); err != nil {
 		for _, m := range w.s.muxes {
 			m.mu.Unlock()
 		}
@@ -68,6 +69,10 @@ func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err e
 		})
 	}, nil
 }
+
+// Repeats reports whether the last Hold came during a replay, so that a client that starts at its
+// positions may print lines of standard output a second time.
+func (w *Watched) Repeats() bool { return w.repeats }
 
 // CheckInput refuses a checkpoint that was taken after the last Hold, if the job has started again in
 // incarnation inc and may not have had all its input again by then.
