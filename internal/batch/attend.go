@@ -222,6 +222,7 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 			m.Temp = true
 			return nil
 		},
+		Repeats: func() { m.Repeats = true },
 		Written: func(e job.Epoch, bytes int64) error {
 			m.Bytes, m.InputFile = bytes, c.streams.identifyInput(ctx)
 			if c.step.Record.Marks == nil {

@@ -65,8 +65,8 @@ func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if status := c.step.Record.Status; status != nil {
-		return unix.WaitStatus(*status), c.repeat(ctx)
+	if c.step.Record.Status != nil {
+		return c.repeat(ctx)
 	}
 	c.early = told
 	return c.attend(ctx)
@@ -217,6 +217,7 @@ type carrier struct {
 	requeued bool        // the batch system was asked for another run
 	refusal  string      // why it did not grant one
 	advice   string      // what the user has to do, where the batch system cannot be asked
+	conflict error       // why the program starts afresh
 }
 
 // tell prints a progress message.
@@ -226,13 +227,26 @@ func (c *carrier) tell(format string, args ...any) {
 	}
 }
 
-// repeat replays the output of a program that ended in an earlier run.
-func (c *carrier) repeat(ctx context.Context) error {
-	end := c.step.Record.End
-	if err := c.streams.open(ctx, c.step, c.Stdio, &end, false); err != nil {
-		return err
+// openStreams opens the streams, and reports what that did to the output of others.
+func (c *carrier) openStreams(ctx context.Context, from *Mark, writes bool) error {
+	err := c.streams.open(ctx, c.step, c.Stdio, from, writes)
+	if len(c.step.notes) > 0 {
+		c.report(c.step.notes)
+		_ = c.step.Save() //nolint:errcheck // they are printed, and count in this run
 	}
-	return errors.Join(c.streams.started(), c.streams.drain())
+	return err
+}
+
+// repeat replays the output of a program that ended in an earlier run, and returns its status.
+func (c *carrier) repeat(ctx context.Context) (unix.WaitStatus, error) {
+	end, status := c.step.Record.End, unix.WaitStatus(*c.step.Record.Status)
+	if err := c.openStreams(ctx, &end, false); err != nil {
+		return status, err
+	}
+	if status == 0 { // restoring its output may have added a finding
+		status = c.verdict(status)
+	}
+	return status, errors.Join(c.streams.started(), c.streams.drain())
 }
 
 // begin starts the program, or restarts it from its newest image.
@@ -302,14 +316,15 @@ func (c *carrier) newest(ctx context.Context) (job.Epoch, error) {
 
 // startNew starts the program from the beginning; with afresh, on the files as they are.
 func (c *carrier) startNew(ctx context.Context, afresh bool) error {
-	if err := c.streams.open(ctx, c.step, c.Stdio, nil, true); err != nil {
+	if err := c.openStreams(ctx, nil, true); err != nil {
 		return err
 	}
-	if !afresh {
-		if err := c.rollBackToStart(ctx); err != nil {
-			c.streams.drop()
-			return err
-		}
+	if afresh {
+		c.Say(fmt.Sprintf("starting afresh, as %v", c.conflict)) // after the log was truncated
+		c.report(c.streams.doubled(&Mark{Outputs: c.step.Record.Start}, false))
+	} else if err := c.rollBackToStart(ctx); err != nil {
+		c.streams.drop()
+		return err
 	}
 	var err error
 	if c.Cluster {
@@ -335,7 +350,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 
 func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	mark := c.step.Record.Marks[e]
-	if err := c.streams.open(ctx, c.step, c.Stdio, &mark, true); err != nil {
+	if err := c.openStreams(ctx, &mark, true); err != nil {
 		return err
 	}
 	if mark.Temp { // what is there now is older or newer
@@ -344,12 +359,12 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 			return err
 		}
 	}
-	doubled := c.streams.doubled(&mark)
 	var notes []job.Note
 	var err error
 	around := c.around()
 	around.Printed = mark.Printed
 	around.Exact = mark.Last && !slices.ContainsFunc(c.step.Record.Runs, func(r Run) bool { return r.From >= e })
+	doubled := c.streams.doubled(&mark, around.Exact)
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {
 		c.streams.drop()
 		if err = c.notRestarted(e, err); errors.Is(err, job.ErrConflict) {

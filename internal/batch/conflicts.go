@@ -31,8 +31,7 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	case !c.Afresh:
 		return false, c.notRestarted(e, err)
 	}
-	c.Say(fmt.Sprintf("starting afresh, as %v", err))
-	r.Findings = nil
+	c.conflict, r.Findings = err, nil
 	return false, c.step.Keep(0)
 }
 

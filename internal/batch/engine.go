@@ -89,6 +89,8 @@ type Hooks struct {
 	// Standing is called when nothing more reaches the standard streams. printed says how much of the
 	// program's output has reached them, for an engine where that may be less than the program wrote.
 	Standing func(printed string) error
+	// Repeats is called after Standing if some of the output beyond printed has reached them, too.
+	Repeats func()
 	// Written is called when an image is durable. The image counts once Written has
 	// returned without an error.
 	Written func(e job.Epoch, bytes int64) error

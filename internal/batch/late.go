@@ -107,7 +107,7 @@ func (c *carrier) passOn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.streams.open(ctx, c.step, c.Stdio, from, true); err != nil {
+	if err := c.openStreams(ctx, from, true); err != nil {
 		return err
 	}
 	p := &past{step: c.step.Dir, status: unix.WaitStatus(c.step.Record.Late.Status)}
@@ -121,7 +121,7 @@ func (c *carrier) passOn(ctx context.Context) error {
 		return nil
 	}
 	c.earlier = from.Ran
-	c.report(c.streams.doubled(from))
+	c.report(c.streams.doubled(from, false))
 	return nil
 }
 

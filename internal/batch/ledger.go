@@ -47,6 +47,8 @@ type calls struct {
 	Steps   map[string]call   `json:"steps"`   // by name
 	Heir    string            `json:"heir"`    // job that goes on with this one; "" for itself
 	Outputs map[string]output `json:"outputs"` // by path
+
+	Writers map[string]map[string]writer `json:"writers,omitempty"` // by the path of an output, and by step
 }
 
 // call is the last call of a step.
@@ -88,7 +90,8 @@ type Step struct {
 
 	ledger *Ledger
 	lock   *os.File
-	beside []string // steps that run, and write to the same file
+	beside []string   // steps that run, and write to the same file
+	notes  []job.Note // from restoring its outputs
 }
 
 // Record is what is known of a step.

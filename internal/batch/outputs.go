@@ -42,6 +42,7 @@ type Mark struct {
 	Temp    bool             `json:"temp,omitempty"`    // the image has all of its temporary files; earlier releases left out large ones
 	Last    bool             `json:"last,omitempty"`    // nothing ran on after it
 	Printed string           `json:"printed,omitempty"` // see Hooks.Standing
+	Repeats bool             `json:"repeats,omitempty"` // see Hooks.Repeats
 
 	InputFile *InputFile `json:"input_file,omitempty"` // the file that At is in
 }
@@ -197,6 +198,7 @@ func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool
 	return l.update(ctx, func(c *calls) error {
 		o, known := c.Outputs[f.path]
 		start, began := s.Record.Start[f.path]
+		alone := (f.number != 0 || again) && !s.join(c, f.path, writes)
 		// A new program comes after what the script has written since an earlier call
 		// of this run put the file back: that stays.
 		if known && o.Run != l.job.Run && (began || o.Back != l.job.Run) {
@@ -204,11 +206,13 @@ func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool
 			switch own := from.length(f.path); {
 			case again && began:
 				to = start
+			case from == nil && began && alone && o.By == s.Name:
+				to = min(to, start) // its checkpoints were discarded
 			case own > 0 && own < o.Bytes && o.By == s.Name:
 				to = own // an older image than the newest, with no other writer's lines after it
 			}
 			o.Bytes, o.Copied = to, min(o.Copied, to)
-			if err := f.putBack(l.copyOf(f.path), o.Copied); err != nil {
+			if err := s.restore(f, l.copyOf(f.path), o.Copied, false); err != nil {
 				return fmt.Errorf("put %s back to where it was: %w", f.path, err)
 			}
 			if !writes { // what came after the mark is not written again

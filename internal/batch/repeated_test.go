@@ -19,7 +19,7 @@ func TestAppendedOutputIsAFinding(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := streams{files: []file{{File: f, path: path, appends: true, number: 1}}}
-		notes := s.doubled(&Mark{Outputs: map[string]int64{path: 7}})
+		notes := s.doubled(&Mark{Outputs: map[string]int64{path: 7}}, false)
 		if got := job.Verdict(0, job.FilesUndo, notes); f.Close() != nil || got != want {
 			t.Errorf("%q: exit status %d, want %d", added, got, want)
 		}

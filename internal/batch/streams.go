@@ -99,8 +99,8 @@ func (t *streams) openOutput(ctx context.Context, i int, from *Mark, writes bool
 	switch {
 	case f.owner == ofScript:
 		err = t.step.begin(ctx, f, from, false, writes)
-	case f.owner == ofCall && from != nil:
-		if err = f.putBack(f.copy, from.Pipes[i]); err != nil {
+	case f.owner == ofCall:
+		if err = t.step.beginOwn(ctx, f, from, writes); err != nil {
 			err = fmt.Errorf("put %s back to where it was: %w", f.path, err)
 		}
 	}

@@ -252,6 +252,9 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if err := h.Standing(printed.String()); err != nil {
 		return s, err
 	}
+	if w.Repeats() {
+		h.Repeats()
+	}
 	store := r.client.VacateTo
 	if !last {
 		release(false)
