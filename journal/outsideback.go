@@ -54,7 +54,9 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 			}
 		}
 	}
-	maps.DeleteFunc(files, func(name string, f *outsideFile) bool { return f.base.Op == "" || job.Exempt(name, v.j.cfg.Exempt) })
+	maps.DeleteFunc(files, func(name string, f *outsideFile) bool {
+		return f.base.Op == "" || job.Exempt(name, v.j.cfg.Exempt) || f.wrote && !f.blind && !f.held && v.notedSince(from, f.now.File.ID)
+	})
 	stop, err := v.loadEvents(outsideStop)
 	for _, ev := range stop {
 		if f := files[string(ev.Path)]; f != nil && f.now.sees(&ev) {
@@ -65,6 +67,16 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		logs.files = append(logs.files, files[name])
 	}
 	return logs, err
+}
+
+// notedSince reports whether the journals from an epoch on have a file: the job has moved it out, and playback
+// takes back its announced writes.
+func (v *volume) notedSince(from job.Epoch, id fileID) bool {
+	all, _ := v.epochs() // else the file is named
+	return id != "" && slices.ContainsFunc(all, func(n job.Epoch) bool {
+		_, err := readLink(v.place.fd, path.Join(epochName(n), record(inodes, id)))
+		return n >= from && err == nil
+	})
 }
 
 // recordOutsideStop is RecordStop for the files in the logs.

@@ -109,7 +109,10 @@ func TestMappedAtEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := witness.Writer{PID: x.Inner, FD: fd, Update: true, Lowest: fd, Highest: fd}
-	if a := p.order(witness.Order{Op: witness.Begin, Epoch: 1, Writers: []witness.Writer{w}}); len(a.Notes) != 1 || !strings.Contains(a.Notes[0], "/large (") {
+	if a := p.order(witness.Order{Op: witness.Begin, Epoch: 1, Writers: []witness.Writer{w}}); len(a.Notes) > 0 {
 		t.Errorf("notes: %q", a.Notes)
+	}
+	if copies, err := filepath.Glob(filepath.Join(p.dir, "../.lampause-*/epoch-1/contents/*")); err != nil || len(copies) != 1 {
+		t.Errorf("whole copies: %q, %v", copies, err)
 	}
 }
