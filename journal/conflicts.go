@@ -8,10 +8,12 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
 )
 
@@ -130,9 +132,20 @@ func (s *survey) conflicts() []conflict {
 	}
 	s.compareWithStop(found)
 	// A restart may exempt files that have records. One that is gone needs no protection either.
-	maps.DeleteFunc(found, func(_ fileID, c conflict) bool { return c.What == wasRemoved && job.Exempt(c.Path, s.v.j.cfg.Exempt) })
+	maps.DeleteFunc(found, func(_ fileID, c conflict) bool {
+		return c.What == wasRemoved && job.Exempt(c.Path, s.v.j.cfg.Exempt) || s.v.isCache(c.Path)
+	})
 	return slices.SortedFunc(maps.Values(found), func(a, b conflict) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.What, a.What))
+	})
+}
+
+// isCache reports whether a file is in a cache or an MPI session directory below a covered one. It is rolled back
+// without a conflict, whoever changed it; what that discards is set aside.
+func (v *volume) isCache(name string) bool {
+	return slices.ContainsFunc(v.roots, func(r folder) bool {
+		rest, within := strings.CutPrefix(name, r.path+"/")
+		return within && aside.Disposable(rest)
 	})
 }
 

@@ -260,6 +260,11 @@ func TestOutsiderAndRecovery(t *testing.T) {
 			r.create("b", "j")
 			r.replace("b", "x")
 		}},
+		"a cache": {want: tree{"a": "old"}, aside: []string{"__pycache__/b:x"}, act: func(r *watchedRig, _ *os.File) {
+			r.mkdir("__pycache__")
+			r.create("__pycache__/b", "j")
+			r.replace("__pycache__/b", "x")
+		}},
 		"moved away": {held: appendFlags, want: tree{"a": "old", "kept": "old+j"}, named: "/a ", act: func(r *watchedRig, a *os.File) {
 			r.write(a, "+j")
 			r.ok(os.Rename(r.path("a"), r.path("kept")))
