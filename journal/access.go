@@ -22,6 +22,7 @@ type accessState string
 const (
 	accessNone    accessState = ""        // the job has not written it
 	accessOpen    accessState = "open"    // one node has it open, and watches for the close
+	accessSeveral accessState = "several" // as open, and other nodes have it open for appending since before the epoch
 	accessUnknown accessState = "unknown" // the job may write at any time: several nodes had it open, or nobody watches
 	accessClosed  accessState = "closed"  // the job has closed it
 	accessOwn     accessState = "own"     // closed, and the job alone wrote all that is in it
@@ -135,7 +136,7 @@ func shorten(text string) string { return text[:min(len(text), 1000)] }
 
 // verify looks for a change by others before the job changes a file whose name was noted.
 func (e *epoch) verify(s *spot, was access) {
-	if was.state == accessOpen || was.state == accessUnknown {
+	if was.state != accessNone && !was.closed() {
 		return
 	}
 	f, err := e.v.lookFresh(s.dir.fd, s.name)
@@ -169,7 +170,7 @@ func (e *epoch) opening(s *spot, id fileID, check bool) (alone bool) {
 	}
 	switch was.state {
 	case accessUnknown:
-	case accessOpen:
+	case accessOpen, accessSeveral:
 		e.setAccess(id, access{state: accessUnknown})
 	default:
 		e.setAccess(id, access{state: accessOpen})
@@ -289,6 +290,8 @@ func (e *epoch) hold(s *spot, w Writer) (deferred bool) {
 	}
 	if mapped { // the last close comes when the mapping goes, and mappings are not counted
 		e.loseSight(nil, f)
+	} else if was := e.access(f.id).state; w.Append && e.watches[f.id] == nil && (was == accessOpen || was == accessSeveral) {
+		e.setAccess(f.id, access{state: accessSeveral})
 	} else if e.opening(s, f.id, false) {
 		e.watchClose(s, f.id, opened{earlier: true, deferred: deferred, idle: w.Append, position: positionOf(w.File)})
 	}

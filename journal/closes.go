@@ -194,7 +194,11 @@ func (e *epoch) recordClose(id fileID, open func() map[fileID]string) {
 		return
 	}
 	f, err := e.v.lookFresh(unix.AT_FDCWD, w.path)
-	if e.readEvents(); e.watches[id] == nil || e.access(id).state != accessOpen { // the events up to the look
+	e.readEvents() // up to the look
+	if state := e.access(id).state; e.watches[id] == nil || state != accessOpen {
+		if state == accessSeveral && w.others > 0 && open()[id] != "" {
+			e.markShared(id, w.path)
+		}
 		e.unwatch(id)
 		return
 	}

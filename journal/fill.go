@@ -154,7 +154,7 @@ func (p *player) fillName(d folder, name string, want fileID) error {
 	}
 	if want = p.now(want); f.id == nothing {
 		if want, err = p.put(d, name, want); err == unix.ENOENT {
-			if !p.e.has(record(losses, want)) {
+			if at := path.Join(d.path, name); !p.e.has(record(losses, want)) && !job.Exempt(at, p.e.v.j.cfg.Exempt) && !p.e.v.isCache(at) {
 				p.note("%s/%s is gone for good", d.path, name)
 			}
 			return nil

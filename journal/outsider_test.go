@@ -494,3 +494,24 @@ func TestNewerResultOutside(t *testing.T) {
 		t.Errorf("%v; notes %q, set aside %q", err, notes, got)
 	}
 }
+
+// TestLogOfTwoNodes: the close of the other node is the job's, that of an outsider is not.
+func TestLogOfTwoNodes(t *testing.T) {
+	for want, findings := range map[string]int{"old": 0, "old+j+x": 1} {
+		a := newWatchedRig(t)
+		b := startJob(t, a.cfg)
+		a.write(a.hold("log", appendFlags), "old")
+		f := b.hold("log", appendFlags)
+		a.begin(1, a.writers()...)
+		b.begin(1, b.writers()...)
+		if b.write(f, "+j"); findings > 0 {
+			a.outsider("log", appendFlags, "+x")
+		}
+		b.release(f)
+		a.settle()
+		if notes, err := a.resume(1, job.ConflictLeave); err != nil || len(differs(notes)) != findings {
+			t.Error(notes, err)
+		}
+		same(t, tree{"log": want}, a.files())
+	}
+}

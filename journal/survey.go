@@ -83,7 +83,11 @@ func (s *survey) load(ctx context.Context, n job.Epoch) error {
 	}
 	s.tracked = s.tracked && l.whole && e.tracks()
 	for kind, each := range map[string]func(fileID, string){
-		accesses: func(id fileID, text string) { l.accesses[id] = parseAccess(text) },
+		accesses: func(id fileID, text string) {
+			if l.accesses[id] = parseAccess(text); l.accesses[id].state == accessSeveral { // nobody sees all closes
+				l.accesses[id] = access{state: accessUnknown}
+			}
+		},
 		holdings: func(id fileID, text string) { l.holdings[id] = parseHolding(text) },
 		shared:   func(id fileID, text string) { l.shared[id] = text },
 	} {

@@ -115,3 +115,15 @@ func TestNewerManifestStays(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestPruneLinesInAnotherOrder(t *testing.T) {
+	for final, want := range map[string]int{"00\nb\nc\na\n": 0, "a\n\nb\nb\n": 1} {
+		s, change := cut(t)
+		must(t, os.WriteFile(change.Path, []byte("00\na\nb\n"), 0o644))
+		_, err := s.Apply(change)
+		must(t, errors.Join(err, os.WriteFile(change.Path, []byte(final), 0o644), Prune(s.Dir)))
+		if items, err := List(s.Dir); err != nil || len(items) != want {
+			t.Errorf("%q: %v, %v", final, items, err)
+		}
+	}
+}

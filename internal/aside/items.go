@@ -3,6 +3,7 @@ package aside
 import (
 	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -130,7 +131,7 @@ func Remove(it Item) error {
 	return nil
 }
 
-// Prune removes the items whose bytes are at their place in their file: the job has written them
+// Prune removes the items whose bytes, or lines in any order, are in their file: the job has written them
 // again, or has not overwritten them. The job must have ended.
 //
 // Expected errors: as List.
@@ -139,7 +140,7 @@ func Prune(dir string) error { return prune(dir, func(Item) bool { return true }
 func prune(dir string, among func(Item) bool) error {
 	items, err := List(dir)
 	for _, it := range items {
-		if among(it) && it.inPlace() {
+		if among(it) && (it.inPlace() || it.linesInPlace()) {
 			err = errors.Join(err, Remove(it))
 		}
 	}
@@ -180,4 +181,35 @@ func (it Item) inPlace() bool {
 		}
 	}
 	return true
+}
+
+// linesInPlace is inPlace for the end of a log that several ranks append to, in another order each time.
+func (it Item) linesInPlace() bool {
+	const most = 16 << 20
+	if st, err := os.Lstat(it.Path); err != nil || !st.Mode().IsRegular() || it.Others || it.Whole && st.Size() <= it.Bytes || len(it.data) != 1 {
+		return false
+	}
+	if st, err := os.Lstat(it.File); err != nil || st.Size() > most {
+		return false
+	}
+	kept, err := os.ReadFile(it.File)
+	if err != nil {
+		return false
+	}
+	f, err := os.Open(it.Path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	now, err := io.ReadAll(io.NewSectionReader(f, it.Offset, 2*int64(len(kept))+1<<20))
+	count := map[string]int{}
+	for line := range strings.Lines(string(now)) {
+		count[line]++
+	}
+	for line := range strings.Lines(string(kept)) {
+		if count[line]--; count[line] < 0 {
+			return false
+		}
+	}
+	return err == nil
 }
