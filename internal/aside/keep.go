@@ -15,7 +15,7 @@ import (
 
 // keep stores what a change discards. It returns no item if that is nothing.
 func (s *Store) keep(c Change) (*Item, error) {
-	from, err := os.OpenFile(c.File, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	from, err := openToRead(c.File)
 	if err != nil {
 		return nil, err
 	}
@@ -48,6 +48,21 @@ func (s *Store) keep(c Change) (*Item, error) {
 		return nil, errors.Join(err, Remove(it))
 	}
 	return &it, nil
+}
+
+// openToRead also opens a file that its owner has made write-only.
+func openToRead(name string) (*os.File, error) {
+	const flags = os.O_RDONLY | unix.O_NONBLOCK
+	f, err := os.OpenFile(name, flags, 0)
+	if !errors.Is(err, fs.ErrPermission) {
+		return f, err
+	}
+	st, failed := os.Stat(name)
+	if failed != nil || os.Chmod(name, st.Mode()|0o400) != nil {
+		return nil, err
+	}
+	defer func() { _ = os.Chmod(name, st.Mode()) }() // it was allowed a moment ago
+	return os.OpenFile(name, flags, 0)
 }
 
 // describe finds the data that a change discards; holes need no copy.

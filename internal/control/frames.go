@@ -40,8 +40,8 @@ type LineDecoder struct{ r *bufio.Reader }
 // NewLineDecoder returns a decoder that reads from r.
 func NewLineDecoder(r io.Reader) LineDecoder { return LineDecoder{bufio.NewReaderSize(r, 64<<10)} }
 
-// outputLine is a line of an output stream.
-type outputLine struct {
+// line is a line of an output stream.
+type line struct {
 	job.Output
 	StreamEnd
 }
@@ -50,32 +50,32 @@ type outputLine struct {
 //
 // Expected errors: io.EOF after the last line; those of reading and of json.Unmarshal.
 func (d LineDecoder) Decode(v any) (err error) {
-	var line []byte
-	for len(line) == 0 {
-		if line, err = d.r.ReadSlice('\n'); errors.Is(err, bufio.ErrBufferFull) {
-			head := bytes.Clone(line)
-			line, err = d.r.ReadBytes('\n')
-			line = append(head, line...)
+	var text []byte
+	for len(text) == 0 {
+		if text, err = d.r.ReadSlice('\n'); errors.Is(err, bufio.ErrBufferFull) {
+			head := bytes.Clone(text)
+			text, err = d.r.ReadBytes('\n')
+			text = append(head, text...)
 		}
-		if line = bytes.TrimSpace(line); err != nil && (len(line) == 0 || !errors.Is(err, io.EOF)) {
+		if text = bytes.TrimSpace(text); err != nil && (len(text) == 0 || !errors.Is(err, io.EOF)) {
 			return err
 		}
 	}
 	frame, _ := v.(*job.Output)
-	if l, ok := v.(*outputLine); ok {
+	if l, ok := v.(*line); ok {
 		frame = &l.Output
 	}
 	const key = `"data":"`
-	before, rest, found := bytes.Cut(line, []byte(key))
+	before, rest, found := bytes.Cut(text, []byte(key))
 	end := bytes.IndexByte(rest, '"')
 	if frame == nil || !found || end < 0 {
-		return json.Unmarshal(line, v)
+		return json.Unmarshal(text, v)
 	}
 	data, err := base64.StdEncoding.AppendDecode([]byte{}, rest[:end])
 	if err != nil { // it may have escapes
-		return json.Unmarshal(line, v)
+		return json.Unmarshal(text, v)
 	}
-	err = json.Unmarshal(append(line[:len(before)+len(key)], rest[end:]...), v)
+	err = json.Unmarshal(append(text[:len(before)+len(key)], rest[end:]...), v)
 	frame.Data = data
 	return err
 }

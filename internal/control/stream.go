@@ -28,7 +28,7 @@ func (c *Client) Output(ctx context.Context, id job.ID, at func() Cursor, take f
 		}
 		return jobPath(id, "/output?ack=1")
 	}
-	return follow(ctx, c, path, func(l outputLine, _ bool) (bool, error) {
+	return follow(ctx, c, path, func(l line, _ bool) (bool, error) {
 		switch {
 		case l.Lost != "":
 			return true, apierror.New(apierror.Ended, "%s", l.Lost).WithExit(job.ExitInternal)
