@@ -29,10 +29,10 @@ func TestForecastIsAskedForRarely(t *testing.T) {
 	s.set("/v1/spares", "cut")
 	b := browsertest.Open(t, s.address)
 	b.Await("#answers", "Running", "Not known", "epoch 10")
+	// The page waits after a refusal, and after an answer nine times as long as that took. Move its clock past both.
+	browsertest.Eval[bool](b, `!!(performance.now = () => Infinity)`)
 	s.set("/v1/spares", answer(t, "/v1/spares"))
 	b.Await("#answers", "Protected, no spare")
-	// After an answer the page waits nine times as long as that took. Move its clock past the wait.
-	browsertest.Eval[bool](b, `(now => !!(performance.now = () => now() + 3600e3))(performance.now.bind(performance))`)
 	asked, looks := s.count("/v1/spares"), s.count("/v1/nodes")
 	await(t, func() bool { return s.count("/v1/nodes") >= looks+3 })
 	if n := s.count("/v1/spares"); n != asked {
