@@ -14,11 +14,9 @@ import (
 	"github.com/lampause/lampause/internal/chaos"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
-
-// counter writes numbers to a file that stays open, until the file $1 exists.
-const counter = `exec 3>>log.$PMI_RANK; i=0; until [ -e "$1" ]; do echo $i >&3; i=$((i+1)); sleep 0.05; done`
 
 // A node stands still, is replaced, and wakes up. Its rank runs before its supervisor does, and
 // writes to a file that has gone back. The job returns to the same epoch once more. If that epoch is
@@ -100,7 +98,7 @@ func TestNoOverrun(t *testing.T) {
 	})
 }
 
-// counting is a job whose ranks run counter.
+// counting is a job whose ranks run testdata/numbers.c.
 type counting struct {
 	*run
 	c        *cluster
@@ -113,7 +111,11 @@ func (c *cluster) count(id job.ID) *counting {
 	dir := filepath.Join(c.dir, fmt.Sprint("work", id))
 	r := &counting{c: c, id: id, log: filepath.Join(dir, "log.1"), end: filepath.Join(c.dir, fmt.Sprint("end", id))}
 	c.must("/bin/mkdir", dir)
-	r.run = c.start(3*time.Minute, "-n", "2", "-ppn", "1", "--wdir", dir, "--ckpt-interval", "1h", "sh", "-c", counter, "sh", r.end)
+	program := dir + ".numbers"
+	if err := progtest.BuildMPI(c.t.Context(), ".", program, "testdata/numbers.c"); err != nil {
+		c.t.Fatal(err)
+	}
+	r.run = c.start(3*time.Minute, "-n", "2", "-ppn", "1", "--wdir", dir, "--ckpt-interval", "1h", program, r.end)
 	c.await(time.Minute, "the first line", func() bool { st, err := os.Stat(r.log); return err == nil && st.Size() > 0 })
 	c.must("lam", "checkpoint", id.String())
 	return r

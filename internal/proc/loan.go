@@ -50,6 +50,19 @@ func residentSocket(tid int) (int, bool) {
 	return fd, err == nil && ok && nerr == nil
 }
 
+// GroupStopped reports whether a process was stopped as by SIGSTOP. Under a Resident, /proc shows that like its
+// short stops at signals, so such a process is watched for a second. A frozen process is not stopped.
+func GroupStopped(pid int) bool {
+	for range 100 {
+		s, err := ReadStat(pid)
+		if err != nil || s.State != 't' || tracingResident(pid) == 0 {
+			return err == nil && s.State == 'T'
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return true
+}
+
 // tracingResident returns the thread of the Resident that traces tid, or 0.
 func tracingResident(tid int) int {
 	if st, err := ReadStatus(tid); err == nil && st.TracerPid != 0 {

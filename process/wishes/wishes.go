@@ -202,7 +202,7 @@ func (p *Programs) answers(ctx context.Context, late string) error {
 }
 
 func (r *Refusal) add(g *page, callback, why string) {
-	if stopped(g.pid) {
+	if proc.GroupStopped(g.pid) {
 		why += ", as the process is stopped"
 	}
 	r.Objections = append(r.Objections, Objection{PID: g.pid, Program: nameOf(g.pid), Callback: callback, Why: why})
@@ -216,12 +216,6 @@ func (r *Refusal) err() error {
 	return r
 }
 
-// stopped reports whether a process was stopped as by SIGSTOP.
-func stopped(pid int) bool {
-	s, err := proc.ReadStat(pid)
-	return err == nil && (s.State == 'T' || s.State == 't') // the latter under the tracer of init
-}
-
 // slice is how soon a wait notices that its context or the process has ended.
 const slice = 50 * time.Millisecond
 
@@ -233,7 +227,7 @@ func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool
 		if wanted(n) || proc.Ended(p.pid) {
 			return true
 		}
-		if ctx.Err() != nil || stopped(p.pid) {
+		if ctx.Err() != nil || proc.GroupStopped(p.pid) {
 			return false
 		}
 		p.mem.Wait(at, n, slice)

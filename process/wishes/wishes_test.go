@@ -239,7 +239,7 @@ func TestStopped(t *testing.T) {
 		if err := unix.Kill(p.pid, unix.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		for !stopped(p.pid) {
+		for !proc.GroupStopped(p.pid) {
 			time.Sleep(time.Millisecond)
 		}
 		if o := objection(t, all.Prepare(t.Context())); o.Why != "has not returned, as the process is stopped" {
@@ -267,7 +267,7 @@ func TestStoppedAfterRestart(t *testing.T) {
 		if err := unix.Kill(p.pid, unix.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		for !stopped(p.pid) {
+		for !proc.GroupStopped(p.pid) {
 			time.Sleep(time.Millisecond)
 		}
 		all.Tell(Restarted)
