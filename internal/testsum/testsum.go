@@ -282,12 +282,14 @@ func lastWords(output []string) string {
 
 // reason is why a test was skipped.
 func reason(output []string) string {
-	var words []string
-	for _, l := range said(output) {
-		// A script prints all that it did: its skip command has the reason.
+	for _, l := range slices.Backward(said(output)) {
+		// A script prints all its commands, also those whose condition is false: the last skip has the reason.
 		if _, why, ok := strings.Cut(l, "skip "); ok && strings.HasPrefix(l, "> ") {
 			return strings.Trim(why, "'")
 		}
+	}
+	var words []string
+	for _, l := range said(output) {
 		if i := strings.Index(l, ".go:"); i >= 0 {
 			if _, rest, ok := strings.Cut(l[i+4:], ": "); ok {
 				l = rest

@@ -133,3 +133,9 @@ func TestLastLine(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestReasonOfAScript(t *testing.T) {
+	if got := reason([]string{"> [a] skip 'not taken'\n", "> [b] skip 'taken'\n"}); got != "taken" {
+		t.Errorf("%q", got)
+	}
+}
