@@ -106,6 +106,12 @@ func (f *Frozen) readTransfer(th *Thread) error {
 	if r.Cs != userCS {
 		return nil
 	}
+	// A thread can stop once more after the kernel has set it back to repeat a call. rax then holds the
+	// call's number, and no count.
+	if shapeOf(&r) != noTransfer && r.Rax == r.Orig_rax && f.holds(r.Rip, remainderCode()[:insnLen]) {
+		th.Regs.Orig_rax, th.dirty = ^uint64(0), true
+		return nil
+	}
 	end, err := f.leaveRemainder(&r)
 	if err != nil || shapeOf(&r) == noTransfer {
 		return err

@@ -81,3 +81,27 @@ func TestTransfersEndShort(t *testing.T) {
 		})
 	}
 }
+
+// TestRepeatedCallIsNoTransfer gives threads the registers of a stop that comes just before their call is repeated.
+func TestRepeatedCallIsNoTransfer(t *testing.T) {
+	p, tr, ctx := start(t, build(t, "short"), "closed"), newTracer(t, nil), testCtx(t)
+	f, err := tr.Freeze(ctx, p.pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	writers := 0
+	for _, th := range f.Threads {
+		if shapeOf(&th.Regs) == noTransfer {
+			continue
+		}
+		writers++
+		again := &Thread{TID: th.TID, Regs: th.Regs}
+		again.Regs.Rax, again.Regs.Rip = th.Regs.Orig_rax, th.Regs.Rip-insnLen
+		if err := f.readTransfer(again); err != nil || shapeOf(&again.Regs) != noTransfer {
+			t.Errorf("the number of the call counts as bytes: %v", err)
+		}
+	}
+	if err := f.Thaw(ctx); err != nil || writers == 0 {
+		t.Errorf("%d threads in a write: %v", writers, err)
+	}
+}
