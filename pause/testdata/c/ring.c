@@ -41,6 +41,7 @@ int main(int argc, char **argv) {
 	gate();
 	MPI_Allreduce(&sum, &all, 1, MPI_DOUBLE, MPI_SUM, MPI_COMM_WORLD);
 	if (rank == 0) printf("result %.17g\n", all);
+	usleep(500000); // both leave the reduction first, or MPI_Finalize can hang under hydra: see package pmi
 	MPI_Finalize();
 	return 0;
 }
