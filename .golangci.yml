@@ -10,6 +10,7 @@ linters:
     - containedctx
     - errcheck
     - errorlint
+    - forbidigo
     - govet
     - ineffassign
     - nilerr
@@ -36,6 +37,10 @@ linters:
         - os.RemoveAll
         - (http.ResponseWriter).Write
         - (io.ReadCloser).Close
+    forbidigo:
+      forbid:
+        - pattern: ^synctest\.Test$
+          msg: it crashes now and then under the race detector; use faketime.Test
     nolintlint:
       require-explanation: true
       require-specific: true

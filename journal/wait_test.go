@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 // TestLostNodeHoldsLock is a file server that does not know yet that a node is lost.
@@ -72,7 +74,7 @@ func TestBusyIsNotLost(t *testing.T) {
 		return f
 	}
 	busy, waiter := open(), open()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var j Journal
 		if err := j.acquire(busy, 0); err != nil {
 			t.Fatal(err)

@@ -6,11 +6,11 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/membership/memnet"
@@ -206,7 +206,7 @@ func (m *member) summary() string {
 // bubble runs f with a lab in virtual time.
 func bubble(t *testing.T, f func(l *lab)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		defer l.stop()
 		f(l)

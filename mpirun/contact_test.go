@@ -5,9 +5,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -15,7 +15,7 @@ import (
 // TestContactIsKept: mpirun says every word again, at once to a new leader, and gives up only
 // when no lease can be left that followed from the last word.
 func TestContactIsKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const limit = time.Minute
 		began := time.Now()
 		var term uint64 = 4
@@ -51,7 +51,7 @@ func TestContactIsKept(t *testing.T) {
 
 // TestContactAfterAStop: after Ctrl-Z and fg, the first call that fails says nothing yet.
 func TestContactAfterAStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		began, calls := time.Now(), 0
 		ctx, cancel := context.WithCancel(t.Context())
 		c := &contact{limit: time.Minute, heard: began, ask: func(context.Context, control.Word) (control.Word, error) {
@@ -74,7 +74,7 @@ func TestContactAfterAStop(t *testing.T) {
 
 // TestContactWithoutPromise: daemons that do not know of --no-quorum go on with the job.
 func TestContactWithoutPromise(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		var notes []string

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
@@ -158,7 +158,7 @@ func TestTornLines(t *testing.T) {
 
 // The job never prints as much as before its rollback.
 func TestHeldLineAppearsSoon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var out buffer
 		to := &receiver{out: newReplay(newMux(&out, nil, false, nil), nil, nil), acks: newAcks()}
 		to.out.merged = true
@@ -173,7 +173,7 @@ func TestHeldLineAppearsSoon(t *testing.T) {
 
 // A checkpoint of a batch job waits for a replay, but not for ever.
 func TestPositionDuringAReplay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r, at := newReader(false), control.Cursor{{FD: 1}: 4}
 		r.replay.merged = true
 		r.take(t, frame(0, 0, "a\nb\n"), frame(0, 0, "b\na\n"))

@@ -15,6 +15,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
@@ -204,7 +205,7 @@ func TestEndlessLineIsBrokenWhenOthersHaveMuch(t *testing.T) {
 }
 
 func TestPromptAppearsOnATerminal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var out buffer
 		m := newMux(&out, nil, true, nil)
 		write := func(rank, offset int, text string) {

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/job"
@@ -135,7 +135,7 @@ func TestStayIsTold(t *testing.T) {
 // On a cluster that is too small nobody is told of a short job, and of a longer
 // one once.
 func TestSmallClusterIsTold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
 			lasts time.Duration
 			want  string

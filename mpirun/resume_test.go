@@ -6,9 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
@@ -16,7 +16,7 @@ import (
 )
 
 func TestLittleOutputIsAcknowledged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		a, sent := newAcks(), make(chan int64, 100)
 		go a.run(t.Context(), func(_ context.Context, batch []control.OutputAck) error {
 			sent <- batch[0].Offset

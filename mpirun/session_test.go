@@ -14,12 +14,12 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
@@ -479,7 +479,7 @@ func (silence) Do(ctx context.Context, _ job.ID, _ control.Verb) error {
 // Whoever asks twice for the end gets it, whatever the cluster does: with a job,
 // and before there is one.
 func TestTwiceEndsWithoutAnAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		ctx, giveUp := context.WithCancel(t.Context())
 		w := &warden{to: silence{}, signals: signals, note: func(string) {}, giveUp: giveUp}
@@ -491,7 +491,7 @@ func TestTwiceEndsWithoutAnAnswer(t *testing.T) {
 			t.Errorf("after %v", d)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		signals <- syscall.SIGTERM
 		signals <- syscall.SIGINT

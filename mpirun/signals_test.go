@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/config"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
@@ -55,7 +55,7 @@ func TestEndsWithoutAReader(t *testing.T) {
 
 // Who asked once for the end of a job that has ended waits for no reader either.
 func TestOnceIsEnoughWithoutAReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		signals, ended := make(chan os.Signal, 1), make(chan struct{})
 		ctx, giveUp := context.WithCancel(t.Context())
 		began := time.Now()
@@ -99,7 +99,7 @@ func (hanging) Do(context.Context, job.ID, control.Verb) error { return control.
 
 // timeout(1) sends one signal, and has to end mpirun although that waits for daemons that hang.
 func TestOnceIsEnoughWithoutDaemons(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 1)
 		ctx, giveUp := context.WithTimeout(t.Context(), time.Hour)
 		defer giveUp()
@@ -114,7 +114,7 @@ func TestOnceIsEnoughWithoutDaemons(t *testing.T) {
 // The order to end a job outlives a time without a leader, and the user hears of
 // it once.
 func TestKillIsRepeated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 1)
 		ctx, done := context.WithTimeout(t.Context(), time.Hour)
 		defer done()
@@ -147,7 +147,7 @@ func TestTimeLimit(t *testing.T) {
 
 // The limit is for the job, not for who reads its output after its end.
 func TestTimeLimitEndsWithTheJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ended := make(chan struct{})
 		close(ended)
 		ctx, done := context.WithTimeout(t.Context(), time.Minute)

@@ -3,13 +3,14 @@ package pause
 import (
 	"testing"
 	"testing/fstest"
-	"testing/synctest"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 // TestGauge: what is used counts at once, a new limit after a second, and the end of a group is no lack of memory.
 func TestGauge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		files := fstest.MapFS{}
 		set := func(name, text string) { files[name] = &fstest.MapFile{Data: []byte(text)} }
 		set("proc/meminfo", "MemTotal: 9 kB\nMemAvailable: 8 kB\n")

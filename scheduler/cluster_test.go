@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -299,7 +300,7 @@ func (c *cluster) joinAll(n int) {
 }
 
 func TestElectionAndApply(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		w := c.leader().Watch()
@@ -341,7 +342,7 @@ func TestElectionAndApply(t *testing.T) {
 // every one that was acknowledged is there afterwards, and a repeated one is
 // there once.
 func TestLeaderLostWhileSubmitting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)
@@ -386,7 +387,7 @@ func TestLeaderLostWhileSubmitting(t *testing.T) {
 // TestPartitionedLeader: a leader without a majority cannot be confirmed once
 // another one may exist, and comes back as a follower.
 func TestPartitionedLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)
@@ -418,7 +419,7 @@ func TestPartitionedLeader(t *testing.T) {
 
 // TestRestartFromDisk stops everything, power included, and starts it again.
 func TestRestartFromDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)
@@ -449,7 +450,7 @@ func TestRestartFromDisk(t *testing.T) {
 // TestDeadVoterReplaced: of six nodes five vote; one dies and the sixth takes
 // its place; two more may die after that.
 func TestDeadVoterReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 6)
 		defer c.close()
 		c.joinAll(6)
@@ -487,7 +488,7 @@ func TestDeadVoterReplaced(t *testing.T) {
 // A voter loses its disk. Its vote is gone, and no later leader counts on it, before it
 // starts with an empty log. Then it gets the log, and votes as before.
 func TestVoterWithoutItsLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)
@@ -526,7 +527,7 @@ func TestVoterWithoutItsLog(t *testing.T) {
 // Two former voters return to a cluster that has replaced them, the second one without its
 // log. The first remembers a cluster in which both are the majority: it must not lead.
 func TestFormerVotersReturn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.start(4, nil)
@@ -655,7 +656,7 @@ func TestDispensable(t *testing.T) {
 
 // lam halt took seconds longer after the loss of a voter.
 func TestShutdownEndsDials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		leader, dialling := c.leader(), make(chan struct{})

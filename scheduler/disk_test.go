@@ -10,11 +10,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -42,7 +42,7 @@ func obstruct(m *member, err error) (mend func()) {
 func TestLeaderWithoutDisk(t *testing.T) {
 	for name, disk := range map[string]error{"hangs": nil, "full": syscall.ENOSPC, "broken": syscall.EIO} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				defer c.close()
 				c.joinAll(3)
@@ -86,7 +86,7 @@ func TestLeaderWithoutDisk(t *testing.T) {
 // TestVoterWithoutDisk: a voter that says that it cannot write its log is replaced, so that
 // another loss does no harm, and is a candidate again later.
 func TestVoterWithoutDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4)
 		defer c.close()
 		c.joinAll(4)
@@ -168,7 +168,7 @@ func diskOf(t *testing.T, dir string) (remount func(flags uintptr)) {
 // TestStartOnAReadOnlyDisk: a daemon that starts again on such a disk has what it had, and says
 // that it cannot vote. It votes again once the disk can be written.
 func TestStartOnAReadOnlyDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)

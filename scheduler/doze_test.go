@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 // restFor is how long the Rest of a test cluster sleeps. Nothing but its context ends it sooner.
@@ -28,7 +30,7 @@ func (m *member) dozes() bool { return m.raft.ReloadableConfig().HeartbeatTimeou
 // dozing runs a test on three voters and a fourth node. Only the leader rests, so the followers would replace
 // it if it were too slow for them.
 func dozing(t *testing.T, test func(c *cluster, leader, follower *member)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4)
 		defer c.close()
 		c.joinAll(4)

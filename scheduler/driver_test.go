@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -44,7 +44,7 @@ func TestWatch(t *testing.T) {
 
 // TestConfirmTogether: many ask at once, and a few questions answer them.
 func TestConfirmTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		l := c.leader()
@@ -69,7 +69,7 @@ func TestConfirmTogether(t *testing.T) {
 }
 
 func TestStepDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)

@@ -4,16 +4,16 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
 // TestLeaderYields: leadership goes to the node without ranks as soon as no job is disturbed,
 // and stays there. A leader that ends hands it over, so that nobody misses one.
 func TestLeaderYields(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)
@@ -55,7 +55,7 @@ func TestLeaderYields(t *testing.T) {
 // TestLeaderKeepsWhatNobodyTakes: a leader that should yield to a voter out of raft's reach
 // hands over to no other, and does not try again and again.
 func TestLeaderKeepsWhatNobodyTakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		c.joinAll(3)
@@ -90,7 +90,7 @@ func TestLeaderKeepsWhatNobodyTakes(t *testing.T) {
 // TestDrainedVoters: all of them lose their votes to a node that had none, the leader as well.
 func TestDrainedVoters(t *testing.T) {
 	for _, n := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := newCluster(t, n)
 			defer c.close()
 			spare := c.start(n+1, nil)

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -18,7 +18,7 @@ import (
 func TestBeginningOfALog(t *testing.T) {
 	for name, voters := range map[string]int{"with a former voter": 3, "the only voter once": 1} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { loseLog(t, voters) })
+			faketime.Test(t, func(t *testing.T) { loseLog(t, voters) })
 		})
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
@@ -25,7 +25,7 @@ const leaseLasts = time.Second
 // voter that is cut off itself disturbs nobody, also when it comes back.
 func TestLostLeaderIsReplacedInTime(t *testing.T) {
 	for _, n := range []int{3, 5} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := newCluster(t, n)
 			defer c.close()
 			c.joinAll(n)
@@ -144,7 +144,7 @@ func TestFormerBoundsLeases(t *testing.T) {
 	}
 	var bounds, leases int
 	for seed := range seeds {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			l := troubled(t, seed)
 			if err := l.verdict(); err != nil {
 				t.Errorf("seed %d: %v", seed, err)
@@ -233,7 +233,7 @@ func keys(m map[job.NodeID]*member) func(func(job.NodeID) bool) {
 
 // TestContacts: of which terms an age speaks.
 func TestContacts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newContacts() // what was before counts as heard now
 		wait := func() { time.Sleep(time.Second) }
 		wait()
@@ -265,7 +265,7 @@ func TestContacts(t *testing.T) {
 // TestLeaderHearsItself: a leader counts as a voter that heard it, also when nobody has asked
 // for a lease before it changes the voters.
 func TestLeaderHearsItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		defer c.close()
 		for ; ; time.Sleep(time.Millisecond) {

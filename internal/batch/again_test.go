@@ -7,12 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -120,7 +120,7 @@ func TestRunsInVain(t *testing.T) {
 	for name, refuse := range map[string]error{"loses its nodes": nil, "is not restarted": errPort} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := &cluster{refuse: refuse}
 				c.begun = func(c *cluster) {
 					after := time.Second
@@ -147,7 +147,7 @@ func TestRunsInVain(t *testing.T) {
 // TestNodesInUse: another program that runs is not ended because this one finds no room beside it.
 func TestNodesInUse(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{refuse: errors.New("a port is in use")}
 		c.begun = func(c *cluster) {
 			if c.system.run == 1 {
@@ -178,7 +178,7 @@ func TestCancelledBeforeItGoesOn(t *testing.T) {
 	}
 	files := journal.Config{Dirs: []string{work}, Key: "k"}
 	write(t, files)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{cancel: true, files: files, begun: func(c *cluster) {
 			time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
 		}}
@@ -213,7 +213,7 @@ func TestAnewAfterAnEarlierCluster(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(images, "job"), []byte("another\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{begun: func(c *cluster) {
 			if left, err := os.ReadDir(images); err != nil || len(left) > 0 {
 				t.Errorf("%v, %v", left, err)
@@ -230,7 +230,7 @@ func TestAnewAfterAnEarlierCluster(t *testing.T) {
 // that these have left.
 func TestRemains(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{left: true}
 		c.begun = func(c *cluster) {
 			if c.from != 0 {
@@ -285,7 +285,7 @@ func (l *lostScript) store(ctx context.Context, images *image.JobDir) (Saved, er
 // before its time is over; none of it while the job is cancelled.
 func TestAttendAlone(t *testing.T) {
 	l := loseScript(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		q := &queue{site{began: time.Now(), outlook: Outlook{Left: time.Hour}}, 1}
 		var at []time.Duration
 		var lasts int
@@ -324,7 +324,7 @@ func TestSlowLastCheckpoint(t *testing.T) {
 	const limit, grace = time.Hour, 30 * time.Second
 	for name, end := range map[string]time.Duration{"preempted": grace, "time limit": limit} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				q := &queue{site{began: time.Now(), outlook: Outlook{Left: limit, Grace: grace}}, 1}
 				told := make(chan struct{})
 				if end == grace {
@@ -389,7 +389,7 @@ func TestEndedWithoutItsScript(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = to.Close() }()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{to: to}
 		c.begun = func(c *cluster) {
 			if c.starts+int(c.from) > 1 {

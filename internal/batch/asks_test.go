@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -42,7 +42,7 @@ func TestAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = null.Close() }()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		a := &wisher{actor: &actor{end: make(chan unix.WaitStatus, 2), asks: make(chan struct{})}, began: time.Now()}
 		go func() {
 			time.Sleep(30 * time.Minute)
@@ -74,7 +74,7 @@ func TestAskedBeforeTheLast(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = null.Close() }()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		a := &wisher{actor: &actor{end: make(chan unix.WaitStatus, 2), asks: make(chan struct{})}, began: time.Now()}
 		go func() {
 			time.Sleep(5 * time.Minute)

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -231,7 +231,7 @@ func TestEnds(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				s := &site{began: time.Now(), outlook: running}
 				a := &actor{handles: c.handles, end: make(chan unix.WaitStatus, 2), heard: make(chan unix.Signal, 2)}
 				signals := make(chan os.Signal, 2)

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -20,7 +20,7 @@ func TestFindingsOutliveRuns(t *testing.T) {
 		own, status int
 	}{{job.NoteState, 0, 70}, {job.NoteFile, 0, 70}, {job.NoteFile, 3, 3}, {job.NoteInfo, 0, 0}} {
 		dir := t.TempDir()
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := &cluster{begun: func(c *cluster) {
 				switch c.notes = nil; c.system.run {
 				case 1:
@@ -44,7 +44,7 @@ func TestFindingsOutliveRuns(t *testing.T) {
 // Another run would find the same changed files.
 func TestConflictIsNotRequeued(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{refuse: &job.ConflictError{}, begun: func(c *cluster) {
 			if c.system.run == 1 {
 				time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })

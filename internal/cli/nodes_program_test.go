@@ -4,11 +4,11 @@ import (
 	"context"
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -46,7 +46,7 @@ func TestEndsOnNodes(t *testing.T) {
 
 // TestMuteNodes: a program whose nodes have no majority stands still, but not to the end of its time.
 func TestMuteNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		mute(t.Context(), nil, func(ctx context.Context) error {
 			if time.Since(begin) < time.Hour {

@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 // A node died and took its lamd along, the others elect a leader: whichever
@@ -116,7 +116,7 @@ func TestWhoWaitsForAJobOutlastsAHangingLamd(t *testing.T) {
 		"a listing":      {os.ErrDeadlineExceeded, false, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				told := 0
 				client := &Client{Notice: func(string) { told++ }}
 				if c.met {

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 func TestLimitOf(t *testing.T) {
@@ -128,7 +129,7 @@ func TestServer(t *testing.T) {
 // TestHowOftenItAsks: always near the limit, seldom far from it, and nobody waits twice for a
 // server that is gone.
 func TestHowOftenItAsks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var gone error
 		room, asked := Room{Limit{1 << 30, 1 << 40}, None()}, 0
 		ask := func(owner) (Room, error) { asked++; return room, gone }

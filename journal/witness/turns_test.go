@@ -2,14 +2,15 @@ package witness
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 // A worker keeps the turn for as long as its answers are quick; else the next one gets it, at
 // any time, also after a quiet hour.
 func TestTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		turns := newTurns()
 		go turns.watch()
 		defer func() {

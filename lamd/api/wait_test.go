@@ -5,9 +5,9 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -26,7 +26,7 @@ func TestEndIsToldWhenTidy(t *testing.T) {
 		{"undo", true, 0, 0},
 		{"truncate", false, 0, 0},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			code := 0
 			j := scheduler.Job{ID: 7, State: job.Done, ExitCode: &code, KeepImages: c.keep, Spec: job.Spec{Files: c.files, FilesDirs: []string{"/data"}, FilesKey: "k"}}
 			var st atomic.Pointer[scheduler.State]

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/lamdtest"
@@ -348,7 +349,7 @@ func (hangs) Close() error { return nil }
 
 // TestHangingFileServer: beats that nobody waits for any more do not leave a process each.
 func TestHangingFileServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var started atomic.Int32
 		back := make(chan struct{})
 		k := &Keeper{owner: func(context.Context, nodeapi.SharedRequest) (io.ReadCloser, error) {

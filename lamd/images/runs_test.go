@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
@@ -28,7 +28,7 @@ func takenOver(dir, life string) error {
 // TestOneLifeAtATime: a job that runs in one cluster is not restarted in another, and ends
 // where it was out of touch while another cluster took it over.
 func TestOneLifeAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		beats := func(life, next string, taken bool) {
 			t.Helper()
@@ -73,7 +73,7 @@ func TestOneLifeAtATime(t *testing.T) {
 // TestRefusedRestart: a cluster that was out of touch goes on with its job when another one could
 // not restart it, whose ranks stood still until that was known.
 func TestRefusedRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		says := func(life, next string) error {
 			taken, err := beat(dir, life, next, []job.Epoch{3})
@@ -119,7 +119,7 @@ func TestRefusedRestart(t *testing.T) {
 
 // TestTwoRestartsAtOnce: of clusters that wait for the same silence, one goes on.
 func TestTwoRestartsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		if _, err := beat(dir, "one", "", nil); err != nil {
 			t.Fatal(err)

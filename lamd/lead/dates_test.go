@@ -3,9 +3,9 @@ package lead
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/scheduler"
@@ -32,7 +32,7 @@ func (d *datesLog) Apply(_ context.Context, c scheduler.Command) (scheduler.Resu
 
 // TestDates: the log hears some minutes before a node has to be free, from whoever leads then.
 func TestDates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		log := &datesLog{}
 		by := time.Now().Add(2 * time.Hour)
 		for i, c := range []scheduler.Command{

@@ -3,9 +3,9 @@ package lead
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -14,7 +14,7 @@ import (
 // TestUnsaved: the time counts from the start of a job, from each commit, and from the end
 // of a recovery. Other entries of the log leave it alone.
 func TestUnsaved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var u unsaved
 		const none = -1
 		for i, c := range []struct {

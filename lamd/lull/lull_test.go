@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 func TestNoLull(t *testing.T) {
@@ -19,7 +21,7 @@ func TestNoLull(t *testing.T) {
 }
 
 func TestWhoWakesWhen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var l Lull
 		var rested, outlasted atomic.Bool
 		l.Set(true)

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -18,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
@@ -249,7 +249,7 @@ func TestMissingIsToldOnce(t *testing.T) {
 
 // TestManyAsk: while a disk hangs, those who ask do not pile up in the daemon.
 func TestManyAsk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m, hangs, asked := of(t, "n1"), make(chan struct{}), atomic.Int32{}
 		m.cfg.Space = func() (image.Space, error) {
 			asked.Add(1)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
@@ -64,7 +65,7 @@ func TestServersWaitForTheirHandlers(t *testing.T) {
 }
 
 func TestHandlersAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var h handlers
 		release := make(chan struct{})
 		served := h.count(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))

@@ -12,13 +12,13 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
@@ -126,7 +126,7 @@ func outcomes(t *testing.T, asks []nodeapi.Ask, dones []nodeapi.Done) map[job.No
 // TestATroubledForest: forty nodes, two children each; some are dead,
 // some refuse, one has lost its pod, two do not finish in time.
 func TestATroubledForest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		f := newForest(40, 2, lamdtest.Log(t))
 		root := nodeName(20)
 		shape, ok := tree.New(tree.View{Nodes: append([]job.NodeID{root}, namesBut(40, root)...), Arity: 2}, root)

@@ -7,18 +7,19 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/faketime"
 )
 
 // TestDiskThatFails: a write waits until the disk takes it, and tells so. What is there
 // already is not written again, so that raft can start meanwhile.
 func TestDiskThatFails(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s, err := Open(path)
 		if err != nil {
 			t.Fatal(err)

@@ -7,13 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/pause"
 )
 
 // Room is made once when nobody has asked for a while, however often it was asked
 // for.
 func TestRoomIsMadeOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		e := &Engine{room: make(chan struct{}, 1), pod: pause.New(pause.Config{})}
 		ctx, cancel := context.WithCancel(t.Context())
 		var made atomic.Int32
@@ -42,7 +43,7 @@ func TestRoomIsMadeOnce(t *testing.T) {
 
 // Room that an op has interrupted is made later.
 func TestRoomIsMadeAfterAnOp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		e := &Engine{room: make(chan struct{}, 1), pod: pause.New(pause.Config{})}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -62,7 +63,7 @@ func TestRoomIsMadeAfterAnOp(t *testing.T) {
 
 // Memory is watched while room for a copy waits for an op, such as a write.
 func TestLooksDuringOps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		e := &Engine{room: make(chan struct{}, 1), look: make(chan struct{}, 1), pod: pause.New(pause.Config{})}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)

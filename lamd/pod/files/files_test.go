@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -123,7 +123,7 @@ func TestBack(t *testing.T) {
 // Without a lease nobody touches the files: other pods may have begun with them. A pod whose
 // first lease is on its way gets it.
 func TestBackNeedsALease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		w := &fake{adrift: true}
 		f := newFiles(t, w, job.FilesUndo)
 		if _, err := f.Back(t.Context(), 4, "c1"); !errors.Is(err, podapi.ErrRetry) || len(w.orders) > 0 {
@@ -141,7 +141,7 @@ func TestBackNeedsALease(t *testing.T) {
 // A removal that takes long is neither cut short nor begun anew. While another pod puts files
 // back it waits.
 func TestLongRemoval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		w, begun, asked := &fake{}, time.Now(), 1
 		f := newFiles(t, w, job.FilesUndo)
 		f.cfg.Witness = func(ctx context.Context, o witness.Order) (witness.Answer, error) {

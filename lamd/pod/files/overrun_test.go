@@ -8,9 +8,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -43,7 +43,7 @@ func TestLookBack(t *testing.T) {
 			}
 			return witness.Answer{Overtaken: c.overtaken}, nil
 		}
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			<-f.Stopped(t.Context(), c.why)
 			<-f.Stopped(t.Context(), ByEnd) // the ranks have not run since
 		})
@@ -190,7 +190,7 @@ func TestCheckLast(t *testing.T) {
 			}
 			return witness.Answer{Overruns: []job.Overrun{{ID: "a"}}}, nil
 		}
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			if err := f.CheckLast(t.Context(), gone); !errors.Is(err, c.want) || !slices.Equal(told, c.told) {
 				t.Errorf("%s: told %q: %v", name, told, err)
 			}

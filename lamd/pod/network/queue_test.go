@@ -11,12 +11,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/vishvananda/netlink"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -131,7 +131,7 @@ func TestVerdictAwaitsTheEndOfARank(t *testing.T) {
 
 // The peers of a process that has ended hear of it, but its launcher does so first.
 func TestLauncherHasAHeadStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		for mourns, want := range map[bool]time.Duration{false: 0, true: headStart} {
 			s := NewShield(Ranks{
 				Running: func() map[job.Rank]int { return nil },

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -66,7 +67,7 @@ func TestAbandonOvertakesFreeze(t *testing.T) {
 func TestOpsInAnyOrder(t *testing.T) {
 	ops := []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit}
 	for seed := range uint64(300) {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 1)) //nolint:gosec // a test
 			p, _ := newTestPhases(t, false)
 			w := &stubbornWork{}

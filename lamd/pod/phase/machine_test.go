@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -135,7 +136,7 @@ func TestPrepared(t *testing.T) {
 	wantCode(t, p, apierror.Stale, request(podapi.OpPrepare, 5, 5))
 	wantSaid(t, w, "prepare 4, give up 4, incarnation 2, stop 0")
 
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -185,7 +186,7 @@ func TestFailedFreezeAndCapture(t *testing.T) {
 // durably; the leader's next op is refused.
 func TestDeadline(t *testing.T) {
 	var void []byte
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
 		p.void = func(attempt any) (err error) { void, err = json.Marshal(attempt); return err }
 		ctx, cancel := context.WithCancel(t.Context())
@@ -316,7 +317,7 @@ func TestLoadComesFirst(t *testing.T) {
 
 // The next recovery does not wait for files that an earlier one puts back.
 func TestStopInterruptsFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
 		wantCode(t, p, carried, request(podapi.OpStop, 4, 1))
 		w.block = podapi.OpFiles
@@ -338,7 +339,7 @@ func TestStopInterruptsFiles(t *testing.T) {
 
 // Repetitions that come while the first one is under way get its answer.
 func TestConcurrentRepetition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
 		w.block = podapi.OpFreeze
 		var wg sync.WaitGroup
@@ -354,7 +355,7 @@ func TestConcurrentRepetition(t *testing.T) {
 
 // A suspension that waited for the end of a stall may reach the pod before the write does.
 func TestWriteWaitsForASuspension(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p, w := newTestPhases(t, false)
 		for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume} {
 			wantCode(t, p, carried, request(op, 1, 1))
@@ -390,7 +391,7 @@ func TestStageNames(t *testing.T) {
 // that long, and so did the stop of a recovery.
 func TestIdleWorkGivesWay(t *testing.T) {
 	for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpStop} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			p, w := newTestPhases(t, false)
 			idle := make(chan error, 1)
 			go func() {
