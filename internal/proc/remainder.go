@@ -19,7 +19,7 @@ import (
 // count so far, as the kernel does.
 
 // remainderAt is the offset of the code in its page.
-const remainderAt = 0xfc0
+const remainderAt = 0xfbe
 
 func remainderCode() []byte {
 	return []byte{
@@ -37,27 +37,28 @@ func remainderCode() []byte {
 		0x58,                   // 28 out: pop rax
 		0x48, 0x83, 0xc4, 0x20, // 29 add rsp, 32
 		0x5f, 0x5e, 0x5a, 0x41, 0x5a, // 2d pop rdi, rsi, rdx, r10
-		0x59, 0x9d, // 32 pop rcx; popfq
-		0x48, 0x8d, 0xa4, 0x24, 0x10, 0x01, 0, 0, // 34 lea rsp, [rsp+272]
-		0xff, 0xe1, // 3c jmp rcx
+		0x41, 0x58, 0x41, 0x59, // 32 pop r8, r9
+		0x59, 0x9d, // 36 pop rcx; popfq
+		0x48, 0x8d, 0xa4, 0x24, 0x10, 0x01, 0, 0, // 38 lea rsp, [rsp+272]
+		0xff, 0xe1, // 40 jmp rcx
 	}
 }
 
 // remainderFrame is what that code keeps on the stack, below the red zone.
 type remainderFrame struct {
-	Done               uint64    // bytes moved so far
-	First              uint64    // the count after which the second call is made; 0: there is none
-	Second             [3]uint64 // its rax, rsi and rdx
-	RDI, RSI, RDX, R10 uint64    // the program's
-	Next, Flags, Nr    uint64    // its rip, rflags and call
-	End                int64     // when the socket's timeout expires, CLOCK_MONOTONIC in ns; 0: never
-	Iov                iovec
-	Msg                [2]msghdr
+	Done                       uint64    // bytes moved so far
+	First                      uint64    // the count after which the second call is made; 0: there is none
+	Second                     [3]uint64 // its rax, rsi and rdx
+	RDI, RSI, RDX, R10, R8, R9 uint64    // the program's
+	Next, Flags, Nr            uint64    // its rip, rflags and call
+	End                        int64     // when the socket's timeout expires, CLOCK_MONOTONIC in ns; 0: never
+	Iov                        iovec
+	Msg                        [2]msghdr
 }
 
 // Offsets in a remainderFrame, and its size.
 const (
-	remainderIov  = 13 * 8
+	remainderIov  = 15 * 8
 	remainderMsg  = remainderIov + iovecSize
 	msghdrSize    = 7 * 8
 	remainderSize = remainderMsg + 2*msghdrSize
@@ -80,7 +81,7 @@ func (f *Frozen) leaveRemainder(r *kernel.Regs) (end time.Duration, err error) {
 		r.Rax, end = 0, time.Duration(fr.End)
 	}
 	r.Rax += fr.Done
-	r.Rdi, r.Rsi, r.Rdx, r.R10 = fr.RDI, fr.RSI, fr.RDX, fr.R10
+	r.Rdi, r.Rsi, r.Rdx, r.R10, r.R8, r.R9 = fr.RDI, fr.RSI, fr.RDX, fr.R10, fr.R8, fr.R9
 	r.Rip, r.Rcx, r.Eflags, r.Orig_rax = fr.Next, fr.Next, fr.Flags, fr.Nr
 	r.Rsp += redZone + remainderSize
 	return end, nil
@@ -128,7 +129,7 @@ func (f *Frozen) resumeTransfer(th *Thread, code uint64) error {
 		return err
 	}
 	fr := remainderFrame{
-		Done: r.Rax, RDI: r.Rdi, RSI: r.Rsi, RDX: r.Rdx, R10: r.R10,
+		Done: r.Rax, RDI: r.Rdi, RSI: r.Rsi, RDX: r.Rdx, R10: r.R10, R8: r.R8, R9: r.R9,
 		Next: r.Rip, Flags: r.Eflags, Nr: r.Orig_rax, End: int64(th.end), Iov: rest.first,
 	}
 	if rest.more > 0 {
@@ -145,6 +146,10 @@ func (f *Frozen) resumeTransfer(th *Thread, code uint64) error {
 		r.R10 = rest.first.Len
 	case randomCall:
 		r.Rdi, r.Rsi = rest.first.Base, rest.first.Len
+	case spliceCall: // once it has moved something, it does not wait for the pipe
+		r.R8, r.R9 = rest.first.Len, r.R9|unix.SPLICE_F_NONBLOCK
+	case batchCall:
+		r.Rsi, r.Rdx = r.Rsi+fr.Done*mmsghdrSize, rest.first.Len
 	case vectorCall:
 		r.Rsi, r.Rdx = r.Rsp+remainderIov, 1
 		fr.Second = [3]uint64{r.Orig_rax, rest.iov, rest.more}

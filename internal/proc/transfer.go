@@ -17,6 +17,7 @@ const (
 	maxTransfer = 0x7ffff000 // no call moves more bytes: write(2)
 	maxIovecs   = 1024
 	iovecSize   = 16
+	mmsghdrSize = 64
 )
 
 // callShape says where a call has its buffers.
@@ -29,6 +30,8 @@ const (
 	messageCall           // descriptor, msghdr, flags
 	fileCall              // sendfile(2), which advances the offset itself
 	randomCall            // getrandom(2): address, length
+	spliceCall            // splice(2): pipe, offset, descriptor, offset, length, flags
+	batchCall             // sendmmsg(2), which counts messages instead of bytes
 )
 
 // shapeOf returns the shape of the call that r returns from, if it has moved some bytes.
@@ -47,6 +50,10 @@ func shapeOf(r *kernel.Regs) callShape {
 		return fileCall
 	case unix.SYS_GETRANDOM:
 		return randomCall
+	case unix.SYS_SPLICE:
+		return spliceCall
+	case unix.SYS_SENDMMSG:
+		return batchCall
 	}
 	return noTransfer
 }
@@ -72,6 +79,10 @@ func (f *Frozen) remainderOf(r *kernel.Regs) (remainder, error) {
 		buffers[0] = iovec{Len: r.R10}
 	case randomCall:
 		buffers[0] = iovec{r.Rdi, r.Rsi}
+	case spliceCall:
+		buffers[0] = iovec{Len: r.R8}
+	case batchCall:
+		buffers[0] = iovec{Len: min(uint64(uint32(r.Rdx)), maxIovecs)}
 	case vectorCall:
 		msg.Iov, msg.IovLen = r.Rsi, uint64(uint32(r.Rdx))
 	case messageCall:
@@ -143,7 +154,11 @@ func (f *Frozen) movesAll(r *kernel.Regs) (bool, error) {
 	if r.Orig_rax == unix.SYS_GETRANDOM {
 		return true, nil
 	}
-	kind, err := f.blockingKind(r.Rdi)
+	fd := r.Rdi
+	if r.Orig_rax == unix.SYS_SPLICE {
+		fd = r.Rdx
+	}
+	kind, err := f.blockingKind(fd)
 	if err != nil {
 		return false, err
 	}
@@ -159,12 +174,16 @@ func (f *Frozen) movesAll(r *kernel.Regs) (bool, error) {
 		return kind == streamSocket && flags&(never|unix.MSG_WAITALL) == unix.MSG_WAITALL, nil
 	case unix.SYS_SENDTO, unix.SYS_SENDMSG:
 		return kind == streamSocket && flags&never == 0, nil
-	case unix.SYS_SENDFILE:
+	case unix.SYS_SENDMMSG:
+		return kind == messageSocket && flags&never == 0, nil
+	case unix.SYS_SENDFILE, unix.SYS_SPLICE:
 		return kind == streamSocket, nil
 	case unix.SYS_PWRITEV2:
-		return kind != otherFile && r.R9&unix.RWF_NOWAIT == 0, nil
+		if r.R9&unix.RWF_NOWAIT != 0 {
+			return false, nil
+		}
 	}
-	return kind != otherFile, nil
+	return kind != otherFile && kind != messageSocket, nil
 }
 
 // fileKind sorts open files by how calls on them block.
@@ -174,6 +193,7 @@ const (
 	otherFile fileKind = iota // also all that are non-blocking
 	pipeOrTerminal
 	streamSocket
+	messageSocket
 	endlessDevice // /dev/zero, /dev/random, /dev/urandom
 )
 
@@ -198,6 +218,7 @@ func (f *Frozen) blockingKind(fd uint64) (fileKind, error) {
 		if kind, err := unix.GetsockoptInt(own, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || kind == unix.SOCK_STREAM {
 			return streamSocket, err
 		}
+		return messageSocket, nil
 	case unix.S_IFCHR:
 		if st.Rdev == unix.Mkdev(1, 5) || st.Rdev == unix.Mkdev(1, 8) || st.Rdev == unix.Mkdev(1, 9) {
 			return endlessDevice, nil

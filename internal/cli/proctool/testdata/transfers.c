@@ -13,8 +13,8 @@
 #include <sys/syscall.h>
 #include <termios.h>
 
-enum { SIZE = 400000, STEPS = 40, PIECE = 7001 };
-enum { PIPE, UNIX, TCP, TTY };
+enum { SIZE = 400000, STEPS = 40, PIECE = 7001, PIECES = SIZE / PIECE + 1 };
+enum { PIPE, UNIX, TCP, TTY, DGRAM };
 
 static char data[SIZE];
 static struct transfer {
@@ -25,22 +25,34 @@ static struct transfer {
     {SYS_write, PIPE},   {SYS_writev, PIPE}, {SYS_write, UNIX},   {SYS_writev, TCP},
     {SYS_sendto, TCP},   {SYS_write, TTY},   {SYS_sendmsg, UNIX}, {SYS_sendfile, UNIX},
     {SYS_recvfrom, TCP, MSG_WAITALL}, {SYS_recvmsg, UNIX, MSG_WAITALL},
+    {SYS_splice, UNIX},  {SYS_sendmmsg, DGRAM},
 };
 #define EACH for (struct transfer *t = all; t < all + sizeof all / sizeof *all; t++)
 
 static void whole(long nr, long a, long b, long c, long d) {
-  long di = a, si = b, dx = c;
-  register long r10 __asm__("r10") = d, r8 __asm__("r8") = 0, r9 __asm__("r9") = 0;
+  long di = a, si = b, dx = c, e = nr == SYS_splice ? SIZE + 1 : 0, want = nr == SYS_sendmmsg ? PIECES : SIZE;
+  register long r10 __asm__("r10") = d, r8 __asm__("r8") = e, r9 __asm__("r9") = 0;
   char carry;
   __asm__ volatile("stc; syscall"
                    : "+a"(nr), "+D"(di), "+S"(si), "+d"(dx), "+r"(r10), "+r"(r8), "+r"(r9), "=@ccc"(carry)
                    :
                    : "rcx", "r11", "memory");
-  need(di == a && si == b && dx == c && r10 == d && !r8 && !r9 && carry);
-  need(nr == SIZE);
+  need(di == a && si == b && dx == c && r10 == d && r8 == e && !r9 && carry);
+  need(nr == want);
 }
 
-static int file;
+static int file, source[2];
+
+static void send_pieces(int fd) {
+  struct iovec v[PIECES];
+  struct mmsghdr m[PIECES];
+  for (int i = 0; i < PIECES; i++) {
+    v[i] = (struct iovec){data + i * PIECE, i < PIECES - 1 ? PIECE : SIZE % PIECE};
+    m[i] = (struct mmsghdr){{.msg_iov = v + i, .msg_iovlen = 1}};
+  }
+  whole(SYS_sendmmsg, fd, (long)m, PIECES, 0);
+  for (int i = 0; i < PIECES; i++) need(m[i].msg_len == v[i].iov_len);
+}
 
 static void *call(void *arg) {
   struct transfer *t = arg;
@@ -51,6 +63,8 @@ static void *call(void *arg) {
   if (t->nr == SYS_writev) whole(t->nr, t->fd[1], (long)v, 5, 0);
   else if (t->nr == SYS_sendmsg || t->nr == SYS_recvmsg) whole(t->nr, t->fd[1], (long)&m, t->flags, 0);
   else if (t->nr == SYS_sendfile) whole(t->nr, t->fd[1], file, (long)&at, SIZE);
+  else if (t->nr == SYS_splice) whole(t->nr, source[0], 0, t->fd[1], 0); // asks for more than the pipe has
+  else if (t->nr == SYS_sendmmsg) send_pieces(t->fd[1]);
   else whole(t->nr, t->fd[1], (long)p, SIZE, t->flags);
   return NULL;
 }
@@ -59,6 +73,7 @@ static void connect_ends(int over, int *fd) {
   int small = 16384, segment = 1400;
   if (over == PIPE) need(pipe(fd) == 0);
   if (over == UNIX) need(socketpair(AF_UNIX, SOCK_STREAM, 0, fd) == 0);
+  if (over == DGRAM) need(socketpair(AF_UNIX, SOCK_DGRAM, 0, fd) == 0);
   if (over == TCP) {
     struct sockaddr_in a = {AF_INET, 0, {htonl(INADDR_LOOPBACK)}};
     socklen_t n = sizeof a;
@@ -74,7 +89,7 @@ static void connect_ends(int over, int *fd) {
     cfmakeraw(&raw);
     need(!tcsetattr(fd[1], TCSANOW, &raw));
   }
-  if (over == UNIX || over == TCP) need(!setsockopt(fd[1], SOL_SOCKET, SO_SNDBUF, &small, sizeof small));
+  if (over != PIPE && over != TTY) need(!setsockopt(fd[1], SOL_SOCKET, SO_SNDBUF, &small, sizeof small));
 }
 
 static void serve(long from, long to) {
@@ -86,6 +101,7 @@ int main(int argc, char **argv) {
   char c;
   for (unsigned i = 0; i < SIZE; i++) data[i] = i * 2654435761u >> 24;
   need(write(file = memfd_create("data", 0), data, SIZE) == SIZE);
+  need(!pipe(source) && fcntl(source[1], F_SETPIPE_SZ, SIZE) >= SIZE && write(source[1], data, SIZE) == SIZE);
   EACH {
     t->got = malloc(SIZE);
     if (t->over == TCP && argc == 1) t->over = UNIX; // a restart would have to wait for the addresses
