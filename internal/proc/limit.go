@@ -47,7 +47,8 @@ func limitOf(nr uint64, args [6]uint64) (limit, bool) {
 	case unix.SYS_READ, unix.SYS_READV, unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG,
 		unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
 		return limit{option: unix.SO_RCVTIMEO}, true
-	case unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_CONNECT:
+	case unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG, unix.SYS_SENDFILE,
+		unix.SYS_CONNECT:
 		return limit{option: unix.SO_SNDTIMEO}, true
 	}
 	return limit{}, false

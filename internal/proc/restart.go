@@ -75,7 +75,7 @@ func leaksEINTR(nr uint64) bool {
 		unix.SYS_SEMOP, unix.SYS_SEMTIMEDOP,
 		unix.SYS_RT_SIGTIMEDWAIT,
 		unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG, unix.SYS_READ, unix.SYS_READV,
-		unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_WRITE, unix.SYS_WRITEV,
+		unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG, unix.SYS_SENDFILE, unix.SYS_WRITE, unix.SYS_WRITEV,
 		unix.SYS_ACCEPT, unix.SYS_ACCEPT4, unix.SYS_CONNECT,
 		unix.SYS_SELECT, unix.SYS_PSELECT6, unix.SYS_PPOLL:
 		return true
@@ -96,8 +96,8 @@ func callKey(r kernel.Regs) kernel.Regs {
 	return r
 }
 
-// readWait finds out what th waits for, and until when. A call that returned EINTR because of our
-// stop, and not because of a signal, is repeated.
+// readWait finds out what th waits for, and until when. A call that returned EINTR is repeated unless
+// a handler runs first. The kernel decides that: a pending signal may be ignored, or go to another thread.
 func (f *Frozen) readWait(th *Thread) error {
 	r := th.Regs
 	if r.Cs != userCS {
@@ -121,9 +121,6 @@ func (f *Frozen) readWait(th *Thread) error {
 	st, err := ReadStatus(th.TID)
 	if err != nil {
 		return err
-	}
-	if th.Signal != 0 || (st.SigPnd|st.ShdPnd)&^th.SigMask != 0 {
-		return nil // a signal interrupted it, and its handler runs next
 	}
 	if fr != nil {
 		fr.leave(&r)

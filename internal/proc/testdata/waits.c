@@ -8,6 +8,7 @@
 // 1: also of sockets, 2: also of what an image cannot hold.
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <linux/futex.h>
 #include <poll.h>
@@ -136,6 +137,17 @@ static long with_timeout(int type, int listening)
 	return fd;
 }
 
+// full returns a socket with a timeout for sending, and no room.
+static long full(void)
+{
+	int fd[2];
+	if (socketpair(AF_UNIX, SOCK_STREAM, 0, fd) || setsockopt(fd[0], SOL_SOCKET, SO_SNDTIMEO, (void *)span(1), sizeof(struct timeval)))
+		fail("socket", "errno", errno, 0);
+	while (send(fd[0], "x", 1, MSG_DONTWAIT) == 1)
+		continue;
+	return fd[0];
+}
+
 int main(int argc, char **argv)
 {
 	wait_ms = argc > 1 ? atol(argv[1]) : 1000;
@@ -172,8 +184,12 @@ int main(int argc, char **argv)
 		add("recvfrom", -EAGAIN, SYS_recvfrom, with_timeout(SOCK_DGRAM, 0), (long)buf, sizeof buf, 0, 0, 0);
 	if (more)
 		add("accept", -EAGAIN, SYS_accept, with_timeout(SOCK_STREAM, 1), 0, 0, 0, 0, 0);
-	if (more > 1)
+	struct mmsghdr message = { { .msg_iov = &(struct iovec){ buf, 1 }, .msg_iovlen = 1 } };
+	if (more > 1) {
+		add("sendmmsg", -EAGAIN, SYS_sendmmsg, full(), (long)&message, 1, 0, 0, 0);
+		add("sendfile", -EAGAIN, SYS_sendfile, full(), open(argv[0], O_RDONLY), 0, 1, 0, 0);
 		sem = semget(IPC_PRIVATE, 1, 0600);
+	}
 	if (sem >= 0)
 		add("semtimedop", -EAGAIN, SYS_semtimedop, sem, (long)&take, 1, span(0), 0, 0);
 	if (more > 1 && syscall(SYS_io_setup, 1, &aio) == 0)
