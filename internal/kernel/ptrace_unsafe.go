@@ -56,7 +56,11 @@ func ptracePtr(req, pid int, addr uintptr, data unsafe.Pointer) error {
 // dead thread not yet reaped), ESRCH. Source: ptrace(2), PTRACE_SEIZE.
 func (s *Sys) Seize(tid int, options int) error {
 	return s.do("ptrace seize", tid, func() error {
-		return ptrace(unix.PTRACE_SEIZE, tid, 0, uintptr(options))
+		// No raw call: it waits for an execve of the process, which may wait for a goroutine that reaps.
+		if _, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(tid), 0, uintptr(options), 0, 0); errno != 0 {
+			return errno
+		}
+		return nil
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,8 +39,10 @@ func (Unsupported) Unwrap() error { return ErrUnsupported }
 func (t *Tracer) Freeze(ctx context.Context, pid int) (*Frozen, error) {
 	f := &Frozen{PID: pid, t: t, sys: t.sys}
 	err := t.Do(func() error {
+		defer reapThreads(pid)()
+		deadline := deadlineOf(ctx)
 		if err := f.freeze(ctx); err != nil {
-			f.giveUp()
+			f.giveUp(deadline)
 			return err
 		}
 		return nil
@@ -51,6 +54,31 @@ func (t *Tracer) Freeze(ctx context.Context, pid int) (*Frozen, error) {
 		return nil, errorf(pid, "freeze: %w", err)
 	}
 	return f, nil
+}
+
+// reapThreads reaps the seized threads of a process that end, until stop is called. The tracer's own
+// thread may be unable to: PTRACE_SEIZE waits for an execve of the process, and both that and the
+// end of the main thread wait until the other threads are reaped.
+func reapThreads(pid int) (stop func()) {
+	done := make(chan struct{})
+	var reaper sync.WaitGroup
+	reaper.Go(func() {
+		var sys *kernel.Sys
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(50 * time.Millisecond):
+			}
+			tids, _ := Tasks(pid) //nolint:errcheck // it has ended
+			for _, tid := range tids {
+				if st, err := ReadStatus(tid); err == nil && st.State == 'Z' && tid != pid {
+					_, _, _ = sys.TryWait(tid) //nolint:errcheck // fails if another process traces it
+				}
+			}
+		}
+	})
+	return func() { close(done); reaper.Wait() }
 }
 
 // deadlineOf returns ctx's deadline, or a default one.
@@ -212,12 +240,18 @@ func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
 	for _, th := range fresh {
 		th.nap = f.napOf(th.TID)
 	}
+	var asked []*Thread
 	for _, th := range fresh {
-		if err := f.sys.Interrupt(th.TID); err != nil && !errors.Is(err, kernel.ErrGone) {
+		switch err := f.sys.Interrupt(th.TID); {
+		case errors.Is(err, kernel.ErrGone): // reaped; after an execve its id may be another thread's
+			f.forget(th)
+		case err != nil:
 			return 0, err
+		default:
+			asked = append(asked, th)
 		}
 	}
-	for _, th := range fresh {
+	for _, th := range asked {
 		if err := f.firstStop(th, deadline); err != nil {
 			return 0, err
 		}
@@ -256,7 +290,7 @@ func (f *Frozen) seize(tid int, deadline time.Time) (bool, error) {
 // stop it is. A thread that ended instead is dropped.
 func (f *Frozen) firstStop(th *Thread, deadline time.Time) error {
 	ws, err := f.sys.WaitStop(th.TID, deadline)
-	if errors.Is(err, kernel.ErrGone) {
+	if errors.Is(err, kernel.ErrGone) || errors.Is(err, unix.ECHILD) { // the latter: reapThreads was faster
 		f.forget(th)
 		return nil
 	}
@@ -325,13 +359,14 @@ func (f *Frozen) checkThreads() error {
 }
 
 // giveUp releases a process that could not be frozen. Threads that never stopped cannot be
-// detached from; in that case the tracer's OS thread is replaced, which releases them.
-func (f *Frozen) giveUp() {
+// detached from; in that case the tracer's OS thread is replaced, which releases them. Their calls
+// may then end early, so they have until the deadline of the freeze to stop.
+func (f *Frozen) giveUp(deadline time.Time) {
 	stuck := false
 	for _, th := range slices.Clone(f.Threads) { // those that ended leave the list
 		if th.running {
 			_ = f.sys.Interrupt(th.TID) // it may not have been asked yet
-			err := f.firstStop(th, time.Now().Add(100*time.Millisecond))
+			err := f.firstStop(th, time.Now().Add(max(time.Until(deadline), 100*time.Millisecond)))
 			stuck = stuck || err != nil && th.running
 		}
 	}
