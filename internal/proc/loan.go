@@ -229,7 +229,7 @@ func (f *Frozen) parkAll() {
 			continue
 		}
 		if st, err := f.readyForCall(th); err == nil && f.loan.depth < len(st.NSPid) {
-			back.Threads[st.NSPid[f.loan.depth]] = Parked{Regs: th.Regs, Mask: th.SigMask}
+			back.Threads[st.NSPid[f.loan.depth]] = Parked{Regs: th.Regs, Mask: th.SigMask, Thawed: true}
 			ready = append(ready, th)
 		}
 	}
@@ -255,7 +255,7 @@ func (f *Frozen) endLoan(limit time.Duration) {
 	stream, deadline := f.loan.stream, time.Now().Add(limit)
 	// A pending stop must begin first: while one thread reports it to a tracer, the others would run.
 	for ; time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
-		if st, err := ReadStatus(f.PID); err != nil || st.ShdPnd&f.loan.stop == 0 || st.State != 'R' && st.State != 'S' {
+		if st, err := ReadStatus(f.PID); err != nil || st.ShdPnd&f.loan.stop == 0 || st.State != 'R' && st.State != 'S' && st.State != 'D' {
 			break
 		}
 	}

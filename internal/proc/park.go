@@ -21,6 +21,8 @@ type Parked struct {
 	// Call is the call behind a restart_syscall(2), and End its timeout; 0 if unknown.
 	Call uint64        `json:"call"`
 	End  time.Duration `json:"end"`
+	// Thawed says that a borrower has already hidden the stop from the program.
+	Thawed bool `json:"thawed"`
 }
 
 // parkedMark identifies a parked thread, in two registers that pause(2) ignores.

@@ -105,7 +105,13 @@ func (c call) openBlocks(dir int, at, flags uint64) bool {
 		from = fmt.Sprintf("/proc/%d/cwd", c.tid)
 	}
 	kind, id := identify(from + "/" + name)
-	return kind == unix.S_IFIFO && !hasOtherEnd(id, mode)
+	return kind == unix.S_IFIFO && !isPipe(from+"/"+name) && !hasOtherEnd(id, mode)
+}
+
+// isPipe reports whether path leads to a pipe without a name, as /dev/stdout may. That opens at once.
+func isPipe(path string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(path, &fs) == nil && fs.Type == unix.PIPEFS_MAGIC
 }
 
 // hasOtherEnd reports whether a process of the job has a FIFO open in another access mode than
@@ -139,7 +145,10 @@ func (c call) waitsFor(arg int, event int16) bool {
 	if flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0); err != nil || flags&unix.O_NONBLOCK != 0 {
 		return false
 	}
-	return !ready(fd, event) || c.nr == unix.SYS_SENDMSG && c.toUnixName(fd)
+	if c.nr == unix.SYS_SENDMSG && socketOption(fd, unix.SO_DOMAIN) == unix.AF_UNIX {
+		return c.unixSendBlocks(fd)
+	}
+	return !ready(fd, event)
 }
 
 func ready(fd int, event int16) bool {
@@ -160,9 +169,32 @@ func (c call) duplicate(fd int) (int, error) {
 	return c.sys.PidfdGetfd(pidfd, st.Tgid, fd)
 }
 
-// toUnixName reports whether a sendmsg may wait for the queue of the Unix socket that it
-// addresses by name, which poll(2) does not show.
-func (c call) toUnixName(fd int) bool {
-	domain, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
-	return err == nil && domain == unix.AF_UNIX && c.word(c.args[1]) != 0 // msg_name
+// socketOption returns an option of a socket; 0 if it cannot.
+func socketOption(fd, option int) int {
+	value, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, option)
+	if err != nil {
+		return 0
+	}
+	return value
+}
+
+// unixSendBlocks reports whether a sendmsg on a Unix socket may wait. poll(2) does not show the queue
+// of a receiver that is addressed by name, and takes a socket for full at a quarter of its buffer.
+func (c call) unixSendBlocks(fd int) bool {
+	const msgName, msgIov, msgIovLen, maxIovecs = 0, 16, 24, 1024 // struct msghdr; UIO_MAXIOV
+	if c.word(c.args[1]+msgName) != 0 {
+		return true
+	}
+	if ready(fd, unix.POLLOUT) {
+		return false
+	}
+	queued, err := unix.IoctlGetUint32(fd, unix.SIOCOUTQ)
+	if err != nil || socketOption(fd, unix.SO_TYPE) != unix.SOCK_STREAM {
+		return true
+	}
+	need, iov := uint64(queued), c.word(c.args[1]+msgIov)
+	for i := range min(c.word(c.args[1]+msgIovLen), maxIovecs) {
+		need += 2 * c.word(iov+16*i+8) // iov_len, and as much for the kernel's overhead: socket(7)
+	}
+	return need >= uint64(socketOption(fd, unix.SO_SNDBUF)) //nolint:gosec // a size
 }

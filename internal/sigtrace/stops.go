@@ -11,6 +11,9 @@ import (
 
 // stopped handles a stop of a tracee.
 func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
+	if int(ws)>>16 == kernel.EventExec {
+		t.forget(tid) // the caller has taken the id of the main thread, whose state is void
+	}
 	if t.threads.Busy(tid) {
 		_ = t.threads.Step(tid, ws)
 		return
@@ -18,10 +21,10 @@ func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
 	if t.staysThrottled(tid, ws) {
 		return
 	}
-	p, unparked := t.movingOf(tid), false
+	p, hidden := t.movingOf(tid), false
 	if p != nil {
 		if state, ok := p.parked[tid]; ok {
-			unparked = t.threads.Unpark(tid, state)
+			hidden = t.threads.Unpark(tid, state) && state.Thawed
 			delete(p.parked, tid)
 		}
 		if p.awaited[tid] {
@@ -42,7 +45,7 @@ func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
 		t.letGo(p, tid)
 	case sig != unix.SIGTRAP:
 		_ = t.sys.StayStopped(tid)
-	case unparked || !t.hideStop(tid):
+	case hidden || !t.hideStop(tid):
 		t.resume(tid, 0)
 	}
 }

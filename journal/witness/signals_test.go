@@ -2,6 +2,7 @@ package witness_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/journal/witness"
@@ -17,7 +19,7 @@ import (
 // TestSignalsWithoutRestart: a program whose handlers lack SA_RESTART behaves as without a witness.
 func TestSignalsWithoutRestart(t *testing.T) {
 	prog := progtest.Build(t, "testdata/signals.c", "-pthread")
-	for _, way := range []string{"family", "blocking", "ignored", "fast", "stops", "debugger", "exec"} {
+	for _, way := range []string{"family", "blocking", "pipe", "backlog", "ignored", "fast", "stops", "debugger", "exec", "leave"} {
 		t.Run(way, func(t *testing.T) {
 			for _, seen := range []bool{false, true} {
 				p := newPod(t, t.TempDir(), seen)
@@ -77,6 +79,31 @@ func TestSignalsAcrossFreezes(t *testing.T) {
 	}
 	check(unix.Kill(-x.PID, unix.SIGUSR1))
 	if ws, err := p.Wait(ctx, x.Inner); err != nil || ws != 0 || p.said() != "" {
+		t.Errorf("ended with %#x (%v): %s", uint32(ws), err, p.said())
+	}
+}
+
+// TestFreezeThatTimesOut: while one thread cannot be stopped, the calls of the others continue.
+func TestFreezeThatTimesOut(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	p := newPod(t, t.TempDir(), true)
+	x := p.start(progtest.Build(t, "testdata/signals.c", "-pthread"), "vfork")
+	stuck := filepath.Join(p.dir, "stuck")
+	for unix.Access(stuck, unix.F_OK) != nil && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	tracer := proc.NewTracer(nil)
+	defer func() { _ = tracer.Close() }()
+	brief, stop := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer stop()
+	if _, err := tracer.Freeze(brief, x.PID); !errors.Is(err, kernel.ErrTimeout) && !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("freeze: %v, want a timeout", err)
+	}
+	if err := os.Remove(stuck); err != nil {
+		t.Fatal(err)
+	}
+	if ws, err := p.Wait(ctx, x.Inner); err != nil || ws != 0 {
 		t.Errorf("ended with %#x (%v): %s", uint32(ws), err, p.said())
 	}
 }

@@ -87,11 +87,27 @@ static void blocking(void) {
   need(errno == EAGAIN && sendmsg(p[0], &message, 0) < 0 && errno == EINTR);
 }
 
+// reopen: a pipe opens at once, also if no process of the job has the other end, as with /dev/stdout.
+static void reopen(void) {
+  int p[2];
+  need(!pipe(p) && !close(p[0]) && sprintf(text, "/proc/%d/fd/%d", getpid(), p[1]));
+  for (timer(); ticks < enough;) need(!close(open(text, O_WRONLY)));
+}
+
+// backlog: a socket that is half full has room, although poll denies it.
+static void backlog(void) {
+  int p[2], n = 0;
+  need(!socketpair(AF_UNIX, SOCK_STREAM, 0, p));
+  while (send(p[0], text, 1, MSG_DONTWAIT) == 1) n++;
+  need(read(p[1], text, n / 2) == n / 2);
+  for (timer(); ticks < enough;) need(sendmsg(p[0], &message, 0) == 1 && read(p[1], text, 1) == 1);
+}
+
 // ignored signals neither end a wait nor prolong it for ever.
 static void ignored(void) {
   struct epoll_event event;
   int p[2];
-  catch(SIGALRM, SIG_IGN, 0), timer();
+  catch(SIGALRM, SIG_IGN, 0), ualarm(10000, 10000);
   need(epoll_wait(epoll_create1(0), &event, 1, 50) == 0 && !usleep(20000) && !pipe(p));
   if (!fork()) {
     for (close(p[1]); read(p[0], text, sizeof text) > 0;) usleep(3000);
@@ -134,14 +150,59 @@ static void debugger(void) {
   need(status_of(pid, 0) == W_STOPCODE(SIGUSR1) && !ptrace(PTRACE_CONT, pid, 0, 0) && status_of(pid, 0) == 5 << 8);
 }
 
+static void *write_all(void *fd) {
+  need(write(*(int *)fd, text, sizeof text) == sizeof text);
+  return NULL;
+}
+
+// in_vfork cannot be stopped until "stuck" is removed. Meanwhile the write of another thread is half done.
+static void in_vfork(void) {
+  pthread_t writer;
+  int p[2];
+  need(!pipe(p) && !pthread_create(&writer, NULL, write_all, p + 1) && read(p[0], text, 1) == 1);
+  if (!vfork()) {
+    for (mkdir("stuck", 0700); !access("stuck", F_OK);) usleep(1000);
+    _exit(0);
+  }
+  for (long left = sizeof text - 1, n; left; left -= n) need((n = read(p[0], text, left)) > 0);
+  need(!pthread_join(writer, NULL));
+}
+
+static void *attract(void *arg) {
+  for (catch(SIGURG, tick, 0);;) raise(SIGURG);
+  return arg;
+}
+
+static void *depart(void *how) {
+  usleep(atoi(how) * 50);
+  if (atoi(how) % 2) need(!execlp("true", "true", NULL));
+  _exit(0);
+}
+
+// leave: a thread calls execve or exits, at about the time when the tracer attaches.
+static void leave(char *self) {
+  for (int i = 0; i < 20; i++) {
+    sprintf(text, "%d", i);
+    pid_t pid = vfork();
+    if (!pid) need(!execl(self, self, "depart", text, NULL));
+    need(status_of(pid, 0) == 0);
+  }
+}
+
 int main(int argc, char **argv) {
-  need(argc == 2);
+  pthread_t t;
+  need(argc >= 2);
   catch(SIGSEGV, tick, SA_RESETHAND), catch(SIGUSR1, finish, SA_RESTART);
   need(!traced());
   WAY("endless") enough = 1 << 30, family(); // until SIGUSR1
   WAY("family") family();
+  WAY("depart") need(!pthread_create(&t, NULL, attract, NULL) && !pthread_create(&t, NULL, depart, argv[2])), attract(NULL);
   catch(SIGALRM, tick, 0);
   WAY("blocking") blocking();
+  WAY("pipe") reopen();
+  WAY("backlog") backlog();
+  WAY("vfork") in_vfork();
+  WAY("leave") leave(argv[0]);
   WAY("ignored") ignored();
   WAY("fast") fast();
   WAY("stops") stops();
