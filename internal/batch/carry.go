@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -316,16 +317,18 @@ func (c *carrier) newest(ctx context.Context) (job.Epoch, error) {
 
 // startNew starts the program from the beginning; with afresh, on the files as they are.
 func (c *carrier) startNew(ctx context.Context, afresh bool) error {
+	earlier := Mark{Outputs: maps.Clone(c.step.Record.Start)} // empty in the first run
 	if err := c.openStreams(ctx, nil, true); err != nil {
 		return err
 	}
+	doubled := c.streams.doubled(&earlier, false)
 	if afresh {
 		c.Say(fmt.Sprintf("starting afresh, as %v", c.conflict)) // after the log was truncated
-		c.report(c.streams.doubled(&Mark{Outputs: c.step.Record.Start}, false))
 	} else if err := c.rollBackToStart(ctx); err != nil {
 		c.streams.drop()
 		return err
 	}
+	c.report(doubled)
 	var err error
 	if c.Cluster {
 		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image

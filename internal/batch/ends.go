@@ -127,9 +127,11 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	}
 	e.status = c.verdict(e.status)
 	m := Mark{Ran: c.ran(), Node: nodeName(), Last: true}
-	err := c.streams.ended(&m)
-	if err == nil {
-		err = c.streams.keep(ctx, &m)
+	var err error
+	if c.step.ledger.job.ID != "" { // else no later run asks for the output
+		if err = c.streams.ended(&m); err == nil {
+			err = c.streams.keep(ctx, &m)
+		}
 	}
 	if err == nil {
 		err = c.step.Ended(ctx, uint32(e.status), m)

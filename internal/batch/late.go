@@ -118,6 +118,7 @@ func (c *carrier) passOn(ctx context.Context) error {
 	c.program = p
 	c.tell("run %d, on %s: the program had ended after its script was lost, and is not run again", len(c.step.Record.Runs)+1, nodeName())
 	if from == nil {
+		c.report(c.streams.doubled(&Mark{Outputs: c.step.Record.Start}, false))
 		return nil
 	}
 	c.earlier = from.Ran

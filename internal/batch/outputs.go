@@ -161,7 +161,9 @@ func (f file) copyTo(copied string, from, to int64) error {
 	_, err1 := src.Seek(from, io.SeekStart)
 	_, err2 := dst.Seek(from, io.SeekStart)
 	if err = errors.Join(err1, err2); err == nil {
-		_, err = io.CopyN(dst, src, to-from)
+		if _, err = io.CopyN(dst, src, to-from); err != nil {
+			err = errors.Join(err, dst.Truncate(from)) // a part is of no use, and may have filled the disk
+		}
 	}
 	if err = errors.Join(err, dst.Sync(), dst.Close()); err != nil {
 		return fmt.Errorf("keep a copy of %s: %w", f.path, err)
@@ -186,6 +188,9 @@ func (f file) keepOwn(to int64) error {
 	from := int64(0)
 	if st, err := os.Stat(f.copy); err == nil {
 		from = min(st.Size(), to)
+	}
+	if err := checkBudget(f.copy, from, to); err != nil {
+		return err
 	}
 	return f.copyTo(f.copy, from, to)
 }
@@ -228,14 +233,19 @@ func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool
 		if err != nil {
 			return err
 		}
-		if !began {
-			if s.Record.Start == nil {
-				s.Record.Start = map[string]int64{}
-			}
-			s.Record.Start[f.path] = at
-		}
+		s.beganAt(f.path, at)
 		return l.mark(c, f, s.Name, at)
 	})
+}
+
+// beganAt records where an output was when the program first began. The caller saves the record.
+func (s *Step) beganAt(path string, at int64) {
+	if s.Record.Start == nil {
+		s.Record.Start = map[string]int64{}
+	}
+	if _, began := s.Record.Start[path]; !began {
+		s.Record.Start[path] = at
+	}
 }
 
 // mark notes in c that f is to be put back to a length of at bytes. The caller writes

@@ -23,13 +23,16 @@ type spool struct {
 	wake *os.File // closing it ends pull
 	woke *os.File
 
-	patience time.Duration // how long a program may go on without a reader
+	patience time.Duration                           // how long a program may go on without a reader
+	budget   func(path string, from, to int64) error // checkBudget; guarded by mu
 
 	mu     sync.Mutex // guards the fields below
 	change *sync.Cond // of any of them
 	have   int64      // bytes in file
 	rest   []byte     // read from the program, and not in file yet
 	sent   int64
+	marked int64 // bytes in file that a checkpoint needs
+	unkept error // why the bytes after those are dropped once they are sent
 	over   bool  // nothing comes any more
 	broken error // of reading or writing the file
 	deaf   bool  // the reader is gone
@@ -43,7 +46,7 @@ const ahead = 1 << 20
 // newSpool begins to pass on what a program writes, after the first have bytes of
 // the file at path, which come from earlier runs.
 func newSpool(path string, have int64, to *os.File, patience time.Duration) (_ *spool, err error) {
-	s := &spool{have: have, to: to, patience: patience}
+	s := &spool{have: have, to: to, patience: patience, marked: have, budget: checkBudget}
 	s.change = sync.NewCond(&s.mu)
 	if s.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, err
@@ -86,12 +89,9 @@ func (s *spool) pull() {
 			return
 		}
 		s.mu.Lock()
-		for s.have-s.sent > ahead && !s.over && !s.eager {
-			s.change.Wait()
-		}
-		done, err := s.take()
+		done, err := s.advance()
 		s.mu.Unlock()
-		if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) { // the program waits until there is room
+		if isFull(err) { // the program waits until there is room
 			if full.IsZero() {
 				full = time.Now()
 			}
@@ -108,6 +108,36 @@ func (s *spool) pull() {
 		}
 	}
 }
+
+// advance is take under back-pressure and within the budget; s.mu is held.
+func (s *spool) advance() (done bool, err error) {
+	for s.have-s.sent > ahead && !s.over && !s.eager {
+		s.change.Wait()
+	}
+	if s.unkept != nil && (s.have-s.marked > ahead || len(s.rest) > 0) {
+		for s.sent < s.have && !s.over && !s.eager {
+			s.change.Wait()
+		}
+		if s.sent == s.have {
+			s.have, s.sent = s.marked, s.marked
+			if err := s.file.Truncate(s.marked); err != nil {
+				return false, err
+			}
+		}
+	}
+	before := s.have
+	done, err = s.take()
+	switch {
+	case s.unkept != nil:
+	case isFull(err) && s.have-s.marked > smallCopy: // the budget knows nothing of quotas
+		s.unkept = errNoRoom(s.file.Name(), s.have)
+	case before/ahead != s.have/ahead:
+		s.unkept = s.budget(s.file.Name(), s.have, s.have+ahead)
+	}
+	return done, err
+}
+
+func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
 // take moves what is in the pipe; s.mu is held. done is true when nobody can write
 // to it any more.
@@ -224,9 +254,13 @@ func (s *spool) deafen(err error) {
 func (s *spool) mark() (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.unkept != nil {
+		return 0, s.unkept
+	}
 	if _, err := s.take(); err != nil {
 		return 0, err
 	}
+	s.marked = s.have
 	return s.have, errors.Join(s.broken, s.file.Sync())
 }
 

@@ -21,11 +21,7 @@ func (t *streams) doubled(m *Mark, exact bool) (notes []job.Note) {
 		if f.number == 0 || err != nil || !known || exact || at <= was || onlyMessages(f.path, was, at) {
 			continue
 		}
-		kind := job.NoteOutput
-		if f.owner == ofScript && f.number == 2 { // the script and the batch system write their messages there
-			kind = job.NoteInfo
-		}
-		notes = append(notes, job.Note{Kind: kind, Text: "what the program wrote to " + f.path + " in an earlier run may be there twice (give it a file of its own, with >)"})
+		notes = append(notes, job.Notef(job.NoteOutput, "what the program wrote to %s in an earlier run may be there twice (give it a file of its own, with >)", f.path))
 	}
 	return notes
 }

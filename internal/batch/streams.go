@@ -103,6 +103,8 @@ func (t *streams) openOutput(ctx context.Context, i int, from *Mark, writes bool
 		if err = t.step.beginOwn(ctx, f, from, writes); err != nil {
 			err = fmt.Errorf("put %s back to where it was: %w", f.path, err)
 		}
+	case from == nil:
+		t.step.beganAt(f.path, st.Size())
 	}
 	if f.owner == ofCall && err == nil { // what follows it in the copy was lost
 		err = cut(f.copy, from, i)
@@ -278,9 +280,13 @@ func (t *streams) keep(ctx context.Context, m *Mark) error {
 	l := t.step.ledger
 	return l.update(ctx, func(c *calls) error {
 		for _, f := range t.files {
-			if f.owner == ofScript {
-				err = errors.Join(err, l.mark(c, f, t.step.Name, m.Outputs[f.path]))
+			if f.owner != ofScript {
+				continue
 			}
+			if err := checkBudget(l.copyOf(f.path), c.Outputs[f.path].Copied, m.Outputs[f.path]); err != nil {
+				return err
+			}
+			err = errors.Join(err, l.mark(c, f, t.step.Name, m.Outputs[f.path]))
 		}
 		return err
 	})
