@@ -53,6 +53,8 @@ type StdioCount struct {
 	Rank  job.Rank `json:"rank"`
 	FD    int      `json:"fd"` // 0, 1 or 2
 	Bytes int64    `json:"bytes"`
+
+	Unread int64 `json:"unread,omitempty"` // how many of the last Bytes of an output no reader had acknowledged
 }
 
 // Clock is the time at the epoch: timers are restored relative to it.

@@ -65,14 +65,16 @@ func (d *dedup) seek(offset int64) error {
 	if d.torn != nil {
 		d.torn.rolledBack()
 	}
-	return h.truncate(max(offset, h.kept()), func(lines iter.Seq[[]byte]) {
-		for line := range lines {
-			d.Surplus[xxh3.Hash(line)]++
-			if d.torn != nil {
-				d.torn.count(line, 1)
-			}
+	return h.truncate(max(offset, h.kept()), d.addSurplus)
+}
+
+func (d *dedup) addSurplus(lines iter.Seq[[]byte]) {
+	for line := range lines {
+		d.Surplus[xxh3.Hash(line)]++
+		if d.torn != nil {
+			d.torn.count(line, 1)
 		}
-	})
+	}
 }
 
 // write takes the bytes at Next.

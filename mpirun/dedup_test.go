@@ -12,8 +12,6 @@ import (
 
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/controltest"
-	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )
 
@@ -114,23 +112,6 @@ func TestLineOfAKilledRankStaysWhole(t *testing.T) {
 	r.take(t, job.Output{FD: 1, Data: []byte("ze"), EOF: true}, frame(1, 0, "one\n"), frame(0, 0, "zero\n"))
 	if r.end(t); r.out.String() != "one\nzero\n" {
 		t.Errorf("%q", r.out.String())
-	}
-}
-
-// A killed client leaves positions only. They do not hold if the lines were reordered since.
-func TestReorderedAfterAKilledClient(t *testing.T) {
-	for text, whole := range map[string]bool{"a\nb\nc\n": true, "a\nc\nb\n": false} {
-		pos := openPositions(paths.Dirs{Runtime: controltest.Runtime(t)}, 7)
-		first, next := newReader(false), newReader(false)
-		first.replay.merged, first.replay.saveLast = true, pos.saveLastLines
-		first.take(t, frame(0, 0, "a\nb\n"))
-		next.replay.merged, next.replay.earlier[1] = true, pos.loadLastLines(1)
-		next.replay.resume(control.Cursor{{FD: 1}: 4})
-		next.take(t, frame(0, 0, text))
-		if err := next.replay.verdict(); (err == nil) != whole || next.out.String() != text[4:] {
-			t.Errorf("%q: printed %q, %v", text, next.out.String(), err)
-		}
-		pos.close(true)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -31,21 +33,35 @@ type handedStream struct {
 // handoverFormat is the version of a stored handover.
 const handoverFormat statefile.Format = 1
 
-// handoverPath returns the file for the job with a submission key, or "" if there can be none. As with
-// openPositions, nothing is kept in another user's directory.
-func (p Process) handoverPath(key string) string {
+// handoverAge is how long a handover waits for its job to resume.
+const handoverAge = 30 * 24 * time.Hour
+
+// handoverPaths returns the possible files for the job with a submission key, the best first: the home
+// directory outlives a cluster, and hosts usually share it. As with openPositions, nothing is kept in
+// another user's directory.
+func (p Process) handoverPaths(key string) (all []string) {
 	mine := func(dir string) bool {
 		owner, err := control.Owner(dir)
 		return key != "" && err == nil && owner == os.Geteuid()
 	}
 	name := fmt.Sprintf("%016x.json", xxh3.HashString(key))
-	if mine(p.Dirs.State) {
-		return filepath.Join(p.Dirs.Printed(), name)
-	}
 	if home := getenv(p.Environ, "HOME"); mine(home) {
-		return filepath.Join(home, ".cache", "lam", "printed", name)
+		all = append(all, filepath.Join(home, ".cache", "lam", "printed", name))
 	}
-	return ""
+	if mine(p.Dirs.State) {
+		all = append(all, filepath.Join(p.Dirs.Printed(), name))
+	}
+	return all
+}
+
+// pruneHandovers removes the old handovers in dir, as far as it can.
+func pruneHandovers(dir string) {
+	all, _ := os.ReadDir(dir)
+	for _, e := range all {
+		if st, err := e.Info(); err == nil && filepath.Ext(e.Name()) == ".json" && time.Since(st.ModTime()) > handoverAge {
+			_ = os.Remove(filepath.Join(dir, e.Name()))
+		}
+	}
 }
 
 // handOver stores the state of r at path. printed is what has reached the reader.
@@ -65,6 +81,7 @@ func (r *replay) handOver(path string, printed control.Cursor, ranks int) error 
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
+	pruneHandovers(filepath.Dir(path))
 	return handoverFormat.Save(path, h)
 }
 
@@ -75,7 +92,7 @@ func (r *replay) handOver(path string, printed control.Cursor, ranks int) error 
 func (r *replay) takeOver(path string) (control.Cursor, error) {
 	printed := control.Cursor{}
 	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) { // none could be stored there
 		return printed, nil
 	}
 	var h handover

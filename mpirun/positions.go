@@ -26,7 +26,7 @@ import (
 // another user's) nothing is remembered and a later attach starts from the beginning.
 //
 // Layout: for rank r and descriptor d, 8 bytes little endian at offset
-// 16*r + 8*(d-1): the number of bytes written. Missing bytes are 0. lastLines follow.
+// 16*r + 8*(d-1): the number of bytes written. Missing bytes are 0. A ring for each stream follows.
 type positions struct {
 	file  *os.File // nil: not kept
 	path  string
@@ -116,12 +116,19 @@ func positionsPath(d paths.Dirs, id job.ID) string {
 // Restarted notes that job id goes on from an epoch at which its output had reached
 // the positions in at, so that the next `lam attach` begins there, or where a client stopped
 // if that is earlier. It never begins later: the job may print other text this time. See openPositions.
-func Restarted(d paths.Dirs, id job.ID, at control.Cursor) {
+func Restarted(d paths.Dirs, id job.ID, at control.Cursor) { RestartedUnread(d, id, at, nil) }
+
+// RestartedUnread is Restarted for an epoch at which the last bytes of some streams, as many as unread
+// says, had not been read. They are printed, too, unless a client is known to have printed them since.
+func RestartedUnread(d paths.Dirs, id job.ID, at, unread control.Cursor) {
 	p := openPositions(d, id)
 	if !p.found {
-		p.start(at)
+		for s, offset := range at {
+			p.reached(s.FD)(s.Rank, offset-unread[s])
+		}
 	} else if stopped, err := p.load(); err == nil { // the next client reports the error
 		for s, offset := range stopped {
+			p.ring(s).seal(offset)
 			stopped[s] = min(offset, at[s])
 		}
 		p.start(stopped)

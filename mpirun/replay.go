@@ -35,8 +35,8 @@ type replay struct {
 	torn    bool // after finish: torn lines were printed in two versions
 	missing bool // bytes that should have been delivered never came
 
-	earlier  [3]lastLines              // of the client before, by descriptor
-	saveLast func(fd int, l lastLines) // may be nil
+	rings   func(control.Stream) *ring // may be nil
+	resumed bool                       // the rings have what the client before has printed
 
 	unsettled unsettled
 }
@@ -47,6 +47,9 @@ type stream struct {
 	gen  job.Incarnation // of the last data
 	file bool            // its sink can be truncated: of dedup, only Next is used
 	eof  bool            // the last frame was its end
+
+	ring   *ring
+	oldest excerpt // recalled text; if it comes out differently, a rollback has reordered more than the ring has
 }
 
 func newReplay(stdout, stderr sink, notice func(string)) *replay {
@@ -142,6 +145,7 @@ func toFile(s *stream, o job.Output) error {
 
 func (r *replay) toLines(s *stream, o job.Output) error {
 	name := control.Stream{Rank: o.Rank, FD: o.FD}
+	r.record(s, o)
 	if o.Offset != s.Next {
 		if r.merged && s.torn == nil {
 			s.torn = &torn{}
@@ -151,15 +155,8 @@ func (r *replay) toLines(s *stream, o job.Output) error {
 		}
 		r.unsettled.set(name, r.merged, o.Offset)
 	}
-	launcher := r.merged && o.Rank == 0
-	if launcher && s.Skip > 0 && r.earlier[o.FD].differs(o, s.Skip) {
-		s.Repeated = true
-	}
 	cost := s.History.Cost
 	err := s.write(o.Data)
-	if launcher && r.saveLast != nil && s.Skip == 0 && !s.replaying() {
-		r.saveLast(o.FD, s.History.lastLines())
-	}
 	if !s.holds() {
 		r.unsettled.set(name, s.replaying() && (r.merged || s.diverged), s.Next-int64(len(s.History.unfinished())))
 	}

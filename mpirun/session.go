@@ -223,7 +223,7 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 	finish = func() error { return errors.Join(ends[1](), ends[2](), files.close()) }
 	out = newReplay(sinks[1], sinks[2], s.note)
 	out.late, out.merged, s.acks = s.late, s.merged, newAcks()
-	out.saveLast = pos.saveLastLines
+	out.rings, out.resumed = pos.ring, s.resume
 	if c := s.p.Earlier.Printed; c != nil {
 		pos.start(c)
 		out.resume(c)
@@ -235,11 +235,12 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 		}
 		out.resume(c)
 		pos.start(c)
-		out.earlier = [3]lastLines{1: pos.loadLastLines(1), 2: pos.loadLastLines(2)}
-		if c, err = out.takeOver(s.p.handoverPath(s.key)); err != nil {
-			return nil, nil, err
+		for _, path := range s.p.handoverPaths(s.key) {
+			if c, err = out.takeOver(path); err != nil {
+				return nil, nil, err
+			}
+			pos.start(c)
 		}
-		pos.start(c)
 	}
 	return out, finish, nil
 }
@@ -261,10 +262,16 @@ func (s *session) suspendOutput(ctx context.Context, out *replay, pos *positions
 	if err := finish(); err != nil {
 		return err
 	}
-	if path := s.p.handoverPath(detail.Key); path != "" && s.p.Begun == nil { // a batch job has its own marks
-		if err := out.handOver(path, pos.now(), detail.Spec.Ranks); err != nil {
-			s.note(fmt.Sprintf("the next client of job %v may print lines again: %v", s.id, err))
+	if s.p.Begun != nil { // a batch job has its own marks
+		return out.verdict()
+	}
+	for _, path := range s.p.handoverPaths(detail.Key) {
+		if err = out.handOver(path, pos.now(), detail.Spec.Ranks); err == nil {
+			break
 		}
+	}
+	if err != nil {
+		s.note(fmt.Sprintf("the next client of job %v may print lines again: %v", s.id, err))
 	}
 	return out.verdict()
 }

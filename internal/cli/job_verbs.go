@@ -92,11 +92,15 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 			if err != nil {
 				return err
 			}
+			unread, err := control.ParseCursor(is.Unread)
+			if err != nil {
+				return err
+			}
 			dirs, err := a.Dirs()
 			if err != nil {
 				return err
 			}
-			mpirun.Restarted(dirs, is.Job, printed)
+			mpirun.RestartedUnread(dirs, is.Job, printed, unread)
 			switch {
 			case attach:
 				return a.attach(cmd.Context(), is.Job, mpirun.AttachOptions{})

@@ -131,10 +131,12 @@ type Bill struct {
 
 // Submitted answers a submission, and a restart. Printed is the Cursor of a
 // restarted job, in its text form: what the ranks had printed at the epoch that
-// they go on from. Normal says why one that was urgent goes on as a normal one.
+// they go on from. Unread, in the same form, is how many of these bytes no client had
+// acknowledged by then. Normal says why one that was urgent goes on as a normal one.
 type Submitted struct {
 	Job     job.ID `json:"job"`
 	Printed string `json:"printed,omitempty"`
+	Unread  string `json:"unread,omitempty"`
 	Normal  string `json:"normal,omitempty"`
 }
 

@@ -155,3 +155,46 @@ func TestDetachedJobWaitsForAReader(t *testing.T) {
 		}
 	})
 }
+
+// A job moves to a new cluster twice. The first time nobody has read its output; the second time a
+// client has, after the checkpoint. Every line appears once.
+func TestOutputOverNewClusters(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 1, 0)
+		reach := func(name string) {
+			c.await(patience, name, func() bool {
+				_, err := os.Stat(filepath.Join(c.dir, name))
+				return err == nil
+			})
+		}
+		stored := filepath.Join(c.dir, "stored")
+		vacate := func() { c.must("lam", "vacate", c.awaitNewestJob().String(), "--to", stored) }
+		restart := func() *run {
+			c.must("lam", "halt", "--purge")
+			c.bootAgain(1, 0)
+			return c.startCommand(patience, "lam", "restart", "--attach", stored)
+		}
+		first := c.start(patience, "--ckpt-interval", "1h", "--output", "committed", "sh", "-c",
+			"for i in 1 2; do echo $i; : >at$i; until [ -e gate$i ]; do sleep 0.05; done; done; echo end")
+		reach("at1")
+		if err := first.cmd.Process.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		first.wait()
+		vacate()
+		second := restart()
+		c.await(patience, "the unread line", func() bool { return second.out.String() != "" })
+		c.must("/bin/touch", "gate1")
+		reach("at2")
+		vacate()
+		second.endsWith(job.ExitCheckpoint)
+		third := restart()
+		c.must("/bin/touch", "gate2")
+		third.endsWith(0)
+		if got := first.out.String() + second.out.String() + third.out.String(); got != "1\n2\nend\n" {
+			t.Errorf("%q", got)
+		}
+	})
+}

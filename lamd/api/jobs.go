@@ -59,6 +59,9 @@ type Config struct {
 
 	// Conflicts lists the files that keep a job from being restarted at an epoch. If it is nil, only the pods check.
 	Conflicts func(context.Context, *job.Spec, job.Epoch) ([]job.Conflict, error)
+	// Acked returns how much output had been read at the newest epoch of a job, whose images are in the
+	// shared directory dir unless that is "". If it is nil, all output counts as read.
+	Acked func(ctx context.Context, j *scheduler.Job, dir string) control.Cursor
 }
 
 // API answers requests of lam and mpirun from the replicated state. Requests carry

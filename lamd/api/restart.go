@@ -49,8 +49,21 @@ func (a *API) restart(r *http.Request) (any, error) {
 	done := control.Submitted{Job: id, Normal: normal}
 	if j := a.cfg.State().Jobs[id]; j != nil && j.Newest() != nil {
 		done.Printed = a.cfg.Images.Printed(r.Context(), id, *j.Newest()).String()
+		done.Unread = a.unread(r.Context(), j, "", done.Printed)
 	}
 	return done, nil
+}
+
+// unread returns control.Submitted.Unread for the restart of j.
+func (a *API) unread(ctx context.Context, j *scheduler.Job, dir, printed string) string {
+	n, err := control.ParseCursor(printed)
+	if err != nil || len(n) == 0 || a.cfg.Acked == nil { // the client reports the error
+		return ""
+	}
+	for s, offset := range a.cfg.Acked(ctx, j, dir) {
+		n[s] -= offset
+	}
+	return n.String()
 }
 
 // known prepares the restart of a job that the log knows, and returns its newest life.

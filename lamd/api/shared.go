@@ -105,6 +105,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	unread := a.unread(r.Context(), &j, from.Dir, printed)
 	j.Life = "" // the images are in the directory, whichever life wrote them
 	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare, OnConflict: from.OnConflict}
 	if cmd.Job.ID = 0; j.Born == 0 {
@@ -117,7 +118,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	st := a.cfg.State()
 	for _, id := range st.JobIDs() {
 		if o := st.Jobs[id]; o.Key == j.Key && !o.State.Final() {
-			return control.Submitted{Job: id, Printed: printed, Normal: normal}, nil
+			return control.Submitted{Job: id, Printed: printed, Unread: unread, Normal: normal}, nil
 		}
 	}
 	return nil, fmt.Errorf("restart: the log took the job of %s but does not know it", from.Dir)

@@ -55,6 +55,11 @@ func (s *Stores) Printed(ctx context.Context, id job.ID, e scheduler.Epoch) cont
 }
 
 func printed(held map[job.NodeID][]nodeapi.HeldEpoch, e scheduler.Epoch) control.Cursor {
+	return offsets(held, e, func(n image.StdioCount) int64 { return n.Bytes })
+}
+
+// offsets returns an offset for each output stream in the images of an epoch.
+func offsets(held map[job.NodeID][]nodeapi.HeldEpoch, e scheduler.Epoch, of func(image.StdioCount) int64) control.Cursor {
 	out := control.Cursor{}
 	for _, hs := range held {
 		for _, h := range hs {
@@ -63,7 +68,7 @@ func printed(held map[job.NodeID][]nodeapi.HeldEpoch, e scheduler.Epoch) control
 			}
 			for _, n := range h.Stdio {
 				if n.FD > 0 {
-					out[control.Stream{Rank: n.Rank, FD: n.FD}] = n.Bytes
+					out[control.Stream{Rank: n.Rank, FD: n.FD}] = of(n)
 				}
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/job"
 )
 
 // A reader that acknowledges nothing blocks the rank. Checkpoints hold all that it lacks, and do not let
@@ -100,5 +102,54 @@ func TestBacklogOfCommittedOutput(t *testing.T) {
 	o.cover(nil)
 	if o.commitBacklog(t.Context(), func(context.Context) { o.cover(map[streamKey]int64{stdout(): maxBacklog}) }); !full() {
 		t.Error("the limit was raised, although a reader can take the output")
+	}
+}
+
+// An image says what had not been read, from the start of a line, also after a restart without a reader.
+func TestUnreadOutputInImages(t *testing.T) {
+	s, rebuilt := running(t), running(t)
+	epoch := func(s *Streams, unread int64) State {
+		t.Helper()
+		s.Pause()
+		x, err := s.State()
+		if err == nil {
+			x, err = s.WithTails(x, State{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range x.Counts() {
+			if n.Rank == 0 && n.FD == 1 && (n.Bytes != 8 || n.Unread != unread) {
+				t.Fatalf("%+v, want %d of 8 bytes unread", n, unread)
+			}
+		}
+		return x
+	}
+	_, _ = io.WriteString(s.RankEnds(0)["stdout"], "one\ntwo\nthr") // epoch misses what fails
+	epoch(s, 8)
+	s.Acknowledge(0, 1, 6, 0)
+	rebuilt.Pause()
+	if err := rebuilt.PutBack(epoch(s, 4), 2, true, nil); err != nil {
+		t.Fatal(err)
+	}
+	x := epoch(rebuilt, 4)
+
+	r := &Reader{out: s.out, at: reader(s.out, 6), follow: true}
+	r.at.acks = true
+	defer s.out.follow(r.at)()
+	asked := make(chan error, 1)
+	go func() {
+		asked <- r.Copy(t.Context(), func(frames []job.Output) error {
+			if len(frames[0].Data) > 0 {
+				return nil
+			}
+			s.Acknowledge(0, 1, frames[0].Offset, 0)
+			return io.EOF
+		}, nil)
+	}()
+	s.out.awaitAcks(x.at(), time.Minute)
+	epoch(s, 0)
+	if err := <-asked; err != nil {
+		t.Error(err)
 	}
 }

@@ -45,6 +45,8 @@ type outStream struct {
 	acked    int64           // a reader has the bytes below this offset
 	ackedGen job.Incarnation // and has seen the rollbacks up to this one
 	peeked   int             // bytes at the front of the pipe that are in the file already
+
+	readBefore int64 // as acked, according to the image from which the pod was rebuilt
 }
 
 // rewind says that the bytes from offset at on are new: a recovery, in incarnation gen, discarded
@@ -310,7 +312,7 @@ func (o *outputs) rewindTo(at map[streamKey]int64, gen job.Incarnation) error {
 			return fmt.Errorf("rewind output of rank %d: %w", k.rank, err)
 		}
 		s.size, s.eof, s.last, s.peeked = off, false, false, 0
-		s.low, s.acked = min(s.low, off), min(s.acked, off)
+		s.low, s.acked, s.readBefore = min(s.low, off), min(s.acked, off), min(s.readBefore, off)
 	}
 	o.tell(rewind{gen: gen, at: at})
 	return nil
@@ -362,6 +364,7 @@ func (o *outputs) seed(past State, gen job.Incarnation) error {
 		}
 		base := p.Offset - n
 		s.base, s.low, s.acked, s.size = base, base, base, p.Offset
+		s.readBefore = p.Offset - p.Unread
 		at[s.key] -= p.Rewritten
 	}
 	o.tell(rewind{gen: gen, at: at})
@@ -380,6 +383,8 @@ type cursor struct {
 	tail    int64 // of an onlooker, which gets the newest bytes of each stream and has none kept for it; 0 = read all
 	acks    bool  // it acknowledges what arrives; otherwise what is sent counts as acknowledged
 	begun   bool  // next has been called
+
+	askAt map[streamKey]int64 // where it is asked for an acknowledgement, see awaitAcks
 }
 
 // next returns the frames that a reader has not seen, at most one per stream, and a channel that
@@ -420,7 +425,11 @@ func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, do
 			o.acknowledge(s, c.pos[k], o.gen)
 		}
 		f.EOF = s.eof && c.pos[k] == s.size && !c.covered // a rollback may yet take the end back
-		if n > 0 || f.EOF && !c.eof[k] || ask && pos > s.acked {
+		askAt, due := c.askAt[k]
+		if due = due && n <= 0 && pos >= askAt; due {
+			delete(c.askAt, k)
+		}
+		if n > 0 || f.EOF && !c.eof[k] || due || ask && pos > s.acked {
 			frames = append(frames, f)
 		}
 		c.eof[k] = f.EOF

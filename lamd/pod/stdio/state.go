@@ -1,7 +1,6 @@
 package stdio
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/lampause/lampause/image"
@@ -26,6 +25,8 @@ type outputState struct {
 
 	// Rewritten is how many bytes before Offset follow a rollback that the reader may not have seen.
 	Rewritten int64 `json:"rewritten,omitempty"`
+	// Unread is how many bytes before Offset no reader is known to have printed.
+	Unread int64 `json:"unread,omitempty"`
 }
 
 // Bounds of the tail of one stream, in bytes. Acknowledged output beyond maxTail is kept
@@ -55,11 +56,8 @@ func (x *State) Counts() []image.StdioCount {
 		out = append(out, image.StdioCount{Rank: x.Stdin.Rank, FD: 0, Bytes: x.Stdin.Consumed})
 	}
 	for _, o := range x.Outputs {
-		unfinished := len(o.Tail) - bytes.LastIndexByte(o.Tail, '\n') - 1
-		if unfinished > maxUnfinished {
-			unfinished = 0
-		}
-		out = append(out, image.StdioCount{Rank: o.Rank, FD: o.FD, Bytes: o.Offset - int64(unfinished)})
+		held := unfinished(o.Tail)
+		out = append(out, image.StdioCount{Rank: o.Rank, FD: o.FD, Bytes: o.Offset - held, Unread: max(o.Unread-held, 0)})
 	}
 	return out
 }
@@ -103,6 +101,7 @@ func (s *Streams) State() (State, error) {
 // the committed epoch, or empty. The ranks run meanwhile: what precedes x does not
 // change.
 func (s *Streams) WithTails(x, before State) (State, error) {
+	s.out.awaitAcks(x.at(), ackWait)
 	had := before.at()
 	x.Outputs = slices.Clone(x.Outputs)
 	for i := range x.Outputs {
@@ -115,6 +114,9 @@ func (s *Streams) WithTails(x, before State) (State, error) {
 		o.Rewritten = o.Offset - s.out.unchanged(k, o.Offset, stream.ackedGen)
 		s.out.mu.Unlock()
 		var err error
+		if o.Unread, err = s.out.unread(k, o.Offset); err != nil {
+			return x, err
+		}
 		if _, o.Tail, err = s.out.tail(k, from, o.Offset); err != nil {
 			return x, err
 		}
