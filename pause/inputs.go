@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 )
 
@@ -38,17 +39,6 @@ type inputFile struct {
 	readable bool // it could be opened, and was as at the epoch
 	volatile bool // it was seen to change, so reading all of it would be wasted
 	sum      image.InputSum
-}
-
-// ofMachine reports whether a file describes the machine or its kernel, so that it differs between nodes and
-// over time without harm.
-func ofMachine(path string) bool {
-	return job.Within(path, []string{"/proc", "/sys", "/dev", "/etc", "/run/nscd", "/run/systemd", "/var/cache", "/var/db", "/var/lib/nscd", "/var/lib/sss", "/var/log"})
-}
-
-// ofSystem reports whether a file is part of the operating system's packages.
-func ofSystem(path string) bool {
-	return job.Within(path, []string{"/usr", "/bin", "/sbin", "/lib", "/lib64"}) && !job.Within(path, []string{"/usr/local", "/usr/src"})
 }
 
 // listInputs returns the inputs of m, smallest first, as far as m describes them. Files in the directories own
@@ -89,7 +79,9 @@ func listInputs(m *image.Manifest, own []string) []*inputFile {
 			delete(all, m.Objects[i].Name)
 		}
 	}
-	maps.DeleteFunc(all, func(path string, _ *inputFile) bool { return !read[path] || ofMachine(path) || job.Within(path, own) })
+	maps.DeleteFunc(all, func(path string, _ *inputFile) bool {
+		return !read[path] || syspath.OfMachine(path) || job.Within(path, own)
+	})
 	return slices.SortedFunc(maps.Values(all), func(a, b *inputFile) int {
 		return cmp.Or(cmp.Compare(a.Size, b.Size), cmp.Compare(a.Path, b.Path))
 	})
@@ -130,7 +122,7 @@ func (x *inputFiles) record(ctx context.Context, cfg *Config, root string, m *im
 	// Manifest.CheckFiles covers the mapped files of others.
 	list := slices.DeleteFunc(listInputs(m, cfg.Own), func(in *inputFile) bool {
 		in.users = cfg.KeepInputs && in.isUsers(root)
-		return in.Private && (in.Code || ofSystem(in.Path)) && !in.users && in.BuildID+in.SHA256 != ""
+		return in.Private && (in.Code || syspath.OfSystem(in.Path)) && !in.users && in.BuildID+in.SHA256 != ""
 	})
 	hashing, cancel := context.WithTimeout(ctx, hashTime)
 	defer cancel()
@@ -164,13 +156,13 @@ func (x *inputFiles) tighten() {
 // isUsers reports whether the file is data, the program, or a library that the user can replace. Our own
 // program, which runs inside some jobs, is not the user's.
 func (in *inputFile) isUsers(root string) bool {
-	if ofSystem(in.Path) {
+	if syspath.OfSystem(in.Path) {
 		return false
 	}
 	if ours, _ := in.IsAt("/proc/self/exe"); ours { // else it is merely kept without need
 		return false
 	}
-	return !in.Code || in.program || unix.Access(root+in.Path, unix.W_OK) == nil || unix.Access(root+filepath.Dir(in.Path), unix.W_OK) == nil
+	return !in.Code || in.program || syspath.Replaceable(root+in.Path)
 }
 
 // open opens the file for reading if it is still as at the epoch, and returns nil otherwise.
@@ -220,6 +212,9 @@ func (in *inputFile) examine(ctx context.Context, root string, last inputFile) {
 	}
 	if small || !now.volatile && in.Size <= largestHash {
 		now.Sum, _ = now.sum.Continue(ctx, f, in.Size) // else it is 0, and the next epoch tries again
+	}
+	if now.Sum != 0 && now.Sum == last.Sum { // it was only touched
+		now.volatile = false
 	}
 	if _, now.readable = in.stat(f); now.readable && err == nil {
 		*in = now

@@ -23,6 +23,9 @@ func TestInputsAreKeptOnce(t *testing.T) {
 	pod, images := newPod(t, nil, start(t, exe, "open 5 "+path, "wait", "wait done"))
 	pod.cfg.KeepInputs, pod.cfg.Started = true, time.Now()
 	for e := job.Epoch(1); e <= 3; e++ {
+		if err := os.Chtimes(path, time.Time{}, time.Unix(int64(e), 0)); err != nil { // a touch does not cost the copy
+			t.Fatal(err)
+		}
 		checkpoint(t, pod, images, e)
 	}
 	r, err := images.Open(3, 0)
