@@ -83,6 +83,22 @@ func (w *Writer) BaseInputs() []Input {
 	return w.base.manifest.Inputs
 }
 
+// VerifyInputs is Verify for the copies of inputs alone.
+//
+// Expected errors: as CopyInput.
+func (r *Reader) VerifyInputs(ctx context.Context) error {
+	pages, err := r.partNamed(inputsPart(r.manifest.Identity).name())
+	if err != nil {
+		return err
+	}
+	for _, f := range pages.files {
+		if err := f.verify(ctx, 1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // CopyInput writes the kept contents of an input to a file of in.Size zero bytes.
 //
 // Expected errors: ErrIncomplete, ErrCorrupt, those of reading and writing, ctx's.

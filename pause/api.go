@@ -55,6 +55,8 @@ type Config struct {
 	// KeepInputs puts copies of the user's programs, libraries and small input files into the images, for the
 	// case that they are replaced. Epochs share these copies.
 	KeepInputs bool
+	// ReuseInputs lets the first image share large copies with the newest one in its directory, whoever wrote that.
+	ReuseInputs bool
 	// Started is a time before the processes started. Files that they have open for reading and writing count as
 	// inputs if they were last written before it. Zero: none does.
 	Started time.Time

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
 )
 
 // What the image of a pod keeps of its inputs, in bytes.
@@ -19,6 +20,7 @@ const (
 	allData     = 64 << 20
 	largestData = 16 << 20
 	allIfTight  = 16 << 20 // of code, and of data, where room is short
+	worthReuse  = 8 << 20  // below this, images of separate commands stay independent
 )
 
 // chooseCopies returns the inputs whose contents the image keeps: programs first, then in the order of list.
@@ -74,6 +76,32 @@ func writeCopies(ctx context.Context, root string, kept []*inputFile, w *image.W
 		}
 	}
 	return nil
+}
+
+// epochWithCopies returns the newest committed epoch before id if its copies are large and intact, or else 0.
+// They are read for that: a restart may have passed over this image because it is damaged.
+func epochWithCopies(ctx context.Context, dir *image.JobDir, id image.Identity) job.Epoch {
+	all, err := dir.Epochs()
+	all = slices.DeleteFunc(all, func(e image.EpochInfo) bool { return !e.Committed || e.Epoch >= id.Epoch })
+	if err != nil || len(all) == 0 {
+		return 0
+	}
+	r, err := dir.Open(all[len(all)-1].Epoch, id.Pod)
+	if err != nil {
+		return 0
+	}
+	defer closeImage(r)
+	m := r.Manifest()
+	var size int64
+	for i := range m.Inputs {
+		if m.Inputs[i].Copy != 0 {
+			size += m.Inputs[i].Size
+		}
+	}
+	if size < worthReuse || m.Incarnation > id.Incarnation || r.VerifyInputs(ctx) != nil {
+		return 0
+	}
+	return m.Epoch
 }
 
 // placeCopies gives the copies their addresses, sorts them by those, and returns the pages that base has.

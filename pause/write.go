@@ -76,6 +76,9 @@ func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.Job
 	}
 	inc := p.increment(snap)
 	p.compareObjects(snap, &inc)
+	if inc.base == 0 && p.cfg.ReuseInputs {
+		inc.base = epochWithCopies(ctx, dir, id)
+	}
 	written, err := snap.store(ctx, p.cfg, x, &p.group.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		p.group.files.inputs.tighten()

@@ -29,7 +29,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: "/", Temporary: append(dirs, own...), Own: own,
 		Whole: extra.unattended, Servers: extra.unattended,
-		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true,
+		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true, ReuseInputs: true,
 	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack

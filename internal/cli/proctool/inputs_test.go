@@ -82,3 +82,34 @@ func TestChangedInputs(t *testing.T) {
 		})
 	}
 }
+
+// Each checkpoint is a command of its own. It shares the copies with the one before, unless these are damaged.
+func TestCheckpointsShareInputs(t *testing.T) {
+	tier.Engine(t)
+	w := newWorld(t)
+	w.shell("mkfifo go; yes old | head -c 9000000 >in")
+	l := w.start("run", "sh", "-c", "exec 3<in 4<>go; echo ready; read x <&4; tail -n 1 <&3")
+	w.until("ready")
+	const copies = "find ckpt -name 'u1-*.pages' -size +8M"
+	checkpoint := func(want string) {
+		t.Helper()
+		w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
+		if got := w.shell(copies + ` -printf '%i\n' | sort -u | wc -l`); got != want+"\n" {
+			t.Fatalf("copies: %q, want %s", got, want)
+		}
+	}
+	checkpoint("1")
+	w.shell("f=$(" + copies + "); chmod u+w $f; printf x | dd of=$f bs=1 seek=4000000 conv=notrunc")
+	checkpoint("2")
+	checkpoint("2")
+	if err := unix.Kill(l.pid, unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	l.wantEnd(128 + int(unix.SIGKILL))
+	w.shell("echo new >x; mv x in; rm -r ckpt/1 ckpt/2")
+	l = w.start("restart", "ckpt")
+	w.shell("echo >go")
+	if l.wantEnd(0); !strings.HasSuffix(w.text(), "old\n") {
+		t.Errorf("output %q", w.text())
+	}
+}
