@@ -102,6 +102,18 @@ type Spec struct {
 
 	FilesExempt     []string `json:"files_exempt,omitempty"`            // patterns for Exempt: never rolled back, and never reported
 	FilesAsideLimit int64    `json:"files_aside_limit_bytes,omitempty"` // budget for what rollbacks set aside, 0 = the default
+
+	StartFiles []StartFile `json:"start_files,omitempty"` // compared before the job starts again without a checkpoint
+}
+
+// StartFile identifies a program, library or input as it was when its job was submitted.
+type StartFile struct {
+	Path    string `json:"path"` // absolute
+	Size    int64  `json:"size_bytes"`
+	Written int64  `json:"written_ns"`        // modification time
+	Sum     string `json:"sum"`               // XXH3, in hexadecimal
+	Sampled bool   `json:"sampled,omitempty"` // Sum covers only parts of it
+	Code    bool   `json:"code,omitempty"`    // a program, script or library
 }
 
 // Program is what some ranks of a job run. The fields are those of Spec.

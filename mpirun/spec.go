@@ -2,6 +2,7 @@ package mpirun
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 )
 
@@ -68,6 +70,19 @@ func (o options) spec(first job.Program, hosts []job.HostSlots) job.Spec {
 		CkptInterval: o.ckpt, CkptAuto: o.ckptAuto, CkptSignal: o.ckptSignal, OnFailure: o.onFailure, NoSpare: o.noSpare, NoQuorum: o.noQuorum, Replicas: o.replicas, Class: o.class,
 		Files: o.files, Backing: o.backing, Output: o.output, CrashRetries: o.crashRetries, Preflight: o.preflight, Promote: o.promote, StdinRank: job.Rank(o.stdinRank),
 	}
+}
+
+// startFiles identifies the code and inputs of a job that a loss may start again.
+func startFiles(ctx context.Context, o options, spec *job.Spec) []job.StartFile {
+	if spec.CkptInterval == 0 || spec.OnFailure == job.OnFailureAbort {
+		return nil
+	}
+	programs := spec.Programs()
+	if spec.Launcher != "" { // it changes the directory itself, and has many options before the program
+		dir := from(spec.Dir, o.dir)
+		programs = []job.Program{{Argv: o.words, Env: spec.Env, Dir: dir}, {Argv: spec.Argv[1:], Env: spec.Env, Dir: dir}}
+	}
+	return startfiles.Identify(ctx, programs...)
 }
 
 // nameAfter is the name of a job that runs the program at path.

@@ -78,6 +78,9 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 	if c.step, err = c.find(ctx); err != nil || c.step.Record.Status != nil {
 		return err
 	}
+	if err := c.checkRenamed(ctx); err != nil {
+		return err
+	}
 	return c.begin(ctx)
 }
 
@@ -328,8 +331,12 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 		c.streams.drop()
 		return err
 	}
+	err := c.checkStart(ctx, afresh)
+	if err != nil {
+		c.streams.drop()
+		return err
+	}
 	c.report(doubled)
-	var err error
 	if c.Cluster {
 		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {

@@ -8,8 +8,11 @@ import (
 	"os"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 )
 
@@ -73,8 +76,7 @@ func (m *Mark) inputConsumed() bool { return m.InputFile != nil && m.At >= m.Inp
 func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.Conflict, err error) {
 	r := &c.step.Record
 	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep && !m.inputConsumed() && m.inputChanged(ctx, c.Stdio[0]) {
-		path, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", c.Stdio[0].Fd())) // for the message only
-		found = append(found, job.Conflict{Path: cmp.Or(path, "/dev/stdin"), What: "is not the standard input that the program was reading"})
+		found = append(found, c.otherInput())
 	}
 	img, err := c.images.Summary(e, 0)
 	if err != nil {
@@ -85,4 +87,49 @@ func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.
 		more, err = slices.DeleteFunc(more, func(f job.Conflict) bool { return !job.Within(f.Path, r.Files.Dirs) }), nil
 	}
 	return append(found, more...), errors.Join(err, img.Close())
+}
+
+func (c *carrier) otherInput() job.Conflict {
+	path, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", c.Stdio[0].Fd())) // for the message only
+	return job.Conflict{Path: cmp.Or(path, "/dev/stdin"), What: "is not the standard input that the program was reading"}
+}
+
+// Refusal is a conflict whose text already says what the user can do.
+type Refusal struct{ error }
+
+// ExitCode returns job.ExitConflict.
+func (Refusal) ExitCode() int { return job.ExitConflict }
+
+// checkStart records the code and inputs that the program starts with. Unless it starts afresh, they must be
+// those of the last run, which stored no checkpoint and whose files have been rolled back.
+//
+// Expected errors: Refusal; ctx's.
+func (c *carrier) checkStart(ctx context.Context, afresh bool) error {
+	r := &c.step.Record
+	files := startfiles.Identify(ctx, c.Program)
+	var input *InputFile
+	var st unix.Stat_t
+	if unix.Fstat(int(c.Stdio[0].Fd()), &st) == nil && st.Nlink > 0 { // a here-document is part of the script
+		input = c.streams.identifyInput(ctx)
+	}
+	if !afresh && !c.Afresh && c.OnConflict != job.ConflictKeep {
+		before := slices.DeleteFunc(slices.Clone(r.StartFiles), func(old job.StartFile) bool { // a named step may have other arguments now
+			return c.Name != "" && !slices.ContainsFunc(files, func(f job.StartFile) bool { return f.Path == old.Path })
+		})
+		covered, _ := Cover(c.Program.Dir)
+		changed, notes := startfiles.Compare(ctx, before, covered.Dirs, c.Scope.Exempt)
+		if was := r.StartInput; was != nil && (input == nil || input.Size != was.Size || input.Sum != was.Sum) {
+			changed = append(changed, c.otherInput())
+		}
+		if len(changed)+len(notes) > 0 && ctx.Err() != nil { // they were not read to their end
+			return context.Cause(ctx)
+		}
+		if len(changed) > 0 {
+			return Refusal{fmt.Errorf("the last run stored no checkpoint, and %w\nNot started again. Put the old files back, or repeat the command with --keep-changed",
+				&job.ConflictError{Conflicts: changed})}
+		}
+		c.report(notes)
+	}
+	r.StartFiles, r.StartInput = files, input
+	return nil
 }

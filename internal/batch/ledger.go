@@ -113,6 +113,11 @@ type Record struct {
 
 	Findings []job.Note `json:"findings,omitempty"` // of all its restarts, for job.Verdict
 	Aside    []string   `json:"aside,omitempty"`    // stores of data that was set aside; they outlive Files
+
+	StartFiles []job.StartFile `json:"start_files,omitempty"` // its code and inputs when it started
+	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input
+	DirID      string          `json:"dir_id,omitempty"`      // identifies Program.Dir under any name
+	Stored     string          `json:"stored,omitempty"`      // where this record was in the last run
 }
 
 // Run is one run of a step.

@@ -200,6 +200,8 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	case errors.Is(err, batch.ErrSaved):
 		j, jerr := system.Job(ctx)
 		return batch.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
+	case errors.As(err, &batch.Refusal{}):
+		return batch.Result{Code: job.ExitConflict}, err
 	case err != nil:
 		return batch.Result{Code: apierror.ExitCode(err)}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
 	case status.Signaled():

@@ -93,6 +93,26 @@ func library(path, search string, is func(soname string) bool) (soname, at strin
 	return "", ""
 }
 
+// Needed returns the paths of the libraries that the ELF file at path names itself, as far as they are found
+// by a program that runs in dir with the LD_LIBRARY_PATH search.
+func Needed(path, dir, search string) (libs []string) {
+	needed, dirs := dependencies(path)
+	dirs = append(dirs, filepath.SplitList(search)...)
+	for i, d := range dirs {
+		if !filepath.IsAbs(d) {
+			dirs[i] = filepath.Join(dir, d)
+		}
+	}
+	for _, name := range needed {
+		if strings.Contains(name, "/") { // linked by its path
+			libs = append(libs, name)
+		} else if lib := find(name, dirs, system()); lib != "" {
+			libs = append(libs, lib)
+		}
+	}
+	return libs
+}
+
 // openMPI reports whether a library of that name is Open MPI's. libmpi.so.12 may
 // be MPICH's or that of Open MPI 1.10: its dependencies decide.
 func openMPI(soname string) bool {

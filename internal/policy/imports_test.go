@@ -65,7 +65,7 @@ func layers() []struct {
 		{"pmi", []string{"job", "internal/statefile"}, "a sibling"},
 		{"journal", []string{"job", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/statefile"}, "a sibling"},
 		{"process", []string{"job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/limits"}, "what the kernel keeps of a process"},
-		{"pause", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi"}, "a sibling"},
+		{"pause", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi", "internal/syspath"}, "a sibling"},
 		{"migrate", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
 		{"internal/cpus", []string{"job"}, "a leaf"},
 		{"internal/limits", []string{"job"}, "a leaf"},
@@ -78,8 +78,10 @@ func layers() []struct {
 		{"internal/aside", []string{"job", "internal/statefile"}, "what a rollback discards"},
 		{"internal/trust", []string{"job", "internal/statefile"}, "who belongs to a cluster"},
 		{"internal/mpilib", nil, "a leaf"},
+		{"internal/syspath", []string{"job"}, "whose a file is"},
+		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/nearest"}, "a leaf"},
-		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
@@ -98,10 +100,10 @@ func layers() []struct {
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
-			"internal/remote", "internal/statefile", "internal/stream", "internal/trust",
+			"internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/statefile"}, "a client"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/startfiles", "internal/statefile"}, "a client"},
 	}
 }
 

@@ -6,9 +6,25 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/startfiles"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/record"
 )
+
+// restoreStart is the restore of a job that had no checkpoint, and so has no copy of its code and inputs. The
+// first pod checks them, now that the job's own changes are rolled back.
+//
+// Expected errors: *job.ConflictError.
+func (s *supervisor) restoreStart(ctx context.Context, inc job.Incarnation) (r podapi.PhaseReply, err error) {
+	if spec := &s.spec.Spec; s.spec.Placement.Pod == 0 {
+		var changed []job.Conflict
+		if changed, r.Notes = startfiles.Compare(ctx, spec.StartFiles, spec.FilesDirs, spec.FilesExempt); len(changed) > 0 {
+			return r, &job.ConflictError{Conflicts: changed}
+		}
+	}
+	return r, s.stdio.StartAgain(inc)
+}
 
 // startAgain is the release of a job that had no checkpoint: its ranks start from the beginning.
 func (s *supervisor) startAgain(ctx context.Context) error {

@@ -371,7 +371,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		return podapi.PhaseReply{}, err
 	}
 	if q.Epoch == 0 { // the release starts the ranks
-		return podapi.PhaseReply{}, s.stdio.StartAgain(q.Incarnation)
+		return s.restoreStart(ctx, q.Incarnation)
 	}
 	s.standStill()
 	var x *extra

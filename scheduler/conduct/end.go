@@ -34,7 +34,7 @@ func (c *conductor) end(rec *recovery) {
 	c.broker.reset()
 	c.l.attempt++
 	c.closing = closing{at: c.l.now}
-	if rec != nil && rec.r.OnConflict != job.ConflictLeave && (rec.files.unchecked || !rec.files.done) {
+	if rec != nil && rec.withoutRanks() {
 		c.closing.empty = rec.r.LostPods()
 	}
 	if c.adopted { // former builds are not known
@@ -60,6 +60,12 @@ func (c *conductor) end(rec *recovery) {
 	if e := c.j.Newest(); e != nil { // kept: a fresh cluster must be able to read it
 		c.sealAll(*e, func() { c.closing.left++ }, func(Done) { c.closing.left-- })
 	}
+}
+
+// withoutRanks reports whether the new pods are known to be empty: a restart is still at its files, or a job that
+// starts again was not released.
+func (r *recovery) withoutRanks() bool {
+	return r.r.OnConflict != job.ConflictLeave && (r.files.unchecked || !r.files.done) || r.r.Epoch == 0 && r.left > 0
 }
 
 // killLast kills a pod of an ended job, and retries as long as its node is alive.

@@ -286,11 +286,14 @@ func (c *conductor) restore(p job.PodIndex) {
 		q.Book, q.Placement, q.Lost, q.OnConflict = c.book, c.layout, r.r.LostPods(), r.r.OnConflict
 	}
 	c.call(c.returnPhase(podapi.OpRestore, fill), p, func(d Done) {
-		if d.Failure != nil {
-			c.lose(p, true, "restore", d.Failure)
-			return
+		switch f := d.Failure; {
+		case f == nil:
+			c.podWhole("restore", begun, reply(d))
+		case f.Exit == job.ExitConflict && r.r.Epoch == 0:
+			c.finish(scheduler.End{Code: f.Exit, Reason: "not started again after a loss before its first checkpoint (run it again to use the new files): " + f.Text})
+		default:
+			c.lose(p, true, "restore", f)
 		}
-		c.podWhole("restore", begun, reply(d))
 	})
 }
 

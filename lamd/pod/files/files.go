@@ -166,11 +166,6 @@ func (f *Files) RollBack(ctx context.Context, e job.Epoch, claim string, on job.
 	f.reports.forget()
 	notes, f.failed = f.driver.RollBack(ctx, undo.Target{Epoch: e, Claim: claim, OnConflict: on, Optional: !f.cfg.First, Rebuilds: f.cfg.Replaces})
 	f.lapsed.Store(f.cfg.Overdue())
-	for _, p := range f.cfg.Spec.Programs() {
-		if e == 0 && len(p.Argv) > 0 && journal.ChangedSinceStart(f.driver.Files, p.Argv[0]) { // only checkpoints keep a copy
-			notes = append(notes, job.Notef(job.NoteState, "%s was changed before the first checkpoint, and the job started again with the new version", p.Argv[0]))
-		}
-	}
 	return notes, f.failed
 }
 
