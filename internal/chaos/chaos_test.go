@@ -21,7 +21,7 @@ func TestPlans(t *testing.T) {
 			t.Errorf("too few nodes: %v", p)
 		}
 		seen[p.Program] = true
-		if !p.Promised(len(p.Blows)) {
+		if p.Blows[0].Early || !p.Promised(len(p.Blows)) {
 			beyond++
 		}
 		for i, b := range p.Blows {
@@ -42,7 +42,7 @@ func TestPlans(t *testing.T) {
 		t.Errorf("in no plan: %v", never)
 	}
 	if beyond < seeds/50 || beyond > seeds/5 {
-		t.Errorf("%d of %d plans go beyond the promise", beyond, seeds)
+		t.Errorf("%d of %d plans strike early or go beyond the promise", beyond, seeds)
 	}
 }
 
@@ -64,8 +64,8 @@ func TestJudge(t *testing.T) {
 		{"two nodes of three", 3, twoNodes, End{Blows: 2, Code: 69}, Lost},
 		{"two nodes of two", 2, twoNodes, End{Blows: 2, Code: 69}, GivenUp},
 		{"a side of two nodes", 2, of(Fault{Kind: Split, Target: first}), End{Blows: 2, Code: 75}, GivenUp},
-		{"not yet protected", 2, Blow{Early: true}, End{Blows: 2, Code: 69}, GivenUp},
-		{"a rank before the first checkpoint", 2, Blow{Early: true, Faults: killRank}, End{Blows: 2, Code: 137}, GivenUp},
+		{"before the first checkpoint", 2, Blow{Early: true}, End{Blows: 2, Code: 69}, Lost},
+		{"a rank before the first checkpoint", 2, Blow{Early: true, Faults: killRank}, End{Blows: 2, Code: 137}, Lost},
 		{"a rank of a protected job", 2, of(killRank...), End{Blows: 2, Code: 137}, Lost},
 		{"a rank that nobody killed", 2, Blow{Early: true}, End{Blows: 2, Code: 137}, Lost},
 		{"before the blow that excuses it", 2, twoNodes, End{Blows: 1, Code: 69}, Lost},

@@ -97,7 +97,7 @@ type Fault struct {
 
 // Blow is what goes wrong at once.
 type Blow struct {
-	Early  bool          // it does not wait until the job is protected
+	Early  bool          // it does not wait for the first checkpoint
 	After  time.Duration // additional wait
 	Faults []Fault
 }
@@ -138,10 +138,10 @@ func New(seed uint64) Plan {
 	for i := range blows {
 		p.Blows = append(p.Blows, p.blow(r, p.Replicas-1, i == blows-1))
 	}
-	switch r.IntN(16) { // beyond the promise
+	switch r.IntN(16) {
 	case 0:
 		p.Blows[0].Early = true
-	case 1:
+	case 1: // beyond the promise
 		p.Blows[blows-1] = p.blow(r, p.Nodes(), true)
 	}
 	return p
@@ -152,7 +152,7 @@ func (p Plan) Nodes() int { return p.Pods + p.Spares }
 
 // Promised reports whether the job has to outlive the first n blows.
 func (p Plan) Promised(n int) bool {
-	return !slices.ContainsFunc(p.Blows[:n], func(b Blow) bool { return b.Early || b.Harms() >= p.Replicas })
+	return !slices.ContainsFunc(p.Blows[:n], func(b Blow) bool { return b.Harms() >= p.Replicas })
 }
 
 // blow draws faults that harm at most so many nodes.

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/job"
@@ -53,20 +52,10 @@ func (p Plan) Judge(e End) Verdict {
 		return Wrong
 	case !p.Promised(e.Blows) && (e.Code == job.ExitNoNodes || e.Code == job.ExitCheckpoint):
 		return GivenUp
-	case e.Code == 128+int(syscall.SIGKILL) && p.killsEarly(e.Blows):
-		return GivenUp
 	case e.Overrun && e.Code == job.ExitInternal && p.stops(e.Blows):
 		return Warned
 	}
 	return Lost
-}
-
-// killsEarly reports whether one of the first blows killed a rank without waiting for a checkpoint. The job
-// then ends as under any launcher, with the status of that rank.
-func (p Plan) killsEarly(blows int) bool {
-	return slices.ContainsFunc(p.Blows[:blows], func(b Blow) bool {
-		return b.Early && slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Kind == Kill && f.Process == Rank })
-	})
 }
 
 // stops reports whether one of the first blows kept a node from stopping its ranks in time, or from
