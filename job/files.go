@@ -82,9 +82,8 @@ func ExemptPattern(dir, typed string) (string, error) {
 	return typed, nil
 }
 
-// SharedDir returns why dir counts as used by others too, "" when it does not. What others write there must
-// not be rolled back with a job that did not ask for it. dir and home, the user's home directory, have no
-// links; home may be empty.
+// SharedDir returns why dir counts as used by others too, "" when it does not. dir and home, the user's
+// home directory, have no links; home may be empty.
 func SharedDir(dir, home string) string {
 	switch {
 	case dir == "/":

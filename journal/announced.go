@@ -45,8 +45,8 @@ func (p *parts) lacks(block, at, n int64) (i, end int64) {
 //
 // Expected errors: ErrOutside, and those of a look-up.
 func (j *Journal) NoteWrite(fd int, at, n int64) error {
-	j.writeOutside(fd, opWrite, at, n)
 	v, id, err := j.volumeOf(fd)
+	j.writeOutside(fd, v, opWrite, at, n)
 	if err != nil {
 		return err
 	}
@@ -64,8 +64,8 @@ func (j *Journal) NoteWrite(fd int, at, n int64) error {
 //
 // Expected errors: as NoteWrite.
 func (j *Journal) NoteUnannounced(fd int) error {
-	j.writeOutside(fd, opBlind, 0, 0)
 	v, id, err := j.volumeOf(fd)
+	j.writeOutside(fd, v, opBlind, 0, 0)
 	if err != nil || v.isKept(id, 0, ToEnd) {
 		return err
 	}
@@ -77,7 +77,7 @@ func (j *Journal) volumeOf(fd int) (*volume, fileID, error) {
 	if err != nil {
 		return nil, id, err
 	}
-	i := slices.IndexFunc(j.volumes, func(v *volume) bool { return v.mount == mount })
+	i := slices.IndexFunc(j.volumes, func(v *volume) bool { return v.mount == mount && !v.logOnly })
 	if i < 0 || id == nothing {
 		return nil, id, ErrOutside
 	}

@@ -33,6 +33,8 @@ type epoch struct {
 	outside map[string]*outsideTally // by path
 	copied  int64                    // see mayCopy
 
+	copiedOutside int64 // see reserveOutside
+
 	untracked bool                   // the file tracked is missing
 	watches   map[fileID]*closeWatch // of the files that this node alone has open for writing
 }

@@ -33,6 +33,10 @@ type Config struct {
 
 	Exempt     []string `json:",omitempty"` // patterns for job.Exempt: what is neither rolled back nor reported
 	AsideLimit int64    `json:",omitempty"` // bytes that rollbacks may set aside on a file system. 0: 1 GiB
+
+	// LogOverlays accepts a directory on an overlay file system that cannot be covered, as in most containers.
+	// It holds the journals, and its files count as outside.
+	LogOverlays bool `json:"-"`
 }
 
 func (c Config) filled() Config {

@@ -21,16 +21,24 @@ const (
 	mostLinked   = 16   // directories that are added
 )
 
-// WithLinked returns dirs, followed by the directories that symbolic links in them lead to or into, as
+// withLinked returns dirs, followed by the directories that symbolic links in them lead to or into, as
 // links to scratch space do. It adds only what can be covered, belongs to the user, and is not shared
-// (job.SharedDir). dirs and home have no links.
-func WithLinked(dirs []string, home string) []string {
+// (job.SharedDir). Most links below a shared directory are not the job's: only those in the home directory
+// itself count. dirs and home have no links.
+func withLinked(dirs []string, home string) []string {
 	var linked []string
 	queue, followed := slices.Clone(dirs), 0
 	for i := 0; i < min(len(queue), mostSearched); i++ {
+		if queue[i] != home && job.SharedDir(queue[i], home) != "" {
+			continue
+		}
 		for _, e := range someEntries(queue[i]) {
 			name := filepath.Join(queue[i], e.Name())
-			if e.IsDir() && !strings.HasPrefix(e.Name(), ".") {
+			hidden := strings.HasPrefix(e.Name(), ".")
+			if queue[i] == home && (hidden || e.IsDir()) {
+				continue
+			}
+			if e.IsDir() && !hidden {
 				queue = append(queue, name)
 			}
 			if e.Type() != fs.ModeSymlink || followed == mostFollowed || len(linked) == mostLinked {
@@ -98,6 +106,6 @@ func canCover(dir, own string) bool {
 		both[i] = d
 	}
 	var st unix.Stat_t
-	return unix.Stat(dir, &st) == nil && int(st.Uid) == os.Geteuid() && unix.Access(dir, unix.W_OK|unix.X_OK) == nil &&
+	return unix.Stat(dir, &st) == nil && int(st.Uid) == os.Geteuid() && writable(dir) &&
 		!job.Within(dir, []string{"/usr", "/etc"}) && tellsApart(both[0]) == nil && (isRemote(both[0]) || !isRemote(both[1]))
 }

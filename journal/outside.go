@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Of files outside of the covered directories no contents are kept. What the job does to them is logged
+// Files outside of the covered directories have no journal. What the job does to them is logged
 // before it happens, so that a rollback can take back what the job appended, and name the rest.
 
 // OutsideChange is what a program is about to do to a name outside of the covered directories.
@@ -66,19 +66,19 @@ func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announ
 
 // LogsOutside reports whether changes at a path are logged: it is not covered, exempt, or a cache.
 func (j *Journal) LogsOutside(name string) bool {
-	return len(j.volumes) > 0 && path.IsAbs(name) && !j.concerns(name) && !strings.HasSuffix(name, " (deleted)") &&
+	return len(j.volumes) > 0 && path.IsAbs(name) && (!j.concerns(name) || j.inOtherMount(path.Dir(name))) && !strings.HasSuffix(name, " (deleted)") &&
 		!isSilly(path.Base(name)) && !aside.Disposable(name) && !job.Exempt(name, j.cfg.Exempt)
 }
 
-// writeOutside logs an announced change, if its file is outside.
-func (j *Journal) writeOutside(fd int, op outsideOp, at, n int64) {
+// writeOutside logs an announced change, if its file is outside. v is the volume of its mount, or nil.
+func (j *Journal) writeOutside(fd int, v *volume, op outsideOp, at, n int64) {
 	switch {
 	case n == ToEnd:
 		op, n = opCut, 0
 	case op == opWrite && n == 0 && at != 0:
 		return
 	}
-	if name, err := pathOf(fd); err == nil && j.LogsOutside(name) {
+	if name, err := pathOf(fd); err == nil && (v == nil || !v.covers(name)) && j.LogsOutside(name) {
 		j.logOutside(name, outsideEvent{Op: op, At: at, N: n})
 	}
 }
@@ -120,6 +120,7 @@ func (j *Journal) logOutside(name string, ev outsideEvent) {
 		return
 	}
 	ev = ev.about(name) // without a lock: that file system may hang
+	v.keepFormer(&ev)
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	v.addOutside(ev)
@@ -196,7 +197,7 @@ func (v *volume) addOutside(ev outsideEvent) {
 // file is not examined, as that would block. It is left to the engine, like one in a mount below a covered directory.
 func (j *Journal) holdOutside(w Writer, late bool) {
 	name := w.path()
-	late = late || j.concerns(name) && !w.Map && j.inOtherMount(w)
+	late = late || j.concerns(name) && !w.Map && j.inOtherMount(w.File)
 	if !j.LogsOutside(name) && (!j.concerns(name) || !late && !w.Imaged) {
 		return
 	}
@@ -221,8 +222,8 @@ func (j *Journal) holdOutside(w Writer, late bool) {
 }
 
 // inOtherMount reports whether no journal is on the mount of a file.
-func (j *Journal) inOtherMount(w Writer) bool {
-	fd, err := unix.Open(w.File, unix.O_PATH|unix.O_CLOEXEC, 0)
+func (j *Journal) inOtherMount(name string) bool {
+	fd, err := unix.Open(name, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return false
 	}

@@ -134,7 +134,7 @@ func TestWithLinked(t *testing.T) {
 		r.ok(os.Symlink(to, filepath.Join(r.dir, "job", link)))
 	}
 	want := []string{r.dir + "/job", r.dir + "/files", r.dir + "/future", r.dir + "/scratch"}
-	if got := WithLinked(want[:1], r.dir+"/home"); !slices.Equal(got, want) {
+	if got := withLinked(want[:1], r.dir+"/home"); !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

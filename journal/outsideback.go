@@ -30,6 +30,17 @@ type outsideLogs struct {
 	elsewhere map[job.Epoch][]outsideEvent // on file systems of other nodes; a key for each log
 }
 
+// moved returns the files of the epoch that the job has renamed.
+func (l *outsideLogs) moved() map[fileID]bool {
+	ids := map[fileID]bool{}
+	for _, f := range l.files {
+		if f.moved {
+			ids[f.first.ID] = true
+		}
+	}
+	return ids
+}
+
 func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 	all, err := v.outsideEpochs()
 	if err != nil {
@@ -126,12 +137,18 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	if err != nil {
 		return nil, err
 	}
-	store, rest := v.asideStore(), logs.elsewhere
+	store, rest, moved := v.asideStore(), logs.elsewhere, logs.moved()
 	for _, f := range logs.files {
 		if err := ctx.Err(); err != nil {
 			return notes, err
 		}
-		outcome, err := v.settleOutside(f, store)
+		outcome, err := v.settleOutside(f, store, func() job.Note {
+			// What had another name at the epoch may be the only copy.
+			if id := f.now.File.ID; moved[id] || v.notedSince(to, id) || v.inTempDir(string(f.now.Path)) {
+				return job.Note{}
+			}
+			return f.restoreRewritten(store, v.began(to))
+		})
 		if err != nil {
 			return notes, err
 		}
@@ -160,8 +177,8 @@ func (v *volume) inTempDir(name string) bool {
 }
 
 // settleOutside rolls a file back as far as is safe, and returns the event that stands for all of its past: opSettled,
-// or opBlind if the file is left to the engine.
-func (v *volume) settleOutside(f *outsideFile, store *aside.Store) (outcome outsideEvent, err error) {
+// or opBlind if the file is left to the engine. restore deals with a file that the job has rewritten.
+func (v *volume) settleOutside(f *outsideFile, store *aside.Store, restore func() job.Note) (outcome outsideEvent, err error) {
 	name := string(f.now.Path)
 	digest := string(handleID(f.now.Path))
 	overruled := f.conflict() != "" && v.j.onConflict == job.ConflictSetAside
@@ -184,6 +201,10 @@ func (v *volume) settleOutside(f *outsideFile, store *aside.Store) (outcome outs
 		}
 	}
 	note := f.rollBack(store, v.j.onConflict)
+	if note.Text == "" && f.rewritten() {
+		f.now = examineOutside(name)
+		note = restore()
+	}
 	if note.Text == "" && copied != "" {
 		note = job.Notef(job.NoteInfo, "%s %s by somebody else", name, wasChanged)
 	}
@@ -235,22 +256,30 @@ func (f *outsideFile) rollBack(store *aside.Store, on job.OnConflict) job.Note {
 	case f.inPlace || f.blind || now.Size < f.base.File.Size || strings.HasSuffix(name, "-wal"): // SQLite has an index of that log in another file
 		return stays("was changed")
 	}
-	c := aside.Change{Path: name, Ranges: []aside.Range{{At: f.base.File.Size, End: now.Size}}, Do: f.truncate}
+	c := aside.Change{Path: name, Ranges: []aside.Range{{At: f.base.File.Size, End: now.Size}}, Do: func() error {
+		return f.edit(func(file *os.File) error { return file.Truncate(f.base.File.Size) })
+	}}
 	if f.counted() && !f.positioned && now.Size == f.end {
 		c.Writer = aside.Job
 	}
+	return discardOutside(store, c)
+}
+
+// discardOutside makes a change, and returns what the user has to hear of it.
+func discardOutside(store *aside.Store, c aside.Change) job.Note {
 	switch out, err := store.Apply(c); {
 	case err != nil:
-		return job.Notef(job.NoteFile, "%s is not rolled back: %v", name, err)
+		return job.Notef(job.NoteFile, "%s is not rolled back: %v", c.Path, err)
 	case out.Unkept != nil:
-		return job.Notef(job.NoteInfo, "%s: what was added after the checkpoint was discarded without a copy: %v", name, out.Unkept)
+		return job.Notef(job.NoteInfo, "%s: what was written after the checkpoint was discarded without a copy: %v", c.Path, out.Unkept)
 	}
 	return job.Note{}
 }
 
 var errInUse = errors.New("somebody else is writing to it")
 
-func (f *outsideFile) truncate() error {
+// edit changes the file, unless somebody else has done so since it was examined.
+func (f *outsideFile) edit(change func(*os.File) error) error {
 	name := string(f.now.Path)
 	file, err := os.OpenFile(name, os.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -259,5 +288,5 @@ func (f *outsideFile) truncate() error {
 	if examineOutside(name).File != f.now.File {
 		return errors.Join(errInUse, file.Close())
 	}
-	return errors.Join(file.Truncate(f.base.File.Size), file.Close())
+	return errors.Join(change(file), file.Close())
 }

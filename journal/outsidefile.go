@@ -11,6 +11,8 @@ type outsideFile struct {
 	now     outsideEvent
 	atEpoch []outsideEvent // what the job gets back in a rollback
 	first   outsideState   // when the job first came to the path
+	former  []byte         // outsideEvent.Former, then
+	read    int64          // outsideEvent.Read, then
 	base    outsideEvent   // before its first change
 	end     int64          // the length that its counted writes explain
 	stop    *outsideState  // as the stopped job left it
@@ -25,6 +27,7 @@ type outsideFile struct {
 	blind, uncounted   bool
 	foreign            bool // it has grown by more than the job wrote
 	replaced           bool // the resumed job makes it anew
+	made               bool // the job has put there what is at the path, or has emptied it
 	removed, moved     bool // the file of the epoch
 }
 
@@ -32,6 +35,9 @@ type outsideFile struct {
 func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 	if f.base.Op == "" {
 		f.first = ev.File
+	}
+	if f.former == nil && !f.replaced && ev.File == f.first {
+		f.former, f.read = ev.Former, max(f.read, ev.Read)
 	}
 	if !f.wrote && !f.blind && (f.base.Op == "" || f.base.File != ev.File) { // the job has no part in what happened so far
 		f.base, f.end = ev, ev.File.Size
@@ -55,11 +61,13 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		}
 	case opReplace:
 		f.replace()
+		f.made = true
 	case opRemove, opMove:
 		if !f.replaced && f.first.ID != "" {
 			f.removed, f.moved = ev.File.Size > 0 && !f.held, ev.Op == opMove
 		}
 		f.replace()
+		f.made = false
 	case opSettled:
 		if f.note.Kind != job.NoteFile {
 			f.note = ev.Note
@@ -91,6 +99,7 @@ func (f *outsideFile) open(ev outsideEvent) {
 	appends := ev.Flags&unix.O_APPEND != 0
 	f.positioned = !appends || f.positioned && !f.replaced
 	f.updated = f.updated || ev.Flags&(unix.O_ACCMODE|unix.O_CREAT) == unix.O_RDWR
+	f.made = f.made || ev.Flags&unix.O_CREAT != 0 && ev.File.ID == ""
 	if appends { // others may append, too
 		f.created = ""
 	}
@@ -113,7 +122,7 @@ func (f *outsideFile) write(ev outsideEvent) {
 	case f.replaced && f.positioned, ev.Op == opWrite && ev.N == 0 && !f.positioned:
 		return
 	case ev.Op == opRewrite && !f.held && !f.updated:
-		f.inPlace = false
+		f.inPlace, f.made = false, true
 		f.replace()
 		return
 	}

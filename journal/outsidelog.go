@@ -72,6 +72,9 @@ type outsideEvent struct {
 	At    int64        `json:"at,omitempty"`
 	N     int64        `json:"n,omitempty"`
 	Note  job.Note     `json:"note,omitzero"`
+
+	Former []byte `json:"former,omitempty"`  // the contents; see keepFormer
+	Read   int64  `json:"read_ns,omitempty"` // without them: the time of last access, if that is after the last write
 }
 
 // outsideState is what a path leads to; the zero value is nothing.
@@ -117,16 +120,21 @@ func (ev *outsideEvent) checksum() uint64 {
 	if ev.File.Size == 0 || ev.File.Size > 256<<10 {
 		return 0
 	}
+	return crc64.Checksum(ev.contents(), crc64.MakeTable(crc64.ECMA))
+}
+
+// contents returns nil if the file cannot be read.
+func (ev *outsideEvent) contents() []byte {
 	f, err := os.OpenFile(string(ev.Path), os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return 0
+		return nil
 	}
 	defer f.Close()
 	text := make([]byte, ev.File.Size)
 	if readPadded(f, text, 0) != nil {
-		return 0
+		return nil
 	}
-	return crc64.Checksum(text, crc64.MakeTable(crc64.ECMA))
+	return text
 }
 
 func outsideLog(n job.Epoch) string { return outsidePrefix + epochName(n) }

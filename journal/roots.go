@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path"
 	"slices"
@@ -62,15 +63,15 @@ func LostDirs(c Config) (lost []job.Conflict) {
 	return lost
 }
 
-// RenamedDirs returns the present paths of the covered directories that were renamed.
-func RenamedDirs(c Config) (dirs []string) {
+// RestoredDirs returns the directories whose files a rollback restores. One that was renamed has both paths.
+func RestoredDirs(c Config) (dirs []string) {
 	for _, name := range c.Dirs {
-		r, err := c.openRoot(name)
-		if err != nil {
-			continue
-		}
-		if now, err := pathOf(r.fd); err == nil && now != r.path {
-			dirs = append(dirs, now)
+		r, _ := c.openRoot(name) // a playback may be moving it
+		if !errors.Is(tellsApart(r), errOverlay) {
+			dirs = append(dirs, name)
+			if now, err := pathOf(r.fd); err == nil && now != r.path {
+				dirs = append(dirs, now)
+			}
 		}
 		r.close()
 	}

@@ -28,8 +28,8 @@ func TestRenamedDirectory(t *testing.T) {
 			if spare {
 				r.j = journalOf(t, r.dir)
 			}
-			if notes := r.back(1, "a"); len(notes) > 0 || !slices.Equal(RenamedDirs(r.j.cfg), []string{now}) {
-				t.Errorf("%s, spare %v: notes %q, renamed %q", to, spare, notes, RenamedDirs(r.j.cfg))
+			if notes := r.back(1, "a"); len(notes) > 0 || !slices.Equal(RestoredDirs(r.j.cfg), []string{r.dir, now}) {
+				t.Errorf("%s, spare %v: notes %q, restored %q", to, spare, notes, RestoredDirs(r.j.cfg))
 			}
 			same(t, want, snapshot(t, now))
 			same(t, other, snapshot(t, r.dir))

@@ -40,6 +40,8 @@ type volume struct {
 	// On a network file system a node sees the changes of other nodes late.
 	remote bool
 
+	logOnly bool // see Config.LogOverlays
+
 	lockless atomic.Bool // the file system has no locks
 
 	count *os.File // counter
@@ -90,21 +92,25 @@ func (j *Journal) cover() error {
 		if err != nil {
 			return fmt.Errorf("journal: %s: %w", name, err)
 		}
-		if err := tellsApart(r); err != nil {
+		err = tellsApart(r)
+		logOnly := errors.Is(err, errOverlay) && (j.cfg.LogOverlays || j.found)
+		if err != nil && !logOnly {
 			r.close()
 			return fmt.Errorf("journal: %s: %w", name, err)
 		}
 		i := slices.IndexFunc(j.volumes, func(v *volume) bool { return v.mount == r.mount })
 		if i < 0 {
 			i = len(j.volumes)
-			j.volumes = append(j.volumes, &volume{j: j, mount: r.mount, place: folder{fd: -1}})
+			j.volumes = append(j.volumes, &volume{j: j, mount: r.mount, place: folder{fd: -1}, logOnly: logOnly})
 		}
 		v := j.volumes[i]
 		if slices.ContainsFunc(v.roots, func(o folder) bool { return below(r.path, o.path) }) {
 			r.close()
 			continue
 		}
-		v.roots = append(v.roots, r)
+		if v.roots = append(v.roots, r); logOnly {
+			v.shared = append(v.shared, fmt.Sprintf("files in %s are rolled back only as far as files outside of the job's directories: %v", name, err))
+		}
 	}
 	for _, v := range j.volumes {
 		if err := v.settle(); err != nil {
@@ -220,6 +226,9 @@ func (j *Journal) concerns(p string) bool {
 // covers reports whether a path leads into a covered directory: by the name that it had at
 // first, or where it was moved.
 func (v *volume) covers(p string) bool {
+	if v.logOnly {
+		return false
+	}
 	for _, r := range v.roots {
 		if below(p, r.path) {
 			return true

@@ -6,16 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
 
 // cover says which files are rolled back with a job: those below the working directories of its
-// programs, and below what --files-dir names. Directories that others use, too, are
-// covered only when they are named: the others' writes would be undone. left has a line
-// for each working directory that is not covered.
+// programs, and below what --files-dir names. left has a line for each working directory in which
+// changes are not seen.
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
 func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
@@ -41,26 +39,12 @@ func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
 		}
 		dirs = append(dirs, dir)
 	}
-	work := []string{from(p.Dir, o.dir)} // a launcher of its own starts the programs there
+	work := []string{real(from(p.Dir, o.dir))} // a launcher of its own starts the programs there
 	for _, prog := range spec.Programs() {
-		work = append(work, prog.Dir)
+		work = append(work, real(prog.Dir))
 	}
-	home := real(getenv(p.Environ, "HOME"))
-	for _, w := range work {
-		dir := real(w)
-		why := job.SharedDir(dir, home)
-		switch {
-		case slices.Contains(dirs, dir):
-		case why == "":
-			dirs = append(dirs, dir)
-		case !job.Within(dir, dirs):
-			text := fmt.Sprintf("files in %s stay as they are if a node dies, as it is %s: start the job in a directory of its own, or cover all of it with --files-dir %s", dir, why, dir)
-			if !slices.Contains(left, text) {
-				left = append(left, text)
-			}
-		}
-	}
-	spec.FilesDirs = journal.WithLinked(outermost(dirs), home)
+	scope, left := journal.Scope(work, dirs, real(getenv(p.Environ, "HOME")))
+	spec.FilesDirs, spec.FilesExempt = scope.Dirs, append(spec.FilesExempt, scope.Exempt...)
 	if len(spec.FilesDirs) > 0 {
 		spec.FilesKey = cmp.Or(p.FilesKey, rand.Text())
 	}
@@ -73,16 +57,4 @@ func real(path string) string {
 		return r
 	}
 	return filepath.Clean(path)
-}
-
-// outermost returns the directories that are below no other one.
-func outermost(dirs []string) []string {
-	slices.Sort(dirs)
-	var out []string
-	for _, d := range dirs { // parents come first
-		if !job.Within(d, out) {
-			out = append(out, d)
-		}
-	}
-	return out
 }

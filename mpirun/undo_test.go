@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// The job's own directories are covered by themselves, those of others only by name.
+// Working directories are covered by themselves, others only by name.
 func TestCover(t *testing.T) {
 	top := real(t.TempDir())
 	for _, d := range []string{"home/u/run/sub", "data"} {
@@ -31,9 +31,9 @@ func TestCover(t *testing.T) {
 		{"home/u/run", "home/u/run/sub", "", "home/u/run", ""},
 		{"link", "data", "", "data home/u/run", ""},
 		{"home/u/run", "", "--files-dir ../../../data --files-dir .", "data home/u/run", ""},
-		{"home/u", "", "", "", "/home/u stay as they are if a node dies, as it is a home directory"},
+		{"home/u", "", "", "home/u", ""},
 		{"home/u", "", "--files-dir .", "home/u", ""},
-		{"home", "data", "", "data", "/home stay as they are if a node dies, as it is above a home directory"},
+		{"home", "data", "", "data home", ""},
 		{"home/u/run", "", "--files save --files-dir .", "", "--files-dir has no effect"},
 		{"home/u", "", "--files truncate", "", ""},
 	} {

@@ -25,7 +25,8 @@ func (c *carrier) rollBackToStart(ctx context.Context) error {
 		if len(r.Runs) == 0 {
 			return nil
 		}
-		if _, why := Cover(c.Program.Dir); why != "" {
+		// Release 88cbb015 covered no shared directory.
+		if _, why := Cover(c.Program.Dir); why != "" || job.SharedDir(c.Program.Dir, homeDir()) != "" {
 			c.report([]job.Note{undo.StartedOn(c.Program.Dir)})
 		}
 		return nil

@@ -3,7 +3,6 @@ package batch
 import (
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,17 +20,21 @@ func Cover(dir string) (files journal.Config, why string) {
 	if err != nil {
 		return files, "" // the program does not start either
 	}
+	files, unseen := journal.Scope([]string{dir}, nil, homeDir())
+	if len(unseen) > 0 {
+		return journal.Config{}, unseen[0]
+	}
+	files.Key = rand.Text()
+	return files, ""
+}
+
+// homeDir returns the user's home directory without links, "" if there is none.
+func homeDir() string {
 	home, err := os.UserHomeDir()
 	if err == nil {
-		home, err = filepath.EvalSymlinks(home)
+		home, _ = filepath.EvalSymlinks(home)
 	}
-	if err != nil {
-		home = ""
-	}
-	if why := job.SharedDir(dir, home); why != "" {
-		return files, fmt.Sprintf("files in %s do not go back with the program, as it is %s: start it in a directory of its own", dir, why)
-	}
-	return journal.Config{Dirs: journal.WithLinked([]string{dir}, home), Key: rand.Text()}, ""
+	return home
 }
 
 // cover arranges for files to be rolled back with the program when a run continues from an image taken before

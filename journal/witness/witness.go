@@ -78,7 +78,7 @@ func (w *Witness) open(o Order) (err error) {
 	if w.files != nil {
 		return errors.New("files: opened twice")
 	}
-	j, err := journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit})
+	j, err := journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true})
 	if errors.Is(err, statefile.ErrNewer) {
 		return err
 	}

@@ -128,6 +128,7 @@ func (d *Detached) Aim(key string, e job.Epoch, on job.OnConflict) []job.Note {
 		return []job.Note{d.withoutJournal(to, d.none)}
 	}
 	d.to = to
+	d.restored.Store(new(journal.RestoredDirs(d.Files)))
 	d.back.Store(true)
 	return nil
 }

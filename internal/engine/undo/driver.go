@@ -79,8 +79,8 @@ type Driver struct {
 	used  atomic.Bool // an epoch was begun or restored
 	wrote atomic.Bool // some rollback has found files in a journal
 
-	renamed atomic.Pointer[[]string]        // where the last rollback found directories that the user had renamed
-	settled atomic.Pointer[map[string]bool] // of the last rollback
+	restored atomic.Pointer[[]string]        // journal.RestoredDirs; set before back
+	settled  atomic.Pointer[map[string]bool] // of the last rollback
 }
 
 func (d *Driver) ask(ctx context.Context, o witness.Order) (witness.Answer, error) {
@@ -166,8 +166,7 @@ func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	if err != nil {
 		return nil, err
 	}
-	renamed := journal.RenamedDirs(d.Files)
-	d.renamed.Store(&renamed)
+	d.restored.Store(new(journal.RestoredDirs(d.Files)))
 	d.settled.Store(&a.Settled)
 	d.back.Store(true)
 	d.used.Store(true)
@@ -209,6 +208,5 @@ func (d *Driver) Wrote() bool { return d.wrote.Load() }
 
 // Undone reports whether the journal restores the file at path, so that nobody else has to.
 func (d *Driver) Undone(path string) bool {
-	renamed := d.renamed.Load()
-	return d.back.Load() && (job.Within(path, d.Files.Dirs) || renamed != nil && job.Within(path, *renamed))
+	return d.back.Load() && job.Within(path, *d.restored.Load())
 }

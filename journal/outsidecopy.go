@@ -1,0 +1,111 @@
+package journal
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+// A resumed job rewrites an outside file again, but it may read the file first, or test whether it exists:
+// a counter, a restart file, the mark of a finished stage. So the log holds the contents of small files.
+const (
+	largestOutside = 1 << 20 // of one file
+	allOutside     = 8 << 20 // of a node in an epoch
+)
+
+// keepFormer adds the contents of a file to this node's first event of it in an epoch. Where they do not
+// fit, it adds when they were read.
+func (v *volume) keepFormer(ev *outsideEvent) {
+	if ev.File.Size == 0 || ev.Flags&unix.O_APPEND != 0 || !slices.Contains([]outsideOp{opOpen, opReplace, opRemove}, ev.Op) {
+		return
+	}
+	first, fits := v.reserveOutside(string(ev.Path), ev.File.Size)
+	var st unix.Stat_t
+	if !first || unix.Lstat(string(ev.Path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return
+	}
+	if fits {
+		ev.Former = ev.contents()
+	}
+	if ev.Former == nil && ev.Sum == 0 && st.Atim.Nano() > st.Mtim.Nano() { // for a Sum we have read it ourselves
+		ev.Read = st.Atim.Nano()
+	}
+}
+
+// reserveOutside reports whether a path may have no event in this epoch yet, and takes size from the budget.
+func (v *volume) reserveOutside(name string, size int64) (first, fits bool) {
+	v.j.mu.RLock()
+	defer v.j.mu.RUnlock()
+	_ = v.apart(func(e *epoch) error { // else the event is not logged either
+		first = e != nil && e.outside[name] == nil
+		if fits = first && size <= largestOutside && e.copiedOutside+size <= allOutside; fits {
+			e.copiedOutside += size
+		}
+		return nil
+	})
+	return first, fits
+}
+
+// rewritten reports whether the job has created the file or made it anew, and there is no evidence of another
+// writer. What it created with O_EXCL may be a lock, and is left to removeAbandoned.
+func (f *outsideFile) rewritten() bool {
+	filled := f.replaced && f.positioned // those writes are not counted
+	return f.made && f.created == "" && !f.held && !f.moved && (filled || !f.foreign) && !f.changedSinceStop()
+}
+
+// restoreRewritten gives a small file the contents that it had before the job rewrote it, or removes it if it is
+// new. Any other is named if it was read between began, the time of the epoch, and the rewrite.
+func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) job.Note {
+	name := string(f.now.Path)
+	var st unix.Stat_t
+	if unix.Lstat(name, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || unix.Access(name, unix.W_OK) != nil {
+		return job.Note{}
+	}
+	c := aside.Change{Path: name, Do: f.writeFormer}
+	switch {
+	case f.replaced && f.read != 0 && f.read >= began.UnixNano():
+		return job.Notef(job.NoteFile, "%s was read and then rewritten after the checkpoint, and is not rolled back: it is outside of the job's directories", name)
+	case int64(len(f.former)) != f.first.Size, st.Size > wholeUpTo, st.Nlink > 1, !f.replaced && st.Size > 0:
+		return job.Note{}
+	case f.first.ID == "" && (st.Size > 0 || isUnopened(name)): // an empty one may be the lock or the log of others
+		c.Removes, c.Do = true, func() error { return unix.Unlink(name) }
+	case !f.replaced, st.Size == f.first.Size && bytes.Equal(f.former, f.now.contents()):
+		return job.Note{}
+	}
+	return discardOutside(store, c)
+}
+
+// isUnopened reports whether the kernel knows that nobody has a file open.
+func isUnopened(name string) bool {
+	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close() // ends the lease
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
+	return err == nil
+}
+
+func (f *outsideFile) writeFormer() error {
+	err := f.edit(func(file *os.File) error {
+		_, err := file.Write(f.former)
+		return errors.Join(err, file.Truncate(f.first.Size))
+	})
+	if err == nil {
+		_ = os.Chtimes(string(f.now.Path), time.Time{}, time.Unix(0, f.first.Mtime)) // only the owner may
+	}
+	return err
+}
+
+// began returns when an epoch was begun, by the file system's clock; a time long ago if that is not known.
+func (v *volume) began(n job.Epoch) time.Time {
+	f, _ := look(v.place.fd, epochName(n)+"/"+tracked)
+	return time.Unix(0, f.stamp().Mtime)
+}

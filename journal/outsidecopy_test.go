@@ -1,0 +1,85 @@
+package journal
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+func TestRewrittenOutside(t *testing.T) {
+	const none = "no file"
+	large := strings.Repeat("x", largestOutside+1)
+	write := func(r *rig, name, text string) { r.ok(os.WriteFile(name, []byte(text), 0o600)) }
+	rewrite := func(r *rig, name string) {
+		r.j.NoteOutside(name, OutsideReplace)
+		write(r, name, "2")
+	}
+	open := func(r *rig, name string, flags int) *os.File {
+		fd, _ := r.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: name}, name, flags, 0o600, true)
+		return os.NewFile(uintptr(fd), name)
+	}
+	for name, c := range map[string]struct {
+		before          string
+		do              func(r *rig, name string)
+		want            string
+		findings, items int
+	}{
+		"twice":  {"1", func(r *rig, n string) { rewrite(r, n); rewrite(r, n) }, "1", 0, 1},
+		"same":   {"2", rewrite, "2", 0, 0},
+		"new":    {none, rewrite, none, 0, 1},
+		"unread": {large, rewrite, "2", 0, 0},
+		"in two epochs": {"1", func(r *rig, n string) {
+			rewrite(r, n)
+			r.begin(2)
+			rewrite(r, n)
+		}, "1", 0, 1},
+		"large and read": {large, func(r *rig, n string) {
+			r.ok(os.Chtimes(n, time.Now().Add(time.Second), time.Time{}))
+			rewrite(r, n)
+		}, "2", 1, 0},
+		"touched": {none, func(r *rig, n string) { r.ok(open(r, n, unix.O_WRONLY|unix.O_CREAT).Close()) }, none, 0, 0},
+		"a lock that is open": {none, func(r *rig, n string) {
+			f := open(r, n, unix.O_WRONLY|unix.O_CREAT)
+			r.Cleanup(func() { _ = f.Close() })
+		}, "", 0, 0},
+		"awaited, and made by the user": {none, func(r *rig, n string) { open(r, n, unix.O_RDWR); write(r, n, "") }, "", 0, 0},
+		"removed, and made by the user": {"", func(r *rig, n string) {
+			r.j.NoteOutside(n, OutsideRemove)
+			r.ok(os.Remove(n))
+			write(r, n, "user")
+		}, "user", 0, 0},
+		"an input moved there": {none, func(r *rig, n string) {
+			write(r, n+".in", "input")
+			r.j.NoteOutside(n+".in", OutsideMove)
+			r.j.NoteOutside(n, OutsideReplace)
+			r.ok(os.Rename(n+".in", n))
+		}, "input", 1, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, file := newRig(t), t.TempDir()+"/state"
+			if c.before != none {
+				write(r, file, c.before)
+			}
+			r.begin(1)
+			c.do(r, file)
+			for _, claim := range []string{"first", "second"} {
+				notes, err := r.j.RollBack(t.Context(), 1, claim, job.ConflictLeave)
+				r.ok(err)
+				got, err := os.ReadFile(file)
+				if absent(err) {
+					got = []byte(none)
+				}
+				items, err := aside.ListAll(AsideDirs(r.j.cfg))
+				if r.ok(err); string(got) != c.want || len(notes) != c.findings || len(items) != c.items {
+					t.Errorf("%s rollback: %.20q, want %q; notes %q; set aside %v", claim, got, c.want, notes, items)
+				}
+			}
+		})
+	}
+}
