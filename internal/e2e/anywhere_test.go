@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,7 @@ func TestStartedAnywhere(t *testing.T) {
 		c.bootAgain(2, 1)
 		for i, p := range places {
 			id := job.ID(i + 1)
-			gates, files := filepath.Join(c.dir, id.String()), filepath.Join(p.files, filepath.Base(c.dir)+id.String())
+			gates, files := filepath.Join(c.dir, id.String()), filepath.Join(p.files, rand.Text())
 			t.Cleanup(func() { c.must("/bin/sh", "-c", "rm -f $0.*", files) })
 			r := c.start(3*time.Minute, "-n", "1", "--ckpt-interval", "1h", "-wdir", p.work, "sh", "-c", anywhereScript, gates, files)
 			r.awaitText("at a")

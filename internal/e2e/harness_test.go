@@ -130,8 +130,13 @@ func boot(t *testing.T, u user, nodes, spares int) *cluster {
 // prepare makes the directories of a cluster that is still to be booted.
 func prepare(t *testing.T, u user) *cluster {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "lam-e2e-c-") // t.TempDir is too long for a socket's path
+	homes, err := os.MkdirTemp("", "lam-e2e-") // t.TempDir is too long for a socket's path
 	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(homes) })
+	dir := filepath.Join(homes, "u") // as in /home, an ordinary user cannot write beside it
+	if err := errors.Join(os.Chmod(homes, 0o755), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, u: u, dir: dir, bins: build().dir}

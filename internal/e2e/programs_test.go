@@ -114,7 +114,6 @@ func (k launchedCase) run(t *testing.T, shared *cluster, interval, limit time.Du
 	}
 	c := *shared
 	c.t, c.env = t, slices.Concat(c.env, k.env)
-	// Files would not go back in c.dir itself, which is the home directory.
 	calm, loss := filepath.Join(c.dir, t.Name(), "calm"), filepath.Join(c.dir, t.Name(), "loss")
 	inBoth := func(script string) {
 		for _, dir := range []string{calm, loss} {
