@@ -30,17 +30,6 @@ type outsideLogs struct {
 	elsewhere map[job.Epoch][]outsideEvent // on file systems of other nodes; a key for each log
 }
 
-// moved returns the files of the epoch that the job has renamed.
-func (l *outsideLogs) moved() map[fileID]bool {
-	ids := map[fileID]bool{}
-	for _, f := range l.files {
-		if f.moved {
-			ids[f.first.ID] = true
-		}
-	}
-	return ids
-}
-
 func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 	all, err := v.outsideEpochs()
 	if err != nil {
@@ -137,14 +126,15 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	if err != nil {
 		return nil, err
 	}
-	store, rest, moved := v.asideStore(), logs.elsewhere, logs.moved()
+	store, rest := v.asideStore(), logs.elsewhere
+	// If the job has moved a file of the epoch, maybe by copying it, any new one may be the only copy.
+	moved := slices.ContainsFunc(logs.files, func(f *outsideFile) bool { return f.departure() != "" && !v.inTempDir(string(f.now.Path)) })
 	for _, f := range logs.files {
 		if err := ctx.Err(); err != nil {
 			return notes, err
 		}
 		outcome, err := v.settleOutside(f, store, func() job.Note {
-			// What had another name at the epoch may be the only copy.
-			if id := f.now.File.ID; moved[id] || v.notedSince(to, id) || v.inTempDir(string(f.now.Path)) {
+			if moved || v.notedSince(to, f.now.File.ID) || v.inTempDir(string(f.now.Path)) {
 				return job.Note{}
 			}
 			return f.restoreRewritten(store, v.began(to))
@@ -239,10 +229,8 @@ func (f *outsideFile) rollBack(store *aside.Store, on job.OnConflict) job.Note {
 		return job.Notef(job.NoteFile, "%s %s after the checkpoint, and is not rolled back: it is outside of the job's directories", name, what)
 	}
 	switch {
-	case f.moved && now.ID != f.first.ID:
-		return stays("was renamed")
-	case f.removed && now.ID == "":
-		return stays("was removed")
+	case f.departure() != "":
+		return stays(f.departure())
 	case now.ID == "", f.replaced && !f.inPlace && (f.blind || f.foreign && f.first.ID != ""):
 		return job.Note{}
 	case f.conflict() != "" && on == job.ConflictSetAside:

@@ -54,10 +54,10 @@ func (v *volume) reserveOutside(name string, size int64) (first, fits bool) {
 }
 
 // rewritten reports whether the job has created the file or made it anew, and there is no evidence of another
-// writer. What it created with O_EXCL may be a lock, and is left to removeAbandoned.
+// writer. A new file that it created with O_EXCL may be a lock, and is left to removeAbandoned.
 func (f *outsideFile) rewritten() bool {
 	filled := f.replaced && f.positioned // those writes are not counted
-	return f.made && f.created == "" && !f.held && !f.moved && (filled || !f.foreign) && !f.changedSinceStop()
+	return f.made && (f.created == "" || f.former != nil) && !f.held && !f.moved && (filled || !f.foreign) && !f.changedSinceStop()
 }
 
 // restoreRewritten gives a small file the contents that it had before the job rewrote it, or removes it if it is
@@ -71,8 +71,10 @@ func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) job.
 	c := aside.Change{Path: name, Do: f.writeFormer}
 	switch {
 	case f.replaced && f.read != 0 && f.read >= began.UnixNano():
-		return job.Notef(job.NoteFile, "%s was read and then rewritten after the checkpoint, and is not rolled back: it is outside of the job's directories", name)
-	case int64(len(f.former)) != f.first.Size, st.Size > wholeUpTo, st.Nlink > 1, !f.replaced && st.Size > 0:
+		return job.Notef(job.NoteFile, "%s was read and then rewritten after the checkpoint, and is not rolled back: cover it with --files-dir, or use --files-exempt if the job does not read it", name)
+	case int64(len(f.former)) != f.first.Size, st.Size > wholeUpTo, !f.replaced && st.Size > 0:
+		return job.Note{}
+	case f.now.File.ID != f.first.ID && (st.Nlink > 1 || st.Mtim.Sec < began.Unix()-2): // linked or moved here
 		return job.Note{}
 	case f.first.ID == "" && (st.Size > 0 || isUnopened(name)): // an empty one may be the lock or the log of others
 		c.Removes, c.Do = true, func() error { return unix.Unlink(name) }
@@ -104,8 +106,11 @@ func (f *outsideFile) writeFormer() error {
 	return err
 }
 
-// began returns when an epoch was begun, by the file system's clock; a time long ago if that is not known.
+// began returns when an epoch was begun, by the file system's clock.
 func (v *volume) began(n job.Epoch) time.Time {
 	f, _ := look(v.place.fd, epochName(n)+"/"+tracked)
+	if f.id == nothing { // then when that was removed
+		f, _ = look(v.place.fd, epochName(n))
+	}
 	return time.Unix(0, f.stamp().Mtime)
 }

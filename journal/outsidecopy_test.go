@@ -54,6 +54,18 @@ func TestRewrittenOutside(t *testing.T) {
 			r.ok(os.Remove(n))
 			write(r, n, "user")
 		}, "user", 0, 0},
+		"by mv from another file system": {"1", func(r *rig, n string) {
+			r.j.NoteOutside(n, OutsideRemove)
+			r.ok(os.Remove(n))
+			r.ok(open(r, n, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL).Close())
+			write(r, n, "2")
+		}, "1", 0, 1},
+		"an input copied there and removed": {none, func(r *rig, n string) {
+			write(r, n+".in", "2")
+			rewrite(r, n)
+			r.j.NoteOutside(n+".in", OutsideRemove)
+			r.ok(os.Remove(n + ".in"))
+		}, "2", 1, 0},
 		"an input moved there": {none, func(r *rig, n string) {
 			write(r, n+".in", "input")
 			r.j.NoteOutside(n+".in", OutsideMove)

@@ -57,7 +57,7 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		f.wrote, f.uncounted = true, true
 	case opCreated:
 		if f.replace(); ev.Flags&unix.O_APPEND == 0 {
-			f.created = ev.File.ID
+			f.created, f.made = ev.File.ID, true
 		}
 	case opReplace:
 		f.replace()
@@ -135,6 +135,17 @@ func (f *outsideFile) write(ev outsideEvent) {
 	default:
 		f.inPlace, f.end = f.inPlace || ev.At < f.base.File.Size, max(f.end, ev.At+ev.N)
 	}
+}
+
+// departure says how the file of the epoch has left the path, "" if it has not.
+func (f *outsideFile) departure() string {
+	switch now := f.now.File; {
+	case f.moved && (now.ID != f.first.ID || now.ID == anyID && now != f.first):
+		return "was renamed"
+	case f.removed && now.ID == "":
+		return "was removed"
+	}
+	return ""
 }
 
 // counted reports whether the logs have every write of the job.

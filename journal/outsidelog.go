@@ -84,6 +84,9 @@ type outsideState struct {
 	Mtime int64  `json:"mtime_ns,omitempty"`
 }
 
+// anyID stands for every file of a file system that cannot tell them apart.
+const anyID fileID = "any"
+
 // examineOutside returns an event that describes the present state of a path. It has no Dir if the
 // directory cannot be reached.
 func examineOutside(name string) outsideEvent {
@@ -99,10 +102,10 @@ func examineOutside(name string) outsideEvent {
 	}
 	stable := tellsApart(d) == nil
 	if !stable {
-		ev.Dir = "any"
+		ev.Dir = anyID
 	}
 	if st, err := fresh(d.fd, path.Base(name)); err == nil {
-		ev.File = outsideState{ID: "any", Size: int64(st.Size), Mtime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec)}
+		ev.File = outsideState{ID: anyID, Size: int64(st.Size), Mtime: st.Mtime.Sec*1e9 + int64(st.Mtime.Nsec)}
 		if stable {
 			ev.File.ID, _, _ = identify(d.fd, path.Base(name))
 		}
@@ -112,7 +115,7 @@ func examineOutside(name string) outsideEvent {
 
 // sees reports whether an event concerns the file that this node has at its path.
 func (ev *outsideEvent) sees(logged *outsideEvent) bool {
-	return ev.Dir == logged.Dir && (ev.Boot == logged.Boot || ev.Boot == "" || logged.Boot == "" || ev.File.ID == logged.File.ID)
+	return ev.Dir == logged.Dir && (ev.Boot == logged.Boot || ev.Boot == "" || logged.Boot == "" || ev.Dir != anyID && ev.File.ID == logged.File.ID)
 }
 
 // checksum returns that of a small file, 0 for others.

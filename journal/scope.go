@@ -27,7 +27,7 @@ func Scope(work, named []string, home string) (c Config, unseen []string) {
 		}
 	}
 	if job.Within(home, c.Dirs) { // the user's other jobs run what this one has compiled into a cache
-		for _, name := range []string{".cache", ".ccache", ".nv"} {
+		for _, name := range homeCaches {
 			cache := path.Join(home, name)
 			if !slices.ContainsFunc(dirs, func(dir string) bool { return below(dir, cache) }) {
 				c.Exempt = append(c.Exempt, cache)
@@ -35,6 +35,15 @@ func Scope(work, named []string, home string) (c Config, unseen []string) {
 		}
 	}
 	return c, unseen
+}
+
+var homeCaches = []string{".cache", ".ccache", ".nv"}
+
+// Caches returns those of Exempt that Scope adds for a home directory.
+func (c Config) Caches() []string {
+	return slices.DeleteFunc(slices.Clone(c.Exempt), func(p string) bool {
+		return !job.Within(p, c.Dirs) || !slices.Contains(homeCaches, path.Base(p))
+	})
 }
 
 // sharedMemory has the segments of MPI libraries, which belong to the images.

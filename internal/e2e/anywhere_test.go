@@ -16,10 +16,11 @@ import (
 
 // anywhereScript has a checkpoint at gate a, and loses its node at gate b. The names of its files begin with $1.
 const anywhereScript = `set -e; gate() { echo "at $1"; until [ -e $0.$1 ]; do sleep 0.05; done; }
-echo 0 >$1.count; gate a
+mkdir -p ~/.cache; rm -f ~/.cache/part; exec 3>>~/.cache/part; echo 0 >$1.count; gate a
+echo cached >&3
 read n <$1.count; echo $((n + 1)) >$1.count
 [ -e $1.done ] || { echo once | tee -a $1.log >/dev/null; touch $1.done; }
-gate b; cat $1.count $1.log $1.other`
+gate b; cat $1.count $1.log $1.other ~/.cache/part`
 
 // Wherever a job is started, a recovery gives the result of an undisturbed run, and keeps the files of others.
 func TestStartedAnywhere(t *testing.T) {
@@ -49,7 +50,7 @@ func TestStartedAnywhere(t *testing.T) {
 			c.must("/bin/sh", "-c", "echo other >$0.other", files)
 			c.loseNode(id, 0)
 			c.must("/bin/touch", gates+".b")
-			if code, out := r.wait(); code != 0 || out != "at a\nat b\n1\nonce\nother\n" {
+			if code, out := r.wait(); code != 0 || out != "at a\nat b\n1\nonce\nother\ncached\n" {
 				t.Errorf("%+v: exit status %d, output %q\n%s", p, code, out, r.err.String())
 			}
 		}

@@ -109,7 +109,7 @@ func (d *Driver) Begin(ctx context.Context, e, oldest job.Epoch, writers []witne
 		return job.Stay{Notes: []string{d.Unprotected(err)}}, nil
 	}
 	d.used.Store(true)
-	d.changed = d.changed || a.Wrote
+	d.changed = d.changed || a.Wrote || len(a.Outside) > 0
 	if err == nil && d.begun == 0 {
 		d.begun = e
 	}
@@ -208,5 +208,5 @@ func (d *Driver) Wrote() bool { return d.wrote.Load() }
 
 // Undone reports whether the journal restores the file at path, so that nobody else has to.
 func (d *Driver) Undone(path string) bool {
-	return d.back.Load() && job.Within(path, *d.restored.Load())
+	return d.back.Load() && job.Within(path, *d.restored.Load()) && !job.Within(path, d.Files.Caches())
 }

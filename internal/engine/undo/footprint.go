@@ -13,7 +13,7 @@ import (
 // journal learns from it whether files stayed behind on the disk of a lost node. The zero value says nothing.
 type Footprint struct {
 	Dirs    []string `json:"dirs"`              // their identities
-	Changed bool     `json:"changed,omitempty"` // the job has changed something in them since it started
+	Changed bool     `json:"changed,omitempty"` // the job has made a change that their journals record
 }
 
 // Footprint describes the directories at the last Begin.
