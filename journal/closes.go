@@ -202,6 +202,12 @@ func (e *epoch) recordClose(id fileID, open func() map[fileID]string) {
 		e.unwatch(id)
 		return
 	}
+	// A writer that had the file open before the watch began may be a rank that a recovery has replaced.
+	if e.v.j.last != nil && w.others == 0 && (w.surplus || w.earlier && open()[id] != "") {
+		e.unwatch(id)
+		e.setAccess(id, access{state: accessUnknown})
+		return
+	}
 	stillOpen := w.others > 0 && open()[id] != ""
 	if stillOpen && err == nil && f.id == id && e.acceptAppended(w, f, open()[id]) {
 		w.open, w.surplus = 1, false

@@ -515,3 +515,22 @@ func TestLogOfTwoNodes(t *testing.T) {
 		same(t, tree{"log": want}, a.files())
 	}
 }
+
+// A replaced rank on the same machine closes its files when it is killed, maybe after the next checkpoint.
+func TestReplacedRankIsNoOutsider(t *testing.T) {
+	r := newWatchedRig(t)
+	replaced, err := os.OpenFile(r.path("log"), appendFlags, 0o644)
+	r.ok(err)
+	r.begin(1)
+	r.back(1, "first loss")
+	log := r.hold("log", appendFlags)
+	r.write(log, "1")
+	r.begin(2, r.writers()...)
+	r.ok(replaced.Close())
+	r.settle()
+	r.write(log, "2")
+	notes, err := r.resume(2, job.ConflictLeave)
+	if r.ok(err); len(notes) > 0 || r.files()["log"] != "1" {
+		t.Errorf("files %q, notes %q", r.files(), notes)
+	}
+}
