@@ -198,7 +198,7 @@ func (v *volume) settleOutside(f *outsideFile, store *aside.Store, restore func(
 	if note.Text == "" && copied != "" {
 		note = job.Notef(job.NoteInfo, "%s %s by somebody else", name, wasChanged)
 	}
-	if note.Text += copied; f.note.Kind == job.NoteFile || note.Text == "" {
+	if note.Text += copied; f.named() || note.Text == "" {
 		note = f.note
 	}
 	outcome = examineOutside(name)
@@ -242,7 +242,7 @@ func (f *outsideFile) rollBack(store *aside.Store, on job.OnConflict) job.Note {
 	case f.foreign || f.base.File.ID != "" && now.ID != f.base.File.ID:
 		return job.Notef(job.NoteFile, "%s is not rolled back, because somebody else writes to it, too: check it for what the job has written twice", name)
 	case f.inPlace || f.blind || now.Size < f.base.File.Size || strings.HasSuffix(name, "-wal"): // SQLite has an index of that log in another file
-		return stays("was changed")
+		return job.Note{Kind: job.NoteOverwritten, Text: stays("was changed").Text}
 	}
 	c := aside.Change{Path: name, Ranges: []aside.Range{{At: f.base.File.Size, End: now.Size}}, Do: func() error {
 		return f.edit(func(file *os.File) error { return file.Truncate(f.base.File.Size) })

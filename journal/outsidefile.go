@@ -69,7 +69,7 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		f.replace()
 		f.made = false
 	case opSettled:
-		if f.note.Kind != job.NoteFile {
+		if !f.named() {
 			f.note = ev.Note
 		}
 		if atEpoch { // a rollback to a later epoch has left what the job wrote before that
@@ -146,6 +146,11 @@ func (f *outsideFile) departure() string {
 		return "was removed"
 	}
 	return ""
+}
+
+// named reports whether an earlier rollback has left the file wrong.
+func (f *outsideFile) named() bool {
+	return f.note.Kind == job.NoteFile || f.note.Kind == job.NoteOverwritten
 }
 
 // counted reports whether the logs have every write of the job.

@@ -32,16 +32,6 @@ func (j *Journal) Start(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// ChangedSinceStart reports whether the file at path was written after Start. Both times are those of file
-// systems. It is false if one of them is not known.
-func ChangedSinceStart(c Config, path string) bool {
-	now, err := os.Stat(path)
-	return err == nil && slices.ContainsFunc(c.places(), func(place string) bool {
-		start, err := os.Stat(filepath.Join(place, epochName(0), whole))
-		return err == nil && now.ModTime().After(start.ModTime())
-	})
-}
-
 // keptStart is a link beside the epochs, from KeepStart until ReleaseStart.
 const keptStart = "keep-start"
 

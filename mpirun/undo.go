@@ -40,10 +40,14 @@ func (p Process) cover(o options, spec *job.Spec) (left []string, err error) {
 		dirs = append(dirs, dir)
 	}
 	work := []string{real(from(p.Dir, o.dir))} // a launcher of its own starts the programs there
+	home := real(getenv(p.Environ, "HOME"))
 	for _, prog := range spec.Programs() {
-		work = append(work, real(prog.Dir))
+		// That a launcher runs in the home directory is no reason to cover it.
+		if dir := real(prog.Dir); spec.Launcher == "" || job.SharedDir(dir, home) == "" {
+			work = append(work, dir)
+		}
 	}
-	scope, left := journal.Scope(work, dirs, real(getenv(p.Environ, "HOME")))
+	scope, left := journal.Scope(work, dirs, home)
 	spec.FilesDirs, spec.FilesExempt = scope.Dirs, append(spec.FilesExempt, scope.Exempt...)
 	if len(spec.FilesDirs) > 0 {
 		spec.FilesKey = cmp.Or(p.FilesKey, rand.Text())

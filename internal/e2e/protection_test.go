@@ -55,7 +55,8 @@ func TestWhatIsNotPromisedIsSaid(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), "gcc", "-o", watch, "testdata/watch.c").CombinedOutput(); err != nil {
 			t.Fatalf("gcc: %v\n%s", err, out)
 		}
-		first := c.talk("mpirun", "-n", "2", "-ppn", "1", "--ckpt-interval", "200ms", "watch", c.dir+"/results")
+		c.must("/bin/mkdir", "work")
+		first := c.talk("mpirun", "-wdir", "work", "-n", "2", "-ppn", "1", "--ckpt-interval", "200ms", "watch", c.dir+"/results")
 		clients := []*talker{first}
 		await := func(text string) {
 			t.Helper()
@@ -90,7 +91,7 @@ func TestWhatIsNotPromisedIsSaid(t *testing.T) {
 		for _, k := range clients {
 			err := k.cmd.Wait()
 			t.Logf("%v:\n%s", k.cmd.Args, k.said())
-			for _, text := range []string{"1 recovery", "results.0: it was overwritten", "with --files-dir DIR"} {
+			for _, text := range []string{"1 recovery", "results.0 was changed after the checkpoint", "with --files-dir DIR"} {
 				if k.cmd.ProcessState.ExitCode() != job.ExitInternal || strings.Count(k.said(), text) != 1 {
 					t.Errorf("%v ended with %v, want status 70, and once %q", k.cmd.Args, err, text)
 				}
