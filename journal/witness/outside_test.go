@@ -44,7 +44,7 @@ func TestChangesOutside(t *testing.T) {
 		a := spare.order(witness.Order{Op: witness.Back, Epoch: 1, Claim: attempt})
 		for name, c := range cases {
 			got, _ := os.ReadFile(filepath.Join(out, name, "f"))
-			named := slices.ContainsFunc(a.Findings, func(n job.Note) bool { return n.Kind == job.NoteFile && strings.Contains(n.Text, "/"+name+"/") })
+			named := slices.ContainsFunc(job.Findings(job.FilesUndo, a.Findings), func(n job.Note) bool { return strings.Contains(n.Text, "/"+name+"/") })
 			if string(got) != c.want || named != c.named {
 				t.Errorf("%s rollback, %s: %q, want %q; notes %q", attempt, name, got, c.want, a.Findings)
 			}
