@@ -55,7 +55,8 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		}
 	}
 	maps.DeleteFunc(files, func(name string, f *outsideFile) bool {
-		return f.base.Op == "" || job.Exempt(name, v.j.cfg.Exempt) || f.wrote && !f.blind && !f.held && v.notedSince(from, f.now.File.ID)
+		covered := len(f.atEpoch) == 0 && v.j.concerns(name) && !v.j.LogsOutside(name) // logged for the image of a later epoch
+		return f.base.Op == "" || covered || job.Exempt(name, v.j.cfg.Exempt) || f.wrote && !f.blind && !f.held && v.notedSince(from, f.now.File.ID)
 	})
 	stop, err := v.loadEvents(outsideStop)
 	for _, ev := range stop {

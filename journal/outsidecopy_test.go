@@ -95,3 +95,15 @@ func TestRewrittenOutside(t *testing.T) {
 		})
 	}
 }
+
+// A covered file that was first mapped at a later epoch is rolled back by the journal alone.
+func TestMappedAtALaterEpoch(t *testing.T) {
+	r := newRig(t)
+	r.create("table", "1")
+	r.begin(1)
+	want := snapshot(t, r.dir)
+	r.patch("table", "2")
+	r.begin(2, Writer{File: r.at("table").Name, Update: true, Map: true, Imaged: true})
+	r.patch("table", "33")
+	r.silently(1, "first", want)
+}
