@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -25,10 +26,10 @@ import (
 // watch starts the witness of file changes, from the first process in n on. The program also runs
 // without a witness; none then says why.
 //
-// Expected errors: statefile.ErrNewer.
+// Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
 func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config) (d *undo.Driver, none, err error) {
 	d = &undo.Driver{Files: files, Witness: n.Files}
-	if err = undo.Open(ctx, n.Files, files, false); errors.Is(err, witness.ErrNone) {
+	if err = undo.Open(ctx, n.Files, files, false); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
 		d.Witness = undo.Absent(err)
 		return d, err, nil
 	}

@@ -42,7 +42,7 @@ func WithScope(files, scope journal.Config) journal.Config {
 // Open starts the witness, before the first process of a pod. shared says that the job has other pods.
 //
 // Expected errors: witness.ErrNone with the reason, and the pod may run without a witness;
-// statefile.ErrNewer and context.DeadlineExceeded, and it must not run.
+// statefile.ErrNewer and those of a context, and it must not run.
 func Open(ctx context.Context, ask Witness, files journal.Config, shared bool) error {
 	if len(files.Dirs) == 0 {
 		return fmt.Errorf("%w: the job does not ask for it", witness.ErrNone)
@@ -50,7 +50,8 @@ func Open(ctx context.Context, ask Witness, files journal.Config, shared bool) e
 	_, err := ask(ctx, witness.Order{
 		Op: witness.Open, Dirs: files.Dirs, Key: files.Key, Exempt: files.Exempt, AsideLimit: files.AsideLimit, Shared: shared,
 	})
-	if err == nil || errors.Is(err, witness.ErrNone) || errors.Is(err, statefile.ErrNewer) || errors.Is(err, context.DeadlineExceeded) {
+	interrupted := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)
+	if err == nil || errors.Is(err, witness.ErrNone) || errors.Is(err, statefile.ErrNewer) || interrupted {
 		return err
 	}
 	return fmt.Errorf("%w: %w", witness.ErrNone, err)
