@@ -197,7 +197,7 @@ func (v *volume) addOutside(ev outsideEvent) {
 // file is not examined, as that would block. It is left to the engine, like one in a mount below a covered directory.
 func (j *Journal) holdOutside(w Writer, late bool) {
 	name := w.path()
-	late = late || j.concerns(name) && !w.Map && j.inOtherMount(w.File)
+	late = late || j.concerns(name) && !w.Map && j.inOtherMount(name) // w.File may be in another mount namespace
 	if !j.LogsOutside(name) && (!j.concerns(name) || !late && !w.Imaged) {
 		return
 	}
