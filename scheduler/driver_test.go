@@ -140,8 +140,9 @@ func TestOverTCP(t *testing.T) {
 	case l := <-led:
 		sub, stop := context.WithTimeout(ctx, 20*time.Second)
 		defer stop()
-		res, err := l.Apply(sub, Command{Join: &Join{Node: "n1", Addr: "127.0.0.1", Boot: 1}})
-		if err != nil || res.State.Nodes["n1"].Boot != 1 {
+		// Not a voter: the leader would change its address to the standard port, on which none of these listens.
+		res, err := l.Apply(sub, Command{Join: &Join{Node: "n4", Addr: "127.0.0.1", Boot: 1}})
+		if err != nil || res.State.Nodes["n4"].Boot != 1 {
 			t.Errorf("%+v, %v", res, err)
 		}
 	case <-time.After(time.Minute):
