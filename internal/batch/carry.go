@@ -29,6 +29,7 @@ type Config struct {
 	Program  job.Program   // with Argv, Env and Dir
 	Stdio    Stdio         // of the script
 	Outputs  []Output      // of the script, where they are known better than by the System
+	Caller   int           // pid of the command in the script, if that is another process
 	Interval time.Duration // between checkpoints
 	Margin   time.Duration // the last one begins that long before the end of the run; 0: as measured
 	Signals  <-chan os.Signal
@@ -234,7 +235,7 @@ func (c *carrier) tell(format string, args ...any) {
 // openStreams opens the streams, and reports what that did to the output of others.
 func (c *carrier) openStreams(ctx context.Context, from *Mark, writes bool) error {
 	err := c.streams.open(ctx, c.step, c.Stdio, from, writes)
-	if len(c.step.notes) > 0 {
+	if len(c.step.notes) > 0 || len(c.step.Record.ReaderLogs) > 0 {
 		c.report(c.step.notes)
 		_ = c.step.Save() //nolint:errcheck // they are printed, and count in this run
 	}
@@ -324,6 +325,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	if err := c.openStreams(ctx, nil, true); err != nil {
 		return err
 	}
+	c.resumeAppended(&earlier, afresh)
 	doubled := c.streams.doubled(&earlier, false)
 	if afresh {
 		c.Say(fmt.Sprintf("starting afresh, as %v", c.conflict)) // after the log was truncated
@@ -374,6 +376,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	around := c.around()
 	around.Printed = mark.Printed
 	around.Exact = mark.Last && !slices.ContainsFunc(c.step.Record.Runs, func(r Run) bool { return r.From >= e })
+	c.resumeAppended(&mark, around.Exact)
 	doubled := c.streams.doubled(&mark, around.Exact)
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {
 		c.streams.drop()
@@ -383,8 +386,12 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 		return c.elsewhere(ctx, err)
 	}
 	c.earlier = mark.Ran
-	c.tell("run %d, on %s: goes on from checkpoint %d, taken on %s after %s (%s)",
-		len(c.step.Record.Runs)+1, nodeName(), e, mark.Node, short(mark.Ran), job.SizeText(mark.Bytes))
+	again := ""
+	if c.streams.replays {
+		again = "; the reader of its pipe gets all output again"
+	}
+	c.tell("run %d, on %s: goes on from checkpoint %d, taken on %s after %s (%s)%s",
+		len(c.step.Record.Runs)+1, nodeName(), e, mark.Node, short(mark.Ran), job.SizeText(mark.Bytes), again)
 	c.report(doubled)
 	c.report(notes)
 	return nil

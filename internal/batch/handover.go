@@ -25,6 +25,7 @@ import (
 // message is what goes through the socket.
 type message struct {
 	Outputs []Output    `json:"outputs,omitempty"` // of the script; with the streams
+	Caller  int         `json:"caller,omitempty"`  // pid of the command; with the streams
 	Signal  unix.Signal `json:"signal,omitempty"`  // for the program
 	Result  *Result     `json:"result,omitempty"`  // of the program
 }
@@ -151,7 +152,7 @@ func give(c *net.UnixConn, own Stdio, outputs []Output) error {
 	if int(cred.Uid) != os.Geteuid() {
 		return fmt.Errorf("uid %d: %w", cred.Uid, unix.EPERM)
 	}
-	b, err := json.Marshal(message{Outputs: outputs})
+	b, err := json.Marshal(message{Outputs: outputs, Caller: os.Getpid()})
 	if err != nil {
 		return err
 	}
@@ -163,6 +164,7 @@ func give(c *net.UnixConn, own Stdio, outputs []Output) error {
 type Link struct {
 	Stdio   Stdio
 	Outputs []Output
+	Caller  int // as in Config
 
 	c *net.UnixConn
 }
@@ -212,7 +214,7 @@ func (l *Link) receive(ctx context.Context) error {
 	if err := json.Unmarshal(buf[:n], &m); err != nil {
 		return err
 	}
-	l.Outputs = m.Outputs
+	l.Outputs, l.Caller = m.Outputs, m.Caller
 	msgs, err := unix.ParseSocketControlMessage(oob[:on])
 	if err != nil || len(msgs) != 1 {
 		return errors.Join(unix.EBADF, err)

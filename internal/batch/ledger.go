@@ -114,6 +114,8 @@ type Record struct {
 	Findings []job.Note `json:"findings,omitempty"` // of all its restarts, for job.Verdict
 	Aside    []string   `json:"aside,omitempty"`    // stores of data that was set aside; they outlive Files
 
+	ReaderLogs map[string]ReaderLog `json:"reader_logs,omitempty"` // by "FD:PATH"
+
 	StartFiles []job.StartFile `json:"start_files,omitempty"` // its code and inputs when it started
 	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input
 	DirID      string          `json:"dir_id,omitempty"`      // identifies Program.Dir under any name

@@ -27,9 +27,9 @@ func TestAppendedOutputIsAFinding(t *testing.T) {
 	}
 }
 
-// A run ends before its first checkpoint, and has appended to a file.
+// A run ends before its first checkpoint, and has appended to a file, alone or not.
 func TestAppendedOutputWithoutACheckpoint(t *testing.T) {
-	for added, want := range map[string]int{"": 0, "step 1\n": job.ExitInternal} {
+	for added, want := range map[string]int{"": 0, "other\n": job.ExitInternal} {
 		j := newLogged(t, false)
 		j.run(os.O_APPEND)
 		say(t, j.out, "yesterday\n")
@@ -40,7 +40,9 @@ func TestAppendedOutputWithoutACheckpoint(t *testing.T) {
 			return c
 		}
 		first := start()
-		say(t, j.out, added)
+		say(t, j.out, "step 1\n")
+		j.appendAsOther(added)
+		first.streams.drop()
 		j.run(os.O_APPEND, first)
 		if got := start().verdict(0).ExitStatus(); got != want {
 			t.Errorf("%q: exit status %d, want %d", added, got, want)

@@ -103,16 +103,10 @@ func (d *described) Job(context.Context) (Job, error) {
 
 // outputsOf returns the files that process pid has as standard output and error.
 func outputsOf(pid int) (out []Output) {
-	for _, fd := range []string{"1", "2"} {
-		dir := "/proc/" + strconv.Itoa(pid)
-		path, err := os.Readlink(dir + "/fd/" + fd)
-		info, ierr := os.ReadFile(dir + "/fdinfo/" + fd)
-		if err != nil || ierr != nil {
-			continue // it has ended, or closed it
+	for fd := 1; fd <= 2; fd++ {
+		if path := target(pid, fd); path != "" { // else it has ended, or closed it
+			out = append(out, Output{path, openFlags(pid, fd)&unix.O_APPEND != 0})
 		}
-		_, flags, _ := strings.Cut(string(info), "flags:")
-		n, err := strconv.ParseInt(strings.Fields(flags + " x")[0], 8, 64)
-		out = append(out, Output{path, err == nil && n&unix.O_APPEND != 0})
 	}
 	return out
 }

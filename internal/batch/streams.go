@@ -25,12 +25,14 @@ type streams struct {
 	own     Stdio
 	step    *Step
 	again   bool           // everything is given again in every run
+	replays bool           // a pipe gets output of an earlier run
 	files   []file         // that are put back, each once; number is 0 where only the script writes
 	spools  map[int]*spool // by number, each once
 	input   *os.File       // a pipe at standard input; nil for anything else
 	refill  sync.WaitGroup // ends when the script has written all of its own pipe again
 
 	inputFile *InputFile // at the last checkpoint
+	unwatch   []func()   // each stops an appendWatch
 }
 
 // open makes the streams as they were at from, nil for the start of the program.
@@ -56,6 +58,11 @@ func (t *streams) open(ctx context.Context, step *Step, own Stdio, from *Mark, w
 	}
 	if err := t.openScripts(ctx, from, writes); err != nil {
 		return err
+	}
+	for i, path := range through {
+		if path != "" {
+			t.rewindReaders(i, path)
+		}
 	}
 	for i, path := range through { // only now: their readers write to what was put back
 		if path != "" {
@@ -86,6 +93,7 @@ func (t *streams) openOutput(ctx context.Context, i int, from *Mark, writes bool
 		return "", err
 	}
 	f.number, f.copy = i, filepath.Join(t.step.Dir, fmt.Sprintf("output.%d", i))
+	t.replays = t.replays || isPipe(st) && from != nil && from.Pipes[i] > 0
 	if isPipe(st) || ok && t.again && f.owner != others {
 		if ok && f.owner == ofScript {
 			err = t.step.begin(ctx, f, from, true, writes)
@@ -306,6 +314,7 @@ func (t *streams) drain() error {
 		err = errors.Join(err, s.drain())
 	}
 	t.refill.Wait()
+	t.stopWatches()
 	return err
 }
 
@@ -313,5 +322,12 @@ func (t *streams) drain() error {
 func (t *streams) drop() {
 	for _, s := range t.spools {
 		s.drop()
+	}
+	t.stopWatches()
+}
+
+func (t *streams) stopWatches() {
+	for _, stop := range t.unwatch {
+		stop()
 	}
 }

@@ -114,19 +114,40 @@ func (s *Step) restore(f file, copied string, to int64, whole bool) error {
 	case size > to && !onlyKnown(f.path, to, size, firstLines(copied, known)):
 		change.Writer, change.Ranges = aside.Unknown, []aside.Range{{At: to, End: size}}
 	}
-	key := sha256.Sum256([]byte(s.Dir))
-	store := aside.Store{Dir: filepath.Join(filepath.Dir(f.path), aside.Prefix+hex.EncodeToString(key[:8])), Limit: s.Record.Files.AsideLimit}
-	out, err := store.Apply(change)
-	switch {
-	case out.Unkept != nil:
+	out, err := s.apply(change)
+	if out.Unkept != nil {
 		s.notes = append(s.notes, job.Notef(job.NoteInfo, "%s: lines were discarded without a copy: %v", f.path, out.Unkept))
-	case out.Item != nil:
-		s.notes = append(s.notes, job.Notef(job.NoteInfo, "%s: discarded lines were set aside in %s", f.path, out.Item.File))
+	}
+	return err
+}
+
+// truncate cuts a file that others may append to from size to a length, and reports whether it did. Bytes
+// of an unknown writer are cut only if they could be set aside.
+func (s *Step) truncate(path string, size, to int64, by aside.Writer) bool {
+	change := aside.Change{Path: path, Writer: by, Ranges: []aside.Range{{At: to, End: size}}, Do: func() error { return nil }}
+	if out, err := s.apply(change); err != nil || out.Unkept != nil {
+		return false
+	}
+	if st, err := os.Stat(path); err != nil || st.Size() != size {
+		return false
+	}
+	change.Writer, change.Do = aside.Job, func() error { return os.Truncate(path, to) }
+	_, err := s.apply(change)
+	return err == nil
+}
+
+// apply makes a change to an output, and notes what it has set aside.
+func (s *Step) apply(change aside.Change) (aside.Outcome, error) {
+	key := sha256.Sum256([]byte(s.Dir))
+	store := aside.Store{Dir: filepath.Join(filepath.Dir(change.Path), aside.Prefix+hex.EncodeToString(key[:8])), Limit: s.Record.Files.AsideLimit}
+	out, err := store.Apply(change)
+	if out.Item != nil {
+		s.notes = append(s.notes, job.Notef(job.NoteInfo, "%s: discarded lines were set aside in %s", change.Path, out.Item.File))
 		if !slices.Contains(s.Record.Aside, store.Dir) {
 			s.Record.Aside = append(s.Record.Aside, store.Dir)
 		}
 	}
-	return err
+	return out, err
 }
 
 // firstLines returns the lines in the first n bytes of a file, up to a megabyte of them.

@@ -46,7 +46,9 @@ func (j *logged) claim(name string) *carrier {
 	null, err2 := os.Open(os.DevNull)
 	formattest.Must(j.t, err, err2)
 	j.t.Cleanup(func() { formattest.Must(j.t, s.Close(), null.Close()) })
-	return &carrier{step: s, Config: Config{Engine: &actor{}, Stdio: Stdio{null, j.out, j.out}, Say: nobody}}
+	c := &carrier{step: s, Config: Config{Engine: &actor{}, Stdio: Stdio{null, j.out, j.out}, Say: nobody}}
+	j.t.Cleanup(c.streams.stopWatches)
+	return c
 }
 
 func (j *logged) call(name string, from *Mark) *carrier {

@@ -1,0 +1,104 @@
+package batch
+
+import (
+	"io"
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/job"
+)
+
+// appendAsOther appends text through a descriptor of its own, and returns that.
+func (j *logged) appendAsOther(text string) *os.File {
+	f, err := os.OpenFile(j.path, os.O_WRONLY|os.O_APPEND, 0)
+	formattest.Must(j.t, err)
+	j.t.Cleanup(func() { _ = f.Close() })
+	say(j.t, f, text)
+	return f
+}
+
+func TestAppendedOutputIsRolledBack(t *testing.T) {
+	for when, stays := range map[string]string{
+		"never": "", "between": "other\n2\n", "last": "2\nother\n", "after the run": "2\nother\n",
+		"same offset": "other\n2\n", "no room aside": "2\n",
+	} {
+		t.Run(when, func(t *testing.T) {
+			j := newLogged(t, false)
+			j.run(os.O_APPEND)
+			j.appendAsOther("old\n")
+			a := j.call("a", nil)
+			a.resumeAppended(&Mark{}, false)
+			at := j.mark(a, "1\n")
+			switch when {
+			case "between":
+				formattest.Must(t, j.appendAsOther("other\n").Close())
+			case "same offset":
+				b := j.call("b", nil)
+				say(t, j.out, "other\n")
+				b.resumeAppended(&Mark{}, false)
+				b.streams.drop()
+			case "no room aside":
+				a.step.Record.Files.AsideLimit = 1
+			}
+			if say(t, j.out, "2\n"); when == "last" {
+				j.appendAsOther("other\n")
+			}
+			if a.streams.drop(); when == "after the run" {
+				j.appendAsOther("other\n")
+			}
+			j.run(os.O_APPEND, a)
+			a = j.claim("a")
+			a.step.Record.Marks = map[job.Epoch]Mark{1: *at}
+			formattest.Must(t, a.restart(t.Context(), 1))
+			setAside, status := "2\n", 0
+			if stays != "" {
+				setAside, status = "", job.ExitInternal
+			}
+			if j.want("old\n1\n"+stays, setAside); a.verdict(0).ExitStatus() != status {
+				t.Errorf("findings: %v", a.step.Record.Findings)
+			}
+		})
+	}
+}
+
+// piped is a call whose program prints text into "| cat >> FILE".
+func (j *logged) piped(name string, from *Mark, text string) (*carrier, *Mark) {
+	r, w, err := os.Pipe()
+	formattest.Must(j.t, err)
+	cat := exec.CommandContext(j.t.Context(), "cat")
+	cat.Stdin, cat.Stdout = r, j.out
+	c := j.claim(name)
+	c.Stdio[1], c.Stdio[2] = w, w
+	formattest.Must(j.t, cat.Start(), r.Close(), c.openStreams(j.t.Context(), from, true))
+	_, err = io.WriteString(c.streams.program[1], text)
+	var m Mark
+	formattest.Must(j.t, err, c.streams.started(), c.streams.drain(), c.streams.ended(&m), w.Close(), cat.Wait())
+	return c, &m
+}
+
+func TestReaderThatAppends(t *testing.T) {
+	for _, c := range []struct {
+		added, later, want, setAside string
+		status                       int
+	}{
+		{want: "old\n1\n"},
+		{added: "lam: stored\n", want: "old\n1\n"},
+		{later: "b\n", want: "old\n1\nb\n", setAside: "1\nb\n"},
+		{added: "other\n", want: "old\n1\nother\n1\n", status: job.ExitInternal},
+	} {
+		j := newLogged(t, false)
+		j.run(os.O_APPEND)
+		say(t, j.out, "old\n")
+		a, ofA := j.piped("a", nil, "1\n")
+		b, ofB := j.piped("b", nil, c.later)
+		say(t, j.out, c.added)
+		j.run(os.O_APPEND, a, b)
+		a, _ = j.piped("a", ofA, "")
+		j.piped("b", ofB, "")
+		if j.want(c.want, c.setAside); a.verdict(0).ExitStatus() != c.status {
+			t.Errorf("%+v: findings: %v", c, a.step.Record.Findings)
+		}
+	}
+}
