@@ -152,13 +152,22 @@ func TestHeldLineAppearsSoon(t *testing.T) {
 	})
 }
 
+func TestPositionDuringAReplayOfStderr(t *testing.T) {
+	r := newReader(false)
+	r.replay.merged = true
+	r.take(t, job.Output{FD: 2, Data: []byte("a\nb\n")}, job.Output{FD: 2, Data: []byte("b\n")})
+	if repeats, err := r.replay.unsettled.lower(control.Cursor{}); err != nil || repeats != [3]bool{2: true} {
+		t.Errorf("%v, %v", repeats, err)
+	}
+}
+
 // A checkpoint of a batch job waits for a replay, but not for ever.
 func TestPositionDuringAReplay(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		r, at := newReader(false), control.Cursor{{FD: 1}: 4}
 		r.replay.merged = true
 		r.take(t, frame(0, 0, "a\nb\n"), frame(0, 0, "b\na\n"))
-		if repeats, err := r.replay.unsettled.lower(at); err != nil || repeats || at.String() != "0.1:4" {
+		if repeats, err := r.replay.unsettled.lower(at); err != nil || repeats[1] || at.String() != "0.1:4" {
 			t.Errorf("caught up: %v, %v", at, err)
 		}
 		r.take(t, job.Output{FD: 1, Offset: 2, Gen: 2})
@@ -166,7 +175,7 @@ func TestPositionDuringAReplay(t *testing.T) {
 			t.Errorf("rolled back: %v", err)
 		}
 		time.Sleep(settleWait)
-		if repeats, err := r.replay.unsettled.lower(at); err != nil || !repeats || at.String() != "0.1:2" {
+		if repeats, err := r.replay.unsettled.lower(at); err != nil || !repeats[1] || at.String() != "0.1:2" {
 			t.Errorf("later: %v, %v", at, err)
 		}
 	})

@@ -45,19 +45,19 @@ func (u *unsettled) set(name control.Stream, is bool, printed int64) {
 }
 
 // lower moves positions back so that a client that starts there loses no line. Standard error is not
-// waited for: it has the complaints about the lost node, which do not come again. repeats says that
-// such a client may print lines of standard output a second time.
+// waited for: it has the complaints about the lost node, which do not come again. repeats says, by
+// descriptor, that such a client may print lines a second time.
 //
 // Expected errors: errReplaying.
-func (u *unsettled) lower(c control.Cursor) (repeats bool, err error) {
+func (u *unsettled) lower(c control.Cursor) (repeats [3]bool, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for name, s := range u.streams {
 		if name.FD == 1 && time.Since(s.since) < settleWait {
-			return false, errReplaying
+			return [3]bool{}, errReplaying
 		}
 		c[name] = min(c[name], s.printed)
-		repeats = repeats || name.FD == 1
+		repeats[name.FD] = true
 	}
 	return repeats, nil
 }

@@ -25,7 +25,7 @@ type Watched struct {
 	out *replay
 
 	inputIn job.Incarnation // in which the last Hold found the input complete; 0: for good
-	repeats bool            // see Repeats
+	repeats [3]bool         // see Repeats
 }
 
 // errInput says that what a job has read could not be given again.
@@ -72,7 +72,11 @@ func (w *Watched) Hold() (printed control.Cursor, release func(drop bool), err e
 
 // Repeats reports whether the last Hold came during a replay, so that a client that starts at its
 // positions may print lines of standard output a second time.
-func (w *Watched) Repeats() bool { return w.repeats }
+func (w *Watched) Repeats() bool { return w.repeats[1] }
+
+// RepeatsStderr is Repeats for standard error. It is also true if the lines that are still to be
+// repeated are complaints about a lost node, which never come again.
+func (w *Watched) RepeatsStderr() bool { return w.repeats[2] }
 
 // CheckInput refuses a checkpoint that was taken after the last Hold, if the job has started again in
 // incarnation inc and may not have had all its input again by then.

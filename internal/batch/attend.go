@@ -222,7 +222,8 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 			m.Temp = true
 			return nil
 		},
-		Repeats: func() { m.Repeats = true },
+		Repeats:       func() { m.Repeats = true },
+		RepeatsStderr: func() { m.RepeatsStderr = true },
 		Written: func(e job.Epoch, bytes int64) error {
 			m.Bytes, m.InputFile = bytes, c.streams.identifyInput(ctx)
 			if c.step.Record.Marks == nil {

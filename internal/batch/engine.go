@@ -91,6 +91,8 @@ type Hooks struct {
 	Standing func(printed string) error
 	// Repeats is called after Standing if some of the output beyond printed has reached them, too.
 	Repeats func()
+	// RepeatsStderr is the same for standard error, where it is only a possibility.
+	RepeatsStderr func()
 	// Written is called when an image is durable. The image counts once Written has
 	// returned without an error.
 	Written func(e job.Epoch, bytes int64) error

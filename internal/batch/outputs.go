@@ -44,7 +44,8 @@ type Mark struct {
 	Printed string           `json:"printed,omitempty"` // see Hooks.Standing
 	Repeats bool             `json:"repeats,omitempty"` // see Hooks.Repeats
 
-	InputFile *InputFile `json:"input_file,omitempty"` // the file that At is in
+	RepeatsStderr bool       `json:"repeats_stderr,omitempty"` // see Hooks.RepeatsStderr
+	InputFile     *InputFile `json:"input_file,omitempty"`     // the file that At is in
 }
 
 // length returns where an output was, 0 when that is not known.

@@ -65,3 +65,11 @@ func TestRepeatedStandardErrorIsAFinding(t *testing.T) {
 		t.Errorf("exit status %d", got)
 	}
 }
+
+// After most recoveries a launcher's complaints are all that is outstanding, so this is no finding.
+func TestReplayOfStandardErrorIsReported(t *testing.T) {
+	notes := new(streams).doubled(&Mark{RepeatsStderr: true}, true)
+	if len(notes) != 1 || job.Verdict(0, job.FilesUndo, notes) != 0 {
+		t.Errorf("%v", notes)
+	}
+}

@@ -255,6 +255,9 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if w.Repeats() {
 		h.Repeats()
 	}
+	if w.RepeatsStderr() {
+		h.RepeatsStderr()
+	}
 	store := r.client.VacateTo
 	if !last {
 		release(false)
