@@ -102,6 +102,7 @@ func (r *replay) takeOver(path string) (control.Cursor, error) {
 	if err != nil {
 		return nil, fmt.Errorf("record of printed output: %w; `lam attach --from-start` does without it", err)
 	}
+	r.handed = true
 	if !h.Ended { // output from before the checkpoint may not have been read
 		for name := range r.streams {
 			printed[name] = 0
@@ -117,7 +118,11 @@ func (r *replay) takeOver(path string) (control.Cursor, error) {
 		if s.file && !h.Ended {
 			s.Next, printed[name] = o.Printed, o.Printed
 		}
-		if s.file || h.Ended && s.Skip > max(o.State.Next, o.State.Reached, o.Printed) { // a client elsewhere has got further
+		if s.file {
+			continue
+		}
+		if h.Ended && s.Skip > max(o.State.Next, o.State.Reached, o.Printed) { // a client elsewhere has got further
+			r.handed = false
 			continue
 		}
 		o.State.rank, o.State.to = s.rank, s.to

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -123,6 +124,7 @@ func Restarted(d paths.Dirs, id job.ID, at control.Cursor) { RestartedUnread(d, 
 func RestartedUnread(d paths.Dirs, id job.ID, at, unread control.Cursor) {
 	p := openPositions(d, id)
 	if !p.found {
+		p.setGuessed(true)
 		for s, offset := range at {
 			p.reached(s.FD)(s.Rank, offset-unread[s])
 		}
@@ -134,6 +136,51 @@ func RestartedUnread(d paths.Dirs, id job.ID, at, unread control.Cursor) {
 		p.start(stopped)
 	}
 	p.close(false)
+}
+
+// setGuessed records whether the positions are those of a checkpoint rather than of a client, and returns
+// what was recorded before. The sign is a first ring that is sealed and empty.
+func (p *positions) setGuessed(is bool) (was bool) {
+	g := p.ring(control.Stream{FD: 1})
+	if g.to == 0 {
+		was, g.sealed = g.sealed, is
+		g.save()
+	}
+	return was
+}
+
+// Renumbered passes the record of a client that was killed on to job id, if that is the same job under a
+// new number. It is called before RestartedUnread, with the same positions. key returns
+// control.JobDetail.Key, or "" if that is not known.
+func Renumbered(d paths.Dirs, id job.ID, at, unread control.Cursor, key func(job.ID) string) {
+	if _, err := os.Lstat(positionsPath(d, id)); err == nil {
+		return
+	}
+	entries, _ := os.ReadDir(d.Clients()) // see openPositions
+	own, former := sync.OnceValue(func() string { return key(id) }), job.ID(0)
+	for _, e := range entries {
+		other, err := job.ParseID(strings.TrimSuffix(e.Name(), ".pos"))
+		if err != nil || other < former {
+			continue
+		}
+		if prints, _ := statefile.IsLocked(positionsPath(d, other)); !prints && own() != "" && key(other) == own() {
+			former = other
+		}
+	}
+	if former == 0 {
+		return
+	}
+	p := openPositions(d, former)
+	defer p.close(false)
+	stopped, err := p.load()
+	for s, offset := range at {
+		if max(stopped[s], p.ring(s).to) < offset-unread[s] { // a client elsewhere has got further
+			return
+		}
+	}
+	if err == nil && p.file != nil {
+		_ = os.Rename(p.path, positionsPath(d, id)) // else the next client says that it has no record
+	}
 }
 
 // reached returns the function that records positions of descriptor fd.

@@ -81,7 +81,7 @@ func (g *ring) put(offset int64, text []byte) {
 // lowers the position.
 func (g *ring) seal(printed int64) {
 	if !g.sealed && g.to > 0 {
-		g.to, g.sealed = min(g.to, printed), true
+		g.to, g.sealed = min(g.to, printed), printed > 0 // see setGuessed
 		g.save()
 	}
 }

@@ -37,6 +37,7 @@ type replay struct {
 
 	rings   func(control.Stream) *ring // may be nil
 	resumed bool                       // the rings have what the client before has printed
+	handed  bool                       // the client before has left a handover
 
 	unsettled unsettled
 }

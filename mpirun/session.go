@@ -241,6 +241,9 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 			}
 			pos.start(c)
 		}
+		if pos.setGuessed(false) && !out.handed && s.key != "" {
+			s.note(fmt.Sprintf("there is no record here of what job %v printed after its checkpoint; any such lines are printed again", s.id))
+		}
 	}
 	return out, finish, nil
 }

@@ -100,6 +100,7 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 			if err != nil {
 				return err
 			}
+			mpirun.Renumbered(dirs, is.Job, printed, unread, func(id job.ID) string { return a.keyOf(cmd.Context(), id) })
 			mpirun.RestartedUnread(dirs, is.Job, printed, unread)
 			switch {
 			case attach:
@@ -114,6 +115,16 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 	cmd.Flags().StringVar(&noSpare, "no-spare", "", "as of mpirun, from now on: `wait`, share or abort; with share, fewer nodes than before are enough")
 	fileflags.Choice(cmd.Flags(), &on)
 	return cmd
+}
+
+// keyOf returns the key of a job's submission, or "" if that is not known.
+func (a *App) keyOf(ctx context.Context, id job.ID) string {
+	c, err := a.Client()
+	if err != nil {
+		return ""
+	}
+	is, _ := c.Job(ctx, id) //nolint:errcheck // the key is empty then
+	return is.Key
 }
 
 // restart starts a job that is named by number, or by the directory of its checkpoints.

@@ -193,8 +193,39 @@ func TestOutputOverNewClusters(t *testing.T) {
 		third := restart()
 		c.must("/bin/touch", "gate2")
 		third.endsWith(0)
+		if !strings.Contains(second.err.String(), "no record") || strings.Contains(third.err.String(), "no record") {
+			t.Errorf("only the second client lacks a record:\n%s%s", second.err.String(), third.err.String())
+		}
 		if got := first.out.String() + second.out.String() + third.out.String(); got != "1\n2\nend\n" {
 			t.Errorf("%q", got)
+		}
+	})
+}
+
+// mpirun prints a line after the checkpoint and is killed. The job restarts under a new number.
+func TestOutputUnderANewNumber(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 1, 0)
+		stored := filepath.Join(c.dir, "stored")
+		first := c.start(patience, "--ckpt-interval", "1h", "sh", "-c",
+			"for i in 1 2; do echo $i; until [ -e gate$i ]; do sleep 0.05; done; done; echo end >&2; until [ -e gate3 ]; do sleep 0.05; done; echo 3")
+		c.await(patience, "the first line", func() bool { return first.out.String() != "" })
+		c.await(patience, "a checkpoint", func() bool { return c.command(patience, "lam", "checkpoint", "1", "--to", stored).Run() == nil })
+		c.must("/bin/touch", "gate1")
+		c.await(patience, "the second line", func() bool { return first.out.String() == "1\n2\n" })
+		c.must("/bin/touch", "gate2")
+		c.await(patience, "the frame after that line was recorded", func() bool { return strings.Contains(first.err.String(), "end\n") })
+		if err := first.cmd.Process.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		first.wait()
+		c.must("lam", "vacate", "1")
+		next := c.startCommand(patience, "lam", "restart", "--attach", stored)
+		c.must("/bin/touch", "gate3")
+		if got := next.endsWith(0); got != "3\n" || strings.Contains(next.err.String(), "no record") {
+			t.Errorf("%q\n%s", got, next.err.String())
 		}
 	})
 }
