@@ -13,7 +13,7 @@ type closing struct {
 	left  int           // pods whose end is not known yet
 	at    time.Duration // the job is not retired before this time
 	asked bool
-	empty []job.PodIndex // pods that a restart has started and not restored: their output would never end
+	empty []job.PodIndex // pods without running ranks, as after a refused restore: their output would never end
 }
 
 func (k *closing) next(d *deadline) {
@@ -36,6 +36,9 @@ func (c *conductor) end(rec *recovery) {
 	c.closing = closing{at: c.l.now}
 	if rec != nil && rec.withoutRanks() {
 		c.closing.empty = rec.r.LostPods()
+	}
+	if rec != nil && rec.refused { // the survivors are frozen, and a restart prints their backlog
+		c.closing.empty = c.pods()
 	}
 	if c.adopted { // former builds are not known
 		c.closing.at = max(c.l.now, c.l.guard.over(c.l.guard.former))

@@ -36,6 +36,7 @@ type recovery struct {
 	left     int            // pods that are not whole yet
 	whole    time.Duration  // when all were
 	released bool           // the release was sent
+	refused  bool           // a pod cannot be restored, as its inputs have changed
 	ms       map[string]float64
 	notes    []job.Note // of the pods
 }
@@ -291,6 +292,10 @@ func (c *conductor) restore(p job.PodIndex) {
 			c.podWhole("restore", begun, reply(d))
 		case f.Exit == job.ExitConflict && r.r.Epoch == 0:
 			c.finish(scheduler.End{Code: f.Exit, Reason: "not started again after a loss before its first checkpoint (run it again to use the new files): " + f.Text})
+		case f.Exit == job.ExitConflict:
+			r.refused = true
+			c.finish(scheduler.End{Code: f.Exit, Keep: true, Reason: fmt.Sprintf(
+				"not resumed from epoch %d (put the old files back and run `lam restart %v`, or add --keep-changed): %s: %s", r.r.Epoch, c.id, c.podText(p), f.Text)})
 		default:
 			c.lose(p, true, "restore", f)
 		}
