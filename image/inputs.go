@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 )
@@ -83,17 +84,32 @@ func (w *Writer) BaseInputs() []Input {
 	return w.base.manifest.Inputs
 }
 
-// VerifyInputs is Verify for the copies of inputs alone.
+// BaseExecutes reports whether object id of the base is the deleted executable exe, whose pages
+// PageWriter.Keep can then reuse.
+func (w *Writer) BaseExecutes(id int, exe *MappedFile) bool {
+	return w.base != nil && slices.ContainsFunc(w.base.manifest.Processes, func(p Process) bool { return p.ExeObject == id && p.Exe == *exe })
+}
+
+// VerifyInputs is Verify for the copies of inputs and of deleted executables alone.
 //
 // Expected errors: as CopyInput.
 func (r *Reader) VerifyInputs(ctx context.Context) error {
-	pages, err := r.partNamed(inputsPart(r.manifest.Identity).name())
-	if err != nil {
-		return err
+	copies := map[string]bool{inputsPart(r.manifest.Identity).name(): true}
+	for i := range r.manifest.Processes {
+		copies[ObjectFile(r.manifest.Processes[i].ExeObject, r.manifest.Epoch)] = true
 	}
-	for _, f := range pages.files {
-		if err := f.verify(ctx, 1); err != nil {
+	for name := range r.manifest.Files {
+		if !copies[name] {
+			continue
+		}
+		pages, err := r.partNamed(name)
+		if err != nil {
 			return err
+		}
+		for _, f := range pages.files {
+			if err := f.verify(ctx, 1); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -66,7 +66,7 @@ func (p *inputPlan) harmless(cfg *Config, in *image.Input, what change) bool {
 	case in.Private:
 	case in.Writable: // the file policy decides about what the job has added to a copy
 		return what == unchanged || what == extended && in.Copy == 0 || cfg.Files == job.FilesSeek || cfg.Files == job.FilesVerify
-	case what == modified: // beside the running job, which would have seen that without a recovery, too
+	case what == modified: // the running job would have seen that, too; pause.Pod.EditedInputs judges it
 		return cfg.OnConflict == job.ConflictLeave || cfg.Files == job.FilesSeek
 	}
 	return what == unchanged

@@ -86,7 +86,7 @@ func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (priv
 		if process.IsSegment(m.Path) && !privateIPC(p.pid) {
 			obs.add(p, "mapping %x-%x %s: System V shared memory outside of an IPC namespace of its own is not supported", m.Start, m.End, m.Path)
 		}
-		if v.Gone != nil && files.writes(m, maps) {
+		if v.Gone != nil && (files.writes(m, maps) || mapsExecuted(p.pid, m)) {
 			v.Kind = image.MapPrivate // see viewObjects
 		} else if v.Gone != nil {
 			p.orphaned = append(p.orphaned, readable(p.frozen, m.Range))

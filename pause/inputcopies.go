@@ -24,7 +24,7 @@ const (
 )
 
 // chooseCopies returns the inputs whose contents the image keeps: programs first, then in the order of list.
-// A file that is open for writing is an input only if it is older than started.
+// A file that is open for writing is an input only if its contents are older than started.
 func chooseCopies(list []*inputFile, started time.Time, tight bool) (kept []*inputFile) {
 	code, data := int64(allCode), int64(allData)
 	if tight {
@@ -39,7 +39,7 @@ func chooseCopies(list []*inputFile, started time.Time, tight bool) (kept []*inp
 			switch {
 			case in.program != programs, !in.users, in.Sum == 0, in.volatile:
 			case in.Size > *left, !in.Code && in.Size > largestData:
-			case in.Writable && (in.Size == 0 || !time.Unix(0, in.Written).Before(started)):
+			case in.Writable && (in.Size == 0 || !time.Unix(0, in.since).Before(started)):
 			default:
 				*left -= in.Size
 				kept = append(kept, in)
@@ -96,6 +96,11 @@ func epochWithCopies(ctx context.Context, dir *image.JobDir, id image.Identity) 
 	for i := range m.Inputs {
 		if m.Inputs[i].Copy != 0 {
 			size += m.Inputs[i].Size
+		}
+	}
+	for i := range m.Objects {
+		if slices.ContainsFunc(m.Processes, func(p image.Process) bool { return p.ExeObject == i+1 }) {
+			size += m.Objects[i].Size
 		}
 	}
 	if size < worthReuse || m.Incarnation > id.Incarnation || r.VerifyInputs(ctx) != nil {

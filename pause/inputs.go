@@ -34,10 +34,11 @@ type inputFiles struct {
 // inputFile is an input with what has been read of it.
 type inputFile struct {
 	image.Input
-	program  bool // some process has it as its executable
-	users    bool // the user can replace it
-	readable bool // it could be opened, and was as at the epoch
-	volatile bool // it was seen to change, so reading all of it would be wasted
+	program  bool  // some process has it as its executable
+	users    bool  // the user can replace it
+	readable bool  // it could be opened, and was as at the epoch
+	volatile bool  // it was seen to change, so reading all of it would be wasted
+	since    int64 // the modification time at which it was first seen with these contents
 	sum      image.InputSum
 }
 
@@ -213,8 +214,8 @@ func (in *inputFile) examine(ctx context.Context, root string, last inputFile) {
 	if small || !now.volatile && in.Size <= largestHash {
 		now.Sum, _ = now.sum.Continue(ctx, f, in.Size) // else it is 0, and the next epoch tries again
 	}
-	if now.Sum != 0 && now.Sum == last.Sum { // it was only touched
-		now.volatile = false
+	if now.since = in.Written; now.Sum != 0 && now.Sum == last.Sum { // it was only touched
+		now.volatile, now.since = false, last.since
 	}
 	if _, now.readable = in.stat(f); now.readable && err == nil {
 		*in = now

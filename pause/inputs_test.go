@@ -23,10 +23,10 @@ func TestInputsAreKeptOnce(t *testing.T) {
 	pod, images := newPod(t, nil, start(t, exe, "open 5 "+path, "wait", "wait done"))
 	pod.cfg.KeepInputs, pod.cfg.Started = true, time.Now()
 	for e := job.Epoch(1); e <= 3; e++ {
-		if err := os.Chtimes(path, time.Time{}, time.Unix(int64(e), 0)); err != nil { // a touch does not cost the copy
+		checkpoint(t, pod, images, e)
+		if err := os.Chtimes(path, time.Time{}, time.Now()); err != nil { // a touch does not cost the copy
 			t.Fatal(err)
 		}
-		checkpoint(t, pod, images, e)
 	}
 	r, err := images.Open(3, 0)
 	if err != nil {
@@ -56,5 +56,8 @@ func TestRollbackAfterRebuild(t *testing.T) {
 	}
 	rollback(t, pod, 1, 1)
 	rollback(t, pod, 1, 2)
+	checkpoint(t, pod, images, 2)
+	checkpoint(t, pod, images, 3)
+	rollback(t, pod, 3, 3)
 	wantFile(t, exe, "rebuilt")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -90,27 +89,6 @@ func objectsOfDescriptions(t *fileTable, add func(fileKey, image.Object) int) {
 		d.Object = add(fileKey{o.stat.Dev, o.stat.Ino}, obj)
 	}
 }
-
-// captureExecuted makes objects of programs that were deleted or replaced while they
-// run.
-func captureExecuted(snap *snapshot, add func(fileKey, image.Object) int) error {
-	for _, c := range snap.procs {
-		path, gone := strings.CutSuffix(c.image.Exe.Path, deleted)
-		if !gone {
-			continue
-		}
-		var st unix.Stat_t
-		if err := unix.Stat(executed(c.pid), &st); err != nil {
-			return fmt.Errorf("program %s: %w", path, err)
-		}
-		c.image.Exe.Path = path
-		c.image.ExeObject = add(fileKey{st.Dev, st.Ino}, image.Object{Kind: image.ObjectDeleted, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
-	}
-	return nil
-}
-
-// executed is the link to the program of a process.
-func executed(pid int) string { return "/proc/" + strconv.Itoa(pid) + "/exe" }
 
 func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
 	switch {

@@ -75,10 +75,10 @@ func (pc *podCapture) findObjects(ctx context.Context) (err error) {
 			pc.addMapped(&c.image.Maps[i])
 		}
 	}
-	viewObjects(pc.snap, pc.byKey)
 	if err := captureExecuted(pc.snap, pc.add); err != nil {
 		return err
 	}
+	viewObjects(pc.snap, pc.byKey)
 	if err := pc.captureSysV(ctx); err != nil {
 		return err
 	}
@@ -117,7 +117,9 @@ func (pc *podCapture) keepObjects(ctx context.Context) error {
 			continue
 		}
 		a, err := openObject(pc.group, pc.snap, pc.files, i+1)
-		if err == nil {
+		if err == nil && pc.snap.executable(i+1) != nil {
+			err = keepExecuted(ctx, o, a)
+		} else if err == nil {
 			err = pc.keep(ctx, o, a)
 		}
 		if errors.As(err, new(*Refusal)) {

@@ -24,7 +24,7 @@ func (s *snapshot) identifyDirs(root string) {
 
 // followDirs updates the paths below directories that were renamed.
 func (s *snapshot) followDirs(root string) {
-	m := &image.Manifest{Descriptions: s.descs, Places: s.places, Deleted: s.deleted, Dirs: s.dirs}
+	m := &image.Manifest{Descriptions: s.descs, Places: s.places, Deleted: s.deleted, Dirs: s.dirs, Inputs: s.inputs}
 	for _, c := range s.procs {
 		m.Processes = append(m.Processes, c.image)
 	}
@@ -35,7 +35,7 @@ func (s *snapshot) followDirs(root string) {
 	if len(renamed) == 0 {
 		return
 	}
-	s.descs, s.places, s.deleted, s.dirs = m.Descriptions, m.Places, m.Deleted, m.Dirs
+	s.descs, s.places, s.deleted, s.dirs, s.inputs = m.Descriptions, m.Places, m.Deleted, m.Dirs, m.Inputs
 	for i, c := range s.procs {
 		c.image = m.Processes[i]
 	}

@@ -23,6 +23,7 @@ func (rb *podRollback) rollBackObjects(ctx context.Context, pl *filePlan) (err e
 		case o.Kind == image.ObjectAbsent:
 			err = process.MoveAway(rb.snap.root(rb.group), o.Name, pl.note)
 		case pl.made[i+1]: // with its contents
+		case rb.snap.executable(i+1) != nil:
 		case len(ranks) > 0 || o.Kind == image.ObjectSysV:
 			err = rb.rollBackHeld(ctx, pl, i+1)
 		case o.Kind == image.ObjectSpare && ownDirs(rb.cfg.Own).owns(o.Name):

@@ -32,6 +32,7 @@ type snapshot struct {
 	places  []image.Place
 	deleted []image.DeletedEntry
 	dirs    []image.MappedFile
+	inputs  []image.Input  // once it is written; Writes set it under mu
 	record  *stream.Record // nil without TCP
 	paired  bool           // record was completed by pair
 	clock   image.Clock
@@ -237,7 +238,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 // has not run since.
 func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
 	m := r.Manifest()
-	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, dirs: m.Dirs, record: rec, clock: m.Clock, whole: true, reader: r}
+	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, dirs: m.Dirs, inputs: m.Inputs, record: rec, clock: m.Clock, whole: true, reader: r}
 	pids, err := g.innerPIDs()
 	if err != nil {
 		return nil, err

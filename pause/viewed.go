@@ -34,7 +34,7 @@ func (t *fileTable) writes(m *proc.Map, maps []proc.Map) bool {
 	})
 }
 
-// viewObjects links the private mappings of writable deleted files to their objects.
+// viewObjects links the private mappings of deleted files that are writable or executed to their objects.
 func viewObjects(snap *snapshot, byKey map[fileKey]int) {
 	for _, c := range snap.procs {
 		for i := range c.image.Maps {

@@ -76,7 +76,7 @@ func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.Job
 	}
 	inc := p.increment(snap)
 	p.compareObjects(snap, &inc)
-	if inc.base == 0 && p.cfg.ReuseInputs {
+	if inc.base == 0 && p.cfg.ReuseInputs && o.Compression == image.CompressNone {
 		inc.base = epochWithCopies(ctx, dir, id)
 	}
 	written, err := snap.store(ctx, p.cfg, x, &p.group.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
@@ -148,13 +148,20 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 		})
 	}
 	for i, o := range s.objects {
+		same := inc.objects[i+1]
+		if exe := s.executable(i + 1); exe != nil && w.BaseExecutes(i+1, exe) {
+			same = o.pages.ranges()
+		}
 		eg.Go(func() error {
-			return storePages(ectx, o.pages, inc.objects[i+1], func() (*image.PageWriter, error) { return w.Object(i + 1) })
+			return storePages(ectx, o.pages, same, func() (*image.PageWriter, error) { return w.Object(i + 1) })
 		})
 	}
 	if err := cmp.Or(eg.Wait(), s.undisturbed()); err != nil {
 		return job.Written{}, err
 	}
+	s.mu.Lock()
+	s.inputs = m.Inputs
+	s.mu.Unlock()
 	return w.Commit(ctx, m) // it fails if ctx has ended, so a copy that giveWay wiped never becomes an image
 }
 

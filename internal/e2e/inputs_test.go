@@ -108,3 +108,47 @@ func TestBatchRefusesChangedInput(t *testing.T) {
 		})
 	}
 }
+
+// holdingReader reads 6 bytes of each file in its arguments, and 4 more of the last after a gate. It has no children,
+// so it can be rolled back in place.
+const holdingReader = `$| = 1; $gate = shift;
+for (@ARGV) { s/RANK/$ENV{PMI_RANK}/; open(my $f, $_) or die $!; sysread $f, $x, 6 unless /rewound/; push @f, $f }
+print "at a\n"; select undef, undef, undef, 0.05 until -e "$gate/a"; sysread $f[-1], $x, 4; open R, ">result"; print R $x`
+
+// What a live recovery does about inputs that changed after the checkpoint.
+func TestRecoveryWithChangedInputs(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		s := newStoppedJob(boot(t, u, 2, 1))
+		sh := func(script string) { s.must("/bin/sh", "-ec", "cd "+s.work+"; "+script) }
+		begin := func(id job.ID, files ...string) *run {
+			r := s.begin(append([]string{"run", "-n", "2", "-ppn", "1", "--ckpt-interval", "1h", "perl", "-e", holdingReader, s.dir}, files...)...)
+			s.reach(r, "a\nat a")
+			s.await(time.Minute, "a checkpoint", func() bool { return s.command(time.Minute, "lam", "checkpoint", id.String()).Run() == nil })
+			return r
+		}
+		sh(`printf 'first\nold\n' | tee in edited.0 edited.1 fortran; echo go | tee control rewound`)
+		r := begin(1, "edited.RANK", "+<fortran", "control", "rewound", "in")
+		sh(`printf 'first\nnew\n' | tee edited.0 edited.1 fortran; echo stop | tee control rewound >>in`)
+		s.loseNode(1, 1)
+		s.put(s.dir, "a", "")
+		r.endsWith(job.ExitInternal)
+		for name, want := range map[string]bool{"edited.0": true, "edited.1": true, "fortran": true, "in": false, "control": false, "rewound": false} {
+			if strings.Contains(r.err.String(), "/"+name+" was edited") != want {
+				t.Errorf("%s: want named = %v:\n%s", name, want, r.err.String())
+			}
+		}
+
+		sh("rm result ../../a; truncate -s 20M in") // too large for a copy
+		r = begin(2, "in")
+		sh("mv in old; echo new >in")
+		s.must("lam", "fail", string(s.nodeOf(2, 1)))
+		if r.endsWith(job.ExitConflict); !strings.Contains(r.err.String(), s.work+"/in was replaced") {
+			t.Errorf("the input is not named:\n%s", r.err.String())
+		}
+		sh("mv old in; touch ../../a")
+		s.lam(0, []string{"restart", "2", "--attach"})
+		s.has("result", "old\n")
+	})
+}

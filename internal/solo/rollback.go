@@ -80,7 +80,7 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	}
 	var findings []job.Note
 	if err == nil {
-		way.notes = append(way.notes, r.Notes...)
+		way.notes = slices.Concat(way.notes, r.Notes, pod.EditedInputs(ctx, files.Scope.Exempt))
 		findings = job.Findings(way.policy, way.notes)
 		err = errors.Join(way.restored(ctx), way.program.Log.add(findings))
 	}

@@ -113,3 +113,30 @@ func TestCheckpointsShareInputs(t *testing.T) {
 		t.Errorf("output %q", w.text())
 	}
 }
+
+// A program that is rebuilt while it runs is stored once, and not as memory of its process.
+func TestRebuiltProgramIsKeptOnce(t *testing.T) {
+	tier.Engine(t)
+	w := newWorld(t)
+	w.shell(`mkfifo go; echo 'const char table[9000000] = {[0 ... 8999] = 1}; long read(); int puts(), fflush(), open();
+		int main(void) { char c; int f = open("go", 2); puts("ready"); fflush(0); read(f, &c, 1); return table[c] + 6; }' |
+		gcc -std=gnu11 -w -xc - -o prog; yes | dd of=prog bs=100000 seek=2 count=85 iflag=fullblock conv=notrunc`)
+	l := w.start("run", "./prog")
+	w.until("ready")
+	w.shell("rm prog; cp /bin/false prog")
+	for range 2 {
+		w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
+	}
+	if got := w.shell(`find ckpt -size +8M -printf '%i\n' | sort -u | wc -l`); got != "1\n" {
+		t.Errorf("copies: %q, want 1", got)
+	}
+	w.lam(&Rollback{}, "rollback", "--pid", pidArg(l), "ckpt")
+	if err := unix.Kill(l.pid, unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	l.wantEnd(128 + int(unix.SIGKILL))
+	w.shell("rm -r ckpt/1")
+	l = w.start("restart", "ckpt")
+	w.shell("echo >go")
+	l.wantEnd(7)
+}

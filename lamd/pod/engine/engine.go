@@ -284,7 +284,11 @@ func (e *Engine) Stop(ctx context.Context) (podapi.PhaseReply, error) {
 // could not be put back, with an error.
 func (e *Engine) Rollback(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	e.loading.Swap(nil).wait(ctx)
-	return outcome(e.pod.Rollback(ctx, q.Epoch, uint64(q.Incarnation)))
+	reply, err := outcome(e.pod.Rollback(ctx, q.Epoch, uint64(q.Incarnation)))
+	if err == nil {
+		reply.Notes = append(reply.Notes, e.pod.EditedInputs(ctx, e.cfg.Pod.Spec.FilesExempt)...)
+	}
+	return reply, err
 }
 
 // Release lets rolled back or restored ranks go on. With stopped, they are left stopped as by
@@ -334,6 +338,9 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 		for name, d := range procs.Times {
 			reply.TimesMS[name] = float64(d.Microseconds()) / 1000
 		}
+	}
+	if q.OnConflict == job.ConflictLeave { // at a restart the user has decided
+		reply.Notes = append(reply.Notes, e.pod.EditedInputs(ctx, e.cfg.Pod.Spec.FilesExempt)...)
 	}
 	return reply, b.from.ranks, nil
 }

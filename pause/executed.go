@@ -1,0 +1,68 @@
+package pause
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+)
+
+// An executable that was deleted or replaced while it runs becomes an object, which its processes map. It cannot
+// change (ETXTBSY), so it is read after the stall, shared with earlier images, and never rolled back.
+
+// executed is the link to the program of a process.
+func executed(pid int) string { return "/proc/" + strconv.Itoa(pid) + "/exe" }
+
+// mapsExecuted reports whether m maps the deleted executable of a process.
+func mapsExecuted(pid int, m *proc.Map) bool {
+	var st unix.Stat_t
+	link, err := os.Readlink(executed(pid))
+	return err == nil && link == m.Path+deleted && unix.Stat(executed(pid), &st) == nil && st.Dev == m.Dev && st.Ino == m.Ino
+}
+
+// captureExecuted makes objects of deleted executables.
+func captureExecuted(snap *snapshot, add func(fileKey, image.Object) int) error {
+	for _, c := range snap.procs {
+		path, gone := strings.CutSuffix(c.image.Exe.Path, deleted)
+		if !gone {
+			continue
+		}
+		var st unix.Stat_t
+		birth, err := image.Birth(executed(c.pid))
+		if err := errors.Join(err, unix.Stat(executed(c.pid), &st)); err != nil {
+			return fmt.Errorf("program %s: %w", path, err)
+		}
+		c.image.Exe = image.MappedFile{Path: path, Dev: st.Dev, Ino: st.Ino, Birth: birth, Size: st.Size, Written: st.Mtim.Nano()}
+		c.image.ExeObject = add(fileKey{st.Dev, st.Ino}, image.Object{Kind: image.ObjectDeleted, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
+	}
+	return nil
+}
+
+// executable returns the identity of object id if it is a deleted executable, and nil otherwise.
+func (s *snapshot) executable(id int) *image.MappedFile {
+	i := slices.IndexFunc(s.procs, func(c *captured) bool { return c.image.ExeObject == id })
+	if i < 0 || s.objects[id-1].Kind != image.ObjectDeleted {
+		return nil
+	}
+	return &s.procs[i].image.Exe
+}
+
+// keepExecuted is the keeper of a deleted executable.
+func keepExecuted(ctx context.Context, o *object, a *objectAccess) error {
+	runs, err := a.data(ctx, o.Size)
+	if err != nil {
+		a.close()
+		return err
+	}
+	src := lend(a, runs)
+	src.held, o.pages = false, src
+	return nil
+}
