@@ -104,6 +104,15 @@ type Spec struct {
 	FilesAsideLimit int64    `json:"files_aside_limit_bytes,omitempty"` // budget for what rollbacks set aside, 0 = the default
 
 	StartFiles []StartFile `json:"start_files,omitempty"` // compared before the job starts again without a checkpoint
+	StartDir   *StartDir   `json:"start_dir,omitempty"`   // likewise, but a change counts only if the job then reads that file
+}
+
+// StartDir holds files of the working directory as they were when the job was submitted.
+type StartDir struct {
+	Path    string      `json:"path"` // absolute
+	Ino     uint64      `json:"ino"`  // tells it from a node's own directory at that path
+	Files   []StartFile `json:"files"`
+	Changed []string    `json:"changed,omitempty"` // if an earlier run of a batch job recorded them: those that differ in this run
 }
 
 // StartFile identifies a program, library or input as it was when its job was submitted.

@@ -154,7 +154,7 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 	if err != nil {
 		return p.complain(err)
 	}
-	spec.StartFiles = startFiles(ctx, o, &spec)
+	recordStart(ctx, o, &spec)
 	client := p.client()
 	if spec.Inherited, err = inherited(ctx); err != nil {
 		client.Notice(fmt.Sprintf("ranks have the limits of the cluster, not those of this shell: %v", err))

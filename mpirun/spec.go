@@ -72,17 +72,20 @@ func (o options) spec(first job.Program, hosts []job.HostSlots) job.Spec {
 	}
 }
 
-// startFiles identifies the code and inputs of a job that a loss may start again.
-func startFiles(ctx context.Context, o options, spec *job.Spec) []job.StartFile {
+// recordStart identifies the code and inputs of a job that a loss may start again.
+func recordStart(ctx context.Context, o options, spec *job.Spec) {
 	if spec.CkptInterval == 0 || spec.OnFailure == job.OnFailureAbort {
-		return nil
+		return
 	}
 	programs := spec.Programs()
 	if spec.Launcher != "" { // it changes the directory itself, and has many options before the program
 		dir := from(spec.Dir, o.dir)
 		programs = []job.Program{{Argv: o.words, Env: spec.Env, Dir: dir}, {Argv: spec.Argv[1:], Env: spec.Env, Dir: dir}}
 	}
-	return startfiles.Identify(ctx, programs...)
+	spec.StartFiles = startfiles.Identify(ctx, programs...)
+	if spec.StartDir == nil && spec.Undoes() {
+		spec.StartDir = startfiles.Survey(ctx, programs[0], spec.StartFiles)
+	}
 }
 
 // nameAfter is the name of a job that runs the program at path.

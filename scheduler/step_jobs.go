@@ -137,6 +137,10 @@ func (t *txn) end(c *End) *apierror.Error {
 // conductor then takes its pods away and retires it.
 func (t *txn) finish(j *Job, c *End) {
 	t.voidCheckpoint(j, "the job ended")
+	if len(c.Notes) > 0 {
+		j.Notes = WorstNotes(j.Notes, c.Notes)
+	}
+	j.Spec.StartDir = nil // large, and of no use to a restart
 	code := job.Verdict(c.Code, job.FilePolicy(j.Spec.Files), j.Notes)
 	j.Unheard = !c.Keep && j.Spec.NoQuorum > 0 && len(j.Epochs) > 0
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages = &code, c.Reason, c.Exits, c.Own, c.Keep || j.Unheard

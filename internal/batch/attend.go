@@ -226,6 +226,7 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 		RepeatsStderr: func() { m.RepeatsStderr = true },
 		Written: func(e job.Epoch, bytes int64) error {
 			m.Bytes, m.InputFile = bytes, c.streams.identifyInput(ctx)
+			c.keepReads(ctx)
 			if c.step.Record.Marks == nil {
 				c.step.Record.Marks = map[job.Epoch]Mark{}
 			}

@@ -348,6 +348,9 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 		c.cover()
 		around := c.around()
 		around.Covered = c.keepStart
+		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
+			around.StartDir = d
+		}
 		c.program, err = c.Engine.Start(ctx, c.Program, around)
 	}
 	if err != nil {

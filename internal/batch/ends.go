@@ -122,6 +122,7 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	case Cancelled:
 		return e.status, errors.Join(c.program.Close(), c.streams.drain(), c.step.Forget(ctx))
 	}
+	c.keepReads(ctx)
 	if err := errors.Join(c.program.Close(), c.streams.drain()); err != nil { // nobody writes any more
 		return 0, err
 	}

@@ -112,7 +112,8 @@ func (c *carrier) checkStart(ctx context.Context, afresh bool) error {
 	if unix.Fstat(int(c.Stdio[0].Fd()), &st) == nil && st.Nlink > 0 { // a here-document is part of the script
 		input = c.streams.identifyInput(ctx)
 	}
-	if !afresh && !c.Afresh && c.OnConflict != job.ConflictKeep {
+	compares := !afresh && !c.Afresh && c.OnConflict != job.ConflictKeep
+	if compares {
 		before := slices.DeleteFunc(slices.Clone(r.StartFiles), func(old job.StartFile) bool { // a named step may have other arguments now
 			return c.Name != "" && !slices.ContainsFunc(files, func(f job.StartFile) bool { return f.Path == old.Path })
 		})
@@ -130,6 +131,30 @@ func (c *carrier) checkStart(ctx context.Context, afresh bool) error {
 		}
 		c.report(notes)
 	}
+	if compares && r.StartDir != nil {
+		covered, _ := Cover(c.Program.Dir)
+		r.StartDir.Changed = startfiles.Changed(ctx, r.StartDir, covered.Dirs, c.Scope.Exempt)
+	} else {
+		r.StartDir = startfiles.Survey(ctx, c.Program, files)
+	}
 	r.StartFiles, r.StartInput = files, input
 	return nil
+}
+
+// Watcher is a Program that knows which changed files of Around.StartDir it has read. A cluster reports that by itself.
+type Watcher interface {
+	ChangedReads(ctx context.Context) []job.Note
+}
+
+// keepReads adds those reads to the findings. The record has to be saved afterwards.
+func (c *carrier) keepReads(ctx context.Context) {
+	w, ok := c.program.(Watcher)
+	if !ok {
+		return
+	}
+	for _, n := range w.ChangedReads(ctx) {
+		if r := &c.step.Record; !slices.Contains(r.Findings, n) {
+			r.Findings = append(r.Findings, n)
+		}
+	}
 }

@@ -117,6 +117,7 @@ type Record struct {
 	ReaderLogs map[string]ReaderLog `json:"reader_logs,omitempty"` // by "FD:PATH"
 
 	StartFiles []job.StartFile `json:"start_files,omitempty"` // its code and inputs when it started
+	StartDir   *job.StartDir   `json:"start_dir,omitempty"`   // its working directory then
 	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input
 	DirID      string          `json:"dir_id,omitempty"`      // identifies Program.Dir under any name
 	Stored     string          `json:"stored,omitempty"`      // where this record was in the last run

@@ -118,6 +118,7 @@ func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 	} else {
 		p.Submitting = func(s *job.Spec) error {
 			defer close(covered)
+			s.StartDir = a.StartDir
 			return a.Covered(ctx, undo.FilesOf(s))
 		}
 	}

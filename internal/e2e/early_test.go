@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/job"
 )
 
 // earlyScript changes files in ways that must not happen twice, and waits for a gate before MPI_Init.
@@ -136,6 +137,35 @@ func TestStartsAgainWithRebuiltProgram(t *testing.T) {
 		c.must("lam", "fail", string(c.nodeOf(1, 0)))
 		if r.endsWith(65); !strings.Contains(r.err.String(), c.dir+"/program was changed") {
 			t.Errorf("the program is not named:\n%s", r.err.String())
+		}
+	})
+}
+
+// Of the files in its directory that changed, a job that starts again names those that it reads, even if the
+// node that read them is lost later.
+func TestStartsAgainWithEditedInput(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		s := newStoppedJob(boot(t, u, 2, 1))
+		sh := func(script string) { s.must("/bin/sh", "-ec", "cd "+s.work+"; "+script) }
+		for _, id := range []job.ID{1, 2} {
+			sh("rm -f ../../a; echo old | tee INCAR own foreign")
+			r := s.begin("run", "-n", "1", "--ckpt-interval", "1h", "sh", "-c",
+				`read x <own; echo more >>own; read x <INCAR; echo at a; [ $x = old ] || echo at b; until [ -e $0/a ]; do sleep 0.05; done`, s.dir)
+			s.reach(r, "a")
+			sh("echo new | tee INCAR foreign")
+			s.loseNode(id, 0)
+			s.reach(r, "b")
+			if id == 2 {
+				s.await(time.Minute, "a checkpoint", func() bool { return s.command(time.Minute, "lam", "checkpoint", "2").Run() == nil })
+				s.loseNode(id, 0)
+			}
+			s.put(s.dir, "a", "")
+			r.endsWith(job.ExitInternal)
+			if said := r.err.String(); !strings.Contains(said, "/INCAR was changed") || strings.Contains(said, "/own was") || strings.Contains(said, "/foreign") {
+				t.Errorf("job %v should name INCAR alone:\n%s", id, said)
+			}
 		}
 	})
 }

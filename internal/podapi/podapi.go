@@ -239,6 +239,7 @@ type Event struct {
 	Text        string          `json:"text,omitempty"`
 	Silence     *Silence        `json:"silence,omitempty"` // kind silent: replaces the previous report
 	Overrun     *job.Overrun    `json:"overrun,omitempty"` // kind overrun
+	Notes       []job.Note      `json:"notes,omitempty"`   // of "exit": findings of the pod, for the verdict
 }
 
 // Silence says which other pods a pod cannot reach on the job's network.

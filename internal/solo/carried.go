@@ -37,6 +37,7 @@ type carried struct {
 	files      *undo.Driver
 	temp       string    // belongs to the images
 	newest     job.Epoch // that a run may resume from
+	changed    []string  // as in job.StartDir
 	given      []pause.External
 	tried      job.Epoch // the last one
 
@@ -56,7 +57,11 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	files, none, err := watch(ctx, n, a.Files) // the first checkpoint says if there is no witness
+	var changed []string
+	if a.StartDir != nil {
+		changed = a.StartDir.Changed
+	}
+	files, none, err := watch(ctx, n, a.Files, changed...) // the first checkpoint says if there is no witness
 	if err == nil && none == nil && a.Covered != nil {
 		err = a.Covered(ctx, a.Files)
 	}
@@ -81,7 +86,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	c.requests = requests
+	c.requests, c.changed = requests, changed
 	return c, nil
 }
 
@@ -193,6 +198,11 @@ func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 			return true
 		}
 	})
+}
+
+// ChangedReads implements batch.Watcher.
+func (c *carried) ChangedReads(ctx context.Context) []job.Note {
+	return undo.ChangedReads(ctx, c.files.Witness, c.changed)
 }
 
 // Signal implements batch.Program. Signals that a terminal sends go to the program's whole foreground

@@ -27,9 +27,9 @@ import (
 // without a witness; none then says why.
 //
 // Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
-func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config) (d *undo.Driver, none, err error) {
+func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config, watched ...string) (d *undo.Driver, none, err error) {
 	d = &undo.Driver{Files: files, Witness: n.Files}
-	if err = undo.Open(ctx, n.Files, files, false); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
+	if err = undo.Open(ctx, n.Files, files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
 		d.Witness = undo.Absent(err)
 		return d, err, nil
 	}

@@ -141,7 +141,7 @@ func open(path string) (*os.File, os.FileInfo, error) {
 	} else if !st.Mode().IsRegular() {
 		return nil, nil, os.ErrNotExist
 	}
-	f, err := os.Open(path)
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // without waiting for the holder of a lease
 	if err != nil {
 		return nil, nil, err
 	}

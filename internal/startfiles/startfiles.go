@@ -1,5 +1,6 @@
 // Package startfiles notices changes to the code and inputs of a job that starts again because it has no
-// checkpoint yet. Only a checkpoint sees what the processes have open, so this goes by the command line.
+// checkpoint yet. Only a checkpoint sees what the processes have open, so this goes by the command line
+// (Identify) and the working directory (Survey).
 package startfiles
 
 import (

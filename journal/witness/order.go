@@ -9,7 +9,7 @@ import (
 // Op is what is asked of the witness of a pod.
 type Op string
 
-// The ops are the methods of journal.Journal, except for Stop.
+// The ops are the methods of journal.Journal, except for Stop, Watch and Opened.
 const (
 	Open    Op = "open"    // cover Dirs under Key, maybe Shared; the calls are announced from then on. Before any process is started
 	Start   Op = "start"   // epoch 0, before any process is started; the next Begin or Back reports a failure
@@ -24,6 +24,9 @@ const (
 	Overtaken Op = "overtaken" // once the processes are stopped
 	Confess   Op = "confess"   // as Node, with Playing; it flushes first
 	Overruns  Op = "overruns"
+
+	Watch  Op = "watch"  // replaces the Watched of Open
+	Opened Op = "opened" // which of those the processes have opened for reading
 )
 
 // Order is a request to the witness of a pod.
@@ -43,6 +46,7 @@ type Order struct {
 	Exempt     []string       `json:"exempt,omitempty"`            // Open: as in journal.Config
 	AsideLimit int64          `json:"aside_limit_bytes,omitempty"` // likewise
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"`       // Back
+	Watched    []string       `json:"watched,omitempty"`           // Open, Watch: paths; at Open they imply Reads
 }
 
 // Writer is a descriptor that is open for writing at an epoch.
@@ -78,6 +82,7 @@ type Answer struct {
 	Wrote     bool          `json:"wrote,omitempty"` // Begin, Back
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
+	Opened    []string      `json:"opened,omitempty"`
 
 	// Findings are the notes of Back with their kinds. A line of Notes that is not among them is a job.NoteFile.
 	Findings []job.Note `json:"findings,omitempty"`

@@ -31,6 +31,7 @@ type Witness struct {
 	heirs   caps // capabilities of the processes that it starts
 	reads   bool // opens for reading are announced, too
 	outside seen
+	watched watched
 	turns   *turns
 
 	seen   map[int32]onSeen // by the number of the call
@@ -91,7 +92,8 @@ func (w *Witness) open(o Order) (err error) {
 		}
 	}()
 	j.WatchCloses(func() []journal.Writer { return writing("/proc", func(int) bool { return true }) })
-	w.starter, w.reads = unix.Gettid(), o.Reads || o.Shared && j.CachesNames()
+	w.starter, w.reads = unix.Gettid(), o.Reads || len(o.Watched) > 0 || o.Shared && j.CachesNames()
+	w.watched.set(o.Watched)
 	if w.heirs, err = inherited(); err != nil {
 		return err
 	}
@@ -168,6 +170,10 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		}
 		defer w.looking.Unlock()
 		a.Overruns, err = w.files.Overruns()
+	case Watch:
+		w.watched.set(o.Watched)
+	case Opened:
+		a.Opened = w.watched.list()
 	case End:
 		err = w.files.End()
 	default:

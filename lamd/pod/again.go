@@ -2,12 +2,15 @@ package pod
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/record"
 )
@@ -23,7 +26,41 @@ func (s *supervisor) restoreStart(ctx context.Context, inc job.Incarnation) (r p
 			return r, &job.ConflictError{Conflicts: changed}
 		}
 	}
+	if s.spec.Spec.StartDir != nil {
+		_, err := s.procs.Files(ctx, witness.Order{Op: witness.Watch, Watched: s.compareDir(ctx)})
+		if err != nil && !errors.Is(err, witness.ErrNone) {
+			return r, err
+		}
+	}
 	return r, s.stdio.StartAgain(inc)
+}
+
+// compareDir returns the changed files in the working directory of a job that starts again. Until the rollback
+// they include the job's own.
+func (s *supervisor) compareDir(ctx context.Context) (changed []string) {
+	spec := &s.spec.Spec
+	switch {
+	case spec.StartDir == nil, s.spec.Restore && !s.spec.StartsAgain:
+		return nil
+	case s.spec.Restore:
+		changed = startfiles.Changed(ctx, spec.StartDir, spec.FilesDirs, spec.FilesExempt)
+	default: // ranks of other pods may be writing already
+		changed = spec.StartDir.Changed
+	}
+	s.changed.Store(&changed)
+	return changed
+}
+
+// changedReads names those of them that the ranks have read. The leader gets that with their exits or with a
+// recovery, and images keep it until then.
+func (s *supervisor) changedReads(ctx context.Context) []job.Note {
+	if changed := s.changed.Load(); changed != nil {
+		return undo.ChangedReads(ctx, s.procs.Files, *changed)
+	}
+	if x := s.kept.Load(); x != nil {
+		return x.Findings
+	}
+	return nil
 }
 
 // startAgain is the release of a job that had no checkpoint: its ranks start from the beginning.

@@ -37,7 +37,7 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 			return // the pod is lost, and the pod that replaces it looks again
 		}
 	}
-	s.events.Add(podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit})
+	s.events.Add(podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit, Notes: s.changedReads(context.Background())})
 	s.mpi.Gone(exit.Rank)
 }
 

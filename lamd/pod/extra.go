@@ -29,7 +29,8 @@ type extra struct {
 
 	TakesPart bool `json:"takes_part,omitempty"` // some programs want to be notified of a recovery
 
-	Files undo.Footprint `json:"files,omitzero"`
+	Files    undo.Footprint `json:"files,omitzero"`
+	Findings []job.Note     `json:"findings,omitempty"` // of changedReads
 }
 
 const extraVersion = 1

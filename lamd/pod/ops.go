@@ -235,6 +235,7 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	if x == nil || x.Epoch != e {
 		return podapi.PhaseReply{}, fmt.Errorf("nothing is captured of epoch %d", e)
 	}
+	x.Findings = s.changedReads(ctx)
 	full := *x
 	var err error
 	if full.State, err = s.stdio.WithTails(x.State, before); err != nil {
@@ -354,6 +355,7 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 	if err != nil {
 		return r, err
 	}
+	r.Notes = append(r.Notes, x.Findings...)
 	s.procs.PutBack(x.Exits)
 	s.tentative, s.back = nil, wishes.RolledBack
 	return r, s.putBack(x, q.Incarnation, false)
@@ -386,7 +388,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		return r, err
 	}
 	r.Notes = append(r.Notes, job.Notes(job.NoteAttribute, unbound)...)
-	r.Notes = append(r.Notes, s.files.Inherit(x.Files)...)
+	r.Notes = slices.Concat(r.Notes, s.files.Inherit(x.Files), x.Findings)
 	var rebuilt []launch.Rank
 	for _, m := range ranks {
 		if m.PID != 0 {

@@ -63,6 +63,7 @@ type supervisor struct {
 	end context.CancelCauseFunc
 
 	header    atomic.Pointer[podapi.Header] // of the newest incarnation
+	changed   atomic.Pointer[[]string]      // the result of compareDir
 	kept      atomic.Pointer[extra]         // of the newest committed epoch, nil before the first
 	tentative *extra                        // of the checkpoint under way; only ops use it, which run one at a time
 	stay      job.Stay                      // likewise: files that a recovery to that epoch leaves unchanged
@@ -115,7 +116,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	}, s.log)
 	s.procs = launch.New(launch.Config{
 		Spec: &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
-		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: filesOf(&spec), Hears: consent.Name, Log: s.log,
+		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec), Hears: consent.Name, Log: s.log,
 		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue,
 	})
 	s.files = files.New(files.Config{
@@ -130,9 +131,9 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 }
 
 // filesOf returns the files that are rolled back with the job.
-func filesOf(spec *podapi.PodSpec) launch.Files {
+func (s *supervisor) filesOf(spec *podapi.PodSpec) launch.Files {
 	f := undo.FilesOf(&spec.Spec)
-	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart}
+	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareDir}
 }
 
 // hostsOf lists the pods of a job as its programs see them.

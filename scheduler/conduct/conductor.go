@@ -51,6 +51,7 @@ type conductor struct {
 	why      string                         // the message of an abort
 	alien    map[job.Rank]string            // ranks with an unsupported MPI, and what their pod reported
 	absent   map[job.PodIndex]time.Duration // since when each pod has been missing from roll calls
+	findings []job.Note                     // that came with exits
 	overruns []job.Overrun                  // not yet in the log
 	hold     time.Duration                  // when bad or gone is judged; 0 = nothing to judge
 	since    time.Duration                  // when that began
@@ -348,7 +349,7 @@ func (c *conductor) finish(e scheduler.End) {
 		return
 	}
 	c.busy = true
-	e.Job, e.Incarnation = c.id, c.inc
+	e.Job, e.Incarnation, e.Notes = c.id, c.inc, c.findings
 	for _, r := range sortedRanks(c.exits) {
 		e.Exits = append(e.Exits, c.exits[r])
 	}

@@ -15,7 +15,7 @@ import (
 func (c *conductor) forgetEnds() {
 	c.exits, c.bad, c.gone, c.why, c.goneWhy, c.hold = map[job.Rank]job.Exit{}, nil, nil, "", "", 0
 	c.alien, c.silence.said = map[job.Rank]string{}, nil
-	c.promotion.torn, c.overruns, c.noInput = false, nil, ""
+	c.promotion.torn, c.overruns, c.findings, c.noInput = false, nil, nil, ""
 }
 
 // report takes an event of a pod's stream.
@@ -33,6 +33,7 @@ func (c *conductor) report(ev PodReport) {
 	}
 	switch ev.Event.Kind {
 	case "exit":
+		c.findings = scheduler.WorstNotes(c.findings, ev.Event.Notes)
 		if ev.Event.Exit != nil {
 			c.exited(*ev.Event.Exit)
 		}

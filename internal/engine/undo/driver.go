@@ -40,15 +40,16 @@ func WithScope(files, scope journal.Config) journal.Config {
 }
 
 // Open starts the witness, before the first process of a pod. shared says that the job has other pods.
+// watched are files for ChangedReads; with any, all opens for reading pass through the witness.
 //
 // Expected errors: witness.ErrNone with the reason, and the pod may run without a witness;
 // statefile.ErrNewer and those of a context, and it must not run.
-func Open(ctx context.Context, ask Witness, files journal.Config, shared bool) error {
+func Open(ctx context.Context, ask Witness, files journal.Config, shared bool, watched ...string) error {
 	if len(files.Dirs) == 0 {
 		return fmt.Errorf("%w: the job does not ask for it", witness.ErrNone)
 	}
 	_, err := ask(ctx, witness.Order{
-		Op: witness.Open, Dirs: files.Dirs, Key: files.Key, Exempt: files.Exempt, AsideLimit: files.AsideLimit, Shared: shared,
+		Op: witness.Open, Dirs: files.Dirs, Key: files.Key, Exempt: files.Exempt, AsideLimit: files.AsideLimit, Shared: shared, Watched: watched,
 	})
 	interrupted := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)
 	if err == nil || errors.Is(err, witness.ErrNone) || errors.Is(err, statefile.ErrNewer) || interrupted {

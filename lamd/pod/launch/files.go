@@ -21,6 +21,8 @@ type Files struct {
 
 	Exempt     []string // as in journal.Config
 	AsideLimit int64    // likewise
+
+	Watched func(context.Context) []string // returns the files for undo.ChangedReads; may be nil
 }
 
 // watchFiles makes pod-init witness changes to files, from the first process on. A pod can also run
@@ -35,7 +37,11 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	ask := func(ctx context.Context, o witness.Order) (witness.Answer, error) {
 		return witness.Ask(ctx, p.init.peer, o)
 	}
-	err := undo.Open(ctx, ask, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared)
+	var watched []string
+	if f.Watched != nil {
+		watched = f.Watched(ctx)
+	}
+	err := undo.Open(ctx, ask, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
 	if err == nil && f.Start {
 		if _, err = ask(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
 			return initFailure(err)

@@ -1,0 +1,122 @@
+package startfiles
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// Bounds of Survey, which delays the start of every job.
+const (
+	mostEntries  = 2000     // that are looked at
+	mostSurveyed = 256      // files that are recorded
+	surveyRead   = 16 << 20 // bytes that are read in full
+	mostSampled  = 8        // files beyond that
+	surveyDepth  = 3        // levels, with the working directory
+)
+
+// Survey records the files in and below the working directory of p, any of which may be an input with a fixed
+// name: upper levels first, and there small files first. It leaves out hidden and empty files, host files, and
+// those in named. It returns nil if none remain.
+func Survey(ctx context.Context, p job.Program, named []job.StartFile) *job.StartDir {
+	d := &job.StartDir{Path: resolved(p.Dir), Ino: inode(p.Dir)}
+	skip, paths := map[string]bool{}, finder{program: job.Program{Dir: d.Path}}
+	for _, f := range named {
+		skip[f.Path] = true
+	}
+	for i, word := range p.Argv {
+		if namesHosts(p.Argv[:i]) {
+			skip[paths.abs(word)] = true
+		}
+	}
+	var read, sampled int64
+	for _, f := range below(d.Path) {
+		if skip[f.Path] || !utf8.ValidString(f.Path) || len(d.Files) == mostSurveyed {
+			continue
+		}
+		if f.Sampled = read+f.Size > surveyRead; !f.Sampled {
+			read += f.Size
+		} else if sampled++; sampled > mostSampled {
+			continue
+		}
+		var err error
+		if f.Sum, _, err = sum(ctx, f); err == nil {
+			d.Files = append(d.Files, f)
+		}
+	}
+	if len(d.Files) == 0 {
+		return nil
+	}
+	return d
+}
+
+// below lists the files for Survey, without their sums.
+func below(top string) (files []job.StartFile) {
+	level, left := []string{top}, mostEntries
+	for range surveyDepth {
+		var next []string
+		first := len(files)
+		for _, dir := range level {
+			for _, e := range entries(dir, left) {
+				left--
+				path := filepath.Join(dir, e.Name())
+				if strings.HasPrefix(e.Name(), ".") || e.Name() == "__pycache__" {
+					continue
+				}
+				if e.IsDir() {
+					next = append(next, path)
+				} else if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && st.Size() > 0 {
+					files = append(files, job.StartFile{Path: path, Size: st.Size(), Written: st.ModTime().UnixNano()})
+				}
+			}
+		}
+		slices.SortStableFunc(files[first:], func(a, b job.StartFile) int { return cmp.Compare(a.Size, b.Size) })
+		level = next
+	}
+	return files
+}
+
+// entries returns up to most entries of a directory, as far as it can be read.
+func entries(dir string, most int) []os.DirEntry {
+	if most == 0 {
+		return nil
+	}
+	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // read only
+	list, _ := f.ReadDir(most)       // the job cannot list the rest either
+	return list
+}
+
+func inode(path string) uint64 {
+	var st unix.Stat_t
+	_ = unix.Stat(path, &st) // 0 for a missing one
+	return st.Ino
+}
+
+// Changed returns the files of d, which may be nil, that have other contents now or are gone. It leaves out those
+// outside of the directories rolledBack, which the job itself may have changed, and a node's own directory at that path.
+func Changed(ctx context.Context, d *job.StartDir, rolledBack, exempt []string) (paths []string) {
+	if d == nil || inode(d.Path) != d.Ino {
+		return nil
+	}
+	for _, f := range d.Files {
+		if at := resolved(f.Path); !job.Within(at, rolledBack) || job.Exempt(at, exempt) || job.Exempt(f.Path, exempt) {
+			continue
+		}
+		if now, st, err := sum(ctx, f); err != nil || now != f.Sum || st.Size() != f.Size {
+			paths = append(paths, f.Path)
+		}
+	}
+	return paths
+}
