@@ -89,6 +89,8 @@ type outsideTally struct {
 	size   int64              // at the first event
 	filled int64              // how much was written without a gap from the start, since the last open
 	once   map[outsideOp]bool // logged after the bound was reached
+
+	appended bool // first opened to append, and keepFormer has not had it since
 }
 
 // beyond returns what stands for an event once too many were logged.
@@ -174,7 +176,7 @@ func (v *volume) addOutside(ev outsideEvent) {
 		}
 		t := e.outside[name]
 		if t == nil {
-			t = &outsideTally{size: ev.File.Size}
+			t = &outsideTally{size: ev.File.Size, appended: ev.Op == opOpen && ev.Flags&unix.O_APPEND != 0}
 			e.outside[name] = t
 		}
 		events := []outsideEvent{ev}

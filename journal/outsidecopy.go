@@ -20,8 +20,8 @@ const (
 	allOutside     = 8 << 20 // of a node in an epoch
 )
 
-// keepFormer adds the contents of a file to this node's first event of it in an epoch. Where they do not
-// fit, it adds when they were read.
+// keepFormer adds the contents of a file to this node's first event of it in an epoch, appends aside.
+// Where they do not fit, it adds when they were read.
 func (v *volume) keepFormer(ev *outsideEvent) {
 	if ev.File.Size == 0 || ev.Flags&unix.O_APPEND != 0 || !slices.Contains([]outsideOp{opOpen, opReplace, opRemove}, ev.Op) {
 		return
@@ -39,12 +39,18 @@ func (v *volume) keepFormer(ev *outsideEvent) {
 	}
 }
 
-// reserveOutside reports whether a path may have no event in this epoch yet, and takes size from the budget.
+// reserveOutside reports whether a path has had no event in this epoch but appends, and takes size from the budget.
 func (v *volume) reserveOutside(name string, size int64) (first, fits bool) {
 	v.j.mu.RLock()
 	defer v.j.mu.RUnlock()
 	_ = v.apart(func(e *epoch) error { // else the event is not logged either
-		first = e != nil && e.outside[name] == nil
+		if e == nil {
+			return nil
+		}
+		t := e.outside[name]
+		if first = t == nil || t.appended; t != nil {
+			t.appended = false
+		}
 		if fits = first && size <= largestOutside && e.copiedOutside+size <= allOutside; fits {
 			e.copiedOutside += size
 		}

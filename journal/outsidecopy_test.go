@@ -39,6 +39,16 @@ func TestRewrittenOutside(t *testing.T) {
 			r.begin(2)
 			rewrite(r, n)
 		}, "1", 0, 1},
+		"appended first": {"1", func(r *rig, n string) {
+			_, _ = r.j.OpenOutside(At{}, n, unix.O_WRONLY|unix.O_APPEND, 0, false)
+			write(r, n, "1 more")
+			rewrite(r, n)
+		}, "1", 0, 1},
+		"appended by somebody else first": {"1", func(r *rig, n string) {
+			r.ok(open(r, n, unix.O_WRONLY|unix.O_APPEND).Close())
+			write(r, n, "1 user")
+			rewrite(r, n)
+		}, "2", 0, 0},
 		"large and read": {large, func(r *rig, n string) {
 			r.ok(os.Chtimes(n, time.Now().Add(time.Second), time.Time{}))
 			rewrite(r, n)

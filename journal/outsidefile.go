@@ -36,8 +36,8 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 	if f.base.Op == "" {
 		f.first = ev.File
 	}
-	if f.former == nil && !f.replaced && ev.File == f.first {
-		f.former, f.read = ev.Former, max(f.read, ev.Read)
+	if f.former == nil && !f.replaced && (ev.File == f.first || f.grewTo(ev.File)) {
+		f.former, f.read = ev.Former[:min(int64(len(ev.Former)), f.first.Size)], max(f.read, ev.Read)
 	}
 	if !f.wrote && !f.blind && (f.base.Op == "" || f.base.File != ev.File) { // the job has no part in what happened so far
 		f.base, f.end = ev, ev.File.Size
@@ -80,6 +80,12 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 	default: // opBlind, or that of a later release
 		f.blind = true
 	}
+}
+
+// grewTo reports whether the job's appends explain a state, so that the file still begins as it first was.
+func (f *outsideFile) grewTo(s outsideState) bool {
+	appended := !f.positioned && !f.inPlace && !f.foreign && f.base.File == f.first
+	return appended && s.ID == f.first.ID && s.Size > f.first.Size && (!f.counted() || s.Size == f.end)
 }
 
 func (f *outsideFile) hold(ev outsideEvent, atEpoch bool) {
