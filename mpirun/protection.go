@@ -191,7 +191,7 @@ func firstOf(words []string) string {
 	return strings.Join(words, ", ")
 }
 
-// stay returns the warnings about files that a recovery leaves as they are. Those outside
+// stay returns the warnings about files that a recovery may not roll back. Those outside
 // of the job's directories are named once for each directory: a program may make new ones
 // all the time.
 func (e *exposure) stay(s job.Stay) (lines []string) {
@@ -210,7 +210,7 @@ func (e *exposure) stay(s job.Stay) (lines []string) {
 		}
 	}
 	if len(files) > 0 {
-		lines = append(lines, fmt.Sprintf("job %v changes files that stay as they are if a node dies: %s; --files-dir DIR has those in DIR go back with the job",
+		lines = append(lines, fmt.Sprintf("job %v changes files that may not be rolled back if a node dies: %s; --files-dir DIR covers those in DIR",
 			e.id, firstOf(files)))
 	}
 	for _, n := range s.Notes {

@@ -114,7 +114,7 @@ func TestOutsideIsTold(t *testing.T) {
 // Files that stay are told once for each directory outside, and once for each reason.
 func TestStayIsTold(t *testing.T) {
 	e := exposure{id: 3}
-	const head, tail = "job 3 changes files that stay as they are if a node dies: ", "; --files-dir DIR has those in DIR go back with the job"
+	const head, tail = "job 3 changes files that may not be rolled back if a node dies: ", "; --files-dir DIR covers those in DIR"
 	for i, c := range []struct {
 		stay job.Stay
 		want []string

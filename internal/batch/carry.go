@@ -37,7 +37,7 @@ type Config struct {
 	Quiet    bool              // say only what went wrong
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
 
-	Scope      journal.Config // only Exempt and AsideLimit
+	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
 	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
 }

@@ -117,7 +117,7 @@ func (c *carrier) checkStart(ctx context.Context, afresh bool) error {
 		before := slices.DeleteFunc(slices.Clone(r.StartFiles), func(old job.StartFile) bool { // a named step may have other arguments now
 			return c.Name != "" && !slices.ContainsFunc(files, func(f job.StartFile) bool { return f.Path == old.Path })
 		})
-		covered, _ := Cover(c.Program.Dir)
+		covered, _ := Cover(c.Program.Dir, c.Scope.Dirs...)
 		changed, notes := startfiles.Compare(ctx, before, covered.Dirs, c.Scope.Exempt)
 		if was := r.StartInput; was != nil && (input == nil || input.Size != was.Size || input.Sum != was.Sum) {
 			changed = append(changed, c.otherInput())

@@ -30,7 +30,7 @@ const (
 )
 
 // ownLong are the options of lam that have the same name in its other commands.
-const ownLong = " files-exempt files-aside-limit keep-changed set-aside-changed start-afresh "
+const ownLong = " files-dir files-exempt files-aside-limit keep-changed set-aside-changed start-afresh "
 
 // refused says why some options of srun cannot be followed.
 func refused() map[string]string {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/engine/undo"
@@ -13,19 +14,19 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// Cover returns the configuration that rolls back the files in a program's working directory with the
-// program, or the reason why they are not. It returns neither if there is no such directory.
-func Cover(dir string) (files journal.Config, why string) {
+// Cover returns the configuration that rolls back the files in a program's working directory, and in those
+// that the user has named, and the reason if the former are left out. It returns neither if there is no such directory.
+func Cover(dir string, named ...string) (files journal.Config, why string) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return files, "" // the program does not start either
 	}
-	files, unseen := journal.Scope([]string{dir}, nil, homeDir())
-	if len(unseen) > 0 {
-		return journal.Config{}, unseen[0]
+	files, unseen := journal.Scope([]string{dir}, named, homeDir())
+	if why = strings.Join(unseen, "; "); why != "" && len(named) == 0 {
+		return journal.Config{}, why
 	}
 	files.Key = rand.Text()
-	return files, ""
+	return files, why
 }
 
 // homeDir returns the user's home directory without links, "" if there is none.
@@ -43,7 +44,7 @@ func (c *carrier) cover() {
 	if err := c.step.Record.final(); err != nil {
 		c.Say("journals of files stay for a while: " + err.Error())
 	}
-	files, why := Cover(c.Program.Dir)
+	files, why := Cover(c.Program.Dir, c.Scope.Dirs...)
 	if why != "" {
 		c.Say(why)
 	}

@@ -60,8 +60,8 @@ func TestConflictIsNotRequeued(t *testing.T) {
 }
 
 func TestSrunKeepsFileOptions(t *testing.T) {
-	c, err := ParseSrun(strings.Fields("--files-exempt *.log -n1 --keep-changed ./a"))
-	if got := fmt.Sprint(c.Own, c.Options, c.Program); err != nil || got != "[--files-exempt *.log --keep-changed] [-n1] [./a]" {
+	c, err := ParseSrun(strings.Fields("--files-exempt *.log --files-dir out -n1 --keep-changed ./a"))
+	if got := fmt.Sprint(c.Own, c.Options, c.Program); err != nil || got != "[--files-exempt *.log --files-dir out --keep-changed] [-n1] [./a]" {
 		t.Errorf("%s, %v", got, err)
 	}
 }

@@ -61,6 +61,7 @@ func (o *batchOptions) common(f *pflag.FlagSet) {
 	f.DurationVar(&o.margin, "lam-margin", 0, "the last checkpoint begins that long before the time limit (default: as measured)")
 	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
 	fileflags.Scope(f, &o.scope)
+	fileflags.Dirs(f, &o.scope)
 	fileflags.Choice(f, &o.onConflict)
 	f.BoolVar(&o.afresh, "start-afresh", false, "if others changed the program's files: "+afreshHelp)
 	f.StringVar(&o.stdio, "lam-stdio", "", "socket that the standard streams come from")

@@ -286,7 +286,7 @@ func (c *carried) beginFiles(ctx context.Context, e job.Epoch) ([]string, error)
 	stay, err := c.files.Begin(ctx, e, 0, writers)
 	for _, path := range stay.Outside {
 		if !job.Within(path, []string{c.temp}) {
-			stay.Notes = append(stay.Notes, fmt.Sprintf("files in %s do not go back with the program when a run is killed, as it runs in %s", filepath.Dir(path), c.files.Files.Dirs[0]))
+			stay.Notes = append(stay.Notes, fmt.Sprintf("files in %s may not be rolled back if a run is killed; --files-dir covers them", filepath.Dir(path)))
 		}
 	}
 	slices.Sort(stay.Notes)

@@ -33,6 +33,7 @@ type covered struct {
 	Own      []string    `json:"own,omitempty"`      // in an image: directories whose contents it holds
 	Findings []job.Note  `json:"findings,omitempty"` // in an image: those of the rollbacks and restarts before it
 	Log      findingsLog `json:"log,omitempty"`      // in filesEnv
+	Root     int         `json:"root,omitempty"`     // in filesEnv: the pid of the program inside its namespace
 
 	log   *os.File // keeps Log
 	ran   bool     // the program has run under this command
@@ -68,7 +69,7 @@ func coveredAround(pid int) (c covered, init int, err error) {
 
 // start makes namespaces for a program whose files are covered. It is not an error if their changes
 // cannot be witnessed; the result none then says why.
-func (c *covered) start(ctx context.Context) (n *nsinit.Namespace, none, err error) {
+func (c *covered) start(ctx context.Context, root int) (n *nsinit.Namespace, none, err error) {
 	if c.Log, c.log, err = newFindingsLog(); err != nil {
 		return nil, nil, err
 	}
@@ -77,7 +78,7 @@ func (c *covered) start(ctx context.Context) (n *nsinit.Namespace, none, err err
 			err = errors.Join(err, c.log.Close())
 		}
 	}()
-	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why, Log: c.Log})
+	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why, Log: c.Log, Root: root})
 	if err != nil {
 		return nil, nil, err
 	}

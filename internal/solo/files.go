@@ -121,15 +121,14 @@ func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own 
 		return nil, nil, err
 	}
 	var stay job.Stay
-	switch {
-	case f.policy != job.FilesUndo:
-	case c.Why != "":
-		stay.Notes = []string{c.Why}
-	case len(c.Files.Dirs) > 0:
+	if f.policy == job.FilesUndo && len(c.Files.Dirs) > 0 {
 		var writers []witness.Writer
 		if writers, err = writersOf(pod); err == nil {
 			c.Epoch, stay, err = f.BeginFor(ctx, path, writers)
 		}
+	}
+	if f.policy == job.FilesUndo && c.Why != "" {
+		stay.Notes = append(stay.Notes, c.Why)
 	}
 	if err == nil && len(c.Files.Dirs)+len(c.Findings) > 0 {
 		state, err = json.Marshal(c)

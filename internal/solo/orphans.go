@@ -108,6 +108,24 @@ func initOf(pid int) (int, error) {
 	return st.PPid, nil
 }
 
+// ProgramOf returns the program that process pid supervises, if that is a `lam proc run` or `restart`, and else
+// pid itself. So the $! of a shell names the program.
+func ProgramOf(pid int) int {
+	inits, _ := proc.Children(pid) //nolint:errcheck // the code that inspects the process reports it
+	var kids []int
+	for _, init := range inits { // the shell may have left lam other children
+		more, _ := proc.Children(init) //nolint:errcheck // likewise
+		kids = append(kids, more...)
+	}
+	for _, kid := range kids {
+		c, _, err := coveredAround(kid)
+		if st, gone := proc.ReadStatus(kid); err == nil && gone == nil && st.Inner() == c.Root {
+			return kid
+		}
+	}
+	return pid
+}
+
 // trees returns pid, its orphans, and the descendants of all.
 func trees(pid int) ([]int, error) {
 	out, err := proc.Tree(pid)

@@ -71,8 +71,12 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		return err
 	}
 	defer func() { err = errors.Join(err, way.Close()) }()
-	c := &way.program
-	n, none, err := c.start(ctx)
+	c, m := &way.program, img.Manifest()
+	if len(m.Ranks) == 0 {
+		return fmt.Errorf("%w: %s has no process", image.ErrMismatch, arg)
+	}
+	root := m.Ranks[0]
+	n, none, err := c.start(ctx, root)
 	if err != nil {
 		return err
 	}
@@ -86,8 +90,6 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		way.notes = append(way.notes, job.Note{Kind: job.NoteInfo, Text: c.unseen(none)})
 	}
 	defer func() { err = errors.Join(err, built.Close()) }()
-	m := img.Manifest()
-	root := m.Ranks[0]
 	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: map[string]float64{}}
 	for name, d := range built.Processes.Times {
 		r.TimesMS[name] = float64(d.Microseconds()) / 1000

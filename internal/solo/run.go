@@ -39,7 +39,8 @@ func ProgramPID() int {
 	return FirstPID + os.Getpid()%span
 }
 
-// Run runs a program in private namespaces, and supervises it until it ends. scope is as in FileOptions.
+// Run runs a program in private namespaces, and supervises it until it ends. scope is as in FileOptions,
+// and its Dirs are covered, too.
 func Run(ctx context.Context, argv []string, pidFile string, scope journal.Config) (err error) {
 	path, err := lookPath(argv[0])
 	if err != nil {
@@ -52,9 +53,9 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	signals := TakeSignals()
 	defer signal.Stop(signals)
 	var c covered
-	c.Files, c.Why = batch.Cover(dir)
+	c.Files, c.Why = batch.Cover(dir, scope.Dirs...)
 	c.Files = undo.WithScope(c.Files, scope)
-	n, none, err := c.start(ctx)
+	n, none, err := c.start(ctx, ProgramPID())
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 
 	"github.com/spf13/pflag"
@@ -30,8 +31,26 @@ func Scope(f *pflag.FlagSet, c *journal.Config) {
 	})
 }
 
-// ScopeArgs returns the flags that pass the values of Scope on to lam or mpirun.
+// Dirs adds the flag that sets Dirs of c, for commands that start a program.
+func Dirs(f *pflag.FlagSet, c *journal.Config) {
+	f.Func("files-dir", "also roll back the files below `DIR`, not only those below the working directory (repeatable)", func(v string) error {
+		if fi, err := os.Stat(v); err != nil || !fi.IsDir() {
+			return errors.New("not a directory")
+		}
+		if !filepath.IsAbs(v) {
+			v = "/proc/self/cwd/" + v // filepath.Abs would take ".." from a $PWD with links
+		}
+		dir, err := filepath.EvalSymlinks(v)
+		c.Dirs = append(c.Dirs, dir)
+		return err
+	})
+}
+
+// ScopeArgs returns the flags that pass the values of Scope and Dirs on to lam or mpirun.
 func ScopeArgs(c journal.Config) (args []string) {
+	for _, dir := range c.Dirs {
+		args = append(args, "--files-dir", dir)
+	}
 	for _, pattern := range c.Exempt {
 		args = append(args, "--files-exempt", pattern)
 	}

@@ -17,6 +17,7 @@ import (
 func parse(args ...string) (c journal.Config, on job.OnConflict, err error) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	Scope(f, &c)
+	Dirs(f, &c)
 	Choice(f, &on)
 	err = f.Parse(args)
 	return c, on, err
@@ -35,6 +36,7 @@ func TestFlags(t *testing.T) {
 		"--files-aside-limit 1.5MB":                      "--files-aside-limit 1500000",
 		"--files-aside-limit 2k":                         "--files-aside-limit 2048",
 		"--files-exempt *.log --files-exempt link/*.tmp": "--files-exempt *.log --files-exempt " + dir + "/scratch/*.tmp",
+		"--files-dir link/":                              "--files-dir " + dir + "/scratch",
 		"--files-exempt cache/":                          "--files-exempt " + dir + "/cache",
 	} {
 		c, on, err := parse(strings.Fields(typed)...)
@@ -43,7 +45,7 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	for _, typed := range []string{
-		"--keep-changed --set-aside-changed", "--files-exempt=", "--files-exempt=[",
+		"--keep-changed --set-aside-changed", "--files-exempt=", "--files-exempt=[", "--files-dir=", "--files-dir=missing", "--files-dir=/dev/null",
 		"--files-aside-limit=0", "--files-aside-limit=-1", "--files-aside-limit=3x", "--files-aside-limit=99999999T",
 	} {
 		if _, _, err := parse(strings.Fields(typed)...); err == nil {

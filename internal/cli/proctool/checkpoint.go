@@ -68,7 +68,7 @@ What cannot be stored is named, and nothing is changed then.`,
 					return usage("--own %s: the images are in it", own[i])
 				}
 			}
-			c, err := solo.TakeCheckpoint(cmd.Context(), &Checkpoint{PID: pid, Dir: out, Patience: patience, Kill: kill, Stop: stop}, files, nums, own, o)
+			c, err := solo.TakeCheckpoint(cmd.Context(), &Checkpoint{PID: solo.ProgramOf(pid), Dir: out, Patience: patience, Kill: kill, Stop: stop}, files, nums, own, o)
 			if err != nil {
 				return err
 			}
@@ -113,7 +113,7 @@ checkpointed. Exit code 0 when there is nothing, 1 otherwise.`,
 			if err != nil {
 				return err
 			}
-			r, err := solo.Check(cmd.Context(), pid, nums)
+			r, err := solo.Check(cmd.Context(), solo.ProgramOf(pid), nums)
 			if err != nil {
 				return err
 			}

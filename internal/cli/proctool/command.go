@@ -24,8 +24,8 @@ func Command() *cobra.Command {
 cluster and without privilege. The program is neither recompiled nor preloaded.
 
   lam proc run ./simulate &
-  lam proc checkpoint --pid $(pgrep simulate) --out ckpt
-  lam proc rollback --pid $(pgrep simulate) ckpt
+  lam proc checkpoint --pid $! --out ckpt
+  lam proc rollback --pid $! ckpt
   lam proc restart ckpt
 
 A program that shall be restarted with its pids is started by "lam proc run".`,

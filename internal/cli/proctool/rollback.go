@@ -35,7 +35,7 @@ they were. The image is verified before anything is touched.`,
 			if err != nil {
 				return err
 			}
-			r, err := solo.RollBack(cmd.Context(), pid, args[0], files, nums)
+			r, err := solo.RollBack(cmd.Context(), solo.ProgramOf(pid), args[0], files, nums)
 			if err != nil {
 				return err
 			}
@@ -44,7 +44,7 @@ they were. The image is verified before anything is touched.`,
 					return err
 				}
 			}
-			err = report(cmd, r, fmt.Sprintf("process %d is back at epoch %d: %d bytes in %.1f ms", pid, r.Epoch, r.RestoredBytes, r.RollbackMS))
+			err = report(cmd, r, fmt.Sprintf("process %d is back at epoch %d: %d bytes in %.1f ms", r.PID, r.Epoch, r.RestoredBytes, r.RollbackMS))
 			return cmp.Or(err, r.Verdict())
 		},
 	}

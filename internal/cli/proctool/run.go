@@ -32,5 +32,6 @@ when signal n ended it.`,
 	cmd.Flags().SetInterspersed(false)
 	cmd.Flags().StringVar(&pidFile, "pid-file", "", "file to write the program's pid to")
 	fileflags.Scope(cmd.Flags(), &scope)
+	fileflags.Dirs(cmd.Flags(), &scope)
 	return cmd
 }

@@ -1,6 +1,9 @@
 package proctool
 
 import (
+	"fmt"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -46,4 +49,29 @@ func TestLogEmptiedByTheUser(t *testing.T) {
 	}
 	w.open()
 	l.wantEnd(job.ExitInternal)
+}
+
+// A shell's >> outside of the working directory is a finding, unless --files-dir covers the file. The
+// commands get the pid of lam, as from $!.
+func TestFilesDir(t *testing.T) {
+	w, other := newWorld(t), t.TempDir()
+	l := w.start("run", "--files-dir", other, "sh", "-c",
+		`echo one >$0/log; echo ready; until [ -e first ]; do sleep 0.05; done; echo two >>$0/log; echo written; until [ -e gate ]; do sleep 0.05; done`, other)
+	w.until("ready")
+	var c Checkpoint
+	if w.lam(&c, "checkpoint", "--pid", strconv.Itoa(l.cmd.Process.Pid), "--out", "ckpt"); c.PID != l.pid {
+		t.Errorf("checkpoint of process %d, want %d", c.PID, l.pid)
+	}
+	first := fmt.Sprintf("ckpt@%d", c.Epoch)
+	w.write("first", nil)
+	w.until("written")
+	w.lam(&c, "checkpoint", "--pid", pidArg(l), "--out", "ckpt", "--kill")
+	l.end()
+	l = w.start("restart", first)
+	w.lam(&c, "checkpoint", "--pid", strconv.Itoa(l.cmd.Process.Pid), "--out", "ckpt")
+	w.open()
+	l.wantEnd(0)
+	if got, err := os.ReadFile(other + "/log"); string(got) != "one\ntwo\n" {
+		t.Errorf("%q, %v", got, err)
+	}
 }
