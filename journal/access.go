@@ -228,6 +228,7 @@ func (e *epoch) moving(from, to *spot) (done func()) {
 	if from.v == nil || to.v == nil { // what the job does outside is not tracked
 		for _, s := range []*spot{from, to} {
 			f, _ := look(s.dir.fd, s.name) // else the call fails, too
+			e.changingPermissions(f.id)
 			if e.loseSight(nil, f); f.is(unix.S_IFDIR) {
 				e.untrack()
 			}

@@ -84,7 +84,7 @@ func (p *player) takeOver(id, now fileID) error {
 		if err := p.disk.symlink(string(now), place, path.Join(in, record(again, id))); err != nil && err != unix.EEXIST {
 			return err
 		}
-		for _, kind := range []string{names, tops, xattrs, contents, blocks, made, inodes} {
+		for _, kind := range []string{names, tops, xattrs, contents, blocks, made, chmods, inodes} {
 			err := p.disk.rename(place, path.Join(in, record(kind, id)), place, path.Join(in, record(kind, now)), 0)
 			if err != nil && err != unix.ENOENT {
 				return err

@@ -38,14 +38,19 @@ func (j *Journal) Truncate(at At, size int64) error {
 	}, func(at At) error { return unix.Truncate(at.file(), size) })
 }
 
+func notePermissions(e *epoch, _ *spot, f file) error {
+	e.changingPermissions(f.id)
+	return nil
+}
+
 // Chmod is fchmodat2(2).
 func (j *Journal) Chmod(at At, mode uint32, flags int) error {
-	return j.file(at, follow(flags), nil, func(at At) error { return unix.Fchmodat(at.Dir, at.Name, mode, flags) })
+	return j.file(at, follow(flags), notePermissions, func(at At) error { return unix.Fchmodat(at.Dir, at.Name, mode, flags) })
 }
 
 // Chown is fchownat(2).
 func (j *Journal) Chown(at At, uid, gid, flags int) error {
-	return j.file(at, follow(flags), nil, func(at At) error { return unix.Fchownat(at.Dir, at.Name, uid, gid, flags) })
+	return j.file(at, follow(flags), notePermissions, func(at At) error { return unix.Fchownat(at.Dir, at.Name, uid, gid, flags) })
 }
 
 // Utimes is utimensat(2): the times of last access and change, nil for now.
@@ -63,7 +68,7 @@ func (j *Journal) Setxattr(at At, name string, value []byte, flags, atFlags int)
 	if !follow(atFlags) {
 		set = unix.Lsetxattr
 	}
-	return j.file(at, follow(atFlags), nil, func(at At) error { return set(at.file(), name, value, flags) })
+	return j.file(at, follow(atFlags), notePermissions, func(at At) error { return set(at.file(), name, value, flags) })
 }
 
 // Removexattr is removexattr(2), and with AT_SYMLINK_NOFOLLOW lremovexattr(2).
@@ -72,7 +77,7 @@ func (j *Journal) Removexattr(at At, name string, atFlags int) error {
 	if !follow(atFlags) {
 		remove = unix.Lremovexattr
 	}
-	return j.file(at, follow(atFlags), nil, func(at At) error { return remove(at.file(), name) })
+	return j.file(at, follow(atFlags), notePermissions, func(at At) error { return remove(at.file(), name) })
 }
 
 func follow(flags int) bool { return flags&unix.AT_SYMLINK_NOFOLLOW == 0 }

@@ -1,6 +1,10 @@
 package journal
 
-import "golang.org/x/sys/unix"
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+)
 
 // at makes a call that acts on a name, without following its last component. before notes what is
 // there, or makes the change itself in a better way and returns true.
@@ -26,7 +30,11 @@ func (s *spot) change(do func(e *epoch, s *spot) error) error {
 
 // Mkdir is mkdirat(2).
 func (j *Journal) Mkdir(at At, mode uint32) error {
-	return j.at(at, nil, func(dir int, name string) error { return unix.Mkdirat(dir, name, mode) })
+	err := j.at(at, nil, func(dir int, name string) error { return unix.Mkdirat(dir, name, mode) })
+	if (errors.Is(err, unix.EEXIST) || errors.Is(err, ErrOutside)) && j.reuseLeftover(at) {
+		return nil
+	}
+	return err
 }
 
 // Mknod is mknodat(2).

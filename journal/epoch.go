@@ -57,10 +57,11 @@ const (
 	holdings = "holdings" // ID: symlink to how the job had the file open for writing at the epoch
 	shared   = "shared"   // ID: symlink to the path of a file that somebody else has written to, too
 	unlinked = "unlinked" // ID: the job took a name from the file, which need not be in files
+	chmods   = "chmods"   // ID: the job may have changed its mode, owner or extended attributes
 )
 
 func kinds() []string {
-	return []string{names, inodes, xattrs, made, tops, contents, blocks, files, losses, copying, samples, again, accesses, holdings, shared, unlinked}
+	return []string{names, inodes, xattrs, made, tops, contents, blocks, files, losses, copying, samples, again, accesses, holdings, shared, unlinked, chmods}
 }
 
 // make creates the journal of an epoch. It becomes visible only when it is complete.
@@ -334,7 +335,7 @@ func (e *epoch) noteFile(d folder, name string, f file) error {
 	}
 	if len(x) > 0 {
 		a.xattrs = true
-		if err := e.saveXattrs(f.id, x); err != nil {
+		if err := e.saveXattrs(record(xattrs, f.id), x); err != nil {
 			return err
 		}
 	}

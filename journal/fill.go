@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -272,17 +271,9 @@ func (p *player) restoreXattrs(d folder, name string, id fileID, a attributes) e
 	if a.is(unix.S_IFLNK) {
 		return nil
 	}
-	var want map[string][]byte
-	if a.xattrs {
-		f, err := p.disk.openToRead(in(p.e.dir.fd, record(xattrs, id)))
-		if err != nil {
-			return err
-		}
-		err = json.NewDecoder(f).Decode(&want)
-		_ = f.Close()
-		if err != nil {
-			return err
-		}
+	want, err := p.e.loadXattrs(id, a)
+	if err != nil {
+		return err
 	}
 	return p.disk.do("setxattr", func() error { return setXattrs(in(d.fd, name), want) })
 }

@@ -18,6 +18,9 @@ const (
 	Removal                  // take a name from a file, or put another file there
 )
 
+// announcedWrite is Attributes for a write, which leaves the permissions alone.
+const announcedWrite = Attributes - 1
+
 // Note records the state of a name and its file, for a change that the caller makes itself or lets
 // the program make: bind(2) creates a name, too. Symbolic links are followed for changes to a file,
 // but not for changes to names. Another process may come between the record and the change, so
@@ -62,7 +65,7 @@ func (j *Journal) noteNamed(fd int, deferred bool) error {
 			return nil, ErrOutside
 		}
 		return s, err
-	}, fd, Attributes)
+	}, fd, announcedWrite)
 }
 
 func (j *Journal) noteOpen(find func(fd int) (*spot, error), fd int, c Change) error {
@@ -97,13 +100,16 @@ func (j *Journal) noteOpen(find func(fd int) (*spot, error), fd int, c Change) e
 func (e *epoch) noteChange(s *spot, c Change) error {
 	e.keepName(s)
 	f, ok := e.ofEpoch(s)
-	if s.v.logWritten(s.path()); c == Attributes {
+	if s.v.logWritten(s.path()); c <= Attributes {
 		e.changing(s, f)
 	} else { // the program may open it
 		e.loseSight(s, f)
 	}
 	if !ok {
 		return nil
+	}
+	if c != announcedWrite {
+		e.changingPermissions(f.id)
 	}
 	switch c {
 	case Contents:

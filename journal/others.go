@@ -138,7 +138,7 @@ func (p *player) goRound(d folder, name string, f file, want fileID, err error) 
 	}
 	if want == nothing && f.is(unix.S_IFDIR) {
 		p.inform("%s/%s stays: not all of it was made by this job", d.path, name)
-		return nil
+		return p.markLeftover(f.id)
 	}
 	if want == nothing || p.foreign(f) {
 		p.note("%s/%s stays: not all of it was made by this job", d.path, name)
@@ -161,6 +161,11 @@ func (p *player) weed(d folder) error {
 			}
 		}
 		if f.is(unix.S_IFDIR) && !old && (others || !known) {
+			if known {
+				if err := p.markLeftover(f.id); err != nil {
+					return err
+				}
+			}
 			return p.within(d, name, p.weed)
 		}
 		if old || known && !others {

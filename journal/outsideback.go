@@ -130,12 +130,15 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	store, rest := v.asideStore(), logs.elsewhere
 	// If the job has moved a file of the epoch, maybe by copying it, any new one may be the only copy.
 	moved := slices.ContainsFunc(logs.files, func(f *outsideFile) bool { return f.departure() != "" && !v.inTempDir(string(f.now.Path)) })
+	keep := func(f *outsideFile) bool {
+		return moved || v.notedSince(to, f.now.File.ID) || v.inTempDir(string(f.now.Path))
+	}
 	for _, f := range logs.files {
 		if err := ctx.Err(); err != nil {
 			return notes, err
 		}
 		outcome, err := v.settleOutside(f, store, func() job.Note {
-			if moved || v.notedSince(to, f.now.File.ID) || v.inTempDir(string(f.now.Path)) {
+			if keep(f) {
 				return job.Note{}
 			}
 			return f.restoreRewritten(store, v.began(to))
@@ -151,6 +154,11 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		}
 		if len(f.atEpoch) > 0 || outcome.Note.Text != "" {
 			rest[to] = append(append(rest[to], f.atEpoch...), outcome)
+		}
+	}
+	for _, f := range slices.Backward(logs.files) { // directories after what is in them
+		if err := v.removeNewName(f, store, keep); err != nil {
+			return notes, err
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(rest)) {

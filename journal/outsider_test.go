@@ -397,7 +397,7 @@ func TestJournalWithoutAccesses(t *testing.T) {
 	r.create("b", "job")
 	journal := r.j.volumes[0].e.dir.path
 	r.die()
-	for _, name := range []string{tracked, accesses, holdings, shared, unlinked} {
+	for _, name := range []string{tracked, accesses, holdings, shared, unlinked, chmods} {
 		r.ok(os.RemoveAll(filepath.Join(journal, name)))
 	}
 	r.outsider("a", rewriteFlags, "newer a")

@@ -53,6 +53,9 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 	} else if adopted {
 		return v.plan(ctx, to, on)
 	}
+	if err := s.acceptPermissions(); err != nil {
+		return nil, fmt.Errorf("keep the permissions that others have set: %w", err)
+	}
 	for _, c := range found {
 		if err := pl.resolve(s, c); err != nil {
 			return nil, fmt.Errorf("%s: %w", c.Path, err)

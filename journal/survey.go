@@ -37,6 +37,7 @@ type layer struct {
 	accesses map[fileID]access
 	holdings map[fileID]holding
 	shared   map[fileID]string
+	chmods   map[fileID]bool
 }
 
 // survey reads the journals from an epoch on. The caller closes the result.
@@ -76,7 +77,7 @@ func (s *survey) load(ctx context.Context, n job.Epoch) error {
 	if err != nil {
 		return err
 	}
-	l := &layer{&player{ctx: ctx, e: e, disk: s.v.j.disk}, map[fileID]access{}, map[fileID]holding{}, map[fileID]string{}}
+	l := &layer{&player{ctx: ctx, e: e, disk: s.v.j.disk}, map[fileID]access{}, map[fileID]holding{}, map[fileID]string{}, map[fileID]bool{}}
 	s.layers = append(s.layers, l)
 	if err := l.load(); err != nil {
 		return err
@@ -90,6 +91,7 @@ func (s *survey) load(ctx context.Context, n job.Epoch) error {
 		},
 		holdings: func(id fileID, text string) { l.holdings[id] = parseHolding(text) },
 		shared:   func(id fileID, text string) { l.shared[id] = text },
+		chmods:   func(id fileID, _ string) { l.chmods[id] = true },
 	} {
 		err := l.records(kind, func(id, text string) error { each(fileID(id), text); return nil })
 		if vanished(err) { // the journal of an earlier release

@@ -39,12 +39,12 @@ func readXattrs(file string) (map[string][]byte, error) {
 	return out, nil
 }
 
-func (e *epoch) saveXattrs(id fileID, x map[string][]byte) error {
+func (e *epoch) saveXattrs(rec string, x map[string][]byte) error {
 	text, err := json.Marshal(x)
 	if err != nil {
 		return err
 	}
-	f, err := e.v.j.disk.create(e.dir.fd, record(xattrs, id), unix.O_TRUNC)
+	f, err := e.v.j.disk.create(e.dir.fd, rec, unix.O_TRUNC)
 	if err != nil {
 		return err
 	}
@@ -53,6 +53,28 @@ func (e *epoch) saveXattrs(id fileID, x map[string][]byte) error {
 		err = cerr
 	}
 	return err
+}
+
+// replaceXattrs replaces the record in one step.
+func (e *epoch) replaceXattrs(id fileID, x map[string][]byte) error {
+	tmp := record(copying, id+"."+xattrs)
+	if err := e.saveXattrs(tmp, x); err != nil {
+		return err
+	}
+	return e.v.j.disk.rename(e.dir.fd, tmp, e.dir.fd, record(xattrs, id), 0)
+}
+
+func (e *epoch) loadXattrs(id fileID, a attributes) (x map[string][]byte, err error) {
+	if !a.xattrs {
+		return x, nil
+	}
+	f, err := e.v.j.disk.openToRead(in(e.dir.fd, record(xattrs, id)))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	err = json.NewDecoder(f).Decode(&x)
+	return x, err
 }
 
 // setXattrs makes the extended attributes of a file those that were kept.

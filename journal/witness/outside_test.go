@@ -51,3 +51,19 @@ func TestChangesOutside(t *testing.T) {
 		}
 	}
 }
+
+// TestNewNamesOutside: a script that is rolled back can make its names again, also where a directory must stay.
+func TestNewNamesOutside(t *testing.T) {
+	p, out := newPod(t, t.TempDir(), true), t.TempDir()
+	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+	for _, attempt := range []string{"first", "second", "third"} {
+		p.run("/bin/sh", "-ec", `cd "$0"; mkdir run run/sub shared/; echo 1 >run/sub/f; ln -s run latest; mkfifo pipe; ! mkdir shared 2>/dev/null`, out)
+		if err := os.WriteFile(out+"/shared/theirs", nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		a := p.order(witness.Order{Op: witness.Back, Epoch: 1, Claim: attempt})
+		if left, _ := filepath.Glob(out + "/*"); !slices.Equal(left, []string{out + "/shared"}) || len(a.Findings) > 0 {
+			t.Fatalf("%s rollback left %q; notes %q", attempt, left, a.Findings)
+		}
+	}
+}
