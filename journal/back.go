@@ -318,8 +318,8 @@ func (p *player) clearName(d folder, name string, want fileID) error {
 		return nil
 	}
 	_, ours := p.inodes[f.id]
-	if !ours && !p.e.v.covers(d.path+"/"+name) && !below(d.path, p.e.v.place.path) {
-		return nil // outside, made by others or by the job itself, which will replace it
+	if !ours && !p.e.v.covers(d.path+"/"+name) && !below(d.path, p.e.v.place.path) && !p.e.has(record(made, f.id)) {
+		return nil // outside, made by others or by the job itself, which will replace it; it cannot replace a directory
 	}
 	if !ours && want != nothing {
 		if lost, err := p.isGone(want); lost || err != nil {

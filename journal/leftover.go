@@ -59,7 +59,7 @@ func (j *Journal) reuseLeftover(at At) bool {
 // removeNewName removes an empty directory, a symbolic link or a FIFO that the job has made outside of its
 // directories, unless it must be kept.
 func (v *volume) removeNewName(f *outsideFile, store *aside.Store, keep func(*outsideFile) bool) error {
-	if !f.made || f.first.ID != "" || f.held {
+	if !f.isNew() {
 		return nil
 	}
 	name := string(f.now.Path)

@@ -65,6 +65,8 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
+		dir := files[path.Dir(name)]
+		files[name].inNewDir = dir != nil && dir.isNew()
 		logs.files = append(logs.files, files[name])
 	}
 	return logs, err
@@ -128,6 +130,9 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		return nil, err
 	}
 	store, rest := v.asideStore(), logs.elsewhere
+	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
+		return !v.inTempDir(string(f.now.Path)) && !v.notedSince(to, f.first.ID) && f.restoreRemoved()
+	})
 	// If the job has moved a file of the epoch, maybe by copying it, any new one may be the only copy.
 	moved := slices.ContainsFunc(logs.files, func(f *outsideFile) bool { return f.departure() != "" && !v.inTempDir(string(f.now.Path)) })
 	keep := func(f *outsideFile) bool {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path"
 	"slices"
 	"time"
 
@@ -23,13 +24,16 @@ const (
 // keepFormer adds the contents of a file to this node's first event of it in an epoch, appends aside.
 // Where they do not fit, it adds when they were read.
 func (v *volume) keepFormer(ev *outsideEvent) {
-	if ev.File.Size == 0 || ev.Flags&unix.O_APPEND != 0 || !slices.Contains([]outsideOp{opOpen, opReplace, opRemove}, ev.Op) {
+	if ev.File.Size == 0 && ev.Op != opRemove || ev.Flags&unix.O_APPEND != 0 || !slices.Contains([]outsideOp{opOpen, opReplace, opRemove}, ev.Op) {
 		return
 	}
 	first, fits := v.reserveOutside(string(ev.Path), ev.File.Size)
 	var st unix.Stat_t
 	if !first || unix.Lstat(string(ev.Path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
 		return
+	}
+	if ev.Op == opRemove {
+		ev.Mode = st.Mode
 	}
 	if fits {
 		ev.Former = ev.contents()
@@ -60,34 +64,52 @@ func (v *volume) reserveOutside(name string, size int64) (first, fits bool) {
 }
 
 // rewritten reports whether the job has created the file or made it anew, and there is no evidence of another
-// writer. A new file that it created with O_EXCL may be a lock, and is left to removeAbandoned.
+// writer. A new file that it created with O_EXCL may be a lock, and is left to removeAbandoned, unless its
+// directory is new, too.
 func (f *outsideFile) rewritten() bool {
 	filled := f.replaced && f.positioned // those writes are not counted
-	return f.made && (f.created == "" || f.former != nil) && !f.held && !f.moved && (filled || !f.foreign) && !f.changedSinceStop()
+	return f.made && (f.created == "" || f.former != nil || f.inNewDir) && !f.held && !f.moved && (filled || !f.foreign) && !f.changedSinceStop()
 }
 
 // restoreRewritten gives a small file the contents that it had before the job rewrote it, or removes it if it is
 // new. Any other is named if it was read between began, the time of the epoch, and the rewrite.
 func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) job.Note {
 	name := string(f.now.Path)
+	isNew := f.first.ID == "" || f.first.ID == f.created && f.first.Size == 0 // opCreated follows the call
 	var st unix.Stat_t
-	if unix.Lstat(name, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || unix.Access(name, unix.W_OK) != nil {
+	if unix.Lstat(name, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || !isNew && unix.Access(name, unix.W_OK) != nil {
 		return job.Note{}
 	}
 	c := aside.Change{Path: name, Do: f.writeFormer}
 	switch {
 	case f.replaced && f.read != 0 && f.read >= began.UnixNano():
 		return job.Notef(job.NoteFile, "%s was read and then rewritten after the checkpoint, and is not rolled back: cover it with --files-dir, or use --files-exempt if the job does not read it", name)
-	case int64(len(f.former)) != f.first.Size, st.Size > wholeUpTo, !f.replaced && st.Size > 0:
+	case int64(len(f.former)) != f.first.Size, st.Size > wholeUpTo && !f.inNewDir, !f.replaced && st.Size > 0:
 		return job.Note{}
 	case f.now.File.ID != f.first.ID && (st.Nlink > 1 || st.Mtim.Sec < began.Unix()-2): // linked or moved here
 		return job.Note{}
-	case f.first.ID == "" && (st.Size > 0 || isUnopened(name)): // an empty one may be the lock or the log of others
+	case isNew && (st.Size > 0 || isUnopened(name)): // an empty one may be the lock or the log of others
 		c.Removes, c.Do = true, func() error { return unix.Unlink(name) }
 	case !f.replaced, st.Size == f.first.Size && bytes.Equal(f.former, f.now.contents()):
 		return job.Note{}
 	}
 	return discardOutside(store, c)
+}
+
+// restoreRemoved brings back a small file that the job has removed, and reports whether nothing is left to do.
+func (f *outsideFile) restoreRemoved() bool {
+	if f.mode == 0 || f.now.File.ID != "" || len(f.atEpoch) > 0 || f.moved || f.named() || int64(len(f.former)) != f.first.Size {
+		return false
+	}
+	name := string(f.now.Path)
+	tmp, err := os.CreateTemp(path.Dir(name), PlacePrefix)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = os.Remove(tmp.Name()) }()
+	_, err = tmp.Write(f.former)
+	err = errors.Join(err, tmp.Chmod(os.FileMode(f.mode).Perm()), tmp.Close(), os.Chtimes(tmp.Name(), time.Time{}, time.Unix(0, f.first.Mtime)))
+	return err == nil && os.Link(tmp.Name(), name) == nil // unlike a rename, this replaces nothing
 }
 
 // isUnopened reports whether the kernel knows that nobody has a file open.

@@ -20,6 +20,10 @@ func TestRewrittenOutside(t *testing.T) {
 		r.j.NoteOutside(name, OutsideReplace)
 		write(r, name, "2")
 	}
+	remove := func(r *rig, name string) {
+		r.j.NoteOutside(name, OutsideRemove)
+		r.ok(os.Remove(name))
+	}
 	open := func(r *rig, name string, flags int) *os.File {
 		fd, _ := r.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: name}, name, flags, 0o600, true)
 		return os.NewFile(uintptr(fd), name)
@@ -70,8 +74,11 @@ func TestRewrittenOutside(t *testing.T) {
 			r.ok(open(r, n, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL).Close())
 			write(r, n, "2")
 		}, "1", 0, 1},
-		"an input copied there and removed": {none, func(r *rig, n string) {
-			write(r, n+".in", "2")
+		"removed":           {"1", remove, "1", 0, 0},
+		"empty and removed": {"", remove, "", 0, 0},
+		"large and removed": {large, remove, none, 1, 0},
+		"a large input copied there and removed": {none, func(r *rig, n string) {
+			write(r, n+".in", large)
 			rewrite(r, n)
 			r.j.NoteOutside(n+".in", OutsideRemove)
 			r.ok(os.Remove(n + ".in"))

@@ -13,6 +13,7 @@ type outsideFile struct {
 	first   outsideState   // when the job first came to the path
 	former  []byte         // outsideEvent.Former, then
 	read    int64          // outsideEvent.Read, then
+	mode    uint32         // outsideEvent.Mode, then
 	base    outsideEvent   // before its first change
 	end     int64          // the length that its counted writes explain
 	stop    *outsideState  // as the stopped job left it
@@ -29,6 +30,7 @@ type outsideFile struct {
 	replaced           bool // the resumed job makes it anew
 	made               bool // the job has put there what is at the path, or has emptied it
 	removed, moved     bool // the file of the epoch
+	inNewDir           bool // the job has made its directory
 }
 
 // add takes the next event. atEpoch says that it is in the log of the epoch that the job returns to.
@@ -64,7 +66,7 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		f.made = true
 	case opRemove, opMove:
 		if !f.replaced && f.first.ID != "" {
-			f.removed, f.moved = ev.File.Size > 0 && !f.held, ev.Op == opMove
+			f.removed, f.moved, f.mode = ev.File.Size > 0 && !f.held, ev.Op == opMove, ev.Mode
 		}
 		f.replace()
 		f.made = false
@@ -142,6 +144,9 @@ func (f *outsideFile) write(ev outsideEvent) {
 		f.inPlace, f.end = f.inPlace || ev.At < f.base.File.Size, max(f.end, ev.At+ev.N)
 	}
 }
+
+// isNew reports whether the job has made the name.
+func (f *outsideFile) isNew() bool { return f.made && f.first.ID == "" && !f.held }
 
 // departure says how the file of the epoch has left the path, "" if it has not.
 func (f *outsideFile) departure() string {

@@ -74,6 +74,7 @@ type outsideEvent struct {
 	Note  job.Note     `json:"note,omitzero"`
 
 	Former []byte `json:"former,omitempty"`  // the contents; see keepFormer
+	Mode   uint32 `json:"mode,omitempty"`    // of a regular file that is removed
 	Read   int64  `json:"read_ns,omitempty"` // without them: the time of last access, if that is after the last write
 }
 

@@ -22,7 +22,7 @@ func TestChangesOutside(t *testing.T) {
 		"appended by a shell": {"echo new >>f", "old\nnew\n", true},
 		"changed in place":    {"printf n 1<>f", "nld\n", true},
 		"shortened":           {"truncate -s 2 f", "ol", true},
-		"removed":             {"rm f", "", true},
+		"removed":             {"rm f", "old\n", false},
 		"rotated":             {"mv f f.1; echo new >f", "new\n", true},
 		"rewritten":           {"echo new >f; echo more >>f", "new\nmore\n", false},
 		"replaced":            {"echo new >g; mv g f", "new\n", false},
@@ -57,7 +57,9 @@ func TestNewNamesOutside(t *testing.T) {
 	p, out := newPod(t, t.TempDir(), true), t.TempDir()
 	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
 	for _, attempt := range []string{"first", "second", "third"} {
-		p.run("/bin/sh", "-ec", `cd "$0"; mkdir run run/sub shared/; echo 1 >run/sub/f; ln -s run latest; mkfifo pipe; ! mkdir shared 2>/dev/null`, out)
+		p.run("/bin/sh", "-ec", `cd "$0"; mkdir run run/sub shared/; echo 1 >run/sub/f; ln -s run latest; mkfifo pipe
+			touch -d 2020-01-01 run/sub/f; cp -a run copy; touch run/sub/f; mkdir "$1/new"; echo 1 >"$1/new/f"; mv "$1/new" moved
+			! mkdir shared 2>/dev/null`, out, p.dir)
 		if err := os.WriteFile(out+"/shared/theirs", nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
