@@ -159,6 +159,9 @@ func (p *player) run() error {
 	if err := p.load(); err != nil {
 		return err
 	}
+	if err := p.restoreLeftovers(); err != nil {
+		return err
+	}
 	if err := p.takeLeft(); err != nil {
 		return err
 	}

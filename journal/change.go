@@ -1,10 +1,6 @@
 package journal
 
-import (
-	"errors"
-
-	"golang.org/x/sys/unix"
-)
+import "golang.org/x/sys/unix"
 
 // at makes a call that acts on a name, without following its last component. before notes what is
 // there, or makes the change itself in a better way and returns true.
@@ -30,11 +26,7 @@ func (s *spot) change(do func(e *epoch, s *spot) error) error {
 
 // Mkdir is mkdirat(2).
 func (j *Journal) Mkdir(at At, mode uint32) error {
-	err := j.at(at, nil, func(dir int, name string) error { return unix.Mkdirat(dir, name, mode) })
-	if (errors.Is(err, unix.EEXIST) || errors.Is(err, ErrOutside)) && j.reuseLeftover(at) {
-		return nil
-	}
-	return err
+	return j.mkdirResult(at, j.at(at, nil, func(dir int, name string) error { return unix.Mkdirat(dir, name, mode) }))
 }
 
 // Mknod is mknodat(2).

@@ -4,76 +4,122 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
 )
 
 // A resumed job repeats its mkdir, symlink and mkfifo. If the name is still there, it fails with EEXIST or takes
 // the next free name. So a rollback removes such names, and where a directory has to stay, the repeated
 // mkdir succeeds.
 
-// leftover and an ID name a link beside the epochs: abandoned work has made that directory.
+// leftover and an ID name a link: abandoned work has made that directory. The link is beside the epochs, and
+// moves into the epoch in which the mkdir is repeated.
 const leftover = "leftover-"
 
-func (v *volume) markLeftover(id fileID) error {
-	if err := v.j.disk.symlink("-", v.place.fd, leftover+string(id)); !errors.Is(err, unix.EEXIST) {
-		return err
+// markLeftover returns a finding if there is no room for the mark.
+func (v *volume) markLeftover(id fileID, name string) ([]job.Note, error) {
+	switch err := v.j.disk.symlink("-", v.place.fd, leftover+string(id)); {
+	case isFull(err):
+		return []job.Note{job.Notef(job.NoteFile, "%s was made after the checkpoint, and is not rolled back: %v", name, err)}, nil
+	case errors.Is(err, unix.EEXIST):
+		return nil, nil
+	default:
+		return nil, err
 	}
-	return nil
 }
 
 // markLeftover leaves out a directory in which the job has made nothing: another job may have made it since,
 // as its lock.
-func (p *player) markLeftover(id fileID) error {
+func (p *player) markLeftover(id fileID, name string) error {
 	if !p.e.has(record(made, id)) {
 		return nil
 	}
-	return p.e.v.markLeftover(id)
+	notes, err := p.e.v.markLeftover(id, name)
+	p.plan.notes = append(p.plan.notes, notes...)
+	return err
 }
 
-// reuseLeftover reports, to one caller, that a rollback has left a directory of the job at a name.
-func (j *Journal) reuseLeftover(at At) bool {
-	if f, err := look(at.Dir, at.Name); err != nil || !f.is(unix.S_IFDIR) {
-		return false
+// restoreLeftovers gives back the marks that the job has used since the epoch.
+func (p *player) restoreLeftovers() error {
+	all, err := list(p.e.dir.fd, "")
+	for _, mark := range all {
+		if err == nil && strings.HasPrefix(mark, leftover) {
+			err = p.disk.rename(p.e.dir.fd, mark, p.e.v.place.fd, mark, 0)
+		}
 	}
-	d, err := openFolder(at.Dir, at.Name)
-	if err != nil {
-		return false
+	return err
+}
+
+// mkdirResult turns EEXIST into success, for one caller, where a rollback has left a directory of the job.
+func (j *Journal) mkdirResult(at At, err error) error {
+	if !errors.Is(err, unix.EEXIST) {
+		return err
 	}
-	defer d.close()
+	f, _ := look(at.Dir, at.Name) // else it is of no kind
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return unix.Unlinkat(v.place.fd, leftover+string(d.id), 0) == nil }) {
+	if f.is(unix.S_IFDIR) && slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.takeLeftover(f.id) }) {
+		return nil
+	}
+	return err
+}
+
+func (v *volume) takeLeftover(id fileID) bool {
+	mark := leftover + string(id)
+	if f, err := v.lookFresh(v.place.fd, mark); err != nil || f.id == nothing {
 		return false
 	}
-	if j.LogsOutside(d.path) { // for the next rollback it is new again
-		ev := examineOutside(d.path)
-		ev.Op, ev.File = opReplace, outsideState{}
-		j.volumes[0].addOutside(ev)
+	return v.apart(func(e *epoch) error {
+		if e == nil {
+			return unix.Unlinkat(v.place.fd, mark, 0)
+		}
+		return unix.Renameat(v.place.fd, mark, e.dir.fd, mark)
+	}) == nil
+}
+
+// MakeOutside follows a Symlink or Mknod that has returned ErrOutside. It makes the call, because only its result
+// tells the job's file from that of a rival for the name. name is as for NoteOutside.
+//
+// Expected errors: ErrOutside, when the program is to make the call itself; those of call.
+func (j *Journal) MakeOutside(name string, call func() error) error {
+	if !j.LogsOutside(name) {
+		return ErrOutside
 	}
-	return true
+	err := call()
+	if err == nil {
+		j.logOutside(name, outsideEvent{Op: opMade})
+	}
+	return err
+}
+
+// MkdirOutside is MakeOutside for Mkdir.
+func (j *Journal) MkdirOutside(at At, name string, mode uint32) error {
+	return j.MakeOutside(name, func() error { return j.mkdirResult(at, unix.Mkdirat(at.Dir, at.Name, mode)) })
 }
 
 // removeNewName removes an empty directory, a symbolic link or a FIFO that the job has made outside of its
-// directories, unless it must be kept.
-func (v *volume) removeNewName(f *outsideFile, store *aside.Store, keep func(*outsideFile) bool) error {
-	if !f.isNew() {
-		return nil
-	}
+// directories, unless it must be kept. It names a directory that stays where the job has moved it: the repeated
+// rename would fail, or move into it.
+func (v *volume) removeNewName(f *outsideFile, store *aside.Store, keep bool) ([]job.Note, error) {
 	name := string(f.now.Path)
 	now, _ := look(unix.AT_FDCWD, name) // else it is of no kind
 	if !now.is(unix.S_IFDIR) && !now.is(unix.S_IFLNK) && !now.is(unix.S_IFIFO) {
-		return nil
+		return nil, nil
 	}
-	if !keep(f) && !f.changedSinceStop() {
+	if !keep && !f.changedSinceStop() {
 		if _, err := store.Apply(aside.Change{Path: name, Writer: aside.Job, Do: func() error { return os.Remove(name) }}); err == nil {
-			return nil
+			return nil, nil
 		}
 	}
-	if !now.is(unix.S_IFDIR) {
-		return nil
+	switch {
+	case !now.is(unix.S_IFDIR):
+		return nil, nil
+	case f.madeAs != name && !keep:
+		return []job.Note{job.Notef(job.NoteFile, "%s was renamed to %s after the checkpoint, and is not rolled back: cover it with --files-dir", f.madeAs, name)}, nil
 	}
-	return v.markLeftover(now.id)
+	return v.markLeftover(now.id, name)
 }

@@ -138,7 +138,7 @@ func (p *player) goRound(d folder, name string, f file, want fileID, err error) 
 	}
 	if want == nothing && f.is(unix.S_IFDIR) {
 		p.inform("%s/%s stays: not all of it was made by this job", d.path, name)
-		return p.markLeftover(f.id)
+		return p.markLeftover(f.id, path.Join(d.path, name))
 	}
 	if want == nothing || p.foreign(f) {
 		p.note("%s/%s stays: not all of it was made by this job", d.path, name)
@@ -162,7 +162,7 @@ func (p *player) weed(d folder) error {
 		}
 		if f.is(unix.S_IFDIR) && !old && (others || !known) {
 			if known {
-				if err := p.markLeftover(f.id); err != nil {
+				if err := p.markLeftover(f.id, path.Join(d.path, name)); err != nil {
 					return err
 				}
 			}

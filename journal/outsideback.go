@@ -28,6 +28,21 @@ func (j *Journal) Settled() map[string]bool {
 type outsideLogs struct {
 	files     []*outsideFile               // ordered by path
 	elsewhere map[job.Epoch][]outsideEvent // on file systems of other nodes; a key for each log
+	old       map[string]bool              // by path: the job found data there
+	madeAs    map[fileID]string            // the paths of opMade
+	removed   bool                         // on some node, the job may have removed data of the epoch
+}
+
+// index takes what an event says about other paths than its own.
+func (l *outsideLogs) index(ev *outsideEvent) {
+	name := string(ev.Path)
+	if _, seen := l.old[name]; !seen {
+		l.old[name] = ev.File.Size > 0 && ev.Op != opMade
+	}
+	if ev.Op == opMade {
+		l.madeAs[ev.File.ID] = name
+	}
+	l.removed = l.removed || ev.Op == opRemove && l.old[name] || ev.Note.Kind == job.NoteFile
 }
 
 func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
@@ -35,7 +50,8 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 	if err != nil {
 		return nil, err
 	}
-	logs, files := &outsideLogs{elsewhere: map[job.Epoch][]outsideEvent{}}, map[string]*outsideFile{}
+	logs := &outsideLogs{elsewhere: map[job.Epoch][]outsideEvent{}, old: map[string]bool{}, madeAs: map[fileID]string{}}
+	files := map[string]*outsideFile{}
 	for _, n := range slices.DeleteFunc(all, func(n job.Epoch) bool { return n < from }) {
 		events, err := v.loadEvents(outsideLog(n))
 		if err != nil {
@@ -43,6 +59,7 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		}
 		logs.elsewhere[n] = nil
 		for _, ev := range events {
+			logs.index(&ev)
 			name := string(ev.Path)
 			if files[name] == nil {
 				files[name] = &outsideFile{now: examineOutside(name)}
@@ -65,9 +82,12 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		dir := files[path.Dir(name)]
-		files[name].inNewDir = dir != nil && dir.isNew()
-		logs.files = append(logs.files, files[name])
+		f, dir := files[name], files[path.Dir(name)]
+		f.madeAs, f.inNewDir = logs.madeAs[f.now.File.ID], dir != nil && dir.isNew()
+		if f.now.File.ID == anyID && f.madeAs != "" {
+			f.madeAs = name
+		}
+		logs.files = append(logs.files, f)
 	}
 	return logs, err
 }
@@ -135,6 +155,8 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	})
 	// If the job has moved a file of the epoch, maybe by copying it, any new one may be the only copy.
 	moved := slices.ContainsFunc(logs.files, func(f *outsideFile) bool { return f.departure() != "" && !v.inTempDir(string(f.now.Path)) })
+	// The same if the original was on another node, or its journal has given it up. A copy will do then.
+	needsCopy := logs.removed || slices.ContainsFunc(v.j.volumes, func(v *volume) bool { return !isEmpty(v.place.fd, gone) })
 	keep := func(f *outsideFile) bool {
 		return moved || v.notedSince(to, f.now.File.ID) || v.inTempDir(string(f.now.Path))
 	}
@@ -146,7 +168,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 			if keep(f) {
 				return job.Note{}
 			}
-			return f.restoreRewritten(store, v.began(to))
+			return f.restoreRewritten(store, v.began(to), needsCopy)
 		})
 		if err != nil {
 			return notes, err
@@ -162,8 +184,17 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		}
 	}
 	for _, f := range slices.Backward(logs.files) { // directories after what is in them
-		if err := v.removeNewName(f, store, keep); err != nil {
+		if !f.isNew() {
+			continue
+		}
+		found, err := v.removeNewName(f, store, keep(f))
+		if err != nil {
 			return notes, err
+		}
+		for _, note := range found {
+			outcome := f.now
+			outcome.Op, outcome.Note = opSettled, note
+			notes, rest[to] = append(notes, note), append(rest[to], outcome)
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(rest)) {
@@ -205,7 +236,11 @@ func (v *volume) settleOutside(f *outsideFile, store *aside.Store, restore func(
 		}
 	}
 	note := f.rollBack(store, v.j.onConflict)
-	if note.Text == "" && f.rewritten() {
+	switch {
+	case note.Text != "" || !f.rewritten():
+	case f.formerInDoubt && alone == nil:
+		note = sharedNote(name)
+	default:
 		f.now = examineOutside(name)
 		note = restore()
 	}
@@ -254,7 +289,7 @@ func (f *outsideFile) rollBack(store *aside.Store, on job.OnConflict) job.Note {
 	case !f.changed():
 		return job.Note{}
 	case f.foreign || f.base.File.ID != "" && now.ID != f.base.File.ID:
-		return job.Notef(job.NoteFile, "%s is not rolled back, because somebody else writes to it, too: check it for what the job has written twice", name)
+		return sharedNote(name)
 	case f.inPlace || f.blind || now.Size < f.base.File.Size || strings.HasSuffix(name, "-wal"): // SQLite has an index of that log in another file
 		return job.Note{Kind: job.NoteOverwritten, Text: stays("was changed").Text}
 	}
@@ -265,6 +300,10 @@ func (f *outsideFile) rollBack(store *aside.Store, on job.OnConflict) job.Note {
 		c.Writer = aside.Job
 	}
 	return discardOutside(store, c)
+}
+
+func sharedNote(name string) job.Note {
+	return job.Notef(job.NoteFile, "%s is not rolled back, because somebody else writes to it, too: check it for what the job has written twice", name)
 }
 
 // discardOutside makes a change, and returns what the user has to hear of it.

@@ -72,15 +72,16 @@ func (f *outsideFile) rewritten() bool {
 }
 
 // restoreRewritten gives a small file the contents that it had before the job rewrote it, or removes it if it is
-// new. Any other is named if it was read between began, the time of the epoch, and the rewrite.
-func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) job.Note {
+// new. Any other is named if it was read between began, the time of the epoch, and the rewrite. So is one that
+// needs a copy, and gets none.
+func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time, needsCopy bool) job.Note {
 	name := string(f.now.Path)
 	isNew := f.first.ID == "" || f.first.ID == f.created && f.first.Size == 0 // opCreated follows the call
 	var st unix.Stat_t
 	if unix.Lstat(name, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || !isNew && unix.Access(name, unix.W_OK) != nil {
 		return job.Note{}
 	}
-	c := aside.Change{Path: name, Do: f.writeFormer}
+	c := aside.Change{Path: name, NeedsCopy: needsCopy, Do: f.writeFormer}
 	switch {
 	case f.replaced && f.read != 0 && f.read >= began.UnixNano():
 		return job.Notef(job.NoteFile, "%s was read and then rewritten after the checkpoint, and is not rolled back: cover it with --files-dir, or use --files-exempt if the job does not read it", name)
@@ -98,7 +99,7 @@ func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) job.
 
 // restoreRemoved brings back a small file that the job has removed, and reports whether nothing is left to do.
 func (f *outsideFile) restoreRemoved() bool {
-	if f.mode == 0 || f.now.File.ID != "" || len(f.atEpoch) > 0 || f.moved || f.named() || int64(len(f.former)) != f.first.Size {
+	if f.mode == 0 || f.formerInDoubt || f.now.File.ID != "" || len(f.atEpoch) > 0 || f.moved || f.named() || int64(len(f.former)) != f.first.Size {
 		return false
 	}
 	name := string(f.now.Path)

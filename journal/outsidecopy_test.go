@@ -74,6 +74,11 @@ func TestRewrittenOutside(t *testing.T) {
 			r.ok(open(r, n, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL).Close())
 			write(r, n, "2")
 		}, "1", 0, 1},
+		"appended by anybody and removed": {"1", func(r *rig, n string) {
+			_, _ = r.j.OpenOutside(At{}, n, unix.O_WRONLY|unix.O_APPEND, 0, false)
+			write(r, n, "1 job user")
+			remove(r, n)
+		}, none, 1, 0},
 		"removed":           {"1", remove, "1", 0, 0},
 		"empty and removed": {"", remove, "", 0, 0},
 		"large and removed": {large, remove, none, 1, 0},

@@ -18,6 +18,7 @@ type outsideFile struct {
 	end     int64          // the length that its counted writes explain
 	stop    *outsideState  // as the stopped job left it
 	created fileID         // made with O_EXCL
+	madeAs  string         // the path of the opMade of what is here now
 	note    job.Note       // of an earlier rollback
 
 	held, imaged, late bool // at the epoch
@@ -31,15 +32,17 @@ type outsideFile struct {
 	made               bool // the job has put there what is at the path, or has emptied it
 	removed, moved     bool // the file of the epoch
 	inNewDir           bool // the job has made its directory
+	formerInDoubt      bool // former may lack what others wrote before the job replaced or removed the file
 }
 
 // add takes the next event. atEpoch says that it is in the log of the epoch that the job returns to.
 func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
-	if f.base.Op == "" {
+	if f.base.Op == "" && ev.Op != opMade {
 		f.first = ev.File
 	}
 	if f.former == nil && !f.replaced && (ev.File == f.first || f.grewTo(ev.File)) {
 		f.former, f.read = ev.Former[:min(int64(len(ev.Former)), f.first.Size)], max(f.read, ev.Read)
+		f.formerInDoubt = !f.explains(ev.File)
 	}
 	if !f.wrote && !f.blind && (f.base.Op == "" || f.base.File != ev.File) { // the job has no part in what happened so far
 		f.base, f.end = ev, ev.File.Size
@@ -61,12 +64,13 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		if f.replace(); ev.Flags&unix.O_APPEND == 0 {
 			f.created, f.made = ev.File.ID, true
 		}
-	case opReplace:
+	case opReplace, opMade:
 		f.replace()
 		f.made = true
 	case opRemove, opMove:
 		if !f.replaced && f.first.ID != "" {
 			f.removed, f.moved, f.mode = ev.File.Size > 0 && !f.held, ev.Op == opMove, ev.Mode
+			f.formerInDoubt = f.formerInDoubt || !f.explains(ev.File)
 		}
 		f.replace()
 		f.made = false
@@ -88,6 +92,11 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 func (f *outsideFile) grewTo(s outsideState) bool {
 	appended := !f.positioned && !f.inPlace && !f.foreign && f.base.File == f.first
 	return appended && s.ID == f.first.ID && s.Size > f.first.Size && (!f.counted() || s.Size == f.end)
+}
+
+// explains reports whether nobody else has had a part in a state.
+func (f *outsideFile) explains(s outsideState) bool {
+	return s == f.first || f.counted() && f.grewTo(s)
 }
 
 func (f *outsideFile) hold(ev outsideEvent, atEpoch bool) {
@@ -145,8 +154,8 @@ func (f *outsideFile) write(ev outsideEvent) {
 	}
 }
 
-// isNew reports whether the job has made the name.
-func (f *outsideFile) isNew() bool { return f.made && f.first.ID == "" && !f.held }
+// isNew reports whether the job has made both the name and the directory, symbolic link or FIFO that has it now.
+func (f *outsideFile) isNew() bool { return f.made && f.madeAs != "" && f.first.ID == "" && !f.held }
 
 // departure says how the file of the epoch has left the path, "" if it has not.
 func (f *outsideFile) departure() string {

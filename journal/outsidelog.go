@@ -55,6 +55,7 @@ const (
 // What has happened.
 const (
 	opCreated outsideOp = "created" // the job has made the file with O_EXCL
+	opMade    outsideOp = "made"    // the job has made the directory, symbolic link or FIFO
 	opSettled outsideOp = "settled" // a rollback has left the file in this state, maybe with a Note
 	opStopped outsideOp = "stopped"
 )

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -30,7 +31,7 @@ func (s *survey) acceptPermissions() error {
 	}
 	for id, name := range paths {
 		if err := s.acceptPermissionsOf(id, name); err != nil {
-			return err
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 	return nil

@@ -45,6 +45,8 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 	for id, f := range s.present {
 		if pl.paths[id] = f.path; s.history(id).last == (access{accessOwn, f.stamp()}) {
 			pl.writers[id] = aside.Job
+		} else if s.editedAfterMove(f) {
+			pl.writers[id] = aside.Overruled
 		}
 	}
 	found := s.conflicts()
@@ -53,7 +55,9 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 	} else if adopted {
 		return v.plan(ctx, to, on)
 	}
-	if err := s.acceptPermissions(); err != nil {
+	if err := s.acceptPermissions(); isFull(err) {
+		pl.notes = append(pl.notes, job.Notef(job.NoteFile, "permissions that others have set since the checkpoint were rolled back, first those of %v; set them again", err))
+	} else if err != nil {
 		return nil, fmt.Errorf("keep the permissions that others have set: %w", err)
 	}
 	for _, c := range found {
@@ -222,6 +226,9 @@ func (pl *plan) restoreStopped(s *survey, was stoppedFile) error {
 	id, _, err := identify(unix.AT_FDCWD, name)
 	if err != nil {
 		return err
+	}
+	for _, l := range s.layers { // the new file lacks the group and the extended attributes
+		l.e.changingPermissions(was.ID)
 	}
 	return errors.Join(s.dropRecords(was.ID, shared), s.layers[0].takeOver(was.ID, id))
 }

@@ -79,6 +79,12 @@ func (s *survey) outlived(f located) bool {
 	return s.tracked && time.Unix(min(f.st.Mtime.Sec, f.st.Ctime.Sec), 0).Sub(s.alive) > heartbeatLost
 }
 
+// editedAfterMove reports whether a new file that the job has moved out of its directories was written after the
+// job had ended. Nothing else shows who wrote to it there.
+func (s *survey) editedAfterMove(f located) bool {
+	return !s.v.covers(f.path) && !s.history(f.id).old && time.Unix(f.st.Mtime.Sec, 0).Sub(s.alive) > heartbeatEvery+time.Second
+}
+
 // stopRecord is how a job left its files.
 type stopRecord struct {
 	Files []stoppedFile `json:"files"`

@@ -48,6 +48,8 @@ type Change struct {
 	Removes bool    // Do takes the file's name and leaves its contents, so a hard link keeps them
 	Writer  Writer
 	Do      func() error
+
+	NeedsCopy bool // the data may be nowhere else: without a copy within the budget, nothing changes
 }
 
 // Outcome is what Apply did.
@@ -69,7 +71,7 @@ type Store struct {
 
 // Apply makes a change as far as its Writer allows.
 //
-// Expected errors: that of Do; for Overruled, why no copy could be made.
+// Expected errors: that of Do; for Overruled and NeedsCopy, why no copy could be made.
 func (s *Store) Apply(c Change) (Outcome, error) {
 	out := Outcome{Left: c.Writer == Other}
 	if c.Writer != Job {
@@ -79,7 +81,7 @@ func (s *Store) Apply(c Change) (Outcome, error) {
 	switch {
 	case out.Left:
 		return out, nil
-	case c.Writer == Overruled && out.Unkept != nil:
+	case (c.Writer == Overruled || c.NeedsCopy) && out.Unkept != nil:
 		return Outcome{Left: true}, fmt.Errorf("set %s aside: %w", c.Path, out.Unkept)
 	}
 	return out, c.Do()

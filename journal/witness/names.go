@@ -64,7 +64,9 @@ func (r *request) symlink(at []journal.At) (int, error) {
 	if r.err != nil || to == "" {
 		return none, errHarmless // the kernel reports the error
 	}
-	return none, r.files.Symlink(to, at[0])
+	return none, r.orOutside(at[0], r.files.Symlink(to, at[0]), func(name string) error {
+		return r.files.MakeOutside(name, func() error { return unix.Symlinkat(to, at[0].Dir, at[0].Name) })
+	})
 }
 
 // last returns the index of the argument after the name: calls with a directory have one more before it.
@@ -80,15 +82,18 @@ func (r *request) mkdir(at []journal.At) (int, error) {
 	if err := r.takeUmask(); err != nil {
 		return none, err
 	}
-	return none, r.files.Mkdir(at[0], uint32(r.Args[r.last()])) //nolint:gosec // as the kernel takes it
+	mode := uint32(r.Args[r.last()]) //nolint:gosec // as the kernel takes it
+	return none, r.orOutside(at[0], r.files.Mkdir(at[0], mode), func(name string) error { return r.files.MkdirOutside(at[0], name, mode) })
 }
 
 func (r *request) mknod(at []journal.At) (int, error) {
 	if err := r.takeUmask(); err != nil {
 		return none, err
 	}
-	mode := r.last()
-	return none, r.files.Mknod(at[0], uint32(r.Args[mode]), r.arg(mode+1)) //nolint:gosec // as the kernel takes it
+	mode, dev := uint32(r.Args[r.last()]), r.arg(r.last()+1) //nolint:gosec // as the kernel takes it
+	return none, r.orOutside(at[0], r.files.Mknod(at[0], mode, dev), func(name string) error {
+		return r.files.MakeOutside(name, func() error { return unix.Mknodat(at[0].Dir, at[0].Name, mode, dev) })
+	})
 }
 
 // bind notes the name that a unix socket makes. Source: unix(7).

@@ -2,6 +2,7 @@ package witness
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"path"
 	"slices"
@@ -50,6 +51,26 @@ func (r *request) follow(at journal.At) (end, error) {
 		at = journal.At{Dir: parent, Name: link}
 	}
 	return end{}, errKernel
+}
+
+// followDir is follow for a call that does not follow the last part.
+func (r *request) followDir(at journal.At) (end, error) {
+	dir, base := path.Split(strings.TrimRight(at.Name, "/"))
+	e, err := r.follow(journal.At{Dir: at.Dir, Name: dir + "."})
+	e.name = base
+	return e, err
+}
+
+// orOutside returns the result of a call that makes a name, or has outside make it if the name is not covered.
+func (r *request) orOutside(at journal.At, result error, outside func(name string) error) error {
+	if !errors.Is(result, journal.ErrOutside) {
+		return result
+	}
+	e, err := r.followDir(at)
+	if err != nil || e.special() || e.name == "" || e.name == "." || e.name == ".." {
+		return result
+	}
+	return outside(path.Join(e.path, e.name))
 }
 
 // special reports whether the name is one of the system's, whose meaning depends on who uses it.
@@ -149,10 +170,8 @@ func (r *request) noteOutside(onlyNoted bool) {
 		if what != journal.Removal && what != journal.Naming {
 			continue
 		}
-		dir, base := path.Split(strings.TrimRight(at.Name, "/"))
-		e, err := r.follow(journal.At{Dir: at.Dir, Name: dir + "."})
-		e.name = base
-		switch name := path.Join(e.path, base); {
+		e, err := r.followDir(at)
+		switch name := path.Join(e.path, e.name); {
 		case err != nil:
 		case i == 1, what == journal.Naming && e.kind() == 0:
 			r.files.NoteOutside(name, journal.OutsideReplace)

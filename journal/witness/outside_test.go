@@ -1,6 +1,7 @@
 package witness_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -67,5 +68,23 @@ func TestNewNamesOutside(t *testing.T) {
 		if left, _ := filepath.Glob(out + "/*"); !slices.Equal(left, []string{out + "/shared"}) || len(a.Findings) > 0 {
 			t.Fatalf("%s rollback left %q; notes %q", attempt, left, a.Findings)
 		}
+	}
+}
+
+// Somebody else has taken over the job's lock and link, and the job has renamed a directory with results.
+func TestNewNamesOutsideThatStay(t *testing.T) {
+	p, out := newPod(t, t.TempDir(), true), t.TempDir()
+	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+	p.run("/bin/sh", "-ec", `cd "$0"; mkdir lock tmp; ln -s a latest; ln -s a own; ln -sfn b own; echo 1 >tmp/f; mv tmp done`, out)
+	if err := errors.Join(os.Remove(out+"/lock"), os.Mkdir(out+"/lock", 0o700), os.Remove(out+"/latest"), os.Symlink("c", out+"/latest")); err != nil {
+		t.Fatal(err)
+	}
+	for _, attempt := range []string{"first", "second"} {
+		a := p.order(witness.Order{Op: witness.Back, Epoch: 1, Claim: attempt})
+		left, _ := filepath.Glob(out + "/*")
+		if !slices.Equal(left, []string{out + "/done", out + "/latest", out + "/lock"}) || len(a.Findings) != 1 || !strings.Contains(a.Findings[0].Text, out+"/done") {
+			t.Fatalf("%s rollback left %q; notes %q", attempt, left, a.Findings)
+		}
+		p.run("/bin/sh", "-c", `! mkdir "$0/lock" 2>/dev/null`, out)
 	}
 }
