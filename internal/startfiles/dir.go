@@ -3,10 +3,13 @@ package startfiles
 import (
 	"cmp"
 	"context"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
@@ -21,7 +24,37 @@ const (
 	surveyRead   = 16 << 20 // bytes that are read in full
 	mostSampled  = 8        // files beyond that
 	surveyDepth  = 3        // levels, with the working directory
+
+	// SurveyTime bounds the wait for files that the job may never open: a link into a dead mount, a result
+	// on tape, an output that a lost node still has locked.
+	SurveyTime = 5 * time.Second
 )
+
+// collect returns what seq yields until ctx ends, even if seq hangs in a file system.
+func collect[T any](ctx context.Context, seq iter.Seq[T]) (all []T) {
+	items := make(chan T)
+	go func() {
+		defer close(items)
+		for item := range seq {
+			select {
+			case items <- item:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	for {
+		select {
+		case item, more := <-items:
+			if !more {
+				return all
+			}
+			all = append(all, item)
+		case <-ctx.Done():
+			return all
+		}
+	}
+}
 
 // Survey records the files in and below the working directory of p, any of which may be an input with a fixed
 // name: upper levels first, and there small files first. It leaves out hidden and empty files, host files, and
@@ -37,25 +70,42 @@ func Survey(ctx context.Context, p job.Program, named []job.StartFile) *job.Star
 			skip[paths.abs(word)] = true
 		}
 	}
-	var read, sampled int64
-	for _, f := range below(d.Path) {
-		if skip[f.Path] || !utf8.ValidString(f.Path) || len(d.Files) == mostSurveyed {
-			continue
-		}
-		if f.Sampled = read+f.Size > surveyRead; !f.Sampled {
-			read += f.Size
-		} else if sampled++; sampled > mostSampled {
-			continue
-		}
-		var err error
-		if f.Sum, _, err = sum(ctx, f); err == nil {
-			d.Files = append(d.Files, f)
-		}
-	}
-	if len(d.Files) == 0 {
+	ctx, cancel := context.WithTimeout(ctx, SurveyTime)
+	defer cancel()
+	if d.Files = collect(ctx, summed(ctx, d.Path, skip)); len(d.Files) == 0 {
 		return nil
 	}
 	return d
+}
+
+// summed yields the files for Survey.
+func summed(ctx context.Context, top string, skip map[string]bool) iter.Seq[job.StartFile] {
+	return func(yield func(job.StartFile) bool) {
+		var read, sampled, n int64
+		for _, f := range below(top) {
+			if skip[f.Path] || !utf8.ValidString(f.Path) || ctx.Err() != nil {
+				continue
+			}
+			if f.Sampled = read+f.Size > surveyRead; !f.Sampled {
+				read += f.Size
+			} else if sampled++; sampled > mostSampled {
+				continue
+			}
+			var err error
+			if f.Sum, _, err = sum(ctx, f); err != nil {
+				continue
+			}
+			if n++; !yield(f) || n == mostSurveyed {
+				return
+			}
+		}
+	}
+}
+
+// isOffline reports whether a file seems to be on tape, from where a read would recall it.
+func isOffline(st os.FileInfo) bool {
+	sys, ok := st.Sys().(*syscall.Stat_t)
+	return ok && sys.Blocks <= 1 && st.Size() > 1<<20
 }
 
 // below lists the files for Survey, without their sums.
@@ -73,7 +123,7 @@ func below(top string) (files []job.StartFile) {
 				}
 				if e.IsDir() {
 					next = append(next, path)
-				} else if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && st.Size() > 0 {
+				} else if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && st.Size() > 0 && !isOffline(st) {
 					files = append(files, job.StartFile{Path: path, Size: st.Size(), Written: st.ModTime().UnixNano()})
 				}
 			}
@@ -106,17 +156,29 @@ func inode(path string) uint64 {
 
 // Changed returns the files of d, which may be nil, that have other contents now or are gone. It leaves out those
 // outside of the directories rolledBack, which the job itself may have changed, and a node's own directory at that path.
+// Those that are not compared when ctx ends count as changed.
 func Changed(ctx context.Context, d *job.StartDir, rolledBack, exempt []string) (paths []string) {
 	if d == nil || inode(d.Path) != d.Ino {
 		return nil
 	}
-	for _, f := range d.Files {
-		if at := resolved(f.Path); !job.Within(at, rolledBack) || job.Exempt(at, exempt) || job.Exempt(f.Path, exempt) {
-			continue
+	changed := collect(ctx, func(yield func(bool) bool) {
+		for _, f := range d.Files {
+			at := resolved(f.Path)
+			compared := job.Within(at, rolledBack) && !job.Exempt(at, exempt) && !job.Exempt(f.Path, exempt)
+			if !yield(compared && differs(ctx, f)) {
+				return
+			}
 		}
-		if now, st, err := sum(ctx, f); err != nil || now != f.Sum || st.Size() != f.Size {
+	})
+	for i, f := range d.Files {
+		if i >= len(changed) || changed[i] {
 			paths = append(paths, f.Path)
 		}
 	}
 	return paths
+}
+
+func differs(ctx context.Context, f job.StartFile) bool {
+	now, st, err := sum(ctx, f)
+	return err != nil || now != f.Sum || st.Size() != f.Size
 }

@@ -51,7 +51,14 @@ func (s *supervisor) compareDir(ctx context.Context) (changed []string) {
 	return changed
 }
 
-// changedReads names those of them that the ranks have read. The leader gets that with their exits or with a
+// compareAtLaunch is compareDir before the locks of a lost node have expired. restoreStart compares again.
+func (s *supervisor) compareAtLaunch(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, startfiles.SurveyTime)
+	defer cancel()
+	return s.compareDir(ctx)
+}
+
+// changedReads names the files of compareDir that the ranks have read. The leader gets that with their exits or with a
 // recovery, and images keep it until then.
 func (s *supervisor) changedReads(ctx context.Context) []job.Note {
 	if changed := s.changed.Load(); changed != nil {

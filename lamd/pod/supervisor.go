@@ -133,7 +133,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 // filesOf returns the files that are rolled back with the job.
 func (s *supervisor) filesOf(spec *podapi.PodSpec) launch.Files {
 	f := undo.FilesOf(&spec.Spec)
-	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareDir}
+	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareAtLaunch}
 }
 
 // hostsOf lists the pods of a job as its programs see them.
