@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/quota"
 )
@@ -166,15 +167,7 @@ func (v *volume) settle() error {
 	return err
 }
 
-func isRemote(place folder) bool {
-	var fs unix.Statfs_t
-	_ = unix.Fstatfs(place.fd, &fs)
-	switch fs.Type {
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC, unix.F2FS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC:
-		return false
-	}
-	return true
-}
+func isRemote(place folder) bool { return syspath.IsRemote(place.fd) }
 
 func (j *Journal) hasRemote() bool {
 	return slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.remote })

@@ -102,3 +102,12 @@ func TestReaderThatAppends(t *testing.T) {
 		}
 	}
 }
+
+func TestReaderLogIsSetAsideWhenTheProgramStartsAgain(t *testing.T) {
+	j := newLogged(t, false)
+	j.run(os.O_APPEND)
+	a, _ := j.piped("a", nil, "first\n")
+	j.run(os.O_APPEND, a)
+	j.piped("a", nil, "second\n")
+	j.want("second\n", "first\n")
+}

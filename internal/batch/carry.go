@@ -322,6 +322,9 @@ func (c *carrier) newest(ctx context.Context) (job.Epoch, error) {
 // startNew starts the program from the beginning; with afresh, on the files as they are.
 func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	earlier := Mark{Outputs: maps.Clone(c.step.Record.Start)} // empty in the first run
+	if afresh {
+		clear(c.step.Record.ReaderLogs) // they keep the earlier output, which does not come again
+	}
 	if err := c.openStreams(ctx, nil, true); err != nil {
 		return err
 	}

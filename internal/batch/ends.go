@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
 )
 
 // errCancelled says that the owner of the job does not want it any more.
@@ -109,6 +111,10 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 		}
 		c.outlook.Fate = Ending
 		return c.leave(ctx)
+	}
+	if errors.Is(e.err, job.ErrConflict) && c.step.ledger.job.ID != "" { // a recovery was refused, and the cluster ends with us
+		c.salvage(ctx)
+		c.Say("the cluster ends now: in place of `lam restart`, submit the script again" + c.step.ledger.job.goOn())
 	}
 	if e.err != nil {
 		c.streams.drop()

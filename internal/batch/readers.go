@@ -30,8 +30,12 @@ const readerWait = 500 * time.Millisecond
 
 // rewindReaders is called before the readers of output i get all of it again from the spool's file. It
 // removes the earlier copy from the files that they append to. If such a file has got anything but that
-// copy, it stays as it is, which is a finding.
-func (t *streams) rewindReaders(i int, spooled string) {
+// copy, it stays as it is, which is a finding. Unless the program resumes, the spool is emptied, so the copy is set aside.
+func (t *streams) rewindReaders(i int, spooled string, resumes bool) {
+	by := aside.Unknown
+	if resumes {
+		by = aside.Job
+	}
 	s, printed := t.step, hasBytes(spooled)
 	for _, path := range appendedByReaders(target(os.Getpid(), int(t.own[i].Fd()))) {
 		st, err := os.Stat(path)
@@ -42,7 +46,7 @@ func (t *streams) rewindReaders(i int, spooled string) {
 		was, known := s.Record.ReaderLogs[key]
 		switch {
 		case !printed || !known || size <= was.Bytes || endSum(path, was.Bytes) != was.Sum || onlyMessages(path, was.Bytes, size):
-		case s.cutCopies(path, key, size, spooled):
+		case s.cutCopies(path, key, size, spooled, by):
 			size = was.Bytes
 		default:
 			s.notes = append(s.notes, job.Notef(job.NoteOutput, "lines of %s may be there twice: the reader of the program's pipe appends to it, and gets all output again in every run (let it overwrite a file of its own)", path))
@@ -56,8 +60,8 @@ func (t *streams) rewindReaders(i int, spooled string) {
 
 // cutCopies takes the file of a ReaderLog back if all that it has got is the spooled output of this step,
 // followed by that of later steps. Theirs is set aside: the script may not call them again.
-func (s *Step) cutCopies(path, key string, size int64, spooled string) bool {
-	to, by := s.Record.ReaderLogs[key].Bytes, aside.Job
+func (s *Step) cutCopies(path, key string, size int64, spooled string, by aside.Writer) bool {
+	to := s.Record.ReaderLogs[key].Bytes
 	spools := map[int64]string{to: spooled} // by where their copies begin
 	steps, _ := os.ReadDir(s.ledger.dir)    // then their lines are those of others
 	for _, e := range steps {

@@ -61,7 +61,7 @@ func (t *streams) open(ctx context.Context, step *Step, own Stdio, from *Mark, w
 	}
 	for i, path := range through {
 		if path != "" {
-			t.rewindReaders(i, path)
+			t.rewindReaders(i, path, from != nil)
 		}
 	}
 	for i, path := range through { // only now: their readers write to what was put back

@@ -63,7 +63,7 @@ func layers() []struct {
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
 		{"scheduler", []string{"job", "internal/apierror", "internal/podapi", "internal/control", "internal/statefile", "internal/trust"}, "a sibling"},
 		{"pmi", []string{"job", "internal/statefile"}, "a sibling"},
-		{"journal", []string{"job", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/statefile"}, "a sibling"},
+		{"journal", []string{"job", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/statefile", "internal/syspath"}, "a sibling"},
 		{"process", []string{"job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/limits"}, "what the kernel keeps of a process"},
 		{"pause", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi", "internal/syspath"}, "a sibling"},
 		{"migrate", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
@@ -81,7 +81,7 @@ func layers() []struct {
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/nearest"}, "a leaf"},
-		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
