@@ -43,6 +43,7 @@ type cluster struct {
 	files   journal.Config
 	to      *os.File // output; nil for none
 	between func()   // runs; may be nil
+	earlier int      // runs of the job before these
 	status  unix.WaitStatus
 }
 
@@ -100,7 +101,7 @@ func (c *cluster) runs(t *testing.T, dir string) (runs int, err error) {
 		if runs++; runs > 1 && c.between != nil {
 			c.between()
 		}
-		q := &queue{site{began: time.Now(), outlook: Outlook{Left: 10 * time.Hour}}, runs}
+		q := &queue{site{began: time.Now(), outlook: Outlook{Left: 10 * time.Hour}}, c.earlier + runs}
 		c.system, c.signals = q, make(chan os.Signal, 1)
 		c.status, err = Carry(t.Context(), Config{
 			System: q, Engine: c, Cluster: true, Dir: dir, Name: "a", Program: job.Program{Argv: []string{"x"}},
@@ -241,6 +242,23 @@ func TestRemains(t *testing.T) {
 		}
 		if runs, err := c.runs(t, dir); runs != 2 || err != nil || c.from != 2 {
 			t.Errorf("%d runs, the last from %d: %v", runs, c.from, err)
+		}
+	})
+}
+
+// A recovery that is refused for a changed input ends the job, and its newest checkpoint outlives the cluster.
+func TestRemainsOfARefusedRecovery(t *testing.T) {
+	dir := t.TempDir()
+	faketime.Test(t, func(t *testing.T) {
+		c := &cluster{left: true}
+		c.begun = func(c *cluster) { time.AfterFunc(2*firstAfter, func() { c.end <- recoveryRefused }) }
+		if runs, err := c.runs(t, dir); runs != 1 || !errors.Is(err, job.ErrConflict) {
+			t.Fatalf("%d runs: %v", runs, err)
+		}
+		c.begun = func(c *cluster) { c.end <- 0 }
+		c.earlier = 1
+		if _, err := c.runs(t, dir); err != nil || c.from != 2 {
+			t.Errorf("resumed from %d: %v", c.from, err)
 		}
 	})
 }

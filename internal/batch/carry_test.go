@@ -80,6 +80,9 @@ func (s *site) Requeue(context.Context, bool) error {
 // nodesLost has an actor end with ErrLost.
 const nodesLost = unix.WaitStatus(1 << 31)
 
+// recoveryRefused has an actor end with job.ErrConflict.
+const recoveryRefused = nodesLost + 1
+
 // actor is a program, and the engine that starts it.
 type actor struct {
 	handles bool // ends with 0 when it hears SIGTERM
@@ -135,8 +138,11 @@ func (a *actor) Catches(unix.Signal) (bool, error) { return a.handles, nil }
 func (a *actor) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	select {
 	case s := <-a.end:
-		if s == nodesLost {
+		switch s {
+		case nodesLost:
 			return 0, ErrLost
+		case recoveryRefused:
+			return 0, job.ErrConflict
 		}
 		return s, nil
 	case <-ctx.Done():

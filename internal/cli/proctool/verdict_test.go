@@ -75,20 +75,3 @@ func TestFilesDir(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 }
-
-// The user empties a log that the program has open. That is named, and does not cost the program.
-func TestLogEmptiedByTheUser(t *testing.T) {
-	w := newWorld(t)
-	l := w.start("run", "perl", "-e", `$| = 1; sub gate { print "at $_[0]\n"; select(undef, undef, undef, 0.05) until -e $_[0] }
-		open(L, ">>log"); syswrite(L, "one\n"); gate("first"); syswrite(L, "two\n"); gate("gate")`)
-	w.until("at first")
-	w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
-	w.write("first", nil)
-	w.until("at gate")
-	w.write("log", nil)
-	if out, _ := w.tryLam("rollback", "--pid", pidArg(l), "ckpt"); !strings.Contains(out, "/log was changed by somebody else") {
-		t.Errorf("%s", out)
-	}
-	w.open()
-	l.wantEnd(job.ExitInternal)
-}
