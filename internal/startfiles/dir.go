@@ -82,7 +82,7 @@ func Survey(ctx context.Context, p job.Program, named []job.StartFile) *job.Star
 func summed(ctx context.Context, top string, skip map[string]bool) iter.Seq[job.StartFile] {
 	return func(yield func(job.StartFile) bool) {
 		var read, sampled, n int64
-		for _, f := range below(top) {
+		for f := range below(top) {
 			if skip[f.Path] || !utf8.ValidString(f.Path) || ctx.Err() != nil {
 				continue
 			}
@@ -108,29 +108,39 @@ func isOffline(st os.FileInfo) bool {
 	return ok && sys.Blocks <= 1 && st.Size() > 1<<20
 }
 
-// below lists the files for Survey, without their sums.
-func below(top string) (files []job.StartFile) {
-	level, left := []string{top}, mostEntries
-	for range surveyDepth {
-		var next []string
-		first := len(files)
-		for _, dir := range level {
-			for _, e := range entries(dir, left) {
-				left--
-				path := filepath.Join(dir, e.Name())
-				if strings.HasPrefix(e.Name(), ".") || e.Name() == "__pycache__" {
-					continue
-				}
-				if e.IsDir() {
-					next = append(next, path)
-				} else if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && st.Size() > 0 && !isOffline(st) {
-					files = append(files, job.StartFile{Path: path, Size: st.Size(), Written: st.ModTime().UnixNano()})
+// below yields the files for Survey, without their sums. Symbolic links come last in their level, as they may hang.
+func below(top string) iter.Seq[job.StartFile] {
+	return func(yield func(job.StartFile) bool) {
+		level, left := []string{top}, mostEntries
+		for range surveyDepth {
+			byType := map[os.FileMode][]string{}
+			for _, dir := range level {
+				for _, e := range entries(dir, left) {
+					if left--; !strings.HasPrefix(e.Name(), ".") && e.Name() != "__pycache__" {
+						byType[e.Type()] = append(byType[e.Type()], filepath.Join(dir, e.Name()))
+					}
 				}
 			}
+			for _, paths := range [][]string{byType[0], byType[os.ModeSymlink]} {
+				for _, f := range bySize(paths) {
+					if !yield(f) {
+						return
+					}
+				}
+			}
+			level = byType[os.ModeDir]
 		}
-		slices.SortStableFunc(files[first:], func(a, b job.StartFile) int { return cmp.Compare(a.Size, b.Size) })
-		level = next
 	}
+}
+
+// bySize returns the regular files among paths that have data on a disk, smallest first.
+func bySize(paths []string) (files []job.StartFile) {
+	for _, path := range paths {
+		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && st.Size() > 0 && !isOffline(st) {
+			files = append(files, job.StartFile{Path: path, Size: st.Size(), Written: st.ModTime().UnixNano()})
+		}
+	}
+	slices.SortStableFunc(files, func(a, b job.StartFile) int { return cmp.Compare(a.Size, b.Size) })
 	return files
 }
 
