@@ -2,6 +2,7 @@ package journal
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -63,13 +65,37 @@ func (p *player) outdate(d folder) {
 
 // recheck has all nodes look a path up before their programs go on.
 func (p *player) recheck(name string) {
-	if !p.e.v.remote {
-		return
+	if err := p.e.v.recheck(name); err != nil {
+		p.note("%v", err)
 	}
-	v, sum := p.e.v, sha256.Sum256([]byte(name))
-	if err := p.disk.symlink(name, v.place.fd, recheck+string(handleID(sum[:]))); err != nil && err != unix.EEXIST {
-		p.note("other nodes may see %s as it was for another minute: %v", name, err)
+}
+
+func (v *volume) recheck(name string) error {
+	if !v.remote {
+		return nil
 	}
+	sum := sha256.Sum256([]byte(name))
+	if err := v.j.disk.symlink(name, v.place.fd, recheck+string(handleID(sum[:]))); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("other nodes may see %s as it was for another minute: %w", name, err)
+	}
+	return nil
+}
+
+// recheckOutside is recheck for the directories on file servers in which a rollback may restore or remove the
+// names of outside files.
+func (v *volume) recheckOutside(files []*outsideFile) (notes []job.Note) {
+	done := map[string]bool{}
+	for _, f := range files {
+		dir := path.Dir(string(f.now.Path))
+		if f.now.Boot != "" || !f.replaced && !f.made || done[dir] {
+			continue
+		}
+		done[dir] = true
+		if err := v.recheck(dir); err != nil {
+			notes = append(notes, job.Notef(job.NoteFile, "%v", err))
+		}
+	}
+	return notes
 }
 
 // Refresh makes this node see the files as a playback has left them. Every node calls it once Back has

@@ -1,8 +1,10 @@
 package journal
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -118,8 +120,27 @@ func (v *volume) removeNewName(f *outsideFile, store *aside.Store, keep bool) ([
 	switch {
 	case !now.is(unix.S_IFDIR):
 		return nil, nil
-	case f.madeAs != name && !keep:
+	case f.madeAs != name && !v.inTempDir(name):
 		return []job.Note{job.Notef(job.NoteFile, "%s was renamed to %s after the checkpoint, and is not rolled back: cover it with --files-dir", f.madeAs, name)}, nil
 	}
 	return v.markLeftover(now.id, name)
+}
+
+// restoreLink brings back a symbolic link that the job has removed or pointed elsewhere, and reports whether
+// nothing is left to do.
+func (f *outsideFile) restoreLink(store *aside.Store) bool {
+	name := string(f.now.Path)
+	if f.link == nil || f.moved || f.named() || f.changedSinceStop() {
+		return false
+	}
+	if f.now.File.ID == "" {
+		return !f.made && os.Symlink(string(f.link), name) == nil
+	}
+	tmp := path.Join(path.Dir(name), PlacePrefix+rand.Text())
+	if _, err := os.Readlink(name); err != nil || !f.made || f.madeAs == "" || os.Symlink(string(f.link), tmp) != nil {
+		return false
+	}
+	defer func() { _ = os.Remove(tmp) }()
+	_, err := store.Apply(aside.Change{Path: name, Writer: aside.Job, Do: func() error { return os.Rename(tmp, name) }})
+	return err == nil
 }

@@ -28,16 +28,16 @@ func (j *Journal) Settled() map[string]bool {
 type outsideLogs struct {
 	files     []*outsideFile               // ordered by path
 	elsewhere map[job.Epoch][]outsideEvent // on file systems of other nodes; a key for each log
-	old       map[string]bool              // by path: the job found data there
+	old       map[string]bool              // by path: the job found data there that this node cannot restore
 	madeAs    map[fileID]string            // the paths of opMade
 	removed   bool                         // on some node, the job may have removed data of the epoch
 }
 
-// index takes what an event says about other paths than its own.
-func (l *outsideLogs) index(ev *outsideEvent) {
+// index takes what an event says about other paths than its own. here says that this node sees the file.
+func (l *outsideLogs) index(ev *outsideEvent, here bool) {
 	name := string(ev.Path)
 	if _, seen := l.old[name]; !seen {
-		l.old[name] = ev.File.Size > 0 && ev.Op != opMade
+		l.old[name] = ev.File.Size > 0 && ev.Op != opMade && ev.Link == nil && (ev.Former == nil || !here)
 	}
 	if ev.Op == opMade {
 		l.madeAs[ev.File.ID] = name
@@ -59,12 +59,13 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		}
 		logs.elsewhere[n] = nil
 		for _, ev := range events {
-			logs.index(&ev)
 			name := string(ev.Path)
 			if files[name] == nil {
 				files[name] = &outsideFile{now: examineOutside(name)}
 			}
-			if f := files[name]; f.now.sees(&ev) {
+			f := files[name]
+			here := f.now.sees(&ev)
+			if logs.index(&ev, here); here {
 				f.add(ev, n == from)
 			} else {
 				logs.elsewhere[n] = append(logs.elsewhere[n], ev)
@@ -100,6 +101,15 @@ func (v *volume) notedSince(from job.Epoch, id fileID) bool {
 		_, err := readLink(v.place.fd, path.Join(epochName(n), record(inodes, id)))
 		return n >= from && err == nil
 	})
+}
+
+// gaveUpSince reports whether the journals from an epoch on may have given up a file that the job removed.
+func (v *volume) gaveUpSince(from job.Epoch) bool {
+	if isEmpty(v.place.fd, gone) {
+		return false
+	}
+	ids, err := list(v.place.fd, gone)
+	return err != nil || slices.ContainsFunc(ids, func(id string) bool { return v.notedSince(from, fileID(id)) })
 }
 
 // recordOutsideStop is RecordStop for the files in the logs.
@@ -144,19 +154,22 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		return nil, err
 	}
 	defer lock.Close()
-	_ = v.j.acquire(lock, 20*v.j.patience) // a lost node may have it, or there are no locks
+	if v.j.acquire(lock, 20*v.j.patience) == nil { // else a lost node may have it, or there are no locks
+		defer keepRenewing(lock, v.j.patience/4)()
+	}
 	logs, err := v.readOutside(to)
 	if err != nil {
 		return nil, err
 	}
 	store, rest := v.asideStore(), logs.elsewhere
+	notes = v.recheckOutside(logs.files)
 	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
-		return !v.inTempDir(string(f.now.Path)) && !v.notedSince(to, f.first.ID) && f.restoreRemoved()
+		return !v.inTempDir(string(f.now.Path)) && !v.notedSince(to, f.first.ID) && (f.restoreRemoved() || f.restoreLink(store))
 	})
 	// If the job has moved a file of the epoch, maybe by copying it, any new one may be the only copy.
 	moved := slices.ContainsFunc(logs.files, func(f *outsideFile) bool { return f.departure() != "" && !v.inTempDir(string(f.now.Path)) })
 	// The same if the original was on another node, or its journal has given it up. A copy will do then.
-	needsCopy := logs.removed || slices.ContainsFunc(v.j.volumes, func(v *volume) bool { return !isEmpty(v.place.fd, gone) })
+	needsCopy := logs.removed || slices.ContainsFunc(v.j.volumes, func(v *volume) bool { return v.gaveUpSince(to) })
 	keep := func(f *outsideFile) bool {
 		return moved || v.notedSince(to, f.now.File.ID) || v.inTempDir(string(f.now.Path))
 	}

@@ -29,7 +29,12 @@ func (v *volume) keepFormer(ev *outsideEvent) {
 	}
 	first, fits := v.reserveOutside(string(ev.Path), ev.File.Size)
 	var st unix.Stat_t
-	if !first || unix.Lstat(string(ev.Path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+	if !first || unix.Lstat(string(ev.Path), &st) != nil {
+		return
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFREG {
+		target, _ := os.Readlink(string(ev.Path)) // else it is no link
+		ev.Link = []byte(target)
 		return
 	}
 	if ev.Op == opRemove {
@@ -89,7 +94,8 @@ func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time, need
 		return job.Note{}
 	case f.now.File.ID != f.first.ID && (st.Nlink > 1 || st.Mtim.Sec < began.Unix()-2): // linked or moved here
 		return job.Note{}
-	case isNew && (st.Size > 0 || isUnopened(name)): // an empty one may be the lock or the log of others
+	// An empty one may be the lock or the log of others. A file server does not tell.
+	case isNew && (st.Size > 0 || f.inNewDir && f.now.Boot == "" || isUnopened(name)):
 		c.Removes, c.Do = true, func() error { return unix.Unlink(name) }
 	case !f.replaced, st.Size == f.first.Size && bytes.Equal(f.former, f.now.contents()):
 		return job.Note{}

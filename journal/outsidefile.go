@@ -13,6 +13,7 @@ type outsideFile struct {
 	first   outsideState   // when the job first came to the path
 	former  []byte         // outsideEvent.Former, then
 	read    int64          // outsideEvent.Read, then
+	link    []byte         // outsideEvent.Link, then
 	mode    uint32         // outsideEvent.Mode, then
 	base    outsideEvent   // before its first change
 	end     int64          // the length that its counted writes explain
@@ -38,7 +39,7 @@ type outsideFile struct {
 // add takes the next event. atEpoch says that it is in the log of the epoch that the job returns to.
 func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 	if f.base.Op == "" && ev.Op != opMade {
-		f.first = ev.File
+		f.first, f.link = ev.File, ev.Link
 	}
 	if f.former == nil && !f.replaced && (ev.File == f.first || f.grewTo(ev.File)) {
 		f.former, f.read = ev.Former[:min(int64(len(ev.Former)), f.first.Size)], max(f.read, ev.Read)

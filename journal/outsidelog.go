@@ -75,6 +75,7 @@ type outsideEvent struct {
 	Note  job.Note     `json:"note,omitzero"`
 
 	Former []byte `json:"former,omitempty"`  // the contents; see keepFormer
+	Link   []byte `json:"link,omitempty"`    // in their place: the target of a symbolic link
 	Mode   uint32 `json:"mode,omitempty"`    // of a regular file that is removed
 	Read   int64  `json:"read_ns,omitempty"` // without them: the time of last access, if that is after the last write
 }

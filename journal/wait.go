@@ -55,6 +55,23 @@ func (j *Journal) acquire(f *os.File, most time.Duration) error {
 	}
 }
 
+// keepRenewing lengthens a lock of acquire at intervals, until stop is called. So nodes that wait for it do not
+// take a long task for a lost node.
+func keepRenewing(f *os.File, every time.Duration) (stop func()) {
+	stopped := make(chan struct{})
+	go func() {
+		for length := int64(1<<30 + 1); ; length++ {
+			select {
+			case <-stopped:
+				return
+			case <-time.After(every):
+				_ = lockBytes(f, unix.F_WRLCK, length) // else they stop waiting, as without locks
+			}
+		}
+	}()
+	return func() { stopped <- struct{}{} }
+}
+
 // acquireDraft locks an unfinished copy. Its writer counts as alive as long as the copy grows.
 func (j *Journal) acquireDraft(f *os.File, wait bool) error {
 	if !wait {

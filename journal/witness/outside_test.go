@@ -75,7 +75,7 @@ func TestNewNamesOutside(t *testing.T) {
 func TestNewNamesOutsideThatStay(t *testing.T) {
 	p, out := newPod(t, t.TempDir(), true), t.TempDir()
 	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
-	p.run("/bin/sh", "-ec", `cd "$0"; mkdir lock tmp; ln -s a latest; ln -s a own; ln -sfn b own; echo 1 >tmp/f; mv tmp done`, out)
+	p.run("/bin/sh", "-ec", `cd "$0"; mkdir lock tmp; ln -s a latest; ln -s a own; ln -sfn b own; echo 1 >"$1/f"; mv "$1/f" tmp; mv tmp done`, out, p.dir)
 	if err := errors.Join(os.Remove(out+"/lock"), os.Mkdir(out+"/lock", 0o700), os.Remove(out+"/latest"), os.Symlink("c", out+"/latest")); err != nil {
 		t.Fatal(err)
 	}
@@ -86,5 +86,20 @@ func TestNewNamesOutsideThatStay(t *testing.T) {
 			t.Fatalf("%s rollback left %q; notes %q", attempt, left, a.Findings)
 		}
 		p.run("/bin/sh", "-c", `! mkdir "$0/lock" 2>/dev/null`, out)
+	}
+}
+
+func TestLinksOutsideAreRestored(t *testing.T) {
+	p, out := newPod(t, t.TempDir(), true), t.TempDir()
+	p.run("/bin/sh", "-ec", `cd "$0"; mkdir 6; ln -s 6 renamed; ln -s 6 remade; ln -s 6 removed`, out)
+	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+	for _, attempt := range []string{"first", "second"} {
+		p.run("/bin/sh", "-ec", `cd "$0"; mkdir 7; ln -sfn 7 renamed; rm remade removed; ln -s 7 remade`, out)
+		a := p.order(witness.Order{Op: witness.Back, Epoch: 1, Claim: attempt})
+		for _, name := range []string{"renamed", "remade", "removed"} {
+			if to, err := os.Readlink(out + "/" + name); to != "6" || len(a.Findings) > 0 {
+				t.Fatalf("%s rollback: %s leads to %q, %v; notes %q", attempt, name, to, err, a.Findings)
+			}
+		}
 	}
 }
