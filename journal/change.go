@@ -110,6 +110,9 @@ func (d disk) moveDir(from int, old string, f file, to int, name string) error {
 // Rename is renameat2(2).
 func (j *Journal) Rename(from, to At, flags uint) error {
 	call := func(a, b At) error { return unix.Renameat2(a.Dir, a.Name, b.Dir, b.Name, flags) }
+	if flags == unix.RENAME_NOREPLACE && j.hitsOutsideDir(from, to) {
+		return unix.EEXIST
+	}
 	return j.pair(from, to, func(e *epoch, a, b *spot) error {
 		if flags == 0 {
 			defer e.unlinking(b)()
@@ -119,6 +122,23 @@ func (j *Journal) Rename(from, to At, flags uint) error {
 		}
 		return call(a.at(), b.at())
 	}, call)
+}
+
+// hitsOutsideDir reports whether a rename leads from a covered file to the name of a directory outside, as mv
+// tries before it moves into that. The name must get no record: the directory may be newer than the epoch.
+func (j *Journal) hitsOutsideDir(from, to At) bool {
+	s, err := j.spots(from, to)
+	if err != nil {
+		return false
+	}
+	defer s.close()
+	v := s.from.v
+	if v == nil || s.to.v != nil || s.from.dir.mount != s.to.dir.mount {
+		return false
+	}
+	source, err := look(s.from.dir.fd, s.from.name)
+	target, _ := v.lookFresh(s.to.dir.fd, s.to.name) // else it is of no kind
+	return err == nil && source.id != nothing && target.is(unix.S_IFDIR)
 }
 
 // replace renames a file over a file of the epoch that thereby loses its last name, and keeps the old file. The

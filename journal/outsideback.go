@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -155,7 +156,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	}
 	defer lock.Close()
 	if v.j.acquire(lock, 20*v.j.patience) == nil { // else a lost node may have it, or there are no locks
-		defer keepRenewing(lock, v.j.patience/4)()
+		defer keepRenewing(lock, time.Second)()
 	}
 	logs, err := v.readOutside(to)
 	if err != nil {

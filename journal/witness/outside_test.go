@@ -103,3 +103,19 @@ func TestLinksOutsideAreRestored(t *testing.T) {
 		}
 	}
 }
+
+// A script moves its input into a new directory outside, and is rolled back before or after it has cleaned up.
+func TestInputMovedIntoANewDirectoryOutside(t *testing.T) {
+	for _, cleanUp := range []string{"", `mv "$0/work/in" .; rmdir "$0/work"`} {
+		p, out := newPod(t, t.TempDir(), true), t.TempDir()
+		p.run("/bin/sh", "-ec", `echo input >"$0/in"`, p.dir)
+		p.order(witness.Order{Op: witness.Begin, Epoch: 1})
+		for _, attempt := range []string{"first", "second", "third"} {
+			p.run("/bin/sh", "-ec", `cd "$1"; mkdir "$0/work"; mv in "$0/work"; `+cleanUp, out, p.dir)
+			a := p.order(witness.Order{Op: witness.Back, Epoch: 1, Claim: attempt})
+			if got, err := os.ReadFile(p.dir + "/in"); string(got) != "input\n" || len(a.Findings) > 0 {
+				t.Fatalf("%q, %s rollback: %q, %v; notes %q", cleanUp, attempt, got, err, a.Findings)
+			}
+		}
+	}
+}
