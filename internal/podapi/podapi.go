@@ -239,7 +239,7 @@ type Event struct {
 	Text        string          `json:"text,omitempty"`
 	Silence     *Silence        `json:"silence,omitempty"` // kind silent: replaces the previous report
 	Overrun     *job.Overrun    `json:"overrun,omitempty"` // kind overrun
-	Notes       []job.Note      `json:"notes,omitempty"`   // of "exit": findings of the pod, for the verdict
+	Notes       *[]job.Note     `json:"notes,omitempty"`   // kind exit: findings for the verdict; a pointer keeps Event comparable
 }
 
 // Silence says which other pods a pod cannot reach on the job's network.

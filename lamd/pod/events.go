@@ -37,7 +37,11 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 			return // the pod is lost, and the pod that replaces it looks again
 		}
 	}
-	s.events.Add(podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit, Notes: s.changedReads(context.Background())})
+	ev := podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit}
+	if notes := s.changedReads(context.Background()); len(notes) > 0 {
+		ev.Notes = &notes
+	}
+	s.events.Add(ev)
 	s.mpi.Gone(exit.Rank)
 }
 

@@ -33,7 +33,9 @@ func (c *conductor) report(ev PodReport) {
 	}
 	switch ev.Event.Kind {
 	case "exit":
-		c.findings = scheduler.WorstNotes(c.findings, ev.Event.Notes)
+		if ev.Event.Notes != nil {
+			c.findings = scheduler.WorstNotes(c.findings, *ev.Event.Notes)
+		}
 		if ev.Event.Exit != nil {
 			c.exited(*ev.Event.Exit)
 		}
