@@ -1,8 +1,8 @@
 # The test of nfs.sh, on h1. Jobs of two ranks change files on the server while hosts lose
 # their power, and have to end with the output and the files of an undisturbed run.
 # shellcheck shell=dash disable=SC2154
-cases=${cases:-stale,doctor,losses,lock,flock,server_away,quota,root} # NFS_CASES
-rounds=${rounds:-2}                                                   # NFS_ROUNDS
+cases=${cases:-stale,doctor,losses,outside,lock,flock,server_away,quota,root} # NFS_CASES
+rounds=${rounds:-2}                                                           # NFS_ROUNDS
 steps=12
 options="--ckpt-interval 4s"
 failed=0
@@ -51,9 +51,18 @@ finish() {
 lose() {
 	start "$@"
 	await_epoch
+	power_off
+	finish "$1"
+	rejoin "$1"
+}
+
+power_off() {
 	host=$(as user 'lam nodes' | awk '/^h[23] / && $6 != "-" { print $1 }')
 	echo "power off ${host#h}"
-	finish "$1"
+}
+
+# rejoin CASE: after the job, the host that lost its power becomes the spare.
+rejoin() {
 	grep -q "after the loss of $host" /tmp/err || wrong "$1: no recovery"
 	echo "power on ${host#h}"
 	await_host "$host"
@@ -73,6 +82,33 @@ case_stale() {
 case_doctor() { as user 'lam doctor --files . -H h1,h2,h3 --launcher launch' || wrong doctor; }
 
 case_losses() { for round in $(seq "$rounds"); do lose "$owner$round"; done; }
+
+# Outside of its directory each rank consumes a file, makes a directory and points a link to it. The host that
+# survives has cached those names. The job starts again, and has to find them as they were.
+case_outside() {
+	as user 'cat >consume' <<'END'
+cd "../elsewhere/$PMI_RANK"
+[ "$(cat input) $(readlink latest)" = "in old" ]
+[ ! -e new ]
+rm input
+mkdir new
+touch new/done
+ln -sfn new latest
+[ ! -e input ]
+echo consumed
+until ls .. | grep -q gate; do sleep 1; done
+END
+	as user 'for r in 0 1; do mkdir -p outside elsewhere/$r && echo in >elsewhere/$r/input && ln -s old elsewhere/$r/latest; done'
+	as user 'cd outside && mpirun -n 2 -ppn 1 --ckpt-interval 1h sh -e ../consume' >/tmp/out 2>/tmp/err &
+	job=$!
+	until [ "$(grep -c consumed /tmp/out)" = 2 ] || ! kill -0 $job 2>/dev/null; do sleep 1; done
+	power_off
+	until grep -q recovered /tmp/err || ! kill -0 $job 2>/dev/null; do sleep 1; done
+	as user 'touch elsewhere/gate'
+	wait $job || wrong "outside: exit status $?"
+	sed 's/^/outside: /' /tmp/err
+	rejoin outside
+}
 
 # The server keeps the lock of a dead host for a while.
 case_lock() { lose lock lock; }
