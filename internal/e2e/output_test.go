@@ -106,7 +106,7 @@ func TestStalledReaderLosesNothing(t *testing.T) {
 	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
-		const lines = 20_000
+		const lines = 40_000 // more than the backlog holds even before mpirun has connected, so the job cannot end
 		cmd := c.command(2*patience, "mpirun", "--ckpt-interval", "1h", "sh", "-c", fmt.Sprint("seq -f %0999g 7000; touch printed; exec seq -f %0999g 7001 ", lines))
 		var said stream
 		cmd.Stderr = &said
