@@ -36,18 +36,33 @@ type Announcer struct{ fd int }
 //
 // Source: seccomp_unotify(2).
 func Announce(filter []unix.SockFilter) (*Announcer, error) {
+	if err := errors.Join(SeccompNotify.Check(), WaitKillable.Check()); err != nil {
+		return nil, err
+	}
+	fd, err := listen(filter, unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
+	if err != nil {
+		return nil, err
+	}
+	if !SeccompSyncWakeUp.Disabled() {
+		_ = syncWakeUp(fd) // older kernels just wake the receiver
+	}
+	return &Announcer{fd: fd}, nil
+}
+
+// listen gives this thread a filter and returns the descriptor of its listener.
+func listen(filter []unix.SockFilter, flags uintptr) (int, error) {
 	prog := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]} //nolint:gosec // a program of the kernel has 4096 instructions at most
-	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW
+	flags |= unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW
 	fd, _, errno := unix.RawSyscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&prog)))
-	if errno == unix.EINVAL {
-		return nil, fmt.Errorf("system calls cannot be announced before Linux 5.19: %w", ErrNotSupported)
-	}
 	if errno != 0 {
-		return nil, wrap("seccomp", 0, errno)
+		return -1, wrap("seccomp", 0, errno)
 	}
-	// Switch to the receiver on the caller's processor (Linux 6.6); older kernels just wake it.
-	_, _, _ = unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_SET_FLAGS, unix.SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP)
-	return &Announcer{fd: int(fd)}, nil
+	return int(fd), nil
+}
+
+// syncWakeUp makes the kernel run the receiver of a call on the caller's processor.
+func syncWakeUp(listener int) error {
+	return unix.IoctlSetInt(listener, unix.SECCOMP_IOCTL_NOTIF_SET_FLAGS, unix.SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP)
 }
 
 // Next waits for a call. Every one has to be answered, by GoOn or Answer.

@@ -9,7 +9,12 @@
 // The calls are methods of [Sys], a small value that every tracer carries. A
 // Sys can be given a [Hook], which is asked before each call and may answer
 // with an errno; that is how tests make the n-th kernel call fail and show
-// that a traced program is unharmed. There is no package state.
+// that a traced program is unharmed.
+//
+// # Features
+//
+// [Features] is the table of all that lampause uses and not every kernel has.
+// The results of its probes are the only state of the package.
 //
 // # Errors
 //

@@ -11,6 +11,7 @@ import (
 
 // Bits of a page's entry in /proc/PID/pagemap that every kernel reports.
 const (
+	EntrySoftDirty = 1 << 55 // written since clear_refs; always 0 without the feature SoftDirty
 	EntryExclusive = 1 << 56 // mapped here and nowhere else; not set for swapped pages
 	EntryGuard     = 1 << 58 // a guard region of madvise(2); Linux 6.15, 0 before
 	EntryFile      = 1 << 61 // of a file or of shared memory

@@ -65,6 +65,9 @@ func (s *Sys) PagemapScan(pagemap *os.File, pid int, scan Scan) ([]PageRegion, e
 	if err := s.Check(op, pid); err != nil {
 		return nil, scanError(op, err)
 	}
+	if PagemapScan.Disabled() {
+		return nil, PagemapScan.Check()
+	}
 	var out []PageRegion
 	vec := make([]PageRegion, 1024)
 	for scan.Start < scan.End {

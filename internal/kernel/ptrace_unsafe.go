@@ -263,8 +263,14 @@ type Rseq struct {
 // Source: PTRACE_GET_RSEQ_CONFIGURATION, Linux 5.13.
 func (s *Sys) GetRseq(tid int) (Rseq, error) {
 	var r Rseq
-	err := s.do("ptrace rseq configuration", tid, func() error {
-		return ptracePtr(unix.PTRACE_GET_RSEQ_CONFIGURATION, tid, unsafe.Sizeof(r), unsafe.Pointer(&r))
+	err := s.do("ptrace rseq configuration", tid, func() (err error) {
+		r, err = rseqOf(tid)
+		return err
 	})
+	return r, err
+}
+
+func rseqOf(tid int) (r Rseq, err error) {
+	err = ptracePtr(unix.PTRACE_GET_RSEQ_CONFIGURATION, tid, unsafe.Sizeof(r), unsafe.Pointer(&r))
 	return r, err
 }

@@ -32,6 +32,9 @@ type uffdioRegisterArg struct{ start, length, mode, ioctls uint64 }
 //
 // Expected errors: ErrNotSupported before Linux 6.7.
 func (s *Sys) UffdInit(fd, pid int) error {
+	if PagemapScan.Disabled() {
+		return PagemapScan.Check()
+	}
 	arg := uffdioAPIArg{api: uffdAPI, features: uffdFeatureWPAsync | uffdFeatureWPUnpopulate | uffdFeatureWPHugetlb}
 	err := s.do("uffd api", pid, func() error {
 		return ioctlPtr(fd, uffdioAPI, unsafe.Pointer(&arg))

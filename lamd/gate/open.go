@@ -29,7 +29,7 @@ func Start(ctx context.Context, program string, log *os.File) (*os.File, error) 
 	ours, theirs := os.NewFile(uintptr(pair[0]), "gate"), os.NewFile(uintptr(pair[1]), "orders")
 	defer func() { _ = theirs.Close() }() // the gate has its copy
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), program, Command)
-	cmd.Dir, cmd.Env = "/", []string{"HOME=/"}
+	cmd.Dir, cmd.Env = "/", kernel.PassWithout("HOME=/")
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{theirs} // orderFD
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

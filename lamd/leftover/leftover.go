@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -200,7 +201,7 @@ func (r *record) run(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", Command)
-	cmd.Dir, cmd.Env = "/", []string{}
+	cmd.Dir, cmd.Env = "/", kernel.PassWithout()
 	cmd.Stdin = bytes.NewReader(text)
 	if me := os.Geteuid(); me == 0 && r.UID != 0 { // a user's own cluster may map that user to other ids
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: r.UID, Gid: r.GID, Groups: r.Groups}}

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/lamd/gate"
@@ -172,7 +173,7 @@ func launchSupervisor(ctx context.Context, dir string) error {
 // variables that debug the Go runtime if they are set.
 func supervisorEnv() []string {
 	env := []string{"PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME=/"}
-	for _, key := range []string{"GODEBUG", "GORACE", "GOTRACEBACK"} {
+	for _, key := range []string{"GODEBUG", "GORACE", "GOTRACEBACK", kernel.WithoutEnv} {
 		if v := os.Getenv(key); v != "" {
 			env = append(env, key+"="+v)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 )
 
@@ -41,7 +42,7 @@ func startInit(ctx context.Context, conf initConf, id Owner, log *os.File) (*ini
 	}
 	defer func() { _ = file.Close() }() // pod-init has its copy
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", initArgs()...)
-	cmd.Env = []string{"GOMAXPROCS=4", "HOME=/", "PATH=/usr/local/bin:/usr/bin:/bin"}
+	cmd.Env = kernel.PassWithout("GOMAXPROCS=4", "HOME=/", "PATH=/usr/local/bin:/usr/bin:/bin")
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{file} // number initConfFD

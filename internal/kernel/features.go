@@ -1,0 +1,71 @@
+package kernel
+
+// The features. docs/kernels.md shows their table.
+const (
+	SoftDirty               Feature = "soft-dirty"
+	Fsopen                  Feature = "fsopen"
+	CloneSetTID             Feature = "clone3"
+	Pidfd                   Feature = "pidfd"
+	Openat2                 Feature = "openat2"
+	Faccessat2              Feature = "faccessat2"
+	StatxMountID            Feature = "statx-mnt-id"
+	CapCheckpointRestore    Feature = "cap-checkpoint-restore"
+	CloseRange              Feature = "close-range"
+	SeccompNotify           Feature = "seccomp-notify"
+	CloseRangeCloexec       Feature = "close-range-cloexec"
+	PtraceRseq              Feature = "ptrace-rseq"
+	QuotactlFD              Feature = "quotactl-fd"
+	PopulateWrite           Feature = "madv-populate-write"
+	SocketBufLock           Feature = "so-buf-lock"
+	DontneedLocked          Feature = "madv-dontneed-locked"
+	WaitKillable            Feature = "wait-killable-recv"
+	InotifyFlags            Feature = "inotify-flags"
+	TimeNamespaceAtExec     Feature = "timens-exec"
+	MemfdExec               Feature = "mfd-exec"
+	LocalPortRange          Feature = "ip-local-port-range"
+	MembarrierRegistrations Feature = "membarrier-registrations"
+	HandleFID               Feature = "at-handle-fid"
+	SeccompSyncWakeUp       Feature = "seccomp-sync-wake-up"
+	PagemapScan             Feature = "pagemap-scan"
+	TimerIDs                Feature = "timer-ids"
+	TCPRTOMax               Feature = "tcp-rto-max"
+)
+
+var features = []FeatureInfo{
+	{SoftDirty, "soft-dirty bits", "3.11", ForIncremental, "every checkpoint holds all memory, unless there is PAGEMAP_SCAN", cached(probeSoftDirty)},
+	{Fsopen, "fsopen", "5.2", Optional, "a checkpoint refuses open POSIX message queues", cached(probeFsopen)},
+	{CloneSetTID, "clone3 with set_tid", "5.5", ForCheckpoints, "no restart", cached(probeCloneSetTID)},
+	{Pidfd, "pidfd_open and pidfd_getfd", "5.6", ForCheckpoints, "no checkpoint", cached(probePidfd)},
+	{Openat2, "openat2", "5.6", ForCheckpoints, "no restart", cached(probeOpenat2)},
+	{Faccessat2, "faccessat2", "5.8", ForCheckpoints, "no checkpoint", cached(probeFaccessat2)},
+	{StatxMountID, "STATX_MNT_ID", "5.8", Optional, "mounts are told apart by their devices", cached(probeStatxMountID)},
+	{CapCheckpointRestore, "CAP_CHECKPOINT_RESTORE", "5.9", ForCheckpoints, "no restart", cached(probeCapCheckpointRestore)},
+	{CloseRange, "close_range", "5.9", ForCheckpoints, "no checkpoint", cached(probeCloseRange)},
+	{SeccompNotify, "seccomp user notification", "5.9", ForFiles, "only the lengths of open files roll back", cached(probeSeccompNotify)},
+	{CloseRangeCloexec, "CLOSE_RANGE_CLOEXEC", "5.11", Optional, "descriptors are marked one by one", cached(probeCloseRangeCloexec)},
+	{PtraceRseq, "PTRACE_GET_RSEQ_CONFIGURATION", "5.13", Optional, "programs run without restartable sequences", cached(probePtraceRseq)},
+	{QuotactlFD, "quotactl_fd", "5.14", Optional, "a full quota is noticed only when a write fails", cached(probeQuotactlFD)},
+	{PopulateWrite, "MADV_POPULATE_WRITE", "5.14", Optional, "the first checkpoint stops the program for longer", cached(probePopulateWrite)},
+	{SocketBufLock, "SO_BUF_LOCK", "5.15", Optional, "the kernel no longer tunes the buffers of restored TCP sockets", cached(probeSocketBufLock)},
+	{DontneedLocked, "MADV_DONTNEED_LOCKED", "5.18", Optional, "locked memory is unlocked for a moment in a rollback", cached(probeDontneedLocked)},
+	{WaitKillable, "SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV", "5.19", Optional, "a file operation that a signal interrupts is resumed", cached(probeWaitKillable)},
+	{InotifyFlags, "flags of inotify watches in /proc", "5.19", Optional, "a checkpoint refuses inotify watches", cached(probeInotifyFlags)},
+	{TimeNamespaceAtExec, "entering a time namespace at exec", "6.2", Optional, "monotonic clocks jump at a restart", cached(probeTimeNamespaceAtExec)},
+	{MemfdExec, "MFD_EXEC", "6.3", Optional, "nothing is lost", cached(probeMemfdExec)},
+	{LocalPortRange, "IP_LOCAL_PORT_RANGE", "6.3", Optional, "restored connections get their ports by bind", cached(probeLocalPortRange)},
+	{MembarrierRegistrations, "MEMBARRIER_CMD_GET_REGISTRATIONS", "6.3", Optional, "registrations for membarrier are lost at a restart", cached(probeMembarrierRegistrations)},
+	{HandleFID, "AT_HANDLE_FID", "6.5", Optional, "on some file systems, files are told apart by their birth times", cached(probeHandleFID)},
+	{SeccompSyncWakeUp, "SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP", "6.6", Optional, "file operations that are journaled take longer", cached(probeSeccompSyncWakeUp)},
+	{PagemapScan, "PAGEMAP_SCAN with UFFD_FEATURE_WP_ASYNC", "6.7", ForIncremental, "written pages are found by soft-dirty bits", cached(probePagemapScan)},
+	{TimerIDs, "PR_TIMER_CREATE_RESTORE_IDS", "6.15", Optional, "POSIX timers with ids above 65535 cannot be restored", cached(probeTimerIDs)},
+	{TCPRTOMax, "tcp_rto_max_ms", "6.15", Optional, "ranks take longer to go on after a network outage", cached(probeTCPRTOMax)},
+}
+
+// The backports are those in the headers of RHEL 8.9 and 9.5. What headers do not show counts as missing.
+var presets = []Preset{
+	{"rhel8", "RHEL 8", "4.18", []Feature{Fsopen, Openat2, Faccessat2, CapCheckpointRestore, CloseRange, CloseRangeCloexec, PtraceRseq}},
+	{"debian11", "Debian 11", "5.10", nil},
+	{"rhel9", "RHEL 9", "5.14", []Feature{DontneedLocked, MemfdExec}},
+	{"ubuntu22.04", "Ubuntu 22.04", "5.15", nil},
+	{"debian12", "Debian 12", "6.1", nil},
+}

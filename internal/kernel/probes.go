@@ -1,0 +1,212 @@
+package kernel
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+var errNoEffect = errors.New("it has no effect")
+
+// cached remembers the first result of probe that says something about the kernel.
+func cached(probe func() error) func() error {
+	var mu sync.Mutex
+	var known bool
+	var err error
+	return func() error {
+		mu.Lock()
+		defer mu.Unlock()
+		if !known {
+			err = probe()
+			known = !isShortage(err)
+		}
+		return err
+	}
+}
+
+func isShortage(err error) bool {
+	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) || errors.Is(err, unix.EAGAIN)
+}
+
+// answers makes a call without effect, to which a kernel with the feature answers want.
+func answers(want unix.Errno, nr, a, b, c uintptr) error {
+	if _, _, errno := unix.Syscall6(nr, a, b, c, 0, 0, 0); errno != 0 && errno != want {
+		return errno
+	}
+	return nil
+}
+
+// noFD is a number that no descriptor has.
+const noFD = math.MaxInt32
+
+func probeFsopen() error {
+	err := answers(unix.EFAULT, unix.SYS_FSOPEN, 0, 0, 0)
+	if errors.Is(err, unix.EPERM) { // the init of a namespace has the right
+		return nil
+	}
+	return err
+}
+
+func probePidfd() error {
+	if err := answers(unix.EINVAL, unix.SYS_PIDFD_OPEN, 0, 0, 0); err != nil {
+		return err
+	}
+	return answers(unix.EBADF, unix.SYS_PIDFD_GETFD, noFD, 0, 0)
+}
+
+func probeOpenat2() error {
+	err := answers(unix.EINVAL, unix.SYS_OPENAT2, noFD, 0, 0)
+	if errors.Is(err, unix.EFAULT) { // from the journal of a job, which reads the arguments first
+		return nil
+	}
+	return err
+}
+
+func probeFaccessat2() error { return answers(unix.EFAULT, unix.SYS_FACCESSAT2, noFD, 0, 0) }
+
+func probeStatxMountID() error {
+	var st unix.Statx_t
+	err := unix.Statx(unix.AT_FDCWD, "/proc", 0, unix.STATX_MNT_ID, &st)
+	if err == nil && st.Mask&unix.STATX_MNT_ID == 0 {
+		return errNoEffect
+	}
+	return err
+}
+
+func probeCapCheckpointRestore() error {
+	return answers(0, unix.SYS_PRCTL, unix.PR_CAPBSET_READ, unix.CAP_CHECKPOINT_RESTORE, 0)
+}
+
+func probeCloseRange() error { return unix.CloseRange(noFD, noFD, 0) }
+
+func probeCloseRangeCloexec() error { return unix.CloseRange(noFD, noFD, unix.CLOSE_RANGE_CLOEXEC) }
+
+// probeListener relies on seccomp(2) checking its flags before it reads the filter.
+func probeListener(flags uintptr) error {
+	return answers(unix.EFAULT, unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_NEW_LISTENER|flags, 0)
+}
+
+func probeSeccompNotify() error { return probeListener(0) }
+
+func probeWaitKillable() error { return probeListener(unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV) }
+
+func probeSeccompSyncWakeUp() error {
+	return onOwnThread(func() error {
+		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+			return err
+		}
+		fd, err := listen([]unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW}}, 0)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(fd)
+		return syncWakeUp(fd)
+	})
+}
+
+func probeQuotactlFD() error { return answers(unix.EBADF, unix.SYS_QUOTACTL_FD, noFD, 0, 0) }
+
+func probePopulateWrite() error { return answers(0, unix.SYS_MADVISE, 0, 0, unix.MADV_POPULATE_WRITE) }
+
+func probeDontneedLocked() error {
+	return answers(0, unix.SYS_MADVISE, 0, 0, unix.MADV_DONTNEED_LOCKED)
+}
+
+func probeSocketOption(level, option int) error {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	return unix.SetsockoptInt(fd, level, option, 0)
+}
+
+func probeSocketBufLock() error { return probeSocketOption(unix.SOL_SOCKET, unix.SO_BUF_LOCK) }
+
+func probeLocalPortRange() error { return probeSocketOption(unix.IPPROTO_IP, ipLocalPortRange) }
+
+func probeInotifyFlags() error {
+	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	const mask = unix.IN_ONESHOT | unix.IN_DELETE_SELF
+	if _, err := unix.InotifyAddWatch(fd, "/proc", mask); err != nil {
+		return err
+	}
+	info, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", fd))
+	if err == nil && !strings.Contains(string(info), fmt.Sprintf(" mask:%x ", mask)) {
+		return errNoEffect
+	}
+	return err
+}
+
+func probeMemfdExec() error { return answers(unix.EFAULT, unix.SYS_MEMFD_CREATE, 0, unix.MFD_EXEC, 0) }
+
+func probeMembarrierRegistrations() error {
+	const getRegistrations = 1 << 9
+	return answers(0, unix.SYS_MEMBARRIER, getRegistrations, 0, 0)
+}
+
+func probeHandleFID() error {
+	const handleFID = 0x200
+	_, _, err := unix.NameToHandleAt(noFD, "x", handleFID)
+	if errors.Is(err, unix.EBADF) {
+		return nil
+	}
+	return err
+}
+
+func probeTimerIDs() error {
+	const restoreIDs, get = 77, 2
+	return answers(0, unix.SYS_PRCTL, restoreIDs, get, 0)
+}
+
+func probeTCPRTOMax() error { return unix.Access("/proc/sys/net/ipv4/tcp_rto_max_ms", unix.F_OK) }
+
+func probePtraceRseq() error {
+	return probeChild(0, func(pid int) error {
+		_, err := rseqOf(pid)
+		return err
+	})
+}
+
+func probeTimeNamespaceAtExec() error {
+	return probeChild(unix.CLONE_NEWTIME, func(pid int) error {
+		own, err1 := os.Readlink(fmt.Sprintf("/proc/%d/ns/time", pid))
+		next, err2 := os.Readlink(fmt.Sprintf("/proc/%d/ns/time_for_children", pid))
+		if own != next {
+			return errNoEffect
+		}
+		return errors.Join(err1, err2)
+	})
+}
+
+// probeChild calls look with a traced child that has unshared the given namespaces and is stopped
+// before the first instruction of its program. Its user namespace gives us the right to both.
+//
+// Precondition: no other thread waits for arbitrary children.
+func probeChild(unshare uintptr, look func(pid int) error) error {
+	return onOwnThread(func() error {
+		pid, err := syscall.ForkExec("/proc/self/exe", []string{"probe"}, &syscall.ProcAttr{Sys: &syscall.SysProcAttr{
+			Cloneflags: unix.CLONE_NEWUSER, Unshareflags: unshare, Ptrace: true, Pdeathsig: unix.SIGKILL,
+		}})
+		if err != nil {
+			return err
+		}
+		var status unix.WaitStatus
+		if _, err := unix.Wait4(pid, &status, 0, nil); err != nil || !status.Stopped() {
+			return errors.Join(ErrGone, err)
+		}
+		err = errors.Join(look(pid), unix.Kill(pid, unix.SIGKILL))
+		_, reaped := unix.Wait4(pid, nil, 0, nil)
+		return errors.Join(err, reaped)
+	})
+}

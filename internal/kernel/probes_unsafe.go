@@ -1,0 +1,58 @@
+package kernel
+
+import (
+	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// probeCloneSetTID passes a list of ids that cannot be read. Kernels that have clone3 but no
+// set_tid answer E2BIG.
+func probeCloneSetTID() error {
+	const flags, setTID, setTIDSize = 0, 8, 9                              // words of struct clone_args
+	args := [10]uint64{flags: unix.CLONE_THREAD, setTID: 1, setTIDSize: 1} // the flag is invalid on its own
+	if _, _, errno := unix.Syscall(unix.SYS_CLONE3, uintptr(unsafe.Pointer(&args)), unsafe.Sizeof(args), 0); errno != unix.EFAULT {
+		return errno
+	}
+	return nil
+}
+
+// probeSoftDirty writes to a new page. Kernels without CONFIG_MEM_SOFT_DIRTY accept clear_refs,
+// but never set the bit.
+func probeSoftDirty() error {
+	page, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Munmap(page) }()
+	page[0] = 1
+	pagemap, err := os.Open("/proc/self/pagemap")
+	if err != nil {
+		return err
+	}
+	defer pagemap.Close()
+	at := uint64(uintptr(unsafe.Pointer(&page[0])))
+	dirty, err := New(nil).PagemapRead(pagemap, 0, []Range{{at, at + uint64(len(page))}}, func(entry uint64) bool { return entry&EntrySoftDirty != 0 })
+	if err == nil && len(dirty) == 0 {
+		return errNoEffect
+	}
+	return err
+}
+
+func probePagemapScan() error {
+	fd, err := New(nil).UffdOpen()
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if err := ioctlPtr(fd, uffdioAPI, unsafe.Pointer(&uffdioAPIArg{api: uffdAPI, features: uffdFeatureWPAsync})); err != nil {
+		return err
+	}
+	pagemap, err := os.Open("/proc/self/pagemap")
+	if err != nil {
+		return err
+	}
+	defer pagemap.Close()
+	return answers(unix.EFAULT, unix.SYS_IOCTL, pagemap.Fd(), pagemapScanIoctl, 0)
+}
