@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/message"
+	"github.com/lampause/lampause/internal/syspath"
 )
 
 // unsupportedSocket is the obstacle for a kind of socket that this package does not know.
@@ -173,7 +175,8 @@ func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool,
 	switch {
 	case d.unix.PeerIno != 0:
 		u.Peer = t.byInode(d.unix.PeerIno)
-		if t.cfg.Servers && u.Peer == 0 && !datagram && len(u.Remote) > 0 && u.Remote[0] == '/' {
+		server := t.cfg.Servers && filepath.IsAbs(string(u.Remote)) || syspath.OfNameService(string(u.Remote))
+		if server && u.Peer == 0 && !datagram {
 			u.Gone, u.Remote, u.ShutR, u.ShutW = true, nil, false, false
 			return nil
 		}

@@ -3,6 +3,7 @@ package syspath
 
 import (
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -13,6 +14,15 @@ import (
 // over time without harm.
 func OfMachine(path string) bool {
 	return job.Within(path, []string{"/proc", "/sys", "/dev", "/etc", "/run/nscd", "/run/systemd", "/var/cache", "/var/db", "/var/lib/nscd", "/var/lib/sss", "/var/log"})
+}
+
+// OfNameService reports whether a socket or cache belongs to a service that looks up users, groups or hosts.
+// Their clients connect again when they find a connection closed.
+func OfNameService(path string) bool {
+	return job.Within(strings.Replace(path, "/var/run/", "/run/", 1), []string{
+		"/var/lib/sss", "/run/nscd", "/var/cache/nscd", "/var/db/nscd", "/var/lib/nscd", "/run/nslcd",
+		"/run/samba/winbindd", "/run/systemd/userdb", "/run/systemd/resolve",
+	})
 }
 
 // OfSystem reports whether a file is part of the operating system's packages.

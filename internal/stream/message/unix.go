@@ -246,7 +246,11 @@ func (x *Unix) connected(k *UnixSocket) error {
 	peer := x.sockets[k.Want.Peer]
 	if peer == nil {
 		peer = &UnixSocket{FD: -1, stand: -1, Want: &image.UnixEnd{Type: k.Want.Type}}
-		peer.Want.Name, peer.Want.Remote = k.Want.Remote, k.Want.Name
+		peer.Want.Remote = k.Want.Name
+		// Any other name may belong to a server outside, such as a name service, and is not ours to bind.
+		if _, ours := x.dirs[string(k.Want.Remote)]; ours {
+			peer.Want.Name = k.Want.Remote
+		}
 	}
 	err := x.pair(k, peer)
 	if x.sockets[k.Want.Peer] == nil {
