@@ -108,6 +108,9 @@ func (b *builder) stamps() (map[string]stamp, error) {
 			}
 		}
 	}
+	for path := range carriedFiles(b.m) {
+		delete(all, path)
+	}
 	for path := range all {
 		fd, err := b.openPath(path, unix.O_RDONLY|unix.O_NONBLOCK, 0) // NFS asks its server at an open, not at every stat
 		var st unix.Stat_t

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
@@ -36,7 +35,7 @@ func (b *builder) layout(ctx context.Context, p *rebuilt) error {
 }
 
 // executable returns the path by which the process executes its program. A program file that had been
-// deleted comes from the image; the kernel executes it only while it is not open for writing.
+// deleted comes from the image.
 func (b *builder) executable(ctx context.Context, p *rebuilt) (string, error) {
 	id := p.img.ExeObject
 	if id == 0 {
@@ -44,19 +43,28 @@ func (b *builder) executable(ctx context.Context, p *rebuilt) (string, error) {
 	}
 	b.late.Lock()
 	defer b.late.Unlock()
-	file := b.objects[id-1]
-	if !b.readOnly[id] {
-		f, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", file.Fd()))
-		if err = errors.Join(err, file.Close()); err != nil {
-			return "", err
-		}
-		b.objects[id-1], b.readOnly[id], file = f, true, f
+	if err := b.reopenReadOnly(id); err != nil {
+		return "", err
 	}
-	theirs, err := p.f.Receive(ctx, []int{int(file.Fd())})
+	theirs, err := p.f.Receive(ctx, []int{int(b.objects[id-1].Fd())})
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("/proc/self/fd/%d", theirs[0]), nil
+}
+
+// reopenReadOnly prepares object id for execve(2), which refuses a file that is open for writing.
+func (b *builder) reopenReadOnly(id int) error {
+	if b.readOnly[id] {
+		return nil
+	}
+	old := b.objects[id-1]
+	f, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", old.Fd()))
+	if err != nil {
+		return err
+	}
+	b.objects[id-1], b.readOnly[id] = f, true
+	return old.Close()
 }
 
 // fill stores the image's pages in the process, with several goroutines.

@@ -55,7 +55,10 @@ func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest
 			p.resolve(cfg, in, what, &now)
 		}
 	}
-	return p, m.CheckFilesExcept(root, func(path string) bool { return inputs[path] || later(path) })
+	carried := carriedFiles(m)
+	return p, m.CheckFilesExcept(root, func(path string) bool {
+		return inputs[path] || later(path) || carried[path] != 0 && isMissing(root, path)
+	})
 }
 
 // harmless reports whether the processes get the file at the input's path without further ado.

@@ -20,6 +20,12 @@ import (
 // contents.
 func (b *builder) buildObjects(ctx context.Context) error {
 	b.objects = make([]*os.File, len(b.m.Objects))
+	carried, executed := carriedFiles(b.m), map[int]bool{}
+	for i := range b.m.Processes {
+		if p := &b.m.Processes[i]; p.ExeObject == 0 {
+			executed[carried[p.Exe.Path]] = true
+		}
+	}
 	for i := range b.m.Objects {
 		o := &b.m.Objects[i]
 		if o.Kind == image.ObjectAbsent {
@@ -38,6 +44,11 @@ func (b *builder) buildObjects(ctx context.Context) error {
 		if err == nil {
 			b.objects[i] = f
 			err = b.fillObject(ctx, f, i+1, o)
+		}
+		if err == nil && executed[i+1] {
+			err = errors.Join(unix.Fchmod(int(f.Fd()), o.Mode), b.reopenReadOnly(i+1))
+		} else if err == nil && o.Kind == image.ObjectSpare { // opened by its path; there may be thousands
+			b.objects[i], err = nil, f.Close()
 		}
 		if err != nil {
 			return fmt.Errorf("object %d (%s %s): %w", i+1, o.Kind, o.Name, err)

@@ -14,6 +14,23 @@ import (
 // On another machine the temporary directories are empty. What the processes had in them is recreated before
 // it is opened, and only if it is missing: on the same machine, files stay as their program left them.
 
+// carriedFiles returns the objects of the files that buildPlaces can recreate, by path.
+func carriedFiles(m *image.Manifest) map[string]int {
+	all := map[string]int{}
+	for _, at := range m.Places {
+		if at.Object != 0 {
+			all[at.Path] = at.Object
+		}
+	}
+	return all
+}
+
+// isMissing reports whether path leads to nothing in the tree root, as far as this user can see.
+func isMissing(root, path string) bool {
+	err := unix.Lstat(root+path, &unix.Stat_t{})
+	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES)
+}
+
 // buildPlaces makes the directories, FIFOs and empty files that are missing.
 func (b *builder) buildPlaces() error {
 	names := map[int]string{} // of files, by object: the first of several

@@ -241,7 +241,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 			err = b.checkPrograms(stamps)
 		}
 		if err == nil {
-			err = b.m.CheckFiles(b.root)
+			err = b.m.CheckFilesExcept(b.root, func(path string) bool { return stamps[path] == stamp{} })
 		}
 	} else {
 		err = b.checkInputs(ctx)

@@ -63,7 +63,7 @@ func SetOwner(fd int, o *image.Object) error {
 	var st unix.Stat_t
 	err := unix.Fstat(fd, &st)
 	if err == nil && (st.Uid != m.UID || st.Gid != m.GID) {
-		if err = unix.Fchown(fd, int(m.UID), int(m.GID)); errors.Is(err, unix.EPERM) {
+		if err = unix.Fchown(fd, int(m.UID), int(m.GID)); errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) {
 			err = nil
 		}
 	}

@@ -36,7 +36,8 @@ func MakePlace(open OpenPath, dir int, name string, at *image.Place, first strin
 	return fmt.Errorf("%w: mode %o", image.ErrCorrupt, at.Mode)
 }
 
-// SetPlace gives name in directory dir the owner and permissions of at.
+// SetPlace gives name in directory dir the owner and permissions of at. If the owner may not be set, it
+// stays with the user of the restart.
 //
 // Expected errors: those of fchownat(2) and fchmodat(2).
 func SetPlace(dir int, name string, at *image.Place) error {
@@ -44,6 +45,9 @@ func SetPlace(dir int, name string, at *image.Place) error {
 	err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && (st.Uid != at.UID || st.Gid != at.GID) {
 		err = unix.Fchownat(dir, name, int(at.UID), int(at.GID), unix.AT_SYMLINK_NOFOLLOW)
+		if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) { // it was made by the site, or has a group that is not mapped
+			err = nil
+		}
 		st.Mode = 0 // changing the owner clears permission bits
 	}
 	if err != nil || st.Mode == at.Mode || at.Link != "" { // a link has no permissions
