@@ -8,11 +8,13 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/config"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 )
 
 // launched is a command line for a launcher that runs inside the job. It is passed on as the user
-// wrote it, except for lampause's own options and for the hosts, which are the job's pods by then.
+// wrote it, except for lampause's own options and for the hosts and their interfaces, which are the
+// job's pods by then.
 type launched struct {
 	options // those of lampause
 	by      launcher
@@ -86,7 +88,7 @@ func (l *launched) takeOptions(args []string, ours []option, first bool) ([]stri
 			if err := l.note(w); err != nil {
 				return nil, err
 			}
-			l.args, args = append(l.args, w.text...), rest
+			l.args, args = append(l.args, withPodInterface(w)...), rest
 			continue
 		}
 		if !first {
@@ -99,6 +101,19 @@ func (l *launched) takeOptions(args []string, ours []option, first bool) ([]stri
 		args = rest
 	}
 	return args, nil
+}
+
+// withPodInterface returns the words of an option, with the pods' network interface in place of the hosts'.
+func withPodInterface(w flagWord) []string {
+	if w.name == "iface" && len(w.values) == 1 {
+		return []string{"-iface", rankenv.PodLink}
+	}
+	if strings.HasSuffix(w.name, "mca") && len(w.values) == 2 {
+		if value, ok := rankenv.PodInterfaces(w.values[0]); ok {
+			return []string{w.text[0], w.values[0], value}
+		}
+	}
+	return w.text
 }
 
 // isOurs reports whether an option is lampause's. Open MPI 5 has --output with other
@@ -177,6 +192,7 @@ func (l launched) spec(ctx context.Context, environ []string, dir string) (job.S
 	if l.name == "" {
 		l.name = nameAfter(path)
 	}
+	env = append(env, rankenv.FromFiles(env, with)...)
 	spec := l.options.spec(job.Program{Ranks: 1, Argv: append([]string{with}, l.args...), Env: env, Dir: dir}, hosts)
 	spec.Launcher, spec.Slots = l.by.kind, l.slots
 	return spec, nil
@@ -192,6 +208,7 @@ func alone(o options, spec job.Spec) (job.Spec, error) {
 		return spec, fail(job.ExitUsage, "--launcher none runs one program: %s has to start the others, with ssh", filepath.Base(spec.Argv[0]))
 	}
 	spec.Launcher, spec.Slots, spec.Ranks = job.LauncherNone, spec.Ranks, 1
+	spec.Env = slices.Concat(spec.Env, rankenv.FromFiles(spec.Env, spec.Argv[0]))
 	if o.everywhere() {
 		spec.Slots = 0 // suit fills it in from the nodes
 	}

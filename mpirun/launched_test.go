@@ -21,6 +21,7 @@ func TestParseLaunched(t *testing.T) {
 		err        string
 	}{
 		{args: "-n 4 a -n 5", rest: "-n 4 a -n 5", want: func(l *launched) { l.slots = 4 }},
+		{args: "--mca btl_tcp_if_include ib0 -mca oob_tcp_if_exclude eth0 a", rest: "--mca btl_tcp_if_include eth0 -mca oob_tcp_if_exclude lo a", want: func(*launched) {}},
 		{args: "--mca btl tcp,self --bind-to core -x A=1 a", rest: "--mca btl tcp,self --bind-to core -x A=1 a", want: func(*launched) {}},
 		{args: "--spares 1 -np 2 --ckpt-interval=off -H n1,n2 a", rest: "-np 2 a", want: func(l *launched) { l.slots, l.spares, l.ckpt, l.hostList = 2, 1, 0, "n1,n2" }},
 		{args: "--map-by ppr:2:node:OVERSUBSCRIBE a", rest: "--map-by ppr:2:node:OVERSUBSCRIBE a", want: func(l *launched) { l.ppn, l.oversubscr = 2, true }},

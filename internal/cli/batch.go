@@ -192,7 +192,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	}
 	status, err := batch.Carry(ctx, batch.Config{
 		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name,
-		Program: job.Program{Ranks: 1, Argv: argv, Env: launcherEnv(os.Environ()), Dir: wd},
+		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
 		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Caller: link.Caller,
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -75,21 +74,4 @@ func (a *App) launcher(ctx context.Context, program string, n int) ([]string, er
 		return []string{l, "-n", strconv.Itoa(n)}, nil
 	}
 	return nil, nil
-}
-
-// launcherEnv keeps launchers from starting ranks through the batch system, outside of the program's process
-// tree. What the user set stays.
-func launcherEnv(env []string) []string {
-	for _, v := range [][2]string{
-		{"HYDRA_LAUNCHER", "fork"},
-		{"OMPI_MCA_plm", "isolated"},
-		{"OMPI_MCA_ras", "^slurm"},
-		{"PRTE_MCA_plm", "^slurm"},
-		{"PRTE_MCA_ras", "^slurm"},
-	} {
-		if !slices.ContainsFunc(env, func(e string) bool { return len(e) > len(v[0]) && e[:len(v[0])+1] == v[0]+"=" }) {
-			env = append(env, fmt.Sprintf("%s=%s", v[0], v[1]))
-		}
-	}
-	return env
 }

@@ -77,6 +77,7 @@ func layers() []struct {
 		{"internal/statefile", []string{"job"}, "a leaf"},
 		{"internal/aside", []string{"job", "internal/statefile"}, "what a rollback discards"},
 		{"internal/trust", []string{"job", "internal/statefile"}, "who belongs to a cluster"},
+		{"internal/rankenv", []string{"job"}, "a leaf"},
 		{"internal/mpilib", nil, "a leaf"},
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
@@ -88,7 +89,7 @@ func layers() []struct {
 		{"internal/solo", []string{
 			"internal/engine",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
-			"internal/nsinit", "internal/pid1", "internal/proc", "internal/readers", "internal/statefile", "internal/stream",
+			"internal/nsinit", "internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/statefile", "internal/stream",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
 		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
@@ -100,10 +101,10 @@ func layers() []struct {
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
-			"internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust",
+			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/startfiles", "internal/statefile"}, "a client"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/statefile"}, "a client"},
 	}
 }
 

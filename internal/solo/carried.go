@@ -74,7 +74,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 			err = errors.Join(err, requests.Close())
 		}
 	}()
-	spec := nsinit.Spec{PID: ProgramPID(), Path: path, Argv: p.Argv, Env: wishes.Environ(p.Env, heard), Dir: p.Dir, Stopped: true}
+	spec := nsinit.Spec{PID: ProgramPID(), Path: path, Argv: p.Argv, Env: programEnv(p.Env, heard), Dir: p.Dir, Stopped: true}
 	started, err := n.Spawn(ctx, spec, a.Stdio[:]...)
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())

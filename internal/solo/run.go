@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/readers"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -37,6 +38,11 @@ const FirstPID = 2000
 func ProgramPID() int {
 	const span = 10000 // leaves most numbers to what the program starts
 	return FirstPID + os.Getpid()%span
+}
+
+// programEnv returns the environment of a program that inherits env. requests is as for wishes.Environ.
+func programEnv(env []string, requests string) []string {
+	return wishes.Environ(rankenv.Make(env, rankenv.Target{}), requests)
 }
 
 // Run runs a program in private namespaces, and supervises it until it ends. scope is as in FileOptions,
@@ -63,7 +69,7 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	if none != nil {
 		_, _ = fmt.Fprintln(os.Stderr, "lam:", c.unseen(none)) // nowhere to report it
 	}
-	p, err := n.Spawn(ctx, nsinit.Spec{PID: ProgramPID(), Path: path, Argv: argv, Env: wishes.Environ(os.Environ(), ""), Dir: dir, Stopped: true}, os.Stdin, os.Stdout, os.Stderr)
+	p, err := n.Spawn(ctx, nsinit.Spec{PID: ProgramPID(), Path: path, Argv: argv, Env: programEnv(os.Environ(), ""), Dir: dir, Stopped: true}, os.Stdin, os.Stdout, os.Stderr)
 	if err != nil {
 		return notFound(argv[0], err)
 	}

@@ -1,0 +1,93 @@
+package rankenv
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// PodInterfaces returns the value in a pod for an MCA parameter that names network interfaces; ok is false
+// for any other parameter.
+func PodInterfaces(param string) (value string, ok bool) {
+	component, list, _ := strings.Cut(param, "_if_")
+	if !slices.Contains([]string{"btl_tcp", "oob_tcp", "prte"}, component) {
+		return "", false
+	}
+	value, ok = map[string]string{"include": PodLink, "exclude": "lo"}[list]
+	return value, ok
+}
+
+// renameInterfaces replaces the host's interfaces by the pod's. It adds no variable: the defaults suit a
+// pod, and Open MPI gives up TCP when both if_include and if_exclude are set, from whatever sources.
+func (v vars) renameInterfaces() {
+	for key := range v {
+		_, param, _ := strings.Cut(key, "_MCA_")
+		if value, ok := PodInterfaces(param); ok {
+			v[key] = value
+		} else if matches(key, "I_MPI_HYDRA_IFACE", "MPIR_CVAR_NEMESIS_TCP_NETWORK_IFACE", "GLOO_SOCKET_IFNAME") {
+			v[key] = PodLink
+		}
+	}
+}
+
+// FromFiles returns the interface settings of Open MPI's parameter files as variables, except those that env
+// has. Added to env, they let Make overrule the files. launcher is the path of the job's launcher; if that is
+// not Open MPI's, the installation is looked for in PATH. Call it as the job's owner.
+func FromFiles(env []string, launcher string) []string {
+	v, found := parse(env), vars{}
+	for prefix, paths := range v.paramFiles(launcher) {
+		for _, path := range paths {
+			text, _ := os.ReadFile(path) // Open MPI also skips a file that it cannot read
+			for line := range strings.Lines(string(text)) {
+				param, value, _ := strings.Cut(line, "=")
+				param = strings.TrimSpace(param)
+				_, inherited := v[prefix+param]
+				if _, ok := PodInterfaces(param); ok && !inherited {
+					found.setDefault(prefix+param, strings.TrimSpace(value))
+				}
+			}
+		}
+	}
+	return found.list(nil)
+}
+
+// paramFiles returns the parameter files of Open MPI and PRRTE, by the prefix of their variables.
+func (v vars) paramFiles(launcher string) map[string][]string {
+	ompi := []string{v["HOME"] + "/.openmpi/mca-params.conf"}
+	prte := []string{v["HOME"] + "/.prte/mca-params.conf"}
+	for _, dir := range v.configDirs(launcher) {
+		ompi, prte = append(ompi, dir+"/openmpi-mca-params.conf"), append(prte, dir+"/prte-mca-params.conf")
+	}
+	for _, key := range []string{"OMPI_MCA_mca_param_files", "OMPI_MCA_mca_base_param_files"} {
+		if list, ok := v[key]; ok {
+			ompi = strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ':' })
+		}
+	}
+	return map[string][]string{"OMPI_MCA_": ompi, "PRTE_MCA_": prte}
+}
+
+// configDirs returns where the installation of Open MPI may have its parameter files.
+func (v vars) configDirs(launcher string) []string {
+	if dir := v["OPAL_SYSCONFDIR"]; dir != "" {
+		return []string{dir}
+	}
+	if prefix := v["OPAL_PREFIX"]; prefix != "" {
+		return []string{prefix + "/etc"}
+	}
+	for _, bin := range slices.Concat([]string{filepath.Dir(launcher)}, filepath.SplitList(v["PATH"])) {
+		info, err := filepath.EvalSymlinks(filepath.Join(bin, "ompi_info"))
+		if err != nil {
+			continue
+		}
+		switch prefix := filepath.Dir(filepath.Dir(info)); prefix {
+		case "/usr": // Debian's packages
+			return []string{"/etc/openmpi", "/etc"}
+		case "/usr/lib64/openmpi": // Red Hat's
+			return []string{"/etc/openmpi-x86_64"}
+		default:
+			return []string{prefix + "/etc"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+package rankenv
+
+import (
+	"maps"
+	"strconv"
+)
+
+// Launcher tells an MPI's own launcher how to reach the pods of its job.
+type Launcher struct {
+	Bin      string // directory to put first in PATH
+	Agent    string // program that takes the place of ssh
+	Hostfile string // the pods, in Open MPI's format
+	Machines string // the pods, in hydra's format
+	Unbound  bool   // pods share processors, so ranks are not bound unless the user asks for it
+}
+
+// dropBootstrap removes the choice of how hydra starts its proxies, and the arguments for that. Slurm sets
+// both in every job.
+func (v vars) dropBootstrap() {
+	v.drop("HYDRA_BOOTSTRAP*", "HYDRA_LAUNCH*", "I_MPI_HYDRA_BOOTSTRAP*")
+}
+
+// dropPMIChoice makes MPI libraries use their built-in PMI-1 client, which hydra and the pods serve.
+func (v vars) dropPMIChoice() {
+	v.drop("I_MPI_PMI_LIBRARY", "I_MPI_PMI", "MPIR_CVAR_PMI_VERSION")
+}
+
+// launchLocally makes launchers fork their ranks, so that these are in the program's process tree.
+func (v vars) launchLocally() {
+	v.dropBootstrap()
+	// Several tasks of one step can find each other only through Slurm's PMI: without it each would be
+	// rank 0 of 1.
+	if tasks, err := strconv.Atoi(v["SLURM_STEP_NUM_TASKS"]); err != nil || tasks < 2 {
+		v.dropPMIChoice()
+	}
+	maps.Copy(v, vars{
+		"HYDRA_LAUNCHER": "fork", "I_MPI_HYDRA_BOOTSTRAP": "fork",
+		"OMPI_MCA_plm": "isolated", "OMPI_MCA_ras": "^slurm",
+		"PRTE_MCA_plm": "^slurm,tm,lsf,pals", "PRTE_MCA_ras": "^slurm",
+	})
+}
+
+// dropOuterLauncher removes what belongs to a launcher or a batch system around the job: its start-up
+// protocol and its hosts. The place of a PMIx installation and its tuning stay.
+func (v vars) dropOuterLauncher() {
+	v.dropBootstrap()
+	v.dropPMIChoice()
+	v.drop("PMI_*", "HYDRA_*", "HYDI_*", "MPI_LOCAL*", "OMPI_COMM_WORLD_*", "OMPI_UNIVERSE_SIZE", "SLURM_PMI*",
+		"PMIX_MCA_ptl*", "I_MPI_HYDRA_RMK", "I_MPI_HYDRA_HOST_FILE")
+	maps.DeleteFunc(v, func(key, _ string) bool {
+		return matches(key, "PMIX_*") && !matches(key, "PMIX_MCA_*", "PMIX_PREFIX", "PMIX_INSTALL_PREFIX")
+	})
+}
+
+// launchInPods makes launchers start their daemons in the job's pods. Through a batch system they would
+// start them on its nodes.
+func (v vars) launchInPods(l Launcher) {
+	v.drop("OMPI_MCA_orte_rsh_agent") // a synonym of plm_rsh_agent
+	maps.Copy(v, vars{
+		"OMPI_MCA_plm": "rsh", "OMPI_MCA_ras": "^slurm,tm,gridengine,loadleveler,lsf",
+		"OMPI_MCA_plm_rsh_agent": l.Agent, "OMPI_MCA_orte_default_hostfile": l.Hostfile,
+		"OMPI_ALLOW_RUN_AS_ROOT": "1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1",
+		"PRTE_MCA_plm": "ssh", "PRTE_MCA_ras": "^slurm,pbs,gridengine,lsf",
+		"PRTE_MCA_plm_ssh_agent": l.Agent, "PRTE_MCA_prte_default_hostfile": l.Hostfile,
+		"PRTE_ALLOW_RUN_AS_ROOT": "1", "PRTE_ALLOW_RUN_AS_ROOT_CONFIRM": "1",
+		"HYDRA_LAUNCHER": "ssh", "HYDRA_LAUNCHER_EXEC": l.Agent, "HYDRA_HOST_FILE": l.Machines, "HYDRA_RMK": "user",
+		"I_MPI_HYDRA_BOOTSTRAP": "ssh", "I_MPI_HYDRA_BOOTSTRAP_EXEC": l.Agent, "I_MPI_HYDRA_HOST_FILE": l.Machines,
+	})
+	if l.Unbound {
+		v.setDefault("OMPI_MCA_hwloc_base_binding_policy", "none")
+		v.setDefault("PRTE_MCA_hwloc_default_binding_policy", "none")
+	}
+	if path, ok := v["PATH"]; ok {
+		v["PATH"] = l.Bin + ":" + path
+	} else {
+		v["PATH"] = l.Bin
+	}
+}

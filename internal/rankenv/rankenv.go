@@ -1,0 +1,113 @@
+// Package rankenv makes the environment of protected programs, on one node and in pods.
+//
+// A site's modules, its configuration files and Slurm point MPI libraries at the site's network adapters
+// and at Slurm's way to start ranks. An open adapter cannot be checkpointed, ranks that Slurm starts are
+// outside of the process tree, and a pod does not have its host's interfaces. Make overrules such settings
+// and keeps all others. It sets transports even where the environment names none, because variables take
+// precedence over configuration files and over the libraries' own detection of hardware.
+package rankenv
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/job"
+)
+
+// Target says where a program runs. The zero value is one node without a cluster.
+type Target struct {
+	Pod      bool              // in a pod, which has a network of its own
+	Launcher *Launcher         // in a pod: the job has its own launcher; nil if the pod starts the ranks
+	Set      map[string]string // further variables, which replace inherited ones
+	Defaults map[string]string // further variables, unless they are inherited
+}
+
+// PodLink is the name of a pod's network interface.
+const PodLink = "eth0"
+
+// link returns the interface for TCP between ranks. On one node that is the loopback interface, whose
+// address is still valid after a restart on another host.
+func (t Target) link() string {
+	if t.Pod {
+		return PodLink
+	}
+	return "lo"
+}
+
+// Make returns the environment for a program that would have env without lampause. Inherited variables keep
+// their order, and new ones follow sorted by name. It does not change env.
+func Make(env []string, t Target) []string {
+	v := parse(env)
+	if t.Pod {
+		v.dropOuterLauncher()
+		v.renameInterfaces()
+		maps.Copy(v, job.FixedEnv())
+	} else {
+		v.launchLocally()
+	}
+	if t.Launcher != nil {
+		v.launchInPods(*t.Launcher)
+	}
+	v.selectUCX(t)
+	v.selectLibfabric(t)
+	v.selectOpenMPI(t)
+	maps.Copy(v, t.Set)
+	for key, value := range t.Defaults {
+		v.setDefault(key, value)
+	}
+	return v.list(env)
+}
+
+// vars is an environment by name.
+type vars map[string]string
+
+// parse reads an environment. Of two entries with one name the later counts, as in os/exec.
+func parse(env []string) vars {
+	v := vars{}
+	for _, entry := range env {
+		if key, value, ok := strings.Cut(entry, "="); ok {
+			v[key] = value
+		}
+	}
+	return v
+}
+
+// list returns the entries: first those whose names are in order, then the others.
+func (v vars) list(order []string) []string {
+	out, rest := make([]string, 0, len(v)), maps.Clone(v)
+	for _, entry := range slices.Concat(order, slices.Sorted(maps.Keys(v))) {
+		key, _, _ := strings.Cut(entry, "=")
+		if value, ok := rest[key]; ok {
+			out = append(out, key+"="+value)
+			delete(rest, key)
+		}
+	}
+	return out
+}
+
+func (v vars) setDefault(key, value string) {
+	if _, ok := v[key]; !ok {
+		v[key] = value
+	}
+}
+
+// oneOf sets a variable to the first of the allowed values, unless it has one of them.
+func (v vars) oneOf(key string, allowed ...string) {
+	if !slices.Contains(allowed, v[key]) {
+		v[key] = allowed[0]
+	}
+}
+
+// drop removes the variables that match one of the patterns.
+func (v vars) drop(patterns ...string) {
+	maps.DeleteFunc(v, func(key, _ string) bool { return matches(key, patterns...) })
+}
+
+// matches reports whether key equals one of the patterns, or begins like one that ends in "*".
+func matches(key string, patterns ...string) bool {
+	return slices.ContainsFunc(patterns, func(p string) bool {
+		prefix, wild := strings.CutSuffix(p, "*")
+		return key == p || wild && strings.HasPrefix(key, prefix)
+	})
+}

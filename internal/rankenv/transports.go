@@ -1,0 +1,69 @@
+package rankenv
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/job"
+)
+
+// selectUCX restricts UCX to shared memory and TCP.
+func (v vars) selectUCX(t Target) {
+	v[job.TransportsKey] = job.Transports(v[job.TransportsKey])
+	v["UCX_NET_DEVICES"] = t.link()
+	if !slices.Contains(strings.Split(v[job.TransportsKey], ","), "tcp") {
+		v["UCX_NET_DEVICES"] = "all" // UCX warns of a named device that no transport uses
+	}
+}
+
+// selectLibfabric restricts libfabric, and MPICH and Intel MPI above it, to shared memory and TCP.
+func (v vars) selectLibfabric(t Target) {
+	providers := []string{"tcp", "tcp;ofi_rxm", "sockets"}
+	fabrics := []string{"shm:ofi", "ofi", "shm:tcp", "tcp"}
+	if !t.Pod {
+		providers, fabrics = append(providers, "shm"), append(fabrics, "shm")
+	}
+	v.oneOf("FI_PROVIDER", providers...)
+	v["FI_TCP_IFACE"], v["FI_SOCKETS_IFACE"] = t.link(), t.link()
+	v.drop("I_MPI_OFI_PROVIDER", "MPIR_CVAR_OFI_USE_PROVIDER") // they would replace FI_PROVIDER
+	if !slices.Contains(fabrics, v["I_MPI_FABRICS"]) {
+		v.drop("I_MPI_FABRICS")
+	}
+	v.drop("I_MPI_COLL_EXTERNAL", "MPIR_CVAR_ENABLE_HCOLL") // collectives in the adapter
+	v["MPIR_CVAR_CH4_XPMEM_ENABLE"] = "0"
+}
+
+// selectOpenMPI keeps Open MPI 4 and 5 from the components that open a device.
+func (v vars) selectOpenMPI(t Target) {
+	btl := []string{"self", "tcp"}
+	if own := v["OMPI_MCA_btl"]; !t.Pod && matches(own, "self,vader", "vader,self", "self,sm", "sm,self") {
+		btl = nil // shared memory reaches all ranks
+	}
+	v.restrict("pml", "ucx,cm,yalla", "ob1")
+	v.restrict("btl", "openib,uct,ofi,usnic,ugni,portals4,smcuda", btl...)
+	v.restrict("mtl", "ofi,psm,psm2,mxm,portals4")
+	v.restrict("osc", "ucx,portals4")
+	v.restrict("smsc", "xpmem,knem")
+	v.oneOf("OMPI_MCA_btl_vader_single_copy_mechanism", "cma", "emulated", "none")
+	// The selection of coll stays: it decides the order of reductions, and so the last digits of results.
+	v["OMPI_MCA_coll_hcoll_enable"], v["OMPI_MCA_coll_ucc_enable"] = "0", "0"
+}
+
+// restrict makes the selection of an MCA framework leave out the components in devices and admit the needed
+// ones. A selection lists either the components to use or, after "^", those to leave out. New selections are
+// of the second kind, which may name components that an installation lacks.
+func (v vars) restrict(framework, devices string, needed ...string) {
+	key, banned := "OMPI_MCA_"+framework, strings.Split(devices, ",")
+	list, excludes := strings.CutPrefix(v[key], "^")
+	names := strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+	admitted := func(name string) bool { return slices.Contains(names, name) != excludes }
+	switch {
+	case len(names) == 0 || slices.ContainsFunc(needed, func(name string) bool { return !admitted(name) }):
+		// None, or one that relies on a device for all messages.
+	case !slices.ContainsFunc(banned, admitted):
+		return
+	case excludes:
+		banned = append(names, slices.DeleteFunc(banned, func(name string) bool { return !admitted(name) })...)
+	}
+	v[key] = "^" + strings.Join(banned, ",")
+}
