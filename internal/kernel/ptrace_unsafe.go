@@ -88,6 +88,13 @@ func (s *Sys) SingleStep(tid int) error {
 	})
 }
 
+// ContToCall resumes a stopped thread until it enters or leaves a system call.
+func (s *Sys) ContToCall(tid int) error {
+	return s.do("ptrace syscall", tid, func() error {
+		return ptrace(unix.PTRACE_SYSCALL, tid, 0, 0)
+	})
+}
+
 // Detach lets a stopped thread go on untraced, delivering sig (0 for none).
 func (s *Sys) Detach(tid int, sig unix.Signal) error {
 	return s.do("ptrace detach", tid, func() error {

@@ -20,7 +20,13 @@ import (
 // The page is mapped on first use and stays: a handler that interrupted a call may return to it at
 // any time. The page is ordinary program memory, so it is restored with an image.
 
-// Offsets of rip in the page.
+// detourInPadding is the offset of the code in a page of the program's own; in ours it is 0.
+const detourInPadding = 0xf80
+
+// detourOffset returns the offset of rip in the code, assuming that it is there.
+func detourOffset(rip uint64) uint64 { return (rip & 0xfff) % detourInPadding }
+
+// Offsets of rip in the code.
 const (
 	detourCall   = 0x00 // before the call itself
 	detourSocket = 0x14 // before a poll of the socket that the call will wait for
@@ -73,7 +79,7 @@ const (
 // isDetour reports whether rip could be that of a call in the page. readDetour checks whether it
 // really is.
 func isDetour(rip uint64) bool {
-	switch rip & 0xfff {
+	switch detourOffset(rip) {
 	case detourCall, detourCall + insnLen, detourSocket, detourSocket + insnLen:
 		return true
 	}
@@ -82,7 +88,7 @@ func isDetour(rip uint64) bool {
 
 // readDetour returns the frame of a thread that is in a detour with r, or nil.
 func (f *Frozen) readDetour(r *kernel.Regs) (*frame, error) {
-	if !isDetour(r.Rip) || !f.isDetourPage(r.Rip&^0xfff) {
+	if !isDetour(r.Rip) || !f.holds(r.Rip-detourOffset(r.Rip), detourCode()) {
 		return nil, nil //nolint:nilnil // most threads are in none
 	}
 	fr := &frame{}
@@ -94,7 +100,7 @@ func (f *Frozen) isDetourPage(addr uint64) bool { return f.holds(addr, detourCod
 // leave undoes what the detour with frame fr changed in r, as if the program's
 // own call had been stopped.
 func (fr *frame) leave(r *kernel.Regs) {
-	at := r.Rip & 0xfff
+	at := detourOffset(r.Rip)
 	r.Rdi, r.Rsi, r.Rdx, r.R10, r.R8 = fr.RDI, fr.RSI, fr.RDX, fr.R10, fr.R8
 	r.Rsp += redZone + frameSize
 	r.Rcx = fr.Next
@@ -108,11 +114,12 @@ func (fr *frame) leave(r *kernel.Regs) {
 // detours sends threads that will repeat an interrupted wait to the page, so that
 // they wait only for the time that is left. Where the address space or the stack
 // has no room for that, they wait for the whole time again. Interrupted transfers resume, too.
-func (f *Frozen) detours(ctx context.Context) (err error) {
-	if err := f.resumeTransfers(ctx, true); err != nil {
+// Without inject it makes no system call in the process.
+func (f *Frozen) detours(ctx context.Context, inject bool) (err error) {
+	if err := f.resumeTransfers(ctx, inject); err != nil {
 		return err
 	}
-	var page uint64
+	var code uint64
 	for _, th := range f.Threads {
 		r := th.Regs
 		if int64(r.Orig_rax) >= 0 && -int64(r.Rax) == restartNoHand {
@@ -122,17 +129,15 @@ func (f *Frozen) detours(ctx context.Context) (err error) {
 			continue // no timeout, or the kernel keeps the deadline
 		}
 		l, ok := limitOf(r.Rax, argValues(&r))
-		if !ok || l.option != 0 && filtered(th) { // its filter may forbid the poll
+		if !ok || f.dispatches(th) {
 			continue
 		}
-		if page == 0 {
-			if page, err = f.detourPage(ctx); errors.Is(err, ErrUnsupported) || errors.Is(err, unix.ENOMEM) {
-				return nil
-			} else if err != nil {
+		if code == 0 {
+			if code, err = f.placeDetourCode(ctx, inject); err != nil || code == 0 {
 				return err
 			}
 		}
-		if e := f.detour(th, r, l, page); !errors.Is(e, unix.EFAULT) {
+		if e := f.detour(th, r, l, code); !errors.Is(e, unix.EFAULT) {
 			err = errors.Join(err, e)
 		}
 	}
@@ -140,28 +145,34 @@ func (f *Frozen) detours(ctx context.Context) (err error) {
 }
 
 // detour sends th, which is about to make the call of r, to the page.
-func (f *Frozen) detour(th *Thread, r kernel.Regs, l limit, page uint64) error {
+func (f *Frozen) detour(th *Thread, r kernel.Regs, l limit, code uint64) error {
 	now := monotonic()
 	if th.left != 0 {
 		th.end = now + th.left
 	}
 	left := max(0, th.end-now)
+	// A filter may forbid the poll. The program's own call then waits for its whole timeout again,
+	// and the first stop after the deadline ends it.
+	noPoll := l.option != 0 && filtered(th)
+	if noPoll && left == 0 {
+		r.Rip, r.Rax = r.Rip+insnLen, errnoResult(socketTimeout(r.Rax))
+		f.SetRegs(th, r)
+		return nil
+	}
 	fr := frame{
 		RDI: r.Rdi, RSI: r.Rsi, RDX: r.Rdx, R10: r.R10, R8: r.R8,
 		Next: r.Rip + insnLen, Insn: r.Rip, Nr: r.Rax, End: int64(th.end),
 	}
 	r.Rsp -= redZone + frameSize
-	r.Rip = page + detourCall
+	r.Rip = code + detourCall
 	switch ms := uint64(min((left+time.Millisecond-1)/time.Millisecond, math.MaxInt32)); {
+	case noPoll:
 	case l.option != 0:
-		fr.Arg[0], fr.Late = uint64(uint32(r.Rdi))|unix.POLLIN<<32, -int64(unix.EAGAIN)
+		fr.Arg[0], fr.Late = uint64(uint32(r.Rdi))|unix.POLLIN<<32, -int64(socketTimeout(r.Rax))
 		if l.option == unix.SO_SNDTIMEO {
 			fr.Arg[0] = uint64(uint32(r.Rdi)) | unix.POLLOUT<<32
 		}
-		if r.Rax == unix.SYS_CONNECT {
-			fr.Late = -int64(unix.EINPROGRESS)
-		}
-		r.Rip = page + detourSocket
+		r.Rip = code + detourSocket
 		r.Rax, r.Rdi, r.Rsi, r.Rdx = unix.SYS_POLL, r.Rsp+frameArg, 1, ms
 	case l.unit != 0:
 		*arguments(&r)[l.arg] = ms
@@ -175,6 +186,37 @@ func (f *Frozen) detour(th *Thread, r kernel.Regs, l limit, page uint64) error {
 	}
 	th.Regs, th.dirty, th.end, th.left = interrupted(r), true, 0, 0
 	return nil
+}
+
+// socketTimeout returns the error of system call nr when its socket's timeout expires.
+func socketTimeout(nr uint64) unix.Errno {
+	if nr == unix.SYS_CONNECT {
+		return unix.EINPROGRESS
+	}
+	return unix.EAGAIN
+}
+
+// placeDetourCode returns the address of the code, or 0 if the process has no room for it. A process
+// that cannot be made to map the page is stopped all the same, by checkpoints that are then refused;
+// it gets the code in the padding after some of its own.
+func (f *Frozen) placeDetourCode(ctx context.Context, inject bool) (uint64, error) {
+	if inject {
+		page, err := f.detourPage(ctx)
+		if err == nil || errors.Is(err, kernel.ErrGone) || errors.Is(err, errNoDetourPage) {
+			return page, err
+		}
+	}
+	page, err := f.paddedPage()
+	if err != nil || page == 0 {
+		return 0, err
+	}
+	return page + detourInPadding, f.WriteForce(page+detourInPadding, detourCode())
+}
+
+// dispatches reports whether a call that th makes from another address might go to a signal handler.
+func (f *Frozen) dispatches(th *Thread) bool {
+	on, err := f.sys.DispatchesCalls(th.TID)
+	return err == nil && on
 }
 
 // detourPage returns the address of the page, which it makes when the process

@@ -25,11 +25,10 @@
 //
 // Freezing is PTRACE_SEIZE and PTRACE_INTERRUPT of each thread, repeated until /proc/PID/task
 // shows no new one. Injection runs a small loop, the stub, in a page mapped into the process for
-// that purpose: it executes {number, six arguments, result} records until an int3 stops the
+// that purpose: it executes {number, six arguments, result} records until a SIGTRAP stops the
 // thread. One batch costs two stops, whatever its length. The page itself is mapped and unmapped
 // by single-stepping over a `syscall` instruction of the vdso. All signals but SIGTRAP are blocked
-// meanwhile. Batch refuses a program that ignores SIGTRAP, because injection would make the kernel
-// reset that disposition.
+// meanwhile. A program that ignores SIGTRAP keeps ignoring it (trap.go).
 //
 // # Calls that wait
 //

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,16 +18,15 @@ import (
 // at forkEntry, then clone3, and for the child, should it ever run, exit_group.
 const (
 	forkEntry = 0x80
-	forkChild = forkEntry + 0x51 // where the child begins, with rax 0
-	forkEnd   = forkEntry + 0x5d // rip after the int3 at which the parent stops
+	forkChild = forkEntry + 0x51           // where the child begins, with rax 0
+	forkEnd   = forkEntry + 0x5c + stopEnd // rip at which the parent stops
 )
 
-// forkCode executes records as stubCode does, then calls clone3 with its arguments at rbp, and
+// forkCode executes records as loopCode does, then calls clone3 with its arguments at rbp, and
 // stops. A child that returns from the call exits: it is stopped before its first instruction, and
 // runs only if its tracer is gone.
 func forkCode() []byte {
-	loop := stubCode()
-	return append(loop[:len(loop)-1],
+	return slices.Concat(loopCode(), []byte{
 		0xb8, 0xb3, 0x01, 0x00, 0x00, // 42 mov eax, 435 (clone3)
 		0x48, 0x89, 0xef, // 47 mov rdi, rbp
 		0xbe, 0x58, 0x00, 0x00, 0x00, // 4a mov esi, 88
@@ -36,8 +36,7 @@ func forkCode() []byte {
 		0xb0, 0xe7, // 56 mov al, 231 (exit_group; rax was 0)
 		0x31, 0xff, // 58 xor edi, edi
 		0x0f, 0x05, // 5a syscall, which does not return
-		0xcc, // 5c end: int3
-	)
+	}, stopCode()) // 5c end
 }
 
 // exitOnKill is PTRACE_O_EXITKILL: the tracee dies with its tracer.
@@ -195,11 +194,11 @@ func (f *Frozen) runFork(ctx context.Context, th *Thread, args uint64, n int) (b
 	if err != nil {
 		return born, err
 	}
-	if errno := Errno(int64(now.Rax)); errno != 0 {
+	if errno := Errno(int64(now.Rbx)); errno != 0 {
 		return 0, &kernel.Error{Op: "inject clone3", PID: f.PID, Errno: errno}
 	}
 	if born == 0 {
-		return 0, fmt.Errorf("clone3 answered %d without an event", now.Rax)
+		return 0, fmt.Errorf("clone3 answered %d without an event", now.Rbx)
 	}
 	return born, nil
 }

@@ -373,9 +373,9 @@ func (f *Frozen) giveUp(deadline time.Time) {
 	unread := slices.ContainsFunc(f.Threads, func(th *Thread) bool { return !th.known })
 	if !stuck && !unread && f.checkThreads() == nil && f.Leader() != nil {
 		ctx := context.Background()
-		_ = errors.Join(f.detours(ctx), f.dropStub(ctx)) // otherwise calls restart with their full timeout
+		_ = errors.Join(f.detours(ctx, true), f.dropStub(ctx)) // otherwise calls restart with their full timeout
 	} else {
-		_ = f.resumeTransfers(context.Background(), false) // otherwise they return their count so far
+		_ = f.detours(context.Background(), false) // likewise; and transfers return their count so far
 	}
 	if !unread {
 		f.parkAll()

@@ -34,7 +34,7 @@ type Thread struct {
 	known    bool // Regs and SigMask were read
 	atSignal bool // the stop is a signal-delivery-stop, from which detaching delivers
 	sigstop  bool // a SIGSTOP arrived during an injection and must be resent
-	inCall   bool // the stop is inside fork or clone, which has not returned yet
+	inCall   bool // the stop is inside a call of ours, which has not returned yet
 	foreign  bool // the kernel has registers or a mask of ours: restore before anything else
 	dirty    bool // Regs or SigMask differ from what the kernel has
 	rseqDone bool // already checked whether it is inside a restartable sequence
@@ -226,7 +226,7 @@ func (f *Frozen) Settle(ctx context.Context) error {
 		if f.over {
 			return nil
 		}
-		err := errors.Join(f.reapHelpers(ctx), f.detours(ctx), f.dropStub(ctx))
+		err := errors.Join(f.reapHelpers(ctx), f.detours(ctx, true), f.dropStub(ctx))
 		for _, th := range f.Threads {
 			err = errors.Join(err, f.settle(th))
 		}
@@ -247,7 +247,7 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 		}
 		f.over = true
 		err := twice(func() error { return f.reapHelpers(ctx) })
-		if e := twice(func() error { return f.detours(ctx) }); !errors.Is(e, kernel.ErrGone) {
+		if e := twice(func() error { return f.detours(ctx, true) }); !errors.Is(e, kernel.ErrGone) {
 			err = errors.Join(err, e)
 		}
 		err = errors.Join(err, f.dropStub(ctx))

@@ -245,7 +245,7 @@ func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	return now.R13, nil
 }
 
-// runTo lets th run until it stops after the int3 that ends at address end, and returns its
+// runTo lets th run until it stops in stopCode, at address end, and returns its
 // registers there. At ptrace events it calls onEvent and continues unless onEvent returns true.
 func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func(event int) (bool, error)) (now kernel.Regs, err error) {
 	deadline := deadlineOf(ctx)
@@ -275,7 +275,7 @@ func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func
 		if now, err = f.sys.GetRegs(th.TID); err != nil {
 			return now, err
 		}
-		if now.Rip == end {
+		if now.Rip == end || now.Rip == end+1 { // the latter: after its int3
 			return now, nil
 		}
 		if ws.StopSignal() != unix.SIGTRAP {

@@ -185,24 +185,17 @@ func (f *Frozen) avoidSIGPIPE(th *Thread, r *kernel.Regs) error {
 	return nil
 }
 
-// placeRemainderCode returns the address of the code, or 0 if the process has no room for it. Its place
-// is the page of the detours. A process that cannot be made to map that page is stopped all the same,
-// by checkpoints that are then refused; it gets the code in the padding after some of its own.
+// placeRemainderCode returns the address of the code, or 0 if the process has no room for it.
 func (f *Frozen) placeRemainderCode(ctx context.Context, inject bool) (uint64, error) {
-	page, err := uint64(0), ErrUnsupported
-	if inject {
-		page, err = f.detourPage(ctx)
-	}
-	if err != nil && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, errNoDetourPage) {
-		page, err = f.paddedPage()
-	}
-	if err != nil || page == 0 {
+	at, err := f.placeDetourCode(ctx, inject)
+	if err != nil || at == 0 {
 		return 0, err
 	}
-	return page + remainderAt, f.WriteForce(page+remainderAt, remainderCode())
+	at = at&^0xfff + remainderAt
+	return at, f.WriteForce(at, remainderCode())
 }
 
-// paddedPage returns the last page of an ELF code segment that ends before remainderAt, or 0.
+// paddedPage returns the last page of an ELF code segment that ends before detourInPadding, or 0.
 func (f *Frozen) paddedPage() (uint64, error) {
 	maps, err := f.Maps()
 	if err != nil {
@@ -227,7 +220,7 @@ func (f *Frozen) paddedPage() (uint64, error) {
 		last := m.Offset + m.Len() - 4096
 		for _, s := range segments {
 			code := elf.ProgType(s.Type) == elf.PT_LOAD && elf.ProgFlag(s.Flags)&elf.PF_X != 0
-			if end := s.Off + s.Memsz; code && last < end && end <= last+remainderAt {
+			if end := s.Off + s.Memsz; code && last < end && end <= last+detourInPadding {
 				return m.End - 4096, nil
 			}
 		}

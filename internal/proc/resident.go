@@ -107,12 +107,12 @@ func (r *Resident) HideStop(ctx context.Context, pid, tid int) (busy bool, err e
 	if err := f.readWait(th); err != nil {
 		return false, err
 	}
-	if err = f.detours(ctx); errors.Is(err, errNoDetourPage) {
+	if err = f.detours(ctx, true); errors.Is(err, errNoDetourPage) {
 		if _, err = f.readyForCall(th); err == nil && !r.tried[tid] {
 			r.mapping[tid] = before
 			return true, mapPage(f, th)
 		}
-		err = f.resumeTransfers(ctx, false)
+		err = f.detours(ctx, false)
 	}
 	delete(r.tried, tid)
 	f.noteWait(th)

@@ -107,7 +107,7 @@ func (f *Frozen) readWait(th *Thread) error {
 	if err != nil {
 		return err
 	}
-	if at := r.Rip & 0xfff; fr != nil && (at == detourCall || at == detourSocket) {
+	if at := detourOffset(r.Rip); fr != nil && (at == detourCall || at == detourSocket) {
 		fr.leave(&r)
 		th.Regs, th.end, th.dirty = interrupted(r), time.Duration(fr.End), true
 		return nil

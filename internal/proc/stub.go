@@ -21,14 +21,14 @@ const (
 	stubCalls   = 768 << 10
 	recordSize  = 64 // number, six arguments, result: 8 bytes each
 	maxRecords  = (stubSize - stubCalls) / recordSize
-	stubEnd     = 0x43 // offset of rip after the int3
-	stubSyscall = 0x29 // offset of rip after a system call
+	stubEnd     = 0x42 + stopEnd // offset of rip at the stop
+	stubSyscall = 0x29           // offset of rip after a system call
 	sigTrapBit  = 1 << (uint(unix.SIGTRAP) - 1)
 )
 
-// stubCode executes r13 records at r12 and stops with int3. With r14 = 1 it stops after the first
+// loopCode executes r13 records at r12; stopCode follows it. With r14 = 1 it ends after the first
 // call that failed. It touches no memory but the records, and no stack.
-func stubCode() []byte {
+func loopCode() []byte {
 	return []byte{
 		0x4d, 0x85, 0xed, // 00 loop: test r13, r13
 		0x74, 0x3d, // 03 jz end
@@ -46,8 +46,7 @@ func stubCode() []byte {
 		0x4d, 0x85, 0xf6, // 35 test r14, r14
 		0x74, 0xc6, // 38 jz loop
 		0x48, 0x3d, 0x01, 0xf0, 0xff, 0xff, // 3a cmp rax, -4095
-		0x72, 0xbe, // 40 jb loop
-		0xcc, // 42 end: int3
+		0x72, 0xbe, // 40 jb loop; 42 end
 	}
 }
 
@@ -82,9 +81,6 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	st, err := ReadStatus(f.PID)
 	if err != nil {
 		return err
-	}
-	if st.SigIgn&sigTrapBit != 0 {
-		return errorf(f.PID, "inject: SIGTRAP is ignored: %w", ErrUnsupported)
 	}
 	if err := trapPending(st); err != nil {
 		return errorf(f.PID, "inject: %w", err)
@@ -132,7 +128,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	}
 	f.stub = uint64(ret)
 	code := make([]byte, forkEntry, forkEntry+16)
-	copy(code, stubCode())
+	copy(code, append(loopCode(), stopCode()...))
 	if err := f.WriteMem(f.stub, append(code, forkCode()...)); err != nil {
 		return errors.Join(err, f.dropStub(ctx))
 	}
@@ -272,15 +268,19 @@ const maxStops = 100
 
 // stepOver steps th over the gadget and returns the result of the call.
 func (f *Frozen) stepOver(th *Thread, deadline time.Time) (int64, error) {
+	ignored := f.ignoresTrap()
 	for range maxStops {
 		th.running = true
-		if err := f.sys.SingleStep(th.TID); err != nil {
+		if err := f.advance(th, ignored); err != nil {
 			th.running = false
 			return 0, err
 		}
 		ws, err := f.wait(th, deadline)
 		if err != nil {
 			return 0, err
+		}
+		if ws.StopSignal() == CallStop {
+			continue
 		}
 		now, err := f.sys.GetRegs(th.TID)
 		if err != nil {
@@ -320,8 +320,9 @@ func (f *Frozen) wait(th *Thread, deadline time.Time) (unix.WaitStatus, error) {
 		return ws, err
 	}
 	event := int(ws) >> 16
-	th.running, th.atSignal = false, event == 0
-	th.inCall = event == unix.PTRACE_EVENT_FORK || event == unix.PTRACE_EVENT_VFORK || event == unix.PTRACE_EVENT_CLONE
+	entry := ws.StopSignal() == CallStop
+	th.running, th.atSignal = false, event == 0 && !entry
+	th.inCall = entry || event == unix.PTRACE_EVENT_FORK || event == unix.PTRACE_EVENT_VFORK || event == unix.PTRACE_EVENT_CLONE
 	if th.atSignal && ws.StopSignal() == unix.SIGSTOP {
 		th.sigstop = true
 	}
@@ -343,13 +344,13 @@ func (f *Frozen) halt(th *Thread) error {
 	})
 }
 
-// leaveCall moves a thread that stopped at a fork or clone event past that call, for the undo
+// leaveCall moves a thread that stopped inside a system call past that call, for the undo
 // path: if the registers were restored earlier, the call's result would overwrite rax.
 func (f *Frozen) leaveCall(th *Thread) error {
 	deadline := time.Now().Add(waitLimit)
 	for range maxStops {
 		th.running = true
-		if err := twice(func() error { return f.sys.SingleStep(th.TID) }); err != nil {
+		if err := twice(func() error { return f.advance(th, f.ignoresTrap()) }); err != nil {
 			th.running = false
 			return err
 		}

@@ -20,7 +20,7 @@ func (f *Frozen) LeaveVDSO(ctx context.Context, r kernel.Range) error {
 			if !r.Contains(th.Regs.Rip) {
 				continue
 			}
-			if err := f.stepOut(ctx, th, r); err != nil {
+			if err := f.keepingTrapAction(ctx, func() error { return f.stepOut(ctx, th, r) }); err != nil {
 				return errorf(f.PID, "thread %d: leave the vdso: %w", th.TID, err)
 			}
 		}

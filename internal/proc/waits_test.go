@@ -19,12 +19,20 @@ import (
 // calls wait for. The program itself says whether each of them ended neither
 // too early nor changed; here they have to end at all while the stops go on.
 func TestWaitsEndInTime(t *testing.T) {
+	for _, obstacle := range []string{"none", "trap", "filter"} {
+		t.Run(obstacle, func(t *testing.T) { waitsEndInTime(t, obstacle) })
+	}
+}
+
+func waitsEndInTime(t *testing.T, obstacle string) {
+	t.Helper()
 	const every = 120 * time.Millisecond
-	p := start(t, build(t, "waits"), "800", "2")
+	p := start(t, build(t, "waits"), "800", "2", obstacle)
 	tr := newTracer(t, nil)
 	said := rest(p)
 	for range 60 { // nine times as long as they wait
-		if err := cycle(testCtx(t), tr, p.pid()); err != nil && !errors.Is(err, kernel.ErrGone) {
+		err := cycle(testCtx(t), tr, p.pid())
+		if refused := obstacle != "none" && errors.Is(err, ErrUnsupported); err != nil && !refused && !errors.Is(err, kernel.ErrGone) {
 			t.Fatal(err)
 		}
 		select {

@@ -225,7 +225,6 @@ func TestRefusedThings(t *testing.T) {
 		{"aio", map[string]string{"request that stays in flight": "io_submit stay in flight"}},
 		{"aio", map[string]string{"inherited ring": "inherited the ring of io_setup"}},
 		{"attributes", map[string]string{"timer of some thread's clock": "CLOCK_THREAD_CPUTIME_ID"}},
-		{"attributes", map[string]string{"ignored SIGTRAP": "SIGTRAP is ignored"}},
 		{"attributes", map[string]string{"pending SIGTRAP": "SIGTRAP is pending"}},
 		{"attributes", map[string]string{"landlock": "confined by Landlock"}},
 		{"attributes", map[string]string{"landlock of one thread": "confined by Landlock"}},

@@ -3,14 +3,17 @@
 // and at the clock: none may end before its time. It says "NAME MS" for each
 // that has ended in its time, and "fine" when all of them have.
 //
-// Usage: waits MILLISECONDS [1 | 2]
+// Usage: waits MILLISECONDS [1 | 2] [trap | filter]
 //
 // 1: also of sockets, 2: also of what an image cannot hold.
+// trap: with a pending SIGTRAP, which prevents injected calls. filter: under a seccomp filter.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/aio_abi.h>
+#include <linux/filter.h>
 #include <linux/futex.h>
+#include <linux/seccomp.h>
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
@@ -20,6 +23,7 @@
 #include <sys/epoll.h>
 #include <sys/ipc.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/sem.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -148,6 +152,17 @@ static long full(void)
 	return fd[0];
 }
 
+static void obstruct(const char *how)
+{
+	struct sock_filter allow = BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
+	sigset_t trap = { { 1 << (SIGTRAP - 1) } };
+	if (!strcmp(how, "trap") && (sigprocmask(SIG_BLOCK, &trap, NULL) || raise(SIGTRAP)))
+		fail(how, "errno", errno, 0);
+	if (!strcmp(how, "filter") &&
+	    (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &(struct sock_fprog){ 1, &allow })))
+		fail(how, "errno", errno, 0);
+}
+
 int main(int argc, char **argv)
 {
 	wait_ms = argc > 1 ? atol(argv[1]) : 1000;
@@ -197,6 +212,8 @@ int main(int argc, char **argv)
 	add("epoll_wait-signal", -EINTR, SYS_epoll_wait, ep, (long)events, 4, ms, 0, 0)->interrupted = 1;
 	add("nanosleep-signal", -EINTR, SYS_nanosleep, span(0), 0, 0, 0, 0, 0)->interrupted = 1;
 
+	if (argc > 3)
+		obstruct(argv[3]);
 	for (int i = 0; i < count; i++)
 		pthread_create(&waits[i].thread, NULL, run, &waits[i]);
 	puts("ready");

@@ -215,7 +215,7 @@ int main(int argc, char **argv) {
     {"time of the processor", FN(({ if (first) while (clock() < CLOCKS_PER_SEC / 10) {} 1; })), FN(clock() >= CLOCKS_PER_SEC / 10)},
     {"pending SIGTRAP", FN(({ sigset_t s; sigemptyset(&s); sigaddset(&s, SIGTRAP); sigprocmask(SIG_BLOCK, &s, 0); if (first) raise(SIGTRAP); else sigtimedwait(&s, 0, &(struct timespec){0, 0}); 1; })),
      FN(({ sigset_t s; sigpending(&s); sigismember(&s, SIGTRAP) == first; })), ALONE},
-    {"ignored SIGTRAP", FN(signal(SIGTRAP, first ? SIG_IGN : SIG_DFL) != SIG_ERR), FN(1), ALONE},
+    {"ignored SIGTRAP", FN(signal(SIGTRAP, first ? SIG_IGN : SIG_DFL) != SIG_ERR), FN(({ struct sigaction a; !sigaction(SIGTRAP, 0, &a) && a.sa_handler == (first ? SIG_IGN : SIG_DFL); })), ONCE},
     {"umask", FN(({ umask(first ? 027 : 077); 1; })), FN(({ int v = umask(0); umask(v); v == (first ? 027 : 077); })), ONCE},
     {"setrlimit", FN(({ struct rlimit l = {first ? 50 : 40, 90}; !setrlimit(RLIMIT_CORE, &l); })), FN(({ struct rlimit l; getrlimit(RLIMIT_CORE, &l); l.rlim_cur == (first ? 50 : 40); })), ONCE},
   };

@@ -1,6 +1,6 @@
 // Threads in blocking calls that are half done, while the first thread serves the other ends bit by
 // bit. Each call must return its full count, keep its registers, and move every byte once.
-// With an argument, a byte of input starts each step; "trap" also ignores SIGTRAP.
+// With an argument, a byte of input starts each step; "trap" also leaves a SIGTRAP pending.
 #include "fixture.h"
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -108,7 +108,7 @@ int main(int argc, char **argv) {
     connect_ends(t->over, t->fd);
     need(!pthread_create(&t->thread, NULL, call, t));
   }
-  if (argc > 1 && !strcmp(argv[1], "trap")) signal(SIGTRAP, SIG_IGN);
+  if (argc > 1 && !strcmp(argv[1], "trap")) need(!sigprocmask(SIG_BLOCK, &(sigset_t){{1 << (SIGTRAP - 1)}}, NULL) && !raise(SIGTRAP));
   if (argc > 1) dprintf(1, "ready\n");
   for (int s = 0; s < STEPS; s++) {
     if (argc > 1) need(read(0, &c, 1) >= 0);

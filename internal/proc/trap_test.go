@@ -1,0 +1,65 @@
+package proc
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/progtest"
+)
+
+// TestIgnoredTrapStaysIgnored single-steps, injects and forks, with each call failing once.
+func TestIgnoredTrapStaysIgnored(t *testing.T) {
+	p := start(t, build(t, "notrap"))
+	maps, err := Maps(p.pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	vdso := maps[slices.IndexFunc(maps, func(m Map) bool { return m.Path == "[vdso]" })].Range
+	var fault progtest.Fault
+	tr := newTracer(t, fault.Hook)
+	for _, act := range []func(context.Context, *Frozen) error{
+		func(ctx context.Context, f *Frozen) error { return f.LeaveVDSO(ctx, vdso) },
+		func(ctx context.Context, f *Frozen) error {
+			child, err := f.Fork(ctx)
+			if err != nil {
+				return err
+			}
+			return child.Kill()
+		},
+	} {
+		for n, hit := 1, "first"; hit != ""; n++ {
+			f := freezeIn(t, tr, p.pid(), vdso)
+			fault.Arm(n)
+			err := errors.Join(act(testCtx(t), f), f.Thaw(testCtx(t)))
+			if hit = fault.Arm(0); hit == "" && err != nil {
+				t.Fatal(err)
+			}
+			if !f.ignoresTrap() {
+				t.Fatalf("call %d (%s): SIGTRAP is not ignored any more", n, hit)
+			}
+		}
+	}
+	p.finish()
+}
+
+// freezeIn freezes a process at a moment at which it executes code in r.
+func freezeIn(t *testing.T, tr *Tracer, pid int, r kernel.Range) *Frozen {
+	t.Helper()
+	for ctx := testCtx(t); ; {
+		f, err := tr.Freeze(ctx, pid)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Contains(f.Leader().Regs.Rip) {
+			return f
+		}
+		if err := f.Thaw(ctx); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Microsecond) // lets it run
+	}
+}
