@@ -81,6 +81,7 @@ type Server struct {
 	resumed     *sync.Cond // signalled when paused is cleared or closed is set
 	state       State
 	gone        []job.Rank // ended while the server was paused
+	answered    time.Time  // when a rank last got a reply; zero if none did
 	paused      bool
 	closed      bool
 	imported    bool            // OnRestore is due at Resume
@@ -244,6 +245,7 @@ func (s *Server) step(e Event) {
 	for _, a := range actions {
 		switch a := a.(type) {
 		case DoReply:
+			s.answered = time.Now()
 			if err := s.conns[a.Rank].reply(a.Text); err != nil {
 				s.cfg.Log.Warn().Err(err).Int("rank", int(a.Rank)).Msg("pmi answer not delivered")
 			}
@@ -341,6 +343,14 @@ func (s *Server) Met() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state.Met > 0
+}
+
+// Idle reports whether no rank has been answered for d, and none depends on another pod to go on. That is the
+// only sign of the end of MPI_Init where Met stays false: MPICH 5 exchanges no addresses within one node.
+func (s *Server) Idle(d time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.answered) >= d && !s.state.needsOtherPods()
 }
 
 // Leaving reports which ranks are in MPI_Finalize: they have entered a barrier after

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lampause/lampause/internal/statefile"
@@ -120,12 +121,27 @@ func (s State) full() bool {
 	return some
 }
 
-// meets reports whether the open barrier is the one at which the ranks exchange their addresses. There each
-// rank puts its own address, while other barriers of MPI_Init have at most the keys of one rank per node. The
-// only rank of a job has no address to exchange.
+// meets reports whether the open barrier is the one at which the ranks exchange their addresses. Either each
+// rank puts its own address there, or one rank per node does (MPICH 5, Intel MPI). Only the key tells the
+// latter from an earlier barrier, at which that rank announces the node's shared memory. The only rank of a
+// job has no address to exchange.
 func (s State) meets() bool {
 	w := s.waiting()
-	return s.Met == 0 && len(w) > 0 && (s.Size == 1 || !slices.ContainsFunc(w, func(r job.Rank) bool { return s.Ranks[r].Puts == 0 }))
+	if s.Met > 0 || len(w) == 0 {
+		return false
+	}
+	for key := range s.Own {
+		if strings.HasPrefix(key, "-allgather-") || strings.HasPrefix(key, "bc-") {
+			return true
+		}
+	}
+	return s.Size == 1 || !slices.ContainsFunc(w, func(r job.Rank) bool { return s.Ranks[r].Puts == 0 })
+}
+
+// needsOtherPods reports whether the ranks cannot be past MPI_Init for lack of the other pods: no barrier is
+// complete yet, or one is open.
+func (s State) needsOtherPods() bool {
+	return len(s.Ranks) < s.Size && (s.Done == 0 || len(s.waiting()) > 0)
 }
 
 // finalizing reports whether the open barrier looks like the one of MPI_Finalize

@@ -1,6 +1,7 @@
 package pmi
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -137,6 +138,9 @@ func (s *State) line(e OnLine) []Action {
 	if st == nil {
 		return []Action{DoAbort{Rank: e.Rank, Code: 1, Err: fmt.Errorf("%w: rank %d is not of this pod", ErrProtocol, e.Rank)}}
 	}
+	if st.Phase == Aborted {
+		return nil // the further lines of its message
+	}
 	if st.Spawn {
 		if e.Line == "endcmd" {
 			st.Spawn = false
@@ -268,10 +272,7 @@ func abort(r job.Rank, st *RankState, c command) []Action {
 		code = 1
 	}
 	st.Phase = Aborted
-	text := c.args["error_msg"]
-	if text == "" {
-		text = c.args["msg"]
-	}
+	text := cmp.Or(c.args["message"], c.args["error_msg"], c.args["msg"])
 	return []Action{DoAbort{Rank: r, Code: code, Text: clip(text)}}
 }
 

@@ -91,7 +91,7 @@ func TestMPICHTranscript(t *testing.T) {
 		"0< cmd=get_result rc=0 msg=success value=(vector,(0,1,2))",
 		"0< cmd=put_result rc=0 msg=success", "barrier 1 puts 1 early false ask false")
 	s, acts := Step(s, OnBarrier{Seq: 1, Puts: map[string]string{"-allgather-shm-1-0": "20C7"}})
-	wantWords(t, words(acts), "0< cmd=barrier_out", "1< cmd=barrier_out")
+	wantWords(t, words(acts), "met", "0< cmd=barrier_out", "1< cmd=barrier_out")
 	_, acts = Step(s, OnBarrier{Seq: 1})
 	wantWords(t, words(acts)) // a repetition
 	s, said = run(s, 0, "1: cmd=get kvsname=kvs key=-allgather-shm-1-0", "1: cmd=get kvsname=kvs key=none",
@@ -127,6 +127,28 @@ func TestMeeting(t *testing.T) {
 			want = append([]string{x.want}, want...)
 		}
 		wantWords(t, words(acts), want...)
+	}
+}
+
+// Libraries in which only the first rank of a node puts an address.
+func TestMeetingOfNodeRoots(t *testing.T) {
+	for name, barriers := range map[string][]struct{ key, want string }{
+		"MPICH 5.0":      {{"-allgather-1-0", "met"}, {"", "final"}},
+		"Intel MPI 2021": {{"-bcast-1-0", "0< cmd=barrier_out"}, {"bc-0", "met"}},
+	} {
+		s := NewState("kvs", "(vector,(0,2,2))", 4, []job.Rank{0, 1})
+		s, _ = run(s, 0, "0: cmd=init pmi_version=1", "1: cmd=init pmi_version=1",
+			"0: cmd=get key=PMI_process_mapping", "1: cmd=get key=PMI_process_mapping")
+		for i, b := range barriers {
+			if b.key != "" {
+				s, _ = run(s, 0, "0: cmd=put value=x key="+b.key)
+			}
+			s, _ = run(s, 0, "0: cmd=barrier_in", "1: cmd=barrier_in")
+			var acts []Action
+			if s, acts = Step(s, OnBarrier{Seq: i + 1}); words(acts)[0] != b.want {
+				t.Errorf("%s, barrier %d: %q, want %q first", name, i+1, words(acts), b.want)
+			}
+		}
 	}
 }
 
@@ -194,6 +216,8 @@ func TestOtherVersion(t *testing.T) {
 
 func TestAbort(t *testing.T) {
 	_, said := run(inInit(t), 0, "1: cmd=abort exitcode=7 error_msg=it is over")
+	wantWords(t, said, "abort 1 code 7 protocol false")
+	_, said = run(inInit(t), 0, "1: cmd=abort exitcode=7 message=Fatal error, error stack:", "1: MPI_Send(count=-1) failed", "1: ")
 	wantWords(t, said, "abort 1 code 7 protocol false")
 }
 

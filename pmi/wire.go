@@ -16,7 +16,7 @@ const (
 	// fit there, so that clients send shorter ones.
 	MaxLine = 4096
 	// maxKeysPerRank bounds the key-value space: at most this many keys per
-	// rank of the job. MPICH puts one or two.
+	// rank of the job. MPICH puts up to ten.
 	maxKeysPerRank = 64
 )
 
@@ -39,7 +39,7 @@ type command struct {
 }
 
 // parse reads one line without its newline. Keys are short words; a value runs
-// to the next space, except that the last one of "msg=" and "error_msg="
+// to the next space, except that a text ("msg=", "error_msg=", "message=")
 // takes the rest of the line.
 //
 // Expected errors: ErrProtocol.
@@ -58,7 +58,7 @@ func parse(line string) (command, error) {
 			return c, fmt.Errorf("%w: %q is not key=value", ErrProtocol, clip(rest))
 		}
 		var val string
-		if key == "msg" || key == "error_msg" {
+		if key == "msg" || key == "error_msg" || key == "message" {
 			val, rest = after, ""
 		} else {
 			val, rest, _ = strings.Cut(after, " ")

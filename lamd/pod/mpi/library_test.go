@@ -97,7 +97,13 @@ func TestStartOfMPI(t *testing.T) {
 	}
 	wantStarted(0, "<nil>") // no MPI program, as far as anybody knows
 	ask("cmd=init pmi_version=1 pmi_subversion=1", "cmd=response_to_init pmi_version=1 pmi_subversion=1 rc=0")
+	if l.Idle(0) {
+		t.Error("idle before the other pod was heard of")
+	}
 	ask("cmd=barrier_in", "cmd=barrier_out")
+	if !l.Idle(0) || l.Idle(time.Hour) {
+		t.Errorf("after a barrier: idle %v, for an hour %v", l.Idle(0), l.Idle(time.Hour))
+	}
 	ask("cmd=get kvsname=lam_7 key=theirs", "cmd=get_result rc=0 msg=success value=value1")
 	wantStarted(3, "rank 1 is in MPI_Init")
 	if len(events) != 0 {

@@ -10,7 +10,8 @@ import (
 )
 
 // MeshPatience is how long MPI_Init may take after the ranks have learned their addresses. After
-// that, an MPI library that connects later than MPICH does is checkpointed anyway.
+// that, an MPI library that connects later than MPICH does is checkpointed anyway. Without an exchange
+// of addresses it counts from the last PMI request.
 const MeshPatience = 5 * time.Second
 
 // Started returns an error if the ranks cannot be checkpointed because MPI_Init is not over. An
@@ -26,7 +27,7 @@ func (l *Library) Started(ends map[job.Rank]int) error {
 	since := l.meshFrom
 	l.mu.Unlock()
 	met := l.Met()
-	if met && time.Since(since) > MeshPatience {
+	if met && time.Since(since) > MeshPatience || !met && l.Idle(MeshPatience) {
 		return nil
 	}
 	elsewhere := l.cfg.Pod.Spec.Ranks - len(l.cfg.Pod.Placement.Ranks)
