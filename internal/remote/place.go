@@ -25,7 +25,7 @@ const (
 	Agent    = Bin + "/ssh"      // what a launcher starts its daemons with
 	Hostfile = Dir + "/hostfile" // the hosts of the job, in Open MPI's format
 	Machines = Dir + "/machines" // the same in hydra's format
-	Names    = Dir + "/hosts"    // for /etc/hosts
+	Names    = Dir + "/hosts"    // the job's part of /etc/hosts
 )
 
 // PlaceNames makes Names, with which every host of the job finds itself and the others.

@@ -1,11 +1,12 @@
 package local
 
 import (
-	"errors"
 	"fmt"
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // privateMounts gives the node, whose mount namespace this process is in, its
@@ -17,9 +18,7 @@ func privateMounts(warn func(string, error)) error {
 	if err := ownProc(); err != nil {
 		return err
 	}
-	// MPI libraries look for interfaces in /sys/class/net, which shows those
-	// of the network namespace it was mounted in.
-	if err := mountSys(mountFlags); err != nil {
+	if err := kernel.MountSysfs(); err != nil {
 		warn("own /sys", err)
 	}
 	if err := unix.Mount("shm", "/dev/shm", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {
@@ -32,35 +31,11 @@ const mountFlags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 
 // ownProc gives the mount namespace of this process the /proc of its pid namespace.
 func ownProc() error {
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-		return fmt.Errorf("make mounts private: %w", err)
+	if err := kernel.FollowMounts(); err != nil {
+		return err
 	}
 	if err := unix.Mount("proc", "/proc", "proc", mountFlags, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
-	}
-	return nil
-}
-
-// mountSys puts a fresh sysfs over /sys and the host's control groups back
-// into it.
-func mountSys(flags uintptr) error {
-	const groups = "/sys/fs/cgroup"
-	old, err := unix.Open(groups, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err == nil {
-		defer func() { _ = unix.Close(old) }()
-	}
-	err = unix.Mount("sysfs", "/sys", "sysfs", flags, "")
-	if errors.Is(err, unix.EPERM) { // the host's is read-only, and ours must not be less so
-		err = unix.Mount("sysfs", "/sys", "sysfs", flags|unix.MS_RDONLY, "")
-	}
-	if err != nil {
-		return fmt.Errorf("mount: %w", err)
-	}
-	if old < 0 {
-		return nil
-	}
-	if err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d", old), groups, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
-		return fmt.Errorf("control groups: %w", err)
 	}
 	return nil
 }

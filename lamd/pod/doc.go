@@ -18,7 +18,8 @@
 // # Namespaces
 //
 // S is made by the launcher with the owner as uid 0; the supervisor stays in
-// the pid and mount namespaces of the node. R is made by the supervisor with
+// the pid namespace of the node. Its mounts follow the node's, but /sys shows the
+// pod's network. R is made by the supervisor with
 // the owner's own number, and owns the pod's pid, mount, ipc and uts
 // namespaces. Nothing here needs root: root, or the local cluster's user
 // namespace, only adds the link (lamd/nodelink).

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/gate"
@@ -66,6 +67,10 @@ func inside(ctx context.Context, args []string, log zerolog.Logger) error {
 	gid, err := strconv.Atoi(args[1])
 	if err != nil {
 		return fmt.Errorf("gid: %w", err)
+	}
+	// pod-init inherits this mount: it has no rights over the network namespace to make it itself.
+	if err := kernel.MountSysfs(); err != nil {
+		log.Warn().Err(err).Msg("MPI may not find the pod's link in /sys; see lam doctor")
 	}
 	err = runSupervisor(ctx, args[2], launch.Owner{UID: uid, GID: gid}, ready, os.NewFile(gateFD, "gate"), log)
 	if err != nil && !errors.Is(err, os.ErrClosed) {

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 // buildCluster mounts /proc for the new pid namespace and makes the links of
 // two nodes: the two ends of a cable.
 func buildCluster() error {
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil { // as under systemd; nothing leaves the user namespace
 		return err
 	}
 	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {

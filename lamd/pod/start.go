@@ -118,7 +118,7 @@ const (
 )
 
 // launchSupervisor is the first stage of `lamd pod DIR`, run by the job's owner: it
-// starts the supervisor in a new user and network namespace, in a session of
+// starts the supervisor in a new user, network and mount namespace, in a session of
 // its own, and returns when it is ready. The supervisor then is an orphan.
 func launchSupervisor(ctx context.Context, dir string) error {
 	logTo, err := os.OpenFile(filepath.Join(dir, logFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND|unix.O_NOFOLLOW, 0o600)
@@ -148,13 +148,13 @@ func launchSupervisor(ctx context.Context, dir string) error {
 	cmd.Stdout, cmd.Stderr = logTo, logTo
 	cmd.ExtraFiles = []*os.File{w, out}
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET,
+		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET | unix.CLONE_NEWNS,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Geteuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getegid(), Size: 1}},
 		Setsid:      true,
 	}
 	if err := cmd.Start(); err != nil {
-		return errors.Join(fmt.Errorf("create user and network namespace: %w", err), w.Close())
+		return errors.Join(fmt.Errorf("create user, network and mount namespace: %w", err), w.Close())
 	}
 	if err := w.Close(); err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/remote"
 )
 
 // completeNamespaces gives pod-init's namespaces their own hostname, /proc, /dev/shm
@@ -16,12 +15,15 @@ import (
 // inherit. Everything else of the file tree is the node's.
 func completeNamespaces(c initConf) error {
 	_ = kernel.WithoutIoUring() // if this is refused, a checkpoint names the rings that it finds
+	node, err := os.Hostname()
+	if err != nil {
+		return err
+	}
 	if err := unix.Sethostname([]byte(c.Hostname)); err != nil {
 		return fmt.Errorf("set hostname: %w", err)
 	}
-	// Nothing that is mounted here may be seen on the node.
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("make mounts private: %w", err)
+	if err := kernel.FollowMounts(); err != nil {
+		return err
 	}
 	// The directory is opened before /dev/shm covers it.
 	var tmp *os.File
@@ -44,7 +46,7 @@ func completeNamespaces(c initConf) error {
 	}
 	// With a private devpts, pseudo-terminals have the same numbers wherever the pod is rebuilt.
 	// Source: devpts, Documentation/filesystems in the kernel.
-	err := unix.Mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")
+	err = unix.Mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")
 	if err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("mount /dev/pts: %w", err)
 	}
@@ -57,28 +59,10 @@ func completeNamespaces(c initConf) error {
 			return fmt.Errorf("mount temporary directory: %w", err)
 		}
 	}
-	if err := nameHosts(c); err != nil {
+	if err := nameHosts(c, node); err != nil {
 		return fmt.Errorf("hosts of the job: %w", err)
 	}
 	return limitCapabilities()
-}
-
-// nameHosts gives the pod an /etc/hosts with the pods of its job, and what a launcher
-// needs to reach them.
-func nameHosts(c initConf) error {
-	if err := remote.PlaceNames(c.Hosts); err != nil {
-		return err
-	}
-	if c.Program != "" {
-		if err := remote.Place(c.Hosts, c.Program); err != nil {
-			return err
-		}
-	}
-	err := unix.Mount(remote.Names, "/etc/hosts", "", unix.MS_BIND, "")
-	if errors.Is(err, unix.ENOENT) {
-		return nil // a machine without the file resolves names in another way
-	}
-	return err
 }
 
 // limitCapabilities leaves CAP_CHECKPOINT_RESTORE as the only capability that a child can have, even
