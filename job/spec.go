@@ -59,6 +59,8 @@ type Spec struct {
 
 	Groups []uint32 `json:"groups,omitempty"` // the others that the user is in
 
+	PodRange PodRange `json:"pod_range,omitempty"` // set by the cluster that the job is submitted to; it keeps it in others
+
 	Inherited *Inherited `json:"inherited,omitempty"` // nil: what the node's daemon has
 
 	// More are the programs of the last ranks when a job has several (MPMD);
@@ -189,7 +191,7 @@ func (s *Spec) Validate() error {
 			return err
 		}
 	}
-	if err := s.Bind.validate(); err != nil {
+	if err := cmp.Or(s.Bind.validate(), s.PodRange.Validate()); err != nil {
 		return err
 	}
 	switch {

@@ -36,6 +36,8 @@ type Config struct {
 	// all nodes; 0 = membership.DefaultPort.
 	Port int
 
+	PodRange job.PodRange // addresses for the pods of new jobs, the same on all nodes
+
 	TCP job.Speed // speed between the hosts, for display
 
 	// Fence is a command that the leader runs with the name of a node that was declared dead. It exits with 0
@@ -90,6 +92,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("state directory %q: not an absolute path", c.StateDir)
 	case c.Orphan < 0:
 		return fmt.Errorf("orphan %v: negative", c.Orphan)
+	case c.PodRange.Validate() != nil:
+		return c.PodRange.Validate()
 	case c.Slots < 0:
 		return fmt.Errorf("slots %d: negative", c.Slots)
 	case c.Network != "" && !slices.Contains(networks(), c.Network):

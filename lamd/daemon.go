@@ -275,7 +275,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 	handlers := api.New(api.Config{
 		State: d.sched.State, Changed: d.news.after, Apply: d.lead.Apply, Lead: d.lead, Raft: d.quorum.Roles, Absent: d.member.Absent,
 		Images: d.stores, Acked: d.stores.Acked, Conflicts: leftover.Conflicts,
-		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile,
+		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile, PodRange: d.cfg.PodRange,
 	}).Handler()
 	tcp := http.NewServeMux()
 	d.node.Routes(tcp)

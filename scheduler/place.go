@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -189,12 +188,12 @@ func noRoom(spec *job.Spec, rooms []room, free, total int) *apierror.Error {
 	return refuse(apierror.NoRoom, job.ExitNoNodes, "%d ranks but %s on %d nodes: %s", spec.Processes(), have, len(rooms), strings.Join(way, ", "))
 }
 
-// newPod gives a pod its virtual identity, which stays with it wherever it goes: IP
-// 10.(128+job%64).(pod/250).(pod%250+1), hostname lam-jJOB-pPOD. The caller assigns the MAC.
-func newPod(id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
+// newPod gives a pod its virtual identity, which stays with it wherever it goes: an IP
+// address of the range, hostname lam-jJOB-pPOD. The caller assigns the MAC.
+func newPod(addresses job.PodRange, id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
 	return Pod{
 		Index: i, Node: p.Node, Boot: boot, Ranks: p.Ranks, Slots: p.Slots, Room: p.Room, Built: 1,
-		IP:       netip.AddrFrom4([4]byte{10, byte(128 + id%64), byte(i / 250), byte(i%250 + 1)}),
+		IP:       addresses.Addr(id, i),
 		Hostname: fmt.Sprintf("lam-j%v-p%d", id, i),
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 func newBoot(a *App) *cobra.Command {
 	var nodes, spares, slots, mtu int
-	var subnet, daemon, network, fence, metrics string
+	var subnet, daemon, network, fence, metrics, pods string
 	var wait, orphan time.Duration
 	var on hostFlags
 	cmd := &cobra.Command{
@@ -38,6 +38,10 @@ directory gets a state directory of its own.`,
 		Example: "  lam boot -H h1,h2,h3,h4 --spares 1\n  lam boot --local 4 --spares 1",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			podRange, err := a.podRange(pods)
+			if err != nil {
+				return err
+			}
 			here, others := cmd.Flags().Changed("local"), on.given()
 			switch {
 			case here && others:
@@ -48,14 +52,14 @@ directory gets a state directory of its own.`,
 					return err
 				}
 				o.Spares, o.Slots, o.Wait, o.Daemon = spares, slots, wait, strings.Fields(daemon)
-				o.Network = network
+				o.Network, o.Daemon = network, append(o.Daemon, podRangeArgs(podRange)...)
 				return a.bootHosts(cmd, o, metrics)
 			case fence != "" || orphan != 0 || metrics != "":
 				return usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
 			case !here:
 				return usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
 			}
-			o := local.Options{Nodes: nodes, Spares: spares, Slots: slots, MTU: mtu, Network: network, Wait: wait}
+			o := local.Options{Nodes: nodes, Spares: spares, Slots: slots, MTU: mtu, Network: network, Wait: wait, PodRange: podRange}
 			if subnet != "" {
 				p, err := netip.ParsePrefix(subnet)
 				if err != nil {
@@ -75,7 +79,8 @@ directory gets a state directory of its own.`,
 	f.IntVar(&slots, "slots", 0, "ranks that fit on a node (default: the number of cores)")
 	on.add(f)
 	f.DurationVar(&wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
-	f.StringVar(&subnet, "subnet", "", "network of nodes and pods, a /16 (default "+local.DefaultSubnet().String()+")")
+	f.StringVar(&subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
+	f.StringVar(&pods, "pod-range", "", "addresses for pods, a /16 for each job; ranks cannot reach servers in there (default "+string(job.DefaultPodRange)+")")
 	f.StringVar(&network, "network", "", "how pods of different nodes are linked: between hosts vxlan (default for root; UDP port 7949) or tap (default for others; TCP port 7949); macvlan (default with --local)")
 	f.IntVar(&mtu, "mtu", 0, "MTU of the links, in bytes (default 65520)")
 	f.StringVar(&fence, "fence-with", "", "command on the hosts that gets the name of a dead one as its last argument, and ends with 0 once that is certainly off, as by IPMI: ranks come back sooner")

@@ -158,7 +158,11 @@ func (a *App) steps(s spread) (hosts.Options, error) {
 	if a.Env.Get("SLURMD_NODENAME") == "" {
 		return o, usage("this is no node of the job: run the script with sbatch, or the command with srun --overlap --nodes=1 --ntasks=1 --pty")
 	}
-	var err error
+	pods, err := a.podRange("")
+	if err != nil {
+		return o, err
+	}
+	o.Daemon = podRangeArgs(pods)
 	o.Lamd, err = a.lamd()
 	return o, err
 }

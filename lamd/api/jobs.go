@@ -57,6 +57,8 @@ type Config struct {
 	Site    string // configuration file of the machine
 	Log     zerolog.Logger
 
+	PodRange job.PodRange // of new jobs
+
 	// Conflicts lists the files that keep a job from being restarted at an epoch. If it is nil, only the pods check.
 	Conflicts func(context.Context, *job.Spec, job.Epoch) ([]job.Conflict, error)
 	// Acked returns how much output had been read at the newest epoch of a job, whose images are in the
@@ -194,11 +196,12 @@ func (a *API) submit(r *http.Request) (any, error) {
 		return nil, apierror.New(apierror.Malformed, "malformed job: %w", err)
 	}
 	spec.UID, spec.GID, spec.Groups = c.UID, c.GID, c.Groups
+	spec.PodRange = a.cfg.PodRange
 	if err := spec.Validate(); err != nil {
 		return nil, apierror.New(apierror.Malformed, "%w", err)
 	}
 	if spec.Class == job.ClassUrgent {
-		if err := a.mayDisplace(c); err != nil {
+		if err := a.mayDisplace(r.Context(), c); err != nil {
 			return nil, apierror.New(apierror.Forbidden, "--class urgent: %w", err)
 		}
 	}

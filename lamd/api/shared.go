@@ -175,7 +175,7 @@ func ownerOf(ctx context.Context, j *scheduler.Job) control.Caller {
 // since have lost the right to run urgent jobs.
 func (a *API) begin(ctx context.Context, cmd scheduler.Restart, j *scheduler.Job, dir, former string) (normal string, err error) {
 	if j.Spec.Class == job.ClassUrgent {
-		if no := a.mayDisplace(ownerOf(ctx, j)); no != nil {
+		if no := a.mayDisplace(ctx, ownerOf(ctx, j)); no != nil {
 			cmd.Class, normal = job.ClassNormal, no.Error()
 		}
 	}

@@ -38,6 +38,8 @@ type Options struct {
 	Subnet  netip.Prefix // a /16, default DefaultSubnet
 	MTU     int          // of all links in bytes, default defaultMTU
 	Wait    time.Duration
+
+	PodRange job.PodRange // addresses for pods
 }
 
 // DefaultWait is how long Boot waits for all nodes to be alive.
@@ -84,6 +86,12 @@ func (o *Options) complete() error {
 			o.Network = "macvlan"
 		}
 		o.Daemon = []string{keep.Self, "run", "--network", o.Network}
+	}
+	if o.PodRange != "" {
+		if o.PodRange.Prefix().Overlaps(o.Subnet) {
+			return refuse(job.ExitUsage, "pod range %s overlaps the nodes' subnet %v: change --pod-range or --subnet", o.PodRange, o.Subnet)
+		}
+		o.Daemon = append(o.Daemon, "--pod-range", string(o.PodRange))
 	}
 	all := names(o.Nodes, o.Spares)
 	if err := o.Dirs.CheckSockets(all[len(all)-1]); err != nil {

@@ -54,7 +54,7 @@ const (
 )
 
 // DefaultSubnet is where nodes (10.77.0.11 and up) live. The pods of each job have
-// a network of their own, from 10.128.0.0 on.
+// a network of their own, in Options.PodRange.
 func DefaultSubnet() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, 0, 0}), prefixBits)
 }

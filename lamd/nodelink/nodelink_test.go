@@ -159,7 +159,7 @@ func clean(patience time.Duration) error {
 		if err == nil {
 			_ = c.Close()
 		}
-		if err == nil && len(links) == 2 { // lo, eth0
+		if err == nil && len(links) == 2 { // lo, eno1
 			return nil
 		}
 		if time.Now().After(until) {
