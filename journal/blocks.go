@@ -9,6 +9,8 @@ import (
 	"path"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // fewBlocks is how many blocks are copied in one go. A file with no more blocks is copied whole.
@@ -257,7 +259,7 @@ func (p *player) putBlock(to *os.File, old store, i int64, mark byte, was, is []
 		return err
 	}
 	if mark == zeros {
-		return p.disk.do("write", func() error { return makeHole(to, at, at+int64(len(was))) })
+		return p.disk.do("write", func() error { return kernel.ZeroRange(int(to.Fd()), at, at+int64(len(was))) })
 	}
 	return p.disk.write(to, was, at)
 }

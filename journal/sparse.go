@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // extents goes through the first bytes of a file: data, and the holes between.
@@ -75,23 +77,5 @@ func copyDiffering(to, from *os.File, size int64) error {
 			at += int64(n)
 		}
 		return nil
-	}, func(at, end int64) error { return makeHole(to, at, end) })
-}
-
-func makeHole(f *os.File, at, end int64) error {
-	err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, at, end-at)
-	if err != unix.EOPNOTSUPP {
-		return err
-	}
-	zeros := make([]byte, 1<<18)
-	return extents(f, end, func(from, to int64) error {
-		for from = max(from, at); from < to; {
-			n, err := f.WriteAt(zeros[:min(int64(len(zeros)), to-from)], from)
-			if err != nil {
-				return err
-			}
-			from += int64(n)
-		}
-		return nil
-	}, func(int64, int64) error { return nil })
+	}, func(at, end int64) error { return kernel.ZeroRange(int(to.Fd()), at, end) })
 }

@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -162,12 +163,13 @@ func (n *ownNames) rollBack(at *image.Place) error {
 // moveAside renames an entry that has taken a name since the epoch. It may contain files that belong
 // elsewhere; whatever remains of it is removed at the end.
 func (n *ownNames) moveAside(path string) error {
+	aside := filepath.Join(filepath.Dir(path), rand.Text()+process.MovedSuffix) // unique: Lustre and NFS lack RENAME_NOREPLACE
 	err := process.InPlace(n.open, path, func(dir int, name string) error {
-		return unix.Renameat2(dir, name, dir, name+process.MovedSuffix, unix.RENAME_NOREPLACE)
+		return unix.Renameat(dir, name, dir, filepath.Base(aside))
 	})
 	for key, now := range n.where {
 		if isBelow(now, []string{path}) {
-			n.where[key] = path + process.MovedSuffix + now[len(path):]
+			n.where[key] = aside + now[len(path):]
 		}
 	}
 	return err

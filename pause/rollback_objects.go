@@ -133,11 +133,7 @@ func (rb *podRollback) rollBackObject(ctx context.Context, pl *filePlan, o *obje
 		return err
 	}
 	for _, r := range subtract(kernel.Joined(now), kept) {
-		err := a.walk(r, func(s *segment, addr uint64, _, n int) error {
-			b := s.f.Batch(s.f.Leader())
-			b.Call(unix.SYS_MADVISE, addr, uint64(n), unix.MADV_REMOVE)
-			return b.Run(ctx)
-		}, true)
+		err := a.walk(r, func(s *segment, addr uint64, _, n int) error { return s.zero(ctx, addr, n) }, true)
 		if err != nil {
 			return fmt.Errorf("remove pages: %w", err)
 		}

@@ -2,6 +2,7 @@ package pause
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 
@@ -98,4 +99,20 @@ func (s *segment) resident(ctx context.Context) ([]kernel.Range, error) {
 		}
 	}
 	return runs, nil
+}
+
+// zero frees n bytes at addr, or overwrites them if their file system cannot punch holes.
+func (s *segment) zero(ctx context.Context, addr uint64, n int) error {
+	b := s.f.Batch(s.f.Leader())
+	b.Call(unix.SYS_MADVISE, addr, uint64(n), unix.MADV_REMOVE)
+	if err := b.Run(ctx); !errors.Is(err, unix.EOPNOTSUPP) {
+		return err
+	}
+	zeros := make([]byte, min(n, unitSize))
+	for _, r := range pieces([]kernel.Range{{Start: addr, End: addr + uint64(n)}}) {
+		if err := s.f.WriteMem(r.Start, zeros[:r.Len()]); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -29,14 +30,7 @@ func MakeObject(root string, o *image.Object) (fd int, err error) {
 		}
 		return unix.MemfdCreate(o.Name, flags)
 	case image.ObjectDeleted:
-		fd, err := image.OpenPath(root, filepath.Dir(o.Name), unix.O_RDWR|unix.O_TMPFILE, o.Mode&0o777)
-		switch {
-		case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EISDIR),
-			errors.Is(err, unix.ENOENT),                             // its directory may be gone, too
-			errors.Is(err, unix.EACCES), errors.Is(err, unix.EROFS): // a program that the system's packages have replaced
-			return unix.MemfdCreate(filepath.Base(o.Name), unix.MFD_CLOEXEC)
-		}
-		return fd, err
+		return makeDeleted(func(path string, flags int, mode uint32) (int, error) { return image.OpenPath(root, path, flags, mode) }, o)
 	case image.ObjectShm, image.ObjectMapped:
 		fd, err := image.OpenPath(root, o.Name, unix.O_RDWR|unix.O_NONBLOCK, 0)
 		if !errors.Is(err, unix.ENOENT) {
@@ -51,6 +45,40 @@ func MakeObject(root string, o *image.Object) (fd int, err error) {
 		return fd, nil
 	}
 	return -1, fmt.Errorf("%w: kind of object %q is not supported", image.ErrMismatch, o.Kind)
+}
+
+// makeDeleted creates a file without a name in the directory that o was in, or else in memory.
+func makeDeleted(open OpenPath, o *image.Object) (int, error) {
+	dir, mode := filepath.Dir(o.Name), o.Mode&0o777
+	fd, err := open(dir, unix.O_RDWR|unix.O_TMPFILE, mode)
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EISDIR) {
+		fd, err = createAndUnlink(open, filepath.Join(dir, ".lam-deleted-"+rand.Text()), mode)
+	}
+	switch {
+	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EPERM),
+		errors.Is(err, unix.ENOENT),                             // its directory may be gone, too
+		errors.Is(err, unix.EACCES), errors.Is(err, unix.EROFS): // a program that the system's packages have replaced
+		return unix.MemfdCreate(filepath.Base(o.Name), unix.MFD_CLOEXEC)
+	}
+	return fd, err
+}
+
+// createAndUnlink replaces O_TMPFILE, which Lustre lacks. It fails with EOPNOTSUPP where an open file keeps
+// a hidden name, as on NFS: the next checkpoint would rely on that name.
+func createAndUnlink(open OpenPath, path string, mode uint32) (int, error) {
+	fd, err := open(path, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL, mode)
+	if err != nil {
+		return -1, err
+	}
+	err = InPlace(open, path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
+	var st unix.Stat_t
+	if err == nil && (unix.Fstat(fd, &st) != nil || st.Nlink > 0) {
+		err = unix.EOPNOTSUPP
+	}
+	if err != nil {
+		return -1, errors.Join(err, unix.Close(fd))
+	}
+	return fd, nil
 }
 
 // SetOwner sets the owner, mode and time of an unnamed object, after writing its contents has
@@ -135,11 +163,10 @@ func writeFile(fd int, size int64, kept []kernel.Range, each func(fn func(off ui
 	}
 	at := uint64(0)
 	hole := func(end uint64) error {
-		const punch = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
-		if end <= at {
+		if end <= at || int64(at) >= st.Size { // what was added above is a hole
 			return nil
 		}
-		if err := unix.Fallocate(fd, punch, int64(at), int64(end-at)); err != nil {
+		if err := kernel.ZeroRange(fd, int64(at), int64(end)); err != nil {
 			return fmt.Errorf("punch hole: %w", err)
 		}
 		return nil

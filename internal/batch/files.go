@@ -82,6 +82,9 @@ func lockFile(ctx context.Context, path string, waiting func()) (*os.File, error
 	begin := time.Now()
 	for told := false; ; {
 		f, err := statefile.Lock(path)
+		if errors.Is(err, statefile.ErrNoLocks) {
+			return nil, fmt.Errorf("%w; keep checkpoints on another file system with --lam-dir", err)
+		}
 		if !errors.Is(err, statefile.ErrLocked) {
 			return f, err
 		}

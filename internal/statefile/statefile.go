@@ -61,11 +61,14 @@ func SyncDir(path string) error {
 // ErrLocked says that a lock is held already.
 var ErrLocked = errors.New("locked")
 
+// ErrNoLocks says that a file system does not support locks.
+var ErrNoLocks = errors.New("its file system has no locks (Lustre needs the mount option flock, NFS its lock service)")
+
 // Lock opens path, creating it, and takes an exclusive flock on it without
 // waiting. The lock lives as long as any duplicate of the returned file is open,
 // in whatever process.
 //
-// Expected errors: ErrLocked; those of open(2) and flock(2), such as ENOLCK.
+// Expected errors: ErrLocked; ErrNoLocks; those of open(2) and flock(2).
 func Lock(path string) (*os.File, error) {
 	for {
 		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
@@ -113,6 +116,8 @@ func flock(f *os.File) error {
 		case errors.Is(err, unix.EINTR):
 		case errors.Is(err, unix.EWOULDBLOCK):
 			return fmt.Errorf("%s: %w", f.Name(), ErrLocked)
+		case errors.Is(err, errors.ErrUnsupported), errors.Is(err, unix.ENOLCK):
+			return fmt.Errorf("lock %s: %w: %w", f.Name(), err, ErrNoLocks)
 		default:
 			return fmt.Errorf("flock %s: %w", f.Name(), err)
 		}
