@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 )
 
@@ -96,7 +97,9 @@ func (pc *podCapture) addMapped(v *image.Mapping) {
 	shm := v.Kind == image.MapSharedFile && shmPath(v.File.Path)
 	writes := v.Prot&unix.PROT_WRITE != 0 || !v.ReadOnly && pc.cfg.Files == job.FilesSave
 	file := v.Kind == image.MapSharedFile && !shm && writes && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify
-	if v.Kind != image.MapObject && !shm && !file {
+	// nscd passes its clients a descriptor of a cache that they may not open. They get a copy back.
+	cache := v.Kind == image.MapSharedFile && syspath.OfNameService(v.File.Path) && unix.Access(v.File.Path, unix.R_OK) != nil
+	if v.Kind != image.MapObject && !shm && !file && !cache {
 		return
 	}
 	obj := image.Object{Kind: mapObjectKind(v, shm), Name: v.File.Path, Mode: 0o600, Size: int64(v.Offset + v.End - v.Start)}

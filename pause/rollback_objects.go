@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -24,6 +25,7 @@ func (rb *podRollback) rollBackObjects(ctx context.Context, pl *filePlan) (err e
 			err = process.MoveAway(rb.snap.root(rb.group), o.Name, pl.note)
 		case pl.made[i+1]: // with its contents
 		case rb.snap.executable(i+1) != nil:
+		case syspath.OfNameService(o.Name): // only the service writes to its cache
 		case len(ranks) > 0 || o.Kind == image.ObjectSysV:
 			err = rb.rollBackHeld(ctx, pl, i+1)
 		case o.Kind == image.ObjectSpare && ownDirs(rb.cfg.Own).owns(o.Name):
