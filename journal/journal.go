@@ -50,6 +50,8 @@ func (c Config) filled() Config {
 // calling thread, with its rights and umask, and note the previous state first. Their errors are
 // those of the system call, as a unix.Errno, or ErrOutside.
 type Journal struct {
+	outsideNames outsideNames
+
 	cfg     Config
 	disk    disk
 	volumes []*volume

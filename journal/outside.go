@@ -118,6 +118,7 @@ func (t *outsideTally) follow(ev *outsideEvent) {
 
 func (j *Journal) logOutside(name string, ev outsideEvent) {
 	v := j.volumes[0]
+	j.outsideNames.note(name, &ev)
 	if v.hasLogged(name, &ev) {
 		return
 	}
@@ -204,6 +205,9 @@ func (j *Journal) holdOutside(w Writer, late bool) {
 		return
 	}
 	v, ev := j.volumes[0], outsideEvent{Op: opHold, Blind: !w.Announced}
+	if j.LogsOutside(name) {
+		j.outsideNames.note(name, &ev)
+	}
 	switch {
 	case late:
 		ev = examineOutside(path.Join(path.Dir(name), PlacePrefix))

@@ -86,6 +86,8 @@ type Answer struct {
 
 	// Findings are the notes of Back with their kinds. A line of Notes that is not among them is a job.NoteFile.
 	Findings []job.Note `json:"findings,omitempty"`
+	// Written is journal.Journal.TakeOutside after Begin.
+	Written map[string]bool `json:"written,omitempty"`
 	// Settled is journal.Journal.Settled after Back.
 	Settled map[string]bool `json:"settled,omitempty"`
 }

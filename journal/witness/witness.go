@@ -135,7 +135,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 	switch o.Op {
 	case Begin:
 		a.Notes, err = w.files.Begin(ctx, o.Epoch, o.Oldest, Writers("/proc", o.Writers))
-		a.Wrote = w.files.Wrote(0)
+		a.Wrote, a.Written = w.files.Wrote(0), w.files.TakeOutside()
 		var unseen []string
 		a.Outside, unseen = w.outside.take()
 		a.Notes = append(a.Notes, unseen...)

@@ -71,6 +71,11 @@ type Driver struct {
 	Node    job.NodeID // for messages; "" without a cluster
 	// FromStart says that the journal sees the job's changes from its start on, not only from the first Begin.
 	FromStart bool
+	// Root is the file tree of the processes; "" is ours.
+	Root string
+
+	outside    []OutsideFile
+	candidates []string // for outside
 
 	changed   bool       // as in Footprint
 	inherited bool       // Inherit was called
@@ -111,6 +116,7 @@ func (d *Driver) Begin(ctx context.Context, e, oldest job.Epoch, writers []witne
 		return job.Stay{Notes: []string{d.Unprotected(err)}}, nil
 	}
 	d.used.Store(true)
+	d.sampleOutside(ctx, a.Written)
 	d.changed = d.changed || a.Wrote || len(a.Outside) > 0
 	if err == nil && d.begun == 0 {
 		d.begun = e

@@ -14,19 +14,25 @@ import (
 type Footprint struct {
 	Dirs    []string `json:"dirs"`              // their identities
 	Changed bool     `json:"changed,omitempty"` // the job has made a change that their journals record
+
+	Outside []OutsideFile `json:"outside,omitempty"`
 }
 
 // Footprint describes the directories at the last Begin.
 func (d *Driver) Footprint() Footprint {
 	if d.begun == 0 || !d.changed && !d.FromStart {
-		return Footprint{}
+		return Footprint{Outside: d.outside}
 	}
-	return Footprint{Dirs: identities(d.Files.Dirs), Changed: d.changed}
+	return Footprint{Dirs: identities(d.Files.Dirs), Changed: d.changed, Outside: d.outside}
 }
 
 // Inherit takes the footprint from the image that the pod is rebuilt from. It returns the note that RollBack has
-// held back for Target.Rebuilds.
+// held back for Target.Rebuilds, and those of InheritOutside.
 func (d *Driver) Inherit(before Footprint) []job.Note {
+	return append(d.inheritDirs(before), d.InheritOutside(before.Outside)...)
+}
+
+func (d *Driver) inheritDirs(before Footprint) []job.Note {
 	notes, known := d.held, len(before.Dirs) > 0
 	d.held, d.inherited, d.FromStart, d.changed = nil, true, known, before.Changed
 	if len(notes) == 0 || !known {

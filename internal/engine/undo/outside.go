@@ -1,0 +1,107 @@
+package undo
+
+import (
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// OutsideFile is a closed file that the job has written outside of its directories. Neither image nor journal has
+// it, so it stays behind if it is on a node's own disk.
+type OutsideFile struct {
+	Path    string `json:"path"`
+	Dir     string `json:"dir"` // the identity of its directory
+	Size    int64  `json:"size_bytes"`
+	Written int64  `json:"written_ns"`
+}
+
+// Directories are lost as a whole, so a few files of each suffice. They are examined while the job is frozen.
+const (
+	samplesPerDir  = 4
+	mostSamples    = 64
+	mostCandidates = 4096
+	sampleLimit    = time.Second
+)
+
+// sampleOutside renews d.outside. written is as in witness.Answer.
+func (d *Driver) sampleOutside(ctx context.Context, written map[string]bool) {
+	paths := slices.AppendSeq(slices.Clone(d.candidates), maps.Keys(written))
+	slices.Sort(paths)
+	paths = slices.Compact(paths)
+	paths = paths[:min(len(paths), mostCandidates)]
+	var files []OutsideFile
+	var left []string
+	done := make(chan struct{})
+	go func() { // abandoned if a file server hangs
+		defer close(done)
+		files, left = sample(d.Root, paths, written)
+	}()
+	ctx, cancel := context.WithTimeout(ctx, sampleLimit)
+	defer cancel()
+	select {
+	case <-done:
+		d.outside, d.candidates = files, left
+	case <-ctx.Done():
+		d.candidates = paths
+	}
+}
+
+// sample describes some of the files that are not open. left is paths without those that it found removed.
+func sample(root string, paths []string, open map[string]bool) (files []OutsideFile, left []string) {
+	inDir := map[string]int{}
+	for _, path := range paths {
+		if dir := filepath.Dir(path); !open[path] && inDir[dir] < samplesPerDir && len(files) < mostSamples {
+			f, ok := describeOutside(root, path)
+			if !ok {
+				continue
+			}
+			files = append(files, f)
+			inDir[dir]++
+		}
+		left = append(left, path)
+	}
+	return files, left
+}
+
+func describeOutside(root, path string) (f OutsideFile, regular bool) {
+	f.Path = path
+	if ids := identities([]string{root + filepath.Dir(path)}); len(ids) > 0 {
+		f.Dir = ids[0]
+	}
+	var st unix.Stat_t
+	if unix.Lstat(root+path, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return f, false
+	}
+	f.Size, f.Written = st.Size, st.Mtim.Nano()
+	return f, true
+}
+
+// Outside returns a sample of such files as of the last Begin.
+func (d *Driver) Outside() []OutsideFile { return d.outside }
+
+// InheritOutside takes the Outside of an epoch, once the processes are rebuilt from it, and names the files that
+// they have lost. What happens in a directory that is still the same is the business of the journal and of the user,
+// except in one like /tmp, which sites empty between jobs.
+func (d *Driver) InheritOutside(before []OutsideFile) (notes []job.Note) {
+	d.outside = before
+	for _, was := range before {
+		d.candidates = append(d.candidates, was.Path)
+		now, there := describeOutside(d.Root, was.Path)
+		lost := !there || now.Size != was.Size || now.Written != was.Written
+		if now.Dir == was.Dir {
+			var dir unix.Stat_t
+			lost = !there && was.Size > 0 && unix.Stat(d.Root+filepath.Dir(was.Path), &dir) == nil && dir.Mode&unix.S_ISVTX != 0
+		}
+		if lost && !job.Exempt(was.Path, d.Files.Exempt) {
+			notes = append(notes, job.Notef(job.NoteFile, "%s, which the job wrote before the checkpoint, was lost with its node or allocation "+
+				"(checkpoints hold the program's own $TMPDIR; --files-exempt names files that do not matter)", was.Path))
+		}
+	}
+	return notes
+}
