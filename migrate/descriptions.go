@@ -2,6 +2,8 @@ package migrate
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -71,10 +73,34 @@ func (b *builder) buildDescriptions(ctx context.Context) error {
 		}
 		b.descs.Lend(i+1, fd)
 	}
+	b.descs.BindInside = func(fd int, name []byte) error { return b.bindInSeed(ctx, fd, name) }
 	if err := b.descs.MakeAll(isLate); err != nil {
 		return err
 	}
 	return b.descs.ResetAll(ctx)
+}
+
+// bindInSeed has a seed bind our unix socket, as it has the mounts of the processes.
+func (b *builder) bindInSeed(ctx context.Context, fd int, name []byte) (err error) {
+	t := proc.NewTracer(b.cfg.Sys)
+	defer func() { err = errors.Join(err, t.Close()) }()
+	seed, err := t.Freeze(ctx, b.cfg.Seeds[0])
+	if err != nil {
+		return fmt.Errorf("seed: %w", err)
+	}
+	defer func() { err = errors.Join(err, seed.Thaw(context.WithoutCancel(ctx))) }()
+	theirs, err := seed.Receive(ctx, []int{fd})
+	if err != nil {
+		return err
+	}
+	address := append(binary.NativeEndian.AppendUint16(nil, unix.AF_UNIX), name...)
+	calls := seed.Batch(seed.Leader())
+	bind := calls.Call(unix.SYS_BIND, uint64(theirs[0]), calls.Bytes(address), uint64(len(address)))
+	calls.Call(unix.SYS_CLOSE, uint64(theirs[0]))
+	if err := calls.RunAll(ctx); err != nil {
+		return err
+	}
+	return bind.Err()
 }
 
 // openPath opens a file of the pod.

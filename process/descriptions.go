@@ -46,6 +46,8 @@ type Descriptions struct {
 	// Bound are the names of the unix sockets that the processes have now: their files
 	// may be replaced.
 	Bound map[message.Bound]bool
+	// BindInside binds our unix socket to a path on a mount that only the processes have. It may be nil.
+	BindInside func(fd int, name []byte) error
 	// MakeWay makes live UDP sockets that are not kept release their addresses. Nil: there are none.
 	MakeWay func(udp *message.UDP) error
 

@@ -21,7 +21,7 @@ func (x *Descriptions) makeSockets() error {
 		return err
 	}
 	s := &sockets{message.NewUnix(x.Sys, x.Root, x.Want, x.Bound), udp}
-	x.sockets = s
+	x.sockets, s.unix.BindInside = s, x.BindInside
 	for i := range x.Want {
 		switch d, fd := &x.Want[i], x.FD(i+1); {
 		case fd >= 0 && d.Unix != nil:

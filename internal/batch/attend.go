@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -222,6 +223,7 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 			m.Temp = true
 			return nil
 		},
+		Outside:       func(files []undo.OutsideFile) { m.Outside = files },
 		Repeats:       func() { m.Repeats = true },
 		RepeatsStderr: func() { m.RepeatsStderr = true },
 		Written: func(e job.Epoch, bytes int64) error {

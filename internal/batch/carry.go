@@ -2,13 +2,10 @@ package batch
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -202,6 +199,7 @@ type carrier struct {
 	streams streams
 	program Program
 	images  *image.JobDir
+	moved   MovedDir // for a restart
 
 	start    time.Time     // of the program in this run
 	earlier  time.Duration // how long it ran in earlier runs
@@ -371,16 +369,10 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	if err := c.openStreams(ctx, &mark, true); err != nil {
 		return err
 	}
-	if mark.Temp { // what is there now is older or newer
-		if err := removeAll(c.step.Record.Temp); err != nil {
-			c.streams.drop()
-			return err
-		}
-	}
 	var notes []job.Note
 	var err error
 	around := c.around()
-	around.Printed = mark.Printed
+	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.moved
 	around.Exact = mark.Last && !slices.ContainsFunc(c.step.Record.Runs, func(r Run) bool { return r.From >= e })
 	c.resumeAppended(&mark, around.Exact)
 	doubled := c.streams.doubled(&mark, around.Exact)
@@ -405,25 +397,6 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 
 func (c *carrier) around() Around {
 	return Around{Stdio: c.streams.program, Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict}
-}
-
-// makeTemp gives the program a TMPDIR of its own, below the usual one, so that only
-// its own files are carried to other nodes.
-func (c *carrier) makeTemp() error {
-	base := "/tmp"
-	for _, v := range c.Program.Env {
-		if dir, ok := strings.CutPrefix(v, "TMPDIR="); ok && filepath.IsAbs(dir) {
-			base = filepath.Clean(dir)
-		}
-	}
-	sum := sha256.Sum256([]byte(c.step.Dir))
-	dir := filepath.Join(base, "lam-"+hex.EncodeToString(sum[:4]))
-	if err := errors.Join(removeAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
-		return fmt.Errorf("a place for temporary files: %w", err)
-	}
-	c.step.Record.Temp = dir
-	c.Program.Env = append(slices.DeleteFunc(slices.Clone(c.Program.Env), func(v string) bool { return strings.HasPrefix(v, "TMPDIR=") }), "TMPDIR="+dir)
-	return nil
 }
 
 // mostNodes bounds how many nodes are tried for a program that fails to restart.

@@ -20,6 +20,11 @@ import (
 func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
+	if r.Marks[e].Temp && r.Temp != "" {
+		if err := c.placeTemp(); err != nil {
+			return false, fmt.Errorf("a place for temporary files: %w", err)
+		}
+	}
 	inputs, err := c.inputConflicts(ctx, e)
 	if errors.Is(err, image.ErrMismatch) {
 		return false, c.elsewhere(ctx, c.notRestarted(e, err))

@@ -219,7 +219,7 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 		return 0, err
 	}
 	if len(newest) == 0 || c.step.Record.Marks[newest[0]].Temp { // else it can continue only on this node, with these files
-		if err := removeAll(c.step.Record.Temp); err != nil {
+		if err := c.step.Record.removeTemp(); err != nil {
 			c.Say("temporary files stay: " + err.Error())
 		}
 	}

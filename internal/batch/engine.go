@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -40,6 +41,10 @@ type Around struct {
 	// Temp is a directory of this node that nobody else uses. What is in it belongs to
 	// the program, and to its images. Empty with Config.Cluster.
 	Temp string
+	// Moved is Temp or its parent, if a restart cannot have that directory at its old path.
+	Moved MovedDir
+	// Outside is the value that Hooks.Outside got at the epoch of a restart.
+	Outside []undo.OutsideFile
 	// Step is the directory of what is stored of the program.
 	Step string
 	// Printed is the value that Hooks.Standing got at the epoch of a restart.
@@ -91,6 +96,8 @@ type Hooks struct {
 	// Standing is called when nothing more reaches the standard streams. printed says how much of the
 	// program's output has reached them, for an engine where that may be less than the program wrote.
 	Standing func(printed string) error
+	// Outside may be called after Standing, with the files that another node might lack.
+	Outside func([]undo.OutsideFile)
 	// Repeats is called after Standing if some of the output beyond printed has reached them, too.
 	Repeats func()
 	// RepeatsStderr is the same for standard error, where it is only a possibility.

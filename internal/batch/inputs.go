@@ -82,7 +82,7 @@ func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.
 	if err != nil {
 		return found, err
 	}
-	more, err := undo.Inputs{Files: r.Files, Epoch: e, Policy: job.FilesUndo, OnConflict: c.OnConflict}.Conflicts(ctx, img.Manifest())
+	more, err := undo.Inputs{Files: r.Files, Epoch: e, Policy: job.FilesUndo, OnConflict: c.OnConflict}.Conflicts(ctx, c.moved.apply(img.Manifest()))
 	if c.Cluster || r.Cluster {
 		more, err = slices.DeleteFunc(more, func(f job.Conflict) bool { return !job.Within(f.Path, r.Files.Dirs) }), nil
 	}

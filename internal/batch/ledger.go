@@ -111,6 +111,8 @@ type Record struct {
 	Cluster bool               `json:"cluster,omitempty"`  // as in Config
 	Late    *Late              `json:"late,omitempty"`     // nil unless it has ended without its script
 
+	TempAt string `json:"temp_at,omitempty"` // where Temp really is in the last run, if not at that path
+
 	Findings []job.Note `json:"findings,omitempty"` // of all its restarts, for job.Verdict
 	Aside    []string   `json:"aside,omitempty"`    // stores of data that was set aside; they outlive Files
 
@@ -423,16 +425,16 @@ func (s *Step) Ended(ctx context.Context, status uint32, at Mark) error {
 		return err
 	}
 	_ = s.Record.final() //nolint:errcheck // Sweep tries again, and tells
-	return errors.Join(removeAll(s.Record.Temp), removeAll(restOf(s.Dir, 1)), removeAll(restOf(s.Dir, 2)), s.Save(), s.Keep(0))
+	return errors.Join(s.Record.removeTemp(), removeAll(restOf(s.Dir, 1)), removeAll(restOf(s.Dir, 2)), s.Save(), s.Keep(0))
 }
 
 // Forget removes the step, and the directory of its job when no other step is left.
 func (s *Step) Forget(ctx context.Context) error {
 	return s.ledger.locked(ctx, func() error {
 		if err := s.Record.final(); err != nil { // Sweep tries again
-			return errors.Join(err, removeAll(s.Record.Temp), s.Keep(0), s.Save())
+			return errors.Join(err, s.Record.removeTemp(), s.Keep(0), s.Save())
 		}
-		if err := errors.Join(removeAll(s.Record.Temp), os.RemoveAll(s.Dir)); err != nil {
+		if err := errors.Join(s.Record.removeTemp(), os.RemoveAll(s.Dir)); err != nil {
 			return err
 		}
 		left, err := os.ReadDir(s.ledger.dir)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/engine/undo"
 )
 
 // output is a file that both the script and programs of the job write to. A batch
@@ -46,6 +48,8 @@ type Mark struct {
 
 	RepeatsStderr bool       `json:"repeats_stderr,omitempty"` // see Hooks.RepeatsStderr
 	InputFile     *InputFile `json:"input_file,omitempty"`     // the file that At is in
+
+	Outside []undo.OutsideFile `json:"outside,omitempty"` // see Hooks.Outside
 }
 
 // length returns where an output was, 0 when that is not known.

@@ -39,13 +39,17 @@ func (c *carrier) checkRenamed(ctx context.Context) error {
 	if c.Name != "" || len(s.Record.Runs) > 0 {
 		return nil
 	}
-	old, err := s.underOtherPath()
+	old, err := s.underOtherPath(func(old *Step) bool { return s.continues(old) || c.lostWithTemp(old) })
 	if err != nil || old == nil {
 		return err
 	}
 	if !c.Afresh {
+		cure := "Run it under that path again"
+		if c.lostWithTemp(old) {
+			cure = "A checkpoint holds a working directory in $TMPDIR only if the whole script runs below lam (lam batch bash SCRIPT). Do that"
+		}
 		return errors.Join(Refusal{fmt.Errorf("an earlier run of this command is stored in %s, from when this directory was %s\n"+
-			"Not restarted. Run it under that path again, or repeat the command with --start-afresh", old.Dir, old.Record.Program.Dir)}, s.Forget(ctx))
+			"Not restarted. %s, or repeat the command with --start-afresh", old.Dir, old.Record.Program.Dir, cure)}, s.Forget(ctx))
 	}
 	if old.lock, err = statefile.Lock(filepath.Join(old.Dir, "lock")); err != nil {
 		return errors.Join(fmt.Errorf("discard the earlier run in %s: %w", old.Record.Program.Dir, err), s.Forget(ctx))
@@ -56,7 +60,7 @@ func (c *carrier) checkRenamed(ctx context.Context) error {
 
 // underOtherPath returns the step that s was before its directory got another path, or nil. Steps that this
 // run has called are others: a script may rename a directory between its steps.
-func (s *Step) underOtherPath() (*Step, error) {
+func (s *Step) underOtherPath(same func(old *Step) bool) (*Step, error) {
 	l := s.ledger
 	var called calls
 	all, err := os.ReadDir(l.dir)
@@ -65,7 +69,7 @@ func (s *Step) underOtherPath() (*Step, error) {
 	}
 	for _, e := range all {
 		old := &Step{Name: e.Name(), Dir: filepath.Join(l.dir, e.Name()), ledger: l}
-		if e.IsDir() && called.Steps[old.Name].Run != l.job.Run && readJSON(old.recordFile(), &old.Record) == nil && s.continues(old) {
+		if e.IsDir() && called.Steps[old.Name].Run != l.job.Run && readJSON(old.recordFile(), &old.Record) == nil && same(old) {
 			return old, nil
 		}
 	}

@@ -38,6 +38,9 @@ func complete() error {
 	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
+	if err := bindFromEnv(); err != nil {
+		return err
+	}
 	if err := kernel.HoldQueues(); err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func layers() []struct {
 		{"internal/solo", []string{
 			"internal/engine",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
-			"internal/nsinit", "internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/statefile", "internal/stream",
+			"internal/nsinit", "internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/statefile", "internal/stream", "internal/syspath",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
 		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},

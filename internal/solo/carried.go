@@ -116,7 +116,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, img.Close()) }()
-	n, err := StartNamespace(ctx)
+	n, err := namespaceWith(ctx, a.Moved)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -132,6 +132,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	}
 	root := img.Manifest().Ranks[0]
 	c, err := newCarried(n, files, root, built.PIDs()[root], a)
+	stay = append(stay, files.InheritOutside(a.Outside)...)
 	requests, _, deaf := hear(a)
 	if deaf != nil {
 		stay = append(stay, job.Note{Kind: job.NoteInfo, Text: deaf.Error()})
@@ -166,6 +167,9 @@ func rollBackFiles(ctx context.Context, n *nsinit.Namespace, e job.Epoch, a batc
 // newCarried makes the pod of a program that does not run yet.
 func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid}
+	if a.Moved.Old != "" {
+		files.Root = proc.Root(n.PID())
+	}
 	for i, f := range a.Stdio {
 		var st unix.Stat_t
 		if err := unix.Fstat(int(f.Fd()), &st); err != nil {
@@ -177,7 +181,7 @@ func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch
 		}
 	}
 	var err error
-	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", Outsiders{given: c.given, unattended: true}, a.Temp); err != nil {
+	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", Outsiders{given: c.given, unattended: true, root: c.files.Root}, a.Temp); err != nil {
 		return nil, err
 	}
 	c.front = foreground(pid)
@@ -255,6 +259,9 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 		err := h.Standing("")
 		if err == nil {
 			stay, err = c.beginFiles(ctx, k.Epoch)
+		}
+		if h.Outside != nil {
+			h.Outside(c.files.Outside())
 		}
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 type Outsiders struct {
 	nums  []int            // descriptors of its first process
 	given []pause.External // files, whoever has them open
+	root  string           // the file tree that a restart gives it; "" is ours
 
 	// unattended sets Servers and Whole of pause.Config, as in a cluster. A refusal would cost a batch job its
 	// work, whereas the user of `lam proc` can name the descriptor or bring the file along.

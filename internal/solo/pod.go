@@ -1,6 +1,7 @@
 package solo
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -26,8 +27,11 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	if err != nil {
 		return nil, err
 	}
+	if extra.unattended {
+		dirs = append(dirs, localParents(extra.root, own)...)
+	}
 	cfg := pause.Config{
-		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: "/", Temporary: append(dirs, own...), Own: own,
+		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
 		Whole: extra.unattended, Servers: extra.unattended,
 		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true, ReuseInputs: true,
 	}

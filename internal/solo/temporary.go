@@ -1,7 +1,9 @@
 package solo
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,6 +11,11 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/syspath"
 )
 
 // temporary lists the directories that are local to each machine, as process pid sees them.
@@ -24,4 +31,33 @@ func temporary(pid int) ([]string, error) {
 		}
 	}
 	return dirs, err
+}
+
+// localParents returns the parents of dirs that are on this machine's own disks. That of a batch program's $TMPDIR
+// is the site's, which other variables may name, too.
+func localParents(root string, dirs []string) (local []string) {
+	for _, dir := range dirs {
+		parent := filepath.Dir(dir)
+		fd, err := unix.Open(root+parent, unix.O_PATH|unix.O_CLOEXEC, 0)
+		if err != nil {
+			continue
+		}
+		if len(parent) > 1 && !syspath.IsRemote(fd) {
+			local = append(local, parent)
+		}
+		unix.Close(fd)
+	}
+	return local
+}
+
+// namespaceWith is StartNamespace for a program that has to find a moved directory at its old path.
+func namespaceWith(ctx context.Context, moved batch.MovedDir) (*nsinit.Namespace, error) {
+	if moved.Old == "" {
+		return StartNamespace(ctx)
+	}
+	n, err := StartNamespace(ctx, append(nsinit.BindEnv(moved.New, moved.Old), "TMPDIR="+moved.Old)...)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the program's temporary directory: %w", image.ErrMismatch, err)
+	}
+	return n, nil
 }

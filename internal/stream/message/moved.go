@@ -52,5 +52,5 @@ func (x *Unix) bindAside(k *UnixSocket) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(kernel.InDirectory(tree, "/", func() error { return x.bindAndDelete(k) }), os.RemoveAll(tree))
+	return errors.Join(kernel.InDirectory(tree, "/", func() error { return x.bindAndDelete(k, string(k.Want.Name)) }), os.RemoveAll(tree))
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -33,19 +34,23 @@ func (x *Unix) bind(k *UnixSocket) error {
 	case w.Aside:
 		return x.bindAside(k)
 	case w.Deleted:
-		return x.where(w.Name, w.NameDir, func() error { return x.bindAndDelete(k) })
+		return x.where(w.Name, w.NameDir, func(path string) error { return x.bindAndDelete(k, path) })
 	}
-	return x.where(w.Name, w.NameDir, func() error {
-		if err := x.bindPath(k); err != nil {
+	return x.where(w.Name, w.NameDir, func(path string) error {
+		if err := x.bindPath(k, path); err != nil {
 			return err
 		}
-		return unix.Chmod(string(w.Name), w.Mode)
+		return unix.Chmod(path, w.Mode)
 	})
 }
 
-func (x *Unix) bindPath(k *UnixSocket) error {
-	if err := x.clear(string(k.Want.Name)); err != nil {
+// bindPath binds k to its name, which we reach by path.
+func (x *Unix) bindPath(k *UnixSocket, path string) error {
+	if err := x.clear(path); err != nil {
 		return err
+	}
+	if path != string(k.Want.Name) {
+		return x.taken(x.BindInside(k.FD, k.Want.Name))
 	}
 	return x.taken(x.sys.UnixBind(k.FD, k.Want.Name))
 }
@@ -53,8 +58,7 @@ func (x *Unix) bindPath(k *UnixSocket) error {
 // bindAndDelete binds a socket to a path that no longer led to it, then removes the file and the
 // directories that it had to create. The file stays open, so that others can still connect to the
 // socket, even when another socket gets the path.
-func (x *Unix) bindAndDelete(k *UnixSocket) (err error) {
-	path := string(k.Want.Name)
+func (x *Unix) bindAndDelete(k *UnixSocket, path string) (err error) {
 	made, err := makeDirs(filepath.Dir(path))
 	defer func() {
 		for _, dir := range slices.Backward(made) {
@@ -64,7 +68,7 @@ func (x *Unix) bindAndDelete(k *UnixSocket) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := x.bindPath(k); err != nil {
+	if err := x.bindPath(k, path); err != nil {
 		return err
 	}
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -94,7 +98,7 @@ func (x *Unix) reach(k *UnixSocket, fn func(name []byte) error) error {
 	if fd, ok := x.files[k]; ok {
 		return fn([]byte("/proc/self/fd/" + strconv.Itoa(fd)))
 	}
-	return x.where(k.Want.Name, k.Want.NameDir, func() error { return fn(k.Want.Name) })
+	return x.where(k.Want.Name, k.Want.NameDir, func(path string) error { return fn([]byte(path)) })
 }
 
 // dial connects the socket fd to k.
@@ -106,12 +110,12 @@ func (x *Unix) dial(fd int, k *UnixSocket) error {
 	return nil
 }
 
-// where runs fn in a context in which name, relative to dir, resolves as it does for the processes.
+// where runs fn in a context in which path leads where name, relative to dir, does for the processes.
 // They may have mounts of their own. A path that those mounts do not affect is reached directly, as
 // an ordinary user may not enter the root of a program.
-func (x *Unix) where(name []byte, dir string, fn func() error) error {
+func (x *Unix) where(name []byte, dir string, fn func(path string) error) error {
 	if len(name) == 0 || name[0] == 0 {
-		return fn()
+		return fn(string(name))
 	}
 	path := string(name)
 	if !filepath.IsAbs(path) {
@@ -127,7 +131,14 @@ func (x *Unix) where(name []byte, dir string, fn func() error) error {
 	if err == nil && err2 == nil && os.SameFile(here, there) {
 		root = ""
 	}
-	return kernel.InDirectory(root, dir, fn)
+	path = string(name)
+	if x.BindInside != nil && errors.Is(kernel.InDirectory(root, "", func() error { return nil }), unix.EPERM) {
+		root, dir, path = "", root+dir, strings.TrimLeft(path, "/")
+		if name[0] == '/' {
+			dir = x.root
+		}
+	}
+	return kernel.InDirectory(root, dir, func() error { return fn(path) })
 }
 
 func (x *Unix) taken(err error) error {

@@ -86,6 +86,9 @@ type UnixSocket struct {
 // Unix makes the unix sockets of an image. Sockets are indexed by description,
 // from 1.
 type Unix struct {
+	// BindInside, unless nil, binds our socket to an absolute path of the processes where chroot(2) is not permitted.
+	BindInside func(fd int, name []byte) error
+
 	sys     *kernel.Sys
 	root    string // of the processes, as we reach it
 	sockets map[int]*UnixSocket
@@ -221,10 +224,7 @@ func (x *Unix) listener(name []byte, typ int) (*UnixSocket, error) {
 	l := &UnixSocket{FD: -1, stand: -1, Want: &image.UnixEnd{Type: typ}}
 	l.Want.Name, l.Want.NameDir, l.Want.Listen, l.Want.Backlog = name, x.dirs[string(name)], true, 1
 	if l.Want.Mode = 0o600; name[0] != 0 {
-		err := x.where(name, l.Want.NameDir, func() error {
-			var st unix.Stat_t
-			return unix.Lstat(string(name), &st)
-		})
+		err := x.where(name, l.Want.NameDir, func(path string) error { return unix.Lstat(path, &unix.Stat_t{}) })
 		l.Want.Deleted = err != nil
 	}
 	var err error

@@ -1,0 +1,110 @@
+package batch
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/job"
+)
+
+// Sites give each run its own $TMPDIR, and remove it afterwards. A restarted program still has the first
+// run's path in its memory, so the engine mounts this run's directory there.
+
+// MovedDir is a directory that the program knows as Old, and that is at New in this run. The zero value is none.
+type MovedDir struct{ Old, New string }
+
+// apply returns m with the paths that its files have outside of the program's namespaces.
+func (d MovedDir) apply(m *image.Manifest) *image.Manifest {
+	if d.Old == "" {
+		return m
+	}
+	return m.Renamed(d.Old, d.New)
+}
+
+// siteTemp returns the temporary directory of this run. It has no symbolic links, like all paths of an image.
+func (c *carrier) siteTemp() string {
+	base := "/tmp"
+	for _, v := range c.Program.Env {
+		if dir, ok := strings.CutPrefix(v, "TMPDIR="); ok && filepath.IsAbs(dir) && os.MkdirAll(dir, 0o700) == nil && writable(dir) {
+			base = dir
+		}
+	}
+	return resolved(base)
+}
+
+// resolved returns path without symbolic links, or as it is if it does not exist.
+func resolved(path string) string {
+	plain, _ := filepath.EvalSymlinks(path)
+	return cmp.Or(plain, path)
+}
+
+func writable(dir string) bool { return unix.Access(dir, unix.W_OK|unix.X_OK) == nil }
+
+// makeTemp gives the program a TMPDIR of its own, below the usual one, so that only
+// its own files are carried to other nodes.
+func (c *carrier) makeTemp() error {
+	sum := sha256.Sum256([]byte(c.step.Dir))
+	dir := filepath.Join(c.siteTemp(), "lam-"+hex.EncodeToString(sum[:4]))
+	if err := errors.Join(removeAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+		return fmt.Errorf("a place for temporary files: %w", err)
+	}
+	c.step.Record.Temp, c.step.Record.TempAt = dir, ""
+	c.Program.Env = append(slices.DeleteFunc(slices.Clone(c.Program.Env), func(v string) bool { return strings.HasPrefix(v, "TMPDIR=") }), "TMPDIR="+dir)
+	return nil
+}
+
+// placeTemp decides where a restart recreates the program's TMPDIR, and removes what earlier runs left there.
+func (c *carrier) placeTemp() error {
+	r := &c.step.Record
+	_ = r.removeTemp() //nolint:errcheck // it may be out of reach now; what matters is removed below
+	was, now := filepath.Dir(r.Temp), c.siteTemp()
+	r.TempAt = filepath.Join(now, filepath.Base(r.Temp))
+	switch {
+	case was != now && vacated(was): // the program also finds what the script has staged again
+		c.moved = MovedDir{Old: was, New: now}
+	case writable(was):
+		r.TempAt = ""
+	default:
+		c.moved = MovedDir{Old: r.Temp, New: r.TempAt}
+		return errors.Join(r.removeTemp(), os.Mkdir(r.TempAt, 0o700))
+	}
+	return r.removeTemp()
+}
+
+// vacated reports whether a mount on dir would hide nothing: it is out of reach, or empty and not shared.
+func vacated(dir string) bool {
+	f, err := os.Open(dir)
+	if err != nil {
+		return unix.Access(dir, unix.X_OK) != nil
+	}
+	defer f.Close()
+	st, err := f.Stat()
+	_, end := f.Readdirnames(1)
+	return err == nil && st.Mode()&os.ModeSticky == 0 && errors.Is(end, io.EOF)
+}
+
+// removeTemp removes the program's TMPDIR from this node.
+func (r *Record) removeTemp() error { return removeAll(cmp.Or(r.TempAt, r.Temp)) }
+
+// lostWithTemp reports whether old is this call, checkpointed in a working directory that was part of an
+// earlier run's $TMPDIR.
+func (c *carrier) lostWithTemp(old *Step) bool {
+	r := &old.Record
+	was, now := filepath.Dir(r.Temp), c.siteTemp()
+	if r.Temp == "" || r.Status != nil || len(r.Marks) == 0 || was == now || !job.Within(r.Program.Dir, []string{was}) {
+		return false
+	}
+	same := func(a, b string) bool { return strings.ReplaceAll(a, was, now) == b }
+	return same(r.Program.Dir, c.Program.Dir) && slices.EqualFunc(r.Program.Argv, c.Program.Argv, same)
+}
