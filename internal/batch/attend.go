@@ -113,7 +113,7 @@ func (c *carrier) wait(now *saving) time.Duration {
 		return wait
 	}
 	if left := c.left(); (now.last || c.outlook.Fate == Ending) && !c.requeued && left != Unlimited {
-		return max(tryAgain, left-reserve/2)
+		return max(tryAgain, left-c.requeueTime())
 	}
 	return Unlimited
 }
@@ -131,7 +131,7 @@ func (c *carrier) act(ctx context.Context, now *saving) {
 		c.ask(ctx)
 		return
 	}
-	if last && c.outlook.Fate == Ending && c.left() < reserve/2 {
+	if last && c.outlook.Fate == Ending && c.left() < c.requeueTime() {
 		c.insist(ctx) // the run may be killed before the checkpoint is done
 	}
 	wanted := c.wanted
@@ -159,7 +159,9 @@ func (c *carrier) outdated(last bool) bool {
 
 // ask asks the batch system for the outlook; without an answer the old one holds.
 func (c *carrier) ask(ctx context.Context) {
+	begin := time.Now()
 	o, err := c.System.Outlook(ctx)
+	c.latency = max(c.latency, min(time.Since(begin), askLimit))
 	switch {
 	case err == nil:
 		c.answers = true
@@ -195,11 +197,14 @@ func (c *carrier) left() time.Duration {
 	return max(0, c.outlook.Left-time.Since(c.asked))
 }
 
+// requeueTime is how long before the end of the run the next one has to be requested.
+func (c *carrier) requeueTime() time.Duration { return reserve/2 + requeueCalls*c.latency }
+
 // next says when the next checkpoint begins, and whether it is the last.
 func (c *carrier) next() (wait time.Duration, last bool) {
 	p := pace{
 		interval: c.Interval, before: c.Margin, left: c.left(), since: time.Since(c.began), took: c.took,
-		asked: c.wanted, fails: c.fails,
+		asked: c.wanted, fails: c.fails, latency: c.latency,
 	}
 	if c.due {
 		return p.again(), true

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -51,7 +52,7 @@ func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 	c := &carrier{Config: cfg}
 	told, err := cfg.interruptible(ctx, c.ready)
 	if c.step == nil {
-		return cfg.unready(ctx, told, err)
+		return c.unready(ctx, told, err)
 	}
 	defer func() { err = errors.Join(err, c.step.Close()) }()
 	if err != nil && told != nil {
@@ -59,7 +60,7 @@ func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 			return unix.WaitStatus(number(told)), c.step.Forget(ctx)
 		}
 		err = c.step.Close() // Rescue looks for steps that nobody runs
-		return cfg.unready(ctx, told, err)
+		return c.unready(ctx, told, err)
 	}
 	if err != nil {
 		return 0, err
@@ -80,52 +81,6 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 		return err
 	}
 	return c.begin(ctx)
-}
-
-// interruptible calls do, which may take long, and cancels it when a signal asks us
-// to end; told is that signal.
-func (cfg *Config) interruptible(ctx context.Context, do func(context.Context) error) (told os.Signal, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- do(ctx) }()
-	for {
-		select {
-		case err := <-done:
-			if err != nil && ctx.Err() == nil {
-				told = nil // there was another reason
-			}
-			return told, err
-		case sig := <-cfg.Signals:
-			switch no := number(sig); {
-			case no == unix.SIGINT, no == unix.SIGQUIT:
-				told = sig
-				cancel()
-			case ends(no):
-				told = sig
-				defer time.AfterFunc(together, cancel).Stop()
-			}
-		}
-	}
-}
-
-// unready ends a call whose program never ran. If the signal told means that the run ends, the job is
-// requeued for the programs that are stored.
-func (cfg *Config) unready(ctx context.Context, told os.Signal, err error) (unix.WaitStatus, error) {
-	if told == nil {
-		return 0, err
-	}
-	no := number(told)
-	o, oerr := cfg.System.Outlook(ctx)
-	over := oerr != nil || o.Fate == Ending || o.Fate == Returning || cfg.System.Warns(no)
-	if !over || !ends(no) {
-		return unix.WaitStatus(no), nil
-	}
-	saved, err := Rescue(ctx, cfg.System, cfg.Dir, false)
-	if err == nil && saved {
-		err = ErrSaved
-	}
-	return unix.WaitStatus(no), err
 }
 
 // find finds the step of the call, and waits until nobody else runs it.
@@ -173,6 +128,9 @@ const patience = 5 * time.Minute
 func jobOf(ctx context.Context, s System, say func(string)) (Job, error) {
 	for begin, told := time.Now(), false; ; {
 		j, err := s.Job(ctx)
+		if errors.Is(err, exec.ErrNotFound) {
+			return j, fmt.Errorf("%w: add the batch system's commands to PATH in the script", err)
+		}
 		if err == nil || errors.Is(err, ErrSaved) || ctx.Err() != nil || time.Since(begin) > patience {
 			return j, err
 		}
@@ -205,6 +163,7 @@ type carrier struct {
 	earlier  time.Duration // how long it ran in earlier runs
 	began    time.Time     // of the last checkpoint, or of the program
 	took     time.Duration // the last checkpoint
+	latency  time.Duration // of the slowest answer of the batch system
 	outlook  Outlook       // as the batch system said last
 	asked    time.Time
 	saves    int         // in this run

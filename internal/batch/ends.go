@@ -296,7 +296,7 @@ func (c *carrier) requeue(ctx context.Context) error {
 func (c *carrier) awaitOthers(ctx context.Context) error {
 	for {
 		others, err := c.step.Saved(ctx)
-		if err != nil || len(others) == 0 || c.left() < reserve/2 {
+		if err != nil || len(others) == 0 || c.left() < c.requeueTime() {
 			return err
 		}
 		time.Sleep(time.Second)

@@ -447,7 +447,7 @@ func (s *Step) Forget(ctx context.Context) error {
 		if err := os.RemoveAll(s.ledger.dir); err != nil {
 			return err
 		}
-		_ = os.Remove(filepath.Dir(s.ledger.dir)) //nolint:errcheck // it may have others in it, or be another's
+		removeIfUnused(filepath.Dir(s.ledger.dir))
 		return nil
 	})
 }

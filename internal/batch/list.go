@@ -48,20 +48,27 @@ const (
 // List returns the programs that are stored below dir, by job and name.
 //
 // Expected errors: statefile.ErrNewer; those of the file system.
-func List(dir string) ([]Stored, error) { return listJob(dir, "") }
+func List(dir string) ([]Stored, error) {
+	all, err := listSteps(dir, "*/*/")
+	for i := 0; i < len(all) && err == nil; i++ {
+		all[i].Bytes, err = onDisk(all[i].Dir)
+	}
+	return all, err
+}
 
-// listJob is List for one job, "" for all. Other jobs may be of a newer release.
-func listJob(dir, id string) ([]Stored, error) {
-	records, err := filepath.Glob(filepath.Join(dir, "*", "*", "step.json"))
+// listJob is List for one job, without sizes. It reads nothing of other jobs, which may be many, or of a
+// newer release.
+func listJob(dir, id string) ([]Stored, error) { return listSteps(filepath.Join(dir, id), "*/") }
+
+// listSteps returns the programs whose directories below dir match a pattern.
+func listSteps(dir, pattern string) ([]Stored, error) {
+	records, err := fs.Glob(os.DirFS(dir), pattern+recordName)
 	if err != nil {
 		return nil, err
 	}
 	out := []Stored{}
 	for _, path := range records {
-		s := &Step{Dir: filepath.Dir(path), Name: filepath.Base(filepath.Dir(path))}
-		if id != "" && filepath.Base(filepath.Dir(s.Dir)) != id {
-			continue
-		}
+		s := &Step{Dir: filepath.Join(dir, filepath.Dir(path)), Name: filepath.Base(filepath.Dir(path))}
 		one, err := s.stored()
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed meanwhile
@@ -104,8 +111,7 @@ func (s *Step) stored() (Stored, error) {
 	} else if running {
 		out.State = StateRuns
 	}
-	out.Bytes, err = onDisk(s.Dir)
-	return out, err
+	return out, nil
 }
 
 // onDisk returns what the files below dir take on disk; hard links count once, and
@@ -193,8 +199,11 @@ func Rescue(ctx context.Context, s System, dir string, dead bool) (bool, error) 
 	}
 	for {
 		err := s.Requeue(ctx, false)
-		if err == nil || errors.Is(err, errCancelled) {
-			return err == nil, nil
+		if errors.Is(err, errCancelled) {
+			return false, nil
+		}
+		if err == nil || errors.Is(err, errNoRequeue) { // then the next run is up to the user
+			return true, nil
 		}
 		select {
 		case <-ctx.Done():
@@ -216,57 +225,4 @@ func Forget(ctx context.Context, s System, dir string) error {
 		return err
 	}
 	return removeJob(filepath.Join(dir, j.ID))
-}
-
-// sweepMost bounds how many jobs one sweep asks about.
-const sweepMost = 20
-
-// Sweep removes the directories of jobs that are over and have no checkpoint left,
-// only records of programs that ended. Nothing says when a batch script ends, so this
-// is left to later jobs.
-//
-// Expected errors: those of the file system.
-func Sweep(ctx context.Context, dir string, s System) error {
-	steps, err := List(dir)
-	if err != nil {
-		return err
-	}
-	needed := map[string]bool{}
-	for _, one := range steps {
-		needed[one.Job] = needed[one.Job] || one.State == StateRuns || one.State == StateWaits && (one.Epoch > 0 || one.Late)
-	}
-	asked := 0
-	for id, keep := range needed {
-		if keep || asked == sweepMost {
-			continue
-		}
-		asked++
-		var c calls
-		if rerr := readJSON(filepath.Join(dir, id, callsName), &c); rerr != nil {
-			err = errors.Join(err, rerr)
-			continue
-		}
-		if s.Over(ctx, id) && (c.Heir == "" || s.Over(ctx, c.Heir)) {
-			err = errors.Join(err, removeJob(filepath.Join(dir, id)))
-		}
-	}
-	return err
-}
-
-// removeJob removes the directory of a job, unless a record in it is the only trace of journals that cannot
-// be removed now.
-func removeJob(dir string) error {
-	if err := checkVersions(dir); err != nil {
-		return err
-	}
-	records, err := filepath.Glob(filepath.Join(dir, "*", recordName))
-	for _, path := range records {
-		var r Record
-		err = errors.Join(err, readJSON(path, &r))
-		err = errors.Join(err, r.final())
-	}
-	if err != nil {
-		return err
-	}
-	return os.RemoveAll(dir)
 }

@@ -9,6 +9,7 @@ type pace struct {
 	left     time.Duration // until the run ends
 	since    time.Duration // since the last checkpoint began, or the program
 	took     time.Duration // the last one, from its start until it was durable; 0 for none yet
+	latency  time.Duration // of the slowest answer of the batch system
 	asked    bool          // the program wants one now
 	fails    int           // how many failed since the last one
 }
@@ -22,6 +23,9 @@ const (
 	// reserve is kept for what follows the last checkpoint: the batch system has to
 	// be asked for another run.
 	reserve = 10 * time.Second
+	// requeueCalls is how many answers of the batch system a requeue takes. One more precedes the last
+	// checkpoint.
+	requeueCalls = 2
 )
 
 // passed subtracts d from the time left in the run, if that is known.
@@ -37,10 +41,11 @@ func (p pace) margin() time.Duration {
 	if p.before > 0 {
 		return p.before
 	}
+	asking := reserve + (1+requeueCalls)*p.latency
 	if p.took == 0 { // not measured yet: a quarter of what is left, if that is little
-		return reserve + min(firstAfter, p.left/4)
+		return asking + min(firstAfter, p.left/4)
 	}
-	return reserve + 2*p.took
+	return asking + 2*p.took
 }
 
 // next returns how long to wait for the next checkpoint, and whether it is the last

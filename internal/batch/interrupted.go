@@ -1,0 +1,67 @@
+package batch
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// interruptible calls do, which may take long, and cancels it when a signal asks us
+// to end; told is that signal.
+func (cfg *Config) interruptible(ctx context.Context, do func(context.Context) error) (told os.Signal, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- do(ctx) }()
+	for {
+		select {
+		case err := <-done:
+			if err != nil && ctx.Err() == nil {
+				told = nil // there was another reason
+			}
+			return told, err
+		case sig := <-cfg.Signals:
+			switch no := number(sig); {
+			case no == unix.SIGINT, no == unix.SIGQUIT:
+				told = sig
+				cancel()
+			case ends(no):
+				told = sig
+				defer time.AfterFunc(together, cancel).Stop()
+			}
+		}
+	}
+}
+
+// unready ends a call whose program never ran. If the signal told means that the run ends, the job is
+// requeued for the programs that are stored.
+func (c *carrier) unready(ctx context.Context, told os.Signal, err error) (unix.WaitStatus, error) {
+	if told == nil {
+		return 0, err
+	}
+	no := number(told)
+	o, oerr := c.System.Outlook(ctx)
+	over := oerr != nil || o.Fate == Ending || o.Fate == Returning || c.System.Warns(no)
+	if !over || !ends(no) {
+		return unix.WaitStatus(no), nil
+	}
+	saved, err := c.resumesLater(ctx)
+	if err == nil && saved {
+		err = ErrSaved
+	}
+	return unix.WaitStatus(no), err
+}
+
+// resumesLater reports whether a checkpoint waits for the next run, and requests that run.
+func (c *carrier) resumesLater(ctx context.Context) (bool, error) {
+	if c.step == nil || c.step.ledger.job.ID != "" {
+		return Rescue(ctx, c.System, c.Dir, false)
+	}
+	epochs, err := c.step.Newest() // outside of a job, other programs in the directory are unrelated
+	if len(epochs) > 0 {
+		c.tell("stopped while restoring checkpoint %d: %v", epochs[0], errNoJob)
+	}
+	return len(epochs) > 0, err
+}

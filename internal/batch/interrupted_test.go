@@ -1,0 +1,86 @@
+package batch
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/job"
+)
+
+// endless is the call of a program that never ends by itself.
+func endless(t *testing.T, s System, dir string) Config {
+	t.Helper()
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	formattest.Must(t, err)
+	t.Cleanup(func() { null.Close() })
+	return Config{
+		System: s, Engine: &actor{end: make(chan unix.WaitStatus, 2)}, Dir: dir + "/lam", Stdio: Stdio{null, null, null},
+		Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + dir}}, Interval: time.Hour, Say: func(text string) { t.Log(text) },
+	}
+}
+
+// terminated is an engine whose restarts get SIGTERM, and last until they are cancelled.
+type terminated struct {
+	Engine
+	signals chan os.Signal
+}
+
+func (e terminated) Restart(ctx context.Context, _ *image.JobDir, _ job.Epoch, _ Around) (Program, []job.Note, error) {
+	e.signals <- unix.SIGTERM
+	<-ctx.Done()
+	return nil, nil, ctx.Err()
+}
+
+func TestSIGTERMDuringRestart(t *testing.T) {
+	for name, env := range map[string]map[string]string{"no job": nil, "no requeue command": {"PBS_JOBID": "7"}} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			faketime.Test(t, func(t *testing.T) {
+				for _, run := range []string{"first", "interrupted", "resumed"} {
+					cfg := endless(t, &described{
+						s:      Settings{TimeLeft: "60", Signals: []unix.Signal{unix.SIGTERM}},
+						getenv: func(key string) string { return env[key] }, session: run, began: time.Now(),
+					}, dir)
+					if signals := make(chan os.Signal); run == "interrupted" {
+						cfg.Engine, cfg.Signals = terminated{cfg.Engine, signals}, signals
+					}
+					if status, err := Carry(t.Context(), cfg); !errors.Is(err, ErrSaved) {
+						t.Fatalf("%s run: status %d, %v", run, status, err)
+					}
+				}
+			})
+		})
+	}
+}
+
+// slowSite takes nearly askLimit for each answer.
+type slowSite struct{ site }
+
+func (s *slowSite) Outlook(ctx context.Context) (Outlook, error) {
+	time.Sleep(askLimit - time.Second)
+	return s.site.Outlook(ctx)
+}
+
+func (s *slowSite) Requeue(ctx context.Context, elsewhere bool) error {
+	time.Sleep(requeueCalls * (askLimit - time.Second))
+	return s.site.Requeue(ctx, elsewhere)
+}
+
+func TestSlowBatchSystemRequeuesInTime(t *testing.T) {
+	dir := t.TempDir()
+	faketime.Test(t, func(t *testing.T) {
+		s := &slowSite{site{began: time.Now(), outlook: Outlook{Left: time.Hour}}}
+		_, err := Carry(t.Context(), endless(t, s, dir))
+		if left := time.Hour - time.Since(s.began); !errors.Is(err, ErrSaved) || s.requeues != 1 || left <= 0 || left > time.Minute {
+			t.Errorf("%v: %d requeues, %v before the limit", err, s.requeues, left)
+		}
+	})
+}
