@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -50,12 +49,6 @@ func ask(ctx context.Context, env []string, name string, args ...string) (string
 		return "", fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
 	}
 	return string(out), nil
-}
-
-// control runs scontrol. It asks for times in one format and in UTC, so that neither
-// a user's settings nor daylight saving time matter.
-func (s *Slurm) control(ctx context.Context, args ...string) (string, error) {
-	return s.run(ctx, append(os.Environ(), "SLURM_TIME_FORMAT=standard", "TZ=UTC"), "scontrol", args...)
 }
 
 // restarts is how often the job was run before.
@@ -118,11 +111,11 @@ func ScriptOutputs(getenv func(string) string) []Output {
 
 // record returns what Slurm knows of the job.
 func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
-	text, err := s.control(ctx, "show", "job", "-o", s.ID())
+	text, err := s.control(ctx, "show", "job", s.ID())
 	if err != nil {
 		return nil, err
 	}
-	return fields(text), nil
+	return jobRecord(text, s.getenv("SLURM_JOB_NAME")), nil
 }
 
 // Nodes lists the nodes that the job has now, as Slurm writes lists: those that died are not
@@ -132,26 +125,6 @@ func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
 func (s *Slurm) Nodes(ctx context.Context) (string, error) {
 	r, err := s.record(ctx)
 	return r["NodeList"], err
-}
-
-var field = regexp.MustCompile(`(?:^|\s)([A-Z][A-Za-z/:]*)=`)
-
-// fields reads the KEY=VALUE pairs of scontrol, whose values may have spaces. The
-// first of several equal keys counts.
-func fields(text string) map[string]string {
-	out := map[string]string{}
-	at := field.FindAllStringSubmatchIndex(text, -1)
-	for i, m := range at {
-		end := len(text)
-		if i+1 < len(at) {
-			end = at[i+1][0]
-		}
-		key := text[m[2]:m[3]]
-		if _, again := out[key]; !again {
-			out[key] = strings.TrimSpace(text[m[1]:end])
-		}
-	}
-	return out
 }
 
 // Prepare implements System. Many sites run a job again only if it was submitted with
@@ -247,8 +220,8 @@ func slurmOutlook(r map[string]string, restarts int) (Outlook, error) {
 	return Outlook{}, fmt.Errorf("job state %q, reason %q: not known", r["JobState"], r["Reason"])
 }
 
-// slurmLeft is the time until EndTime, which Slurm moves when a limit is changed
-// and when a job that is preempted gets a grace period.
+// slurmLeft is the time until EndTime, which Slurm moves when a limit is changed, when a suspended
+// job is resumed, and when a job that is preempted gets a grace period.
 func slurmLeft(r map[string]string) (time.Duration, error) {
 	if r["EndTime"] == "Unknown" {
 		return Unlimited, nil
@@ -260,7 +233,17 @@ func slurmLeft(r map[string]string) (time.Duration, error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return 0, fmt.Errorf("times of the job: %w", err)
 	}
-	return end.Sub(start) - ran, nil
+	left := end.Sub(start) - ran
+	// RunTime leaves suspensions out. SuspendTime is the last suspension or resumption.
+	changed, err1 := time.Parse(layout, r["SuspendTime"])
+	before, err2 := time.ParseDuration(r["SecsPreSuspend"] + "s")
+	if err1 == nil && err2 == nil {
+		left = min(left, end.Sub(changed)-(ran-before))
+	}
+	if limit, err := slurmDuration(r["TimeLimit"]); err == nil {
+		left = min(left, limit-ran)
+	}
+	return left, nil
 }
 
 // slurmDuration reads [DAYS-]HOURS:MINUTES:SECONDS.
@@ -299,11 +282,11 @@ func (s *Slurm) Over(ctx context.Context, id string) bool {
 	if !ok || !jobNumber.MatchString(number) {
 		return false // another cluster's
 	}
-	text, err := s.control(ctx, "show", "job", "-o", number)
+	text, err := s.control(ctx, "show", "job", number)
 	if err != nil {
 		return strings.Contains(err.Error(), "Invalid job id")
 	}
-	switch fields(text)["JobState"] {
+	switch jobRecord(text, "")["JobState"] {
 	case "COMPLETED", "FAILED", "CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL", "OUT_OF_MEMORY", "BOOT_FAIL", "DEADLINE":
 		return true
 	}
@@ -323,6 +306,20 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 		return s.settle(ctx, id, elsewhere)
 	}
 	return err
+}
+
+// Cancel ends the job.
+//
+// Expected errors: those of scancel.
+func (s *Slurm) Cancel(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, s.locate("scancel"), s.ID())
+	cmd.Env = s.clientEnv()
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("scancel: %w: %s", err, text)
+	}
+	return nil
 }
 
 // settle says when and where the next run is to be.
