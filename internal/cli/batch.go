@@ -70,12 +70,14 @@ func (o *batchOptions) common(f *pflag.FlagSet) {
 
 func newBatch(a *App) *cobra.Command {
 	var o batchOptions
+	var settings []string
 	cmd := &cobra.Command{
 		Use:   "batch PROGRAM [ARG]...",
 		Short: "Run a program that outlives the time limit of its job",
 		Long:  batchLong,
 		Args:  programArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			a.Env.Get = withSettings(a.Env.Get, settings)
 			if err := a.presets(cmd.Flags()); err != nil {
 				return err
 			}
@@ -89,7 +91,14 @@ func newBatch(a *App) *cobra.Command {
 	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that has the job run again, such as 'qrerun $PBS_JOBID'")
 	f.StringVar(&o.system.TimeLeft, "time-left", "", "how long a run lasts ([[H:]M:]S), or a shell `COMMAND` that prints how long it still does")
 	f.DurationVar(&o.system.Grace, "grace", 10*time.Second, "time from the signal to the end")
+	f.StringArrayVar(&settings, scriptFlag, nil, "`NAME=VALUE` of the batch script, for lam itself")
+	_ = f.MarkHidden(scriptFlag) //nolint:errcheck // the flag exists
 	return cmd
+}
+
+// presetKey is the variable that presets a flag.
+func presetKey(f *pflag.Flag) string {
+	return "LAM_BATCH_" + strings.ToUpper(strings.ReplaceAll(strings.TrimPrefix(f.Name, "lam-"), "-", "_"))
 }
 
 // presets gives flags that were not set the value of the environment or of a
@@ -99,7 +108,7 @@ func (a *App) presets(f *pflag.FlagSet) (err error) {
 		return a.Config
 	}
 	f.VisitAll(func(x *pflag.Flag) {
-		key := "LAM_BATCH_" + strings.ToUpper(strings.ReplaceAll(strings.TrimPrefix(x.Name, "lam-"), "-", "_"))
+		key := presetKey(x)
 		value := a.Env.Get(key)
 		if err != nil || x.Changed || x.Hidden || x.Name == "lam-name" || value == "" {
 			return

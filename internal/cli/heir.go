@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -349,10 +348,8 @@ func (a *App) giveBack(ctx context.Context, stored string, goesOn, left bool) er
 			a.note("what is stored of the job in %s stays: %v", stored, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	if text, err := exec.CommandContext(ctx, "scancel", slurm.ID()).CombinedOutput(); err != nil {
-		a.note("scancel: %v: %s", err, text)
+	if err := slurm.Cancel(ctx); err != nil {
+		a.note("%v", err)
 	}
 	return nil
 }

@@ -20,6 +20,8 @@ func launchers() []string {
 	return []string{"mpirun", "mpiexec", "mpiexec.hydra", "mpirun.mpich", "mpiexec.mpich", "mpirun.openmpi", "mpiexec.openmpi", "orterun", "prterun"}
 }
 
+func isLauncher(program string) bool { return slices.Contains(launchers(), filepath.Base(program)) }
+
 // step turns what the script says into what srun has to run.
 func (a *App) step(ctx context.Context, c batch.Command) (batch.Command, error) {
 	tasks := c.Tasks
@@ -27,7 +29,7 @@ func (a *App) step(ctx context.Context, c batch.Command) (batch.Command, error) 
 		tasks = n
 	}
 	cpus := a.Env.Get("SLURM_CPUS_ON_NODE")
-	if !slices.Contains(launchers(), filepath.Base(c.Program[0])) {
+	if !isLauncher(c.Program[0]) {
 		if tasks < 2 {
 			return c, nil
 		}

@@ -30,7 +30,8 @@ type onNodes struct {
 	args  []string // of mpirun
 	ranks int      // unless these say otherwise
 
-	stdout *os.File // of the script
+	stdout  *os.File // of the script
+	warning string   // about the nodes, printed when the program runs on them
 }
 
 // hear turns the batch system's notice to the nodes into a SIGTERM on signals.
@@ -82,6 +83,9 @@ func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflic
 
 // run boots the cluster, and has mpirun start the program or follow it from an epoch on.
 func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared) (_ batch.Program, err error) {
+	if n.warning != "" {
+		n.a.note("%s", n.warning)
+	}
 	cluster, err := hosts.Hold(ctx, n.on, n.a.heir(ctx, n.on, n.stdout, a.Step))
 	if err != nil {
 		return nil, err

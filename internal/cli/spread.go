@@ -33,6 +33,26 @@ func (s spread) String() string {
 	return text + ", spare: " + job.NodeList(nodes[use:])
 }
 
+// crowded returns a warning if a node has fewer CPUs than ranks, else "". here is how many CPUs a step
+// has really got on this node.
+func (s spread) crowded(getenv func(string) string, here int) string {
+	cpus := map[string]int{}
+	nodes, err1 := hostfile.ParseList("SLURM_JOB_NODELIST", getenv("SLURM_JOB_NODELIST"))
+	allocated, err2 := counts(getenv("SLURM_JOB_CPUS_PER_NODE"))
+	if err1 == nil && err2 == nil && len(nodes) == len(allocated) {
+		for i, n := range nodes {
+			cpus[n.Host] = allocated[i]
+		}
+	}
+	cpus[getenv("SLURMD_NODENAME")] = here
+	for _, h := range s.hosts[:len(s.hosts)-s.spares] {
+		if n, known := cpus[h.Host]; known && n < h.Slots {
+			return fmt.Sprintf("%s has fewer CPUs (%d) than ranks (%d), which slows the job down: ask sbatch for a CPU for each rank", h.Host, n, h.Slots)
+		}
+	}
+	return ""
+}
+
 // spreadOver follows srun: the program has as many ranks as the command or the job says, on
 // as many nodes as they need, each node at least one of them, and the first nodes the most.
 // The last nodes are kept free, as many as spares says. The ranks that the job allocates to those nodes

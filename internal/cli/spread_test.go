@@ -73,3 +73,16 @@ func FuzzCounts(f *testing.F) {
 		}
 	})
 }
+
+func TestFewerCPUsThanRanks(t *testing.T) {
+	env := withSettings(func(string) string { return "" }, []string{"SLURM_JOB_NODELIST=n[1-2]", "SLURM_JOB_CPUS_PER_NODE=4,2", "SLURMD_NODENAME=n1"})
+	for _, c := range []struct {
+		perNode, here int
+		want          string
+	}{{2, 4, ""}, {2, 1, "n1 has fewer CPUs (1) than ranks (2)"}, {3, 4, "n2 has fewer CPUs (2) than ranks (3)"}} {
+		s, err := spreadOver(batch.Command{PerNode: c.perNode}, 0, "", env)
+		if got, _, _ := strings.Cut(s.crowded(env, c.here), ","); err != nil || got != c.want {
+			t.Errorf("%+v: %q, %v", c, got, err)
+		}
+	}
+}

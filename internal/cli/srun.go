@@ -90,8 +90,11 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error 
 	}
 	return a.throughStep(ctx, o, func(offer string) []string {
 		line := append([]string{"srun"}, c.Options...)
+		if isLauncher(c.Program[0]) {
+			line = append(without(perTaskVariables()), line...)
+		}
 		line = append(line, "--input=none", exe, "batch", "--lam-stdio", offer)
-		return slices.Concat(line, c.Own, []string{"--"}, c.Program)
+		return slices.Concat(line, a.scriptSettings(), c.Own, []string{"--"}, c.Program)
 	})
 }
 

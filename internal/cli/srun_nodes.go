@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,6 +56,7 @@ func (a *App) srunNodes(ctx context.Context, o *batchOptions, c batch.Command, a
 		}
 		defer release()
 		o.cluster = &onNodes{a: a, on: on, args: append(fileflags.ScopeArgs(o.scope), a.command(c, placed)...), ranks: placed.ranks}
+		o.cluster.warning = placed.crowded(a.Env.Get, runtime.NumCPU())
 		return a.batch(ctx, o, c.Program)
 	}
 	if err := a.heeded(c); err != nil {
@@ -128,7 +130,7 @@ func (a *App) command(c batch.Command, s spread) (args []string) {
 	if a.Env.Get("LAM_NO_SPARE") == "" {
 		args = append(args, "--no-spare", "abort")
 	}
-	if slices.Contains(launchers(), filepath.Base(c.Program[0])) {
+	if isLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)
 	}
 	return append(append(args, "-n", strconv.Itoa(s.ranks)), c.Program...)
@@ -150,10 +152,10 @@ func (a *App) steps(s spread) (hosts.Options, error) {
 		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
 		Say: func(string) {}, // the script's output is the program's
 		// A step has all that the job has on its host, unless it asks for less, as by these variables.
-		Launcher: []string{
-			"env", "-u", "SLURM_CPUS_PER_TASK", "-u", "SRUN_CPUS_PER_TASK", "srun", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
+		Launcher: append(without(exactVariables()),
+			"srun", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
 			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL", "--nodelist",
-		},
+		),
 	}
 	if a.Env.Get("SLURMD_NODENAME") == "" {
 		return o, usage("this is no node of the job: run the script with sbatch, or the command with srun --overlap --nodes=1 --ntasks=1 --pty")
