@@ -13,15 +13,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
-)
 
-// ordinary runs Slurm when the test is root. Slurm refuses users without a name
-// in /etc/passwd; this one Debian always has. It is not "nobody", which also stands for owners that are
-// unmapped in a user namespace.
-const ordinary = "games"
+	"github.com/lampause/lampause/internal/check/sitetest"
+)
 
 const (
 	poll      = 50 * time.Millisecond // how often a waiting test asks
@@ -40,8 +36,11 @@ type Cluster struct {
 	User *user.User
 	// Nodes are the nodes on which jobs run that are submitted here.
 	Nodes []string
+	// Site is the name service and the other surroundings of the machines.
+	Site *sitetest.Site
 
 	t        testing.TB
+	version  Version
 	root     bool // the test's, never Slurm's
 	uid, gid int
 	site     bool                // set up like a site's; each machine has a network of its own
@@ -58,7 +57,7 @@ type Cluster struct {
 // time limit of one minute), cancel, and urgent, which preempts all others.
 func Start(t testing.TB, lines ...string) *Cluster {
 	t.Helper()
-	return start(&Cluster{t: t}, 2, lines)
+	return start(&Cluster{t: t, version: defaultVersion()}, 2, lines)
 }
 
 func start(c *Cluster, nodes int, lines []string) *Cluster {
@@ -78,7 +77,7 @@ func start(c *Cluster, nodes int, lines []string) *Cluster {
 		c.Nodes = append(c.Nodes, fmt.Sprintf("n%d", i+1))
 	}
 	c.all, c.root, c.machines = c.Nodes, os.Getuid() == 0, map[string]*machine{}
-	c.findUser()
+	c.prepareSite()
 	c.prepare(lines)
 	c.boot(hub, "munged", "--foreground", "--force", "--key-file=etc/munge.key", "--socket="+c.top+"/etc/munge.sock",
 		"--pid-file="+c.top+"/etc/munge.pid", "--seed-file="+c.top+"/etc/munge.seed")
@@ -102,47 +101,45 @@ func start(c *Cluster, nodes int, lines []string) *Cluster {
 	return c
 }
 
-// findUser chooses who runs Slurm.
-func (c *Cluster) findUser() {
-	c.t.Helper()
-	var err error
-	if c.root {
-		c.User, err = user.Lookup(ordinary)
-	} else {
-		c.User, err = user.LookupId(strconv.Itoa(os.Getuid()))
-	}
-	if err != nil {
-		c.t.Skipf("Slurm runs only for users that have a name: %v", err)
-	}
-	c.uid, err = strconv.Atoi(c.User.Uid)
-	gid, err2 := strconv.Atoi(c.User.Gid)
-	if err = errors.Join(err, err2); err != nil {
-		c.t.Fatal(err)
-	}
-	c.gid = gid
-}
-
-// prepare makes the directory and the files in it. Its path is short, for the
+// prepareSite makes the directory, and the surroundings of the machines in it. Its path is short, for the
 // sockets in it.
-func (c *Cluster) prepare(lines []string) {
+func (c *Cluster) prepareSite() {
 	c.t.Helper()
 	dir, err := os.MkdirTemp(os.Getenv("LAM_TEST_FIXTURES"), "slurm")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.Dir, c.top = dir, dir
+	c.t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			c.t.Error(err)
+		}
+	})
+	c.Dir, c.top, c.Site = dir, dir, sitetest.New(c.t, dir+"/etc/site")
+	c.uid, c.gid = c.Site.UID, c.Site.GID
+	c.User = &user.User{Username: sitetest.UserName, Uid: strconv.Itoa(c.uid), Gid: strconv.Itoa(c.gid)}
+	if !c.root { // its commands run outside of the machines, without the site's name service
+		if c.User, err = user.LookupId(c.User.Uid); err != nil {
+			c.t.Skipf("Slurm runs only for users that have a name: %v", err)
+		}
+	}
+}
+
+// prepare writes the files of Slurm.
+func (c *Cluster) prepare(lines []string) {
+	c.t.Helper()
+	dir, plugins := c.top, c.install()
 	c.t.Cleanup(c.stop)
 	hosts, err := os.ReadFile("/etc/hosts")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	text := c.conf(freePorts(c.t, 1+len(c.Nodes))) + strings.Join(lines, "\n") + "\n"
+	text := c.conf(freePorts(c.t, 1+len(c.Nodes))) + plugins + strings.Join(lines, "\n") + "\n"
 	for _, name := range append([]string{hub, "ctl", dbd}, c.Nodes...) {
 		hosts = fmt.Appendf(hosts, "\n%s %s", c.addr(name), name)
 	}
 	key := make([]byte, 128)
 	_, _ = rand.Read(key) // never fails
-	err = errors.Join(os.Chmod(dir, 0o755), os.Mkdir(dir+"/etc", 0o755),
+	err = errors.Join(os.Chmod(dir, 0o755), c.writePrologs(),
 		os.WriteFile(dir+"/etc/hosts", append(hosts, '\n'), 0o644),
 		os.WriteFile(dir+"/etc/munge.key", key, 0o600),
 		os.WriteFile(dir+"/etc/slurm.conf", []byte(text), 0o644))
@@ -152,7 +149,7 @@ func (c *Cluster) prepare(lines []string) {
 		}
 	}
 	if c.site {
-		err = errors.Join(err, c.writeSite())
+		err = errors.Join(err, c.writeSite(plugins))
 	}
 	if err != nil {
 		c.t.Fatal(err)
@@ -193,23 +190,21 @@ func (c *Cluster) stop() {
 			c.t.Logf("%s: %v\n%s", filepath.Base(name), err, text)
 		}
 	}
-	if err := os.RemoveAll(c.top); err != nil {
-		c.t.Error(err)
-	}
 }
 
 // Command prepares a program that runs outside of the nodes, as on a login node:
 // as User, in Dir, and with an environment in which Slurm's commands find the
 // cluster. Jobs inherit the environment that they are submitted from.
 func (c *Cluster) Command(name string, arg ...string) *exec.Cmd {
-	line := append([]string{name}, arg...)
-	if c.site {
-		line = slices.Concat([]string{"nsenter", "--net=" + c.lan()}, c.drop(), line)
+	line := append([]string{"env", "--chdir=" + c.Dir, name}, arg...)
+	if c.root {
+		enter := []string{"nsenter", "--target", strconv.Itoa(c.machines[hub].pid), "--net", "--mount"}
+		line = slices.Concat(enter, c.Site.AsUser(), line)
 	}
 	cmd := exec.CommandContext(c.t.Context(), line[0], line[1:]...)
-	cmd.Dir, cmd.Env = c.Dir, c.env()
-	if c.root && !c.site {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(c.uid), Gid: uint32(c.gid)}}
+	cmd.Env = c.env()
+	if c.site {
+		cmd.Env = append(cmd.Env, sitetest.ModuleEnv(sitetest.Link)...)
 	}
 	return cmd
 }
@@ -217,7 +212,7 @@ func (c *Cluster) Command(name string, arg ...string) *exec.Cmd {
 func (c *Cluster) env() []string {
 	return []string{
 		"SLURM_CONF=" + c.top + "/etc/slurm.conf", "HOME=" + c.top, "USER=" + c.User.Username,
-		"PATH=" + c.top + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"PATH=" + c.top + ":" + c.top + "/etc/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 	}
 }
 

@@ -48,6 +48,8 @@ CredType=cred/munge
 AuthInfo=socket=DIR/munge.sock
 ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
+Prolog=DIR/prolog
+TaskProlog=DIR/task-prolog
 JobAcctGatherType=jobacct_gather/none
 AccountingStorageType=accounting_storage/none
 SelectType=select/cons_tres

@@ -1,6 +1,9 @@
 // Package slurmtest runs a real Slurm cluster inside one machine for a test: a
 // slurmctld, a munged and two nodes, n1 and n2, with the programs that the
-// distribution has installed.
+// distribution has installed, or those of another Version. LAM_TEST_SLURM=24.11 chooses that
+// for all tests.
+//
+// Machines are hosts of package sitetest, and every run of a job has another $TMPDIR.
 //
 // Every daemon lives in namespaces of its own, so that a node is a machine as
 // far as a job can tell: it has a host name, pids, System V IPC, /tmp and

@@ -8,11 +8,12 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/check/sitetest"
 )
 
 // machine is a set of namespaces with one daemon and all that it started.
@@ -29,24 +30,26 @@ type machine struct {
 // which is that of the first machine.
 const bringUp = `set -e
 hostname "$1"
+link=` + sitetest.Link + `
 if [ "$ADDR" ]; then
 	ip link set lo up
 	if [ -e /proc/self/fd/3 ]; then
-		ip link add eth0 type veth peer name "$1" netns /proc/self/fd/3
-		nsenter --net=/proc/self/fd/3 ip link set "$1" master lan up
-		ip address add "$ADDR/24" dev eth0
-		ip link set eth0 up
+		ip link add $link type veth peer name "$1" netns /proc/self/fd/3
+		nsenter --net=/proc/self/fd/3 ip link set "$1" master $link up
+		ip address add "$ADDR/24" dev $link
+		ip link set $link up
 		exec 3<&-
 	else
-		ip link add lan type bridge
-		ip address add "$ADDR/24" dev lan
-		ip link set lan up
+		ip link add $link type bridge
+		ip address add "$ADDR/24" dev $link
+		ip link set $link up
 	fi
 	mknod -m 666 "$2/etc/tun" c 10 200 2>/dev/null || true
 	mount --bind "$2/etc/tun" /dev/net/tun
 	unset ADDR
 fi
-mount -t proc proc /proc
+[ "$1" = ` + hub + ` ] || mount -t proc proc /proc # Command joins the hub's mounts, not its pids
+[ ! -e "$2/etc/bin" ] || mount --bind "$2/etc/bin/slurmstepd" /usr/sbin/slurmstepd # slurmd knows no other path
 mount --bind "$2/etc/hosts" /etc/hosts
 mount -t tmpfs tmpfs /dev/shm
 exec 9<"$2"
@@ -75,11 +78,11 @@ func (c *Cluster) boot(name string, args ...string) {
 	}
 	// Not the test's context: it ends before the clean-up, which is to wait.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(c.t.Context()))
-	rights := c.drop()
+	rights := c.Site.AsUser()
 	if c.grouped(name) {
 		rights = nil
 	}
-	line := slices.Concat([]string{"/bin/sh", "-c", bringUp, "sh", name, c.top}, rights, args)
+	line := slices.Concat([]string{"/bin/sh", "-c", bringUp, "sh", name, c.top, c.Site.HostScript()}, rights, args)
 	if c.grouped(name) {
 		line = append([]string{"/bin/sh", "-c", ownGroups, "sh", c.groups(name), strings.Join(controllers(), " ")}, line...)
 	}
@@ -126,15 +129,6 @@ func (c *Cluster) boot(name string, args ...string) {
 	m.pid, m.on = cmd.Process.Pid, true
 }
 
-// drop is a command that runs another one as User.
-func (c *Cluster) drop() []string {
-	drop := []string{"setpriv", "--inh-caps=-all", "--ambient-caps=-all"}
-	if c.root {
-		drop = append(drop, "--reuid", strconv.Itoa(c.uid), "--regid", strconv.Itoa(c.gid), "--clear-groups")
-	}
-	return drop
-}
-
 // lan is the file of the network namespace that connects the machines that have their own network.
 func (c *Cluster) lan() string { return fmt.Sprintf("/proc/%d/ns/net", c.machines[hub].pid) }
 
@@ -166,12 +160,15 @@ func (c *Cluster) PowerOff(node string) {
 	if err := c.machines[node].off(); err != nil {
 		c.t.Error(err)
 	}
-	c.output(c.Command("scontrol", "update", "NodeName="+node, "State=DOWN", "Reason=off"))
+	for _, state := range []string{"DRAIN", "DOWN"} { // an answer still under way would end DOWN alone
+		c.output(c.Command("scontrol", "update", "NodeName="+node, "State="+state, "Reason=off"))
+	}
 }
 
 // PowerOn boots a node that was switched off and waits until Slurm uses it.
 func (c *Cluster) PowerOn(node string) {
 	c.t.Helper()
+	c.output(c.Command("scontrol", "update", "NodeName="+node, "State=UNDRAIN"))
 	c.boot(node, c.machines[node].args...)
 	c.awaitIdle(node)
 }

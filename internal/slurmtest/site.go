@@ -20,6 +20,12 @@ import (
 // job that does not say how much memory it needs gets 1 GB for each processor. It needs root.
 func StartSite(t testing.TB, n int, lines ...string) *Cluster {
 	t.Helper()
+	return defaultVersion().StartSite(t, n, lines...)
+}
+
+// StartSite is the function StartSite with this version of Slurm.
+func (v Version) StartSite(t testing.TB, n int, lines ...string) *Cluster {
+	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("only root can connect the networks of machines, and give them control groups")
 	}
@@ -28,7 +34,7 @@ func StartSite(t testing.TB, n int, lines ...string) *Cluster {
 			t.Skipf("Slurm's control groups need those of version 1, and %s is not to be had here: %v", name, err)
 		}
 	}
-	return start(&Cluster{t: t, site: true}, n, lines)
+	return start(&Cluster{t: t, version: v, site: true}, n, lines)
 }
 
 // dbd is the machine of the accounting's database.
@@ -57,7 +63,7 @@ ConstrainRAMSpace=yes
 // epilog ends and removes what a job has left on a node, and notes what that was: what the last
 // one left of a user's jobs that share the node. Those may be about to start, or to end.
 const epilog = `#!/bin/bash
-PATH=/usr/sbin:/usr/bin:/sbin:/bin
+PATH=DIR/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export SLURM_CONF=DIR/slurm.conf
 found=$(
 	running=$(squeue --noheader --states=running --format=%A --user="$SLURM_JOB_UID" --nodelist="$(hostname)") || { echo "squeue failed"; exit; }
@@ -65,8 +71,9 @@ found=$(
 	ps -eo args= | grep '^slurmstepd: ' | grep -qvF "[$SLURM_JOB_ID." && exit
 	ps -o args= -U "$SLURM_JOB_UID"
 	pkill -KILL -U "$SLURM_JOB_UID"
-	find /tmp /dev/shm -xdev -mindepth 1 -user "$SLURM_JOB_UID" -not -path 'TOP*' -print -delete
+	find /tmp /dev/shm -xdev -mindepth 1 -user "$SLURM_JOB_UID" -not -path 'TOP*' -not -regex '/tmp/scratch/[^/]*' -print -delete
 )
+rm -rf /tmp/scratch/"$SLURM_JOB_ID".*
 echo -n "$found" >>DIR/left.$SLURM_JOB_ID.$(hostname)
 exit 0
 `
@@ -126,11 +133,11 @@ func (c *Cluster) bootAccounting() {
 
 // writeSite writes the files of a site. Slurm requires the file with the database's password to be private to
 // it.
-func (c *Cluster) writeSite() error {
+func (c *Cluster) writeSite(plugins string) error {
 	conf := c.top + "/etc/slurmdbd.conf"
 	return errors.Join(os.WriteFile(c.top+"/etc/cgroup.conf", []byte(siteGroups), 0o644),
 		os.WriteFile(c.top+"/etc/epilog", []byte(c.fill(epilog)), 0o755),
-		os.WriteFile(conf, []byte(c.fill(siteDatabase)), 0o600), os.Chown(conf, c.uid, c.gid))
+		os.WriteFile(conf, []byte(c.fill(siteDatabase)+plugins), 0o600), os.Chown(conf, c.uid, c.gid))
 }
 
 // grouped reports whether a machine has control groups of its own.

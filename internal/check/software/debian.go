@@ -32,14 +32,33 @@ func (r Release) Unpack(t testing.TB, packages ...string) string {
 	})
 }
 
-// UnpackWithDependencies is Unpack with all that the packages depend on, down to the C library.
-func (r Release) UnpackWithDependencies(t testing.TB, packages ...string) string {
+// Programs is Unpack with all that the packages depend on, down to the C library. The programs that
+// match a shell pattern, such as "usr/bin/s*", are changed to use these libraries, so that they run on
+// an older release. They need no variable for it, which their children would inherit.
+func (r Release) Programs(t testing.TB, pattern string, packages ...string) string {
 	t.Helper()
-	fetch := append([]string{"install", "--yes", "--download-only", "--no-install-recommends"}, packages...)
-	return need(t, string(r)+"-"+packages[0], fetch, func(ctx context.Context, dir, scratch string) error {
-		return r.unpack(ctx, dir, scratch, fetch)
+	fetch := append([]string{"install", "--yes", "--download-only", "--no-install-recommends", "patchelf"}, packages...)
+	recipe := append([]string{pattern, relocate}, packages...)
+	return need(t, string(r)+"-"+packages[0], recipe, func(ctx context.Context, dir, scratch string) error {
+		if err := r.unpack(ctx, dir, scratch, fetch); err != nil {
+			return err
+		}
+		_, err := run(ctx, dir, "sh", "-ec", relocate, "sh", pattern)
+		return err
 	})
 }
+
+// relocate sets the loader and DT_RPATH of the programs $1; unlike DT_RUNPATH, that also applies to their
+// plugins. Modules of the name service remain the machine's.
+const relocate = `lib=$PWD/usr/lib/$(uname -m)-linux-gnu
+loader=$(echo "$lib"/ld-linux-*)
+patchelf() { "$loader" --library-path "$lib" usr/bin/patchelf "$@"; }
+rm -f "$lib"/libnss_*
+for program in $1; do
+	[ ! -L "$program" ] && private=$(patchelf --print-rpath "$program") || continue
+	patchelf --set-interpreter "$loader" "$program"
+	patchelf --force-rpath --set-rpath "$lib${private:+:$PWD$private}" "$program"
+done`
 
 // unpack runs apt-get with the arguments fetch, and unpacks what it has downloaded.
 func (r Release) unpack(ctx context.Context, dir, scratch string, fetch []string) error {
