@@ -50,7 +50,7 @@ var ErrSaved = errors.New("the program goes on in the next run of the job")
 func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 	ctx = context.WithoutCancel(ctx) // Carry handles signals itself
 	c := &carrier{Config: cfg}
-	told, err := cfg.interruptible(ctx, c.ready)
+	told, err := c.interruptible(ctx, c.ready)
 	if c.step == nil {
 		return c.unready(ctx, told, err)
 	}
@@ -180,6 +180,8 @@ type carrier struct {
 	refusal  string      // why it did not grant one
 	advice   string      // what the user has to do, where the batch system cannot be asked
 	conflict error       // why the program starts afresh
+
+	unrestored bool // the engine failed to restart it
 }
 
 // tell prints a progress message.
@@ -340,6 +342,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 		if err = c.notRestarted(e, err); errors.Is(err, job.ErrConflict) {
 			return err
 		}
+		c.unrestored = true
 		return c.elsewhere(ctx, err)
 	}
 	c.earlier = mark.Ran

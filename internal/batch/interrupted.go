@@ -2,27 +2,41 @@ package batch
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
+// signalSpread is how much later than its children lam may get a signal that is sent to all processes.
+const signalSpread = 100 * time.Millisecond
+
 // interruptible calls do, which may take long, and cancels it when a signal asks us
-// to end; told is that signal.
-func (cfg *Config) interruptible(ctx context.Context, do func(context.Context) error) (told os.Signal, err error) {
+// to end; told is that signal, unless do has failed for another reason.
+func (c *carrier) interruptible(ctx context.Context, do func(context.Context) error) (told os.Signal, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- do(ctx) }()
+	var late <-chan time.Time
 	for {
 		select {
-		case err := <-done:
-			if err != nil && ctx.Err() == nil {
-				told = nil // there was another reason
+		case err = <-done:
+			if err == nil || ctx.Err() != nil {
+				return told, err
+			}
+			if !c.unrestored || errors.Is(err, ErrSaved) {
+				return nil, err
+			}
+			late = time.After(signalSpread) // a signal may have killed the processes that were being restored
+		case <-late:
+			if told != nil {
+				c.Say(fmt.Sprintf("interrupted by %s: %v", unix.SignalName(number(told)), err))
 			}
 			return told, err
-		case sig := <-cfg.Signals:
+		case sig := <-c.Signals:
 			switch no := number(sig); {
 			case no == unix.SIGINT, no == unix.SIGQUIT:
 				told = sig

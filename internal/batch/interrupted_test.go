@@ -31,10 +31,14 @@ func endless(t *testing.T, s System, dir string) Config {
 type terminated struct {
 	Engine
 	signals chan os.Signal
+	dies    bool // of the same signal
 }
 
 func (e terminated) Restart(ctx context.Context, _ *image.JobDir, _ job.Epoch, _ Around) (Program, []job.Note, error) {
 	e.signals <- unix.SIGTERM
+	if e.dies {
+		return nil, nil, unix.ESRCH
+	}
 	<-ctx.Done()
 	return nil, nil, ctx.Err()
 }
@@ -44,13 +48,13 @@ func TestSIGTERMDuringRestart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			faketime.Test(t, func(t *testing.T) {
-				for _, run := range []string{"first", "interrupted", "resumed"} {
+				for _, run := range []string{"first", "interrupted", "killed", "resumed"} {
 					cfg := endless(t, &described{
 						s:      Settings{TimeLeft: "60", Signals: []unix.Signal{unix.SIGTERM}},
 						getenv: func(key string) string { return env[key] }, session: run, began: time.Now(),
 					}, dir)
-					if signals := make(chan os.Signal); run == "interrupted" {
-						cfg.Engine, cfg.Signals = terminated{cfg.Engine, signals}, signals
+					if signals := make(chan os.Signal); run == "interrupted" || run == "killed" {
+						cfg.Engine, cfg.Signals = terminated{cfg.Engine, signals, run == "killed"}, signals
 					}
 					if status, err := Carry(t.Context(), cfg); !errors.Is(err, ErrSaved) {
 						t.Fatalf("%s run: status %d, %v", run, status, err)

@@ -21,7 +21,7 @@ func ScriptVariables() []string { return append(clientVariables(), jobVariable) 
 
 // control runs scontrol.
 func (s *Slurm) control(ctx context.Context, args ...string) (string, error) {
-	return s.run(ctx, s.clientEnv(), s.locate("scontrol"), args...)
+	return s.run(ctx, s.clientEnv(), Locate("scontrol", s.getenv), args...)
 }
 
 // clientEnv has Slurm's commands act on the job's own cluster, without the user's default options. It asks
@@ -38,9 +38,9 @@ func (s *Slurm) clientEnv() []string {
 	return append(env, "SLURM_TIME_FORMAT=standard", "TZ=UTC")
 }
 
-// locate returns the path of a command in the script's PATH, or else its name.
-func (s *Slurm) locate(name string) string {
-	for _, dir := range filepath.SplitList(s.getenv("PATH")) {
+// Locate returns the path of a command in the PATH of getenv, or else its name.
+func Locate(name string, getenv func(string) string) string {
+	for _, dir := range filepath.SplitList(getenv("PATH")) {
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil && filepath.IsAbs(dir) {
 			return path
 		}

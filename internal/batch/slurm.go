@@ -314,7 +314,7 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 func (s *Slurm) Cancel(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, s.locate("scancel"), s.ID())
+	cmd := exec.CommandContext(ctx, Locate("scancel", s.getenv), s.ID())
 	cmd.Env = s.clientEnv()
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("scancel: %w: %s", err, text)

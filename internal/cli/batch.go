@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"strings"
@@ -80,6 +81,9 @@ func newBatch(a *App) *cobra.Command {
 			a.Env.Get = withSettings(a.Env.Get, settings)
 			if err := a.presets(cmd.Flags()); err != nil {
 				return err
+			}
+			if _, err := exec.LookPath(args[0]); errors.Is(err, exec.ErrNotFound) { // a step may have no PATH
+				args[0] = batch.Locate(args[0], a.Env.Get)
 			}
 			return a.batch(cmd.Context(), &o, args)
 		},
