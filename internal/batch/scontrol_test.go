@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -51,6 +52,30 @@ func TestSuspensionIsNoTimeLeft(t *testing.T) {
 	for end, want := range map[string]time.Duration{"20:03:15": 90 * time.Second, "20:02:00": 15 * time.Second} { // its limit; a grace period
 		if got, err := slurmLeft(fields(resumed + end)); err != nil || got != want {
 			t.Errorf("until %s: %v, %v; want %v", end, got, err, want)
+		}
+	}
+}
+
+func TestEarlyStartSkipsNoProlog(t *testing.T) {
+	for _, c := range []struct {
+		config, nodes string
+		early         bool
+	}{
+		{"Prolog = (null)\nPrologSlurmctld = /etc/p\nPrologFlags = (null)", "2", true},
+		{"Prolog = /etc/p\nPrologFlags = Alloc,Contain", "2", true},
+		{"Prolog = /etc/p\nPrologFlags = (null)", "1-1", true},
+		{"Prolog = /etc/p\nPrologFlags = (null)", "2", false},
+		{"Prolog[0] = /etc/p\nPrologFlags = (null)", "1-4", false},
+	} {
+		early := false
+		s := &Slurm{getenv: func(string) string { return "" }, run: func(_ context.Context, _ []string, _ string, args ...string) (string, error) {
+			if early = early || args[0] == "update"; args[1] == "config" {
+				return c.config, nil
+			}
+			return "JobState=RUNNING EndTime=Unknown NumNodes=" + c.nodes, nil
+		}}
+		if err := s.Requeue(t.Context(), false); err != nil || early != c.early {
+			t.Errorf("%+v: early start: %v, %v", c, early, err)
 		}
 	}
 }

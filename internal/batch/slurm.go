@@ -21,6 +21,8 @@ type Slurm struct {
 	run    asker
 	grace  time.Duration // KillWait, once it is known
 	until  string        // end of the grace period after a preemption, as Slurm has it
+
+	lazyProlog bool // nodes run a prolog, and only at the first step of a job
 }
 
 // NewSlurm returns the job of Slurm that the environment names; ok is false
@@ -145,7 +147,7 @@ func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
 		if err != nil {
 			return Outlook{}, err
 		}
-		s.grace = killWait(text)
+		s.grace, s.lazyProlog = killWait(text), hasProlog.MatchString(text) && !prologAtAlloc.MatchString(text)
 	}
 	r, err := s.record(ctx)
 	if err != nil {
@@ -329,8 +331,10 @@ func (s *Slurm) Cancel(ctx context.Context) error {
 // KillWait away at most.
 func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	const spare = 5 // seconds
-	start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
-	_, _ = s.control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer
+	if !s.wouldSkipProlog(ctx) {
+		start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
+		_, _ = s.control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer
+	}
 	node := s.getenv("SLURMD_NODENAME")
 	if !elsewhere || node == "" {
 		return nil
@@ -344,6 +348,23 @@ func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	}
 	_, err = s.control(ctx, "update", "JobId="+id, "ExcNodeList="+node)
 	return err
+}
+
+// Lines of `scontrol show config`.
+var (
+	hasProlog     = regexp.MustCompile(`(?m)^Prolog(\[\d+\])? *= */`)
+	prologAtAlloc = regexp.MustCompile(`(?m)^PrologFlags *=.*Alloc`)
+)
+
+// wouldSkipProlog reports whether an early start would leave nodes without the site's prolog, which may make
+// $TMPDIR. While a node remembers the credentials of the last run, it takes no step for the job's first,
+// except for the batch script.
+func (s *Slurm) wouldSkipProlog(ctx context.Context) bool {
+	if !s.lazyProlog {
+		return false
+	}
+	r, err := s.record(ctx)
+	return err != nil || r["NumNodes"] != "1" && r["NumNodes"] != "1-1"
 }
 
 // returns reports whether the job is going to be run again: a request that Slurm
