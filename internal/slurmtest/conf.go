@@ -49,6 +49,7 @@ AuthInfo=socket=DIR/munge.sock
 ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
 Prolog=DIR/prolog
+PrologFlags=Alloc
 TaskProlog=DIR/task-prolog
 JobAcctGatherType=jobacct_gather/none
 AccountingStorageType=accounting_storage/none
