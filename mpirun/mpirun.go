@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/config"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 )
 
@@ -160,6 +161,9 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 		client.Notice(fmt.Sprintf("ranks have the limits of the cluster, not those of this shell: %v", err))
 	}
 	if text := avoided(&spec); text != "" {
+		client.Notice(text)
+	}
+	if text := startfiles.GroupWarning(ctx, spec.Dir); text != "" {
 		client.Notice(text)
 	}
 	var id job.ID

@@ -128,12 +128,14 @@ func runScripts(t *testing.T, dir, bin, path, uid string) {
 		},
 		Condition: func(name string) (bool, error) {
 			switch name {
-			case "demo":
+			case "demo", "user":
 				return uid != "" || os.Getuid() != 0, nil
 			case "sampled":
 				return tier.Sampled(), nil
 			case "two-cores":
 				return runtime.GOMAXPROCS(0) >= 2, nil
+			case "psutil":
+				return exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import psutil").Run() == nil, nil
 			case "mpich":
 				_, err := mpich.Compiler(t.Context())
 				return err == nil, nil

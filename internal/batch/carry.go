@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -304,6 +305,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	if c.Cluster {
 		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {
+		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
 		err = c.makeTemp()
 	}
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lampause/lampause/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/solo"
+	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -26,6 +27,9 @@ when signal n ended it.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if text := startfiles.GroupWarning(cmd.Context(), "./"); text != "" {
+				cmd.PrintErrln("lam:", text)
+			}
 			return solo.Run(context.WithoutCancel(cmd.Context()), args, pidFile, scope)
 		},
 	}
