@@ -18,6 +18,7 @@ const (
 	NoteOverwritten NoteKind = "overwritten" // the same, and a journal of its directory would have put it back
 	NoteDoubt       NoteKind = "doubt"       // it is not known whether a file is as it was
 	NoteCallback    NoteKind = "callback"    // a callback of the program failed
+	NoteStartTime   NoteKind = "start-time"  // a program that compares start times may take its restarted children for dead
 	NoteAttribute   NoteKind = "attribute"   // a priority, a binding or a clock is not as it was
 	NoteInfo        NoteKind = "info"        // worth knowing, and the result is that of an undisturbed run
 	NoteMore        NoteKind = "more"        // stands for notes that were dropped
@@ -30,7 +31,7 @@ func (k NoteKind) Severity() int {
 		return 0
 	case NoteAttribute, NoteInfo:
 		return 1
-	case NoteCallback:
+	case NoteCallback, NoteStartTime:
 		return 2
 	case NoteDoubt:
 		return 3
