@@ -113,7 +113,7 @@ func seedWithEnd(t testing.TB, n *nsinit.Namespace) (pid int, end func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := n.Spawn(t.Context(), nsinit.Spec{Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/"}, prog)
+	p, err := n.Spawn(t.Context(), nsinit.Spec{Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Seed: true}, prog)
 	if err = errors.Join(err, prog.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,7 @@
 // be rebuilt under their old ones.
 //
 //	caller (Start) --socketpair--> init (Serve), pid 1 of the namespaces
-//	                                 `-> programs, with CAP_CHECKPOINT_RESTORE there
+//	                                 `-> programs, without capabilities
 //
 // Init starts programs on request, reaps, and reports exits. It ends when the caller ends, and the
 // kernel then kills all that is left. User ids are the same inside and outside. Programs started

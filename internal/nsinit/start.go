@@ -83,6 +83,7 @@ type Spec struct {
 	Env     []string
 	Dir     string
 	Stopped bool // before its first instruction, as by SIGSTOP
+	Seed    bool // as in pid1.Spec
 }
 
 // Program is a process that Spawn started.
@@ -97,7 +98,7 @@ type Program struct {
 //
 // Expected errors: an errno of execve (ENOENT, EACCES, ...), wrapped.
 func (n *Namespace) Spawn(ctx context.Context, s Spec, files ...*os.File) (*Program, error) {
-	p, err := n.client.Start(ctx, pid1.Spec{PID: s.PID, Nearby: true, Path: s.Path, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: -1, Stopped: s.Stopped}, files...)
+	p, err := n.client.Start(ctx, pid1.Spec{PID: s.PID, Nearby: true, Path: s.Path, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: -1, Stopped: s.Stopped, Seed: s.Seed}, files...)
 	if err != nil {
 		return nil, fmt.Errorf("nsinit: spawn %s: %w", s.Path, err)
 	}

@@ -14,8 +14,7 @@ import (
 
 // Spec describes a process to start. Its descriptors are those passed with the Spec, numbered from
 // 0; it inherits no others. It leads a process group of its own, so that kill(0, sig) does not
-// reach init, and has CAP_CHECKPOINT_RESTORE in the user namespace of init as its only ambient
-// capability.
+// reach init, and inherits no capability.
 type Spec struct {
 	PID    int      `json:"pid"`              // wanted, 0 = any
 	Nearby bool     `json:"nearby,omitempty"` // when a thread has that number, the next free one will do
@@ -33,6 +32,9 @@ type Spec struct {
 	// Stopped leaves the program stopped, as by SIGSTOP, before its first
 	// instruction.
 	Stopped bool `json:"stopped,omitempty"`
+	// Seed gives it CAP_CHECKPOINT_RESTORE in the user namespace of init, to rebuild processes with
+	// their pids.
+	Seed bool `json:"seed,omitempty"`
 }
 
 // tries is how many numbers are tried, or how often the same one is.
@@ -52,6 +54,13 @@ func start(fds []int) (pid, pidfd int, err error) {
 		return 0, -1, fmt.Errorf("working directory: %w", err)
 	} else if !st.IsDir() {
 		return 0, -1, fmt.Errorf("working directory %s: %w", s.Dir, unix.ENOTDIR)
+	}
+	if !s.Seed {
+		undo, err := withholdCapabilities()
+		if err != nil {
+			return 0, -1, err
+		}
+		defer undo()
 	}
 	for range tries {
 		pid, pidfd, err = startOnce(s, fds[1:])
@@ -90,8 +99,10 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 	pidfd = -1
 	attr := &syscall.ProcAttr{Dir: s.Dir, Env: s.Env, Files: files, Sys: &syscall.SysProcAttr{
 		Setsid: s.Session, Setpgid: !s.Session, Ptrace: true, PidFD: &pidfd,
-		AmbientCaps: []uintptr{unix.CAP_CHECKPOINT_RESTORE},
 	}}
+	if s.Seed {
+		attr.Sys.AmbientCaps = []uintptr{unix.CAP_CHECKPOINT_RESTORE}
+	}
 	if s.Umask >= 0 {
 		old := unix.Umask(s.Umask)
 		defer unix.Umask(old)

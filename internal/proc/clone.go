@@ -19,7 +19,7 @@ type CloneArgs struct {
 	ChildTID   uint64 // for CLONE_CHILD_SETTID, CLONE_CHILD_CLEARTID
 	ParentTID  uint64 // for CLONE_PARENT_SETTID
 	TLS        uint64 // for CLONE_SETTLS
-	SetTID     []int  // wanted ids, innermost pid namespace first; needs CAP_CHECKPOINT_RESTORE there
+	SetTID     []int  // wanted ids, innermost pid namespace first; several need CAP_CHECKPOINT_RESTORE
 }
 
 // words returns struct clone_args, 88 bytes, with set_tid at address setTID.
@@ -31,6 +31,11 @@ func (a *CloneArgs) words(setTID uint64) []uint64 {
 		w[8], w[9] = setTID, uint64(n)
 	}
 	return w
+}
+
+// idRefused reports whether a clone failed because the process may not choose the id itself.
+func (a *CloneArgs) idRefused(err error) bool {
+	return len(a.SetTID) == 1 && errors.Is(err, unix.EPERM)
 }
 
 // threadFlags are what makes a thread of the same process.
@@ -56,6 +61,9 @@ func (f *Frozen) CloneThread(ctx context.Context, a CloneArgs) (th *Thread, err 
 		}
 		return err
 	})
+	if a.idRefused(err) {
+		return f.threadWithID(ctx, a)
+	}
 	if err != nil {
 		return nil, errorf(f.PID, "clone thread: %w", err)
 	}
@@ -111,6 +119,9 @@ func (f *Frozen) CloneProcess(ctx context.Context, a CloneArgs) (child *Frozen, 
 		}
 		return nil
 	})
+	if a.idRefused(err) {
+		return f.processWithID(ctx, a)
+	}
 	if err != nil {
 		return nil, errorf(f.PID, "clone process: %w", err)
 	}

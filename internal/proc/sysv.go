@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
@@ -147,20 +146,14 @@ func (f *Frozen) peekQueue(ctx context.Context, id, n, size int) ([]image.SysVMe
 }
 
 // numbered makes an object with the number id, which the kernel has to be told
-// first. That needs CAP_CHECKPOINT_RESTORE. Source: proc_sys_kernel(5),
-// shm_next_id.
+// first. Source: proc_sys_kernel(5), shm_next_id.
 func (f *Frozen) numbered(ctx context.Context, file string, id int, get func(b *Batch) *Call, remove func(context.Context, int) error) error {
-	b := f.Batch(f.Leader())
-	open := b.Call(unix.SYS_OPENAT, ^uint64(99), b.String("/proc/sys/kernel/"+file), unix.O_WRONLY|unix.O_CLOEXEC, 0)
-	if err := b.Run(ctx); err != nil {
-		return fmt.Errorf("%s: %w", file, err)
+	if err := f.setNextIPC(ctx, file, id); err != nil {
+		return err
 	}
-	text := strconv.Itoa(id)
-	b.Call(unix.SYS_WRITE, uint64(open.Ret), b.String(text), uint64(len(text)))
+	b := f.Batch(f.Leader())
 	made := get(b)
 	err := b.Run(ctx)
-	b.Call(unix.SYS_CLOSE, uint64(open.Ret))
-	err = errors.Join(err, b.Run(ctx))
 	if err == nil && made.Ret != int64(id) {
 		err = fmt.Errorf("it got the number %d, want %d: %w", made.Ret, id, unix.EEXIST)
 	}
@@ -177,7 +170,7 @@ func (f *Frozen) numbered(ctx context.Context, file string, id int, get func(b *
 
 // MakeSegment makes a segment, empty, with its number and key.
 //
-// Expected errors: EEXIST; EPERM or EACCES without the capability.
+// Expected errors: EEXIST; EPERM or EACCES outside of private namespaces.
 func (f *Frozen) MakeSegment(ctx context.Context, s *image.SysVSegment) error {
 	key := s.Key
 	if s.Removed {

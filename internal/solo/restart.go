@@ -180,7 +180,7 @@ type seeding struct{ *nsinit.Namespace }
 
 // Start implements restart.Init. A program that lam did not start may have pids below FirstPID.
 func (n seeding) Start(ctx context.Context, s pid1.Spec, files ...*os.File) (pid1.Process, error) {
-	p, err := n.Spawn(ctx, nsinit.Spec{PID: max(FirstPID, s.PID), Path: s.Path, Argv: s.Argv, Dir: s.Dir}, files...)
+	p, err := n.Spawn(ctx, nsinit.Spec{PID: max(FirstPID, s.PID), Path: s.Path, Argv: s.Argv, Dir: s.Dir, Seed: s.Seed}, files...)
 	if err != nil {
 		return pid1.Process{}, err
 	}

@@ -14,7 +14,7 @@ import (
 type caps uint64
 
 // inherited returns the capabilities of the programs that this thread starts: an execve gives its
-// bounding set to root. The one capability that every user gets grants no access to files.
+// bounding set to root. The one capability that seeds get grants no access to files.
 func inherited() (caps, error) {
 	out := caps(1 << unix.CAP_CHECKPOINT_RESTORE)
 	for c := range 64 {

@@ -69,6 +69,7 @@ func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migra
 		return err
 	}
 	p.Processes.Notes = append(p.Processes.Notes, job.Notes(job.NoteAttribute, note)...)
+	p.Processes.Notes = append(p.Processes.Notes, startTimeNotes(m.Processes)...)
 	return nil
 }
 
@@ -115,7 +116,7 @@ func startSeed(ctx context.Context, init Init, pid int) (pid1.Process, error) {
 		return pid1.Process{}, err
 	}
 	defer func() { _ = program.Close() }() // the seed has its copy
-	return init.Start(ctx, pid1.Spec{PID: pid, Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Umask: -1}, program)
+	return init.Start(ctx, pid1.Spec{PID: pid, Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Umask: -1, Seed: true}, program)
 }
 
 // endSeeds kills the seeds; the rebuilt processes are children of init.
