@@ -52,7 +52,8 @@ func layers() []struct {
 		{"internal/kernel", nil, "raw calls know nothing of us"},
 		{"internal/pid1", nil, "what the inits share knows nothing of us"},
 		{"internal/paths", []string{"job", "internal/podapi", "internal/control"}, "knows the names of sockets"},
-		{"internal/hostfile", []string{"job"}, "a leaf"},
+		{"internal/usertext", nil, "a leaf"},
+		{"internal/hostfile", []string{"job", "internal/usertext"}, "a leaf"},
 		{"internal/apierror", []string{"job"}, "what errors are called at the wire"},
 		{"internal/podapi", []string{"job", "internal/apierror"}, "types and client of a protocol"},
 		{"internal/control", []string{"job", "internal/apierror", "internal/kernel"}, "types and client of a protocol"},
@@ -81,7 +82,7 @@ func layers() []struct {
 		{"internal/mpilib", nil, "a leaf"},
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
-		{"internal/config", []string{"internal/nearest"}, "a leaf"},
+		{"internal/config", []string{"internal/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
@@ -102,10 +103,10 @@ func layers() []struct {
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
-			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust",
+			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/statefile"}, "a client"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/statefile", "internal/usertext"}, "a client"},
 	}
 }
 
