@@ -3,7 +3,6 @@ package mpirun
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -82,31 +81,6 @@ func preset(flags []option, set *config.Settings) (options, error) {
 	}
 	o.onFailureSet = set.Get("LAM_ON_FAILURE") != ""
 	return o, nil
-}
-
-// readPrograms reads the file of -configfile: a program per line, with its options in
-// front. Quotes mean nothing, as for hydra and Open MPI.
-//
-// Expected errors: *apierror.Error with job.ExitConfig.
-func readPrograms(path string) (args []string, err error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fail(job.ExitConfig, "-configfile: %w", err)
-	}
-	for line := range strings.Lines(string(text)) {
-		words := strings.Fields(line)
-		if len(words) == 0 || words[0][0] == '#' {
-			continue
-		}
-		if len(args) > 0 && args[len(args)-1] != ":" {
-			args = append(args, ":")
-		}
-		args = append(args, words...)
-	}
-	if len(args) > 0 && args[len(args)-1] == ":" {
-		args = args[:len(args)-1]
-	}
-	return args, nil
 }
 
 // cutProgram cuts the words at the ":" that separates programs.

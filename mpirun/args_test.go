@@ -245,7 +245,7 @@ func TestBuildSpec(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, err := buildSpec(o, environ, dir)
+	spec, err := buildSpec(&o, environ, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +262,7 @@ func TestBuildSpec(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if spec, err = buildSpec(o, environ, dir); err != nil {
+	if spec, err = buildSpec(&o, environ, dir); err != nil {
 		t.Fatal(err)
 	}
 	want := []job.Program{{Ranks: 3, Argv: []string{spec.Argv[0], "-c", "true"}, Arg0: "sh", Env: []string{"PATH=/bin:/usr/bin", "A=1", "PWD=/"}, Dir: "/"}}
@@ -274,7 +274,7 @@ func TestBuildSpec(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if spec, err := buildSpec(o, environ, dir); err != nil || getenv(spec.Env, "TMPDIR") != want {
+		if spec, err := buildSpec(&o, environ, dir); err != nil || getenv(spec.Env, "TMPDIR") != want {
 			t.Errorf("%s: %v, environment %q, want TMPDIR %q", args, err, spec.Env, want)
 		}
 	}
@@ -291,7 +291,7 @@ func TestBuildSpec(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := buildSpec(o, environ, dir); apierror.ExitCode(err) != want {
+		if _, err := buildSpec(&o, environ, dir); apierror.ExitCode(err) != want {
 			t.Errorf("%s: exit %d (%v), want %d", args, apierror.ExitCode(err), err, want)
 		}
 	}

@@ -24,7 +24,7 @@ func TestOpenMPIRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = buildSpec(o, []string{"PATH=/bin"}, "/")
+		_, err = buildSpec(&o, []string{"PATH=/bin"}, "/")
 		if apierror.ExitCode(err) != job.ExitUsage {
 			t.Fatalf("%s: exit %d (%v), want %d", args, apierror.ExitCode(err), err, job.ExitUsage)
 		}

@@ -20,6 +20,8 @@ type launched struct {
 	by      launcher
 	args    []string // for the launcher
 	slots   int      // processes that are asked for; 0: one for each slot there is
+
+	fileArgs [2]int // the range of args that names the app file
 }
 
 // parseLaunched sorts the words of a command line.
@@ -62,7 +64,7 @@ func (l *launched) takePrograms(args []string, ours []option, first bool) (err e
 }
 
 // takeFile extracts what the job needs from a file of programs. The launcher reads that
-// file itself.
+// file itself if it can, and otherwise gets the programs on its command line.
 func (l *launched) takeFile(ours []option) error {
 	args, err := readPrograms(l.configFile)
 	if err != nil {
@@ -70,7 +72,11 @@ func (l *launched) takeFile(ours []option) error {
 	}
 	given := l.args
 	err = l.takePrograms(args, ours, false)
-	l.args = given
+	if launcherCanRead(l.configFile) {
+		l.args = given
+	} else {
+		l.args = slices.Delete(l.args, l.fileArgs[0], l.fileArgs[1])
+	}
 	return err
 }
 
@@ -144,7 +150,7 @@ func (l *launched) note(w flagWord) (err error) {
 	case "q", "quiet":
 		l.quiet = true
 	case "configfile", "app":
-		l.configFile = value
+		l.configFile, l.fileArgs = value, [2]int{len(l.args), len(l.args) + len(w.text)}
 	case "wdir", "wd":
 		if l.words == nil {
 			l.dir = value
@@ -171,7 +177,7 @@ func (l *launched) note(w flagWord) (err error) {
 // spec makes the job of the command line.
 //
 // Expected errors: as buildSpec.
-func (l launched) spec(ctx context.Context, environ []string, dir string) (job.Spec, error) {
+func (l *launched) spec(ctx context.Context, environ []string, dir string) (job.Spec, error) {
 	env := setenv(environment(program{}, environ), "PWD", dir)
 	path, err := lookUp(l.words[0], from(dir, l.dir), getenv(env, "PATH"))
 	if err != nil {
@@ -185,7 +191,7 @@ func (l launched) spec(ctx context.Context, environ []string, dir string) (job.S
 	if err != nil {
 		return job.Spec{}, err
 	}
-	hosts, err := readHosts(l.options, environ)
+	hosts, err := l.readHosts(environ)
 	if err != nil {
 		return job.Spec{}, err
 	}

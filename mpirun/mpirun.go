@@ -114,7 +114,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 		return p.print(p.Version + "\n")
 	}
 	o.usualRanks = p.Ranks
-	spec, err := buildSpec(o, p.Environ, p.Dir)
+	spec, err := buildSpec(&o, p.Environ, p.Dir)
 	if err == nil {
 		err = p.toSrun(args, spec)
 	}
@@ -276,7 +276,7 @@ func (p Process) suit(ctx context.Context, client *control.Client, o options, sp
 	if text := promotion(nodes, spec); text != "" {
 		client.Notice(text)
 	}
-	return nil
+	return checkMaxSlots(o.hosts, spec)
 }
 
 // takenBy returns the nodes on which the ranks of a job may start: those that it names,

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/job"
 )
 
@@ -30,6 +31,7 @@ type options struct {
 	timeout      time.Duration
 	hostList     string
 	hostFile     string
+	hosts        []hostfile.Entry // what one of these two names
 	style        style
 	idle         []string // messages about options that have no effect
 	quiet        bool

@@ -55,7 +55,7 @@ func TestPlaces(t *testing.T) {
 			t.Errorf("%s: %v", c.args, err)
 			continue
 		}
-		s, err := buildSpec(o, []string{"PATH=/bin"}, "/")
+		s, err := buildSpec(&o, []string{"PATH=/bin"}, "/")
 		if err != nil {
 			t.Errorf("%s: %v", c.args, err)
 		}
@@ -136,7 +136,7 @@ func TestThreadsWithoutCores(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		spec, err := buildSpec(o, []string{"PATH=/bin", "OMP_NUM_THREADS=4"}, "/")
+		spec, err := buildSpec(&o, []string{"PATH=/bin", "OMP_NUM_THREADS=4"}, "/")
 		if got := crowded(&spec); err != nil || (len(got) > 0) != warns {
 			t.Errorf("%q: %q (%v)", args, got, err)
 		}
@@ -167,7 +167,7 @@ func TestRanksOfHosts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s, err := buildSpec(o, []string{"PATH=/bin"}, "/"); err != nil || s.Ranks != want { // with -ppn, suit counts them
+		if s, err := buildSpec(&o, []string{"PATH=/bin"}, "/"); err != nil || s.Ranks != want { // with -ppn, suit counts them
 			t.Errorf("%s: %d ranks (%v), want %d", args, s.Ranks, err, want)
 		}
 	}

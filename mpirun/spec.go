@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 )
@@ -22,12 +21,12 @@ import (
 // process.
 //
 // Expected errors: *apierror.Error with the exit code for what is wrong.
-func buildSpec(o options, environ []string, dir string) (job.Spec, error) {
+func buildSpec(o *options, environ []string, dir string) (job.Spec, error) {
 	first, err := buildProgram(o.program, environ, dir)
 	if err != nil {
 		return job.Spec{}, err
 	}
-	hosts, err := readHosts(o, environ)
+	hosts, err := o.readHosts(environ)
 	if err != nil {
 		return job.Spec{}, err
 	}
@@ -228,31 +227,4 @@ func executable(file string) error {
 		return fail(job.ExitPermission, "program %s: not executable", file)
 	}
 	return nil
-}
-
-// readHosts reads -host or the host file, which HYDRA_HOST_FILE may name, too.
-func readHosts(o options, environ []string) ([]job.HostSlots, error) {
-	var entries []hostfile.Entry
-	var err error
-	switch {
-	case o.hostList != "":
-		if entries, err = hostfile.ParseList("-host", o.hostList); err != nil {
-			return nil, fail(job.ExitUsage, "%w", err)
-		}
-	case o.hostFile != "":
-		entries, err = hostfile.Read(o.hostFile)
-	case getenv(environ, "HYDRA_HOST_FILE") != "":
-		entries, err = hostfile.Read(getenv(environ, "HYDRA_HOST_FILE"))
-	}
-	if err != nil {
-		return nil, fail(job.ExitConfig, "%w", err)
-	}
-	hosts := make([]job.HostSlots, 0, len(entries))
-	for _, e := range entries {
-		hosts = append(hosts, job.HostSlots{Node: job.NodeID(e.Host), Slots: e.Slots, Spare: e.Spare})
-	}
-	if len(hosts) == 0 {
-		return nil, nil
-	}
-	return hosts, nil
 }

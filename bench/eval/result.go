@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 // Version is the version of Result as a file. It rises when a field changes its meaning.
@@ -82,7 +83,7 @@ func (c *Case) Ratio() bench.Sample {
 //
 // Expected errors: those of the file; it holds no evaluation, or one of a later version.
 func Read(path string) (Result, error) {
-	text, err := os.ReadFile(path)
+	text, err := usertext.ReadResult(path)
 	if err != nil {
 		return Result{}, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 // Story is what happened. Times are in seconds; moments count from the start of a lane.
@@ -125,7 +126,7 @@ func (s Story) Save(path string) error {
 // Expected errors: those of reading the file; it holds no story, or one of a newer release.
 func Load(path string) (Story, error) {
 	var s Story
-	text, err := os.ReadFile(path)
+	text, err := usertext.ReadResult(path)
 	if err != nil {
 		return s, fmt.Errorf("read the story: %w", err)
 	}

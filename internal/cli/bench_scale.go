@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/bench/scale"
 	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -114,7 +115,7 @@ func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 		return scale.Measure(ctx, exe, b.local, b.rounds, func(n int) { b.app.note("measuring %d nodes and a spare on this machine", n) })
 	}
 	var r scaleReport
-	text, err := os.ReadFile(b.from)
+	text, err := usertext.ReadResult(b.from)
 	if err == nil {
 		err = scaleFormat.Check("report", text)
 	}

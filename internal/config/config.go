@@ -13,7 +13,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -26,6 +25,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/lampause/lampause/internal/nearest"
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 // SystemFile is the file of the machine.
@@ -112,7 +112,11 @@ func read(name string) ([]byte, error) {
 	if st.Mode().IsRegular() && st.Mode().Perm()&0o002 != 0 {
 		return nil, fmt.Errorf("%s: every user may write to it; chmod o-w it, or remove it", name)
 	}
-	return io.ReadAll(f)
+	text, err := usertext.Read(f, usertext.MiB)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return []byte(text), nil
 }
 
 // add merges the settings of a file.
