@@ -208,20 +208,20 @@ func (b *boot) refusal(errs []error) error {
 
 // call starts the agent of a host and has it inspect the host.
 func (b *boot) call(ctx context.Context, h *host) error {
-	line := append(slices.Clone(b.o.Launcher), h.entry.Host, b.o.Lamd, "agent")
 	here, err := thisMachine()
 	switch {
 	case err == nil && here.Hostname == h.entry.Host && filepath.Base(b.o.Launcher[0]) == "ssh":
-		line = []string{b.o.Lamd, "agent"} // many sites forbid logins from a host to itself
+		err = h.startAgent(ctx, nil, b.o.Lamd) // many sites forbid logins from a host to itself
 	case b.o.Ship:
-		exe, err := b.ship(ctx, h)
-		if err != nil {
-			return err
+		var exe string
+		if exe, err = b.ship(ctx, h); err == nil {
+			h.shipped = filepath.Dir(exe)
+			err = h.startAgent(ctx, b.launcherTo(h), exe, Shipped)
 		}
-		h.shipped = filepath.Dir(exe)
-		line = append(slices.Clone(b.o.Launcher), h.entry.Host, exe, "agent", Shipped)
+	default:
+		err = h.startAgent(ctx, b.launcherTo(h), b.o.Lamd)
 	}
-	if h.s, err = call(ctx, h.entry.Host, line); err != nil {
+	if err != nil {
 		return err
 	}
 	h.s.told = b.o.Told

@@ -82,7 +82,7 @@ func TestRolls(t *testing.T) {
 func TestFindAmongOldClusters(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("LAM_STATE_DIR", filepath.Join(dir, "state"))
-	o := Options{Hosts: []hostfile.Entry{{Host: "new"}}, Version: "v1", Launcher: []string{filepath.Join(dir, "launcher")}}
+	o := Options{Hosts: []hostfile.Entry{{Host: "new"}}, Version: "v1", Lamd: "lamd", Launcher: []string{filepath.Join(dir, "launcher")}}
 	lives := ""
 	for _, h := range []job.NodeID{"scrapped", "alive"} {
 		authority, err := trust.Found()

@@ -95,6 +95,11 @@ func (s *session) ask(ctx context.Context, do string, in, out any) error {
 	if err != nil {
 		return fmt.Errorf("encode request: %w", err)
 	}
+	return s.exchange(ctx, do, line, out)
+}
+
+// exchange is ask for a line that is encoded already.
+func (s *session) exchange(ctx context.Context, do string, line []byte, out any) error {
 	got := make(chan error, 1)
 	var a answer
 	go func() {

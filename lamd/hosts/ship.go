@@ -34,7 +34,7 @@ func (b *boot) ship(ctx context.Context, h *host) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	args := append(append([]string{}, b.o.Launcher[1:]...), h.entry.Host, fmt.Sprintf(unpack, fi.Size()))
+	args := append(b.launcherTo(h)[1:], fmt.Sprintf(unpack, fi.Size()))
 	cmd := exec.CommandContext(ctx, b.o.Launcher[0], args...)
 	said := &lastWords{}
 	cmd.Stdin, cmd.Stderr = exe, said
