@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 // emit prints a listing: v as JSON, or the rows under the header.
@@ -47,7 +49,7 @@ func line(w io.Writer, cells []string) {
 		if c == "" {
 			c = "-"
 		}
-		shown[i] = c
+		shown[i] = usertext.Printable(c)
 	}
 	_, _ = fmt.Fprintln(w, strings.Join(shown, "\t")) // the writer keeps its error for Flush
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 func newEvents(a *App) *cobra.Command {
@@ -53,7 +54,7 @@ docs/events.md describes them.`,
 
 // showEvent prints one line.
 func (a *App) showEvent(e control.Event) error {
-	text := a.eventText(e)
+	text := usertext.Printable(a.eventText(e))
 	if a.Format == formatJSON {
 		line, err := eventJSON(e)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -61,9 +62,9 @@ Without JOB, list the programs of batch jobs that are stored in --lam-dir (see
 // describeJob prints all that is known of a job, for people.
 func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Job %v: %s\n", d.Job.Job, d.Name)
+	fmt.Fprintf(&b, "Job %v: %s\n", d.Job.Job, usertext.Printable(d.Name))
 	for _, l := range jobFacts(d) {
-		fmt.Fprintf(&b, "  %-10s  %s\n", l[0], l[1])
+		fmt.Fprintf(&b, "  %-10s  %s\n", l[0], usertext.Printable(l[1]))
 	}
 	if _, err := io.WriteString(a.Stdout, b.String()); err != nil {
 		return fmt.Errorf("print: %w", err)

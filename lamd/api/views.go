@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -171,7 +172,7 @@ func summary(j *scheduler.Job) string {
 			nodes = append(nodes, string(n))
 		}
 	}
-	s := fmt.Sprintf("job %d (%s): %d recover", j.ID, j.Spec.Name, j.Recoveries)
+	s := fmt.Sprintf("job %d (%s): %d recover", j.ID, usertext.Printable(j.Spec.Name), j.Recoveries)
 	if j.Recoveries == 1 {
 		s += "y"
 	} else {
