@@ -72,7 +72,7 @@ func NextChange(s *State, voters []Peer, stuck map[job.NodeID]bool) *Change {
 		}
 	}
 	// Drained nodes may be switched off together: the others have to be a majority.
-	if spare >= 0 && len(voters) > 1 && (len(voters) > want || 2*spares >= len(voters)) {
+	if spare >= 0 && len(voters) > 1 && (len(voters) > want || 2*spares >= len(voters)) && Dispensable(s, voters, voters[spare].ID) {
 		return &Change{Remove: voters[spare].ID}
 	}
 	if (len(voters) < want || spare >= 0) && len(candidates) > 0 {
