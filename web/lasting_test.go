@@ -28,7 +28,7 @@ func TestForecastIsAskedForRarely(t *testing.T) {
 	s := serve(t)
 	s.set("/v1/spares", "cut")
 	b := browsertest.Open(t, s.address)
-	b.Await("#answers", "Running", "Not known", "epoch 10")
+	b.Await("#answers", "Running", "Being checked", "epoch 10")
 	// The page waits after a refusal, and after an answer nine times as long as that took. Move its clock past both.
 	browsertest.Eval[bool](b, `!!(performance.now = () => Infinity)`)
 	s.set("/v1/spares", answer(t, "/v1/spares"))

@@ -33,9 +33,9 @@ func (a *App) emitJSON(v any) error {
 // column can be cut out by number.
 func (a *App) emitTable(header []string, rows [][]string) error {
 	w := tabwriter.NewWriter(a.Stdout, 0, 8, 2, ' ', 0)
-	line(w, header)
+	line(w, header, header)
 	for _, r := range rows {
-		line(w, r)
+		line(w, header, r)
 	}
 	if err := w.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
@@ -43,13 +43,16 @@ func (a *App) emitTable(header []string, rows [][]string) error {
 	return nil
 }
 
-func line(w io.Writer, cells []string) {
+func line(w io.Writer, header, cells []string) {
 	shown := make([]string, len(cells))
 	for i, c := range cells {
 		if c == "" {
 			c = "-"
 		}
-		shown[i] = usertext.Printable(c)
+		if coloured := i < len(header) && strings.HasPrefix(header[i], "\x1b["); !coloured { // such a column has our own words
+			c = usertext.Printable(c)
+		}
+		shown[i] = c
 	}
 	_, _ = fmt.Fprintln(w, strings.Join(shown, "\t")) // the writer keeps its error for Flush
 }

@@ -97,7 +97,7 @@ func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
 
 // jobFacts are the lines at the top, name and value.
 func jobFacts(d control.JobDetail) [][2]string {
-	state := string(d.State)
+	state := stateText(d.Job)
 	if d.ExitCode != nil {
 		state += fmt.Sprintf(", exit code %d", *d.ExitCode)
 	}

@@ -37,7 +37,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 	rows := make([][]string, 0, len(jobs))
 	for _, j := range jobs {
 		row := []string{
-			j.Job.String(), j.Name, string(j.State), strconv.Itoa(j.Ranks), strconv.Itoa(len(j.Nodes)),
+			j.Job.String(), j.Name, stateText(j), strconv.Itoa(j.Ranks), strconv.Itoa(len(j.Nodes)),
 			epochText(j.Epoch), j.Protected, strconv.Itoa(j.Recoveries), exitText(j.ExitCode), foldNodes(j.Nodes),
 		}
 		if a.Format == formatWide {
@@ -49,6 +49,14 @@ func (a *App) showJobs(jobs []control.Job) error {
 		rows = append(rows, row)
 	}
 	return a.emit(jobs, header, rows)
+}
+
+// stateText calls a job STOPPED that was ended with a usable checkpoint. For programs it is FAILED.
+func stateText(j control.Job) string {
+	if j.ExitCode != nil && *j.ExitCode == job.ExitCheckpoint && j.Epoch > 0 {
+		return "STOPPED"
+	}
+	return string(j.State)
 }
 
 // placementText says which ranks are where: n1:0-1;n5:2-3.

@@ -54,6 +54,7 @@ function endOf(job, begun, ended, now) {
   const took = `ran ${long(ended - begun)}, ended ${long(now - ended)} ago`;
   if (job.state === 'DONE') return { value: 'Done', detail: took, level: '' };
   const why = job.reason || failedRanks(job.exits ?? []);
+  if (job.exit_code === 75 && job.epoch) return { value: 'Stopped', detail: [why, took].filter(Boolean).join('; '), level: 'care' };
   return { value: `Failed, exit code ${job.exit_code}`, detail: [why, took].filter(Boolean).join('; '), level: 'bad' };
 }
 
@@ -83,7 +84,7 @@ function safetyOf(job, protection, losses) {
   if (protection.exposed) return { name, value: job.epoch ? 'Checkpoints fail' : 'Not protected', detail: protection.exposed, level: 'bad' };
   if (!job.spec.ckpt_interval_ns) return { name, value: 'Not protected', detail: 'the job was started without checkpoints', level: 'bad' };
   if (!job.epoch) return { name, value: 'No checkpoint yet', detail: `the first checkpoint comes ${span(every(job))} after the start`, level: 'care' };
-  if (!losses) return { name, value: unknown, detail: 'what it would mean is being found out', level: '' };
+  if (!losses) return { name, value: 'Being checked', detail: 'what it would mean is being found out', level: '' };
   const worst = ['ends', 'stands-still', 'waits', 'yields', 'shares'].map((fate) => losses.filter((l) => l.fate === fate)).find((l) => l.length);
   if (worst) return { name, ...worstOf(worst, worst.length === losses.length ? 'any node' : list(worst.map((l) => l.node))) };
   if (job.protected === 'AT_RISK') return { name, value: 'Few copies', detail: 'the newest checkpoint has fewer copies than the job asks for: nodes that are lost together may end it', level: 'care' };
@@ -95,7 +96,7 @@ function safetyOf(job, protection, losses) {
 function worstOf(losses, nodes) {
   const why = losses[0].why ? `: ${losses[0].why}` : '';
   switch (losses[0].fate) {
-    case 'ends': return { value: 'Not protected', detail: `the loss of ${nodes} ends the job${why}`, level: 'bad' };
+    case 'ends': return { value: 'Not protected', detail: `the loss of ${nodes} ends the job${why && `, which would report${why}`}`, level: 'bad' };
     case 'stands-still': return { value: 'Protected in part', detail: `after the loss of ${nodes} nobody would lead the cluster, and the job waits until it is back`, level: 'care' };
     case 'waits': return { value: 'Protected, no spare', detail: `after the loss of ${nodes} the job waits${why || ' for a spare'}`, level: 'care' };
     case 'yields': return { value: 'Protected, may wait', detail: `after the loss of ${nodes} it stands still for an urgent job`, level: 'care' };
