@@ -205,7 +205,7 @@ func unknown(written, name string, flags []option) error {
 // Usage returns the help text of a command called name.
 func Usage(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Usage: %s [OPTIONS] PROGRAM [ARGUMENTS] [: [OPTIONS] PROGRAM [ARGUMENTS]]...\n\nRuns an MPI program, or several as one job, on the nodes of the cluster.\n", name)
+	fmt.Fprintf(&b, "Usage: %s [OPTIONS] PROGRAM [ARGUMENTS] [: [OPTIONS] PROGRAM [ARGUMENTS]]...\n\nRuns an MPI program, or several as one job, on the nodes of the cluster.\nIf none is booted, the job gets a private one: on the hosts of -H or --hostfile,\nor on this machine.\n", name)
 	section := func(title string, flags []option) {
 		fmt.Fprintf(&b, "\n%s\n", title)
 		for _, f := range flags {
@@ -240,7 +240,8 @@ first program.
 Signals: Ctrl-C asks the ranks to end and kills them 5 s later; twice, at once.
 Ctrl-Z suspends the job, fg resumes it. USR1 and USR2 are passed on. The one that
 --ckpt-signal names takes a checkpoint instead. When mpirun itself dies or hangs
-up, the job goes on: lam attach JOB.
+up, the job goes on: lam attach JOB. On a private cluster it is checkpointed and
+stopped.
 
 Exit code: that of the first rank that failed (128+n for signal n), else 0;
 64 usage or unknown program, 69 no nodes or slots, or a node was lost and not

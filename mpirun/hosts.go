@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/private"
 	"github.com/lampause/lampause/job"
 )
 
@@ -21,6 +22,9 @@ func (o *options) readHosts(environ []string) (hosts []job.HostSlots, err error)
 		if o.hosts, err = hostfile.Read(file); err != nil {
 			return nil, fail(job.ExitConfig, "%w", err)
 		}
+	}
+	if o.private {
+		private.SetSparesAside(o.hosts, o.spares)
 	}
 	for _, e := range o.hosts {
 		if !e.Unscheduled {

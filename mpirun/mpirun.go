@@ -44,6 +44,9 @@ type Process struct {
 	FilesKey string         // of the job's files, "": a new one
 
 	Submitting func(*job.Spec) error // called before a job is submitted, when its directories are known; may be nil
+
+	lam   string // the program that boots a private cluster, "": none
+	nohup bool   // the process was started with SIGHUP ignored
 }
 
 // OSProcess returns this process as seen by a command called name. Signals are
@@ -65,11 +68,13 @@ func OSProcess(name string) (p Process, release func(), err error) {
 	if err != nil {
 		return Process{}, nil, fail(job.ExitUsage, "working directory: %w", err)
 	}
+	nohup := signal.Ignored(syscall.SIGHUP)
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, forwarded()...)
 	return Process{
 		Name: name, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Environ: os.Environ(), Dir: dir, Dirs: dirs, Presets: presets, Signals: signals, Stop: stopSelf, Become: becomeLam,
+		lam: lamBeside(), nohup: nohup,
 	}, func() { signal.Stop(signals) }, nil
 }
 
@@ -95,6 +100,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 		if err != nil {
 			return p.complain(err)
 		}
+		l.private = p.needsPrivate()
 		spec, err := l.spec(ctx, p.Environ, p.Dir)
 		if err == nil {
 			err = p.toSrun(args, spec)
@@ -102,7 +108,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 		if err != nil {
 			return p.complain(err)
 		}
-		return p.submit(ctx, l.options, spec)
+		return p.run(ctx, l.options, spec)
 	}
 	o, err := parse(args, p.Presets)
 	switch {
@@ -113,7 +119,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 	case o.version:
 		return p.print(p.Version + "\n")
 	}
-	o.usualRanks = p.Ranks
+	o.usualRanks, o.private = p.Ranks, p.needsPrivate()
 	spec, err := buildSpec(&o, p.Environ, p.Dir)
 	if err == nil {
 		err = p.toSrun(args, spec)
@@ -132,7 +138,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 	for _, text := range append(o.idle, crowded(&spec)...) {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.Name, text) // nowhere to report it
 	}
-	return p.submit(ctx, o, spec)
+	return p.run(ctx, o, spec)
 }
 
 // submit runs a job to its end.
@@ -171,6 +177,9 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 		if err = p.suit(ctx, client, o, &spec); err != nil {
 			return err
 		}
+		if o.private && !o.quiet {
+			client.Notice(privateNotice(&spec, p.Dirs.Runtime))
+		}
 		if spec.CkptInterval > 0 && spec.OnFailure != job.OnFailureAbort {
 			for _, text := range stay {
 				client.Notice(text)
@@ -183,7 +192,7 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 		return p.complain(err)
 	}
 	s := &session{p: p, client: client, id: id, early: early, style: o.style, quiet: o.quiet, limit: o.timeout, noQuorum: spec.NoQuorum, ckpt: ckptSignal(spec.CkptSignal)}
-	s.stdin, s.merged = p.Stdin, spec.Launcher != ""
+	s.stdin, s.merged, s.private = p.Stdin, spec.Launcher != "", o.private
 	if o.noStdin {
 		s.stdin = strings.NewReader("") // ends at once; otherwise ranks that read would wait
 	}
@@ -195,7 +204,7 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 			s.note(fmt.Sprintf("--display-map: %v", err))
 		}
 	}
-	if spec.OnFailure == job.OnFailureAbort && !o.onFailureSet && !o.ckptSet { // with --ckpt-interval, suit has said so
+	if spec.OnFailure == job.OnFailureAbort && !o.onFailureSet && !o.ckptSet && !o.private { // otherwise it was said at the start
 		s.small = spec.CkptInterval
 	}
 	return s.run(ctx)

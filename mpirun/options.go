@@ -32,6 +32,7 @@ type options struct {
 	hostList     string
 	hostFile     string
 	hosts        []hostfile.Entry // what one of these two names
+	private      bool             // no cluster is booted, so the job gets its own
 	style        style
 	idle         []string // messages about options that have no effect
 	quiet        bool

@@ -57,6 +57,7 @@ type session struct {
 	epoch    atomic.Uint64 // newest committed one, as far as keepContact knows
 	left     bool          // the job does not need contact any more
 	small    time.Duration // when to say that the cluster is too small to survive a loss; 0: never
+	private  bool          // the cluster is halted when this client ends
 
 	noteMu   sync.Mutex
 	muxes    []*mux
@@ -354,6 +355,8 @@ func (f *flow) watch(ctx context.Context, jobEnded <-chan struct{}, cancel conte
 // result returns the exit code, and the final messages.
 func (s *session) result(waitErr, readErr error, ended control.Ended) (code int, lines []string) {
 	switch {
+	case errors.Is(waitErr, errDetached) && s.private:
+		return 129, []string{fmt.Sprintf("hung up; job %v is checkpointed and stopped", s.id)}
 	case errors.Is(waitErr, errDetached):
 		if s.noQuorum > 0 && !s.left {
 			return 129, []string{fmt.Sprintf("hung up; no daemon answered, so job %v ends in %v (--no-quorum abort)", s.id, s.noQuorum)}

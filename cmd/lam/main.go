@@ -8,14 +8,14 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/internal/cli"
-	"github.com/lampause/lampause/lamd/leftover"
+	"github.com/lampause/lampause/internal/lamdmain"
 )
 
 func main() { os.Exit(run()) }
 
 func run() int {
-	if len(os.Args) == 2 && os.Args[1] == leftover.Command { // halt starts it
-		return leftover.Main(os.Stdin, os.Stderr)
+	if lamdmain.Handles(os.Args) {
+		return lamdmain.Main(context.Background(), os.Args)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()

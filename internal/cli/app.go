@@ -101,7 +101,7 @@ func (a *App) Client() (*control.Client, error) {
 }
 
 // lamd returns the path of the daemon's program: $LAM_LAMD, else next to this
-// one, as both are installed together.
+// one, else this one itself.
 func (a *App) lamd() (string, error) {
 	if a.Config != nil {
 		return "", a.Config
@@ -121,7 +121,7 @@ func (a *App) lamd() (string, error) {
 	}
 	p := filepath.Join(filepath.Dir(exe), "lamd")
 	if _, err := os.Stat(p); err != nil {
-		return "", WithExit(job.ExitConfig, fmt.Errorf("no lamd at %s; install it next to lam, or set LAM_LAMD", p))
+		p = exe
 	}
 	return p, nil
 }

@@ -50,12 +50,19 @@ func newRoot(a *App) *cobra.Command {
 	root.SuggestionsMinimumDistance = 2
 	root.PersistentFlags().VarP((*formatFlag)(&a.Format), "output", "o", "how to print: table, wide (nothing shortened) or json")
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(
-		newBoot(a), newHalt(a), newFail(a), newRevive(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a),
-		newWeb(a), newBench(a), newDoctor(a), newVersion(a), newCompletion(a),
-	)
-	root.AddCommand(jobCommands(a)...)
-	root.AddCommand(proctool.Command())
+	group := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: "Commands " + title + ":"})
+		for _, c := range commands {
+			c.GroupID = title
+			root.AddCommand(c)
+		}
+	}
+	group("that run a program", newRun(a), newSrun(a), newBatch(a), proctool.Command())
+	group("that show jobs", newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
+	group("that control a job", newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a))
+	group("for a cluster", newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
+	group("that try lampause", newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
+	root.AddCommand(newVersion(a), newCompletion(a), newHeir(a), newPrivate(a))
 	return root
 }
 

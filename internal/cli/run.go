@@ -11,14 +11,6 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// jobCommands are the commands about jobs.
-func jobCommands(a *App) []*cobra.Command {
-	return []*cobra.Command{
-		newRun(a), newAttach(a), newJobs(a), newJob(a), newEvents(a), newCheckpoint(a), newRestart(a),
-		newSuspend(a), newResume(a), newVacate(a), newKill(a), newDemo(a), newBatch(a), newSrun(a), newHeir(a), newAside(a),
-	}
-}
-
 // process is this process as mpirun sees it. Signals go to the job from now
 // on; release ends that.
 func (a *App) process(name string) (p mpirun.Process, release func(), err error) {

@@ -40,7 +40,7 @@ func newSrun(a *App) *cobra.Command {
 	own := pflag.NewFlagSet("lam srun", pflag.ContinueOnError)
 	o.common(own)
 	own.IntVar(&o.spares, "lam-spares", 0, "in a job with several nodes, how many of them to keep free for the ranks of lost ones")
-	own.StringVar(&o.ports, "lam-ports", "7950-8077", "in a job with several nodes, the `FIRST-LAST` of the TCP and UDP ports from which each program takes four that are free")
+	own.StringVar(&o.ports, "lam-ports", sharedPorts, "in a job with several nodes, the `FIRST-LAST` of the TCP and UDP ports from which each program takes four that are free")
 	return &cobra.Command{
 		Use:                "srun [OPTIONS] PROGRAM [ARG]...",
 		Short:              "Run a program that outlives the time limit of its Slurm job",

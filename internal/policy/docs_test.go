@@ -60,18 +60,12 @@ func TestEveryCommandHasItsPage(t *testing.T) {
 
 // subcommands reads the list of commands of a help text.
 func subcommands(help string) []string {
-	_, list, ok := strings.Cut(help, "Available Commands:\n")
-	if !ok {
-		return nil
-	}
 	var out []string
-	for line := range strings.Lines(list) {
-		f := strings.Fields(line)
-		if len(f) == 0 {
-			break
-		}
-		if f[0] != "help" {
-			out = append(out, f[0])
+	for _, list := range regexp.MustCompile(`(?m)^.*Commands.*:\n((?:  .*\n)+)`).FindAllStringSubmatch(help, -1) {
+		for line := range strings.Lines(list[1]) {
+			if name := strings.Fields(line)[0]; name != "help" {
+				out = append(out, name)
+			}
 		}
 	}
 	return out

@@ -32,7 +32,7 @@ func partOf(pkg string) string {
 
 // tops are the directories at the top of the drawing: they may import what they like.
 func tops() []string {
-	return []string{"cmd", "internal/cli", "bench", "internal/e2e", "internal/policy", "internal/check"}
+	return []string{"cmd", "internal/cli", "internal/lamdmain", "bench", "internal/e2e", "internal/policy", "internal/check"}
 }
 
 // layers lists what the packages at and below a directory may import of our own
@@ -52,6 +52,7 @@ func layers() []struct {
 		{"internal/kernel", nil, "raw calls know nothing of us"},
 		{"internal/pid1", nil, "what the inits share knows nothing of us"},
 		{"internal/paths", []string{"job", "internal/podapi", "internal/control"}, "knows the names of sockets"},
+		{"internal/private", []string{"job", "internal/apierror", "internal/hostfile", "internal/paths"}, "what mpirun asks of lam"},
 		{"internal/usertext", nil, "a leaf"},
 		{"internal/hostfile", []string{"job", "internal/usertext"}, "a leaf"},
 		{"internal/apierror", []string{"job"}, "what errors are called at the wire"},
@@ -106,7 +107,7 @@ func layers() []struct {
 			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/statefile", "internal/usertext"}, "a client"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/limits", "internal/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/statefile", "internal/usertext", "internal/private"}, "a client"},
 	}
 }
 
@@ -155,7 +156,7 @@ func forbidden(from, to string) string {
 	if from != "lamd" && under(from, "lamd") && to == "lamd" {
 		return "a part of the daemon never sees its owner"
 	}
-	if part := partOf(to); part != "" && from != "lamd" && from != "cmd/lamd" && partOf(from) != part {
+	if part := partOf(to); part != "" && from != "lamd" && from != "internal/lamdmain" && partOf(from) != part {
 		return "a part of the daemon is imported by lamd and its main alone"
 	}
 	if under(to, "internal/stream") && underAny(from, []string{"lamd/lead", "lamd/relay", "lamd/nodeapi", "lamd/api"}) {

@@ -171,6 +171,8 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 		})
 	case doNodes:
 		return a.nodes(ctx)
+	case doDrain:
+		return with(r, func(o drainOrder) ([]control.Node, error) { return o.run(ctx) })
 	case doHalt:
 		return with(r, func(o haltOrder) (*local.Halted, error) { return local.Halt(ctx, o.Dirs, o.Purge) })
 	case doHeir:

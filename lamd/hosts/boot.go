@@ -133,7 +133,11 @@ func (b *boot) bringUp(ctx context.Context) ([]control.Node, error) {
 	if err := b.start(ctx); err != nil {
 		return nil, err
 	}
-	return b.await(ctx)
+	nodes, err := b.await(ctx)
+	if err == nil {
+		err = b.drainUnscheduled(ctx, &nodes)
+	}
+	return nodes, err
 }
 
 // keep lets the nodes that were started live on.

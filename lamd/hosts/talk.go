@@ -24,6 +24,7 @@ const (
 	doMeasure = "measure" // netip.AddrPort, where another agent listens -> job.Speed
 	doStart   = "start"   // local.HostConfig -> job.Boot
 	doNodes   = "nodes"   // nothing -> []control.Node
+	doDrain   = "drain"   // drainOrder -> []control.Node
 	doHalt    = "halt"    // haltOrder -> local.Halted, of a node that an earlier agent left
 	doKeep    = "keep"    // nothing -> nothing; the agent ends
 	doHeir    = "heir"    // Heir -> nothing

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -212,6 +213,7 @@ func startHolder(ctx context.Context, l locks, o holderStart) (*holderProcess, e
 	// Descriptors that our caller left open must not live on in the cluster.
 	_ = unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC)
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), o.lamd, o.command)
+	cmd.Args[0] = filepath.Join(filepath.Dir(o.lamd), "lamd") // the program may be lam
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{cfgR, repW, l.runtime, l.state}
