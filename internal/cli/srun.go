@@ -88,6 +88,9 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error 
 	if err != nil {
 		return err
 	}
+	if node := a.Env.Get("SLURMD_NODENAME"); node != "" && c.Nodes == "1" { // the script's streams are only here
+		c.Options = append(c.Options, "--nodelist="+node)
+	}
 	return a.throughStep(ctx, o, func(offer string) []string {
 		line := append([]string{"srun"}, c.Options...)
 		if isLauncher(c.Program[0]) {
