@@ -52,7 +52,7 @@ func acrossLimit(t *testing.T, c *slurmtest.Cluster, variables, command string) 
 	if out, err := exec.CommandContext(t.Context(), "gcc", "-shared", "-fPIC", "-o", brake, "testdata/brake.c").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	resumed(t, c, c.Submit(shortRuns+variables+" LD_PRELOAD="+brake+" lam srun "+command+"\n",
+	resumed(t, c, c.Submit(shortRuns+variables+" LD_PRELOAD="+brake+" lam srun "+command+" >../stdout\n",
 		slurmtest.On(c.Nodes), fmt.Sprint("--nodes=", len(c.Nodes)), "--ntasks-per-node=2", "--cpus-per-task=1", "--output=out"))
 }
 
@@ -61,7 +61,7 @@ func mpich5CrossesLimit(t *testing.T, c *slurmtest.Cluster) {
 	mpi.Build(t, filepath.Join(c.Dir, "turn5"), "testdata/turn.c")
 	const command = "../turn5 60 0 sums"
 	acrossLimit(t, c, "BRAKE_AT=20 PATH=$HOME:"+mpi.Bin+":$PATH", command)
-	wantOutput(t, filepath.Join(c.Dir, "out"), onLogin(t, c, fmt.Sprintf("mkdir plain; cd plain; %s -n %d %s", mpi.Launcher(), 2*len(c.Nodes), command)))
+	wantOutput(t, filepath.Join(c.Dir, "stdout"), onLogin(t, c, fmt.Sprintf("mkdir plain; cd plain; %s -n %d %s", mpi.Launcher(), 2*len(c.Nodes), command)))
 	if want, got := progtest.Tree(t, c.Dir+"/plain"), progtest.Tree(t, c.Dir+"/work"); want != got {
 		t.Errorf("files differ: %s", progtest.Difference(want, got))
 	}

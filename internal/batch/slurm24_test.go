@@ -25,10 +25,10 @@ func TestSlurm24(t *testing.T) {
 		{Name: "free-text", Nodes: 1, Tell: hasFreeText},
 		{Name: "surroundings", Nodes: 1, Tell: changesSurroundings},
 	}
-	if !tier.Sampled() {
+	if !tier.Sampled() { // on one node, an MPI that the last checkpoint ends cannot remove its files
 		stories = append(stories,
-			slurmtest.Story{Name: "gromacs-one-node", Nodes: 1, Tell: gromacsCrossesLimit},
-			slurmtest.Story{Name: "mpich5-one-node", Nodes: 1, Tell: mpich5CrossesLimit})
+			slurmtest.Story{Name: "gromacs-one-node", Nodes: 1, Tell: gromacsCrossesLimit, Leaves: `/dev/shm/vader_segment.*`},
+			slurmtest.Story{Name: "mpich5-one-node", Nodes: 1, Tell: mpich5CrossesLimit, Leaves: `/dev/shm/mpich_shm_.*|/tmp/hydra_hwloc_.*`})
 	}
 	c.Beside(t, stories...)
 }

@@ -33,17 +33,16 @@ hostname "$1"
 link=` + sitetest.Link + `
 if [ "$ADDR" ]; then
 	ip link set lo up
-	if [ -e /proc/self/fd/3 ]; then
-		ip link add $link type veth peer name "$1" netns /proc/self/fd/3
-		nsenter --net=/proc/self/fd/3 ip link set "$1" master $link up
-		ip address add "$ADDR/24" dev $link
-		ip link set $link up
-		exec 3<&-
-	else
-		ip link add $link type bridge
-		ip address add "$ADDR/24" dev $link
-		ip link set $link up
+	if [ ! -e /proc/self/fd/3 ]; then
+		ip link add lan type bridge
+		ip link set lan up
+		exec 3</proc/self/ns/net
 	fi
+	ip link add $link type veth peer name "$1" netns /proc/self/fd/3
+	nsenter --net=/proc/self/fd/3 ip link set "$1" master lan up
+	ip address add "$ADDR/24" dev $link
+	ip link set $link up
+	exec 3<&-
 	mknod -m 666 "$2/etc/tun" c 10 200 2>/dev/null || true
 	mount --bind "$2/etc/tun" /dev/net/tun
 	unset ADDR

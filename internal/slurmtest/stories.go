@@ -3,6 +3,7 @@ package slurmtest
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -13,6 +14,8 @@ type Story struct {
 	Name  string
 	Nodes int // reserved for this story
 	Tell  func(*testing.T, *Cluster)
+	// Leaves is a regular expression for the files that its jobs are known to leave to the epilog.
+	Leaves string
 }
 
 // Beside runs stories in parallel, as they mostly wait for Slurm; those for which no nodes
@@ -42,7 +45,7 @@ func (c *Cluster) Beside(t *testing.T, stories ...Story) {
 		all.Go(func() { // not t.Parallel, which runs only as many at once as there are processors
 			t.Run(s.Name, func(t *testing.T) {
 				part.t = t
-				defer part.tidy()
+				defer part.tidy(regexp.MustCompile(`(?m)^(` + s.Leaves + `)$\n?`))
 				s.Tell(t, &part)
 			})
 			for _, n := range part.Nodes {
@@ -53,8 +56,8 @@ func (c *Cluster) Beside(t *testing.T, stories ...Story) {
 }
 
 // tidy leaves the nodes as they were. Its jobs have to end in order: what they leave to the epilog
-// is an error.
-func (c *Cluster) tidy() {
+// is an error, unless it is known.
+func (c *Cluster) tidy(known *regexp.Regexp) {
 	c.t.Helper()
 	if len(c.jobs) > 0 {
 		c.output(c.Command("scancel", append([]string{"--quiet"}, c.jobs...)...))
@@ -67,7 +70,7 @@ func (c *Cluster) tidy() {
 		}
 		notes, _ := filepath.Glob(c.top + "/etc/left.*." + n) // the pattern is good
 		for _, name := range notes {
-			if text, err := os.ReadFile(name); err != nil || len(text) > 0 {
+			if text, err := os.ReadFile(name); err != nil || len(known.ReplaceAll(text, nil)) > 0 {
 				c.t.Errorf("%s: %v\n%s", filepath.Base(name), err, text)
 			}
 			if err := os.Remove(name); err != nil {
