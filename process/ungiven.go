@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -15,7 +16,8 @@ import (
 type ungiven struct {
 	landlock []*proc.LandlockAsk
 	keyrings []keyring
-	segments *proc.Call // of the whole process
+	rseq     []*proc.Call // only where ptrace does not show registrations
+	segments *proc.Call   // of the whole process
 }
 
 // keyring is the query for a keyring, which the kernel creates on first use.
@@ -32,6 +34,10 @@ func (u *ungiven) ask(b *proc.Batch, st *proc.Status, leader bool) {
 	const getKeyringID, ofThread, ofProcess = 0, ^uint64(0), ^uint64(1) // KEY_SPEC_*_KEYRING: -1, -2
 	u.landlock = append(u.landlock, proc.AskLandlock(b, st))
 	u.keyrings = append(u.keyrings, keyring{"a thread", b.Call(unix.SYS_KEYCTL, getKeyringID, ofThread, 0)})
+	if !kernel.PtraceRseq.Available() {
+		const inKernel, size = 0xffff << 48, 32 // EINVAL if another area is registered, else EFAULT
+		u.rseq = append(u.rseq, b.Call(unix.SYS_RSEQ, inKernel, size, 0, 0))
+	}
 	if leader {
 		u.keyrings = append(u.keyrings, keyring{"a process", b.Call(unix.SYS_KEYCTL, getKeyringID, ofProcess, 0)})
 		const read = 0
@@ -56,6 +62,11 @@ func (u *ungiven) check(ctx context.Context, f *proc.Frozen, owners []image.File
 	}
 	if u.segments != nil && u.segments.Ret != 0 && proc.Errno(u.segments.Ret) != unix.ENOSYS {
 		return fmt.Errorf("segments of its own (modify_ldt) are not supported: %w", proc.ErrUnsupported)
+	}
+	for _, c := range u.rseq {
+		if proc.Errno(c.Ret) == unix.EINVAL {
+			return fmt.Errorf("its restartable sequences cannot be read before Linux 5.13; start it with lam proc run: %w", proc.ErrUnsupported)
+		}
 	}
 	for _, q := range u.landlock {
 		confined, err := q.Confined(ctx, f)

@@ -29,10 +29,10 @@ type Announcer struct{ fd int }
 // cannot be removed, and no other Announcer can be installed under it: a program that tries gets
 // EBUSY.
 //
-// Precondition: as for WithoutIoUring; the caller is locked to its thread, and another thread
+// Precondition: as for HideUnsavable; the caller is locked to its thread, and another thread
 // receives: this thread's own calls are announced, too.
 //
-// Expected errors: as WithoutIoUring; ErrNotSupported before Linux 5.19.
+// Expected errors: as HideUnsavable; ErrNotSupported before Linux 5.19.
 //
 // Source: seccomp_unotify(2).
 func Announce(filter []unix.SockFilter) (*Announcer, error) {

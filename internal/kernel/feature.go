@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // WithoutEnv names the environment variable by which tests switch features off. Its value is a
@@ -131,4 +133,11 @@ func older(a, b string) bool {
 		return n
 	}
 	return slices.Compare(numbers(a), numbers(b)) < 0
+}
+
+// Release returns the version of the running kernel, as uname -r prints it.
+func Release() string {
+	var u unix.Utsname
+	_ = unix.Uname(&u) // fails only for a bad address
+	return unix.ByteSliceToString(u.Release[:])
 }

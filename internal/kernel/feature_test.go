@@ -4,21 +4,15 @@ import (
 	"errors"
 	"slices"
 	"testing"
-
-	"golang.org/x/sys/unix"
 )
 
 // A probe that is wrong would put every machine on the fallback, unnoticed.
 func TestProbesFindWhatTheVersionHas(t *testing.T) {
 	t.Setenv(WithoutEnv, "")
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		t.Fatal(err)
-	}
 	for _, row := range Features() {
 		err := row.Name.Check()
 		configurable := slices.Contains([]Feature{SoftDirty, QuotactlFD}, row.Name)
-		if err != nil && !configurable && !older(unix.ByteSliceToString(u.Release[:]), row.Since) {
+		if err != nil && !configurable && !older(Release(), row.Since) {
 			t.Errorf("%s: %v", row.Name, err)
 		}
 		t.Log(row.Name, err)

@@ -265,19 +265,17 @@ type Rseq struct {
 	_     uint32
 }
 
-// GetRseq returns the restartable-sequences registration of a stopped thread.
+// GetRseq returns the restartable-sequences registration of a stopped thread. Without the feature
+// PtraceRseq it reports none: see HideUnsavable.
 //
 // Source: PTRACE_GET_RSEQ_CONFIGURATION, Linux 5.13.
 func (s *Sys) GetRseq(tid int) (Rseq, error) {
 	var r Rseq
-	err := s.do("ptrace rseq configuration", tid, func() (err error) {
-		r, err = rseqOf(tid)
-		return err
+	if !PtraceRseq.Available() {
+		return r, nil
+	}
+	err := s.do("ptrace rseq configuration", tid, func() error {
+		return ptracePtr(unix.PTRACE_GET_RSEQ_CONFIGURATION, tid, unsafe.Sizeof(r), unsafe.Pointer(&r))
 	})
-	return r, err
-}
-
-func rseqOf(tid int) (r Rseq, err error) {
-	err = ptracePtr(unix.PTRACE_GET_RSEQ_CONFIGURATION, tid, unsafe.Sizeof(r), unsafe.Pointer(&r))
 	return r, err
 }

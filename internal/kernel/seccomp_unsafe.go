@@ -7,24 +7,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WithoutIoUring makes io_uring_setup fail with ENOSYS in all threads of this program and in
-// whatever it starts from now on, as if the kernel had no io_uring; all other calls are allowed.
-// The state of a ring is inside the kernel, where it can be neither read nor restored. Programs
-// that would like a ring cope without one: the usual container engines offer none either. The
-// filter cannot be removed.
+// HideUnsavable makes the calls fail with ENOSYS that create state which a checkpoint cannot read,
+// in all threads of this program and in whatever it starts from now on: io_uring_setup, and
+// without the feature PtraceRseq also rseq. Programs cope, as they do on older kernels and in the
+// usual containers. The filter cannot be removed.
 //
 // Precondition: CAP_SYS_ADMIN in the caller's user namespace, or no_new_privs.
 //
 // Expected errors: EACCES if that does not hold; ENOSYS and EINVAL from a kernel without filters.
 //
 // Source: seccomp(2).
-func WithoutIoUring() error {
-	filter := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the call comes first
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_IO_URING_SETUP, Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)},
-		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
+func HideUnsavable() error {
+	hidden := []uint32{unix.SYS_IO_URING_SETUP}
+	if !PtraceRseq.Available() {
+		hidden = append(hidden, unix.SYS_RSEQ)
 	}
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the call comes first
+	for _, nr := range hidden {
+		filter = append(filter,
+			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: nr, Jf: 1},
+			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)})
+	}
+	filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW})
 	prog := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	// SPEC_ALLOW: the programs shall run as fast as without a filter.
 	const flags = unix.SECCOMP_FILTER_FLAG_TSYNC | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW

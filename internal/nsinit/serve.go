@@ -27,9 +27,9 @@ func Serve(ctx context.Context) error {
 // complete gives the namespaces their own /proc and leaves init's children one
 // capability at most. Source: capabilities(7).
 func complete() error {
-	_ = kernel.WithoutIoUring() // if this is refused, a checkpoint reports the rings that it finds
+	_ = kernel.HideUnsavable() // if this is refused, a checkpoint reports the rings that it finds
 	// Programs must not inherit what our ancestors forgot to close.
-	if err := unix.CloseRange(pid1.Socket, ^uint(0), unix.CLOSE_RANGE_CLOEXEC); err != nil {
+	if err := kernel.CloseOnExecFrom(pid1.Socket); err != nil {
 		return fmt.Errorf("close on exec: %w", err)
 	}
 	if err := kernel.FollowMounts(); err != nil {

@@ -50,7 +50,7 @@ func layers() []struct {
 	}{
 		{"job", nil, "vocabulary: the standard library only"},
 		{"internal/kernel", nil, "raw calls know nothing of us"},
-		{"internal/pid1", nil, "what the inits share knows nothing of us"},
+		{"internal/pid1", []string{"internal/kernel"}, "what the inits share knows nothing of us"},
 		{"internal/paths", []string{"job", "internal/podapi", "internal/control"}, "knows the names of sockets"},
 		{"internal/private", []string{"job", "internal/apierror", "internal/hostfile", "internal/paths"}, "what mpirun asks of lam"},
 		{"internal/usertext", nil, "a leaf"},
@@ -95,7 +95,7 @@ func layers() []struct {
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
 		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
-		{"internal/progtest", []string{"internal/mpich"}, "programs for tests"},
+		{"internal/progtest", []string{"internal/kernel", "internal/mpich"}, "programs for tests"},
 		{"internal/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
@@ -114,7 +114,7 @@ func layers() []struct {
 // TestImportDirections holds the drawing in docs/ARCHITECTURE.md.
 func TestImportDirections(t *testing.T) {
 	ex := except(map[string]string{
-		"image -> internal/kernel": "one type: a rank's memory that cannot be read is not a failing disk",
+		"image -> internal/kernel": "the table of features, and one type: a rank's memory that cannot be read is not a failing disk",
 	})
 	defer ex.check(t)
 	for _, f := range source(t) {

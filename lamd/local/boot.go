@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/logind"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/statefile"
@@ -211,7 +212,7 @@ func startHolder(ctx context.Context, l locks, o holderStart) (*holderProcess, e
 	}
 	defer func() { _ = repW.Close() }()
 	// Descriptors that our caller left open must not live on in the cluster.
-	_ = unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC)
+	_ = kernel.CloseOnExecFrom(3)
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), o.lamd, o.command)
 	cmd.Args[0] = filepath.Join(filepath.Dir(o.lamd), "lamd") // the program may be lam
 	cmd.Dir = "/"

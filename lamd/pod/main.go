@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"strconv"
 
 	"github.com/rs/zerolog"
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
@@ -30,7 +28,7 @@ func Main(ctx context.Context, args []string, stderr io.Writer) int {
 	log := zerolog.New(stderr).With().Timestamp().Int("pid", os.Getpid()).Logger()
 	// Whatever was inherited by accident must not reach the ranks: it would be
 	// part of every checkpoint.
-	err := unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
+	err := kernel.CloseOnExecFrom(3)
 	if err == nil {
 		err = dispatch(ctx, args, log)
 	}

@@ -24,6 +24,14 @@ func Cluster(t *testing.T) { t.Helper(); check(t, "cluster") }
 // Site marks a test that needs the software of a site: Slurm, sshd, applications, a browser.
 func Site(t *testing.T) { t.Helper(); check(t, "site") }
 
+// Guests marks a test that boots other kernels in qemu. Only `./run test guests` runs it.
+func Guests(t *testing.T) {
+	t.Helper()
+	if os.Getenv(Env) != "guests" {
+		t.Skip("needs ./run test guests")
+	}
+}
+
 // Final marks a test of the quick tier that runs after all others.
 func Final(t *testing.T) { t.Helper(); check(t, "final") }
 

@@ -14,7 +14,7 @@ import (
 // and temporary directory, and takes away every capability that the ranks must not
 // inherit. Everything else of the file tree is the node's.
 func completeNamespaces(c initConf) error {
-	_ = kernel.WithoutIoUring() // if this is refused, a checkpoint names the rings that it finds
+	_ = kernel.HideUnsavable() // if this is refused, a checkpoint names the rings that it finds
 	node, err := os.Hostname()
 	if err != nil {
 		return err

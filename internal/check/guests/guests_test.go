@@ -1,0 +1,87 @@
+package guests
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/software"
+	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/progtest"
+)
+
+// guestCase runs testdata/NAME.sh. Root runs testdata/NAME.root.sh before it, if there is one.
+type guestCase struct {
+	name    string
+	sources []string // C programs for the guest's PATH
+	cpus    []string // one boot with each, all with the same /data; none: one boot
+	modules string
+	// install adds files to root, the guest's /, and returns more programs for its PATH.
+	install func(t *testing.T, root string) []string
+}
+
+var cases = []guestCase{
+	{name: "engine"},
+}
+
+func TestGuests(t *testing.T) {
+	tier.Guests(t)
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) {
+			t.Run("5.10", func(t *testing.T) {
+				c.run(t, software.Debian11.Unpack(t, "linux-image-5.10.0-32-cloud-amd64-unsigned"))
+			})
+			t.Run("6.1", func(t *testing.T) { c.run(t, currentKernel(t, software.Debian12)) })
+		})
+	}
+}
+
+// currentKernel unpacks the kernel of a release whose mirror drops old ones. The note for bug
+// reports in the metapackage has its name.
+func currentKernel(t *testing.T, r software.Release) string {
+	t.Helper()
+	presubj, err := os.ReadFile(filepath.Join(r.Unpack(t, "linux-image-cloud-amd64"), "usr/share/bug/linux-image-cloud-amd64/presubj"))
+	name := regexp.MustCompile(`linux-image-[0-9]\S*-cloud-amd64`).Find(presubj)
+	if name == nil {
+		t.Fatalf("the metapackage names no kernel: %q, %v", presubj, err)
+	}
+	return r.Unpack(t, string(name))
+}
+
+func (c guestCase) run(t *testing.T, kernel string) {
+	root, disk := t.TempDir(), filepath.Join(t.TempDir(), "disk")
+	command(t, nil, "/sbin/mkfs.ext4", "-q", disk, "1G")
+	script, err := filepath.Abs(filepath.Join("testdata", c.name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	env := []string{"GUEST_DISK=" + disk, "GUEST_FILES=" + root, "GUEST_MODULES=" + c.modules}
+	if _, err := os.Stat(script + ".root.sh"); err == nil {
+		env = append(env, "GUEST_SETUP="+script+".root.sh")
+	}
+	argv := []string{"bash", "../../e2e/guest.sh", kernel, script + ".sh"}
+	for _, source := range c.sources {
+		argv = append(argv, progtest.Build(t, source, "-pthread"))
+	}
+	if c.install != nil {
+		argv = append(argv, c.install(t, root)...)
+	}
+	if len(c.cpus) == 0 {
+		c.cpus = []string{"max"}
+	}
+	for _, cpu := range c.cpus {
+		command(t, append(env, "GUEST_CPU="+cpu), argv...)
+	}
+}
+
+func command(t *testing.T, env []string, argv ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	if err := cmd.Run(); err != nil {
+		t.Fatalf("%v: %v", argv, err)
+	}
+}
