@@ -21,32 +21,43 @@ type Announced struct {
 }
 
 // Announcer receives the calls that a filter announces. Safe for concurrent use.
-type Announcer struct{ fd int }
+type Announcer struct {
+	fd            int
+	interruptible bool
+}
+
+// Interruptible reports whether signals and stops also interrupt calls that have been received, as
+// without the feature WaitKillable. An answer may then be lost even though it was accepted.
+func (a *Announcer) Interruptible() bool { return a.interruptible }
 
 // Announce gives this thread, and whatever it starts from now on, a filter that may announce calls
 // (SECCOMP_RET_USER_NOTIF). Once a call has been received, only SIGKILL interrupts its wait for
-// the answer, so the receiver never sees it twice. Before that, signals interrupt it. The filter
+// the answer, unless the Announcer is Interruptible. Before that, signals interrupt it. The filter
 // cannot be removed, and no other Announcer can be installed under it: a program that tries gets
 // EBUSY.
 //
 // Precondition: as for HideUnsavable; the caller is locked to its thread, and another thread
 // receives: this thread's own calls are announced, too.
 //
-// Expected errors: as HideUnsavable; ErrNotSupported before Linux 5.19.
+// Expected errors: as HideUnsavable; ErrNotSupported without the feature SeccompNotify.
 //
 // Source: seccomp_unotify(2).
 func Announce(filter []unix.SockFilter) (*Announcer, error) {
-	if err := errors.Join(SeccompNotify.Check(), WaitKillable.Check()); err != nil {
+	if err := SeccompNotify.Check(); err != nil {
 		return nil, err
 	}
-	fd, err := listen(filter, unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
+	var flags uintptr
+	if WaitKillable.Available() {
+		flags = unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
+	}
+	fd, err := listen(filter, flags)
 	if err != nil {
 		return nil, err
 	}
 	if !SeccompSyncWakeUp.Disabled() {
 		_ = syncWakeUp(fd) // older kernels just wake the receiver
 	}
-	return &Announcer{fd: fd}, nil
+	return &Announcer{fd: fd, interruptible: flags == 0}, nil
 }
 
 // listen gives this thread a filter and returns the descriptor of its listener.
@@ -120,7 +131,7 @@ func (a *Announcer) reply(r reply) error {
 // fd is closed, the program could notice (IN_CLOSE_WRITE comes late, and the file cannot be
 // executed yet). So SECCOMP_ADDFD_FLAG_SEND would be of no use.
 //
-// Expected errors: EMFILE; ErrGone when the thread has been killed.
+// Expected errors: EMFILE; ErrGone when the thread has been killed or interrupted.
 func (a *Announcer) Give(id uint64, fd int, closeOnExec bool) (int, error) {
 	return a.give(id, fd, 0, 0, closeOnExec)
 }

@@ -50,6 +50,9 @@ func (t *Tracer) move(pid int) *process {
 	if t.moving[pid] == nil {
 		t.moving[pid] = &process{pid: pid, parked: map[int]proc.Parked{}, awaited: map[int]bool{}, yielding: map[int]func(){}}
 	}
+	for _, h := range t.holds {
+		h.detach = h.detach && h.pid != pid
+	}
 	return t.moving[pid]
 }
 

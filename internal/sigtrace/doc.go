@@ -10,6 +10,9 @@
 // signal had come just before the call. The listener has not seen that call, so nothing happens
 // twice. A call that would block anyway, like a write to a full pipe, keeps its EINTR.
 //
+// Before Linux 5.19 signals also interrupt calls that the listener has received. It then has the
+// caller stopped for the time of the call: see [Hold].
+//
 // Tracing has side effects, which are undone here:
 //   - Ignored signals wake a traced thread. Its call continues as after a checkpoint.
 //   - A fast timer could starve a thread, and is throttled.

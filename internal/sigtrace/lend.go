@@ -62,6 +62,10 @@ func (t *Tracer) serve(stream *os.File) {
 // lend begins a loan. It returns nil if the process is not the tracer's to lend.
 func (t *Tracer) lend(pid int, granted func(proc.Loan)) *process {
 	p := t.moving[pid]
+	if p == nil && t.holdsUsed { // else the next Hold may get in the borrower's way again
+		p = t.move(pid)
+		t.advance(p)
+	}
 	if ours, _ := t.threadsOf(pid); p == nil && len(ours) == 0 || p != nil && p.lent {
 		granted(proc.Loan{})
 		return nil

@@ -21,6 +21,9 @@ func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
 	if t.staysThrottled(tid, ws) {
 		return
 	}
+	if h := t.holds[tid]; h != nil && h.takes(ws) {
+		return
+	}
 	p, hidden := t.movingOf(tid), false
 	if p != nil {
 		if state, ok := p.parked[tid]; ok {
@@ -110,6 +113,9 @@ func (t *Tracer) detach(tid int) {
 }
 
 func (t *Tracer) forget(tid int) {
+	if h := t.holds[tid]; h != nil {
+		h.end()
+	}
 	t.threads.Forget(tid)
 	delete(t.delivered, tid)
 	delete(t.throttled, tid)

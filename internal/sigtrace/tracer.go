@@ -39,6 +39,8 @@ type Tracer struct {
 
 	delivered map[int]delivery   // by thread
 	throttled map[int]*throttled // by thread
+	holds     map[int]*Hold      // by thread
+	holdsUsed bool
 }
 
 // Start starts the tracer. announced reports whether the filter announces a call.
@@ -56,7 +58,7 @@ func Start(announced func(nr uint64, args [6]uint64) bool) (*Tracer, error) {
 	thread := proc.NewTracer(nil)
 	t := &Tracer{
 		announced: announced, wake: wake, threads: proc.NewResident(thread),
-		moving: map[int]*process{}, delivered: map[int]delivery{}, throttled: map[int]*throttled{},
+		moving: map[int]*process{}, delivered: map[int]delivery{}, throttled: map[int]*throttled{}, holds: map[int]*Hold{},
 	}
 	err = thread.Do(func() error {
 		t.tid = unix.Gettid()

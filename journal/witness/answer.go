@@ -4,22 +4,24 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/journal"
 )
 
 // answer makes the call for the process, or notes what it may change and lets it proceed.
 func (r *request) answer() {
-	if int(r.TID) == r.starter || r.noteSeen() { // the first is init itself
+	if int(r.TID) == r.starter { // init itself
 		r.goOn()
 		return
 	}
-	if r.forTracer() {
+	if r.forTracer() || !r.holdCaller() {
+		return
+	}
+	if r.noteSeen() {
+		r.goOn()
 		return
 	}
 	c := calls[r.NR]
@@ -34,6 +36,10 @@ func (r *request) answer() {
 		r.goOn()
 		return
 	}
+	if r.NR == unix.SYS_OPENAT2 && !r.getsAnswer() && r.onlyReads() { // the filter cannot see its flags
+		r.goOn()
+		return
+	}
 	if r.unnamed && len(c.names) == 1 && c.names[0][0] != here { // futimens(3), AT_EMPTY_PATH
 		c.file, r.err = true, nil
 	}
@@ -43,12 +49,12 @@ func (r *request) answer() {
 		return
 	}
 	fd, err := none, r.err
-	if err == nil && !r.calls.Waits(r.ID) {
-		return // the caller was killed, and what was read may be another process's
+	if err == nil && !r.waits() {
+		return // the caller was killed or interrupted, and what was read may be of another call
 	}
 	if err == nil {
 		err = errNote
-		if c.do != nil && (len(c.names) == 0 || r.alike() && !r.indirect(c)) {
+		if c.do != nil && (len(c.names) == 0 || r.getsAnswer() && r.alike() && !r.indirect(c)) {
 			fd, err = c.do(r, r.names)
 		}
 	}
@@ -139,9 +145,9 @@ func (r *request) finish(fd int, err error) {
 	case err == nil && fd != none:
 		r.give(fd)
 	case err == nil:
-		r.say(r.calls.Answer(r.ID, 0, 0))
+		r.complete(0)
 	case errors.As(err, &errno) && r.err == nil:
-		r.say(r.calls.Answer(r.ID, 0, errno))
+		r.complete(errno)
 	default:
 		if errors.Is(err, errNote) && (r.NR == unix.SYS_LINK || r.NR == unix.SYS_LINKAT) {
 			r.noteSource()
@@ -164,33 +170,9 @@ func (r *request) finish(fd int, err error) {
 	}
 }
 
-func (r *request) give(fd int) {
-	n, err := none, error(nil)
-	if r.announce {
-		if n = r.giveSeen(fd); n == none {
-			r.onOpen(os.Getpid(), fd, r.files.NoteUnannounced)
-		}
-	}
-	if n == none {
-		n, err = r.calls.Give(r.ID, fd, r.cloexec)
-	}
-	_ = unix.Close(fd) // the caller has it
-	switch {
-	case err == nil:
-		err = r.calls.Answer(r.ID, int64(n), 0)
-	case errors.Is(err, unix.EMFILE):
-		err = r.calls.Answer(r.ID, 0, unix.EMFILE)
-	case errors.Is(err, kernel.ErrGone):
-		err = nil
-	}
-	r.say(err)
-}
-
-func (r *request) goOn() { r.say(r.calls.GoOn(r.ID)) }
-
-// say remembers that an answer did not get through.
+// say remembers that an answer did not get through. A call that was interrupted will come again.
 func (r *request) say(err error) {
-	if err != nil {
+	if err != nil && (r.getsAnswer() || r.waits()) {
 		r.outside.add(&r.outside.unseen, err.Error())
 	}
 }

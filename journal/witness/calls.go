@@ -172,9 +172,6 @@ func (r *request) openFile(at journal.At, flags int, mode uint32) (fd int, err e
 // room reports whether the process may have another descriptor.
 func (r *request) room() bool {
 	var limit unix.Rlimit
-	var table unix.Stat_t
-	if unix.Prlimit(int(r.TID), unix.RLIMIT_NOFILE, nil, &limit) != nil || unix.Stat(ofThread(int(r.TID), "fd"), &table) != nil {
-		return true // the open will show
-	}
-	return table.Size == 0 || uint64(table.Size) < limit.Cur //nolint:gosec // the number of descriptors, from Linux 6.2 on
+	n, err := r.descriptors()
+	return err != nil || unix.Prlimit(int(r.TID), unix.RLIMIT_NOFILE, nil, &limit) != nil || uint64(n) < limit.Cur // in doubt, the open will show
 }

@@ -33,6 +33,7 @@ type Witness struct {
 	outside seen
 	watched watched
 	turns   *turns
+	repeats repeats
 
 	seen   map[int32]onSeen // by the number of the call
 	moving moving

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/sigtrace"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -79,6 +80,8 @@ type request struct {
 	names  []journal.At
 	opened []int // to be closed afterwards
 	err    error // why the call cannot be understood
+
+	hold *sigtrace.Hold // of the caller, if any; ID is void then
 
 	who     *person
 	unnamed bool // a name is empty, or there is none

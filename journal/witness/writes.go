@@ -257,7 +257,7 @@ func (r *request) noteSent() {
 		err = r.read(header[4], control)
 	}
 	if err != nil {
-		if !errors.Is(err, unix.EFAULT) && r.calls.Waits(r.ID) { // else the call fails, or is over
+		if !errors.Is(err, unix.EFAULT) && r.waits() { // else the call fails, or is over
 			r.say(fmt.Errorf("what is written through descriptors that process %d passes on may not go back: %w", r.TID, err))
 		}
 		return
@@ -289,7 +289,7 @@ func suits(flags int) bool {
 
 // giveSeen gives the caller a descriptor whose writes are announced. It returns none when
 // there is no such number, or the caller may count on the lowest.
-func (r *request) giveSeen(fd int) int {
+func (r *request) giveSeen(fd int, cloexec bool) int {
 	free := func(n int) bool {
 		var st unix.Stat_t
 		err := r.rights.asInit(func() error { return unix.Lstat(ofThread(int(r.TID), "fd/"+strconv.Itoa(n)), &st) })
@@ -303,7 +303,7 @@ func (r *request) giveSeen(fd int) int {
 	defer r.giving.Unlock()
 	for n := firstSeen; n <= lastSeen; n++ {
 		if free(n) {
-			if r.calls.GiveAs(r.ID, fd, n, r.cloexec) != nil { // above its limit
+			if r.calls.GiveAs(r.ID, fd, n, cloexec) != nil { // above its limit
 				return none
 			}
 			return n
@@ -315,6 +315,12 @@ func (r *request) giveSeen(fd int) int {
 // crowded reports whether the caller has so many descriptors that the lowest free number may soon
 // be one whose writes are announced.
 func (r *request) crowded() bool {
+	n, err := r.descriptors()
+	return err != nil || n >= firstSeen-32
+}
+
+// descriptors counts the caller's descriptors.
+func (r *request) descriptors() (int64, error) {
 	var table unix.Stat_t
 	err := r.rights.asInit(func() error {
 		if err := unix.Stat(ofThread(int(r.TID), "fd"), &table); err != nil || table.Size > 0 {
@@ -324,5 +330,5 @@ func (r *request) crowded() bool {
 		table.Size = int64(len(all))
 		return err
 	})
-	return err != nil || table.Size >= firstSeen-32
+	return table.Size, err
 }
