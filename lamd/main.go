@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/keep"
@@ -37,6 +38,10 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 			return apierror.ExitCode(err)
 		}
 		return job.ExitUsage
+	}
+	if err := kernel.CanCheckpoint(); err != nil {
+		fmt.Fprintf(out, "lamd run: cannot protect jobs: %v\n", err)
+		return job.ExitConfig
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()

@@ -132,13 +132,16 @@ type Run struct {
 	From  job.Epoch `json:"from"`  // image that it went on from; 0 for none
 }
 
+// noJob names the directory of programs that run outside of any job.
+const noJob = "no-job"
+
 // OpenLedger opens the directory of the job below dir, making it if needed.
 //
 // Expected errors: statefile.ErrNewer, and nothing was changed; those of the file system.
 func OpenLedger(ctx context.Context, dir string, j Job) (*Ledger, error) {
 	name := j.ID
 	if name == "" {
-		name = "no-job"
+		name = noJob
 	}
 	l := &Ledger{dir: filepath.Join(dir, name), job: j}
 	if err := checkVersions(l.dir); err != nil {

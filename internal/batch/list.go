@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -211,6 +212,19 @@ func Rescue(ctx context.Context, s System, dir string, dead bool) (bool, error) 
 		case <-time.After(tryAgain):
 		}
 	}
+}
+
+// HasStored reports whether earlier runs of the job have left programs below dir. Outside of any
+// job, only those with the command line argv count.
+//
+// Expected errors: those of the file system and of the batch system.
+func HasStored(ctx context.Context, s System, dir string, argv []string) (bool, error) {
+	j, err := s.Job(ctx)
+	if err != nil {
+		return false, err
+	}
+	steps, err := listJob(dir, cmp.Or(j.ID, noJob))
+	return slices.ContainsFunc(steps, func(one Stored) bool { return j.ID != "" || slices.Equal(one.Program.Argv, argv) }), err
 }
 
 // Forget removes what is stored of the job, whose last program has ended without its script.

@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/cli/fileflags"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -198,6 +199,15 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	if err != nil {
 		return batch.Result{Code: apierror.ExitCode(err)}, err
 	}
+	if why := kernel.CanCheckpoint(); why != nil {
+		if err = o.mayRunPlain(ctx, system, dir, argv, why); err == nil {
+			r.Code, err = solo.RunPlain(ctx, argv, os.Environ(), link.Stdio, signals, why)
+		}
+		if err != nil {
+			r.Code = apierror.ExitCode(err)
+		}
+		return r, err
+	}
 	engine := batch.Engine(solo.Engine{})
 	if o.cluster != nil {
 		o.cluster.hear(signals, link.Stdio)
@@ -222,6 +232,19 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		return batch.Result{Code: 128 + int(status.Signal())}, nil
 	}
 	return batch.Result{Code: status.ExitStatus()}, nil
+}
+
+// mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start
+// again from the beginning, over the files of an earlier run.
+func (o *batchOptions) mayRunPlain(ctx context.Context, s batch.System, dir string, argv []string, why error) error {
+	if o.cluster != nil {
+		return WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
+	}
+	stored, err := batch.HasStored(ctx, s, dir, argv)
+	if stored {
+		return WithExit(job.ExitConfig, fmt.Errorf("cannot continue the job that is stored in %s: %w", dir, why))
+	}
+	return err
 }
 
 // directory returns where checkpoints are kept.

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/batch"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/rankenv"
@@ -48,6 +49,9 @@ func programEnv(env []string, requests string) []string {
 // Run runs a program in private namespaces, and supervises it until it ends. scope is as in FileOptions,
 // and its Dirs are covered, too.
 func Run(ctx context.Context, argv []string, pidFile string, scope journal.Config) (err error) {
+	if why := kernel.CanCheckpoint(); why != nil {
+		return execPlain(argv, pidFile, why)
+	}
 	path, err := lookPath(argv[0])
 	if err != nil {
 		return err
@@ -116,6 +120,9 @@ func notFound(name string, err error) error {
 // StartNamespace runs our own executable as init of new namespaces, with the variables in more added to
 // its environment.
 func StartNamespace(ctx context.Context, more ...string) (*nsinit.Namespace, error) {
+	if err := kernel.CanCheckpoint(); err != nil {
+		return nil, &apierror.Exit{Code: job.ExitConfig, Err: err}
+	}
 	exe, err := os.Executable()
 	if err != nil {
 		return nil, err

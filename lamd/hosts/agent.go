@@ -23,6 +23,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/logind"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
@@ -224,6 +225,9 @@ func (a *agent) look(ctx context.Context, o lookOrder) (Facts, error) {
 	here, err := image.LocalHost()
 	if err != nil {
 		return f, err
+	}
+	if err := kernel.CanCheckpoint(); err != nil {
+		return f, apierror.New(apierror.Refused, "cannot protect jobs: %w", err).WithExit(job.ExitConfig)
 	}
 	if err := logind.Outlive(ctx); err != nil { // this session ends with the booting command
 		return f, apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitPermission)

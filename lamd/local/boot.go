@@ -111,6 +111,9 @@ func Boot(ctx context.Context, o Options) (*Booted, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
+	if err := kernel.CanCheckpoint(); err != nil {
+		return nil, refuse(job.ExitConfig, "cannot protect jobs: %w", err)
+	}
 	l, err := claim(ctx, o.Dirs)
 	if err != nil {
 		return nil, err
