@@ -7,6 +7,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // IsAt reports whether path leads to the very file that f describes on this machine,
@@ -39,11 +41,11 @@ func (f *MappedFile) SameVersion(st *unix.Stat_t) bool {
 //
 // Expected errors: those of name_to_handle_at(2) and statx(2).
 func Birth(path string) (string, error) {
-	const identify = 0x200 // AT_HANDLE_FID, Linux 6.5: also where handles cannot be opened
-	h, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW|identify)
-	if errors.Is(err, unix.EINVAL) {
-		h, _, err = unix.NameToHandleAt(unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW)
+	flags := unix.AT_SYMLINK_FOLLOW
+	if kernel.HandleFID.Available() {
+		flags |= 0x200 // AT_HANDLE_FID: also where handles cannot be opened
 	}
+	h, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, flags)
 	switch {
 	case err == nil:
 		return hex.EncodeToString(h.Bytes()), nil

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // SeedPath is the path by which the seed is executed: its descriptor 0 is the file that SeedFile returned.
@@ -19,10 +21,11 @@ const SeedPath = "/proc/self/fd/0"
 //
 // Expected errors: those of memfd_create(2).
 func SeedFile() (*os.File, error) {
-	fd, err := unix.MemfdCreate("lam-seed", unix.MFD_CLOEXEC|unix.MFD_EXEC)
-	if errors.Is(err, unix.EINVAL) { // MFD_EXEC needs Linux 6.3
-		fd, err = unix.MemfdCreate("lam-seed", unix.MFD_CLOEXEC)
+	flags := unix.MFD_CLOEXEC
+	if kernel.MemfdExec.Available() {
+		flags |= unix.MFD_EXEC
 	}
+	fd, err := unix.MemfdCreate("lam-seed", flags)
 	if err != nil {
 		return nil, fmt.Errorf("migrate: seed: memfd_create: %w", err)
 	}

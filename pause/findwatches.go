@@ -164,7 +164,7 @@ func (x *watchFinder) try(list []watchedAt) (err error) {
 		return err
 	}
 	for _, w := range info.Watches {
-		if w.Mask&unix.IN_EXCL_UNLINK == 0 {
+		if w.Mask&unix.IN_EXCL_UNLINK == 0 || kernel.InotifyFlags.Disabled() {
 			return errHidden
 		}
 		if x.left[w.File] {

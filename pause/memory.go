@@ -361,14 +361,13 @@ func newBuffer(size int) (*buffer, error) {
 
 // populate makes the kernel provide the pages of mem, with several workers.
 func populate(ctx context.Context, mem []byte) error {
+	if !kernel.PopulateWrite.Available() {
+		return nil // they come when they are copied to
+	}
 	const piece = 16 << 20
 	return spread(ctx, 4, (len(mem)+piece-1)/piece, func(i int) error {
 		part := mem[i*piece : min(len(mem), (i+1)*piece)]
-		err := unix.Madvise(part, unix.MADV_POPULATE_WRITE)
-		if err == unix.EINVAL { // before Linux 5.14: touched when copied to
-			return nil
-		}
-		if err != nil {
+		if err := unix.Madvise(part, unix.MADV_POPULATE_WRITE); err != nil {
 			return fmt.Errorf("touch memory: %w", err)
 		}
 		return nil

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/limits"
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -25,6 +26,8 @@ type attribute struct {
 	when   int64 // bits that a result must have; without them the value cannot be set
 	plain  int64 // the default; assumed where the kernel does not know the attribute
 	set    func(value int64) []call
+	// bits replaces get if it is set: the value has the bits whose calls succeed.
+	bits map[int64]call
 }
 
 // one returns a setter that makes a single call, with the value as its last argument.
@@ -67,7 +70,7 @@ func processAttributes() []attribute {
 		{name: "subreaper", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_CHILD_SUBREAPER)}}, stored: true, set: one(unix.SYS_PRCTL, num(unix.PR_SET_CHILD_SUBREAPER))},
 		{name: "no huge pages", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_THP_DISABLE)}}, set: one(unix.SYS_PRCTL, num(unix.PR_SET_THP_DISABLE))},
 		{name: "merging of equal pages", get: call{unix.SYS_PRCTL, []arg{num(getMerge)}}, set: one(unix.SYS_PRCTL, num(setMerge))},
-		{name: "memory barriers", get: call{unix.SYS_MEMBARRIER, []arg{num(registrations), num(0)}}, set: func(v int64) []call {
+		{name: "memory barriers", get: call{unix.SYS_MEMBARRIER, []arg{num(registrations), num(0)}}, bits: barrierTrials(), set: func(v int64) []call {
 			var out []call
 			for bit := int64(1); bit <= v; bit <<= 1 { // each is registered by a command of its own
 				if v&bit != 0 {
@@ -77,6 +80,20 @@ func processAttributes() []attribute {
 			return out
 		}},
 	}
+}
+
+// barrierTrials returns, where the kernel does not list registrations, the barriers that fail
+// without one. The command that registers a barrier is the next bit.
+func barrierTrials() map[int64]call {
+	if kernel.MembarrierRegistrations.Available() {
+		return nil
+	}
+	const private, syncCore, rseq = 1 << 3, 1 << 5, 1 << 7 // MEMBARRIER_CMD_PRIVATE_EXPEDITED*
+	trials := map[int64]call{}
+	for _, barrier := range []int64{private, syncCore, rseq} {
+		trials[barrier<<1] = call{unix.SYS_MEMBARRIER, []arg{num(barrier), num(0)}}
+	}
+	return trials
 }
 
 // attributeFiles lists the attributes of a process that are files in /proc.
@@ -118,6 +135,7 @@ func lockFuture(have, want *image.Process) []change {
 type asked struct {
 	list  []attribute
 	calls []*proc.Call
+	bits  []map[int64]*proc.Call
 	at    uint64
 	lock  *proc.LockAsk // of the whole process
 }
@@ -130,6 +148,10 @@ func askAttributes(b *proc.Batch, list []attribute) *asked {
 			get.args = append(get.args[:len(get.args):len(get.args)], num(q.at+8*uint64(i)))
 		}
 		q.calls = append(q.calls, get.add(b))
+		q.bits = append(q.bits, map[int64]*proc.Call{})
+		for bit, trial := range list[i].bits {
+			q.bits[i][bit] = trial.add(b)
+		}
 	}
 	return q
 }
@@ -143,6 +165,8 @@ func (q *asked) answer(b *proc.Batch) (map[string]int64, error) {
 	out := map[string]int64{}
 	for i, c := range q.calls {
 		switch {
+		case len(q.bits[i]) > 0:
+			out[q.list[i].name] = succeeded(q.bits[i])
 		case c.Err() != nil || c.Ret&q.list[i].when != q.list[i].when:
 		case q.list[i].stored:
 			out[q.list[i].name] = int64(int32(binary.LittleEndian.Uint32(raw[8*i:])))
@@ -151,6 +175,16 @@ func (q *asked) answer(b *proc.Batch) (map[string]int64, error) {
 		}
 	}
 	return out, nil
+}
+
+// succeeded returns the bits whose calls have succeeded.
+func succeeded(trials map[int64]*proc.Call) (value int64) {
+	for bit, c := range trials {
+		if c.Err() == nil {
+			value |= bit
+		}
+	}
+	return value
 }
 
 // numbers compares the attributes in list. An attribute that this kernel does not know is reported

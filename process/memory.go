@@ -115,21 +115,32 @@ func (m *Memory) Zero(r image.Run) error {
 // Expected errors: those of proc.Batch.Run.
 func (m *Memory) Drop(ctx context.Context, list []kernel.Range) error {
 	b := m.f.Batch(m.f.Leader())
+	var unlocked []*image.Mapping
 	for _, r := range list {
 		for r.Start < r.End {
 			v := m.at(r.Start)
 			if v == nil {
 				return fmt.Errorf("page %x is in no mapping", r.Start)
 			}
-			end, how := min(r.End, v.End), uint64(unix.MADV_DONTNEED)
-			if slices.Contains(v.Advice, "lo") {
-				how = 24 // MADV_DONTNEED_LOCKED, Linux 5.18
+			end := min(r.End, v.End)
+			how := uint64(unix.MADV_DONTNEED)
+			if lock := lockOf(v.Advice); lock != "" && kernel.DontneedLocked.Available() {
+				how = unix.MADV_DONTNEED_LOCKED
+			} else if lock != "" && !slices.Contains(unlocked, v) {
+				unlocked = append(unlocked, v)
+				lockMemory(b, v.Start, v.End-v.Start, "")
 			}
 			b.Call(unix.SYS_MADVISE, r.Start, end-r.Start, how)
 			r.Start = end
 		}
 	}
-	return b.Run(ctx)
+	if err := b.Run(ctx); err != nil || len(unlocked) == 0 {
+		return err
+	}
+	for _, v := range unlocked {
+		lockMemory(b, v.Start, v.End-v.Start, lockOf(v.Advice))
+	}
+	return b.RunAll(ctx) // mlock fails for pages that it cannot load, and locks the mapping all the same
 }
 
 // Guard replaces the guard pages in now with those in want.

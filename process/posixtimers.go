@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -160,7 +161,10 @@ func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 	const restoreIDs, tries = 77, 1 << 16
 	event := b.Words(t.Value, uint64(uint32(t.Signal))|uint64(uint32(t.Notify))<<32, uint64(uint32(t.TID)), 0, 0, 0, 0, 0)
 	id := b.Bytes(binary.LittleEndian.AppendUint32(nil, uint32(t.ID)))
-	on := b.Call(unix.SYS_PRCTL, restoreIDs, 1)
+	chosen := kernel.TimerIDs.Available()
+	if chosen {
+		b.Call(unix.SYS_PRCTL, restoreIDs, 1)
+	}
 	create := b.Call(unix.SYS_TIMER_CREATE, uint64(t.Clock), event, id)
 	b.Call(unix.SYS_PRCTL, restoreIDs, 0)
 	if err := b.RunAll(ctx); err != nil {
@@ -178,7 +182,7 @@ func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 		if int(got) == t.ID {
 			return nil
 		}
-		if on.Err() == nil {
+		if chosen {
 			return fmt.Errorf("%w: the kernel gave it the id %d", image.ErrMismatch, got)
 		}
 		b.Call(unix.SYS_TIMER_DELETE, uint64(got))

@@ -21,6 +21,9 @@ const QueueMagic = 0x19800202
 //
 // Expected errors: ENOMEM, EMFILE.
 func HoldQueues() error {
+	if !Fsopen.Available() {
+		return nil
+	}
 	fs, err := unix.Fsopen("mqueue", unix.FSOPEN_CLOEXEC)
 	if err == nil {
 		if err = unix.FsconfigCreate(fs); err == nil {

@@ -22,6 +22,9 @@ type Quota struct {
 // that the kernel knows of, and before Linux 5.14; EPERM for those of others.
 // Source: Q_GETQUOTA, quotactl_fd(2).
 func QuotaOf(fd int, kind, id uint32) (q Quota, err error) {
+	if QuotactlFD.Disabled() {
+		return q, unix.ENOSYS
+	}
 	const get = 0x800007 << 8
 	_, _, errno := unix.Syscall6(unix.SYS_QUOTACTL_FD, uintptr(fd), uintptr(get|kind), uintptr(id), uintptr(unsafe.Pointer(&q)), 0, 0)
 	if errno != 0 {

@@ -19,6 +19,9 @@ import (
 func (s *Sys) SockInt(fd, level, opt int) (int, error) {
 	var v int
 	err := s.do("getsockopt", 0, func() (err error) {
+		if optionDisabled(level, opt) {
+			return unix.ENOPROTOOPT
+		}
 		v, err = unix.GetsockoptInt(fd, level, opt)
 		return err
 	})
@@ -29,7 +32,18 @@ func (s *Sys) SockInt(fd, level, opt int) (int, error) {
 //
 // Expected errors: *Error with EPERM, EINVAL, ENOPROTOOPT.
 func (s *Sys) SetSockInt(fd, level, opt, value int) error {
-	return s.do("setsockopt", 0, func() error { return unix.SetsockoptInt(fd, level, opt, value) })
+	return s.do("setsockopt", 0, func() error {
+		if optionDisabled(level, opt) {
+			return unix.ENOPROTOOPT
+		}
+		return unix.SetsockoptInt(fd, level, opt, value)
+	})
+}
+
+// optionDisabled reports whether a socket option belongs to a feature that is switched off.
+func optionDisabled(level, opt int) bool {
+	return level == unix.SOL_SOCKET && opt == unix.SO_BUF_LOCK && SocketBufLock.Disabled() ||
+		level == unix.IPPROTO_IP && opt == ipLocalPortRange && LocalPortRange.Disabled()
 }
 
 // SockString reads a string option (TCP_CONGESTION, TCP_ULP).

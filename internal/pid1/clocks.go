@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -60,18 +58,13 @@ func (c *Client) setClocks(ctx context.Context, to, from Clocks) error {
 	return err
 }
 
-// enterClocks gives this thread's later children a time namespace. They enter it
-// when they execute their program, and from then on it cannot be changed; the
-// thread itself stays outside.
+// enterClocks gives this thread's later children a time namespace. Once one has entered it, it
+// cannot be changed; the thread itself stays outside.
 //
-// Expected errors: EINVAL from a kernel without time namespaces, or on which children cannot enter
-// them at exec.
-// Source: time_namespaces(7); fs/exec.c, exec_task_namespaces, Linux 6.2.
+// Expected errors: EINVAL from a kernel without time namespaces.
+// Source: time_namespaces(7).
 func enterClocks(offsets string) error {
-	err := tryClocks()
-	if err == nil {
-		err = unix.Unshare(unix.CLONE_NEWTIME)
-	}
+	err := unix.Unshare(unix.CLONE_NEWTIME)
 	if err == nil { // /proc/self is the first thread
 		err = os.WriteFile("/proc/"+strconv.Itoa(unix.Gettid())+"/timens_offsets", []byte(offsets), 0)
 	}
@@ -81,24 +74,11 @@ func enterClocks(offsets string) error {
 	return nil
 }
 
-// tryClocks starts a child that is to enter a time namespace, and cannot execute anything. Before
-// Linux 6.2 no child is created: a child that shares its parent's memory, as all do until they
-// execute, must share its clocks too. A thread cannot undo its choice of namespace, so a temporary
-// thread makes the attempt.
-func tryClocks() error {
-	tried := make(chan error)
-	go func() {
-		runtime.LockOSThread() // for ever: the thread ends with the goroutine
-		err := unix.Unshare(unix.CLONE_NEWTIME)
-		if err == nil {
-			_, err = syscall.ForkExec("/", []string{"/"}, &syscall.ProcAttr{})
-		}
-		if errors.Is(err, unix.EACCES) { // from execve: there was a child
-			err = nil
-		}
-		tried <- err
-	}()
-	return <-tried
+// hasClocksForChildren reports whether this thread has called enterClocks.
+func hasClocksForChildren() bool {
+	own, err1 := os.Readlink("/proc/thread-self/ns/time")
+	theirs, err2 := os.Readlink("/proc/thread-self/ns/time_for_children")
+	return err1 == nil && err2 == nil && own != theirs
 }
 
 func now() Clocks {

@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // Spec describes a process to start. Its descriptors are those passed with the Spec, numbered from
@@ -118,22 +120,10 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 			return 0, -1, fmt.Errorf("choose process number: %w", err)
 		}
 	}
-	pid, err = syscall.ForkExec(s.Path, s.Argv, attr)
-	if err != nil {
+	if pid, err = forkTraced(s.Path, s.Argv, attr); err != nil {
 		return 0, -1, &os.PathError{Op: "execute", Path: s.Path, Err: err}
 	}
-	var ws unix.WaitStatus
-	for {
-		if _, err = unix.Wait4(pid, &ws, unix.WALL, nil); !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
-	switch {
-	case err != nil:
-		return 0, -1, errors.Join(fmt.Errorf("start: wait for %d: %w", pid, err), unix.Close(pidfd))
-	case !ws.Stopped():
-		return 0, -1, errors.Join(fmt.Errorf("start: process %d ended at once, status %#x", pid, uint32(ws)), unix.Close(pidfd))
-	case s.PID != 0 && pid != s.PID:
+	if s.PID != 0 && pid != s.PID {
 		return pid, pidfd, nil
 	}
 	if err := errors.Join(bind(pid, s.CPUs), limit(pid, s.Limits)); err != nil {
@@ -148,6 +138,32 @@ func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
 		return 0, -1, errors.Join(fmt.Errorf("start: detach from %d: %w", pid, err), discard(pid, pidfd))
 	}
 	return pid, pidfd, nil
+}
+
+// forkTraced starts a traced process and waits for its stop. Go's children share our memory until
+// they execute, and without kernel.TimeNamespaceAtExec such a child cannot have other clocks.
+func forkTraced(path string, argv []string, attr *syscall.ProcAttr) (int, error) {
+	if kernel.TimeNamespaceAtExec.Disabled() && hasClocksForChildren() {
+		return kernel.ForkTraced(path, argv, attr)
+	}
+	pid, err := syscall.ForkExec(path, argv, attr)
+	if errors.Is(err, unix.EINVAL) && hasClocksForChildren() {
+		return kernel.ForkTraced(path, argv, attr)
+	}
+	if err != nil {
+		return 0, err
+	}
+	var ws unix.WaitStatus
+	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+		_, err = unix.Wait4(pid, &ws, unix.WALL, nil)
+	}
+	if err == nil && !ws.Stopped() {
+		err = fmt.Errorf("process %d ended at once, status %#x", pid, uint32(ws))
+	}
+	if err != nil {
+		return 0, errors.Join(err, unix.Close(*attr.Sys.PidFD))
+	}
+	return pid, nil
 }
 
 // suspendGC keeps the Go runtime from stopping the world. A forking thread cannot stop until the

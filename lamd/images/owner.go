@@ -16,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -143,6 +144,9 @@ func fileSystem(path string) string {
 
 // mountOf returns the number of the mount that has path; 0 for all before Linux 5.8.
 func mountOf(path string) (uint64, error) {
+	if !kernel.StatxMountID.Available() {
+		return 0, nil
+	}
 	var st unix.Statx_t
 	err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &st)
 	return st.Mnt_id, err

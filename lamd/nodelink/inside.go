@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -126,15 +127,15 @@ func limits() error {
 			return fmt.Errorf("nodelink: limit: %w", err)
 		}
 	}
-	err := os.WriteFile("/proc/sys/net/ipv4/tcp_rto_max_ms", []byte(tcpPauseMaxMS), 0)
-	if err == nil {
-		err = os.WriteFile("/proc/sys/net/ipv4/tcp_retries2", []byte(tcpPauses), 0)
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("nodelink: limit: %w", err)
+	if kernel.TCPRTOMax.Available() {
+		err := errors.Join(os.WriteFile("/proc/sys/net/ipv4/tcp_rto_max_ms", []byte(tcpPauseMaxMS), 0),
+			os.WriteFile("/proc/sys/net/ipv4/tcp_retries2", []byte(tcpPauses), 0))
+		if err != nil {
+			return fmt.Errorf("nodelink: limit: %w", err)
+		}
 	}
 	// Keep the link silent; the kernel may lack IPv6.
-	err = os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0)
+	err := os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("nodelink: no IPv6: %w", err)
 	}

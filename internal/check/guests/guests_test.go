@@ -24,6 +24,9 @@ type guestCase struct {
 
 var cases = []guestCase{
 	{name: "engine"},
+	{name: "files", sources: []string{"testdata/churn.c"}},
+	{name: "cgroup", sources: []string{"testdata/churn.c"}},
+	{name: "autofs", cpus: []string{"max", "max"}, modules: "autofs4", install: installAutofs},
 }
 
 func TestGuests(t *testing.T) {
@@ -63,7 +66,7 @@ func (c guestCase) run(t *testing.T, kernel string) {
 	}
 	argv := []string{"bash", "../../e2e/guest.sh", kernel, script + ".sh"}
 	for _, source := range c.sources {
-		argv = append(argv, progtest.Build(t, source, "-pthread"))
+		argv = append(argv, progtest.Build(t, source))
 	}
 	if c.install != nil {
 		argv = append(argv, c.install(t, root)...)

@@ -68,29 +68,33 @@ func TestClocks(t *testing.T) {
 		for _, program := range []string{"clocks", "python"} {
 			t.Run(program+" "+name, func(t *testing.T) {
 				t.Parallel() // its steps are pauses
-				w := newWorld(t)
-				argv := []string{"run", "/usr/bin/python3", "-c", pythonWaits}
-				if program == "clocks" {
-					argv = []string{"run", build(t, program)}
-				} else if _, err := os.Stat(argv[1]); err != nil {
-					t.Skip("/usr/bin/python3 is not installed")
-				}
-				w.startedAt(ago)
-				l := w.start(argv...)
-				w.under = nil
-				w.until("step 0 ")
-				for range 2 {
-					var c Checkpoint
-					w.lam(&c, "checkpoint", "--kill", "--pid", pidArg(l), "--out", "ckpt")
-					l.wantEnd(128 + int(unix.SIGKILL))
-					l = w.start("restart", "ckpt")
-				}
-				w.open()
-				l.wantEnd(0)
-				if got := w.text(); got != "step 0 ok\nfine\n" {
-					t.Errorf("%q", got)
-				}
+				restartWithClocks(t, program, ago)
 			})
 		}
+	}
+}
+
+func restartWithClocks(t *testing.T, program string, ago time.Duration) {
+	w := newWorld(t)
+	argv := []string{"run", "/usr/bin/python3", "-c", pythonWaits}
+	if program == "clocks" {
+		argv = []string{"run", build(t, program)}
+	} else if _, err := os.Stat(argv[1]); err != nil {
+		t.Skip("/usr/bin/python3 is not installed")
+	}
+	w.startedAt(ago)
+	l := w.start(argv...)
+	w.under = nil
+	w.until("step 0 ")
+	for range 2 {
+		var c Checkpoint
+		w.lam(&c, "checkpoint", "--kill", "--pid", pidArg(l), "--out", "ckpt")
+		l.wantEnd(128 + int(unix.SIGKILL))
+		l = w.start("restart", "ckpt")
+	}
+	w.open()
+	l.wantEnd(0)
+	if got := w.text(); got != "step 0 ok\nfine\n" {
+		t.Errorf("%q", got)
 	}
 }

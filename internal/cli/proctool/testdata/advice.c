@@ -69,6 +69,8 @@ static int policy(void *p) {
 
 static void *m[32];
 
+static char *late;
+
 int main(int argc, char **argv) {
   (void)argc;
   for (int i = 0; i < 32; i++) m[i] = i >= 30 ? 0 : map(i == 10 ? MAP_SHARED : i == 11 ? MAP_NORESERVE : i == 12 ? MAP_GROWSDOWN : 0), mmap(0, 4096, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -90,6 +92,7 @@ int main(int argc, char **argv) {
     {"MAP_GROWSDOWN", FN(m[12] != MAP_FAILED), FN(vm_flag(m[12], " gd"))},
     {"MAP_DROPPABLE", FN(({ if (!m[31]) m[31] = mmap(0, SIZE, 3, 8 | MAP_ANONYMOUS, -1, 0); m[31] != MAP_FAILED; })), FN(vm_flag(m[31], " dp")), ALONE},
     {"mlock2 on fault", FN(!(first ? mlock2(m[13], SIZE, 1) : munlock(m[13], SIZE))), FN(vm_flag(m[13], " lo") == first && vm_flag(m[13], " lf") == first)},
+    {"locked page that is written later", FN(first ? !mlock2(late = mmap(0, 4096, 3, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), 4096, 1) : (*late = 1)), FN(vm_flag(late, " lo") && ((first && !mode()) || *late == !first))},
     {"mbind", FN(({ unsigned long node = 1; !syscall(SYS_mbind, m[14], SIZE, first ? 2 : 1, &node, 64, 0); })), FN(policy(m[14]) == (first ? 2 : 1))},
     {"PR_SET_VMA_ANON_NAME", FN(!prctl(PR_SET_VMA, PR_SET_VMA_ANON_NAME, m[15], SIZE, first ? "one" : "two")), FN(named(m[15], first ? "[anon:one]" : "[anon:two]"))},
     {"mseal", FN(!first || !syscall(462, m[16], SIZE, 0)), FN(munmap(m[16], SIZE) == -1 && errno == EPERM), ALONE},

@@ -1,0 +1,52 @@
+package proctool
+
+import (
+	"errors"
+	"io"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// TestFallbacks: with all features switched off that Linux 5.10 lacks, a program keeps what it keeps
+// with them, apart from the losses in the table of features.
+func TestFallbacks(t *testing.T) {
+	tier.Engine(t)
+	t.Setenv(kernel.WithoutEnv, "debian11")
+	for _, fixture := range tier.Pick([]string{"attributes", "advice", "sockets", "deleted", "children"}, []string{"attributes", "advice"}) {
+		for _, way := range []string{"restart", "rollback"} {
+			t.Run(fixture+"/"+way, func(t *testing.T) {
+				said, err := things(t, fixture, ways()[way])
+				if err != nil || len(said) == 0 {
+					t.Fatalf("%v, %v", said, err)
+				}
+				known := lost(t, fixture, way)
+				known["membarrier global-expedited"] = way == "restart"
+				for thing, what := range said {
+					if what == "lost" && !known[thing] {
+						t.Errorf("%s: lost", thing)
+					}
+				}
+			})
+		}
+	}
+	t.Run("clocks", func(t *testing.T) { restartWithClocks(t, "clocks", 90*time.Hour) })
+	t.Run("rseq of a program that lam has not started", func(t *testing.T) {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo; exec >&-; while :; do :; done")
+		out, err := cmd.StdoutPipe()
+		if err = errors.Join(err, cmd.Start()); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+		_, _ = io.ReadAll(out) // by then the C library has registered its area
+		err = newWorld(t).proc("checkpoint", "--pid", strconv.Itoa(cmd.Process.Pid), "--out", "ckpt")
+		if err == nil || !strings.Contains(err.Error(), "restartable sequences") {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	})
+}
