@@ -73,7 +73,7 @@ func encodeManifest(m *Manifest) ([]byte, error) {
 		*b = nil
 		return nil
 	})
-	text, err := json.Marshal(m)
+	text, err := json.Marshal(escapeNames(m))
 	i := 0
 	_ = eachBlob(m, func(b *[]byte) error {
 		*b = blobs[i]
@@ -143,7 +143,11 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, fmt.Errorf("%w: manifest lengths", ErrCorrupt)
 	}
 	m := new(Manifest)
-	if err := Decode("manifest", rest[:textLen], m); err != nil {
+	stored := storedManifest{Manifest: m}
+	if err := Decode("manifest", rest[:textLen], &stored); err != nil {
+		return nil, err
+	}
+	if err := stored.unescapeNames(); err != nil {
 		return nil, err
 	}
 	if err := takeBlobs(m, rest[textLen:textLen+8*count], rest[textLen+8*count:]); err != nil {

@@ -90,14 +90,24 @@ func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.
 // makeThreadOf makes the thread of the image that a file of /proc belongs to, if any. The other threads
 // come after the descriptors.
 func (b *builder) makeThreadOf(ctx context.Context, d *image.Description) error {
-	var pid, tid int
-	if n, _ := fmt.Sscanf(d.Path, "/proc/%d/task/%d", &pid, &tid); n < 2 {
+	pid, tid, ok := threadOf(d)
+	if !ok {
 		return nil
 	}
 	for _, p := range b.out.procs {
-		if p.img.PID == pid && slices.ContainsFunc(p.img.Threads, func(t image.Thread) bool { return t.TID == tid }) {
+		if p.img.PID == pid && hasThread(p.img, tid) {
 			return process.MakeThread(ctx, p.f, tid)
 		}
 	}
 	return nil
+}
+
+// threadOf returns the thread that a file of /proc belongs to.
+func threadOf(d *image.Description) (pid, tid int, ok bool) {
+	n, _ := fmt.Sscanf(d.Path, "/proc/%d/task/%d", &pid, &tid)
+	return pid, tid, n == 2 && d.Kind == image.FDFile && d.Object == 0
+}
+
+func hasThread(p *image.Process, tid int) bool {
+	return slices.ContainsFunc(p.Threads, func(t image.Thread) bool { return t.TID == tid })
 }

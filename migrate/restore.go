@@ -222,10 +222,8 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 	if len(b.cfg.Seeds) == 0 {
 		return nil, errors.New("no seed")
 	}
-	for i := range b.m.Processes {
-		if err := process.CheckKnown(&b.m.Processes[i]); err != nil {
-			return nil, err
-		}
+	if err := checkManifest(b.m); err != nil {
+		return nil, err
 	}
 	if b.cfg.Owner != nil {
 		if err := b.m.Host.Fits(*b.cfg.Owner); err != nil {

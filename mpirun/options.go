@@ -202,7 +202,7 @@ func lamOptions() []option {
 			o.crashRetries, err = number(v, "retries", 0, 1000)
 			return err
 		})},
-		{names: []string{"preflight"}, help: "take a first checkpoint at once, and end when that cannot be done", set: flag(func(o *options) { o.preflight = true })},
+		{names: []string{"preflight"}, help: "take a first checkpoint at once and rebuild it on trial; end if either fails", set: flag(func(o *options) { o.preflight = true })},
 		{names: []string{"promote"}, help: "on hosts without root: move connections between nodes to the hosts' own TCP once there is a checkpoint", set: flag(func(o *options) { o.promote = true })},
 		{names: []string{launcherOption}, values: []string{"auto|pmi|openmpi|hydra|none"}, env: "LAM_LAUNCHER", help: "who starts the ranks: lampause, for MPICH, or the launcher of their own MPI inside the job (default auto: as the program was built); none: the program itself, with ssh between the nodes", set: one(func(o *options, v string) error {
 			if slices.Contains(strings.Fields(hydraLaunchers), v) {

@@ -50,7 +50,10 @@ type Config struct {
 	// image, and a rollback restores them.
 	Own []string
 	// Whole keeps the files in Own whatever their size; otherwise image.SpareLimit applies to them too.
+	// It also keeps the other temporary files that are open for writing, which nobody else could provide.
 	Whole bool
+	// Durable lists directories that a restart will find although they are below Temporary: Whole leaves them out.
+	Durable []string
 
 	// KeepInputs puts copies of the user's programs, libraries and small input files into the images, for the
 	// case that they are replaced. Epochs share these copies.

@@ -18,13 +18,22 @@ type increment struct {
 	objects map[int][]kernel.Range // by number
 }
 
+// DistrustImage makes the next image share no memory with that of the committed epoch, which may be damaged.
+func (p *Pod) DistrustImage() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.committed != nil {
+		p.committed.damaged = true
+	}
+}
+
 // increment asks the trackers which memory of snap, whose copy is complete, is unchanged since the
 // committed epoch. Anything unknown counts as changed.
 func (p *Pod) increment(snap *snapshot) increment {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	inc := increment{same: map[int][]kernel.Range{}}
-	if p.committed == nil || p.tentative != snap {
+	if p.committed == nil || p.committed.damaged || p.tentative != snap {
 		return inc
 	}
 	if p.cfg.KeepInputs { // their copies are shared even if no memory is
@@ -62,7 +71,7 @@ func (g *group) unchanged(before, now *captured) []kernel.Range {
 func (p *Pod) compareObjects(snap *snapshot, inc *increment) {
 	p.mu.Lock()
 	before := p.committed
-	if before == nil || p.tentative != snap {
+	if before == nil || before.damaged || p.tentative != snap {
 		p.mu.Unlock()
 		return
 	}

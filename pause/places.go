@@ -83,7 +83,7 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 		case unix.S_IFREG:
 			key := fileKey{st.Dev, st.Ino}
 			at.Object = pc.byKey[key]
-			whole := pc.cfg.Whole && ownDirs(pc.cfg.Own).owns(path)
+			whole := pc.cfg.Whole && (ownDirs(pc.cfg.Own).owns(path) || pc.isScratch(path))
 			if size := st.Blocks * 512; at.Object == 0 && !leased[key] && (whole || size <= left) {
 				if !whole {
 					left -= size
@@ -100,4 +100,9 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 		pc.snap.places = append(pc.snap.places, at)
 	}
 	return nil
+}
+
+// isScratch reports whether the processes are writing to a temporary file that another machine would lack.
+func (pc *podCapture) isScratch(path string) bool {
+	return !isBelow(path, pc.cfg.Durable) && slices.ContainsFunc(pc.files.descs, func(d *description) bool { return d.Path == path && d.writable() })
 }

@@ -55,6 +55,8 @@ type snapshot struct {
 	dropped  func()     // frees the memory when the last user ends
 	room     int64      // bytes that forks of this checkpoint may still need
 	standing string     // why the processes stay frozen until the image is written; "" when they need not
+
+	damaged bool // see Pod.DistrustImage; guarded by Pod.mu
 }
 
 func newSnapshot(epoch job.Epoch) *snapshot { return &snapshot{epoch: epoch} }

@@ -98,7 +98,10 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 		case <-timer.C:
 			c.act(ctx, &now)
 		case r := <-now.done:
-			if now.done = nil; c.judge(r) && r.last {
+			if now.done = nil; errors.As(r.err, &PreflightError{}) && len(end) == 0 {
+				return 0, c.failPreflight(ctx, r.err)
+			}
+			if c.judge(r) && r.last {
 				return c.leave(ctx)
 			}
 		}
@@ -204,7 +207,7 @@ func (c *carrier) requeueTime() time.Duration { return reserve/2 + requeueCalls*
 func (c *carrier) next() (wait time.Duration, last bool) {
 	p := pace{
 		interval: c.Interval, before: c.Margin, left: c.left(), since: time.Since(c.began), took: c.took,
-		asked: c.wanted, fails: c.fails, latency: c.latency,
+		asked: c.wanted, fails: c.fails, latency: c.latency, preflight: c.unproven,
 	}
 	if c.due {
 		return p.again(), true
@@ -262,6 +265,9 @@ func (c *carrier) judge(r saved) bool {
 		return false
 	}
 	c.fails, c.told, c.took = 0, "", r.Took
+	if c.unproven = false; r.Rebuilt {
+		c.tell("--preflight: checkpoint %d was taken and rebuilt", r.Epoch)
+	}
 	for _, n := range r.Notes {
 		if !slices.Contains(c.stays, n) {
 			c.stays = append(c.stays, n)

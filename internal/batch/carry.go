@@ -39,6 +39,7 @@ type Config struct {
 	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
 	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
+	Preflight  bool           // end the program at once unless its first checkpoint can be taken and restored
 }
 
 // ErrSaved says that the program was checkpointed and goes on in the next run.
@@ -183,6 +184,7 @@ type carrier struct {
 	conflict error       // why the program starts afresh
 
 	unrestored bool // the engine failed to restart it
+	unproven   bool // Preflight awaits its checkpoint
 }
 
 // tell prints a progress message.
@@ -311,7 +313,8 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	if err == nil {
 		c.cover()
 		around := c.around()
-		around.Covered = c.keepStart
+		around.Covered, around.Preflight = c.keepStart, c.Preflight
+		c.unproven = c.Preflight && !c.Cluster // a cluster takes that checkpoint by itself
 		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
 			around.StartDir = d
 		}

@@ -132,6 +132,9 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	if err := errors.Join(c.program.Close(), c.streams.drain()); err != nil { // nobody writes any more
 		return 0, err
 	}
+	if c.unproven {
+		c.tell("--preflight: the program ended before a checkpoint could be tried")
+	}
 	e.status = c.verdict(e.status)
 	m := Mark{Ran: c.ran(), Node: nodeName(), Last: true}
 	var err error

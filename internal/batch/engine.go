@@ -55,6 +55,8 @@ type Around struct {
 	StartDir *job.StartDir
 	// OnConflict is as in Config.
 	OnConflict job.OnConflict
+	// Preflight asks Engine.Start for a trial restore of the first checkpoint; see PreflightError.
+	Preflight bool
 }
 
 // Engine starts programs so that they can be checkpointed, and restarts them.
@@ -116,4 +118,6 @@ type Saved struct {
 	New   int64          // bytes that were written for it
 	Notes []string       // files that are not rolled back to it, and why, one line each
 	Files journal.Config // those that are, if the engine chose them; else those of Around
+
+	Rebuilt bool // the trial restore has succeeded
 }

@@ -12,6 +12,8 @@ type pace struct {
 	latency  time.Duration // of the slowest answer of the batch system
 	asked    bool          // the program wants one now
 	fails    int           // how many failed since the last one
+
+	preflight bool // the first one is wanted early
 }
 
 const (
@@ -63,6 +65,9 @@ func (p pace) next() (wait time.Duration, last bool) {
 		interval = 0
 	}
 	wait = max(0, interval-p.since, time.Duration(p.fails)*firstAfter-p.since)
+	if p.preflight {
+		wait = min(wait, max(0, time.Duration(p.fails+1)*preflightAfter-p.since))
+	}
 	// A checkpoint that would end just before the last one has to begin only costs
 	// time.
 	if wait+2*p.took >= end {

@@ -32,6 +32,7 @@ func TestSlurm(t *testing.T) {
 		slurmtest.Story{Name: "shares-nodes", Nodes: 3, Tell: sharesNodes},
 		slurmtest.Story{Name: "lacks-memory", Nodes: 3, Tell: lacksMemory},
 		slurmtest.Story{Name: "changes-nodes", Nodes: 3, Tell: changesNodes},
+		slurmtest.Story{Name: "fails-preflight", Nodes: 2, Tell: failsPreflight},
 		slurmtest.Story{Name: "is-cancelled", Nodes: 3, Tell: isCancelled},
 		slurmtest.Story{Name: "loses-one-of-two", Nodes: 4, Tell: losesOneOfTwo},
 		slurmtest.Story{Name: "script-without-spare", Nodes: 4, Tell: losesWithoutSpare(0)},

@@ -26,11 +26,11 @@ const (
 	bareLong  = " compress contiguous disable-status exact exclusive external-launcher help hold immediate interactive kill-on-bad-exit " +
 		"label lam-quiet multi-prog nice no-allocate no-kill overcommit overlap oversubscribe preserve-env propagate pty quiet " +
 		"quit-on-interrupt reboot resv-ports send-libs spread-job test-only unbuffered usage use-min-nodes verbose version x11 " +
-		"keep-changed set-aside-changed start-afresh "
+		"keep-changed preflight set-aside-changed start-afresh "
 )
 
 // ownLong are the options of lam that have the same name in its other commands.
-const ownLong = " files-dir files-exempt files-aside-limit keep-changed set-aside-changed start-afresh "
+const ownLong = " files-dir files-exempt files-aside-limit keep-changed preflight set-aside-changed start-afresh "
 
 // refused says why some options of srun cannot be followed.
 func refused() map[string]string {

@@ -51,6 +51,7 @@ type batchOptions struct {
 	scope      journal.Config
 	onConflict job.OnConflict
 	afresh     bool
+	preflight  bool
 }
 
 const afreshHelp = "discard the checkpoint, and start from the beginning"
@@ -62,6 +63,7 @@ func (o *batchOptions) common(f *pflag.FlagSet) {
 	f.DurationVar(&o.interval, "lam-interval", 10*time.Minute, "time between two checkpoints")
 	f.DurationVar(&o.margin, "lam-margin", 0, "the last checkpoint begins that long before the time limit (default: as measured)")
 	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
+	f.BoolVar(&o.preflight, "preflight", false, "take an early checkpoint and rebuild it on trial; end with 64 if either fails")
 	fileflags.Scope(f, &o.scope)
 	fileflags.Dirs(f, &o.scope)
 	fileflags.Choice(f, &o.onConflict)
@@ -217,7 +219,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
 		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
-		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Caller: link.Caller,
+		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller,
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})
 	switch {

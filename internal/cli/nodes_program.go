@@ -47,6 +47,9 @@ func (n *onNodes) hear(signals chan<- os.Signal, own batch.Stdio) {
 
 // Start implements batch.Engine.
 func (n *onNodes) Start(ctx context.Context, _ job.Program, a batch.Around) (batch.Program, error) {
+	if a.Preflight {
+		n.args = append([]string{"--preflight"}, n.args...)
+	}
 	return n.run(ctx, a, nil)
 }
 
@@ -196,6 +199,9 @@ func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) 
 	asking, stop := context.WithTimeout(ctx, askMax)
 	defer stop()
 	detail, err := r.client.Job(asking, r.begun.Load().ID)
+	if err == nil && detail.Spec.Preflight && code == job.ExitUsage { // another run would end alike
+		return
+	}
 	if r.lost = err != nil || !detail.Own; r.lost && code == 128+int(unix.SIGKILL) {
 		r.status, r.lost = unix.WaitStatus(unix.SIGKILL), false // like an OOM kill: it did not end by itself either
 	}

@@ -34,6 +34,7 @@ const usage = `usage: lamd COMMAND
   host     pid 1 of a node that is a real host
   pod      supervisor of a job's ranks on a node
   podinit  pid 1 of a pod
+  trial    rebuilds the first checkpoint of a pod for --preflight
   switch   carries the frames of a pod to other hosts
   gate     carries what pods say to the outside
   images   reads and writes checkpoints on shared storage, as the owner of a job
@@ -72,7 +73,7 @@ func Handles(argv []string) bool {
 	switch argv[1] {
 	case "agent", "gate", remote.Keeper, leftover.Command:
 		return true
-	case "pod", "podinit", "switch", images.Command:
+	case "pod", "podinit", "trial", "switch", images.Command:
 		return argv[0] == keep.Self
 	}
 	return false
@@ -97,7 +98,7 @@ func run(ctx context.Context, args []string) int {
 		logfile.TakeStandard(log)
 		kernel.SetTimerSlack(daemonSlack)
 		return lamd.Main(ctx, args[1:], os.Stderr, log)
-	case "pod", "podinit", "switch", "gate":
+	case "pod", "podinit", "trial", "switch", "gate":
 		kernel.SetTimerSlack(kernel.UsualSlack) // ranks inherit it
 		return pod.Main(ctx, args, os.Stderr)
 	case images.Command:

@@ -86,7 +86,7 @@ func layers() []struct {
 		{"internal/config", []string{"internal/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
-			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/pid1", "internal/statefile", "internal/stream",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/nsinit", "internal/pid1", "internal/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"internal/solo", []string{
 			"internal/engine",

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/batch"
+	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
@@ -39,6 +40,9 @@ type carried struct {
 	newest     job.Epoch // that a run may resume from
 	changed    []string  // as in job.StartDir
 	given      []pause.External
+	durable    []string // as in pause.Config
+	checker    restart.Checker
+	preflight  bool      // as in batch.Around
 	tried      job.Epoch // the last one
 
 	requests *wishes.Requests // the program's checkpoint requests; nil: not listening
@@ -166,7 +170,7 @@ func rollBackFiles(ctx context.Context, n *nsinit.Namespace, e job.Epoch, a batc
 
 // newCarried makes the pod of a program that does not run yet.
 func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
-	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid}
+	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
 	if a.Moved.Old != "" {
 		files.Root = proc.Root(n.PID())
 	}
@@ -181,11 +185,15 @@ func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch
 		}
 	}
 	var err error
-	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", Outsiders{given: c.given, unattended: true, root: c.files.Root}, a.Temp); err != nil {
+	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", c.outsiders(), a.Temp); err != nil {
 		return nil, err
 	}
 	c.front = foreground(pid)
 	return c, nil
+}
+
+func (c *carried) outsiders() Outsiders {
+	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root}
 }
 
 // Wait implements batch.Program. Processes that still read the program's output may finish.
@@ -253,7 +261,8 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	}
 	epoch = max(epoch, c.tried+1) // one that failed may have left nothing
 	begin, written := time.Now(), int64(0)
-	k := &Checkpoint{PID: c.pid, Epoch: epoch, Kill: last, Patience: wishes.Patience}
+	k := &Checkpoint{PID: c.pid, Epoch: epoch, Kill: last, Patience: wishes.Patience, own: []string{c.temp}, checker: &c.checker}
+	k.Preflight = c.preflight && c.newest == 0 && !last
 	var stay []string
 	k.Standing = func() error {
 		err := h.Standing("")
@@ -270,7 +279,10 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 		return h.Written(k.Epoch, k.Bytes)
 	}
 	defer func() { c.tried = k.Epoch }()
-	if err := k.Take(ctx, c.pod, images, Outsiders{given: c.given}, image.Options{Direct: true}); err != nil {
+	if err := k.Take(ctx, c.pod, images, c.outsiders(), image.Options{Direct: true}); err != nil {
+		if k.Preflight && lasting(err) {
+			err = batch.PreflightError{Cause: err}
+		}
 		return batch.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
 	}
 	oldest := c.newest // two images are kept
@@ -280,6 +292,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	}
 	return batch.Saved{
 		Notes: append(stay, k.Notes...), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
+		Rebuilt: k.Rebuilt,
 	}, nil
 }
 

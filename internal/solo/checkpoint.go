@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
@@ -26,20 +27,24 @@ type Checkpoint struct {
 	PID      int       `json:"pid"`
 	Dir      string    `json:"dir"`
 	Epoch    job.Epoch `json:"epoch"`
-	FreezeMS float64   `json:"freeze_ms"`       // until every thread was stopped
-	StallMS  float64   `json:"stall_ms"`        // from the first stop until it ran again
-	CopyMS   float64   `json:"copy_ms"`         // part of the stall that waited for memory
-	WriteMS  float64   `json:"write_ms"`        // while it ran, unless it was held
-	Bytes    int64     `json:"bytes"`           // memory in the image
-	Held     string    `json:"held,omitempty"`  // why it stayed frozen until the image was written
-	Notes    []string  `json:"notes,omitempty"` // files that do not go back to it, and why
+	FreezeMS float64   `json:"freeze_ms"`         // until every thread was stopped
+	StallMS  float64   `json:"stall_ms"`          // from the first stop until it ran again
+	CopyMS   float64   `json:"copy_ms"`           // part of the stall that waited for memory
+	WriteMS  float64   `json:"write_ms"`          // while it ran, unless it was held
+	Bytes    int64     `json:"bytes"`             // memory in the image
+	Held     string    `json:"held,omitempty"`    // why it stayed frozen until the image was written
+	Notes    []string  `json:"notes,omitempty"`   // files that do not go back to it, and why
+	Rebuilt  bool      `json:"rebuilt,omitempty"` // the trial restore has succeeded
 
+	Preflight  bool          `json:"-"` // a trial restore precedes the commit
 	Kill, Stop bool          `json:"-"` // what becomes of the processes then
 	Patience   time.Duration `json:"-"` // timeout for callbacks and critical sections; 0: no process is asked
 	Standing   func() error  `json:"-"` // called while they are frozen; may be nil
 
 	state   []byte // our own state, for the image
 	part    *participants
+	own     []string                   // as in pause.Config
+	checker *restart.Checker           // of earlier checkpoints; may be nil
 	written func(w *job.Written) error // called before the image is committed; may be nil
 }
 
@@ -68,6 +73,10 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 	defer func() { err = errors.Join(err, d.Close()) }()
 	if c.Epoch, err = d.Next(); err != nil {
 		return nil, err
+	}
+	c.own = own
+	if len(own) == 0 {
+		extra.durable = way.Files.Dirs
 	}
 	c.Standing = func() (err error) {
 		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch), own)
@@ -156,6 +165,15 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 	o.Memory = pause.Memory
 	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state})
 	c.WriteMS = msSince(begin)
+	ends := c.Kill || c.Stop
+	if err == nil && c.Held != "" && !ends {
+		err = c.end(ctx, pod)
+		c.part.goOn()
+		c.StallMS = msSince(stall)
+	}
+	if err == nil {
+		err = c.checkImage(ctx, pod, d, written, extra)
+	}
 	if err != nil {
 		return errors.Join(err, pod.Abandon(context.WithoutCancel(ctx), c.Epoch))
 	}
@@ -168,7 +186,7 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 	if err == nil {
 		err = pod.Commit(ctx, c.Epoch)
 	}
-	if err == nil && c.Held != "" {
+	if err == nil && c.Held != "" && ends {
 		err = c.end(ctx, pod)
 		c.StallMS = msSince(stall)
 	}

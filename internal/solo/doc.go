@@ -8,7 +8,8 @@
 //     checkpoint to the next (carried.go), and asks its init for the files.
 //
 // Both take checkpoints by [Checkpoint.Take] and restart by [Rebuild]. Process ids are those that the
-// caller sees. The executable must call nsinit.Serve when its arguments are "proc init". Errors that
+// caller sees. The executable must call nsinit.Serve when its arguments are "proc init", and
+// trial.Main when they begin with "proc trial". Errors that
 // call for an exit code are *apierror.Exit.
 //
 // Most tests are those of `lam proc`, in internal/cli/proctool with the fixtures.

@@ -24,6 +24,7 @@ type Outsiders struct {
 	// unattended sets Servers and Whole of pause.Config, as in a cluster. A refusal would cost a batch job its
 	// work, whereas the user of `lam proc` can name the descriptor or bring the file along.
 	unattended bool
+	durable    []string // as in pause.Config
 }
 
 // extraName returns the name in an image of the external descriptor num.

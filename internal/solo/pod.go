@@ -32,7 +32,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	}
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
-		Whole: extra.unattended, Servers: extra.unattended,
+		Whole: extra.unattended, Durable: extra.durable, Servers: extra.unattended,
 		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true, ReuseInputs: true,
 	}
 	if way != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
@@ -18,9 +19,11 @@ import (
 )
 
 // Commands are the first arguments with which a program must call Main.
-func Commands() []string { return []string{"pod", "podinit", frames.Command, gate.Command} }
+func Commands() []string {
+	return []string{"pod", "podinit", frames.Command, gate.Command, trial.Command}
+}
 
-// Main runs one of the internal commands `pod DIR`, `podinit`, `switch` and `gate` with the
+// Main runs one of the internal commands `pod DIR`, `podinit`, `switch`, `gate` and `trial` with the
 // program's arguments (without its name) and returns the exit code. A program
 // that uses a Starter dispatches to it before it does anything else: `podinit`
 // is pid 1 of a pod.
@@ -47,6 +50,8 @@ func dispatch(ctx context.Context, args []string, log zerolog.Logger) error {
 		return frames.Main(ctx, log)
 	case len(args) == 1 && args[0] == gate.Command:
 		return gate.Main(ctx, log)
+	case len(args) > 0 && args[0] == trial.Command:
+		return trial.Main(ctx, args[1:], launch.LimitCapabilities)
 	case len(args) == 2 && args[0] == "pod":
 		return launchSupervisor(ctx, args[1])
 	case len(args) == 5 && args[0] == "pod" && args[1] == insideArg:

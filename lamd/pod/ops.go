@@ -252,6 +252,9 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	}
 	w = image.Brief(w)
 	w.Stay = s.stay
+	if err := s.checkImage(ctx, e, &w); err != nil {
+		return podapi.PhaseReply{}, err
+	}
 	stood := float64(s.stood.Load()) / float64(time.Millisecond)
 	return podapi.PhaseReply{Written: &w, Bytes: w.Size(), Copies: s.engine.Copies(), StoodMS: stood}, nil
 }

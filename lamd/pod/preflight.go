@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/pod/engine"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 
@@ -48,4 +52,22 @@ func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
 	}
 	found, err := s.engine.Preflight(ctx)
 	return found, errors.Join(err, s.thawed(ctx))
+}
+
+// checkImage refuses an image that could not be restored. With --preflight the first one is rebuilt on trial.
+func (s *supervisor) checkImage(ctx context.Context, e job.Epoch, w *job.Written) error {
+	err := s.engine.Check(ctx, e, func(blob []byte) error {
+		_, err := decodeExtra(blob)
+		return err
+	})
+	if err != nil || !s.spec.Spec.Preflight || s.kept.Load() != nil {
+		return err
+	}
+	err = engine.Trial(ctx, w.Dir, s.owner.UID, s.owner.GID)
+	s.log.Info().Err(err).Uint64("epoch", uint64(e)).Msg("trial restore")
+	if errors.Is(err, trial.ErrSkipped) {
+		w.Stay.Notes = append(slices.Clip(w.Stay.Notes), err.Error())
+		return nil
+	}
+	return err
 }

@@ -43,6 +43,7 @@ var errKilled = errors.New("killed by order")
 type supervisor struct {
 	dir    string
 	spec   podapi.PodSpec
+	owner  launch.Owner
 	log    zerolog.Logger
 	link   *network.Link
 	engine *engine.Engine
@@ -100,7 +101,8 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 		return nil, err
 	}
 	s := &supervisor{
-		dir: dir, spec: spec,
+		owner: owner,
+		dir:   dir, spec: spec,
 		log: log.With().Str("component", "pod").Uint64("job", uint64(spec.Job)).Int("pod", int(spec.Placement.Pod)).Logger(),
 	}
 	s.header.Store(&spec.Header)

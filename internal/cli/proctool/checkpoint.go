@@ -18,7 +18,7 @@ import (
 func newCheckpoint() *cobra.Command {
 	var pid int
 	var out, compress string
-	var kill, stop, goOn bool
+	var kill, stop, goOn, preflight bool
 	var o image.Options
 	var files solo.FileOptions
 	var extra, own []string
@@ -68,7 +68,7 @@ What cannot be stored is named, and nothing is changed then.`,
 					return usage("--own %s: the images are in it", own[i])
 				}
 			}
-			c, err := solo.TakeCheckpoint(cmd.Context(), &Checkpoint{PID: solo.ProgramOf(pid), Dir: out, Patience: patience, Kill: kill, Stop: stop}, files, nums, own, o)
+			c, err := solo.TakeCheckpoint(cmd.Context(), &Checkpoint{PID: solo.ProgramOf(pid), Dir: out, Patience: patience, Kill: kill, Stop: stop, Preflight: preflight}, files, nums, own, o)
 			if err != nil {
 				return err
 			}
@@ -86,6 +86,7 @@ What cannot be stored is named, and nothing is changed then.`,
 	f.BoolVar(&kill, "kill", false, "kill the processes when the image is durable; they do not run on")
 	f.BoolVar(&stop, "stop", false, "leave them stopped (SIGCONT lets them go on)")
 	f.BoolVar(&goOn, "continue", false, "let them go on (default)")
+	f.BoolVar(&preflight, "preflight", false, "rebuild the image on trial, and refuse the checkpoint if that fails")
 	f.StringVar(&compress, "compress", "none", "none, s2 or zstd")
 	fileflags.Scope(f, &files.Scope)
 	f.StringVar(&files.Files, "files", "undo", "undo: all files in the program's directory can go back to this moment; save keeps the contents of those open for writing in the image; else truncate, seek, verify")

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/solo"
 	"github.com/lampause/lampause/job"
@@ -30,7 +31,7 @@ cluster and without privilege. The program is neither recompiled nor preloaded.
 
 A program that shall be restarted with its pids is started by "lam proc run".`,
 	}
-	cmd.AddCommand(newRun(), newCheckpoint(), newRollback(), newRestart(), newInspect(), newCheck(), newInit())
+	cmd.AddCommand(newRun(), newCheckpoint(), newRollback(), newRestart(), newInspect(), newCheck(), newInit(), newTrial())
 	return cmd
 }
 
@@ -47,6 +48,14 @@ func newInit() *cobra.Command {
 	return &cobra.Command{
 		Use: "init", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return nsinit.Serve(cmd.Context()) },
+	}
+}
+
+// newTrial is the process that restores an image for --preflight.
+func newTrial() *cobra.Command {
+	return &cobra.Command{
+		Use: trial.Command, Hidden: true,
+		RunE: func(cmd *cobra.Command, args []string) error { return trial.Main(cmd.Context(), args, nil) },
 	}
 }
 

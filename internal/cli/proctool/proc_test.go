@@ -276,16 +276,17 @@ func eachOf(t *testing.T, exe, dir string, some []fixture, test func(t *testing.
 	}
 }
 
-// TestCheckpointAndContinue: three checkpoints change nothing.
+// TestCheckpointAndContinue: three checkpoints and a trial restore change nothing.
 func TestCheckpointAndContinue(t *testing.T) {
 	eachFixture(t, func(t *testing.T, w *world, f fixture, argv []string, want string) {
 		l := w.start(append([]string{"run"}, argv...)...)
 		for i, at := range []string{"step 1", "step 4", "step 8"} {
 			w.until(at + " ")
 			var c Checkpoint
-			w.lam(&c, append([]string{"checkpoint", "--pid", pidArg(l), "--out", "ckpt"}, f.policy()...)...)
+			trial := i == 1
+			w.lam(&c, append([]string{"checkpoint", fmt.Sprint("--preflight=", trial), "--pid", pidArg(l), "--out", "ckpt"}, f.policy()...)...)
 			// Whatever had to be tried again has burnt a number, and left no image.
-			if all := w.images(); len(all) != i+1 || all[i].Epoch != c.Epoch || c.Bytes == 0 || c.StallMS <= 0 {
+			if all := w.images(); len(all) != i+1 || all[i].Epoch != c.Epoch || c.Bytes == 0 || c.StallMS <= 0 || c.Rebuilt != trial {
 				t.Errorf("%+v, and the images are %+v", c, all)
 			}
 		}

@@ -147,7 +147,11 @@ func TestTooLargeFile(t *testing.T) {
 	large := filepath.Join(w.dir, "tmp", "large")
 	l := w.start("run", "bash", "-c", `head -c 68m /dev/zero > tmp/large; echo ready; until [ -e gate ]; do :; done; wc -c < tmp/large`)
 	w.until("ready")
-	w.lam(&struct{}{}, "checkpoint", "--kill", "--own", filepath.Join(w.dir, "tmp"), "--pid", pidArg(l), "--out", "ckpt")
+	var c Checkpoint
+	w.lam(&c, "checkpoint", "--kill", "--own", filepath.Join(w.dir, "tmp"), "--pid", pidArg(l), "--out", "ckpt")
+	if !strings.Contains(strings.Join(c.Notes, ""), large) {
+		t.Errorf("the checkpoint does not name the file: %q", c.Notes)
+	}
 	l.wantEnd(128 + int(unix.SIGKILL))
 	if err := os.Rename(large, w.dir+"/away"); err != nil {
 		t.Fatal(err)

@@ -131,6 +131,12 @@ func lost(t *testing.T, fixture, way string) map[string]bool {
 func TestThings(t *testing.T) {
 	for _, fixture := range []string{"attributes", "advice", "children", "owners", "options", "terminals", "netlink", "sockets", "queues", "deleted", "leases", "raw", "jail", "aio"} {
 		for name, disturb := range ways() {
+			if name == "checkpoint" { // with a trial restore, which must pass and disturb nothing
+				disturb = func(w *world, l *life) (*life, error) {
+					w.preflight(l)
+					return l, nil
+				}
+			}
 			t.Run(fixture+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				said, err := things(t, fixture, disturb)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/podapi"
@@ -69,10 +70,12 @@ type Engine struct {
 	pod     *pause.Pod
 	streams *stream.Streams
 	images  *image.JobDir
+	checker restart.Checker
 	room    chan struct{} // capacity 1: WantRoom was called
 	look    chan struct{} // capacity 1: lookNow was called
 
 	epoch   job.Epoch               // of the checkpoint under way
+	ranks   atomic.Pointer[[]Rank]  // at its freeze
 	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
 	rebuilt *rebuilding             // between Restore and Release
 }
@@ -174,7 +177,9 @@ func markRetry(err error) error {
 //
 // Expected errors: podapi.ErrRetry, wrapped; the ranks run on.
 func (e *Engine) Freeze(ctx context.Context, epoch job.Epoch) (podapi.PhaseReply, map[job.Rank]int, error) {
-	if err := e.setRanks(e.cfg.Ranks()); err != nil {
+	ranks := e.cfg.Ranks()
+	e.ranks.Store(&ranks)
+	if err := e.setRanks(ranks); err != nil {
 		return podapi.PhaseReply{}, nil, err
 	}
 	if err := e.refuseStrays(); err != nil {

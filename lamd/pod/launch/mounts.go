@@ -62,13 +62,13 @@ func completeNamespaces(c initConf) error {
 	if err := nameHosts(c, node); err != nil {
 		return fmt.Errorf("hosts of the job: %w", err)
 	}
-	return limitCapabilities()
+	return LimitCapabilities()
 }
 
-// limitCapabilities leaves CAP_CHECKPOINT_RESTORE as the only capability that a child can have, even
+// LimitCapabilities leaves CAP_CHECKPOINT_RESTORE as the only capability that a child can have, even
 // as uid 0 of R: execve gives root the bounding set (capabilities(7)). The calling thread keeps its
 // own capabilities; the caller is locked to that thread, and forks all children on it.
-func limitCapabilities() error {
+func LimitCapabilities() error {
 	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
 		return fmt.Errorf("clear ambient capabilities: %w", err)
 	}

@@ -1,0 +1,44 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/trial"
+	"github.com/lampause/lampause/job"
+)
+
+// Check refuses the image that Write has stored if Restore would, on whatever node. accept checks the extra.
+//
+// Expected errors: *pause.Refusal, which may come with podapi.ErrRetry; ctx's.
+func (e *Engine) Check(ctx context.Context, epoch job.Epoch, accept func(extra []byte) error) error {
+	return markRetry(e.checker.Check(ctx, restart.Candidate{
+		Writer: e.pod, Images: e.images, Epoch: epoch, Pod: e.cfg.Pod.Placement.Pod,
+		Accept: func(r *image.Reader) error {
+			from := sources{ranks: *e.ranks.Load(), manifest: r.Manifest()}
+			return errors.Join(accept(r.Manifest().PMI), from.check(ctx))
+		},
+	}))
+}
+
+// Trial rebuilds the image in dir beside the ranks, which see their owner as uid and gid.
+//
+// Expected errors: those of trial.Run.
+func Trial(ctx context.Context, dir string, uid, gid int) error {
+	return trial.Run(ctx, trial.Request{Command: []string{trial.Command}, Image: dir, Own: []string{private}, Pod: &trial.Owner{UID: uid, GID: gid}})
+}
+
+// check asks for every descriptor that a restore would ask for.
+func (s *sources) check(ctx context.Context) error {
+	for i := range s.manifest.Descriptions {
+		if d := &s.manifest.Descriptions[i]; d.Kind == image.FDExternal || d.Kind == image.FDTTY {
+			if _, err := s.Descriptor(ctx, i+1, d); err != nil {
+				return fmt.Errorf("%s%s: %w", d.Path, d.External, err)
+			}
+		}
+	}
+	return nil
+}
