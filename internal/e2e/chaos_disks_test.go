@@ -48,8 +48,7 @@ func (r *round) mountDisks() {
 // asSelf runs a script as who runs the test, not as the user of the cluster.
 func (r *round) asSelf(script string, args ...string) {
 	r.t.Helper()
-	cmd := r.command(patience, "/bin/sh", append([]string{"-c", script, "sh"}, args...)...)
-	cmd.SysProcAttr = nil
+	cmd := r.privileged().command(patience, "/bin/sh", append([]string{"-c", script, "sh"}, args...)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		r.t.Fatalf("%s %q: %v\n%s", script, args, err, out)
 	}

@@ -267,7 +267,7 @@ func (r *round) keepLogs() {
 	r.t.Logf("to replay it: ./run chaos --seed %d", r.Plan.Seed)
 	if r.client != nil {
 		_, _ = r.client.cmd.Process.Kill(), <-r.client.done // it may have ended
-		r.t.Logf("%s said:\n%s", filepath.Base(r.client.cmd.Path), r.client.err.String())
+		r.t.Logf("%s said:\n%s", r.client.cmd, r.client.err.String())
 	}
 	if *chaosLogs == "" {
 		return

@@ -46,6 +46,7 @@ func (s *stoppedJob) lam(want int, args []string, texts ...string) string {
 	cmd := s.command(time.Minute, "lam", args...)
 	cmd.Dir = s.work
 	out, err := cmd.CombinedOutput()
+	s.sessions.finished(cmd)
 	if cmd.ProcessState.ExitCode() != want || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(string(out), text) }) {
 		s.t.Fatalf("lam %q: %v, want status %d and %q:\n%s", args, err, want, texts, out)
 	}

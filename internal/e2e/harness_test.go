@@ -9,19 +9,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/sitetest"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
 
 // ordinaryUID is the user that tests become when they are run as root.
-const ordinaryUID = 1500
+const ordinaryUID = sitetest.UID
 
 // built is what all tests share: binaries and example programs.
 type built struct {
@@ -51,7 +53,16 @@ var build = sync.OnceValue(func() built { //nolint:gochecknoglobals // computed 
 })
 
 func TestMain(m *testing.M) {
+	var err error
+	if site, err = sitetest.Enter(context.Background()); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
 	code := m.Run()
+	if err := site.Close(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
 	if b := build(); b.dir != "" {
 		_ = os.RemoveAll(b.dir)
 	}
@@ -76,10 +87,7 @@ func usersHere(t *testing.T) []user {
 	}
 	users := []user{{name: "self", uid: os.Getuid()}}
 	if os.Getuid() == 0 {
-		users = []user{
-			{name: "root"},
-			{name: "ordinary", uid: ordinaryUID, cred: &syscall.Credential{Uid: ordinaryUID, Gid: ordinaryUID, NoSetGroups: false}},
-		}
+		users = []user{{name: "root"}, ordinaryUser()}
 	}
 	return users
 }
@@ -109,6 +117,8 @@ type cluster struct {
 	dir  string
 	env  []string
 	bins string
+
+	sessions *sessions
 
 	quiet bool // the logs of a failure are kept elsewhere
 
@@ -147,6 +157,8 @@ func prepare(t *testing.T, u user) *cluster {
 	}
 	c.env = append(os.Environ(), "LAM_RUNTIME_DIR="+dir+"/r", "LAM_STATE_DIR="+dir+"/s", "HOME="+dir,
 		"XDG_RUNTIME_DIR=", "XDG_CONFIG_HOME=", "PATH="+c.bins+":"+os.Getenv("PATH"))
+	c.sessions = &sessions{login: site.NewSession(t, u.uid, clusterCPUs), running: map[*exec.Cmd]sitetest.Session{}}
+	c.env = append(c.env, u.loginEnv(c.sessions.login)...)
 	t.Cleanup(c.end)
 	return c
 }
@@ -217,14 +229,14 @@ func (c *cluster) command(limit time.Duration, name string, args ...string) *exe
 	if !strings.Contains(name, "/") {
 		path = filepath.Join(c.bins, name)
 	}
-	line, cred := append([]string{path}, args...), c.u.cred
-	if c.on != nil {
-		line, cred = append(c.on(c.host), line...), nil
-	}
+	line := append([]string{path}, args...)
+	session := c.sessions.choose(c.t, c.u.uid, line)
+	line = append(c.enter(session), line...)
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	cmd.Env, cmd.Dir = c.env, c.dir
+	cmd.Env, cmd.Dir = slices.Clone(c.env), c.dir
 	cmd.WaitDelay = 5 * time.Second
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred}
+	cmd.SysProcAttr = &syscall.SysProcAttr{}
+	c.sessions.assign(cmd, session)
 	return cmd
 }
 
@@ -232,6 +244,7 @@ func (c *cluster) command(limit time.Duration, name string, args ...string) *exe
 func (c *cluster) must(name string, args ...string) string {
 	c.t.Helper()
 	cmd := c.command(60*time.Second, name, args...)
+	defer c.sessions.finished(cmd)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil {
@@ -314,6 +327,7 @@ func (c *cluster) follow(cmd *exec.Cmd) *run {
 	}
 	go func() {
 		r.waited = r.cmd.Wait()
+		c.sessions.finished(cmd)
 		close(r.done)
 	}()
 	c.t.Cleanup(func() {

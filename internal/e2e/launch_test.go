@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/sitetest"
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
@@ -96,12 +97,15 @@ func reachMachine(t *testing.T, c *cluster) {
 			ip = n.IP.String()
 		}
 	}
+	if site.HasLogin() {
+		ip = sitetest.LoginAddr
+	}
 	if ip == "" {
 		t.Skip("the machine has no address but those of its loopback")
 	}
 	const port = "27017"
 	program := c.buildOutside()
-	server := exec.CommandContext(t.Context(), program, "serve", ip, port)
+	server := c.command(2*time.Minute, program, "serve", ip, port)
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -34,7 +35,7 @@ type machines struct {
 // switchOn makes n machines for a user; everything of them is gone at the end.
 func switchOn(t *testing.T, u user, n int) *machines {
 	t.Helper()
-	if os.Getuid() != 0 {
+	if !site.HasLogin() {
 		t.Skip("only root can make machines with an sshd")
 	}
 	c := prepare(t, u)
@@ -43,10 +44,11 @@ func switchOn(t *testing.T, u user, n int) *machines {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(keys) })
-	if err := os.Chmod(keys, 0o755); err != nil {
+	// The ordinary user gives commands to the clusters of root, too.
+	if err := errors.Join(os.Chmod(keys, 0o755), os.Chown(c.sessions.login.TmpDir, ordinaryUID, -1)); err != nil {
 		t.Fatal(err)
 	}
-	script := []string{"testdata/machines.sh", keys}
+	script := []string{"testdata/machines.sh", keys, site.HostScript()}
 	for i := range n {
 		script = append(script, fmt.Sprintf("h%d", i+1))
 	}
@@ -90,7 +92,7 @@ func switchOn(t *testing.T, u user, n int) *machines {
 		}
 		enter := []string{"nsenter", "--target", strings.TrimSpace(string(pid)), "--net", "--pid", "--mount", "--uts", "--ipc"}
 		if m.uid != 0 {
-			enter = append(enter, "setpriv", "--reuid", fmt.Sprint(m.uid), "--regid", fmt.Sprint(m.uid), "--clear-groups")
+			enter = append(enter, site.AsUser()...)
 		}
 		return enter
 	}
@@ -147,7 +149,7 @@ func (m *machines) left(host string) string {
 	m.host = host
 	defer func() { m.host = "h1" }()
 	out, err := m.command(20*time.Second, "/bin/sh", "-c",
-		`ls -d /run/user/*/* /run/user/*-state/*/boot 2>/dev/null; ps -eo args | grep "^[^ ]*lamd "; ip -o link | grep -vE ": (lo|eth0)@?"; ss -Hltun | grep :794; true`).CombinedOutput()
+		`ls -d /run/user/*/* /run/user/*-state/*/boot 2>/dev/null; ps -eo args | grep "^[^ ]*lamd "; ip -o link | grep -vE ": (lo|eno1)@?"; ss -Hltun | grep :794; true`).CombinedOutput()
 	if err != nil {
 		m.t.Fatalf("%v: %s", err, out)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/sitetest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
@@ -221,7 +222,7 @@ func TestPromotionSpeed(t *testing.T) {
 			t.Fatal(err)
 		}
 		ways := [][]string{
-			{progtest.NeedMPI(t), "-launcher", "ssh", "-launcher-exec", ssh, "-hosts", "h1,h2", "-genv", "UCX_TLS", "tcp,self", "-genv", "UCX_NET_DEVICES", "eth0", "-genv", "MPIR_CVAR_NOLOCAL", "1"},
+			{progtest.NeedMPI(t), "-launcher", "ssh", "-launcher-exec", ssh, "-hosts", "h1,h2", "-genv", "UCX_TLS", "tcp,self", "-genv", "UCX_NET_DEVICES", sitetest.Link, "-genv", "MPIR_CVAR_NOLOCAL", "1"},
 			{"mpirun"},
 			{"mpirun", "--promote"},
 		}

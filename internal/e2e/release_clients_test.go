@@ -110,7 +110,7 @@ func releasedSignals(old *cluster) {
 	id := old.awaitNewestJob()
 	send(syscall.SIGTSTP)
 	old.await(releaseWait, "a stopped mpirun and a suspended job", func() bool {
-		return stoppedProcesses(r.cmd.Path) > 0 && old.job(id).State == job.Suspended
+		return stoppedProcesses(old.bins+"/mpirun") > 0 && old.job(id).State == job.Suspended
 	})
 	send(syscall.SIGCONT)
 	old.awaitNewestJob()

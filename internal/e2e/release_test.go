@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,9 +20,14 @@ import (
 // releaseWait bounds each step of a test with an earlier release. Only a failing test waits that long.
 const releaseWait = 2 * time.Minute
 
-// forEachRelease runs a test with a cluster that is still to be booted.
+// forEachRelease runs a test with a cluster that is still to be booted. Releases cannot restore a connection
+// that a name service has closed, so their user is one that /etc/passwd has.
 func forEachRelease(t *testing.T, test func(c *cluster, rel release.Commit)) {
 	asOneUser(t, func(t *testing.T, u user) {
+		if u.cred != nil {
+			const daemon = 1
+			u.uid, u.cred = daemon, &syscall.Credential{Uid: daemon, Gid: daemon}
+		}
 		for _, rel := range release.All() {
 			t.Run(string(rel), func(t *testing.T) { test(prepare(t, u), rel) })
 		}
@@ -76,11 +82,18 @@ type stagedJob struct {
 	want string // the output under the MPI's own launcher
 }
 
-// startStaged runs the program undisturbed, then starts it as a job and waits for its first stage.
-func (c *cluster) startStaged(input string, flags ...string) *stagedJob {
+// newStaged makes the directories of a job and of its undisturbed run, whose gates are open.
+func (c *cluster) newStaged() *stagedJob {
 	c.t.Helper()
 	s := &stagedJob{dir: strings.TrimSpace(c.must("/bin/mktemp", "-d", "-p", c.dir))}
 	c.must("/bin/sh", "-c", `cd "$0" && mkdir plain job gates open && touch open/0 open/1 open/2`, s.dir)
+	return s
+}
+
+// startStaged runs the program undisturbed, then starts it as a job and waits for its first stage.
+func (c *cluster) startStaged(input string, flags ...string) *stagedJob {
+	c.t.Helper()
+	s := c.newStaged()
 	if err := progtest.BuildMPI(c.t.Context(), ".", s.dir+"/stages", "-O1", "testdata/stages.c"); err != nil {
 		c.t.Fatal(err)
 	}

@@ -47,9 +47,8 @@ func (c *cluster) firewall(node job.NodeID, closed bool) {
 	if closed {
 		what = "add"
 	}
-	cmd := c.command(10*time.Second, "/usr/bin/nsenter", "-t", strconv.Itoa(c.initPID(node)), "-n",
+	cmd := c.privileged().command(10*time.Second, "/usr/bin/nsenter", "-t", strconv.Itoa(c.initPID(node)), "-n",
 		"ip", "rule", what, "pref", "1", "ipproto", "udp", "dport", "7949", "blackhole")
-	cmd.SysProcAttr = nil // as root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Fatalf("%v: %s", err, out)
 	}

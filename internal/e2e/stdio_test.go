@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -235,18 +234,9 @@ func TestTerminalSignals(t *testing.T) {
 func TestDemo(t *testing.T) {
 	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
-		tmp, err := os.MkdirTemp("", "lam-e2e-d-")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = os.RemoveAll(tmp) })
-		if err := os.Chmod(tmp, 0o777); err != nil {
-			t.Fatal(err)
-		}
-		cmd := exec.CommandContext(t.Context(), filepath.Join(build().dir, "lam"), "demo", "--ranks", "2")
-		cmd.Env = append(os.Environ(), "TMPDIR="+tmp, "HOME="+tmp)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: u.cred}
-		out, err := cmd.CombinedOutput()
+		c := prepare(t, u)
+		tmp := c.sessions.login.TmpDir
+		out, err := c.command(10*time.Minute, "/usr/bin/env", "-u", "LAM_RUNTIME_DIR", "-u", "LAM_STATE_DIR", "lam", "demo", "--ranks", "2").CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("EQUAL in every digit")) {
 			t.Errorf("%v\n%s", err, out)
 		}

@@ -13,7 +13,9 @@ import (
 // webPage starts `lam web` for the rest of the test and returns the address that it prints.
 func (c *cluster) webPage() string {
 	c.t.Helper()
-	cmd := c.command(3*time.Minute, "lam", "web")
+	desk := *c // in the network of the browser, not in that of the login host
+	desk.on = func(string) []string { return c.u.become() }
+	cmd := desk.command(3*time.Minute, "lam", "web")
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()

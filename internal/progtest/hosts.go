@@ -13,7 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Host is a network namespace that stands for a host: one link, eth0, with an address.
+// hostLink is named as on real hosts, and unlike the link of a pod.
+const hostLink = "eno1"
+
+// Host is a network namespace that stands for a host: one link with an address.
 type Host struct {
 	Addr netip.Addr
 	ns   netns.NsHandle
@@ -45,7 +48,7 @@ func NewHosts(n int, routed bool) ([]*Host, error) {
 		}
 		out = append(out, h)
 		cable := netlink.NewVeth(netlink.LinkAttrs{Name: fmt.Sprint("port", i), MTU: 1500})
-		cable.PeerName, cable.PeerNamespace = "eth0", netlink.NsFd(ns)
+		cable.PeerName, cable.PeerNamespace = hostLink, netlink.NsFd(ns)
 		if err := add(cable); err != nil {
 			return nil, err
 		}
@@ -86,9 +89,9 @@ func address(l netlink.Link, a netip.Addr) error {
 
 // plugIn sets up the links of the host that the caller is in.
 func plugIn(a, gateway netip.Addr, routed bool) error {
-	for _, name := range []string{"lo", "eth0"} {
+	for _, name := range []string{"lo", hostLink} {
 		l, err := netlink.LinkByName(name)
-		if err == nil && name == "eth0" {
+		if err == nil && name == hostLink {
 			err = address(l, a)
 		}
 		if err == nil {

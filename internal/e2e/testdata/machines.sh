@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Machines for tests: machines.sh DIR NAME... gives each name a machine that is separate
+# Machines for tests: machines.sh DIR SETUP NAME... gives each name a machine that is separate
 # but for the kernel: its own network, processes, mounts, host name and /run, and an
 # sshd. DIR/NAME.pid is its first process. Lines of the input are shell commands, each
-# answered by a line; with the input all machines end. Needs root.
+# answered by a line; with the input all machines end. Needs root. SETUP is the test
+# site's script for hosts.
 set -euo pipefail
-dir=$1
-shift
+dir=$1 setup=$2
+shift 2
 
 declare -A power
 trap 'kill -9 "${power[@]}" "$wires" 2>/dev/null' EXIT
@@ -21,8 +22,6 @@ wire ip address add 10.50.0.250/24 dev lan
 
 ssh-keygen -q -t ed25519 -N '' -f "$dir/hostkey"
 ssh-keygen -q -t ed25519 -N '' -f "$dir/id"
-cp /etc/passwd "$dir/passwd"
-echo "tester:x:1500:1500::/run:/bin/sh" >>"$dir/passwd"
 install -m 600 -o 1500 "$dir/id" "$dir/id-tester"
 echo "127.0.0.1 localhost" >"$dir/hosts"
 n=0
@@ -56,13 +55,12 @@ chmod 666 "$dir/tun"
 
 # machine NAME NUMBER switches one on.
 machine() {
-	setpriv --pdeathsig KILL unshare --net --pid --mount --uts --ipc --fork --kill-child --mount-proc bash -c '
+	setpriv --pdeathsig KILL unshare --net --pid --mount --uts --ipc --fork --kill-child --mount-proc "$setup" bash -c '
 		set -e
 		mount -t tmpfs -o mode=755 tmpfs /run
 		mkdir -p -m 755 /run/sshd
 		mkdir -p -m 1777 /run/user
 		mount --bind "$1/hosts" /etc/hosts
-		mount --bind "$1/passwd" /etc/passwd
 		mount --bind "$1/resolv.conf" /etc/resolv.conf
 		mount --bind "$1/tun" /dev/net/tun
 		hostname "$2"
@@ -76,10 +74,10 @@ machine() {
 		pid=$(cat "/proc/${power[$1]}/task/${power[$1]}/children")
 		pid=${pid%% *}
 	done
-	wire ip link add "$1" type veth peer name eth0 address "02:50:00:00:00:0$2" netns "$pid"
+	wire ip link add "$1" type veth peer name eno1 address "02:50:00:00:00:0$2" netns "$pid"
 	wire ip link set "$1" master lan up
-	nsenter --target "$pid" --net ip address add "10.50.0.$2/24" dev eth0
-	nsenter --target "$pid" --net ip link set eth0 up
+	nsenter --target "$pid" --net ip address add "10.50.0.$2/24" dev eno1
+	nsenter --target "$pid" --net ip link set eno1 up
 	echo "$pid" >"$dir/$1.pid"
 }
 
