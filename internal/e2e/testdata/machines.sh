@@ -16,7 +16,8 @@ setpriv --pdeathsig KILL unshare --net sleep infinity &
 wires=$!
 until [ "$(readlink "/proc/$wires/ns/net")" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.01; done
 wire() { nsenter --target "$wires" --net "$@"; }
-wire ip link add lan type bridge
+# Without an address of its own, a bridge has that of one port, and changes it when that machine fails.
+wire ip link add lan address 02:50:00:00:00:fa type bridge
 wire ip link set lan up
 wire ip address add 10.50.0.250/24 dev lan
 
