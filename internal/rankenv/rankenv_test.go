@@ -19,7 +19,7 @@ func TestMake(t *testing.T) {
 		{node, "", "UCX_TLS=posix,cma,tcp,self UCX_NET_DEVICES=lo FI_PROVIDER=tcp FI_TCP_IFACE=lo " + noDevices},
 		{pod, "", "UCX_NET_DEVICES=eth0 FI_TCP_IFACE=eth0 OMPI_MCA_btl_tcp_if_include OMPI_MCA_btl_tcp_if_exclude"},
 		{node, "UCX_TLS=rc,sm UCX_NET_DEVICES=mlx5_0:1", "UCX_TLS=posix,cma,tcp,self UCX_NET_DEVICES=lo"},
-		{node, "UCX_TLS=posix,self UCX_NET_DEVICES=mlx5_0:1", "UCX_TLS=posix,self UCX_NET_DEVICES=all"},
+		{node, "UCX_TLS=posix,self UCX_NET_DEVICES=mlx5_0:1", "UCX_TLS=posix,self UCX_NET_DEVICES=lo"},
 		{node, "FI_PROVIDER=mlx I_MPI_OFI_PROVIDER=verbs I_MPI_FABRICS=shm:dapl", "FI_PROVIDER=tcp I_MPI_OFI_PROVIDER I_MPI_FABRICS"},
 		{node, "FI_PROVIDER=shm I_MPI_FABRICS=shm OMPI_MCA_btl=self,vader HYDRA_BINDING=core", ""},
 		{pod, "FI_PROVIDER=shm I_MPI_FABRICS=shm OMPI_MCA_btl=self,vader", "FI_PROVIDER=tcp I_MPI_FABRICS " + noDevices},

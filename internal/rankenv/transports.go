@@ -11,9 +11,6 @@ import (
 func (v vars) selectUCX(t Target) {
 	v[job.TransportsKey] = job.Transports(v[job.TransportsKey])
 	v["UCX_NET_DEVICES"] = t.link()
-	if !slices.Contains(strings.Split(v[job.TransportsKey], ","), "tcp") {
-		v["UCX_NET_DEVICES"] = "all" // UCX warns of a named device that no transport uses
-	}
 }
 
 // selectLibfabric restricts libfabric, and MPICH and Intel MPI above it, to shared memory and TCP.
