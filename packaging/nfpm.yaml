@@ -22,6 +22,7 @@ overrides:
   deb:
     recommends: [openssh-client]
     conflicts: [lam-runtime] # has a /usr/bin/lamd of its own
+    scripts: {postinstall: packaging/apparmor/postinst, preremove: packaging/apparmor/prerm}
   rpm:
     recommends: [openssh-clients]
 
@@ -29,6 +30,7 @@ contents:
   - {src: "${TREE}/bin", dst: /usr/lib/lampause/bin, type: tree, expand: true}
   - {src: "${TREE}/include", dst: /usr/lib/lampause/include, type: tree, expand: true}
   - {src: "${TREE}/share/modulefiles", dst: /usr/lib/lampause/share/modulefiles, type: tree, expand: true}
+  - {src: "${TREE}/share/apparmor", dst: /usr/lib/lampause/share/apparmor, type: tree, expand: true}
   - {src: "${TREE}/share/doc/lampause", dst: /usr/share/doc/lampause, type: tree, expand: true}
   - {src: "${TREE}/share/bash-completion/completions/lam", dst: /usr/share/bash-completion/completions/lam, expand: true}
   - {src: "${TREE}/share/fish/vendor_completions.d/lam.fish", dst: /usr/share/fish/vendor_completions.d/lam.fish, expand: true}
