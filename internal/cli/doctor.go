@@ -1,14 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/doctor/selftest"
 	"github.com/lampause/lampause/journal/trial"
 	"github.com/lampause/lampause/lamd/hosts"
 )
@@ -16,14 +21,21 @@ import (
 // exitUnhealthy is the exit code of a doctor that found something missing.
 const exitUnhealthy = 1
 
+// stageSelfTest is the stage that runs the test jobs.
+const stageSelfTest = "selftest"
+
 func newDoctor(a *App) *cobra.Command {
 	var stage, network, files string
 	var on hostFlags
+	var quick bool
+	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:   "doctor [--hostfile FILE | -H HOST,...] [--files DIR]",
-		Short: "Check what this machine or others offer and what is missing",
-		Long: `Try, as the user who asks, what clusters and checkpoints need of the kernel and of
-this machine, and name the cure for what is missing. Nothing is changed.
+		Use:   "doctor [--quick] [--hostfile FILE | -H HOST,...] [--files DIR]",
+		Short: "Test whether jobs can be protected here, and name what is missing",
+		Long: `Check this machine, then take a small program of the loaded MPI through checkpoint,
+rollback and restart. There are four verdicts, each with its cure: one node, several
+nodes, files, incremental. It takes less than a minute and leaves nothing behind; your
+batch job and your cluster are not touched. -o json adds what a bug report needs.
 
 With --hostfile or -H every one of these hosts is asked, as lam boot would, and the
 networks between them are tried. Nothing is started there, and nothing is left.
@@ -49,22 +61,49 @@ Exit status: 0 when nothing is missing (warnings do not count), else 1.`,
 			if network != "" {
 				return usage("--network is for other hosts: name them with -H or --hostfile")
 			}
+			if wait <= 0 {
+				return usage("--wait %v: must be positive", wait)
+			}
 			c, err := a.doctorConfig()
 			if err != nil {
 				return err
 			}
-			if stage != "" {
-				return c.RunStage(cmd.Context(), stage, a.Stdin, a.Stdout)
+			switch stage {
+			case "":
+				return a.examineHere(cmd.Context(), c, quick, wait)
+			case stageSelfTest:
+				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: a.launcher}, a.Stdin, a.Stdout)
 			}
-			return a.showHealth(doctor.Run(cmd.Context(), c))
+			return c.RunStage(cmd.Context(), stage, a.Stdin, a.Stdout)
 		},
 	}
 	on.add(cmd.Flags())
+	cmd.Flags().BoolVar(&quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
+	cmd.Flags().DurationVar(&wait, "wait", selftest.DefaultLimit, "how long the test jobs may take")
 	cmd.Flags().StringVar(&network, "network", "", "how pods of different hosts would be linked, as for lam boot")
 	cmd.Flags().StringVar(&files, "files", "", "try whether files go back with a job on the file system of this directory")
 	cmd.Flags().StringVar(&stage, "stage", "", "used by the command itself")
 	_ = cmd.Flags().MarkHidden("stage")
 	return cmd
+}
+
+// examineHere checks this machine and, unless quick, runs the self-test.
+func (a *App) examineHere(ctx context.Context, c doctor.Config, quick bool, wait time.Duration) (err error) {
+	all := doctor.Run(ctx, c)
+	var verdicts []doctor.Result
+	if !quick {
+		if a.Terminal {
+			a.note("running test jobs, for %v at most", wait)
+		}
+		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", wait.String()), all)
+	}
+	if ctx.Err() != nil {
+		return WithExit(exitInterrupted, errors.New("interrupted"))
+	}
+	if a.Format == formatJSON {
+		all = append(all, doctor.Facts(ctx, c)...)
+	}
+	return cmp.Or(err, a.showHealth(append(all, verdicts...)))
 }
 
 // tryFiles tries a file system from several hosts, or from this one alone.
@@ -98,30 +137,39 @@ func (a *App) doctorConfig() (doctor.Config, error) {
 	}, nil
 }
 
-// showHealth prints the results; the cures follow the table, where they have
-// room.
+// showHealth prints the checks, and below them the verdicts.
 func (a *App) showHealth(all []doctor.Result) error {
-	rows := make([][]string, 0, len(all))
-	for _, r := range all {
-		rows = append(rows, []string{r.Check, a.paint(r.Status), r.Detail})
+	var err error
+	switch first := slices.IndexFunc(all, func(r doctor.Result) bool { return r.Verdict }); {
+	case a.Format == formatJSON:
+		err = a.emitJSON(all)
+	case first < 0:
+		err = a.showResults("CHECK", all)
+	default:
+		err = cmp.Or(a.showResults("CHECK", all[:first]), a.say(""), a.showResults("VERDICT", all[first:]))
 	}
-	if err := a.emit(all, []string{"CHECK", a.paint("STATUS"), "DETAIL"}, rows); err != nil {
+	if err != nil {
 		return err
-	}
-	if a.Format == formatTable {
-		for _, r := range all {
-			if r.Cure == "" {
-				continue
-			}
-			if _, err := fmt.Fprintf(a.Stdout, "\n%s: %s\n", r.Check, r.Cure); err != nil {
-				return fmt.Errorf("print: %w", err)
-			}
-		}
 	}
 	if !doctor.Healthy(all) {
 		return WithExit(exitUnhealthy, nil)
 	}
 	return nil
+}
+
+// showResults prints a table; the cures follow it, where they have room.
+func (a *App) showResults(title string, all []doctor.Result) error {
+	rows := make([][]string, 0, len(all))
+	for _, r := range all {
+		rows = append(rows, []string{r.Check, a.paint(r.Status), r.Detail})
+	}
+	err := a.emit(all, []string{title, a.paint("STATUS"), "DETAIL"}, rows)
+	for _, r := range all {
+		if err == nil && r.Cure != "" {
+			err = a.say("\n%s: %s", r.Check, r.Cure)
+		}
+	}
+	return err
 }
 
 // paint colours a status on terminals. Every result has the same number of

@@ -7,7 +7,8 @@
 // the namespaces of a local cluster's holder (U), which starts stage
 // "supervisor" in those of a pod supervisor (S), which starts stage "pod" in
 // those of a pod (R). Each stage prints its results as JSON lines. Nothing is
-// left behind: all of it lives in the namespaces and ends with them.
+// left behind: all of it lives in the namespaces and ends with them. Package
+// selftest goes further, and runs real jobs.
 package doctor
 
 import (
@@ -36,6 +37,10 @@ type Result struct {
 	Status Status `json:"status"`
 	Detail string `json:"detail"`
 	Cure   string `json:"cure,omitempty"` // what to do, unless Status is OK
+
+	Verdict bool              `json:"verdict,omitempty"` // it comes from a real job, not from a single check
+	Output  string            `json:"output,omitempty"`  // the commands of a failed test, and what they printed
+	Facts   map[string]string `json:"facts,omitempty"`   // see Facts
 }
 
 // limit bounds all stages together.
@@ -59,15 +64,20 @@ type Config struct {
 func Run(ctx context.Context, c Config) []Result {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	all := []Result{kernelVersion()}
-	all = append(all, c.stages(ctx)...)
-	all = append(all, engine(ctx)...)
+	kinds := namespaces()
+	all := append(features(), kinds...)
+	if kinds[0].Status == OK {
+		all = append(all, c.runStage(ctx, stageTrace, checkTrace, 0)...)
+	}
+	if Healthy(kinds) {
+		all = append(all, c.stages(ctx)...)
+	}
 	all = append(all, limits()...)
 	all = append(all, c.room()...)
 	if c.Network != "" {
 		return all
 	}
-	all = append(all, tun())
+	all = append(all, Tun())
 	all = append(all, programs(ctx)...)
 	return append(all, mpiccOwner(ctx)...)
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // TestMain lets the test binary be its own stages.
@@ -52,7 +54,7 @@ func TestRun(t *testing.T) {
 	if r := seen[checkUserns]; r.Status != OK {
 		t.Skipf("no user namespaces here: %s", r.Detail)
 	}
-	for _, want := range []string{checkMounts, checkSwitch, checkNested, checkLink, checkRepair, checkPIDs} {
+	for _, want := range []string{checkTrace, checkPIDns, checkMounts, checkSwitch, checkNested, checkLink, checkRepair, checkPIDs} {
 		if seen[want].Status == "" {
 			t.Errorf("%s was not checked", want)
 		}
@@ -63,7 +65,7 @@ func TestNoNamespaces(t *testing.T) {
 	c := config()
 	c.Stage = func(string) []string { return []string{"/bin/false"} }
 	all := c.stages(t.Context())
-	if len(all) != 1 || all[0].Status != Missing || all[0].Check != checkUserns || Healthy(all) {
+	if len(all) != 1 || all[0].Status != Missing || all[0].Check != checkNode || Healthy(all) {
 		t.Errorf("%+v", all)
 	}
 }
@@ -91,10 +93,20 @@ func TestRoom(t *testing.T) {
 	}
 }
 
-func TestVersion(t *testing.T) {
-	for release, want := range map[string][2]int{"6.18.44-fc": {6, 18}, "5.9": {5, 9}, "6": {6, 0}, "": {0, 0}, "x.y": {0, 0}} {
-		if a, b := version(release); [2]int{a, b} != want {
-			t.Errorf("%q: %d.%d", release, a, b)
+func TestFeatures(t *testing.T) {
+	for without, verdict := range map[string]string{"rhel8": OneNode, "seccomp-notify": Files, "soft-dirty,pagemap-scan": Incremental} {
+		t.Setenv(kernel.WithoutEnv, without)
+		if all := features(); Cure(all, verdict) == "" || Healthy(all) == (verdict == OneNode) {
+			t.Errorf("without %s: %+v", without, all)
+		}
+	}
+}
+
+func TestDescribeMount(t *testing.T) {
+	const mounts = "/dev/a / ext4 rw 0 0\nauto /my\\040home autofs rw 0 0\n//server/x /my\\040home cifs ro,vers=3,password=secret 0 0\n"
+	for dir, want := range map[string]string{"/my home": "cifs ro vers=3", "/my home/u": "cifs ro vers=3", "/my homes": "ext4"} {
+		if got := describeMount(mounts, dir); got != want {
+			t.Errorf("%s: %q, want %q", dir, got, want)
 		}
 	}
 }

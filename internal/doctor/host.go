@@ -27,48 +27,6 @@ const (
 	leastFiles  = 1024
 )
 
-// kernelVersion compares the kernel with the versions on which checkpoints are known
-// to work: that cannot be tried.
-func kernelVersion() Result {
-	const check = "kernel"
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return result(check, err, "", Missing, "")
-	}
-	release := unix.ByteSliceToString(u.Release[:])
-	if runtime.GOARCH != "amd64" {
-		return Result{check, Missing, "Linux " + release + " on " + runtime.GOARCH, "checkpoints know the registers of x86-64 only"}
-	}
-	major, minor := version(release)
-	if major < 6 || major == 6 && minor < 1 {
-		return Result{check, Warn, "Linux " + release, "Linux 6.1 or later: checkpoints were never tried on older ones"}
-	}
-	return Result{Check: check, Status: OK, Detail: "Linux " + release + " on " + runtime.GOARCH}
-}
-
-// version returns the first two numbers of a kernel release, 0 for what is not a number.
-func version(release string) (major, minor int) {
-	f := strings.FieldsFunc(release, func(r rune) bool { return r < '0' || r > '9' })
-	if len(f) > 0 {
-		major, _ = strconv.Atoi(f[0])
-	}
-	if len(f) > 1 {
-		minor, _ = strconv.Atoi(f[1])
-	}
-	return major, minor
-}
-
-// engine tries on a child and on ourselves what checkpoints need.
-func engine(ctx context.Context) []Result {
-	sys := kernel.New(nil)
-	return []Result{
-		result("ptrace and pidfd_getfd", traceChild(ctx, sys), "granted for own processes", Missing,
-			"root: sysctl kernel.yama.ptrace_scope=1 (or 0); a container needs a seccomp profile that allows ptrace and pidfd_getfd"),
-		result("tracking of written memory", track(sys), "granted without privilege", Warn,
-			"Linux 6.7 or later with CONFIG_USERFAULTFD; without it every checkpoint copies, writes and sends all memory, not only what changed"),
-	}
-}
-
 // traceChild stops a child as a checkpoint does, takes a descriptor of it, and
 // lets it go.
 func traceChild(ctx context.Context, sys *kernel.Sys) error {
@@ -111,30 +69,10 @@ func traceChild(ctx context.Context, sys *kernel.Sys) error {
 	return unix.Close(fd)
 }
 
-// track tests the dirty-page tracking that checkpoints use.
-func track(sys *kernel.Sys) error {
-	fd, err := sys.UffdOpen()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Close(fd) }()
-	if err := sys.UffdInit(fd, 0); err != nil {
-		return err
-	}
-	f, err := os.Open("/proc/self/pagemap")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	page := uint64(os.Getpagesize())
-	_, err = sys.PagemapScan(f, os.Getpid(), kernel.Scan{Start: page, End: 64 * page, Mask: 1, Return: 1})
-	return err
-}
-
 // programs looks for what users bring: an MPI and a compiler.
 func programs(ctx context.Context) []Result {
 	var all []Result
-	mpi := Result{"MPICH", Missing, "no MPICH library found: MPI programs cannot be built or run", "root: " + mpich.Install}
+	mpi := Result{Check: "MPICH", Status: Warn, Detail: "not found; lam demo and lam bench need it, your own MPI does not", Cure: "root: " + mpich.Install}
 	libs, _ := filepath.Glob("/usr/lib/*/libmpich.so*") // the pattern is well-formed
 	if p, err := exec.LookPath("mpichversion"); err == nil {
 		detail := "found " + p
@@ -152,9 +90,9 @@ func programs(ctx context.Context) []Result {
 	return append(all, result("gcc", err, gcc, Warn, "root: "+mpich.Install))
 }
 
-// tun tests what is needed for connections out of a job, and for the network between hosts that a user
+// Tun tests what is needed for connections out of a job, and for the network between hosts that a user
 // provides.
-func tun() Result {
+func Tun() Result {
 	f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	if err == nil {
 		err = f.Close()

@@ -1,7 +1,9 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
+	"os"
 	"os/exec"
 	"strings"
 	"time"
@@ -9,9 +11,12 @@ import (
 
 const checkOwner = "MPI of mpicc"
 
+// Compiler names the C compiler of the loaded MPI.
+func Compiler() string { return cmp.Or(os.Getenv("MPICC"), "mpicc") }
+
 // mpiccOwner says for which MPI mpicc builds programs. Without an mpicc it says nothing.
 func mpiccOwner(ctx context.Context) []Result {
-	path, err := exec.LookPath("mpicc")
+	path, err := exec.LookPath(Compiler())
 	if err != nil {
 		return nil
 	}
@@ -19,7 +24,7 @@ func mpiccOwner(ctx context.Context) []Result {
 	if v, ok := answer(ctx, path, "--showme:version", "Open MPI"); ok {
 		if _, err := exec.LookPath("orterun"); err != nil {
 			if _, err := exec.LookPath("prterun"); err != nil {
-				return []Result{{checkOwner, Warn, v + ", whose launcher (orterun or prterun) is not in PATH: its programs cannot be started", "apt-get install openmpi-bin, or add its bin directory to PATH"}}
+				return []Result{{Check: checkOwner, Status: Warn, Detail: v + ", whose launcher (orterun or prterun) is not in PATH: its programs cannot be started", Cure: "apt-get install openmpi-bin, or add its bin directory to PATH"}}
 			}
 		}
 		return []Result{{Check: checkOwner, Status: OK, Detail: v}}
@@ -27,7 +32,7 @@ func mpiccOwner(ctx context.Context) []Result {
 	if v, ok := answer(ctx, path, "-v", "MPICH"); ok {
 		return []Result{{Check: checkOwner, Status: OK, Detail: v}}
 	}
-	return []Result{{checkOwner, Warn, path + " names neither MPICH nor Open MPI", "programs run when their MPI speaks PMI-1, as MPICH's does"}}
+	return []Result{{Check: checkOwner, Status: Warn, Detail: path + " names neither MPICH nor Open MPI", Cure: "programs run when their MPI speaks PMI-1, as MPICH's does"}}
 }
 
 // answer asks a compiler for its version, and returns the answer from the name of

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -19,6 +18,7 @@ import (
 
 // Names of the stages.
 const (
+	stageTrace      = "trace"
 	stageCluster    = "cluster"
 	stageSupervisor = "supervisor"
 	stagePod        = "pod"
@@ -27,6 +27,8 @@ const (
 // Checks of the stages.
 const (
 	checkUserns = "user namespaces"
+	checkNode   = "namespaces of a node"
+	checkTrace  = "ptrace and pidfd_getfd"
 	checkMounts = "own /proc and /dev/shm"
 	checkSys    = "own /sys"
 	checkSwitch = "veth and macvlan"
@@ -41,7 +43,8 @@ const (
 )
 
 const (
-	cureUserns = "root: sysctl user.max_user_namespaces=65536; on Debian and Ubuntu also kernel.unprivileged_userns_clone=1 and kernel.apparmor_restrict_unprivileged_userns=0; inside a container: run it with user namespaces allowed, or boot as root"
+	cureUserns = "root: sysctl user.max_user_namespaces=65536; on Debian and Ubuntu also kernel.unprivileged_userns_clone=1; inside a container: run it with user namespaces allowed, or boot as root"
+	cureTrace  = "root: set kernel.yama.ptrace_scope to 2 or less (from 3 that takes a reboot); a container needs a seccomp profile that allows ptrace and pidfd_getfd"
 	cureLink   = "root: modprobe macvlan veth (CONFIG_MACVLAN, CONFIG_VETH)"
 	cureVxlan  = "root: modprobe vxlan veth (CONFIG_VXLAN, CONFIG_VETH)"
 	cureTap    = "root: modprobe tun; chmod 666 /dev/net/tun, which is the default of udev"
@@ -50,7 +53,12 @@ const (
 
 // stages runs the chain of stages and returns all their results.
 func (c Config) stages(ctx context.Context) []Result {
-	cmd := c.command(ctx, stageCluster, unix.CLONE_NEWUSER|unix.CLONE_NEWPID|unix.CLONE_NEWNET|unix.CLONE_NEWNS|unix.CLONE_NEWUTS|unix.CLONE_NEWIPC, os.Geteuid(), os.Getegid())
+	return c.runStage(ctx, stageCluster, checkNode, unix.CLONE_NEWPID|unix.CLONE_NEWNET|unix.CLONE_NEWNS|unix.CLONE_NEWUTS|unix.CLONE_NEWIPC)
+}
+
+// runStage returns the results of a stage; check is what is missing if there are none.
+func (c Config) runStage(ctx context.Context, name, check string, flags uintptr) []Result {
+	cmd := c.command(ctx, name, flags, os.Geteuid(), os.Getegid())
 	var complaints strings.Builder
 	cmd.Stderr = &complaints
 	out, err := cmd.Output()
@@ -59,7 +67,7 @@ func (c Config) stages(ctx context.Context) []Result {
 		if err == nil {
 			err = errors.New("the test process said nothing")
 		}
-		return []Result{result(checkUserns, fmt.Errorf("%w %s", err, complaints.String()), "", Missing, cureUserns)}
+		return []Result{result(check, fmt.Errorf("%w %s", err, complaints.String()), "", Missing, cureUserns)}
 	}
 	return all
 }
@@ -69,12 +77,7 @@ func (c Config) command(ctx context.Context, stage string, flags uintptr, uid, g
 	argv := c.Stage(stage)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  flags,
-		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: uid, Size: 1}},
-		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: gid, Size: 1}},
-		Pdeathsig:   unix.SIGKILL,
-	}
+	cmd.SysProcAttr = inUserNamespace(flags, uid, gid)
 	return cmd
 }
 
@@ -87,6 +90,8 @@ func (c Config) RunStage(ctx context.Context, name string, in io.Reader, out io.
 	defer cancel()
 	s := stage{c: c, enc: json.NewEncoder(out), in: in, out: out}
 	switch name {
+	case stageTrace: // programs are traced in a user namespace, which Yama's scope 2 allows
+		s.say(result(checkTrace, traceChild(ctx, kernel.New(nil)), "granted in a user namespace", Missing, cureTrace))
 	case stageCluster:
 		s.cluster(ctx)
 	case stageSupervisor:
@@ -116,7 +121,6 @@ func (s *stage) say(r Result) {
 
 // cluster tries what the holder, a node-init and lamd do.
 func (s *stage) cluster(ctx context.Context) {
-	s.say(Result{Check: checkUserns, Status: OK, Detail: "made"})
 	const flags = unix.MS_NOSUID | unix.MS_NODEV
 	err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")
 	if err == nil {

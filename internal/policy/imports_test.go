@@ -99,7 +99,7 @@ func layers() []struct {
 		{"internal/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
-		{"internal/doctor", []string{"job", "internal/kernel", "internal/mpich", "internal/paths", "lamd/nodelink"}, "tries what a machine can do"},
+		{"internal/doctor", []string{"job", "internal/kernel", "internal/limits", "internal/mpich", "internal/mpilib", "internal/paths", "internal/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",

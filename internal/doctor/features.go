@@ -1,0 +1,60 @@
+package doctor
+
+import (
+	"errors"
+	"runtime"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+const (
+	checkKernel   = "kernel"
+	checkJournal  = "journal of files"
+	checkTracking = "tracking of written memory"
+)
+
+// features judges the kernel by its table of features: one result for each purpose.
+func features() []Result {
+	var u unix.Utsname
+	_ = unix.Uname(&u) // it fails for a bad address only
+	release := "Linux " + unix.ByteSliceToString(u.Release[:]) + " on " + runtime.GOARCH
+	base := Result{Check: checkKernel, Status: OK, Detail: release}
+	if runtime.GOARCH != "amd64" {
+		base.Status, base.Cure = Missing, "checkpoints know the registers of x86-64 only"
+	} else if err := kernel.CanCheckpoint(); err != nil {
+		base.Status, base.Cure = Missing, err.Error()
+	}
+	journal, noJournal := probe(kernel.ForFiles)
+	tracking, noTracking := probe(kernel.ForIncremental)
+	if tracking != "" { // one way is enough
+		noTracking = nil
+	}
+	return []Result{
+		base,
+		result(checkJournal, noJournal, journal, Warn,
+			"Linux 5.9 or later, and no container that forbids seccomp listeners; without them only the lengths of open files roll back"),
+		result(checkTracking, noTracking, tracking, Warn,
+			"a kernel with CONFIG_MEM_SOFT_DIRTY, or Linux 6.7 or later with CONFIG_USERFAULTFD; without either every checkpoint writes all memory"),
+	}
+}
+
+// probe names the features with a purpose that the kernel has, and those that it lacks.
+func probe(purpose kernel.Purpose) (present string, missing error) {
+	var has, lacks []string
+	for _, f := range kernel.Features() {
+		switch {
+		case f.Purpose != purpose:
+		case f.Name.Available():
+			has = append(has, f.What)
+		default:
+			lacks = append(lacks, f.What)
+		}
+	}
+	if len(lacks) > 0 {
+		missing = errors.New("no " + strings.Join(lacks, ", no "))
+	}
+	return strings.Join(has, ", "), missing
+}

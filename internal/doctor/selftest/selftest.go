@@ -1,0 +1,103 @@
+// Package selftest takes a small program through checkpoint, rollback and restart with the commands that
+// users give, and turns what happens into the verdicts of lam doctor. It has its own directories and its own
+// local cluster, and hides the caller's batch job from all that it starts.
+package selftest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// DefaultLimit keeps lam doctor below a minute, with its checks and the cleanup.
+const DefaultLimit = 45 * time.Second
+
+// cleanupLimit bounds the end of the local cluster.
+const cleanupLimit = 30 * time.Second
+
+// Config says what to test with.
+type Config struct {
+	Lam   string        // path of lam
+	Limit time.Duration // for all tests together
+
+	// Launcher returns the words that start n ranks of a program on one node, nil for an unknown MPI.
+	Launcher func(ctx context.Context, program string, n int) ([]string, error)
+}
+
+// Run starts argv, a command that calls Serve, and returns its verdicts; checks supply their cures. The
+// command has a session of its own, so that it cleans up even if the caller is killed.
+//
+// Expected errors: ctx's, after the cleanup.
+func Run(ctx context.Context, argv []string, checks []doctor.Result) ([]doctor.Result, error) {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	var out, complaints bytes.Buffer
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &out, &complaints, &syscall.SysProcAttr{Setsid: true}
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return nil, fmt.Errorf("self-test: %w", err)
+	}
+	cmd.Cancel, cmd.WaitDelay = in.Close, 2*cleanupLimit
+	if err := cmd.Start(); err != nil {
+		return nil, fmt.Errorf("self-test: %w", err)
+	}
+	_ = json.NewEncoder(in).Encode(checks) // Wait tells why nobody reads
+	var verdicts []doctor.Result
+	if err = cmd.Wait(); err == nil {
+		err = json.Unmarshal(out.Bytes(), &verdicts)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("self-test: %w: %s", err, &complaints)
+	}
+	return verdicts, nil
+}
+
+// Serve is the other side of Run. It stops early when in is closed.
+//
+// Expected errors: those of in and out.
+func Serve(ctx context.Context, c Config, in io.Reader, out io.Writer) error {
+	var checks []doctor.Result
+	if err := json.NewDecoder(in).Decode(&checks); err != nil {
+		return fmt.Errorf("read the checks: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Limit)
+	defer cancel()
+	go func() { // ends with the process
+		_, _ = io.Copy(io.Discard, in)
+		cancel()
+	}()
+	return json.NewEncoder(out).Encode(c.test(ctx, checks))
+}
+
+// test runs the three trials side by side.
+func (c Config) test(ctx context.Context, checks []doctor.Result) (all []doctor.Result) {
+	f := findings{checks: checks}
+	if err := kernel.CanCheckpoint(); err != nil {
+		return f.untried(err)
+	}
+	w, err := newWorkspace(c.Lam, os.Environ())
+	if err != nil {
+		return f.untried(err)
+	}
+	p, built := c.build(ctx, w)
+	f.program, f.dir = p.title, w.parent
+	var trials sync.WaitGroup
+	trials.Go(func() { f.rollback = w.try(ctx, "rollback", p, rollback) })
+	trials.Go(func() { f.restart = w.try(ctx, "restart", p, restart) })
+	trials.Go(func() { f.cluster = w.try(ctx, "cluster", p, loseNode) })
+	trials.Wait()
+	all = append(all, built)
+	if err := w.remove(); err != nil {
+		all = append(all, doctor.Result{Check: "cleanup", Status: doctor.Warn, Detail: err.Error(), Cure: "rm -r " + w.dir + " " + w.temp})
+	}
+	return append(all, f.verdicts(doctor.Tun())...)
+}
