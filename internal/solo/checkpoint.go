@@ -74,10 +74,7 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 	if c.Epoch, err = d.Next(); err != nil {
 		return nil, err
 	}
-	c.own = own
-	if len(own) == 0 {
-		extra.durable = way.Files.Dirs
-	}
+	c.own, extra.durable = own, way.Files.Dirs
 	c.Standing = func() (err error) {
 		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch), own)
 		return err

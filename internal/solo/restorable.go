@@ -27,7 +27,7 @@ func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.Jo
 	err := c.checker.Check(ctx, restart.Candidate{
 		Writer: pod, Images: d, Epoch: c.Epoch, Urgent: c.Kill && extra.unattended,
 		Accept: func(r *image.Reader) error {
-			notes = nodeBound(r.Manifest(), extra.durable)
+			notes = nodeBound(r.Manifest(), c.own, extra.durable)
 			_, err := coveredBy(r.Manifest().PMI)
 			return errors.Join(err, r.BelongsTo(os.Geteuid()))
 		},
@@ -46,11 +46,11 @@ func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.Jo
 }
 
 // nodeBound warns of files in temporary directories that a restart needs and that the image lacks.
-func nodeBound(m *image.Manifest, durable []string) []string {
+func nodeBound(m *image.Manifest, own, durable []string) []string {
 	const named = 3
 	var paths []string
 	for _, at := range m.Places {
-		if at.Mode&unix.S_IFMT == unix.S_IFREG && at.Object == 0 && !job.Within(at.Path, durable) {
+		if at.Mode&unix.S_IFMT == unix.S_IFREG && at.Object == 0 && (job.Within(at.Path, own) || !job.Within(at.Path, durable)) {
 			paths = append(paths, at.Path)
 		}
 	}
