@@ -41,14 +41,8 @@ What cannot be stored is named, and nothing is changed then.`,
 			case kill && stop || kill && goOn || stop && goOn:
 				return usage("--kill, --stop and --continue exclude each other")
 			}
-			switch compress {
-			case "none":
-			case "s2":
-				o.Compression = image.CompressS2
-			case "zstd":
-				o.Compression = image.CompressZstd
-			default:
-				return usage("--compress %q: not one of none, s2, zstd", compress)
+			if err := setCompression(&o, compress); err != nil {
+				return err
 			}
 			if err := filesWord(files.Files); err != nil {
 				return err
@@ -95,6 +89,19 @@ What cannot be stored is named, and nothing is changed then.`,
 	f.DurationVar(&patience, "patience", wishes.Patience, "how long to wait for callbacks and critical sections of programs that have some (docs/extend.md); 0: take the checkpoint without asking them")
 	f.BoolVar(&o.Direct, "direct", true, "write past the page cache where possible")
 	return cmd
+}
+
+func setCompression(o *image.Options, compress string) error {
+	switch compress {
+	case "none":
+	case "s2":
+		o.Compression = image.CompressS2
+	case "zstd":
+		o.Compression = image.CompressZstd
+	default:
+		return usage("--compress %q: not one of none, s2, zstd", compress)
+	}
+	return nil
 }
 
 func newCheck() *cobra.Command {
