@@ -40,7 +40,8 @@ type Manifest struct {
 	SysV         *SysV               `json:"sysv,omitempty"`
 	Queues       []Queue             `json:"queues,omitzero"` // nil: they were not looked at
 	Stdio        []StdioCount        `json:"stdio"`
-	PMI          []byte              `json:"pmi,omitempty"` // opaque state of the PMI server
+	PMI          []byte              `json:"pmi,omitempty"`  // opaque state of the PMI server
+	CPUs         []int               `json:"cpus,omitempty"` // the processors that a program on one node was given, ascending
 	Host         Host                `json:"host"`
 	Clock        Clock               `json:"clock"`
 	Files        map[string]job.File `json:"files"` // page files by name, also shared ones; set by Writer.Commit

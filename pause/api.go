@@ -155,6 +155,7 @@ type Report struct {
 type Extra struct {
 	Stdio []image.StdioCount
 	PMI   []byte
+	CPUs  []int
 }
 
 // Refusal is the error of a checkpoint that cannot be carried out. The ranks stay as they were, running

@@ -217,7 +217,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 	}
 	m := &image.Manifest{
 		Node: cfg.Node, Ranks: map[job.Rank]int{}, Descriptions: slices.Clone(s.descs),
-		Stdio: x.Stdio, PMI: x.PMI, Host: host, Clock: s.clock, Dirs: s.dirs,
+		Stdio: x.Stdio, PMI: x.PMI, CPUs: x.CPUs, Host: host, Clock: s.clock, Dirs: s.dirs,
 	}
 	for _, o := range s.objects {
 		m.Objects = append(m.Objects, o.Object)

@@ -73,9 +73,23 @@ func (s *Set) UnmarshalText(b []byte) (err error) {
 // group and whoever started it allow.
 //
 // Expected errors: those of sched_getaffinity(2).
-func Usable() (Set, error) {
+func Usable() (Set, error) { return Of(0) }
+
+// Union returns the processors that are in any of the affinity masks.
+func Union(masks [][]uint64) Set {
+	var s Set
+	for cpu := range maxCPU {
+		if slices.ContainsFunc(masks, func(m []uint64) bool { return cpu/64 < len(m) && m[cpu/64]>>(cpu%64)&1 != 0 }) {
+			s = append(s, cpu)
+		}
+	}
+	return s
+}
+
+// Of is Usable for thread tid.
+func Of(tid int) (Set, error) {
 	var mask unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &mask); err != nil {
+	if err := unix.SchedGetaffinity(tid, &mask); err != nil {
 		return nil, fmt.Errorf("usable processors: %w", err)
 	}
 	var s Set

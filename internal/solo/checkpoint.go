@@ -154,13 +154,14 @@ func Passing(err error) bool {
 // store captures and writes the image. On an error the processes go on as before,
 // at the latest when the pod is closed.
 func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, extra Outsiders, o image.Options) error {
+	allotted := allottedTo(c.PID)
 	stall := time.Now()
 	if err := Capture(ctx, pod, c, extra); err != nil {
 		return err
 	}
 	begin := time.Now()
 	o.Memory = pause.Memory
-	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state})
+	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state, CPUs: allotted})
 	c.WriteMS = msSince(begin)
 	ends := c.Kill || c.Stop
 	if err == nil && c.Held != "" && !ends {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/nsinit"
@@ -165,6 +166,11 @@ func Rebuild(ctx context.Context, sys *kernel.Sys, n *nsinit.Namespace, img *ima
 	ctx, cancel := context.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+cfg.AwaitLocks)
 	defer cancel()
 	cfg.Sys, cfg.Log, cfg.Workers, cfg.Sources = sys, logTo(), Workers, outside{extra}
+	usable, err := cpus.Usable()
+	if err != nil {
+		return nil, err
+	}
+	moveThreads(img.Manifest(), usable)
 	r := &Rebuilt{}
 	if err = r.Connect(ctx, stream.NewTree(sys, logTo()), img.Manifest(), 0); err == nil {
 		err = r.Build(ctx, seeding{n}, img, cfg)

@@ -130,6 +130,7 @@ func podOf(ctx context.Context, pid int, img *image.Reader, way *procFiles, extr
 		err = explain(&pause.Refusal{Obstacles: r.Unfit})
 	}
 	if err == nil {
+		moveThreads(img.Manifest(), allottedTo(pid))
 		if err = pod.Adopt(ctx, img, nil); err != nil {
 			err = fmt.Errorf("process %d: %w (only the processes that the image was made of go back in place, and none of them may have ended; lam proc restart rebuilds them)", pid, err)
 		}
