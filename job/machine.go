@@ -42,6 +42,9 @@ func (m *Machine) Lacks(had *Machine) string {
 		return "the kernel has no vdso"
 	case slices.Equal(m.CPU, had.CPU): // nearly always
 		return ""
+	case slices.Contains(had.CPU, "xsave") && !slices.Contains(had.CPU, "xsavec") &&
+		slices.Contains(m.CPU, "avx512f") && !slices.Contains(had.CPU, "avx512f"): // see xsave.CheckLazyBinding
+		return "the CPU has AVX-512 registers, for which the program's C library has reserved no room"
 	}
 	var missing []string
 	for _, f := range had.CPU {

@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/xsave"
 	"github.com/lampause/lampause/process"
 )
 
@@ -16,7 +19,7 @@ import (
 func (b *builder) state(ctx context.Context) error {
 	defer b.timed("state", time.Now())
 	enter := func(ctx context.Context, p *rebuilt) error { return b.descs.EnterDeleted(ctx, p.f, p.img) }
-	if err := b.each(ctx, b.lockMemory, b.zombies, enter); err != nil {
+	if err := b.each(ctx, b.checkRegisters, b.lockMemory, b.zombies, enter); err != nil {
 		return err
 	}
 	if err := b.descriptors(ctx); err != nil {
@@ -49,6 +52,21 @@ func (b *builder) each(ctx context.Context, steps ...func(context.Context, *rebu
 		})
 	}
 	return g.Wait()
+}
+
+// checkRegisters refuses a processor on which the program would overflow its buffers for registers.
+func (b *builder) checkRegisters(_ context.Context, p *rebuilt) error {
+	if slices.Contains(b.m.Host.CPU, "xsavec") {
+		return nil
+	}
+	here, err := p.f.XState(p.f.Leader())
+	if err != nil {
+		return err
+	}
+	if err := xsave.CheckLazyBinding(p.img.Threads[0].XState, here); err != nil {
+		return fmt.Errorf("%w: %w; restart on the CPU model of the checkpoint", image.ErrMismatch, err)
+	}
+	return nil
 }
 
 // kept puts threads, signals, timers, limits and the like back.

@@ -23,9 +23,9 @@ type attribute struct {
 	get  call // returns the value, unless stored is set
 	// stored says that the value is written to the address after get's arguments.
 	stored bool
-	when   int64 // bits that a result must have; without them the value cannot be set
-	plain  int64 // the default; assumed where the kernel does not know the attribute
-	set    func(value int64) []call
+	when   int64                    // bits that a result must have; without them the value cannot be set
+	plain  int64                    // the default; assumed where the kernel does not know the attribute
+	set    func(value int64) []call // nil: it is restored elsewhere
 	// bits replaces get if it is set: the value has the bits whose calls succeed.
 	bits map[int64]call
 }
@@ -68,6 +68,7 @@ func processAttributes() []attribute {
 	const setMerge, getMerge = 67, 68
 	return []attribute{
 		{name: "subreaper", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_CHILD_SUBREAPER)}}, stored: true, set: one(unix.SYS_PRCTL, num(unix.PR_SET_CHILD_SUBREAPER))},
+		{name: permittedRegisters, get: call{unix.SYS_ARCH_PRCTL, []arg{num(getXCompPerm)}}, stored: true},
 		{name: "no huge pages", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_THP_DISABLE)}}, set: one(unix.SYS_PRCTL, num(unix.PR_SET_THP_DISABLE))},
 		{name: "merging of equal pages", get: call{unix.SYS_PRCTL, []arg{num(getMerge)}}, set: one(unix.SYS_PRCTL, num(setMerge))},
 		{name: "memory barriers", get: call{unix.SYS_MEMBARRIER, []arg{num(registrations), num(0)}}, bits: barrierTrials(), set: func(v int64) []call {
@@ -198,7 +199,7 @@ func numbers(tid int, have, want map[string]int64, list []attribute) []change {
 		if !known {
 			now = a.plain
 		}
-		if !ok || now == v {
+		if !ok || now == v || a.set == nil {
 			continue
 		}
 		what := a.name

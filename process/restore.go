@@ -49,7 +49,7 @@ var errUnsettled = errors.New("it does not stay as it was set")
 //
 // It can be called again after an error.
 //
-// Expected errors: those of proc.Batch.Run, with the kind of state.
+// Expected errors: those of proc.Batch.Run, with the kind of state; image.ErrMismatch for registers.
 func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []Left, err error) {
 	err = f.Tracer().Do(func() error {
 		if err := stop(f, unix.Signal(want.Stopped)); err != nil {
@@ -62,7 +62,7 @@ func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []L
 		if left, err = settle(ctx, f, threads, now); err != nil {
 			return err
 		}
-		return setRegisters(f, threads, now)
+		return setRegisters(ctx, f, threads, now)
 	})
 	return left, err
 }
@@ -130,11 +130,14 @@ func differences(have, want *image.Process) []change {
 }
 
 // setRegisters sets the registers with which the threads resume.
-func setRegisters(f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) error {
+func setRegisters(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) error {
+	if err := permitAMX(ctx, f, want); err != nil {
+		return err
+	}
 	for i := range want.Threads {
 		t := &want.Threads[i]
 		th := threads[t.TID]
-		if err := f.SetXState(th, t.XState); err != nil {
+		if err := setXState(ctx, f, th, t.XState); err != nil {
 			return fmt.Errorf("thread %d: %w", t.TID, err)
 		}
 		f.SetRegs(th, kernel.FromWords(&t.Regs))
