@@ -36,7 +36,7 @@ func TestNoRoom(t *testing.T) {
 			t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.group.inUse)
 		}
 		back := rollbackCompared(t, pod, e)
-		if pod.group.list()[0].tracker.fd >= 0 && back.Bytes > pod.committed.procs[0].pages.bytes()/2 {
+		if pod.group.list()[0].tracker.on() && back.Bytes > pod.committed.procs[0].pages.bytes()/2 {
 			t.Errorf("epoch %d: %d bytes were put back", e, back.Bytes)
 		}
 	}

@@ -234,6 +234,7 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 		c.times[name] = ms(time.Since(begin))
 		begin = time.Now()
 	}
+	q.chooseTracking(ctx)
 	private, maps, err := captureMaps(q, c, p.inventory.files, obs)
 	lap("maps")
 	if err != nil {

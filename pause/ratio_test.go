@@ -230,7 +230,7 @@ func BenchmarkBetween(b *testing.B) {
 			if !pods["tracked"].group.list()[0].tracker.armed {
 				b.Skip("this kernel does not track writes")
 			}
-			if pods["untracked"].group.list()[0].tracker.fd >= 0 {
+			if pods["untracked"].group.list()[0].tracker.on() {
 				b.Fatal("both programs are tracked")
 			}
 		}

@@ -96,8 +96,13 @@ func (u *processRollback) memory(ctx context.Context) error {
 	if err := mem.Guard(ctx, imageRanges(live.guards), u.c.image.Guards); err != nil {
 		return err
 	}
+	lazy, err := u.lazilyFreed(kept)
+	if err != nil {
+		return err
+	}
+	mem.Overwrite(lazy)
 	u.times["scan"] = ms(time.Since(begin))
-	within := subtract(u.changed(live), intersect(u.loaded, live.present))
+	within := subtract(kernel.Joined(append(lazy, u.changed(live)...)), intersect(u.loaded, live.present))
 	if u.ahead {
 		within = intersect(within, withoutFile(&u.c.image))
 	}
@@ -112,6 +117,27 @@ func (u *processRollback) memory(ctx context.Context) error {
 		return err
 	})
 	return nil
+}
+
+// lazilyFreed returns the kept pages that the program may have given up with MADV_FREE. They look unchanged,
+// but the kernel may discard them until they are written again. It only counts them for each mapping, and
+// the most recent ones merely as clean.
+func (u *processRollback) lazilyFreed(kept []kernel.Range) ([]kernel.Range, error) {
+	maps, err := u.p.frozen.SMaps()
+	if err != nil {
+		return nil, err
+	}
+	var lazy, clean []kernel.Range
+	for i := range maps {
+		if m := &maps[i]; m.LazyFree > 0 {
+			lazy = append(lazy, m.Range)
+		} else if m.Ino == 0 && m.PrivateClean > 0 {
+			clean = append(clean, m.Range)
+		}
+	}
+	clean = intersect(kept, clean)
+	shared, err := u.p.sharedPages(clean) // a fork also makes pages clean; these stay shared
+	return kernel.Joined(append(intersect(kept, lazy), subtract(clean, shared)...)), err
 }
 
 // forgetMapped drops the cached pages of files on NFS that were put back, and that the process only reads

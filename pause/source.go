@@ -222,7 +222,7 @@ func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs
 // sourceOf returns a source of what a scan of q found, which cannot be read yet.
 func sourceOf(q *tracee, s *scanned) *source {
 	src := &source{runs: s.present}
-	if src.of = q; q.tracker.fd >= 0 {
+	if src.of = q; q.tracker.on() {
 		src.scan = q.tracker.seq
 	}
 	return src

@@ -11,22 +11,37 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
 )
 
 // tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
 // userfaultfd (WP_ASYNC): the first write to a page costs the program a fault of about 1 us and is
-// recorded; no handler is woken.
+// recorded; no handler is woken. Kernels without that have soft-dirty bits, at the same cost.
 //
 // Scans are numbered. dirty[s] are the pages written between the scans s-1 and
 // s; what is not known counts as written.
 type tracker struct {
-	fd    int // userfaultfd of the process, ours; -1 without
+	fd    int        // userfaultfd of the process, ours; -1 without
+	soft  *softDirty // instead of fd; nil without
 	off   bool
 	seq   int
 	dirty map[int][]kernel.Range
 	armed bool // the last scan write-protected what it found
 	rest  int  // checkpoints until arming is tried again
+	// untracked is memory whose marks say nothing about the time since the last numbered scan.
+	untracked []kernel.Range
+}
+
+// on reports whether writes are tracked.
+func (t *tracker) on() bool { return t.fd >= 0 || t.soft != nil }
+
+// record numbers a scan.
+func (t *tracker) record(written []kernel.Range) {
+	t.seq++
+	if t.dirty == nil {
+		t.dirty = map[int][]kernel.Range{}
+	}
+	t.dirty[t.seq], t.untracked = written, nil
+	delete(t.dirty, t.seq-keepScans)
 }
 
 // scanned is the outcome of a scan.
@@ -45,91 +60,6 @@ const (
 	// writing and sending a page takes 20 us or more elsewhere.
 	restCheckpoints = 4
 )
-
-// track makes sure that writes to the process' private memory are tracked,
-// as far as the kernel can. maps are its mappings, with flags.
-func (q *tracee) track(ctx context.Context, maps []proc.Map) {
-	t := &q.tracker
-	if t.off {
-		return
-	}
-	err := q.openTracker(ctx)
-	for i := range maps {
-		m := &maps[i]
-		if err != nil || m.Shared || m.Special() || m.Prot&unix.PROT_WRITE == 0 || m.HasFlag("uw") {
-			continue
-		}
-		err = q.tracer.Sys().UffdRegister(t.fd, q.pid, m.Range)
-		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EBUSY) {
-			err = nil // not tracked, hence always taken for written
-		}
-		if key := (mapKey{m.Start, m.Ino, m.Path, m.Shared}); err == nil {
-			q.flags[key] = append(slices.Clone(m.Flags), "uw")
-		}
-	}
-	if err == nil {
-		return
-	}
-	// The process may have called execve, or the kernel lacks support: everything counts as written.
-	// Retry once, then give up.
-	again := t.fd >= 0 && errors.Is(err, unix.ESRCH)
-	q.closeTracker()
-	t.off = !again
-}
-
-// openTracker has the process make a userfaultfd, which is bound to its memory,
-// and takes it over.
-func (q *tracee) openTracker(ctx context.Context) error {
-	t := &q.tracker
-	if t.fd >= 0 {
-		return nil
-	}
-	sys := q.tracer.Sys()
-	b := q.frozen.Batch(q.frozen.Leader())
-	open := b.Call(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|unix.O_NONBLOCK|kernel.UffdUserModeOnly)
-	if err := b.Run(ctx); err != nil {
-		return errors.Join(err, twice(func() error { return q.sweep(ctx) }))
-	}
-	pidfd, err := sys.PidfdOpen(q.pid)
-	fd := -1
-	if err == nil {
-		fd, err = sys.PidfdGetfd(pidfd, q.pid, int(open.Ret))
-		_ = unix.Close(pidfd) // a pidfd has nothing to lose
-	}
-	b.Call(unix.SYS_CLOSE, uint64(open.Ret))
-	cerr := b.Run(ctx)
-	if cerr != nil {
-		cerr = errors.Join(cerr, twice(func() error { return q.sweep(ctx) }))
-	}
-	if err == nil && cerr == nil {
-		err = sys.UffdInit(fd, q.pid)
-	}
-	if err = errors.Join(err, cerr); err != nil {
-		if fd >= 0 {
-			_ = unix.Close(fd)
-		}
-		return err
-	}
-	t.fd = fd
-	return nil
-}
-
-// sweep closes userfaultfds in the process, after a failure at an unknown point. The program has none
-// of its own, or the checkpoint would have been refused.
-func (q *tracee) sweep(ctx context.Context) error {
-	fds, err := proc.FDs(q.pid)
-	if err != nil {
-		return err
-	}
-	b := q.frozen.Batch(q.frozen.Leader())
-	for _, fd := range fds {
-		link, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", q.pid, fd))
-		if err == nil && link == "anon_inode:[userfaultfd]" {
-			b.Call(unix.SYS_CLOSE, uint64(fd))
-		}
-	}
-	return b.Run(ctx)
-}
 
 func twice(fn func() error) error {
 	err := fn()
@@ -157,6 +87,26 @@ func (q *tracee) scan(private []kernel.Range, mark bool) (*scanned, error) {
 		return nil, err
 	}
 	defer func() { _ = pm.Close() }() // read only
+	s, err := q.findPages(pm, private)
+	if err != nil {
+		return nil, err
+	}
+	// Pages that are still those of a deleted file have no marks.
+	t := &q.tracker
+	unmarked := subtract(intersect(kernel.Joined(q.orphaned), private), s.present)
+	s.present = intersect(kernel.Joined(append(s.present, unmarked...)), private)
+	if t.soft != nil {
+		return s, q.scanSoftDirty(pm, s, mark)
+	}
+	s.written = intersect(kernel.Joined(slices.Concat(s.written, unmarked, t.untracked)), s.present)
+	if mark && t.fd >= 0 {
+		err = q.mark(pm, s)
+	}
+	return s, err
+}
+
+// findPages returns the pages that only the process has. All count as written unless a userfaultfd protects them.
+func (q *tracee) findPages(pm *os.File, private []kernel.Range) (*scanned, error) {
 	found, err := q.scanPages(pm)
 	if errors.Is(err, kernel.ErrNotSupported) {
 		return q.readPages(pm, private)
@@ -175,15 +125,12 @@ func (q *tracee) scan(private []kernel.Range, mark bool) (*scanned, error) {
 		// Where a written page was dropped the kernel leaves a marker, which looks
 		// like a swapped page that was not written. Only pages that are present can
 		// therefore count as unwritten.
-		if r.Categories&kernel.PageIsWritten != 0 || r.Categories&kernel.PageIsPresent == 0 {
+		const protected = kernel.PageIsPresent | kernel.PageIsWPAllowed
+		if r.Categories&(protected|kernel.PageIsWritten) != protected {
 			written = append(written, at)
 		}
 	}
-	s := &scanned{present: intersect(kernel.Joined(append(present, q.orphaned...)), private), written: intersect(kernel.Joined(written), private), guards: intersect(kernel.Joined(guards), private)}
-	if mark && q.tracker.fd >= 0 {
-		err = q.mark(pm, s)
-	}
-	return s, err
+	return &scanned{present: present, written: written, guards: intersect(kernel.Joined(guards), private)}, nil
 }
 
 func (q *tracee) pagemap() (*os.File, error) {
@@ -201,7 +148,7 @@ func (q *tracee) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
 	const not = kernel.PageIsFile | kernel.PageIsPFNZero
 	scan := kernel.Scan{
 		End: userEnd, Mask: not, Inverted: not, AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped,
-		Return: kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsGuard,
+		Return: kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed | kernel.PageIsGuard,
 	}
 	found, err := q.tracer.Sys().PagemapScan(pm, q.pid, scan)
 	if !errors.Is(err, unix.EINVAL) {
@@ -238,17 +185,15 @@ func (q *tracee) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, err
 	return out, nil
 }
 
-// readPages is the scan of kernels before 6.7. Those do not track writes either:
-// all pages count as written.
+// readPages is the scan of kernels before 6.7.
 func (q *tracee) readPages(pm *os.File, private []kernel.Range) (*scanned, error) {
 	if q.tracker.fd >= 0 {
 		q.closeTracker()
 	}
-	q.tracker.off = true
+	q.tracker.off = q.tracker.soft == nil
 	own, err := q.tracer.Sys().PagemapRead(pm, q.pid, private, func(e uint64) bool {
 		return e&(kernel.EntryPresent|kernel.EntrySwapped) != 0 && e&(kernel.EntryFile|kernel.EntryGuard) == 0
 	})
-	own = kernel.Joined(append(own, q.orphaned...))
 	return &scanned{present: own, written: own}, err
 }
 
@@ -270,12 +215,7 @@ func (q *tracee) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
 // one finds what was written after this one.
 func (q *tracee) mark(pm *os.File, s *scanned) error {
 	t := &q.tracker
-	t.seq++
-	if t.dirty == nil {
-		t.dirty = map[int][]kernel.Range{}
-	}
-	t.dirty[t.seq] = s.written
-	delete(t.dirty, t.seq-keepScans)
+	t.record(s.written)
 	if t.armed && total(s.written) > total(s.present)*9/10 {
 		t.armed, t.rest = false, restCheckpoints
 	}
@@ -295,7 +235,7 @@ func (q *tracee) mark(pm *os.File, s *scanned) error {
 // since returns the pages written after scan number seq, up to the last one;
 // ok is false when that is not known.
 func (t *tracker) since(seq int) (list []kernel.Range, ok bool) {
-	if t.fd < 0 || seq <= 0 || seq > t.seq {
+	if !t.on() || seq <= 0 || seq > t.seq {
 		return nil, false
 	}
 	for s := seq + 1; s <= t.seq; s++ {
@@ -365,7 +305,7 @@ func (g *group) place(ctx context.Context, q *tracee, s *scanned) (m *memory, wa
 	}
 	m = newMemory(s.present, buf)
 	m.of = q
-	if q.tracker.fd >= 0 {
+	if q.tracker.on() {
 		m.scan = q.tracker.seq
 	}
 	return m, m.runs, nil

@@ -62,7 +62,7 @@ func TestTrackedCopies(t *testing.T) {
 					}
 				}
 				compareCopy(t, pod)
-				if c.sys == nil && pod.group.list()[0].tracker.fd < 0 {
+				if c.sys == nil && !pod.group.list()[0].tracker.on() {
 					t.Skip("this kernel does not track writes: everything is copied")
 				}
 				if e > 1 && r.Copied > r.Bytes/c.part {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 
 	"golang.org/x/sys/unix"
 
@@ -19,6 +20,7 @@ type Memory struct {
 	f       *proc.Frozen
 	maps    []image.Mapping
 	compare bool
+	always  []kernel.Range // see Overwrite
 }
 
 // NewMemory returns the memory of f, whose mappings are those of want. If shares is set, f may
@@ -27,6 +29,14 @@ type Memory struct {
 // Expected errors: those of proc.Frozen.OpenMem.
 func NewMemory(f *proc.Frozen, want *image.Process, shares bool) (*Memory, error) {
 	return &Memory{f: f, maps: want.Maps, compare: shares}, f.OpenMem()
+}
+
+// Overwrite makes Write store the pages in the ascending ranges even if they are equal.
+func (m *Memory) Overwrite(ranges []kernel.Range) { m.always = ranges }
+
+func (m *Memory) overwrites(addr uint64) bool {
+	i := sort.Search(len(m.always), func(i int) bool { return m.always[i].End > addr })
+	return i < len(m.always) && m.always[i].Contains(addr)
 }
 
 // Write stores whole pages at addr. Pages that the process itself may not write are compared
@@ -80,7 +90,7 @@ func (m *Memory) writeChanged(addr uint64, data []byte) error {
 		}
 		for at := 0; at < len(have); at += image.PageSize {
 			page := data[at : at+image.PageSize]
-			if bytes.Equal(have[at:at+image.PageSize], page) {
+			if bytes.Equal(have[at:at+image.PageSize], page) && !m.overwrites(addr+uint64(at)) {
 				continue
 			}
 			if err := m.f.WriteForce(addr+uint64(at), page); err != nil {

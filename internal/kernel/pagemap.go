@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 )
@@ -18,6 +19,21 @@ const (
 	EntrySwapped   = 1 << 62 // also while the kernel moves the page
 	EntryPresent   = 1 << 63
 )
+
+// ClearSoftDirty clears the soft-dirty bits of all pages of a process.
+//
+// Expected errors: *Error with ENOENT, EACCES. Source: proc_pid_clear_refs(5).
+func (s *Sys) ClearSoftDirty(pid int) error {
+	return s.do("clear soft-dirty", pid, func() error {
+		fd, err := unix.Open("/proc/"+strconv.Itoa(pid)+"/clear_refs", unix.O_WRONLY|unix.O_CLOEXEC, 0)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = unix.Close(fd) }() // nothing is buffered
+		_, err = unix.Write(fd, []byte("4"))
+		return err
+	})
+}
 
 // PagemapRead returns, in ascending order, the runs of pages within the ranges whose entries are
 // accepted by match. It reports less than PagemapScan, reads 8 bytes for every page that could be

@@ -219,6 +219,20 @@ func (f *Frozen) dispatches(th *Thread) bool {
 	return err == nil && on
 }
 
+// Scratch returns the address of 1 KiB that only tracers write to, with WriteForce. It lies in the page
+// of the detours, and so stays in the process and its images.
+//
+// Expected errors: as for Batch.Run.
+func (f *Frozen) Scratch(ctx context.Context) (at uint64, err error) {
+	err = f.t.Do(func() error {
+		if at, err = f.detourPage(ctx); err == nil {
+			at += 0x800
+		}
+		return err
+	})
+	return at, err
+}
+
 // detourPage returns the address of the page, which it makes when the process
 // has none.
 func (f *Frozen) detourPage(ctx context.Context) (uint64, error) {

@@ -17,7 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Map is one line of /proc/PID/maps. Flags are the VmFlags of smaps; Flags and Swap are unset when
+// Map is one line of /proc/PID/maps. Flags are the VmFlags of smaps; they and the sizes are unset when
 // smaps was not read.
 type Map struct {
 	kernel.Range
@@ -30,6 +30,9 @@ type Map struct {
 	Gone   bool     // the path ended in " (deleted)"
 	Flags  []string // "rd", "gd", "nh", ...
 	Swap   uint64   // bytes in swap; of a shared mapping of tmpfs, those of the file
+
+	LazyFree     uint64 // bytes given up with MADV_FREE
+	PrivateClean uint64 // bytes that are neither dirty nor shared
 }
 
 // HasFlag reports whether VmFlags contain name.
@@ -144,15 +147,8 @@ func ParseMaps(text []byte) ([]Map, error) {
 			continue
 		}
 		if line[0] >= 'A' && line[0] <= 'Z' { // a line of smaps: "Rss: ..."
-			if flags, ok := bytes.CutPrefix(line, []byte("VmFlags:")); ok && len(out) > 0 {
-				out[len(out)-1].Flags = strings.Fields(string(flags))
-			}
-			if swap, ok := bytes.CutPrefix(line, []byte("Swap:")); ok && len(out) > 0 {
-				kb, err := strconv.ParseUint(strings.TrimSpace(strings.TrimSuffix(string(swap), "kB")), 10, 54)
-				if err != nil {
-					return nil, fmt.Errorf("maps line %q: not understood", line)
-				}
-				out[len(out)-1].Swap = kb << 10
+			if len(out) > 0 && !out[len(out)-1].parseDetail(line) {
+				return nil, fmt.Errorf("maps line %q: not understood", line)
 			}
 			continue
 		}
@@ -163,6 +159,28 @@ func ParseMaps(text []byte) ([]Map, error) {
 		out = append(out, m)
 	}
 	return out, nil
+}
+
+// parseDetail takes a line of smaps, and reports whether it is well-formed.
+func (m *Map) parseDetail(line []byte) bool {
+	key, value, _ := bytes.Cut(line, []byte(":"))
+	var size *uint64
+	switch string(key) {
+	case "VmFlags":
+		m.Flags = strings.Fields(string(value))
+	case "Swap":
+		size = &m.Swap
+	case "LazyFree":
+		size = &m.LazyFree
+	case "Private_Clean":
+		size = &m.PrivateClean
+	}
+	if size == nil {
+		return true
+	}
+	kb, err := strconv.ParseUint(strings.TrimSpace(strings.TrimSuffix(string(value), "kB")), 10, 54)
+	*size = kb << 10
+	return err == nil
 }
 
 // parseMapLine parses "start-end perms offset major:minor inode   path".

@@ -33,7 +33,8 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
 		Whole: extra.unattended, Durable: extra.durable, Servers: extra.unattended,
-		Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true, ReuseInputs: true,
+		NoTracking: !extra.unattended, // a single checkpoint gains nothing, and would clear the marks of a job
+		Streams:    stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true, ReuseInputs: true,
 	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack

@@ -1,0 +1,99 @@
+package pause
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"hash/maphash"
+	"os"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+)
+
+// softDirty finds unchanged pages by their soft-dirty bits, which a write sets and /proc/PID/clear_refs
+// clears. Source: Documentation/admin-guide/mm/soft-dirty.rst.
+//
+// Any process of the user can clear the bits. So we write a random token into the process after we have
+// cleared them. They are valid while the token is ours and its page is dirty.
+type softDirty struct {
+	tokenAt uint64
+	token   []byte // nil: the bits are not valid
+	seed    maphash.Seed
+	layout  []sampledMap // at the last numbered scan
+}
+
+// chooseTracking selects soft-dirty bits where userfaultfd cannot track writes. It may add a mapping, so
+// it precedes captureMaps.
+func (q *tracee) chooseTracking(ctx context.Context) {
+	t := &q.tracker
+	if t.off || t.fd >= 0 || kernel.PagemapScan.Available() || !kernel.SoftDirty.Available() {
+		return
+	}
+	if t.soft == nil {
+		t.soft = &softDirty{seed: maphash.MakeSeed()}
+	}
+	t.soft.tokenAt, _ = q.frozen.Scratch(ctx) //nolint:errcheck // with 0, all pages count as written
+}
+
+// scanSoftDirty determines s.written; with mark, it numbers the scan and clears the bits.
+func (q *tracee) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
+	t := &q.tracker
+	// Reading a dropped page maps the zero page, which is not dirty. Without privilege it looks like a page
+	// that is shared since a fork, so only exclusive pages can count as unchanged.
+	const want = kernel.EntryPresent | kernel.EntryExclusive
+	clean, err := q.tracer.Sys().PagemapRead(pm, q.pid, s.present, func(e uint64) bool {
+		return e&(want|kernel.EntryFile|kernel.EntrySoftDirty) == want
+	})
+	if err != nil {
+		return err
+	}
+	maps, err := q.maps()
+	if err != nil {
+		return err
+	}
+	layout, err := sampleMaps(q.frozen, t.soft.seed, maps, s.present, clean)
+	if err != nil {
+		return err
+	}
+	if !t.soft.valid(q.frozen, pm) {
+		t.soft.token, clean = nil, nil
+	}
+	t.untracked = append(t.untracked, maybeMoved(t.soft.layout, layout)...)
+	for i := range maps {
+		if maps[i].HasFlag("mg") { // the merging of equal pages (KSM) loses the bit
+			t.untracked = append(t.untracked, maps[i].Range)
+		}
+	}
+	s.written = subtract(s.present, subtract(clean, kernel.Joined(t.untracked)))
+	if mark {
+		t.record(s.written)
+		t.soft.layout = layout
+		t.armed = t.soft.clear(q.frozen)
+	}
+	return nil
+}
+
+// valid reports whether we were the last to clear the bits. It also proves that a write sets them.
+func (d *softDirty) valid(f *proc.Frozen, pm *os.File) bool {
+	have := make([]byte, len(d.token))
+	if d.token == nil || f.ReadForce(d.tokenAt, have) != nil || !bytes.Equal(have, d.token) {
+		return false
+	}
+	page := d.tokenAt &^ (pageSize - 1)
+	dirty, err := f.Tracer().Sys().PagemapRead(pm, f.PID, []kernel.Range{{Start: page, End: page + pageSize}},
+		func(e uint64) bool { return e&kernel.EntrySoftDirty != 0 })
+	return err == nil && len(dirty) > 0
+}
+
+// clear clears the bits and reports whether they are valid from now on. A valid token stays the same,
+// since a rollback restores that of its epoch.
+func (d *softDirty) clear(f *proc.Frozen) bool {
+	if d.token == nil {
+		d.token = []byte(rand.Text())
+	}
+	if d.tokenAt == 0 || f.Tracer().Sys().ClearSoftDirty(f.PID) != nil || f.WriteForce(d.tokenAt, d.token) != nil {
+		d.token = nil
+	}
+	return d.token != nil
+}
