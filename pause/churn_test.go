@@ -37,7 +37,11 @@ func newChurn(t *testing.T, b Backing, seed uint64) *churn {
 	file := filepath.Join(t.TempDir(), "zeroes")
 	c := &churn{t: t, rnd: rand.New(rand.NewPCG(seed, 0))}
 	c.must(os.WriteFile(file, make([]byte, churnSlot), 0o600))
-	c.p = start(t, build(t, "churn"), file)
+	exe := os.Getenv("LAM_TEST_CHURN") // for guests, which have no compiler
+	if exe == "" {
+		exe = build(t, "churn")
+	}
+	c.p = start(t, exe, file)
 	c.pod, c.dir = newPodBacked(t, nil, b, c.p)
 	return c
 }
