@@ -24,9 +24,24 @@ type guestCase struct {
 
 var cases = []guestCase{
 	{name: "engine"},
+	{name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: pauseTests},
+	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms},
+	{name: "another-cpu", sources: []string{"testdata/vectors.c"}, cpus: []string{"Haswell-noTSX", "Haswell-noTSX,+mpx", "Haswell-noTSX,+pku"}},
 	{name: "files", sources: []string{"testdata/churn.c"}},
 	{name: "cgroup", sources: []string{"testdata/churn.c"}},
 	{name: "autofs", cpus: []string{"max", "max"}, modules: "autofs4", install: installAutofs},
+}
+
+// pauseTests builds the tests of package pause.
+func pauseTests(t *testing.T, _ string) []string {
+	t.Helper()
+	tests := filepath.Join(t.TempDir(), "pause.test")
+	command(t, []string{"CGO_ENABLED=0"}, "go", "test", "-c", "-o", tests, "../../../pause")
+	return []string{tests}
+}
+
+func clusterPrograms(*testing.T, string) []string {
+	return []string{"../../../bin/lamd", "../../../bin/mpirun"}
 }
 
 func TestGuests(t *testing.T) {
