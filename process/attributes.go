@@ -28,6 +28,8 @@ type attribute struct {
 	set    func(value int64) []call // nil: it is restored elsewhere
 	// bits replaces get if it is set: the value has the bits whose calls succeed.
 	bits map[int64]call
+	// canonical, if set, maps values that mean the same to the one that can be set.
+	canonical func(value int64) int64
 }
 
 // one returns a setter that makes a single call, with the value as its last argument.
@@ -58,8 +60,18 @@ func threadAttributes() []attribute {
 		{name: "personality", get: call{unix.SYS_PERSONALITY, []arg{num(everything)}}, set: one(unix.SYS_PERSONALITY)},
 		{name: "machine check policy", get: call{unix.SYS_PRCTL, []arg{num(mceKillGet)}}, set: one(unix.SYS_PRCTL, num(mceKill), num(mceKillSet))},
 		{name: "use of the time stamp counter", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_TSC)}}, stored: true, set: one(unix.SYS_PRCTL, num(unix.PR_SET_TSC))},
-		{name: "i/o priority", get: call{unix.SYS_IOPRIO_GET, []arg{num(whoProcess), num(0)}}, set: one(unix.SYS_IOPRIO_SET, num(whoProcess), num(0))},
+		{name: "i/o priority", canonical: canonicalIOPriority, get: call{unix.SYS_IOPRIO_GET, []arg{num(whoProcess), num(0)}}, set: one(unix.SYS_IOPRIO_SET, num(whoProcess), num(0))},
 	}
+}
+
+// canonicalIOPriority drops the level of a priority without a class. Linux 5.10 reports level 4 until a
+// thread has done its first I/O, and refuses to set that.
+func canonicalIOPriority(value int64) int64 {
+	const classShift, level = 13, 7
+	if value>>classShift == 0 {
+		return value &^ level
+	}
+	return value
 }
 
 // processAttributes are those of the whole process. Source: prctl(2), membarrier(2).
@@ -198,6 +210,9 @@ func numbers(tid int, have, want map[string]int64, list []attribute) []change {
 		now, known := have[a.name]
 		if !known {
 			now = a.plain
+		}
+		if a.canonical != nil {
+			now, v = a.canonical(now), a.canonical(v)
 		}
 		if !ok || now == v || a.set == nil {
 			continue
