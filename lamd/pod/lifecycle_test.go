@@ -151,8 +151,12 @@ func TestInsideOfPod(t *testing.T) {
 		h.startAll()
 		wantOK(t, h.waitAll(runLimit), 1)
 		out := h.pods[0].output(0, 1)
+		caps := "0000000000000000"
+		if strings.HasSuffix(out, "\n0\n0\n") { // execve gives root its bounding set
+			caps = "0000010000000000"
+		}
 		for _, want := range []string{
-			"pid 1024\n", "CapPrm:\t0000010000000000", "CapEff:\t0000010000000000", "CapBnd:\t0000010000000000", "CapAmb:\t0000000000000000",
+			"pid 1024\n", "CapPrm:\t" + caps, "CapEff:\t" + caps, "CapBnd:\t0000010000000000", "CapAmb:\t0000000000000000",
 			"\n0 1 2 3 4 \n", "0022\n", "\npod0\n", "mine\ntmp\n",
 		} {
 			if !strings.Contains(out, want) {
