@@ -14,7 +14,6 @@ func TestInterruptibleCalls(t *testing.T) {
 	tier.Engine(t)
 	t.Setenv(kernel.WithoutEnv, "rhel9")
 	t.Run("results", TestNobodyCanTell)
-	t.Run("once", TestOnce)
 	t.Run("signals", TestSignalsWithoutRestart)
 	t.Run("outside", TestChangesOutside)
 	t.Run("debuggers can attach", func(t *testing.T) {
@@ -25,6 +24,7 @@ func TestInterruptibleCalls(t *testing.T) {
 		}
 	})
 	if !tier.Sampled() {
+		t.Run("once", TestOnce)
 		t.Run("freezes", TestSignalsAcrossFreezes)
 		t.Run("writes", TestWaysToWrite)
 		t.Run("reads", TestReadsGoOn)

@@ -23,6 +23,7 @@ type guestCase struct {
 }
 
 var cases = []guestCase{
+	{name: "doctor", modules: "tun"},
 	{name: "engine"},
 	{name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: pauseTests},
 	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms},

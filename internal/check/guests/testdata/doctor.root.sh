@@ -1,0 +1,3 @@
+# As udev sets it up.
+modprobe tun
+chmod 666 /dev/net/tun
