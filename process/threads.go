@@ -155,3 +155,9 @@ func thread(have, want *image.Thread) []change {
 	list = append(list, numbers(want.TID, have.Attributes, want.Attributes, threadAttributes())...)
 	return append(list, scheduling(have, want)...)
 }
+
+// askRseq adds a registration that must fail: with EINVAL if the thread has one already.
+func askRseq(b *proc.Batch) *proc.Call {
+	const inKernel, size = 0xffff << 48, 32
+	return b.Call(unix.SYS_RSEQ, inKernel, size, 0, 0)
+}

@@ -35,8 +35,7 @@ func (u *ungiven) ask(b *proc.Batch, st *proc.Status, leader bool) {
 	u.landlock = append(u.landlock, proc.AskLandlock(b, st))
 	u.keyrings = append(u.keyrings, keyring{"a thread", b.Call(unix.SYS_KEYCTL, getKeyringID, ofThread, 0)})
 	if !kernel.PtraceRseq.Available() {
-		const inKernel, size = 0xffff << 48, 32 // EINVAL if another area is registered, else EFAULT
-		u.rseq = append(u.rseq, b.Call(unix.SYS_RSEQ, inKernel, size, 0, 0))
+		u.rseq = append(u.rseq, askRseq(b))
 	}
 	if leader {
 		u.keyrings = append(u.keyrings, keyring{"a process", b.Call(unix.SYS_KEYCTL, getKeyringID, ofProcess, 0)})

@@ -239,7 +239,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 // mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start
 // again from the beginning, over the files of an earlier run.
 func (o *batchOptions) mayRunPlain(ctx context.Context, s batch.System, dir string, argv []string, why error) error {
-	if o.cluster != nil {
+	if o.cluster != nil || o.preflight {
 		return WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
 	}
 	stored, err := batch.HasStored(ctx, s, dir, argv)

@@ -46,7 +46,7 @@ var features = []FeatureInfo{
 	{PtraceRseq, "PTRACE_GET_RSEQ_CONFIGURATION", "5.13", Optional, "programs run without restartable sequences", cached(probePtraceRseq)},
 	{QuotactlFD, "quotactl_fd", "5.14", Optional, "a full quota is noticed only when a write fails", cached(probeQuotactlFD)},
 	{PopulateWrite, "MADV_POPULATE_WRITE", "5.14", Optional, "the first checkpoint stops the program for longer", cached(probePopulateWrite)},
-	{SocketBufLock, "SO_BUF_LOCK", "5.15", Optional, "the kernel no longer tunes the buffers of restored TCP sockets", cached(probeSocketBufLock)},
+	{SocketBufLock, "SO_BUF_LOCK", "5.15", Optional, "restored TCP sockets may have other buffer sizes; on one node, no checkpoint is taken while a connection with SO_RCVBUF is full", cached(probeSocketBufLock)},
 	{DontneedLocked, "MADV_DONTNEED_LOCKED", "5.18", Optional, "locked memory is unlocked for a moment in a rollback", cached(probeDontneedLocked)},
 	{WaitKillable, "SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV", "5.19", Optional, "a thread is stopped by ptrace while it opens a file for writing or changes a name, which takes longer", cached(probeWaitKillable)},
 	{InotifyFlags, "flags of inotify watches in /proc", "5.19", Optional, "a checkpoint refuses inotify watches", cached(probeInotifyFlags)},

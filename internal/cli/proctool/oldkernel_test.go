@@ -18,7 +18,7 @@ import (
 func TestFallbacks(t *testing.T) {
 	tier.Engine(t)
 	t.Setenv(kernel.WithoutEnv, "debian11")
-	for _, fixture := range tier.Pick([]string{"attributes", "advice", "sockets", "deleted", "children"}, []string{"attributes", "advice"}) {
+	for _, fixture := range tier.Pick([]string{"attributes", "advice", "deleted", "children"}, []string{"attributes", "advice"}) {
 		for _, way := range []string{"restart", "rollback"} {
 			t.Run(fixture+"/"+way, func(t *testing.T) {
 				said, err := things(t, fixture, ways()[way])
@@ -28,13 +28,25 @@ func TestFallbacks(t *testing.T) {
 				known := lost(t, fixture, way)
 				known["membarrier global-expedited"] = way == "restart"
 				for thing, what := range said {
-					if what == "lost" && !known[thing] {
+					if what == "lost" && !known[thing] && !strings.HasPrefix(thing, "MADV_GUARD") { // younger than PAGEMAP_SCAN
 						t.Errorf("%s: lost", thing)
 					}
 				}
 			})
 		}
 	}
+	t.Run("full connection with SO_RCVBUF", func(t *testing.T) {
+		const thing = "full buffer of a fixed size"
+		said, err := things(t, "sockets", func(w *world, l *life) (*life, error) {
+			if _, err := ways()["checkpoint"](w, l); err == nil || !strings.Contains(err.Error(), "SO_RCVBUF") {
+				t.Errorf("got %v, want a refusal", err)
+			}
+			return l, nil
+		}, thing)
+		if err != nil || said[thing] != "kept" {
+			t.Errorf("%v, %v", said, err)
+		}
+	})
 	t.Run("clocks", func(t *testing.T) { restartWithClocks(t, "clocks", 90*time.Hour) })
 	t.Run("rseq of a program that lam has not started", func(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo; exec >&-; while :; do :; done")

@@ -13,3 +13,5 @@ for command in batch "proc run"; do
 	[ "$(cat out)" = input ]
 done
 expect 78 lam boot --local 2
+expect 78 lam batch --preflight touch ran
+[ ! -e ran ]
