@@ -156,7 +156,7 @@ func sameTimer(a, b image.PosixTimer) bool {
 // createTimer makes a timer with a certain id.
 //
 // Source: PR_TIMER_CREATE_RESTORE_IDS, Linux 6.15. Older kernels count ids upwards per process, so
-// creating and deleting timers reaches any id.
+// creating and deleting timers reaches any id in a new process.
 func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 	const restoreIDs, tries = 77, 1 << 16
 	event := b.Words(t.Value, uint64(uint32(t.Signal))|uint64(uint32(t.Notify))<<32, uint64(uint32(t.TID)), 0, 0, 0, 0, 0)
@@ -184,6 +184,9 @@ func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 		}
 		if chosen {
 			return fmt.Errorf("%w: the kernel gave it the id %d", image.ErrMismatch, got)
+		}
+		if int(got) > t.ID { // the process has had that id before
+			break
 		}
 		b.Call(unix.SYS_TIMER_DELETE, uint64(got))
 		b.Call(unix.SYS_TIMER_CREATE, uint64(t.Clock), event, id)

@@ -96,7 +96,7 @@ func layers() []struct {
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
 		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
-		{"internal/progtest", []string{"internal/kernel", "internal/mpich"}, "programs for tests"},
+		{"internal/progtest", []string{"internal/mpich"}, "programs for tests"},
 		{"internal/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},

@@ -1,14 +1,13 @@
 package progtest
 
 import (
+	"math"
 	"os"
 	"os/exec"
 	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/kernel"
 )
 
 // insideEnv marks a test process that InNamespace has started.
@@ -21,7 +20,7 @@ func InNamespace(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	if os.Getenv(insideEnv) != "" {
 		// What was inherited by accident would be part of every checkpoint.
-		if err := kernel.CloseOnExecFrom(3); err != nil {
+		if err := unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil {
 			t.Fatal(err)
 		}
 		// A rollback restores all of /dev/shm: on the machine's own, it would delete other programs' files.

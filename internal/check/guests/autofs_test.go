@@ -17,6 +17,6 @@ func installAutofs(t *testing.T, root string) []string {
 		LD_LIBRARY_PATH=$0/$libs:$0/$libs/autofs:$0/${libs#usr/} /lib64/ld-linux-x86-64.so.2 --list usr/sbin/automount |
 			grep -oP '=> \K/\S*' | xargs cp -L -t "$1/$libs"
 		install -D /lib64/ld-linux-x86-64.so.2 "$1/lib64/ld-linux-x86-64.so.2"`
-	command(t, nil, "bash", "-ec", script, software.Debian12.UnpackWithDependencies(t, "autofs"), root)
+	command(t, nil, "bash", "-ec", script, software.Debian12.Programs(t, "", "autofs"), root)
 	return nil
 }

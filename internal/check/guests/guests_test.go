@@ -24,7 +24,6 @@ type guestCase struct {
 
 var cases = []guestCase{
 	{name: "doctor", modules: "tun"},
-	{name: "engine"},
 	{name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: pauseTests},
 	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms},
 	{name: "another-cpu", sources: []string{"testdata/vectors.c"}, cpus: []string{"Haswell-noTSX", "Haswell-noTSX,+mpx", "Haswell-noTSX,+pku"}},

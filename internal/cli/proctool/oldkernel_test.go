@@ -22,6 +22,12 @@ func TestFallbacks(t *testing.T) {
 		for _, way := range []string{"restart", "rollback"} {
 			t.Run(fixture+"/"+way, func(t *testing.T) {
 				said, err := things(t, fixture, ways()[way])
+				if fixture == "attributes" && way == "rollback" { // it has deleted a timer
+					if err == nil || !strings.Contains(err.Error(), "out of reach on this kernel") {
+						t.Errorf("got %v, want the timer to be named", err)
+					}
+					return
+				}
 				if err != nil || len(said) == 0 {
 					t.Fatalf("%v, %v", said, err)
 				}

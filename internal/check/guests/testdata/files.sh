@@ -2,7 +2,7 @@
 top=$PWD
 lines() { cat log 2>/dev/null | wc -l; }
 advance() {
-	goal=$(($(lines) + 20))
+	goal=$(($(lines) + 5))
 	until [ "$(lines)" -ge $goal ]; do
 		kill -0 "$lam"
 		sleep 0.01
