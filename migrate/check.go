@@ -65,7 +65,7 @@ func checkPermissions(m *image.Manifest, p *image.Process) error {
 	seen := map[string]bool{}
 	for i := range p.Maps {
 		v := &p.Maps[i]
-		if v.File == nil {
+		if v.File == nil || v.Object != 0 && m.Objects[v.Object-1].Kind == image.ObjectDeleted { // a copy takes its place
 			continue
 		}
 		opener := p
