@@ -134,6 +134,12 @@ type External struct {
 	Rank job.Rank
 	Dev  uint64
 	Ino  uint64
+
+	// Inherited says that it is no standard stream, wherever the processes have it now.
+	Inherited bool
+	// FD, unless 0, is a descriptor of the caller. Only its open file description is external then: the processes
+	// may open the same file themselves, with another offset.
+	FD int
 }
 
 // Report is the result of a step.

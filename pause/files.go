@@ -180,7 +180,11 @@ func (t *fileTable) look(o *openFile) (err error) {
 
 // join finds the description of a descriptor.
 func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
-	id, why := identify(o, t.externals, t.set)
+	externals, err := t.externalsOf(o)
+	if err != nil {
+		return err
+	}
+	id, why := identify(o, externals, t.set)
 	if o.terminal != (fileKey{}) && id.kind != image.FDExternal { // no outside process uses it
 		id.kind, id.dev, id.ino, why = image.FDPty, o.terminal.dev, o.terminal.ino, ""
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -21,7 +22,8 @@ func StdioNames() [3]string { return [3]string{"stdin", "stdout", "stderr"} }
 func (t *fileTable) findStdio() error {
 	given := map[string]bool{}
 	for _, o := range t.files {
-		if o.num > 2 || given[StdioNames()[o.num]] {
+		inherited := func(x External) bool { return x.Inherited && x.Dev == o.stat.Dev && x.Ino == o.stat.Ino }
+		if o.num > 2 || given[StdioNames()[o.num]] || slices.ContainsFunc(t.externals, inherited) {
 			continue
 		}
 		outside, err := t.fromOutside(o)
@@ -142,6 +144,24 @@ func givenBy(pid int, o *openFile) (bool, error) {
 			}
 		}
 	}
+}
+
+// externalsOf returns the externals that o may be.
+func (t *fileTable) externalsOf(o *openFile) (list []External, err error) {
+	for _, x := range t.externals {
+		if x.Dev != o.stat.Dev || x.Ino != o.stat.Ino {
+			continue
+		}
+		if x.FD == 0 {
+			list = append(list, x)
+			continue
+		}
+		order, err := t.sys.Kcmp(os.Getpid(), o.p.pid, kernel.KcmpFile, uintptr(x.FD), uintptr(o.num))
+		if err != nil || order == 0 {
+			return []External{x}, err
+		}
+	}
+	return list, nil
 }
 
 // external returns the name of a file that comes from outside. If it has several, as a terminal does,

@@ -92,7 +92,9 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 			now.end()
 			return c.over(ctx, e)
 		case s := <-c.Signals:
+			release := c.streams.inherited.holdEnds()
 			err = c.heard(ctx, s)
+			release()
 		case <-c.program.Asks():
 			c.wanted = true
 		case <-timer.C:
@@ -218,6 +220,9 @@ func (c *carrier) next() (wait time.Duration, last bool) {
 // save takes a checkpoint.
 func (c *carrier) save(ctx context.Context, last bool) saved {
 	var m Mark
+	if last {
+		defer c.streams.inherited.holdEnds()()
+	}
 	_, relayed := c.program.(Remains) // on several nodes: mpirun has to finish its write, whatever the reader does
 	c.streams.setEager(relayed)
 	defer c.streams.setEager(false)
@@ -237,11 +242,17 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 		Written: func(e job.Epoch, bytes int64) error {
 			m.Bytes, m.InputFile = bytes, c.streams.identifyInput(ctx)
 			c.keepReads(ctx)
+			if err := c.streams.keep(ctx, &m); err != nil {
+				return err
+			}
+			if err := c.streams.checkInherited(ctx, &m); err != nil {
+				return err
+			}
 			if c.step.Record.Marks == nil {
 				c.step.Record.Marks = map[job.Epoch]Mark{}
 			}
 			c.step.Record.Marks[e], c.step.Record.Rescued = m, 0
-			return errors.Join(c.streams.keep(ctx, &m), c.step.Save())
+			return c.step.Save()
 		},
 	})
 	return saved{Saved: s, last: last, err: err}

@@ -36,6 +36,7 @@ type Config struct {
 	Quiet    bool              // say only what went wrong
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
 
+	Inherited  Inherited      // of the script; none with Cluster
 	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
 	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
@@ -196,6 +197,7 @@ func (c *carrier) tell(format string, args ...any) {
 
 // openStreams opens the streams, and reports what that did to the output of others.
 func (c *carrier) openStreams(ctx context.Context, from *Mark, writes bool) error {
+	c.streams.inherited.own, c.streams.inherited.keep = c.Inherited, c.OnConflict == job.ConflictKeep
 	err := c.streams.open(ctx, c.step, c.Stdio, from, writes)
 	if len(c.step.notes) > 0 || len(c.step.Record.ReaderLogs) > 0 {
 		c.report(c.step.notes)
@@ -363,7 +365,10 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 }
 
 func (c *carrier) around() Around {
-	return Around{Stdio: c.streams.program, Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict}
+	return Around{
+		Stdio: c.streams.program, Inherited: c.streams.inherited.program,
+		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict,
+	}
 }
 
 // mostNodes bounds how many nodes are tried for a program that fails to restart.

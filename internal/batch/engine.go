@@ -32,7 +32,8 @@ func (s Stdio) Again() (own Stdio, err error) {
 
 // Around is the environment that a program runs in.
 type Around struct {
-	Stdio Stdio
+	Stdio     Stdio
+	Inherited Inherited
 	// Files are rolled back with the program, unless Dirs is empty.
 	Files journal.Config
 	// Covered, unless nil, is called by Engine.Start before the program runs, with the files whose changes

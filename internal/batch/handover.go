@@ -165,6 +165,8 @@ type Link struct {
 	Stdio   Stdio
 	Outputs []Output
 	Caller  int // as in Config
+	// Inherited is empty in a step: srun passes no other descriptors to its tasks.
+	Inherited Inherited
 
 	c *net.UnixConn
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 
@@ -36,18 +37,23 @@ func sumInput(ctx context.Context, f *os.File, size int64) (uint64, error) {
 
 // identifyInput describes the standard input; nil unless it is a regular file that can be read.
 func (t *streams) identifyInput(ctx context.Context) *InputFile {
-	st, err := t.own[0].Stat()
+	t.inputFile = identifyFile(ctx, t.own[0], t.inputFile)
+	return t.inputFile
+}
+
+// identifyFile is identifyInput for any file. last, which may be nil, is its previous result.
+func identifyFile(ctx context.Context, f *os.File, last *InputFile) *InputFile {
+	st, err := f.Stat()
 	if err != nil || !st.Mode().IsRegular() {
 		return nil
 	}
 	now := &InputFile{Size: st.Size(), Written: st.ModTime().UnixNano()}
-	if last := t.inputFile; last != nil && last.Size == now.Size && last.Written == now.Written {
+	if last != nil && last.Size == now.Size && last.Written == now.Written {
 		return last
 	}
-	if now.Sum, err = sumInput(ctx, t.own[0], now.Size); err != nil {
+	if now.Sum, err = sumInput(ctx, f, now.Size); err != nil {
 		return nil
 	}
-	t.inputFile = now
 	return now
 }
 
@@ -69,6 +75,16 @@ func (m *Mark) inputChanged(ctx context.Context, f *os.File) bool {
 // changed one, such as a here-document that holds the number of the job.
 func (m *Mark) inputConsumed() bool { return m.InputFile != nil && m.At >= m.InputFile.Size }
 
+// seekInput moves f to where the program goes on reading.
+func (m *Mark) seekInput(ctx context.Context, f *os.File) error {
+	at, whence := m.At, io.SeekStart
+	if m.inputConsumed() && m.inputChanged(ctx, f) {
+		at, whence = 0, io.SeekEnd
+	}
+	_, err := f.Seek(at, whence)
+	return err
+}
+
 // inputConflicts lists the changed inputs that keep the program from resuming at epoch e. Of a job on several
 // nodes this one sees only the job's directories; its pods check the rest.
 //
@@ -77,6 +93,9 @@ func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.
 	r := &c.step.Record
 	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep && !m.inputConsumed() && m.inputChanged(ctx, c.Stdio[0]) {
 		found = append(found, c.otherInput())
+	}
+	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep {
+		found = append(found, m.inheritedConflicts(ctx, c.Inherited)...)
 	}
 	img, err := c.images.Summary(e, 0)
 	if err != nil {

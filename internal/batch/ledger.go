@@ -118,6 +118,8 @@ type Record struct {
 
 	ReaderLogs map[string]ReaderLog `json:"reader_logs,omitempty"` // by "FD:PATH"
 
+	Updated map[int]*InputFile `json:"updated,omitempty"` // inherited files that are open for update, when its last run began
+
 	StartFiles []job.StartFile `json:"start_files,omitempty"` // its code and inputs when it started
 	StartDir   *job.StartDir   `json:"start_dir,omitempty"`   // its working directory then
 	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input

@@ -49,7 +49,24 @@ type Mark struct {
 	RepeatsStderr bool       `json:"repeats_stderr,omitempty"` // see Hooks.RepeatsStderr
 	InputFile     *InputFile `json:"input_file,omitempty"`     // the file that At is in
 
-	Outside []undo.OutsideFile `json:"outside,omitempty"` // see Hooks.Outside
+	Outside   []undo.OutsideFile    `json:"outside,omitempty"` // see Hooks.Outside
+	Inherited map[int]InheritedMark `json:"inherited,omitempty"`
+}
+
+// written returns the length of what only this call writes to at descriptor num.
+func (m *Mark) written(num int) int64 {
+	if num < len(m.Pipes) {
+		return m.Pipes[num]
+	}
+	return m.Inherited[num].At
+}
+
+func (m *Mark) setWritten(num int, bytes int64) {
+	if num < len(m.Pipes) {
+		m.Pipes[num] = bytes
+	} else {
+		m.Inherited[num] = InheritedMark{Role: roleOutput, At: bytes}
+	}
 }
 
 // length returns where an output was, 0 when that is not known.
@@ -180,7 +197,7 @@ func (f file) copyTo(copied string, from, to int64) error {
 func cut(copied string, m *Mark, number int) error {
 	to := int64(0)
 	if m != nil {
-		to = m.Pipes[number]
+		to = m.written(number)
 	}
 	if err := os.Truncate(copied, to); !errors.Is(err, fs.ErrNotExist) {
 		return err

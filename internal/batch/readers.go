@@ -37,7 +37,7 @@ func (t *streams) rewindReaders(i int, spooled string, resumes bool) {
 		by = aside.Job
 	}
 	s, printed := t.step, hasBytes(spooled)
-	for _, path := range appendedByReaders(target(os.Getpid(), int(t.own[i].Fd()))) {
+	for _, path := range appendedByReaders(target(os.Getpid(), int(t.ownFile(i).Fd()))) {
 		st, err := os.Stat(path)
 		if err != nil || !st.Mode().IsRegular() || s.ledger.job.isOutput(st) {
 			continue

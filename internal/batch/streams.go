@@ -31,6 +31,7 @@ type streams struct {
 	input   *os.File       // a pipe at standard input; nil for anything else
 	refill  sync.WaitGroup // ends when the script has written all of its own pipe again
 
+	inherited inheritance
 	inputFile *InputFile // at the last checkpoint
 	unwatch   []func()   // each stops an appendWatch
 }
@@ -38,25 +39,30 @@ type streams struct {
 // open makes the streams as they were at from, nil for the start of the program.
 // writes is false for a program that ended in an earlier run.
 func (t *streams) open(ctx context.Context, step *Step, own Stdio, from *Mark, writes bool) error {
-	*t = streams{program: own, own: own, step: step, spools: map[int]*spool{}}
-	err := t.openInput(ctx, from)
+	*t = streams{program: own, own: own, step: step, spools: map[int]*spool{}, inherited: inheritance{own: t.inherited.own, keep: t.inherited.keep}}
+	more, same, err := t.openInherited(ctx, from)
+	if err != nil {
+		t.drop()
+		return err
+	}
+	err = t.openInput(ctx, from)
 	out, err1 := own[1].Stat()
 	errs, err2 := own[2].Stat()
 	if err = errors.Join(err, err1, err2); err != nil {
 		return fmt.Errorf("standard streams: %w", err)
 	}
-	t.again = isPipe(out) || isPipe(errs)
+	t.again = isPipe(out) || isPipe(errs) || slices.ContainsFunc(more, t.readerPrints)
 	outputs := []int{1, 2}
 	if os.SameFile(out, errs) { // 2>&1
 		outputs = outputs[:1]
 	}
 	through := map[int]string{} // files of the spools
-	for _, i := range outputs {
+	for _, i := range slices.Concat(outputs, more) {
 		if through[i], err = t.openOutput(ctx, i, from, writes); err != nil {
 			return err
 		}
 	}
-	if err := t.openScripts(ctx, from, writes); err != nil {
+	if err := t.openScripts(ctx, more, from, writes); err != nil {
 		return err
 	}
 	for i, path := range through {
@@ -76,7 +82,20 @@ func (t *streams) open(ctx context.Context, step *Step, own Stdio, from *Mark, w
 	if len(outputs) == 1 {
 		t.program[2] = t.program[1]
 	}
+	for num, first := range same {
+		if t.inherited.program[num] = t.inherited.program[first]; first < len(t.program) {
+			t.inherited.program[num] = t.program[first]
+		}
+	}
 	return nil
+}
+
+// ownFile returns descriptor i of the script.
+func (t *streams) ownFile(i int) *os.File {
+	if i < len(t.own) {
+		return t.own[i]
+	}
+	return t.inherited.own[i]
 }
 
 func isPipe(st os.FileInfo) bool { return st.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 }
@@ -84,17 +103,17 @@ func isPipe(st os.FileInfo) bool { return st.Mode()&(os.ModeNamedPipe|os.ModeSoc
 // openOutput puts the file at output i back. For an output that is given again, it
 // returns the file that the spool uses.
 func (t *streams) openOutput(ctx context.Context, i int, from *Mark, writes bool) (through string, err error) {
-	st, err := t.own[i].Stat()
+	st, err := t.ownFile(i).Stat()
 	if err != nil {
 		return "", err
 	}
-	f, ok, err := regular(t.own[i], t.step.ledger.job.Outputs)
+	f, ok, err := regular(t.ownFile(i), t.step.ledger.job.Outputs)
 	if err != nil {
 		return "", err
 	}
 	f.number, f.copy = i, filepath.Join(t.step.Dir, fmt.Sprintf("output.%d", i))
-	t.replays = t.replays || isPipe(st) && from != nil && from.Pipes[i] > 0
-	if isPipe(st) || ok && t.again && f.owner != others {
+	t.replays = t.replays || isPipe(st) && from != nil && from.written(i) > 0
+	if isPipe(st) || ok && t.again && (f.owner == ofScript || f.owner == ofCall && i < len(t.own)) {
 		if ok && f.owner == ofScript {
 			err = t.step.begin(ctx, f, from, true, writes)
 		}
@@ -124,21 +143,26 @@ func (t *streams) openOutput(ctx context.Context, i int, from *Mark, writes bool
 func (t *streams) spool(i int, path string, from *Mark) error {
 	have := int64(0)
 	if from != nil {
-		have = from.Pipes[i]
+		have = from.written(i)
 	}
-	s, err := newSpool(path, have, t.own[i], lastWords)
-	if err == nil {
-		t.spools[i], t.program[i] = s, s.end
+	s, err := newSpool(path, have, t.ownFile(i), lastWords)
+	if err != nil {
+		return err
 	}
-	return err
+	if t.spools[i] = s; i < len(t.program) {
+		t.program[i] = s.end
+	} else {
+		t.inherited.program[i] = s.end
+	}
+	return nil
 }
 
 // openScripts puts the output of the script back where the program does not write to
 // it: the script repeats its lines, and so do readers of pipes.
-func (t *streams) openScripts(ctx context.Context, from *Mark, writes bool) error {
+func (t *streams) openScripts(ctx context.Context, inherited []int, from *Mark, writes bool) error {
 	var seen []os.FileInfo
-	for _, f := range t.own[1:] {
-		st, err := f.Stat()
+	for _, i := range append([]int{1, 2}, inherited...) {
+		st, err := t.ownFile(i).Stat()
 		if err != nil {
 			return err
 		}
@@ -178,11 +202,7 @@ func (t *streams) openInput(ctx context.Context, from *Mark) error {
 		t.input = t.own[0]
 	}
 	if from != nil && st.Mode().IsRegular() {
-		at := from.At
-		if from.inputConsumed() && from.inputChanged(ctx, t.own[0]) {
-			at = st.Size()
-		}
-		if _, err := t.own[0].Seek(at, io.SeekStart); err != nil {
+		if err := from.seekInput(ctx, t.own[0]); err != nil {
 			return fmt.Errorf("standard input: %w", err)
 		}
 	}
@@ -230,7 +250,10 @@ func (t *streams) standing() (m Mark, err error) {
 		}
 		m.Piped, m.Input = true, left
 	}
-	return m, t.written(&m)
+	if err = t.written(&m); err == nil {
+		err = t.sampleOutputs(&m)
+	}
+	return m, err
 }
 
 // written notes how much the program has written, and read from a file.
@@ -240,10 +263,15 @@ func (t *streams) written(m *Mark) (err error) {
 			return err
 		}
 	}
+	if err := t.markInherited(m); err != nil {
+		return err
+	}
 	for i, s := range t.spools {
-		if m.Pipes[i], err = s.mark(); err != nil {
+		at, err := s.mark()
+		if err != nil {
 			return fmt.Errorf("keep what was written to a pipe: %w", err)
 		}
+		m.setWritten(i, at)
 	}
 	m.Outputs = map[string]int64{}
 	for _, f := range t.files {
@@ -252,7 +280,7 @@ func (t *streams) written(m *Mark) (err error) {
 			return err
 		}
 		if f.owner == ofCall {
-			m.Pipes[f.number] = at
+			m.setWritten(f.number, at)
 		} else {
 			m.Outputs[f.path] = at
 		}
@@ -269,7 +297,10 @@ func (t *streams) ended(m *Mark) error {
 		}
 		m.Piped = whole // else its writer sees a broken pipe
 	}
-	return t.written(m)
+	if err := t.written(m); err != nil {
+		return err
+	}
+	return t.keepWhole(m)
 }
 
 // keep copies the files up to their marks, so that the next run can put them back.
@@ -279,7 +310,7 @@ func (t *streams) keep(ctx context.Context, m *Mark) error {
 	for _, f := range t.files {
 		script = script || f.owner == ofScript
 		if f.owner == ofCall {
-			err = errors.Join(err, f.keepOwn(m.Pipes[f.number]))
+			err = errors.Join(err, f.keepOwn(m.written(f.number)))
 		}
 	}
 	if !script || err != nil {
@@ -309,7 +340,7 @@ func (t *streams) setEager(eager bool) {
 
 // drain waits until all that the program wrote before its end is passed on.
 func (t *streams) drain() error {
-	var err error
+	err := t.inherited.stopFeeds()
 	for _, s := range t.spools {
 		err = errors.Join(err, s.drain())
 	}
@@ -320,6 +351,7 @@ func (t *streams) drain() error {
 
 // drop leaves what was not passed on yet to the next run.
 func (t *streams) drop() {
+	_ = t.inherited.stopFeeds() //nolint:errcheck // a checkpoint has reported it
 	for _, s := range t.spools {
 		s.drop()
 	}

@@ -56,7 +56,7 @@ func (s *Step) beginOwn(ctx context.Context, f file, from *Mark, writes bool) er
 		if from == nil {
 			return nil
 		}
-		return s.restore(f, f.copy, from.Pipes[f.number], clash)
+		return s.restore(f, f.copy, from.written(f.number), clash)
 	}
 	if s.ledger.job.ID == "" { // calls know nothing of each other
 		return restore(false)
@@ -81,7 +81,7 @@ func (s *Step) clashes(all map[string]writer, f file, from *Mark) bool {
 	if from == nil { // the others' version may have the lines of its last run
 		return len(s.Record.Runs) > 0 && !onlyMessages(f.path, 0, size)
 	}
-	to := from.Pipes[f.number]
+	to := from.written(f.number)
 	both := min(size, to)
 	return size < to && written || !onlyMessages(f.path, both, size) || prefixSum(f.path, both) != prefixSum(f.copy, both)
 }

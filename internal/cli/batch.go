@@ -164,7 +164,15 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 	signal.Notify(unheard, unix.SIGPIPE)
 	defer signal.Stop(unheard)
 	if o.stdio == "" {
-		r, err := a.carry(ctx, o, argv, signals, &batch.Link{Stdio: batch.Stdio{os.Stdin, os.Stdout, os.Stderr}})
+		link := &batch.Link{Stdio: batch.Stdio{os.Stdin, os.Stdout, os.Stderr}}
+		var closed []string
+		if o.cluster == nil {
+			link.Inherited, closed = batch.Inherit()
+		}
+		for _, text := range closed {
+			a.note("%s", text)
+		}
+		r, err := a.carry(ctx, o, argv, signals, link)
 		if r.Saved && r.InJob { // the script must not go on to its next line
 			awaitEnd(script)
 		}
@@ -219,7 +227,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
 		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
-		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller,
+		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})
 	switch {

@@ -3,8 +3,10 @@ package nsinit
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -84,6 +86,8 @@ type Spec struct {
 	Dir     string
 	Stopped bool // before its first instruction, as by SIGSTOP
 	Seed    bool // as in pid1.Spec
+	// Inherited are descriptors above 2, by number, for a program that is given three others.
+	Inherited map[int]*os.File
 }
 
 // Program is a process that Spawn started.
@@ -98,7 +102,13 @@ type Program struct {
 //
 // Expected errors: an errno of execve (ENOENT, EACCES, ...), wrapped.
 func (n *Namespace) Spawn(ctx context.Context, s Spec, files ...*os.File) (*Program, error) {
-	p, err := n.client.Start(ctx, pid1.Spec{PID: s.PID, Nearby: true, Path: s.Path, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: -1, Stopped: s.Stopped, Seed: s.Seed}, files...)
+	numbers := slices.Sorted(maps.Keys(s.Inherited))
+	for _, num := range numbers {
+		files = append(slices.Clip(files), s.Inherited[num])
+	}
+	p, err := n.client.Start(ctx, pid1.Spec{
+		PID: s.PID, Nearby: true, Path: s.Path, Argv: s.Argv, Env: s.Env, Dir: s.Dir, Umask: -1, Stopped: s.Stopped, Seed: s.Seed, Numbers: numbers,
+	}, files...)
 	if err != nil {
 		return nil, fmt.Errorf("nsinit: spawn %s: %w", s.Path, err)
 	}

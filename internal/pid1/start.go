@@ -29,6 +29,8 @@ type Spec struct {
 	// Limits are resource limits by their number, capped at what init may grant; omitted ones are
 	// inherited from init.
 	Limits map[int]unix.Rlimit `json:"limits,omitempty"`
+	// Numbers, ascending, are the numbers of the descriptors after the first three, if they leave gaps.
+	Numbers []int `json:"numbers,omitempty"`
 	// Session makes it lead a session of its own, too.
 	Session bool `json:"session,omitempty"`
 	// Stopped leaves the program stopped, as by SIGSTOP, before its first
@@ -94,9 +96,12 @@ func readFile(fd int, v any) error {
 // instruction until its pid is known to be the wanted one. A process with another pid is returned
 // still stopped.
 func startOnce(s Spec, fds []int) (pid, pidfd int, err error) {
-	files := make([]uintptr, len(fds))
+	var files []uintptr
 	for i, fd := range fds {
-		files[i] = uintptr(fd)
+		for k := i - 3; k >= 0 && k < len(s.Numbers) && len(files) < s.Numbers[k]; {
+			files = append(files, ^uintptr(0)) // closed
+		}
+		files = append(files, uintptr(fd))
 	}
 	pidfd = -1
 	attr := &syscall.ProcAttr{Dir: s.Dir, Env: s.Env, Files: files, Sys: &syscall.SysProcAttr{

@@ -78,7 +78,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 			err = errors.Join(err, requests.Close())
 		}
 	}()
-	spec := nsinit.Spec{PID: ProgramPID(), Path: path, Argv: p.Argv, Env: programEnv(p.Env, heard), Dir: p.Dir, Stopped: true}
+	spec := nsinit.Spec{PID: ProgramPID(), Path: path, Argv: p.Argv, Env: programEnv(p.Env, heard), Dir: p.Dir, Stopped: true, Inherited: a.Inherited}
 	started, err := n.Spawn(ctx, spec, a.Stdio[:]...)
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
@@ -130,7 +130,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	}
 	how := migrate.Config{Files: job.FilesTruncate, Undone: files.Undone, Guard: files.Guard, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
 	how.OnConflict, how.Exempt = a.OnConflict, a.Files.Exempt
-	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, &Extras{stdio: a.Stdio})
+	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, extrasOf(&a))
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
 	}
@@ -184,7 +184,11 @@ func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch
 			c.given = append(c.given, pause.External{Name: pause.StdioNames()[i], Dev: st.Dev, Ino: st.Ino})
 		}
 	}
-	var err error
+	inherited, err := inheritedExternals(&a)
+	if err != nil {
+		return nil, err
+	}
+	c.given = append(c.given, inherited...)
 	if c.pod, err = NewPod(kernel.New(nil), pid, "truncate", c.outsiders(), a.Temp); err != nil {
 		return nil, err
 	}

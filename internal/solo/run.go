@@ -73,7 +73,7 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	if none != nil {
 		_, _ = fmt.Fprintln(os.Stderr, "lam:", c.unseen(none)) // nowhere to report it
 	}
-	p, err := n.Spawn(ctx, nsinit.Spec{PID: ProgramPID(), Path: path, Argv: argv, Env: programEnv(os.Environ(), ""), Dir: dir, Stopped: true}, os.Stdin, os.Stdout, os.Stderr)
+	p, err := n.Spawn(ctx, nsinit.Spec{PID: ProgramPID(), Path: path, Argv: argv, Env: programEnv(os.Environ(), ""), Dir: dir, Stopped: true, Inherited: meantFor(argv)}, os.Stdin, os.Stdout, os.Stderr)
 	if err != nil {
 		return notFound(argv[0], err)
 	}
