@@ -261,6 +261,9 @@ func TestScratchFiles(t *testing.T) {
 	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		argv := []string{compile(t, "scratch"), "200"}
+		// The program and a library are such files, too.
+		argv = append([]string{"/bin/sh", "-ec", `cp $0 $(ldd $0 | grep -o '/.*/libc.so.6') $TMPDIR
+			LD_LIBRARY_PATH=$TMPDIR exec $TMPDIR/scratch $1`}, argv...)
 		want := undisturbed(t, 2, 1, argv...)
 		h := newHarness(t, 2, 1, argv...)
 		h.startAll()
