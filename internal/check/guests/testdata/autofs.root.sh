@@ -10,7 +10,7 @@ ln -s /proc/mounts /etc/mtab
 echo 'automount: files' >/etc/nsswitch.conf
 echo '/proj /etc/auto.proj' >/etc/auto.master
 echo '* -fstype=bind :/data/export/&' >/etc/auto.proj
-automount --foreground /etc/auto.master &
+setsid automount --foreground /etc/auto.master &
 until grep -q ' /proj autofs' /proc/mounts; do
 	kill -0 $!
 	sleep 0.1
