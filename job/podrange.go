@@ -11,7 +11,7 @@ import (
 type PodRange string
 
 // DefaultPodRange is the range of clusters that name none.
-const DefaultPodRange PodRange = "10.128.0.0/10"
+const DefaultPodRange = "10.128.0.0/10"
 
 // jobBits is the prefix length of one job's network.
 const jobBits = 16

@@ -106,7 +106,7 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.IntVar(&cfg.Slots, "slots", 0, "ranks that fit; 0 = number of cores")
 	fs.StringVar((*string)(&cfg.Network), "network", string(NetworkAuto),
 		"how pods reach those of other nodes, the same on all nodes: vxlan (UDP port 7949), macvlan (a switch that takes any hardware address), tap (TCP port 7949; needs no privilege), or auto = vxlan")
-	fs.StringVar((*string)(&cfg.PodRange), "pod-range", "", "addresses for pods, a /16 for each job; default "+string(job.DefaultPodRange))
+	fs.StringVar((*string)(&cfg.PodRange), "pod-range", "", "addresses for pods, a /16 for each job; default "+job.DefaultPodRange)
 	fs.IntVar(&cfg.Port, "port", membership.DefaultPort, "first of the four ports of this node, the same on all nodes; others than the usual ones need --network tap or macvlan")
 	fs.StringVar(&fence, "fence-with", "", "command that gets the name of a dead node as its last argument, and ends with 0 once that node is certainly off (power switch, IPMI): ranks come back sooner")
 	fs.DurationVar(&cfg.Orphan, "orphan", lease.Orphan, "how long pods stand still without their cluster before they end")

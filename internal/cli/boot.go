@@ -80,7 +80,7 @@ directory gets a state directory of its own.`,
 	on.add(f)
 	f.DurationVar(&wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
 	f.StringVar(&subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
-	f.StringVar(&pods, "pod-range", "", "addresses for pods, a /16 for each job; ranks cannot reach servers in there (default "+string(job.DefaultPodRange)+")")
+	f.StringVar(&pods, "pod-range", "", "addresses for pods, a /16 for each job; ranks cannot reach servers in there (default "+job.DefaultPodRange+")")
 	f.StringVar(&network, "network", "", "how pods of different nodes are linked: between hosts vxlan (default for root; UDP port 7949) or tap (default for others; TCP port 7949); macvlan (default with --local)")
 	f.IntVar(&mtu, "mtu", 0, "MTU of the links, in bytes (default 65520)")
 	f.StringVar(&fence, "fence-with", "", "command on the hosts that gets the name of a dead one as its last argument, and ends with 0 once that is certainly off, as by IPMI: ranks come back sooner")
