@@ -165,6 +165,8 @@ func (p *privateCluster) end(ctx context.Context) error {
 			p.note("%[1]s could not be halted. Once it can be reached: LAM_RUNTIME_DIR=%[2]s %[3]s lam halt -H %[1]s",
 				usertext.ShellWord(foldNodes(missed)), usertext.ShellWord(p.dirs.Runtime), state)
 		}
+		err = cmp.Or(err, local.ForgetAuthority(c)) // no host joins this cluster again
+		_ = os.Remove(p.dirs.State)                 // fails if images are kept
 	}
 	if keep {
 		p.note("checkpoints are kept. To resume: export %s; lam boot %s; lam restart 1 --attach", state, p.bootArgs)

@@ -89,7 +89,9 @@ func TestPrivateClusterOnHosts(t *testing.T) {
 		if code, out := r.wait(); code != 0 || out != "waiting\none\ntwo\n" || !strings.Contains(r.err.String(), "survives the loss of a node") {
 			t.Errorf("exit status %d, %q\n%s", code, out, r.err.String())
 		}
-		m.await(time.Minute, "nothing is left", func() bool { return m.left("h1")+m.left("h3") == "" })
+		if !eventually(time.Minute, func() bool { return m.left("h1")+m.left("h3") == "" }) {
+			t.Errorf("left on h1: %q; on h3: %q", m.left("h1"), m.left("h3"))
+		}
 	})
 }
 
