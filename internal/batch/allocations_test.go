@@ -101,7 +101,9 @@ func (j *siteJob) run(gate int, signal syscall.Signal) int {
 		formattest.Must(t, syscall.Kill(-cmd.Process.Pid, signal))
 		defer j.open(gate)
 	}
-	<-done
+	if err := <-done; cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
 	kill()
 	if left, _ := filepath.Glob(session.TmpDir + "/lam-*"); len(left) > 0 && signal != syscall.SIGKILL {
 		t.Errorf("left on the node: %q\n%s", left, &j.said)

@@ -120,7 +120,7 @@ func rollback(ctx context.Context, t *trial) error {
 	refused := t.run(ctx, t.lam, "proc", "rollback", "--pid", pid, images)
 	err := t.finish(c, 1, 2, 2, 3)
 	if err == nil && t.files != nil { // the command failed, if at all, for the files alone
-		return nil
+		refused = nil
 	}
 	return cmp.Or(refused, err)
 }
