@@ -7,7 +7,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/cli"
+	"github.com/lampause/lampause/cmd/lam/internal/cli"
 	"github.com/lampause/lampause/internal/lamdmain"
 )
 

@@ -62,7 +62,7 @@ func TestForbiddenCalls(t *testing.T) {
 	for _, f := range source(t) {
 		f.calls(func(c call, pos token.Pos) {
 			for _, r := range rules {
-				if f.test && !r.tests || underAny(f.pkg, r.in) {
+				if f.test && !r.tests || underAny(f.pkg, r.in) && !under(f.pkg, "cmd/lam/internal") {
 					continue
 				}
 				for _, x := range r.calls {

@@ -32,7 +32,7 @@ func partOf(pkg string) string {
 
 // tops are the directories at the top of the drawing: they may import what they like.
 func tops() []string {
-	return []string{"cmd", "internal/cli", "internal/lamdmain", "bench", "internal/e2e", "internal/policy", "internal/check"}
+	return []string{"cmd", "internal/lamdmain", "bench", "internal/e2e", "internal/policy", "internal/check"}
 }
 
 // layers lists what the packages at and below a directory may import of our own
@@ -85,13 +85,13 @@ func layers() []struct {
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/nearest", "internal/usertext"}, "a leaf"},
-		{"internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
+		{"cmd/lam/internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/nsinit", "internal/pid1", "internal/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
-		{"internal/solo", []string{
+		{"cmd/lam/internal/solo", []string{
 			"internal/cpus", "internal/engine",
-			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "internal/batch", "internal/kernel",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/batch", "internal/kernel",
 			"internal/nsinit", "internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/statefile", "internal/stream", "internal/syspath",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
@@ -136,10 +136,10 @@ func TestImportDirections(t *testing.T) {
 
 // forbidden says why package from may not import package to, "" when it may.
 func forbidden(from, to string) string {
-	if under(to, "cmd") {
+	if isCommand(to) {
 		return "nobody imports a command"
 	}
-	if to == "internal/cli" && !under(from, "cmd/lam") && !under(from, to) {
+	if under(to, "cmd/lam") && !under(from, "cmd/lam") {
 		return "the command line of lam, with its page and its figures, is in no other program"
 	}
 	if rest, ok := strings.CutPrefix(from, "lamd/pod/"); ok && under(to, "lamd/pod") {
@@ -209,9 +209,9 @@ func TestForbidden(t *testing.T) {
 		{"lamd", "pause", false},
 		{"pmi", "lamd", true},
 		{"lamd", "cmd/lamd", true},
-		{"cmd/lamd", "internal/cli", true},
-		{"cmd/lam", "internal/cli", false},
-		{"internal/solo", "internal/cli/proctool", true},
+		{"cmd/lamd", "cmd/lam/internal/cli", true},
+		{"cmd/lam", "cmd/lam/internal/cli", false},
+		{"cmd/lam/internal/solo", "cmd/lam/internal/cli/proctool", true},
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
@@ -262,8 +262,8 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"go.etcd.io/bbolt", []string{"scheduler"}},
 		{"github.com/zeebo/xxh3", []string{"image", "internal/stream", "mpirun"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
-		{"github.com/spf13/cobra", []string{"internal/cli", "cmd", "lamd", "mpirun"}},
-		{"github.com/pelletier/go-toml", []string{"internal/config", "internal/cli", "lamd"}},
+		{"github.com/spf13/cobra", []string{"cmd/lam/internal/cli", "lamd", "mpirun"}},
+		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},
 		{"gonum.org/v1/gonum", []string{"bench"}},
 		{"gonum.org/v1/plot", []string{"bench/report"}},
 		{"github.com/prometheus", []string{"lamd/metrics"}},

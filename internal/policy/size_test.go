@@ -25,7 +25,7 @@ func TestSizes(t *testing.T) {
 		if f.test {
 			limit = maxTestLines
 		}
-		if under(f.pkg, "cmd") && !f.test {
+		if isCommand(f.pkg) && !f.test {
 			limit = maxMainLines
 		}
 		if f.lines > limit && !ex.has(f.path) {

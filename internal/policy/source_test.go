@@ -153,6 +153,9 @@ func under(pkg, dir string) bool {
 	return pkg == dir || strings.HasPrefix(pkg, dir+"/")
 }
 
+// isCommand reports whether pkg is the main package of an installed program.
+func isCommand(pkg string) bool { return path.Dir(pkg) == "cmd" }
+
 // underAny is under for several directories.
 func underAny(pkg string, dirs []string) bool {
 	for _, d := range dirs {

@@ -90,13 +90,16 @@ func (s *surface) addDocument(p *packages.Package, t types.Type) {
 		return
 	}
 	d := document{user: "api", name: types.TypeString(t, func(*types.Package) string { return "" }), fields: set{}}
-	if under(p, "internal/cli", "cmd/lam") {
+	if commandLine(p) {
 		d.user = "lam"
 	}
-	d.public = under(p, "internal/cli", "internal/control", "internal/apierror", "lamd/api", "web")
+	d.public = commandLine(p) || under(p, "internal/control", "internal/apierror", "lamd/api", "web")
 	d.fields.addValue("", t, nil)
 	s.documents = append(s.documents, d)
 }
+
+// commandLine reports whether p holds commands of lam, in this tree or in a release.
+func commandLine(p *packages.Package) bool { return under(p, "cmd/lam/internal/cli", "internal/cli") }
 
 func indirect(t types.Type) types.Type {
 	if p, ok := t.Underlying().(*types.Pointer); ok {
@@ -215,7 +218,7 @@ func (s *surface) addEvents(p *packages.Package, n ast.Node) {
 			}
 		}
 	case *ast.CallExpr:
-		if f, ok := p.TypesInfo.TypeOf(n.Fun).(*types.Signature); ok && under(p, "internal/cli", "cmd/lam") &&
+		if f, ok := p.TypesInfo.TypeOf(n.Fun).(*types.Signature); ok && commandLine(p) &&
 			len(n.Args) == 2 && f.Params().Len() == 2 && isAny(f.Params().At(1).Type()) {
 			field(n.Args[0], n.Args[1])
 		}

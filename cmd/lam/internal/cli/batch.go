@@ -1,0 +1,276 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+)
+
+const batchLong = `Run a program that outlives the time limit of its batch job. It is checkpointed
+in the background and before the run is over, the job is run again, and the same
+script goes on where the program was, on whatever node it gets.
+
+  lam batch ./simulate input.dat
+
+In a job of Slurm everything is known; "lam srun" says how it is used there. Other
+batch systems are described by three settings: the signal that they send before
+they end a run, the command that has the job run again, and how long a run lasts.
+Outside of any job the program goes on from its last checkpoint when the same
+command is given again.`
+
+// batchOptions are the flags of batch and srun.
+type batchOptions struct {
+	dir, name        string
+	interval, margin time.Duration
+	quiet            bool
+	system           batch.Settings
+	signals          []string
+	stdio            string   // name of the socket that our standard streams come from
+	spares           int      // of srun on several nodes
+	ports            string   // likewise: the range from which its clusters take their ports
+	cluster          *onNodes // of the program there; nil: it runs here
+
+	scope      journal.Config
+	onConflict job.OnConflict
+	afresh     bool
+	preflight  bool
+}
+
+const afreshHelp = "discard the checkpoint, and start from the beginning"
+
+// common adds the flags that both commands have.
+func (o *batchOptions) common(f *pflag.FlagSet) {
+	f.StringVar(&o.dir, "lam-dir", "", "`DIR` for checkpoints, on storage that outlives the node (default .lam where the job was submitted)")
+	f.StringVar(&o.name, "lam-name", "", "what this call is known by in the next run, for equal commands side by side")
+	f.DurationVar(&o.interval, "lam-interval", 10*time.Minute, "time between two checkpoints")
+	f.DurationVar(&o.margin, "lam-margin", 0, "the last checkpoint begins that long before the time limit (default: as measured)")
+	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
+	f.BoolVar(&o.preflight, "preflight", false, "take an early checkpoint and rebuild it on trial; end with 64 if either fails")
+	fileflags.Scope(f, &o.scope)
+	fileflags.Dirs(f, &o.scope)
+	fileflags.Choice(f, &o.onConflict)
+	f.BoolVar(&o.afresh, "start-afresh", false, "if others changed the program's files: "+afreshHelp)
+	f.StringVar(&o.stdio, "lam-stdio", "", "socket that the standard streams come from")
+	_ = f.MarkHidden("lam-stdio") //nolint:errcheck // the flag exists
+}
+
+func newBatch(a *App) *cobra.Command {
+	var o batchOptions
+	var settings []string
+	cmd := &cobra.Command{
+		Use:   "batch PROGRAM [ARG]...",
+		Short: "Run a program that outlives the time limit of its job",
+		Long:  batchLong,
+		Args:  programArg,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			a.Env.Get = withSettings(a.Env.Get, settings)
+			if err := a.presets(cmd.Flags()); err != nil {
+				return err
+			}
+			if _, err := exec.LookPath(args[0]); errors.Is(err, exec.ErrNotFound) { // a step may have no PATH
+				args[0] = batch.Locate(args[0], a.Env.Get)
+			}
+			return a.batch(cmd.Context(), &o, args)
+		},
+	}
+	f := cmd.Flags()
+	f.SetInterspersed(false)
+	o.common(f)
+	f.StringSliceVar(&o.signals, "signal", []string{"TERM", "USR1", "USR2", "XCPU"}, "signals that the batch system sends before it ends a run")
+	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that has the job run again, such as 'qrerun $PBS_JOBID'")
+	f.StringVar(&o.system.TimeLeft, "time-left", "", "how long a run lasts ([[H:]M:]S), or a shell `COMMAND` that prints how long it still does")
+	f.DurationVar(&o.system.Grace, "grace", 10*time.Second, "time from the signal to the end")
+	f.StringArrayVar(&settings, scriptFlag, nil, "`NAME=VALUE` of the batch script, for lam itself")
+	_ = f.MarkHidden(scriptFlag) //nolint:errcheck // the flag exists
+	return cmd
+}
+
+// presetKey is the variable that presets a flag.
+func presetKey(f *pflag.Flag) string {
+	return "LAM_BATCH_" + strings.ToUpper(strings.ReplaceAll(strings.TrimPrefix(f.Name, "lam-"), "-", "_"))
+}
+
+// presets gives flags that were not set the value of the environment or of a
+// configuration file, so that a site can say once what holds for all its users.
+func (a *App) presets(f *pflag.FlagSet) (err error) {
+	if a.Config != nil {
+		return a.Config
+	}
+	f.VisitAll(func(x *pflag.Flag) {
+		key := presetKey(x)
+		value := a.Env.Get(key)
+		if err != nil || x.Changed || x.Hidden || x.Name == "lam-name" || value == "" {
+			return
+		}
+		if serr := f.Set(x.Name, value); serr != nil {
+			err = WithExit(job.ExitConfig, fmt.Errorf("%s: %w", key, serr))
+		}
+	})
+	return err
+}
+
+func programArg(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return usage("missing PROGRAM: %s PROGRAM [ARG]...", cmd.CommandPath())
+	}
+	return nil
+}
+
+// batchSystem returns the batch system that we are in.
+func (o *batchOptions) batchSystem(getenv func(string) string) (batch.System, error) {
+	if s, ok := batch.NewSlurm(getenv); ok {
+		return s, nil
+	}
+	for _, name := range o.signals {
+		no := unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG"))
+		if no == 0 {
+			return nil, usage("--signal %s: no such signal", name)
+		}
+		o.system.Signals = append(o.system.Signals, no)
+	}
+	s, err := batch.Describe(o.system, getenv)
+	if err != nil {
+		return nil, usage("--time-left: %v", err)
+	}
+	return s, nil
+}
+
+// batch runs the program of one call in a batch script.
+func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
+	script := os.Getppid()
+	signals := solo.TakeSignals()
+	defer signal.Stop(signals)
+	// The reader of our output may end before us, which must not end us. SIGPIPE is
+	// caught, not ignored: the program would inherit that.
+	unheard := make(chan os.Signal, 1)
+	signal.Notify(unheard, unix.SIGPIPE)
+	defer signal.Stop(unheard)
+	if o.stdio == "" {
+		link := &batch.Link{Stdio: batch.Stdio{os.Stdin, os.Stdout, os.Stderr}}
+		var closed []string
+		if o.cluster == nil {
+			link.Inherited, closed = batch.Inherit()
+		}
+		for _, text := range closed {
+			a.note("%s", text)
+		}
+		r, err := a.carry(ctx, o, argv, signals, link)
+		if r.Saved && r.InJob { // the script must not go on to its next line
+			awaitEnd(script)
+		}
+		if err != nil {
+			return err
+		}
+		return ended(r.ExitCode())
+	}
+	link, err := batch.Take(ctx, o.stdio, signals)
+	if err != nil {
+		return err
+	}
+	r, err := a.carry(ctx, o, argv, signals, link)
+	if err != nil {
+		a.note("%v", err)
+	}
+	return errors.Join(link.Report(r), ended(r.ExitCode()))
+}
+
+// carry runs the program with the streams of link.
+func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals chan os.Signal, link *batch.Link) (r batch.Result, err error) {
+	system, err := o.batchSystem(a.Env.Get)
+	if o.afresh && o.onConflict != job.ConflictRefuse {
+		err = usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
+	}
+	if err != nil {
+		return batch.Result{Code: apierror.ExitCode(err)}, err
+	}
+	wd, err := os.Getwd()
+	dir := ""
+	if err == nil {
+		dir, err = o.directory(system, wd)
+	}
+	if err != nil {
+		return batch.Result{Code: apierror.ExitCode(err)}, err
+	}
+	if why := kernel.CanCheckpoint(); why != nil {
+		if err = o.mayRunPlain(ctx, system, dir, argv, why); err == nil {
+			r.Code, err = solo.RunPlain(ctx, argv, os.Environ(), link.Stdio, signals, why)
+		}
+		if err != nil {
+			r.Code = apierror.ExitCode(err)
+		}
+		return r, err
+	}
+	engine := batch.Engine(solo.Engine{})
+	if o.cluster != nil {
+		o.cluster.hear(signals, link.Stdio)
+		engine = o.cluster
+	}
+	status, err := batch.Carry(ctx, batch.Config{
+		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name,
+		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
+		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
+		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
+		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
+	})
+	switch {
+	case errors.Is(err, batch.ErrSaved):
+		j, jerr := system.Job(ctx)
+		return batch.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
+	case errors.As(err, &batch.Refusal{}):
+		return batch.Result{Code: job.ExitConflict}, err
+	case err != nil:
+		return batch.Result{Code: apierror.ExitCode(err)}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
+	case status.Signaled():
+		return batch.Result{Code: 128 + int(status.Signal())}, nil
+	}
+	return batch.Result{Code: status.ExitStatus()}, nil
+}
+
+// mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start
+// again from the beginning, over the files of an earlier run.
+func (o *batchOptions) mayRunPlain(ctx context.Context, s batch.System, dir string, argv []string, why error) error {
+	if o.cluster != nil || o.preflight {
+		return WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
+	}
+	stored, err := batch.HasStored(ctx, s, dir, argv)
+	if stored {
+		return WithExit(job.ExitConfig, fmt.Errorf("cannot continue the job that is stored in %s: %w", dir, why))
+	}
+	return err
+}
+
+// directory returns where checkpoints are kept.
+func (o *batchOptions) directory(s batch.System, wd string) (string, error) {
+	if o.dir != "" {
+		return filepath.Abs(o.dir)
+	}
+	if home := s.Home(); home != "" {
+		wd = home
+	}
+	return filepath.Join(wd, ".lam"), nil
+}
+
+// awaitEnd waits for the end of the script, whose run is about to be ended.
+func awaitEnd(script int) {
+	for os.Getppid() == script {
+		time.Sleep(100 * time.Millisecond)
+	}
+}

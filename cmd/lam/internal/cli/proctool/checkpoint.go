@@ -1,0 +1,141 @@
+package proctool
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/process/wishes"
+)
+
+func newCheckpoint() *cobra.Command {
+	var pid int
+	var out, compress string
+	var kill, stop, goOn, preflight bool
+	var o image.Options
+	var files solo.FileOptions
+	var extra, own []string
+	var patience time.Duration
+	cmd := &cobra.Command{
+		Use:   "checkpoint --pid P --out DIR",
+		Short: "Store the state of a process and its descendants",
+		Long: `Store the state of a process and its descendants as the next image in DIR. They
+are stopped for a moment, and go on as if nothing had happened while the image
+is written. Where memory for that is lacking, they wait until it is written.
+What cannot be stored is named, and nothing is changed then.`,
+		Example: "  lam proc checkpoint --pid 4242 --out ckpt",
+		Args:    noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case pid <= 1 || out == "":
+				return usage("--pid and --out are needed")
+			case patience < 0:
+				return usage("--patience %v: negative", patience)
+			case kill && stop || kill && goOn || stop && goOn:
+				return usage("--kill, --stop and --continue exclude each other")
+			}
+			if err := setCompression(&o, compress); err != nil {
+				return err
+			}
+			if err := filesWord(files.Files); err != nil {
+				return err
+			}
+			nums, err := solo.ParseOutsiders(extra)
+			if err != nil {
+				return err
+			}
+			for i := range own {
+				if own[i], err = filepath.EvalSymlinks(own[i]); err == nil {
+					own[i], err = filepath.Abs(own[i])
+				}
+				if err != nil {
+					return usage("--own: %v", err)
+				}
+				if at, err := filepath.Abs(out); err != nil || strings.HasPrefix(at+"/", own[i]+"/") {
+					return usage("--own %s: the images are in it", own[i])
+				}
+			}
+			c, err := solo.TakeCheckpoint(cmd.Context(), &Checkpoint{PID: solo.ProgramOf(pid), Dir: out, Patience: patience, Kill: kill, Stop: stop, Preflight: preflight}, files, nums, own, o)
+			if err != nil {
+				return err
+			}
+			if !wantsJSON(cmd) {
+				if err := warn(cmd, c.Notes); err != nil {
+					return err
+				}
+			}
+			return report(cmd, c, fmt.Sprintf("%s@%d: %d bytes, stopped for %.1f ms", out, c.Epoch, c.Bytes, c.StallMS))
+		},
+	}
+	f := cmd.Flags()
+	f.IntVar(&pid, "pid", 0, "the process")
+	f.StringVar(&out, "out", "", "directory of images, made if needed")
+	f.BoolVar(&kill, "kill", false, "kill the processes when the image is durable; they do not run on")
+	f.BoolVar(&stop, "stop", false, "leave them stopped (SIGCONT lets them go on)")
+	f.BoolVar(&goOn, "continue", false, "let them go on (default)")
+	f.BoolVar(&preflight, "preflight", false, "rebuild the image on trial, and refuse the checkpoint if that fails")
+	f.StringVar(&compress, "compress", "none", "none, s2 or zstd")
+	fileflags.Scope(f, &files.Scope)
+	f.StringVar(&files.Files, "files", "undo", "undo: all files in the program's directory can go back to this moment; save keeps the contents of those open for writing in the image; else truncate, seek, verify")
+	f.StringArrayVar(&extra, "extra-file", nil, "`FD` comes from outside: restart is told what replaces it (repeatable)")
+	f.StringArrayVar(&own, "own", nil, "`DIR` is used by the processes alone, as their $TMPDIR may be: all that is in it belongs to the image (repeatable)")
+	f.DurationVar(&patience, "patience", wishes.Patience, "how long to wait for callbacks and critical sections of programs that have some (docs/extend.md); 0: take the checkpoint without asking them")
+	f.BoolVar(&o.Direct, "direct", true, "write past the page cache where possible")
+	return cmd
+}
+
+func setCompression(o *image.Options, compress string) error {
+	switch compress {
+	case "none":
+	case "s2":
+		o.Compression = image.CompressS2
+	case "zstd":
+		o.Compression = image.CompressZstd
+	default:
+		return usage("--compress %q: not one of none, s2, zstd", compress)
+	}
+	return nil
+}
+
+func newCheck() *cobra.Command {
+	var pid int
+	var extra []string
+	cmd := &cobra.Command{
+		Use:   "check --pid P",
+		Short: "Name every obstacle to a checkpoint",
+		Long: `Name everything about a process and its descendants that keeps them from being
+checkpointed. Exit code 0 when there is nothing, 1 otherwise.`,
+		Args: noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if pid <= 1 {
+				return usage("--pid is needed")
+			}
+			nums, err := solo.ParseOutsiders(extra)
+			if err != nil {
+				return err
+			}
+			r, err := solo.Check(cmd.Context(), solo.ProgramOf(pid), nums)
+			if err != nil {
+				return err
+			}
+			lines := r.Obstacles
+			if r.OK {
+				lines = []string{"no obstacles"}
+			}
+			if err := report(cmd, r, lines...); err != nil || r.OK {
+				return err
+			}
+			return &apierror.Exit{Code: 1}
+		},
+	}
+	cmd.Flags().IntVar(&pid, "pid", 0, "the process")
+	cmd.Flags().StringArrayVar(&extra, "extra-file", nil, "`FD` comes from outside and is no obstacle (repeatable)")
+	return cmd
+}

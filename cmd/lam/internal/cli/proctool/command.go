@@ -1,0 +1,112 @@
+package proctool
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/engine/trial"
+	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/job"
+)
+
+// Command returns the command `proc` with its subcommands. It prints JSON when
+// the flag "output" of the command tree says "json". Errors that ask for an
+// exit code have a method ExitCode() int.
+func Command() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "proc",
+		Short: "Checkpoint, roll back and restart a single program",
+		Long: `Checkpoint, roll back and restart the processes of any program, without a
+cluster and without privilege. The program is neither recompiled nor preloaded.
+
+  lam proc run ./simulate &
+  lam proc checkpoint --pid $! --out ckpt
+  lam proc rollback --pid $! ckpt
+  lam proc restart ckpt
+
+A program that shall be restarted with its pids is started by "lam proc run".`,
+	}
+	cmd.AddCommand(newRun(), newCheckpoint(), newRollback(), newRestart(), newInspect(), newCheck(), newInit(), newTrial())
+	return cmd
+}
+
+// What the commands print with -o json.
+type (
+	Checkpoint = solo.Checkpoint
+	Rollback   = solo.Rollback
+	Restart    = solo.Restart
+	Obstacles  = solo.Obstacles
+)
+
+// newInit is pid 1 of the namespaces of run and restart.
+func newInit() *cobra.Command {
+	return &cobra.Command{
+		Use: "init", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return nsinit.Serve(cmd.Context()) },
+	}
+}
+
+// newTrial is the process that restores an image for --preflight.
+func newTrial() *cobra.Command {
+	return &cobra.Command{
+		Use: trial.Command, Hidden: true,
+		RunE: func(cmd *cobra.Command, args []string) error { return trial.Main(cmd.Context(), args, nil) },
+	}
+}
+
+func usage(format string, args ...any) error {
+	return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf(format, args...)}
+}
+
+// oneArg wants exactly one argument, called word.
+func oneArg(word string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return usage("%s: want %s and nothing else", cmd.CommandPath(), word)
+		}
+		return nil
+	}
+}
+
+// noArgs wants none.
+func noArgs(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return usage("unexpected argument %q: %s", args[0], cmd.CommandPath())
+	}
+	return nil
+}
+
+// wantsJSON reports whether -o json was given.
+func wantsJSON(cmd *cobra.Command) bool {
+	f := cmd.Flag("output")
+	return f != nil && f.Value.String() == "json"
+}
+
+// report prints v as JSON, or else the lines.
+func report(cmd *cobra.Command, v any, lines ...string) error {
+	w := cmd.OutOrStdout()
+	if !wantsJSON(cmd) {
+		for _, l := range lines {
+			if _, err := fmt.Fprintln(w, l); err != nil {
+				return fmt.Errorf("print: %w", err)
+			}
+		}
+		return nil
+	}
+	return printJSON(w, v)
+}
+
+func printJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
+	if err := e.Encode(v); err != nil {
+		return fmt.Errorf("print: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,155 @@
+package proctool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/apierror"
+)
+
+func newRestart() *cobra.Command {
+	var detach bool
+	var o restartOptions
+	cmd := &cobra.Command{
+		Use:   "restart DIR[@EPOCH]",
+		Short: "Rebuild processes that are gone, from their image",
+		Long: `Rebuild the processes of an image with their old pids, in private pid
+namespaces, and let them go on. lam stays as their parent: it forwards signals
+and ends with the program's exit code. Standard input, output and error are
+lam's own unless they were files, or pipes that the program made itself.`,
+		Args: oneArg("DIR"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := filesWord(o.Files); err != nil {
+				return err
+			}
+			if detach {
+				return detached(cmd, args[0], &o)
+			}
+			reported := false
+			err := solo.RunAgain(context.WithoutCancel(cmd.Context()), args[0], &o.RestartOptions, func(r *Restart) error {
+				reported = true
+				if o.reportFD > 0 {
+					return reportTo(o.reportFD, r)
+				}
+				if !wantsJSON(cmd) {
+					return warn(cmd, r.Notes)
+				}
+				return printJSON(cmd.ErrOrStderr(), r)
+			})
+			if !reported {
+				err = fileflags.Explain(err, "To start afresh instead, use lam proc run.")
+			}
+			if err != nil && !reported && o.reportFD > 0 {
+				return errors.Join(tell(o.reportFD, err), &apierror.Exit{Code: apierror.ExitCode(err)})
+			}
+			return err
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&detach, "detach", false, "return when the processes run; they go on without a terminal")
+	f.StringVar(&o.Files, "files", "undo", filesHelp)
+	fileflags.Scope(f, &o.Scope)
+	fileflags.Choice(f, &o.OnConflict)
+	f.StringVar(&o.PIDFile, "pid-file", "", "file to write the program's pid to")
+	f.StringArrayVar(&o.Extra, "extra-file", nil, "what replaces a descriptor that came from outside: `FD=PATH`, or FD=&N for lam's own (repeatable)")
+	f.IntVar(&o.reportFD, "report-fd", 0, "descriptor to write the report to, as JSON")
+	_ = f.MarkHidden("report-fd") //nolint:errcheck // the flag exists
+	return cmd
+}
+
+// restartOptions are the flags of restart.
+type restartOptions struct {
+	solo.RestartOptions
+	reportFD int // of the command that runs us detached
+}
+
+// reportTo prints the report for the command that runs us and closes its pipe.
+func reportTo(fd int, r *Restart) error {
+	f := os.NewFile(uintptr(fd), "report")
+	return errors.Join(printJSON(f, r), f.Close())
+}
+
+// tell hands an error to the command that runs us, instead of a report.
+func tell(fd int, err error) error {
+	f := os.NewFile(uintptr(fd), "report")
+	_, werr := fmt.Fprintln(f, err)
+	return errors.Join(werr, f.Close())
+}
+
+// detached runs `restart` as a daemon of its own session and waits for its
+// report.
+func detached(cmd *cobra.Command, arg string, o *restartOptions) error {
+	exe, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close() //nolint:errcheck // read only
+	const reportFD = 3
+	args := []string{"proc", "restart", "--files", o.Files, "--pid-file", o.PIDFile, "--report-fd", strconv.Itoa(reportFD)}
+	args = slices.Concat(args, fileflags.ScopeArgs(o.Scope), fileflags.ChoiceArgs(o.OnConflict))
+	for _, e := range o.Extra {
+		if strings.Contains(e, "=&") {
+			return errors.Join(usage("--extra-file %s: a detached restart has no descriptors of its caller; name a path", e), w.Close())
+		}
+		args = append(args, "--extra-file", e)
+	}
+	c := exec.CommandContext(context.WithoutCancel(cmd.Context()), exe, append(args, arg)...)
+	if keepsOutput(os.Stdout, wantsJSON(cmd)) {
+		c.Stdout = os.Stdout
+	}
+	if keepsOutput(os.Stderr, wantsJSON(cmd)) {
+		c.Stderr = os.Stderr
+	}
+	c.ExtraFiles = []*os.File{w}
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	err = c.Start()
+	if err = errors.Join(err, w.Close()); err != nil {
+		return fmt.Errorf("restart: %w", err)
+	}
+	text, got, err := firstDocument(r)
+	if err != nil {
+		return endedEarly(c, text, err)
+	}
+	if err := c.Process.Release(); err != nil {
+		return fmt.Errorf("restart: %w", err)
+	}
+	return report(cmd, got, strconv.Itoa(got.PID))
+}
+
+// endedEarly returns the error of a detached restart that exited without a report; such a process sends its
+// own error as text instead.
+func endedEarly(c *exec.Cmd, text string, err error) error {
+	waitErr := c.Wait()
+	var exit *exec.ExitError
+	if errors.As(waitErr, &exit) && exit.ExitCode() > 0 {
+		return &apierror.Exit{Code: exit.ExitCode(), Err: errors.New(strings.TrimSpace(text))}
+	}
+	return fmt.Errorf("restart: %w", err)
+}
+
+// keepsOutput reports whether a detached program goes on writing to f, which
+// is our standard output or error: not to a terminal, and not to a pipe whose
+// reader wants a report and then its end.
+func keepsOutput(f *os.File, report bool) bool {
+	if st, err := f.Stat(); err != nil || report && !st.Mode().IsRegular() {
+		return false
+	}
+	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
+	return err != nil
+}

@@ -1,0 +1,77 @@
+package proctool
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/job"
+)
+
+func newRollback() *cobra.Command {
+	var pid int
+	var files solo.FileOptions
+	var extra []string
+	cmd := &cobra.Command{
+		Use:   "rollback --pid P DIR[@EPOCH]",
+		Short: "Put live processes back to an image of theirs",
+		Long: `Put a process and its descendants back to an image that was made of them: the
+same processes, still running, with memory, threads, descriptors and files as
+they were. The image is verified before anything is touched.`,
+		Args: oneArg("DIR"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if pid <= 1 {
+				return usage("--pid is needed")
+			}
+			if err := filesWord(files.Files); err != nil {
+				return err
+			}
+			nums, err := solo.ParseOutsiders(extra)
+			if err != nil {
+				return err
+			}
+			r, err := solo.RollBack(cmd.Context(), solo.ProgramOf(pid), args[0], files, nums)
+			if err != nil {
+				return err
+			}
+			if !wantsJSON(cmd) {
+				if err := warn(cmd, r.Notes); err != nil {
+					return err
+				}
+			}
+			err = report(cmd, r, fmt.Sprintf("process %d is back at epoch %d: %d bytes in %.1f ms", r.PID, r.Epoch, r.RestoredBytes, r.RollbackMS))
+			return cmp.Or(err, r.Verdict())
+		},
+	}
+	cmd.Flags().IntVar(&pid, "pid", 0, "the process")
+	fileflags.Scope(cmd.Flags(), &files.Scope)
+	cmd.Flags().StringVar(&files.Files, "files", "undo", filesHelp)
+	cmd.Flags().StringArrayVar(&extra, "extra-file", nil, "`FD` comes from outside and stays as it is (repeatable)")
+	return cmd
+}
+
+// filesHelp says what the values of --files mean for a program that is rolled back.
+const filesHelp = "undo: all files in its directory as at the checkpoint; of open files only: truncate (offset and length back), seek, verify, save (contents back)"
+
+// filesWord checks the value of --files.
+func filesWord(word string) error {
+	if slices.Contains(job.FilePolicies(), word) {
+		return nil
+	}
+	return usage("--files %q: not one of %s", word, strings.Join(job.FilePolicies(), ", "))
+}
+
+// warn prints notes for people.
+func warn(cmd *cobra.Command, notes []string) error {
+	for _, n := range notes {
+		if _, err := fmt.Fprintln(cmd.ErrOrStderr(), "lam: "+n); err != nil {
+			return fmt.Errorf("print: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/job"
+)
+
+const srunLong = `Run a program of a batch script so that it outlives the time limit of its job, and
+preemption. Write "lam srun" where the script says "srun", or before the program
+where it says nothing:
+
+  #!/bin/bash
+  #SBATCH --time=24:00:00
+  lam srun ./simulate input.dat
+
+The program is checkpointed in the background and before the run is over, the job is
+requeued, and the same script goes on where the program was, on whatever node it
+gets. Options of srun stay what they are; those of lam are listed below.
+
+In a job with several nodes the program outlives the loss of nodes, too.
+"lam srun --lam-spares 1" keeps a node free for that:`
+
+func newSrun(a *App) *cobra.Command {
+	var o batchOptions
+	own := pflag.NewFlagSet("lam srun", pflag.ContinueOnError)
+	o.common(own)
+	own.IntVar(&o.spares, "lam-spares", 0, "in a job with several nodes, how many of them to keep free for the ranks of lost ones")
+	own.StringVar(&o.ports, "lam-ports", sharedPorts, "in a job with several nodes, the `FIRST-LAST` of the TCP and UDP ports from which each program takes four that are free")
+	return &cobra.Command{
+		Use:                "srun [OPTIONS] PROGRAM [ARG]...",
+		Short:              "Run a program that outlives the time limit of its Slurm job",
+		Long:               srunLong + "\n\n" + strings.TrimRight(own.FlagUsages(), "\n"),
+		DisableFlagParsing: true, // most of them are srun's
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 || args[0] == "-h" || args[0] == "--help" {
+				return cmd.Help()
+			}
+			c, err := batch.ParseSrun(args)
+			if err == nil {
+				err = own.Parse(c.Own)
+			}
+			if err != nil {
+				return usage("%v", err)
+			}
+			if err := a.presets(own); err != nil {
+				return err
+			}
+			if a.several(c) {
+				return a.srunNodes(context.WithoutCancel(cmd.Context()), &o, c, args)
+			}
+			if !batch.Continues(a.Env.Get) && slices.ContainsFunc(c.Own, func(word string) bool { return strings.HasPrefix(word, "--lam-spares") }) {
+				return usage("--lam-spares: the program runs on one node; ask for more with sbatch --nodes")
+			}
+			return a.srun(context.WithoutCancel(cmd.Context()), &o, c)
+		},
+	}
+}
+
+// srun runs a program as a step of the job that the script belongs to. A step has
+// its own processes and its own share of the time after a signal: the end of the
+// script does not kill the program.
+func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error {
+	if a.Env.Get("SLURM_JOB_ID") == "" {
+		if _, err := exec.LookPath("srun"); err == nil {
+			return usage("this is no job of Slurm: submit a script with sbatch, or say \"lam batch\" to run the program here")
+		}
+		return a.batch(ctx, o, c.Program)
+	}
+	exe, err := os.Executable()
+	if err == nil {
+		c, err = a.step(ctx, c)
+	}
+	if err != nil {
+		return err
+	}
+	if node := a.Env.Get("SLURMD_NODENAME"); node != "" && c.Nodes == "1" { // the script's streams are only here
+		c.Options = append(c.Options, "--nodelist="+node)
+	}
+	return a.throughStep(ctx, o, func(offer string) []string {
+		line := append([]string{"srun"}, c.Options...)
+		if isLauncher(c.Program[0]) {
+			line = append(without(perTaskVariables()), line...)
+		}
+		line = append(line, "--input=none", exe, "batch", "--lam-stdio", offer)
+		return slices.Concat(line, a.scriptSettings(), c.Own, []string{"--"}, c.Program)
+	})
+}
+
+// throughStep runs a program by a step, whose command line gets the name of the socket where
+// it finds our standard streams.
+func (a *App) throughStep(ctx context.Context, o *batchOptions, line func(offer string) []string) error {
+	script := os.Getppid()
+	signals := solo.TakeSignals()
+	defer signal.Stop(signals)
+	offer, err := batch.NewOffer(ctx, batch.Stdio{os.Stdin, os.Stdout, os.Stderr}, batch.ScriptOutputs(a.Env.Get))
+	if err != nil {
+		return err
+	}
+	args := line(offer.Name)
+	step := exec.CommandContext(ctx, args[0], args[1:]...)
+	step.Stdout, step.Stderr = os.Stdout, os.Stderr
+	step.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to it would kill the step
+	if err := step.Start(); err != nil {
+		return err
+	}
+	end := make(chan error, 1)
+	go func() { end <- step.Wait() }()
+	for {
+		select {
+		case s := <-signals:
+			if no, ok := s.(unix.Signal); ok {
+				offer.Signal(no)
+			}
+			continue
+		case err = <-end:
+		}
+		break
+	}
+	return a.outcome(ctx, o, offer, script, err)
+}
+
+// outcome turns the end of a step into ours. The script goes on only when its program
+// has ended.
+func (a *App) outcome(ctx context.Context, o *batchOptions, offer *batch.Offer, script int, err error) error {
+	results, missing := offer.Close()
+	code, saved := 0, false
+	for _, r := range results {
+		code, saved = max(code, r.Code), saved || r.Saved
+	}
+	var exit *exec.ExitError
+	if errors.As(err, &exit) && len(results) == 0 {
+		code = max(exit.ExitCode(), 1)
+	} else if err != nil && exit == nil {
+		return fmt.Errorf("srun: %w", err)
+	}
+	if !saved && (missing > 0 || len(results) == 0) { // killed, as for lack of memory, or never begun
+		var rerr error
+		if saved, rerr = a.rescue(ctx, o); rerr != nil {
+			a.note("%v", rerr)
+		}
+	}
+	if saved {
+		awaitEnd(script)
+		return WithExit(job.ExitCheckpoint, nil)
+	}
+	return ended(code)
+}
+
+// rescue has the job run again when one of its programs is stored and does not run.
+func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
+	system, err := o.batchSystem(a.Env.Get)
+	if err != nil {
+		return false, err
+	}
+	wd, err := os.Getwd()
+	if err != nil {
+		return false, err
+	}
+	dir, err := o.directory(system, wd)
+	if err != nil {
+		return false, err
+	}
+	return batch.Rescue(ctx, system, dir, false)
+}

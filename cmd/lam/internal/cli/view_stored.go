@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+// showStored lists the programs of batch jobs that are stored in dir.
+func (a *App) showStored(dir string) error {
+	items, err := aside.Find(resolved(".")) // also of programs that have left no record
+	if err != nil {
+		a.note("cannot list what was set aside: %v", err)
+	}
+	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
+		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir)", dir)
+	}
+	list, err := batch.List(dir)
+	if err != nil {
+		return err
+	}
+	rows := make([][]string, 0, len(list))
+	for _, s := range list {
+		for _, it := range s.SetAside {
+			if !slices.ContainsFunc(items, func(known aside.Item) bool { return known.File == it.File }) {
+				items = append(items, it)
+			}
+		}
+		state := string(s.State)
+		if s.Status != nil {
+			state += " " + statusText(unix.WaitStatus(*s.Status))
+		}
+		rows = append(rows, []string{
+			s.Job, state, strconv.Itoa(s.Runs), s.Node, s.Ran.Round(time.Second).String(), epochText(s.Epoch),
+			job.SizeText(s.Bytes), s.Dir, strings.Join(s.Program.Argv, " "),
+		})
+	}
+	err = a.emit(list, []string{"JOB", "STATE", "RUNS", "NODE", "RAN", "EPOCH", "ON-DISK", "DIR", "COMMAND"}, rows)
+	if err != nil || len(items) == 0 || a.Format == formatJSON {
+		return err
+	}
+	return errors.Join(a.say("\n%s", asideTitle), a.emitTable(asideHeader(), asideRows(items)))
+}
+
+// statusText is how a program ended, as a shell reports it.
+func statusText(ws unix.WaitStatus) string {
+	if ws.Signaled() {
+		return fmt.Sprintf("by signal %d", ws.Signal())
+	}
+	return strconv.Itoa(ws.ExitStatus())
+}

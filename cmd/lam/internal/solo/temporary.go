@@ -1,0 +1,63 @@
+package solo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/syspath"
+)
+
+// temporary lists the directories that are local to each machine, as process pid sees them.
+func temporary(pid int) ([]string, error) {
+	dirs := []string{"/tmp", "/var/tmp", "/dev/shm"}
+	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.ESRCH) {
+		err = nil // the code that inspects the process reports it
+	}
+	for v := range strings.SplitSeq(string(env), "\x00") {
+		if dir, ok := strings.CutPrefix(v, "TMPDIR="); ok && filepath.IsAbs(dir) && filepath.Clean(dir) != "/" {
+			dirs = append(dirs, filepath.Clean(dir))
+		}
+	}
+	return dirs, err
+}
+
+// localParents returns the parents of dirs that are on this machine's own disks. That of a batch program's $TMPDIR
+// is the site's, which other variables may name, too.
+func localParents(root string, dirs []string) (local []string) {
+	for _, dir := range dirs {
+		parent := filepath.Dir(dir)
+		fd, err := unix.Open(root+parent, unix.O_PATH|unix.O_CLOEXEC, 0)
+		if err != nil {
+			continue
+		}
+		if len(parent) > 1 && !syspath.IsRemote(fd) {
+			local = append(local, parent)
+		}
+		unix.Close(fd)
+	}
+	return local
+}
+
+// namespaceWith is StartNamespace for a program that has to find a moved directory at its old path.
+func namespaceWith(ctx context.Context, moved batch.MovedDir) (*nsinit.Namespace, error) {
+	if moved.Old == "" {
+		return StartNamespace(ctx)
+	}
+	n, err := StartNamespace(ctx, append(nsinit.BindEnv(moved.New, moved.Old), "TMPDIR="+moved.Old)...)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the program's temporary directory: %w", image.ErrMismatch, err)
+	}
+	return n, nil
+}
