@@ -16,7 +16,7 @@ func siblings() []string {
 // shared are the packages below lamd that several parts of the daemon use, or that are
 // programs of their own. Every other one is a part.
 func shared() []string {
-	return []string{"frames", "gate", "hosts", "keep", "lamdtest", "leftover", "local", "lull", "nodeapi", "nodelink", "pod"}
+	return []string{"frames", "gate", "hosts", "internal", "keep", "lamdtest", "leftover", "local", "lull", "nodeapi", "nodelink", "pod"}
 }
 
 // partOf returns the part of the daemon to which a package belongs, "" for none. Parts
@@ -74,7 +74,8 @@ func layers() []struct {
 		{"internal/xsave", nil, "a leaf"},
 		{"internal/finddir", nil, "a leaf"},
 		{"internal/logfile", nil, "a leaf"},
-		{"internal/logind", nil, "a leaf"},
+		{"lamd/internal/keylock", nil, "a leaf"},
+		{"lamd/internal/logind", nil, "a leaf"},
 		{"internal/nearest", nil, "a leaf"},
 		{"internal/version", nil, "a leaf"},
 		{"internal/statefile", []string{"job"}, "a leaf"},
@@ -103,7 +104,7 @@ func layers() []struct {
 		{"internal/doctor", []string{"job", "internal/kernel", "internal/limits", "internal/mpich", "internal/mpilib", "internal/paths", "internal/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
-			"internal/hostfile", "internal/kernel", "internal/keylock", "internal/limits", "internal/logfile", "internal/logind",
+			"internal/hostfile", "internal/kernel", "internal/limits", "internal/logfile",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
 			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/statefile", "internal/stream", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},

@@ -8,8 +8,8 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/keylock"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/keylock"
 	"github.com/lampause/lampause/scheduler"
 )
 

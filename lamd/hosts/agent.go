@@ -24,10 +24,10 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/logind"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/trial"
+	"github.com/lampause/lampause/lamd/internal/logind"
 	"github.com/lampause/lampause/lamd/local"
 	"github.com/lampause/lampause/lamd/nodelink"
 )

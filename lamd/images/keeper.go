@@ -22,8 +22,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/keylock"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/keylock"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 

@@ -18,11 +18,11 @@ import (
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/logind"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/gate"
+	"github.com/lampause/lampause/lamd/internal/logind"
 	"github.com/lampause/lampause/lamd/keep"
 )
 
