@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/journal/quota"
 )
 

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 

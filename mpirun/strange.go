@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/limits"
+	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/job"
 )
 

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/limits"
+	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/proc"
 )
 

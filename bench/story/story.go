@@ -13,7 +13,7 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/usertext"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/version"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/mpirun"
 )
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 func must(t *testing.T, err error) {

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 const (

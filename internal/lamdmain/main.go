@@ -11,10 +11,10 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/host/logfile"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/logfile"
 	"github.com/lampause/lampause/internal/remote"
-	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd"
 	"github.com/lampause/lampause/lamd/hosts"

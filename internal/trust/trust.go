@@ -36,7 +36,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 )
 

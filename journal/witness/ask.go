@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

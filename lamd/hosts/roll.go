@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 )

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/internal/logind"

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 

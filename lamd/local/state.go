@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/lamd/leftover"
 )

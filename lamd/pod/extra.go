@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 )

@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )

@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/host/logfile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/logfile"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"

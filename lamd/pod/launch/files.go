@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/limits"
+	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/job"

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/statefile"
 	"github.com/lampause/lampause/job"
 )
 

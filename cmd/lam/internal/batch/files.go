@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 // readLine returns the first line of a small file.

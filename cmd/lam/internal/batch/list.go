@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/mpich"
-	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )

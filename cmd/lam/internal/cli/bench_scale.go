@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/bench/scale"
-	"github.com/lampause/lampause/internal/statefile"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"

@@ -19,11 +19,11 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/private"
 	"github.com/lampause/lampause/internal/usertext"
-	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/version"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
-	"github.com/lampause/lampause/internal/version"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
 )

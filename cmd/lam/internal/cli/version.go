@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/version"
+	"github.com/lampause/lampause/internal/host/version"
 )
 
 func newVersion(a *App) *cobra.Command {

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	rlimits "github.com/lampause/lampause/internal/host/limits"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel"
-	rlimits "github.com/lampause/lampause/internal/limits"
-	"github.com/lampause/lampause/internal/version"
 	"github.com/lampause/lampause/job"
 )
 
