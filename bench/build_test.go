@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/internal/progtest"
 )
 

@@ -1,6 +1,6 @@
 package bench
 
-import "github.com/lampause/lampause/internal/mpich"
+import "github.com/lampause/lampause/internal/mpilib/mpich"
 
 // ErrNoCompiler says that MPICH's compiler, or its launcher, is not installed.
 //

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/nearest"
+	"github.com/lampause/lampause/internal/usertext/nearest"
 	"github.com/lampause/lampause/job"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/mpich"
 	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/job"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/mpich"
 	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 )
 
 // prepare builds or finds the program, and finds its launcher.

@@ -15,7 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/internal/progtest"
 )
 

@@ -24,8 +24,8 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"github.com/lampause/lampause/internal/nearest"
 	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/usertext/nearest"
 )
 
 // SystemFile is the file of the machine.

@@ -76,7 +76,7 @@ func layers() []struct {
 		{"internal/host/logfile", nil, "a leaf"},
 		{"lamd/internal/keylock", nil, "a leaf"},
 		{"lamd/internal/logind", nil, "a leaf"},
-		{"internal/nearest", nil, "a leaf"},
+		{"internal/usertext/nearest", nil, "a leaf"},
 		{"internal/host/version", nil, "a leaf"},
 		{"internal/host/statefile", []string{"job"}, "a leaf"},
 		{"internal/aside", []string{"job", "internal/host/statefile"}, "what a rollback discards"},
@@ -85,7 +85,7 @@ func layers() []struct {
 		{"internal/mpilib", nil, "a leaf"},
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
-		{"internal/config", []string{"internal/nearest", "internal/usertext"}, "a leaf"},
+		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"cmd/lam/internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/nsinit", "internal/pid1", "internal/host/statefile", "internal/stream",
@@ -97,11 +97,11 @@ func layers() []struct {
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/chaos", []string{"job"}, "plans and verdicts; internal/e2e plays them"},
 		{"internal/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
-		{"internal/progtest", []string{"internal/mpich"}, "programs for tests"},
+		{"internal/progtest", []string{"internal/mpilib/mpich"}, "programs for tests"},
 		{"internal/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
-		{"internal/host/doctor", []string{"job", "internal/kernel", "internal/host/limits", "internal/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
+		{"internal/host/doctor", []string{"job", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/host/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/host/limits", "internal/host/logfile",
@@ -109,7 +109,7 @@ func layers() []struct {
 			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/host/statefile", "internal/stream", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
-		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/host/limits", "internal/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/host/statefile", "internal/usertext", "internal/private"}, "a client"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/usertext/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/host/statefile", "internal/usertext", "internal/private"}, "a client"},
 	}
 }
 

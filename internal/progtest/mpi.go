@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 )
 
 // MPI returns the path of MPICH's own launcher, and an error where no program can be

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/internal/paths"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
 	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )

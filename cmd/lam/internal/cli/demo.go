@@ -16,7 +16,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/mpich"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/job"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/internal/mpich"
 	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/mpilib/mpich"
 )
 
 // An MPI program is checkpointed as a whole: its ranks and what started them. So a

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/cmd/lam/internal/cli/proctool"
-	"github.com/lampause/lampause/internal/nearest"
+	"github.com/lampause/lampause/internal/usertext/nearest"
 )
 
 const rootLong = `lam runs MPI programs that outlive the nodes they run on.
