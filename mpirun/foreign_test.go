@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
 )
 

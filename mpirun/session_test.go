@@ -19,9 +19,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 )
 
 // TestAvailable goes through what limits memory.

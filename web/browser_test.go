@@ -8,7 +8,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/lampause/lampause/internal/browsertest"
+	"github.com/lampause/lampause/internal/check/browsertest"
 	"github.com/lampause/lampause/internal/check/tier"
 )
 

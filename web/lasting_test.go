@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/browsertest"
+	"github.com/lampause/lampause/internal/check/browsertest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )

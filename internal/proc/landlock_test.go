@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // TestLandlockDepth makes every call of the count fail once: no answer is taken for

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // TestIgnoredTrapStaysIgnored single-steps, injects and forks, with each call failing once.

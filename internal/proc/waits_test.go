@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // TestWaitsEndInTime stops a program again and again, in less time than its

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // startMPI runs two ranks of an unmodified MPICH program, one in each pod, and

@@ -33,7 +33,7 @@ func TestLimitOf(t *testing.T) {
 }
 
 // fileServer is a portmapper and an rquotad on one port. The real ones are asked by
-// internal/e2e/nfs.sh.
+// internal/check/e2e/nfs.sh.
 type fileServer struct {
 	versions uint32 // of rquota, up to this one
 	path     string // that has quotas

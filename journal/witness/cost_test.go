@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"

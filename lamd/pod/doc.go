@@ -27,7 +27,7 @@
 // # Parts
 //
 // The supervisor wires the parts together. Each part is a package that imports neither the
-// supervisor nor another part (internal/policy): its dependencies are passed in, and its tests build
+// supervisor nor another part (internal/check/policy): its dependencies are passed in, and its tests build
 // it alone.
 //
 //	phase     which op of the leader may run now, and for how long

@@ -16,8 +16,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // insideEnv marks a test process that is pid 1 of a test cluster.

@@ -7,9 +7,9 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/software"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // guestCase runs testdata/NAME.sh. Root runs testdata/NAME.root.sh before it, if there is one.
@@ -79,7 +79,7 @@ func (c guestCase) run(t *testing.T, kernel string) {
 	if _, err := os.Stat(script + ".root.sh"); err == nil {
 		env = append(env, "GUEST_SETUP="+script+".root.sh")
 	}
-	argv := []string{"bash", "../../e2e/guest.sh", kernel, script + ".sh"}
+	argv := []string{"bash", "../e2e/guest.sh", kernel, script + ".sh"}
 	for _, source := range c.sources {
 		argv = append(argv, progtest.Build(t, source))
 	}

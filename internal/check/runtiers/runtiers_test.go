@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/testsum"
+	"github.com/lampause/lampause/internal/check/testreport"
 )
 
 func files(texts map[string]string) fstest.MapFS {
@@ -42,7 +42,7 @@ func TestPlan(t *testing.T) {
 			func FuzzSeeds(f *testing.F) {}
 			func TestSweep(t *testing.T) { tier.Engine(t) }`,
 		"new/testdata/b_test.go": "no Go",
-		"internal/e2e/a_test.go": `package p
+		"internal/check/e2e/a_test.go": `package p
 			func TestLast(t *testing.T) { tier.Final(t) }
 			func TestBoot(t *testing.T) {}
 			func TestSlurm(t *testing.T) { tier.Site(t) }`,
@@ -51,10 +51,10 @@ func TestPlan(t *testing.T) {
 		t.Fatal(err)
 	}
 	for tier, want := range map[string][]string{
-		quick:   {"new ^(TestPlain|FuzzSeeds)$", "internal/e2e ^(TestBoot)$", "internal/e2e ^(TestLast)$"},
+		quick:   {"new ^(TestPlain|FuzzSeeds)$", "internal/check/e2e ^(TestBoot)$", "internal/check/e2e ^(TestLast)$"},
 		engine:  {"new ^(TestSweep)$", "new as user ^(TestSweep|TestPlain|FuzzSeeds)$"},
 		cluster: nil,
-		site:    {"internal/e2e ^(TestSlurm)$"},
+		site:    {"internal/check/e2e ^(TestSlurm)$"},
 	} {
 		var got []string
 		for _, b := range batchesOf(t, all, tier) {
@@ -136,7 +136,7 @@ func TestFailuresAreReported(t *testing.T) {
 	if err := (&runner{parallel: 2, out: &events}).run(t.Context(), []string{quick}); err != nil {
 		t.Fatal(err)
 	}
-	sum := testsum.New(&report)
+	sum := testreport.New(&report)
 	if err := sum.Read(strings.NewReader(events.String())); err != nil {
 		t.Fatal(err)
 	}

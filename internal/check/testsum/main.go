@@ -10,13 +10,13 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/testsum"
+	"github.com/lampause/lampause/internal/check/testreport"
 )
 
 func main() {
 	// An interrupted run is reported, too: the command ends with its input.
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT)
-	s := testsum.New(os.Stdout)
+	s := testreport.New(os.Stdout)
 	if err := read(s); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -28,7 +28,7 @@ func main() {
 	}
 }
 
-func read(s *testsum.Summary) error {
+func read(s *testreport.Summary) error {
 	if name := os.Getenv("LAM_TEST_SKIPS"); name != "" {
 		text, err := os.ReadFile(name)
 		if err == nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/sitetest"
-	"github.com/lampause/lampause/internal/progtest"
 )
 
 // siteJob is a script of the site's user that gets another allocation in every run. It starts its program with

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/software"
-	"github.com/lampause/lampause/internal/progtest"
-	"github.com/lampause/lampause/internal/slurmtest"
 )
 
 // shortRuns begins a script whose runs reach their time limit after 10, 20, ... seconds, until the

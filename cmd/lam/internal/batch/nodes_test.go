@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/progtest"
-	"github.com/lampause/lampause/internal/slurmtest"
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
 )
 
 // Jobs have all cores of their nodes, as these have the same ones: with one each, ranks that poll

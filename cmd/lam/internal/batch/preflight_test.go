@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/slurmtest"
 	"github.com/lampause/lampause/job"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/release"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/progtest"
-	"github.com/lampause/lampause/internal/slurmtest"
 )
 
 // counted is what testdata/count.sh prints when nobody disturbs it.

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/sitetest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/progtest"
-	"github.com/lampause/lampause/internal/slurmtest"
 )
 
 // TestSlurm24 runs applications, and scripts with common options of sbatch, under Slurm 24.11.

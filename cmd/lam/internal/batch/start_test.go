@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/slurmtest"
 )
 
 // A run is killed before its first checkpoint, twice. Its script prepares some of the files in every run.

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/software"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/progtest"
 	"github.com/lampause/lampause/job"
 )
 

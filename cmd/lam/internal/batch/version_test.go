@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 )
 
 func TestLedgerVersions(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/job"
 )
 

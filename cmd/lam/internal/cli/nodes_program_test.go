@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/controltest"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/journal"
 )
 

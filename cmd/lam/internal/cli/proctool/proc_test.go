@@ -18,7 +18,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/progtest"
+	"github.com/lampause/lampause/internal/check/progtest"
 )
 
 // build compiles testdata/NAME.c.

@@ -1,0 +1,306 @@
+package policy
+
+import (
+	"go/ast"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// siblings meet in lamd/ only, through interfaces that the consumer defines.
+func siblings() []string {
+	return []string{"membership", "scheduler", "pause", "migrate", "journal", "pmi"}
+}
+
+// shared are the packages below lamd that several parts of the daemon use, or that are
+// programs of their own. Every other one is a part.
+func shared() []string {
+	return []string{"frames", "gate", "hosts", "internal", "keep", "lamdtest", "leftover", "local", "lull", "nodeapi", "nodelink", "pod"}
+}
+
+// partOf returns the part of the daemon to which a package belongs, "" for none. Parts
+// meet in lamd, which wires them together; what daemons say to each other is in lamd/nodeapi.
+func partOf(pkg string) string {
+	rest, ok := strings.CutPrefix(pkg, "lamd/")
+	name, _, _ := strings.Cut(rest, "/")
+	if !ok || slices.Contains(shared(), name) {
+		return ""
+	}
+	return name
+}
+
+// tops are the directories at the top of the drawing: they may import what they like.
+func tops() []string {
+	return []string{"cmd", "internal/lamdmain", "bench", "internal/check"}
+}
+
+// layers lists what the packages at and below a directory may import of our own
+// module, besides themselves and packages below them. A directory without an
+// entry may import nothing of ours, unless it is one of tops.
+func layers() []struct {
+	dir  string
+	may  []string
+	note string
+} {
+	return []struct {
+		dir  string
+		may  []string
+		note string
+	}{
+		{"job", nil, "vocabulary: the standard library only"},
+		{"internal/kernel", nil, "raw calls know nothing of us"},
+		{"internal/pid1", []string{"internal/kernel"}, "what the inits share knows nothing of us"},
+		{"internal/paths", []string{"job", "internal/podapi", "internal/control"}, "knows the names of sockets"},
+		{"internal/private", []string{"job", "internal/apierror", "internal/hostfile", "internal/paths"}, "what mpirun asks of lam"},
+		{"internal/usertext", nil, "a leaf"},
+		{"internal/hostfile", []string{"job", "internal/usertext"}, "a leaf"},
+		{"internal/apierror", []string{"job"}, "what errors are called at the wire"},
+		{"internal/podapi", []string{"job", "internal/apierror"}, "types and client of a protocol"},
+		{"internal/control", []string{"job", "internal/apierror", "internal/kernel"}, "types and client of a protocol"},
+		{"image", []string{"job", "internal/host/statefile"}, "format and store"},
+		{"internal/proc", []string{"job", "image", "internal/kernel"}, "one process"},
+		{"internal/sigtrace", []string{"internal/kernel", "internal/proc"}, "the tracer in an init"},
+		{"internal/stream", []string{"job", "image", "internal/kernel", "internal/proc"}, "byte streams"},
+		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
+		{"scheduler", []string{"job", "internal/apierror", "internal/podapi", "internal/control", "internal/host/statefile", "internal/trust"}, "a sibling"},
+		{"pmi", []string{"job", "internal/host/statefile"}, "a sibling"},
+		{"journal", []string{"job", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/host/statefile", "internal/syspath"}, "a sibling"},
+		{"process", []string{"internal/xsave", "job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/host/limits"}, "what the kernel keeps of a process"},
+		{"pause", []string{"process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi", "internal/syspath"}, "a sibling"},
+		{"migrate", []string{"internal/xsave", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
+		{"internal/cpus", []string{"job"}, "a leaf"},
+		{"internal/host/limits", []string{"job"}, "a leaf"},
+		{"internal/xsave", nil, "a leaf"},
+		{"internal/finddir", nil, "a leaf"},
+		{"internal/host/logfile", nil, "a leaf"},
+		{"lamd/internal/keylock", nil, "a leaf"},
+		{"lamd/internal/logind", nil, "a leaf"},
+		{"internal/usertext/nearest", nil, "a leaf"},
+		{"internal/host/version", nil, "a leaf"},
+		{"internal/host/statefile", []string{"job"}, "a leaf"},
+		{"internal/aside", []string{"job", "internal/host/statefile"}, "what a rollback discards"},
+		{"internal/trust", []string{"job", "internal/host/statefile"}, "who belongs to a cluster"},
+		{"internal/rankenv", []string{"job"}, "a leaf"},
+		{"internal/mpilib", nil, "a leaf"},
+		{"internal/syspath", []string{"job"}, "whose a file is"},
+		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
+		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
+		{"cmd/lam/internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/engine", []string{
+			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/nsinit", "internal/pid1", "internal/host/statefile", "internal/stream",
+		}, "what a cluster and a single program do alike"},
+		{"cmd/lam/internal/solo", []string{
+			"internal/cpus", "internal/engine",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/batch", "internal/kernel",
+			"internal/nsinit", "internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/host/statefile", "internal/stream", "internal/syspath",
+		}, "one program without a cluster; knows no command line and no daemon"},
+		{"internal/check/browsertest", nil, "a browser for tests"},
+		{"internal/check/testreport", nil, "a leaf"},
+		{"internal/check/chaos", []string{"job"}, "plans and verdicts; internal/check/e2e plays them"},
+		{"internal/check/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
+		{"internal/check/progtest", []string{"internal/mpilib/mpich"}, "programs for tests"},
+		{"internal/check/slurmtest", []string{"internal/check"}, "a batch system for tests"},
+		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
+		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
+		{"internal/host/doctor", []string{"job", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
+		{"lamd", slices.Concat(siblings(), []string{
+			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/host/doctor", "internal/engine",
+			"internal/hostfile", "internal/kernel", "internal/host/limits", "internal/host/logfile",
+			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
+			"internal/rankenv", "internal/remote", "internal/startfiles", "internal/host/statefile", "internal/stream", "internal/trust", "internal/usertext",
+		}), "the daemon; knows no client"},
+		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
+		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/usertext/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/host/statefile", "internal/usertext", "internal/private"}, "a client"},
+	}
+}
+
+// TestImportDirections holds the drawing in docs/ARCHITECTURE.md.
+func TestImportDirections(t *testing.T) {
+	ex := except(map[string]string{
+		"image -> internal/kernel": "the table of features, and one type: a rank's memory that cannot be read is not a failing disk",
+	})
+	defer ex.check(t)
+	for _, f := range source(t) {
+		for imp, pos := range f.imports() {
+			to, ours := strings.CutPrefix(imp, module)
+			if !ours {
+				continue
+			}
+			if f.test && (strings.HasSuffix(to, "test") || under(to, "internal/check") || to == "internal/nsinit") {
+				continue // helpers made for tests; private namespaces to test in
+			}
+			if why := forbidden(f.pkg, to); why != "" && !ex.has(f.pkg+" -> "+to) {
+				t.Errorf("%s: %s imports %s: %s", f.at(pos), f.pkg, to, why)
+			}
+		}
+	}
+}
+
+// forbidden says why package from may not import package to, "" when it may.
+func forbidden(from, to string) string {
+	if isCommand(to) {
+		return "nobody imports a command"
+	}
+	if under(to, "cmd/lam") && !under(from, "cmd/lam") {
+		return "the command line of lam, with its page and its figures, is in no other program"
+	}
+	if rest, ok := strings.CutPrefix(from, "lamd/pod/"); ok && under(to, "lamd/pod") {
+		if part, _, _ := strings.Cut(rest, "/"); !under(to, "lamd/pod/"+part) {
+			return "a part of the supervisor sees neither its owner nor another part; they meet in lamd/pod"
+		}
+	}
+	for _, a := range siblings() {
+		for _, b := range siblings() {
+			if a != b && under(from, a) && under(to, b) {
+				return "siblings never import each other; they meet in lamd/"
+			}
+		}
+	}
+	if from != "lamd" && under(from, "lamd") && to == "lamd" {
+		return "a part of the daemon never sees its owner"
+	}
+	if part := partOf(to); part != "" && from != "lamd" && from != "internal/lamdmain" && partOf(from) != part {
+		return "a part of the daemon is imported by lamd and its main alone"
+	}
+	if under(to, "internal/stream") && underAny(from, []string{"lamd/lead", "lamd/relay", "lamd/nodeapi", "lamd/api"}) {
+		return "marks of connections are opaque to the leader; lamd gives it the function that pairs them"
+	}
+	return outOfLayer(from, to)
+}
+
+// outOfLayer is forbidden for the table of layers.
+func outOfLayer(from, to string) string {
+	placed := underAny(from, tops())
+	for _, l := range layers() {
+		if !under(from, l.dir) {
+			continue
+		}
+		if placed = true; !under(to, l.dir) && !underAny(to, l.may) {
+			return "below " + l.dir + " (" + l.note + ") only " + orNothing(l.may) + " may be imported"
+		}
+	}
+	if !placed && !under(to, from) {
+		return "it has no entry in layers yet"
+	}
+	return ""
+}
+
+func orNothing(l []string) string {
+	if len(l) == 0 {
+		return "nothing of ours"
+	}
+	return strings.Join(l, ", ")
+}
+
+// TestForbidden shows that the rule above catches what it should.
+func TestForbidden(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		bad      bool
+	}{
+		{"pause", "migrate", true},
+		{"membership/tree", "scheduler", true},
+		{"membership", "membership/memnet", false},
+		{"job", "image", true},
+		{"image", "job", false},
+		{"internal/kernel", "job", true},
+		{"lamd/pod/stdio", "lamd/pod", true},
+		{"lamd/pod/stdio", "lamd/pod/lease", true},
+		{"lamd/pod", "lamd/pod/stdio", false},
+		{"lamd/pod/stdio", "lamd/nodelink", false},
+		{"lamd", "pause", false},
+		{"pmi", "lamd", true},
+		{"lamd", "cmd/lamd", true},
+		{"cmd/lamd", "cmd/lam/internal/cli", true},
+		{"cmd/lam", "cmd/lam/internal/cli", false},
+		{"cmd/lam/internal/solo", "cmd/lam/internal/cli/proctool", true},
+		{"lamd/images", "lamd", true},
+		{"lamd", "lamd/images", false},
+		{"lamd/images", "lamd/nodeapi", false},
+		{"lamd/new", "lamd/images", true},
+		{"lamd/pod", "lamd/node", true},
+		{"lamd/lead", "internal/stream", true},
+		{"scheduler/conduct", "internal/stream", true},
+		{"lamd/api", "mpirun", true},
+		{"internal/new", "lamd", true},
+		{"bench/scale", "scheduler", false},
+	} {
+		if got := forbidden(c.from, c.to) != ""; got != c.bad {
+			t.Errorf("%s imports %s: forbidden %v, want %v", c.from, c.to, got, c.bad)
+		}
+	}
+}
+
+// TestPartsAreTestedAlone: every package below lamd has tests of its own. They build it alone,
+// as they may import neither its owner nor another part.
+func TestPartsAreTestedAlone(t *testing.T) {
+	tested := map[string]bool{}
+	for _, f := range source(t) {
+		if under(f.pkg, "lamd") && !strings.HasSuffix(f.pkg, "test") {
+			tested[f.pkg] = tested[f.pkg] || f.test && slices.ContainsFunc(f.ast.Decls, isTest)
+		}
+	}
+	for part, has := range tested {
+		if !has {
+			t.Errorf("%s has no test", part)
+		}
+	}
+}
+
+// isTest reports whether d declares a test, as opposed to a helper or TestMain.
+func isTest(d ast.Decl) bool {
+	fn, ok := d.(*ast.FuncDecl)
+	return ok && strings.HasPrefix(fn.Name.Name, "Test") && fn.Name.Name != "TestMain"
+}
+
+// TestDependenciesStayInTheirPackage keeps the large dependencies replaceable.
+func TestDependenciesStayInTheirPackage(t *testing.T) {
+	homes := []struct {
+		dep string
+		in  []string
+	}{
+		{"github.com/hashicorp/memberlist", []string{"membership"}},
+		{"github.com/hashicorp/raft", []string{"scheduler"}},
+		{"go.etcd.io/bbolt", []string{"scheduler"}},
+		{"github.com/zeebo/xxh3", []string{"image", "internal/stream", "mpirun"}},
+		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
+		{"github.com/spf13/cobra", []string{"cmd/lam/internal/cli", "lamd", "mpirun"}},
+		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},
+		{"gonum.org/v1/gonum", []string{"bench"}},
+		{"gonum.org/v1/plot", []string{"bench/report"}},
+		{"github.com/prometheus", []string{"lamd/metrics"}},
+	}
+	ex := except(map[string]string{})
+	defer ex.check(t)
+	for _, f := range source(t) {
+		for imp, pos := range f.imports() {
+			for _, h := range homes {
+				if (imp == h.dep || strings.HasPrefix(imp, h.dep+"/")) && !underAny(f.pkg, h.in) && !ex.has(f.pkg+" -> "+imp) {
+					t.Errorf("%s: %s belongs in %s only", f.at(pos), imp, strings.Join(h.in, ", "))
+				}
+			}
+			if imp == "C" {
+				t.Errorf("%s: cgo: the binaries are built without", f.at(pos))
+			}
+		}
+	}
+}
+
+// TestUnsafeStaysInKernel: unsafe only in internal/kernel/*_unsafe.go, and there
+// only in files of that name.
+func TestUnsafeStaysInKernel(t *testing.T) {
+	ex := except(map[string]string{})
+	defer ex.check(t)
+	for _, f := range source(t) {
+		pos, uses := f.imports()["unsafe"]
+		base := path.Base(f.path)
+		named := strings.Contains(base, "_unsafe")
+		switch {
+		case uses && (f.pkg != "internal/kernel" || !named) && !ex.has(f.path):
+			t.Errorf("%s: unsafe outside of internal/kernel/*_unsafe.go", f.at(pos))
+		case named && !uses && !f.test:
+			t.Errorf("%s: named _unsafe without need", f.path)
+		}
+	}
+}
