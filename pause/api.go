@@ -3,8 +3,6 @@ package pause
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -13,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -165,18 +164,5 @@ type Extra struct {
 }
 
 // Refusal is the error of a checkpoint that cannot be carried out. The ranks stay as they were, running
-// or frozen.
-type Refusal struct {
-	Obstacles []string // at least one, each a line for the user
-	Retry     bool     // a later checkpoint may succeed
-}
-
-// Error names the first obstacle and counts the others.
-func (r *Refusal) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "pause: refused: %s", r.Obstacles[0])
-	if n := len(r.Obstacles) - 1; n > 0 {
-		fmt.Fprintf(&b, " (and %d more)", n)
-	}
-	return b.String()
-}
+// or frozen. Obstacles has at least one line for the user; Retry says that a later checkpoint may succeed.
+type Refusal = tree.Refusal

@@ -3,13 +3,8 @@ package pause
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
 	"time"
-
-	"golang.org/x/sync/errgroup"
-
-	"github.com/lampause/lampause/internal/kernel"
 )
 
 // brake keeps the ranks of a job from running out of memory while an image is written from a frozen
@@ -37,7 +32,7 @@ func (p *Pod) startBrake() (stand bool) {
 	if p.cfg.Lingered == nil || p.state.Written || snap.brake != nil {
 		return false
 	}
-	b := &brake{pids: p.group.pids()}
+	b := &brake{pids: p.group.PIDs()}
 	for _, c := range snap.contents() {
 		if src, ok := c.(*source); ok {
 			b.sources = append(b.sources, src)
@@ -77,27 +72,11 @@ func (p *Pod) applyBrake(ctx context.Context, b *brake) {
 	case !stand:
 		err = p.endLinger(ctx)
 	case !p.lingers():
-		err = errors.Join(p.group.freezeEach(ctx), p.linger())
+		err = errors.Join(p.group.FreezeEach(ctx), p.linger())
 	}
 	if err != nil {
 		p.cfg.Log.Warn().Err(err).Msg("ranks not held, or not let go")
 	}
-}
-
-// freezeEach freezes the ranks, and leaves them frozen whatever fails.
-func (g *group) freezeEach(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, stopLimit)
-	defer cancel()
-	var eg errgroup.Group
-	for _, r := range g.ranks {
-		eg.Go(func() error {
-			if err := g.freezeTree(ctx, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
-				return fmt.Errorf("rank %d: %w", r.Rank, err)
-			}
-			return nil
-		})
-	}
-	return eg.Wait()
 }
 
 // forked returns the bytes that the frozen copies still have.

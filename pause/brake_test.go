@@ -36,7 +36,7 @@ func TestNoRoom(t *testing.T) {
 			t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.group.inUse)
 		}
 		back := rollbackCompared(t, pod, e)
-		if pod.group.list()[0].tracker.on() && back.Bytes > pod.committed.procs[0].pages.bytes()/2 {
+		if firstSpace(pod).tracker.on() && back.Bytes > pod.committed.procs[0].pages.bytes()/2 {
 			t.Errorf("epoch %d: %d bytes were put back", e, back.Bytes)
 		}
 	}
@@ -149,7 +149,7 @@ func awaitLinger(t *testing.T, pod *Pod, want bool) {
 	t.Helper()
 	for ctx := testCtx(t); ; time.Sleep(time.Millisecond) {
 		pod.mu.Lock()
-		is := pod.lingers() && pod.group.holds()
+		is := pod.lingers() && pod.group.Holds()
 		pod.mu.Unlock()
 		if is == want {
 			return
@@ -200,7 +200,7 @@ func TestBrakeAfterAnEnd(t *testing.T) {
 	kill(t, first)
 	left.Store(0)
 	awaitLinger(t, pod, true)
-	if pod.group.known(first.pid()) != nil {
+	if pod.group.Known(first.pid()) != nil {
 		t.Fatal("the rank is not forgotten")
 	}
 	keepEpoch(t, pod, dir, 1)

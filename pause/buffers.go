@@ -127,7 +127,7 @@ func (g *group) fixLimit(on bool) {
 // takeCopy returns an older copy of the memory of q, to be brought up to date, or nil. The newest one
 // is taken. Copies made before the process was forgotten and found again do not count: their scans come
 // from another tracker.
-func (g *group) takeCopy(q *tracee) *memory {
+func (g *group) takeCopy(q *space) *memory {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	best := -1
@@ -145,7 +145,7 @@ func (g *group) takeCopy(q *tracee) *memory {
 }
 
 // hasCopy reports whether there is an older copy of the memory of q.
-func (g *group) hasCopy(q *tracee) bool {
+func (g *group) hasCopy(q *space) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.ContainsFunc(g.spares, func(b *buffer) bool { return b.of != nil && b.of.of == q })
@@ -185,11 +185,11 @@ func (g *group) give(b *buffer) {
 // prepare makes spare buffers for all processes, as large as their memory is
 // now, and touches them.
 func (g *group) prepare(ctx context.Context) error {
-	pids := g.pids()
+	pids := g.PIDs()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	want := make([]int, 0, len(g.ranks))
-	for _, r := range g.ranks {
+	want := make([]int, 0, len(g.Ranks()))
+	for _, r := range g.Ranks() {
 		n, err := ownMemory(r.PID)
 		if err != nil {
 			if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {

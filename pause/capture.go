@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sort"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -37,41 +37,9 @@ type captured struct {
 	copyTook time.Duration  // the copy within the stall
 }
 
-// obstacles collects reasons why a process cannot be captured.
-type obstacles struct {
-	list  []string
-	retry bool // all of them may be transient
-}
-
-func (o *obstacles) add(p *tracee, format string, a ...any) {
-	o.list = append(o.list, fmt.Sprintf("rank %d pid %d: ", p.rank, p.pid)+fmt.Sprintf(format, a...))
-	o.retry = false
-}
-
-// unsupported records err as an obstacle if it is proc.ErrUnsupported, and returns any other error.
-func (o *obstacles) unsupported(p *tracee, err error) error {
-	if !errors.Is(err, proc.ErrUnsupported) {
-		return err
-	}
-	if why := proc.Unsupported(""); errors.As(err, &why) {
-		err = why
-	}
-	o.add(p, "%v", err)
-	return nil
-}
-
-// err returns the refusal, or nil without obstacles.
-func (o *obstacles) err() error {
-	if len(o.list) == 0 {
-		return nil
-	}
-	slices.Sort(o.list)
-	return &Refusal{Obstacles: o.list, Retry: o.retry}
-}
-
 // captureMaps describes the mappings of p and says which ranges are private
 // memory. It finds mappings that cannot be captured.
-func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (private []kernel.Range, maps []proc.Map, err error) {
+func captureMaps(p *space, c *captured, files *fileTable, obs *tree.Obstacles) (private []kernel.Range, maps []proc.Map, err error) {
 	if maps, err = p.maps(); err != nil {
 		return nil, nil, err
 	}
@@ -80,16 +48,16 @@ func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (priv
 		m := &maps[i]
 		v, why := process.Describe(m)
 		if why != "" {
-			obs.add(p, "mapping %x-%x %s: %s", m.Start, m.End, m.Path, why)
+			obs.Add(p.Process, "mapping %x-%x %s: %s", m.Start, m.End, m.Path, why)
 			continue
 		}
-		if process.IsSegment(m.Path) && !privateIPC(p.pid) {
-			obs.add(p, "mapping %x-%x %s: System V shared memory outside of an IPC namespace of its own is not supported", m.Start, m.End, m.Path)
+		if process.IsSegment(m.Path) && !privateIPC(p.PID) {
+			obs.Add(p.Process, "mapping %x-%x %s: System V shared memory outside of an IPC namespace of its own is not supported", m.Start, m.End, m.Path)
 		}
-		if v.Gone != nil && (files.writes(m, maps) || mapsExecuted(p.pid, m)) {
+		if v.Gone != nil && (files.writes(m, maps) || mapsExecuted(p.PID, m)) {
 			v.Kind = image.MapPrivate // see viewObjects
 		} else if v.Gone != nil {
-			p.orphaned = append(p.orphaned, readable(p.frozen, m.Range))
+			p.orphaned = append(p.orphaned, readable(p.Frozen, m.Range))
 		}
 		v.ReadOnly = v.Kind == image.MapSharedFile && !mayWrite(m)
 		c.image.Maps = append(c.image.Maps, v)
@@ -101,7 +69,7 @@ func captureMaps(p *tracee, c *captured, files *fileTable, obs *obstacles) (priv
 		}
 	}
 	c.apart = apart(c.image.Maps)
-	return private, maps, errors.Join(obs.unsupported(p, process.LookAIO(p.frozen, c.image.Maps)), noteBirths(p.pid, c.image.Maps))
+	return private, maps, errors.Join(obs.Unsupported(p.Process, process.LookAIO(p.Frozen, c.image.Maps)), noteBirths(p.PID, c.image.Maps))
 }
 
 // readable returns the pages of a file mapping that exist: the mapping may be
@@ -146,8 +114,8 @@ type mapKey struct {
 // maps reads the mappings with their VmFlags. Reading the flags walks the page tables (some
 // milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
 // madvise(2) calls on a known mapping go unnoticed.
-func (q *tracee) maps() ([]proc.Map, error) {
-	list, err := q.frozen.Maps()
+func (q *space) maps() ([]proc.Map, error) {
+	list, err := q.Frozen.Maps()
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +132,7 @@ func (q *tracee) maps() ([]proc.Map, error) {
 	if known {
 		return list, nil
 	}
-	if list, err = q.frozen.SMaps(); err != nil {
+	if list, err = q.Frozen.SMaps(); err != nil {
 		return nil, err
 	}
 	q.flags = make(map[mapKey][]string, len(list))
@@ -176,8 +144,8 @@ func (q *tracee) maps() ([]proc.Map, error) {
 
 // captureProcess describes everything of p except memory, mappings and
 // descriptors.
-func captureProcess(ctx context.Context, p *tracee, c *captured) error {
-	im, err := process.LookToKeep(ctx, p.frozen)
+func captureProcess(ctx context.Context, p *tree.Process, c *captured) error {
+	im, err := process.LookToKeep(ctx, p.Frozen)
 	if err != nil {
 		return err
 	}

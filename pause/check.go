@@ -47,13 +47,13 @@ func (rb *podRollback) checkBack(ctx context.Context) error {
 func (rb *podRollback) checkProcesses(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, c := range rb.snap.procs {
-		q := rb.group.procs[c.pid]
-		if q == nil || q.frozen == nil {
+		q := rb.group.Known(c.pid)
+		if q == nil || q.Frozen == nil {
 			rb.lost.add(c.rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.pid, kernel.ErrGone))
 			continue
 		}
 		wg.Go(func() {
-			err := process.CheckBack(ctx, q.frozen, &c.image)
+			err := process.CheckBack(ctx, q.Frozen, &c.image)
 			if err == nil {
 				err = c.keepsTerminal()
 			}
@@ -130,7 +130,7 @@ func leadsTo(pid, fd int) (fileKey, error) {
 func (rb *podRollback) endAllAgain(ctx context.Context) (err error) {
 	var undo []func(context.Context) error
 	for _, c := range rb.snap.procs {
-		forget, why := rb.group.procs[c.pid].endAgain(ctx, c.image.Zombies)
+		forget, why := endAgain(ctx, rb.group.Known(c.pid), c.image.Zombies)
 		undo = append(undo, forget)
 		if why == nil {
 			continue

@@ -9,16 +9,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // readClock reads the clocks in the first process; all processes have the same clocks. Ours may differ:
 // a restarted program has its own time namespace.
-func readClock(ctx context.Context, procs []*tracee) (image.Clock, error) {
+func readClock(ctx context.Context, procs []*tree.Process) (image.Clock, error) {
 	c := image.Clock{Wall: time.Now()}
 	if len(procs) == 0 {
 		return c, nil // all have ended
 	}
-	f := procs[0].frozen
+	f := procs[0].Frozen
 	b := f.Batch(f.Leader())
 	at := b.Alloc(32)
 	b.Call(unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, at)

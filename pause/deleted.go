@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -24,11 +25,11 @@ func isDeletedEntry(link string, st *unix.Stat_t) bool {
 // captureDeleted describes the deleted entries that processes have open or use as working directory,
 // and refuses those that a restart could not recreate.
 func (pc *podCapture) captureDeleted() error {
-	obs := &obstacles{}
-	add := func(q *tracee, what, path string) int {
+	obs := &tree.Obstacles{}
+	add := func(q *tree.Process, what, path string) int {
 		id, err := pc.snap.addDeleted(pc.cfg.tree(q), path)
 		if err != nil {
-			obs.add(q, "%s: a restart could not make it again: %v", what, err)
+			obs.Add(q, "%s: a restart could not make it again: %v", what, err)
 		}
 		return id
 	}
@@ -40,10 +41,10 @@ func (pc *podCapture) captureDeleted() error {
 	}
 	for _, c := range pc.snap.procs {
 		if strings.HasSuffix(c.image.Cwd, deleted) {
-			c.image.CwdEntry = add(pc.group.procs[c.pid], "working directory "+c.image.Cwd, "/proc/"+strconv.Itoa(c.pid)+"/cwd")
+			c.image.CwdEntry = add(pc.group.Known(c.pid), "working directory "+c.image.Cwd, "/proc/"+strconv.Itoa(c.pid)+"/cwd")
 		}
 	}
-	return obs.err()
+	return obs.Err()
 }
 
 // addDeleted returns the number of the entry that path leads to, 0 if that is not deleted.

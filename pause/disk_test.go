@@ -115,7 +115,7 @@ func diskCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, c *d
 		t.Fatal(err)
 	}
 	compareWritten(t, pod.tentative, dir, e, want)
-	if all := sizeOf(w); c.part > 0 && e > 1 && pod.group.list()[0].tracker.on() && w.NewBytes > all/c.part {
+	if all := sizeOf(w); c.part > 0 && e > 1 && firstSpace(pod).tracker.on() && w.NewBytes > all/c.part {
 		t.Errorf("epoch %d: wrote %d of %d bytes", e, w.NewBytes, all)
 	}
 	if e%4 == 3 {
@@ -148,7 +148,7 @@ func frozenMemory(t *testing.T, pod *Pod) []map[kernel.Range][]byte {
 		mem := map[kernel.Range][]byte{}
 		for _, r := range c.pages.ranges() {
 			mem[r] = make([]byte, r.Len())
-			if err := pod.group.procs[c.pid].frozen.ReadForce(r.Start, mem[r]); err != nil {
+			if err := pod.group.Known(c.pid).Frozen.ReadForce(r.Start, mem[r]); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,15 +11,16 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
 // endAgain recreates the zombies of the epoch that the process has reaped since then. forget reaps them
 // again, and is valid after an error too.
-func (q *tracee) endAgain(ctx context.Context, ended []image.Zombie) (forget func(context.Context) error, err error) {
+func endAgain(ctx context.Context, q *tree.Process, ended []image.Zombie) (forget func(context.Context) error, err error) {
 	var made []int
 	forget = func(context.Context) error { return nil }
-	have, err := process.Zombies(q.pid)
+	have, err := process.Zombies(q.PID)
 	if err != nil {
 		return forget, err
 	}
@@ -27,16 +28,16 @@ func (q *tracee) endAgain(ctx context.Context, ended []image.Zombie) (forget fun
 	if len(missing) == 0 {
 		return forget, nil
 	}
-	st, err := proc.ReadStatus(q.pid)
+	st, err := proc.ReadStatus(q.PID)
 	if err != nil {
 		return forget, err
 	}
-	restore, err := q.keepEnded(ctx)
+	restore, err := keepEnded(ctx, q)
 	if err != nil {
 		return forget, err
 	}
 	for _, z := range missing {
-		if err = q.frozen.CloneEnded(ctx, z); err != nil {
+		if err = q.Frozen.CloneEnded(ctx, z); err != nil {
 			break
 		}
 		made = append(made, z.PID)
@@ -44,12 +45,12 @@ func (q *tracee) endAgain(ctx context.Context, ended []image.Zombie) (forget fun
 	forget = func(ctx context.Context) error {
 		var err error
 		for _, pid := range made {
-			err = errors.Join(err, q.frozen.Reap(ctx, pid))
+			err = errors.Join(err, q.Frozen.Reap(ctx, pid))
 		}
 		if st.ShdPnd&sigChildBit != 0 {
 			return err
 		}
-		b := q.frozen.Batch(q.frozen.Leader()) // the end of each sent a SIGCHLD
+		b := q.Frozen.Batch(q.Frozen.Leader()) // the end of each sent a SIGCHLD
 		b.Call(unix.SYS_RT_SIGTIMEDWAIT, b.Words(sigChildBit), 0, b.Words(0, 0), 8)
 		return errors.Join(err, b.RunAll(ctx))
 	}
@@ -60,9 +61,9 @@ const sigChildBit = 1 << (unix.SIGCHLD - 1)
 
 // keepEnded makes exited children remain as zombies, which they do not while the process ignores SIGCHLD. It
 // changes the signal action only in that case, because the change may drop a pending signal.
-func (q *tracee) keepEnded(ctx context.Context) (restore func(context.Context) error, err error) {
+func keepEnded(ctx context.Context, q *tree.Process) (restore func(context.Context) error, err error) {
 	const ignored, noWait = 1, 2 // SIG_IGN, SA_NOCLDWAIT
-	b := q.frozen.Batch(q.frozen.Leader())
+	b := q.Frozen.Batch(q.Frozen.Leader())
 	old := b.Alloc(32)
 	b.Call(unix.SYS_RT_SIGACTION, uint64(unix.SIGCHLD), 0, old, 8)
 	if err := b.Run(ctx); err != nil {
@@ -81,7 +82,7 @@ func (q *tracee) keepEnded(ctx context.Context) (restore func(context.Context) e
 		if bytes.Equal(keeps, action) {
 			return nil
 		}
-		b := q.frozen.Batch(q.frozen.Leader())
+		b := q.Frozen.Batch(q.Frozen.Leader())
 		b.Call(unix.SYS_RT_SIGACTION, uint64(unix.SIGCHLD), b.Bytes(a), 0, 8)
 		return b.Run(ctx)
 	}
@@ -98,16 +99,16 @@ func without(list, other []image.Zombie) []image.Zombie {
 // forgetEnded has the processes reap the zombies that the epoch does not have.
 func (rb *podRollback) forgetEnded(ctx context.Context) error {
 	for _, c := range rb.snap.procs {
-		q := rb.group.procs[c.pid]
-		if q == nil || q.frozen == nil {
+		q := rb.group.Known(c.pid)
+		if q == nil || q.Frozen == nil {
 			continue
 		}
-		have, err := process.Zombies(q.pid)
+		have, err := process.Zombies(q.PID)
 		if err != nil {
 			return err
 		}
 		for _, z := range without(have, c.image.Zombies) {
-			if err := q.frozen.Reap(ctx, z.PID); err != nil {
+			if err := q.Frozen.Reap(ctx, z.PID); err != nil {
 				return err
 			}
 		}

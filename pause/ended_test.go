@@ -96,11 +96,11 @@ func TestChildSignal(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			q, want := pod.group.procs[p.pid()], []image.Zombie{{PID: free.Process.Pid, Status: 7 << 8}}
+			q, want := pod.group.Known(p.pid()), []image.Zombie{{PID: free.Process.Pid, Status: 7 << 8}}
 			if c.taken {
 				want[0].PID = p.pid()
 			}
-			forget, err := q.endAgain(testCtx(t), want)
+			forget, err := endAgain(testCtx(t), q, want)
 			if errors.Is(err, unix.EPERM) {
 				t.Skip("process ids cannot be chosen here")
 			}

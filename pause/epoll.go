@@ -2,11 +2,12 @@ package pause
 
 import (
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // captureEpoll records the registrations of an epoll set. A registration outlives the descriptor that
 // it was made with as long as any process has the file open.
-func (t *fileTable) captureEpoll(d *description, obs *obstacles) error {
+func (t *fileTable) captureEpoll(d *description, obs *tree.Obstacles) error {
 	o := d.holders[0]
 	files, err := t.registered(o)
 	if err != nil {
@@ -15,7 +16,7 @@ func (t *fileTable) captureEpoll(d *description, obs *obstacles) error {
 	d.Epoll = make([]image.EpollItem, 0, len(files))
 	for i, e := range o.info.Epoll {
 		if files[i] == nil {
-			obs.add(o.p, "descriptor %d (%s): registration of descriptor %d, which is closed, and no captured process has its file", o.num, o.link, e.FD)
+			obs.Add(o.p, "descriptor %d (%s): registration of descriptor %d, which is closed, and no captured process has its file", o.num, o.link, e.FD)
 			continue
 		}
 		d.Epoll = append(d.Epoll, image.EpollItem{FD: e.FD, Events: e.Events, Data: e.Data, Desc: files[i].desc})
@@ -32,10 +33,10 @@ func (t *fileTable) registered(o *openFile) ([]*openFile, error) {
 		nth := seen[e.FD]
 		seen[e.FD]++
 		is := func(x *openFile) (bool, error) {
-			order, err := t.sys.KcmpEpoll(x.p.pid, x.num, o.p.pid, o.num, e.FD, nth)
+			order, err := t.sys.KcmpEpoll(x.p.PID, x.num, o.p.PID, o.num, e.FD, nth)
 			return order == 0 && err == nil, err
 		}
-		if x := t.find(o.p.pid, e.FD); x != nil {
+		if x := t.find(o.p.PID, e.FD); x != nil {
 			if same, err := is(x); err != nil {
 				return nil, err
 			} else if same {

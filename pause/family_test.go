@@ -22,8 +22,8 @@ func TestShareAfterFork(t *testing.T) {
 				t.Fatal(err)
 			}
 			var pids []int
-			for _, q := range pod.group.list() {
-				pids = append(pids, q.pid)
+			for _, q := range pod.group.List() {
+				pids = append(pids, q.PID)
 			}
 			if err := pod.Continue(testCtx(t)); err != nil {
 				t.Fatal(err)

@@ -15,12 +15,13 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
 // openFile is one descriptor of a frozen process.
 type openFile struct {
-	p    *tracee
+	p    *tree.Process
 	num  int
 	link string
 	info *proc.FDInfo
@@ -35,7 +36,7 @@ type openFile struct {
 }
 
 func (o *openFile) path() string {
-	return "/proc/" + strconv.Itoa(o.p.pid) + "/fd/" + strconv.Itoa(o.num)
+	return "/proc/" + strconv.Itoa(o.p.PID) + "/fd/" + strconv.Itoa(o.num)
 }
 
 // description is an open file description and the descriptors that share it.
@@ -69,7 +70,7 @@ type fileTable struct {
 	descs  []*description
 	byID   map[identity][]*description // in the order of kcmp(2)
 	pidfds map[int]int
-	procs  []*tracee
+	procs  []*tree.Process
 	links  proc.Links // of the process looked at last
 
 	externals []External
@@ -89,7 +90,7 @@ type fileTable struct {
 
 // scanFiles lists the descriptors of procs and finds out which of them share a description. The table
 // holds pidfds and must be closed.
-func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []External, set *stream.Set, obs *obstacles) (_ *fileTable, err error) {
+func scanFiles(ctx context.Context, cfg *Config, procs []*tree.Process, externals []External, set *stream.Set, obs *tree.Obstacles) (_ *fileTable, err error) {
 	t := &fileTable{cfg: cfg, sys: cfg.Sys, byNum: map[[2]int]*openFile{}, byID: map[identity][]*description{}, pidfds: map[int]int{}, procs: procs, externals: slices.Clone(externals), set: set}
 	defer func() {
 		if err != nil {
@@ -97,11 +98,11 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 		}
 	}()
 	for _, p := range procs {
-		if t.pidfds[p.pid], err = t.sys.PidfdOpen(p.pid); err != nil {
-			delete(t.pidfds, p.pid)
+		if t.pidfds[p.PID], err = t.sys.PidfdOpen(p.PID); err != nil {
+			delete(t.pidfds, p.PID)
 			return nil, err
 		}
-		nums, err := proc.FDs(p.pid)
+		nums, err := proc.FDs(p.PID)
 		if err != nil {
 			return nil, err
 		}
@@ -111,7 +112,7 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 			}
 			o := &openFile{p: p, num: num}
 			if err := t.look(o); err != nil {
-				return nil, fmt.Errorf("rank %d descriptor %d: %w", p.rank, num, err)
+				return nil, fmt.Errorf("rank %d descriptor %d: %w", p.Rank, num, err)
 			}
 		}
 	}
@@ -128,7 +129,7 @@ func scanFiles(ctx context.Context, cfg *Config, procs []*tracee, externals []Ex
 	}
 	for _, o := range t.files {
 		if err := t.join(o, obs); err != nil {
-			return nil, fmt.Errorf("rank %d descriptor %d: %w", o.p.rank, o.num, err)
+			return nil, fmt.Errorf("rank %d descriptor %d: %w", o.p.Rank, o.num, err)
 		}
 	}
 	for _, d := range t.descs { // before we open any file
@@ -171,15 +172,15 @@ func (t *fileTable) look(o *openFile) (err error) {
 			o.link, o.stat.Nlink = was+deleted, 0
 		}
 	}
-	if o.info, err = proc.ReadFDInfo(o.p.pid, o.num); err != nil {
+	if o.info, err = proc.ReadFDInfo(o.p.PID, o.num); err != nil {
 		return err
 	}
-	t.files, t.byNum[[2]int{o.p.pid, o.num}] = append(t.files, o), o
+	t.files, t.byNum[[2]int{o.p.PID, o.num}] = append(t.files, o), o
 	return nil
 }
 
 // join finds the description of a descriptor.
-func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
+func (t *fileTable) join(o *openFile, obs *tree.Obstacles) (err error) {
 	externals, err := t.externalsOf(o)
 	if err != nil {
 		return err
@@ -208,9 +209,9 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 	}
 	if why != "" && o.netlink != nil {
 		t.netlinks = append(t.netlinks, o.stat.Ino)
-		obs.addRetry(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+		obs.AddRetry(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 	} else if why != "" {
-		obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+		obs.Add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 	}
 	at, same, err := t.place(id, o)
 	if err != nil {
@@ -242,7 +243,7 @@ func (t *fileTable) join(o *openFile, obs *obstacles) (err error) {
 func (t *fileTable) place(id identity, o *openFile) (at int, same bool, err error) {
 	at, same = slices.BinarySearchFunc(t.byID[id], o, func(d *description, o *openFile) int {
 		h := d.holders[0]
-		order, failed := t.sys.Kcmp(h.p.pid, o.p.pid, kernel.KcmpFile, uintptr(h.num), uintptr(o.num))
+		order, failed := t.sys.Kcmp(h.p.PID, o.p.PID, kernel.KcmpFile, uintptr(h.num), uintptr(o.num))
 		err = errors.Join(err, failed)
 		if order == 1 {
 			return -1
@@ -311,7 +312,7 @@ func identifyDevice(o *openFile, id identity) (identity, string) {
 
 func identifySocket(o *openFile, id identity, set *stream.Set) (identity, string) {
 	if set != nil {
-		if cookie, ok := set.At(o.p.pid, o.num); ok {
+		if cookie, ok := set.At(o.p.PID, o.num); ok {
 			id.kind, id.name = image.FDTCP, strconv.FormatUint(cookie, 10)
 			return id, ""
 		}
@@ -343,7 +344,7 @@ func identifyAnon(o *openFile, id identity) (identity, string) {
 // dup returns a duplicate of the descriptor in our process; the caller closes
 // it.
 func (t *fileTable) dup(o *openFile) (int, error) {
-	return t.sys.PidfdGetfd(t.pidfds[o.p.pid], o.p.pid, o.num)
+	return t.sys.PidfdGetfd(t.pidfds[o.p.PID], o.p.PID, o.num)
 }
 
 // withDup calls fn with a duplicate of the first holder of d.
@@ -357,7 +358,7 @@ func (t *fileTable) withDup(d *description, fn func(fd int) error) error {
 
 // capture fills in the state of every description. TCP ends come from the
 // streams, after their own capture.
-func (t *fileTable) capture(ctx context.Context, obs *obstacles) error {
+func (t *fileTable) capture(ctx context.Context, obs *tree.Obstacles) error {
 	if err := t.captureSockets(obs); err != nil {
 		return err
 	}
@@ -398,7 +399,7 @@ func (t *fileTable) capture(ctx context.Context, obs *obstacles) error {
 			err = t.captureFile(d, o)
 		}
 		if err != nil {
-			return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.rank, o.num, o.link, err)
+			return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.Rank, o.num, o.link, err)
 		}
 		t.checkPlace(d, o, obs)
 	}
@@ -431,7 +432,7 @@ func (t *fileTable) captureFile(d *description, o *openFile) error {
 func captureTimerfd(d *description, o *openFile) (err error) {
 	i := o.info
 	if i.TimerValueNS == 0 && i.TimerTicks == 0 {
-		if i, err = proc.ReadFDInfo(o.p.pid, o.num); err != nil {
+		if i, err = proc.ReadFDInfo(o.p.PID, o.num); err != nil {
 			return err
 		}
 	}
@@ -444,7 +445,7 @@ func captureTimerfd(d *description, o *openFile) (err error) {
 
 // capturePipe reads the contents without consuming them: tee(2) copies them into a pipe of ours.
 // Contents are stored with the first end that is found.
-func (t *fileTable) capturePipe(d *description, o *openFile, seen map[uint64]bool, obs *obstacles) error {
+func (t *fileTable) capturePipe(d *description, o *openFile, seen map[uint64]bool, obs *tree.Obstacles) error {
 	d.Pipe = &image.PipeEnd{ID: o.stat.Ino, Write: d.id.mode == unix.O_WRONLY}
 	if d.Kind == image.FDFifo {
 		d.Path, d.Pipe.Deleted = o.link, o.stat.Nlink == 0
@@ -463,7 +464,7 @@ func (t *fileTable) capturePipe(d *description, o *openFile, seen map[uint64]boo
 			return err
 		}
 		if !t.wholePipe(d, fd) {
-			obs.add(o.p, "descriptor %d (%s): the other end of the pipe is in no captured process", o.num, o.link)
+			obs.Add(o.p, "descriptor %d (%s): the other end of the pipe is in no captured process", o.num, o.link)
 			return nil
 		}
 		d.Pipe.Data, err = peekPipe(o.path(), fd, d.id.mode)

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // watchFinder finds the paths of watched files. The kernel reports only inode, device and handle of
@@ -50,12 +51,12 @@ func (at *watchedAt) look() error {
 
 // find tries the cheapest methods first. open lists the files that the processes have open, missed the
 // files that an earlier search did not find.
-func (x *watchFinder) find(open []watchedAt, procs []*tracee, missed map[proc.WatchedFile]bool) error {
+func (x *watchFinder) find(open []watchedAt, procs []*tree.Process, missed map[proc.WatchedFile]bool) error {
 	if err := errors.Join(x.try(open), x.tryPaths(x.names)); err != nil || len(x.left) == 0 {
 		return err
 	}
 	for _, q := range procs {
-		x.namesOf(q.pid)
+		x.namesOf(q.PID)
 	}
 	seen := map[string]bool{"/": true, ".": true}
 	var dirs []string
@@ -69,7 +70,7 @@ func (x *watchFinder) find(open []watchedAt, procs []*tracee, missed map[proc.Wa
 	if err := x.tryPaths(x.names); err != nil {
 		return err
 	}
-	if err := x.tryPaths(x.byHandle(procs[0].pid)); err != nil {
+	if err := x.tryPaths(x.byHandle(procs[0].PID)); err != nil {
 		return err
 	}
 	for file := range x.left {

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestForbidden: a file that somebody else opened for the program is an obstacle if a restart
@@ -17,7 +18,7 @@ func TestForbidden(t *testing.T) {
 		t.Skip(err)
 	}
 	defer f.Close()
-	o := &openFile{p: &tracee{pid: os.Getpid()}, num: int(f.Fd())}
+	o := &openFile{p: &tree.Process{PID: os.Getpid()}, num: int(f.Fd())}
 	if err := unix.Stat(o.path(), &o.stat); err != nil {
 		t.Fatal(err)
 	}

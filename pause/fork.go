@@ -14,18 +14,19 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
 // askReapers finds out which processes have an ancestor in the pod that reaps orphans: that ancestor would
 // become the parent of the forked copies. A process that is a reaper itself is detected when it is forked.
 func (g *group) askReapers(ctx context.Context) error {
-	procs := g.list()
-	if !slices.ContainsFunc(procs, func(q *tracee) bool { return q.parent != 0 }) {
+	procs := g.List()
+	if !slices.ContainsFunc(procs, func(q *tree.Process) bool { return q.Parent != 0 }) {
 		return nil
 	}
-	err := g.each(ctx, func(ctx context.Context, q *tracee) error {
-		b := q.frozen.Batch(q.frozen.Leader())
+	err := g.Each(ctx, func(ctx context.Context, q *tree.Process) error {
+		b := q.Frozen.Batch(q.Frozen.Leader())
 		flag := b.Alloc(8)
 		pid := b.Call(unix.SYS_GETPID)
 		b.Call(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, flag)
@@ -38,22 +39,22 @@ func (g *group) askReapers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		q.reaper = pid.Ret == 1 || !slices.Equal(raw, make([]byte, 4))
+		g.space(q).reaper = pid.Ret == 1 || !slices.Equal(raw, make([]byte, 4))
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	for _, q := range procs { // parents first
-		if up := g.procs[q.parent]; up != nil && up.reaper {
-			q.reaper = true
+		if up := g.space(g.Known(q.Parent)); up != nil && up.reaper {
+			g.space(q).reaper = true
 		}
 	}
 	return nil
 }
 
 // retain keeps the memory that a scan found: in a copy, or in place if there is no room for a copy.
-func (p *Pod) retain(ctx context.Context, q *tracee, c *captured, s *scanned, procs int, obs *obstacles) error {
+func (p *Pod) retain(ctx context.Context, q *space, c *captured, s *scanned, procs int, obs *tree.Obstacles) error {
 	if p.cfg.Backing == BackingDisk {
 		p.leave(ctx, q, c, s, obs)
 		return nil
@@ -79,7 +80,7 @@ func (p *Pod) retain(ctx context.Context, q *tracee, c *captured, s *scanned, pr
 // keep chooses the backing of q's memory and starts the copy of what must be
 // copied now: all that changed, or with a fork only what the fork does not
 // inherit.
-func (p *Pod) keep(ctx context.Context, q *tracee, c *captured, m *memory, wanted []kernel.Range, procs int) {
+func (p *Pod) keep(ctx context.Context, q *space, c *captured, m *memory, wanted []kernel.Range, procs int) {
 	changed, present := total(wanted), total(m.runs)
 	c.copied = changed
 	room := int64(0)
@@ -115,12 +116,12 @@ func (p *Pod) keep(ctx context.Context, q *tracee, c *captured, m *memory, wante
 }
 
 // copyNow copies ranges of the frozen process into m, which must contain them.
-func (q *tracee) copyNow(ctx context.Context, c *captured, m *memory, ranges []kernel.Range, workers int) error {
+func (q *space) copyNow(ctx context.Context, c *captured, m *memory, ranges []kernel.Range, workers int) error {
 	begin := time.Now()
 	forced, err := q.sharedPages(ranges)
 	if err == nil {
 		forced = kernel.Joined(append(forced, c.forced...))
-		err = copyIn(ctx, q.frozen, m, ranges, forced, workers)
+		err = copyIn(ctx, q.Frozen, m, ranges, forced, workers)
 	}
 	if err != nil {
 		m.scan = 0 // it is of no use for the next copy
@@ -133,12 +134,12 @@ func (q *tracee) copyNow(ctx context.Context, c *captured, m *memory, ranges []k
 // fork makes a frozen copy of the process that c describes, without shared memory: the program would see the
 // copy in the number of attachments of a System V segment, and could not seal a memfd. The copy also lacks
 // memory that is excluded from checkpoints, so the program writes to that memory without copy-on-write faults.
-func (q *tracee) fork(ctx context.Context, c *captured) (*proc.Frozen, error) {
+func (q *space) fork(ctx context.Context, c *captured) (*proc.Frozen, error) {
 	apart := subtract(c.unkept, c.apart) // the rest has such advice of its own
 	err := q.advise(ctx, apart, unix.MADV_DONTFORK)
 	var child *proc.Frozen
 	if err == nil {
-		child, err = q.frozen.Fork(ctx)
+		child, err = q.Frozen.Fork(ctx)
 	}
 	back := twice(func() error { return q.advise(context.WithoutCancel(ctx), apart, unix.MADV_DOFORK) })
 	if back != nil && child != nil {
@@ -169,11 +170,11 @@ func (q *tracee) fork(ctx context.Context, c *captured) (*proc.Frozen, error) {
 }
 
 // advise has the process call madvise(2) for each of the ranges.
-func (q *tracee) advise(ctx context.Context, ranges []kernel.Range, how uint64) error {
+func (q *space) advise(ctx context.Context, ranges []kernel.Range, how uint64) error {
 	if len(ranges) == 0 {
 		return nil
 	}
-	b := q.frozen.Batch(q.frozen.Leader())
+	b := q.Frozen.Batch(q.Frozen.Leader())
 	for _, r := range ranges {
 		b.Call(unix.SYS_MADVISE, r.Start, r.Len(), how)
 	}
@@ -182,7 +183,7 @@ func (q *tracee) advise(ctx context.Context, ranges []kernel.Range, how uint64) 
 
 // room is how many more bytes the budget allows.
 func (g *group) room() int64 {
-	pids := g.pids()
+	pids := g.PIDs()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
@@ -199,7 +200,7 @@ func (s *snapshot) learn(g *group) {
 	g.threads = 0
 	for _, c := range s.procs {
 		g.threads += len(c.image.Threads)
-		if q := g.procs[c.pid]; q != nil && c.child == nil && c.copyTook > 0 {
+		if q := g.space(g.Known(c.pid)); q != nil && c.child == nil && c.copyTook > 0 {
 			q.habits.copyRate = rate(q.habits.copyRate, c.copied, c.copyTook)
 			q.habits.after /= 2 // it decays, so that a fork is eventually tried again
 		}
@@ -242,7 +243,7 @@ func (s *snapshot) copyLater(ctx context.Context, g *group) {
 		grace.Stop()
 		hurry()
 		for _, c := range forked {
-			eg.Go(func() error { return copyChild(ctx, g.known(c.pid), c) })
+			eg.Go(func() error { return copyChild(ctx, c.pages.from().of, c) })
 		}
 		b.err = eg.Wait()
 		cancel()
@@ -259,7 +260,7 @@ const backgroundCopies = 2
 
 // copyChild copies from the child what was not copied in the stall, and ends the child. It records in
 // q, which may be nil, what the fork cost the program.
-func copyChild(ctx context.Context, q *tracee, c *captured) (err error) {
+func copyChild(ctx context.Context, q *space, c *captured) (err error) {
 	m := c.pages.(*memory) //nolint:forcetypeassert // only RAM copies have children
 	faults := minorFaults(c.pid)
 	defer func() {

@@ -117,7 +117,7 @@ func captureFrozen(t *testing.T, pod *Pod, e job.Epoch) map[kernel.Range][]byte 
 	}
 	for _, x := range subtract(intersect(c.pages.ranges(), c.later), kernel.Joined(kernels)) {
 		out[x] = make([]byte, x.Len())
-		if err := pod.group.procs[c.pid].frozen.ReadForce(x.Start, out[x]); err != nil {
+		if err := pod.group.Known(c.pid).Frozen.ReadForce(x.Start, out[x]); err != nil {
 			t.Fatal(err)
 		}
 	}

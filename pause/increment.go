@@ -55,7 +55,7 @@ func (p *Pod) increment(snap *snapshot) increment {
 // Pages written after the later copy may be left out too, because the tracker answers up to its last scan.
 func (g *group) unchanged(before, now *captured) []kernel.Range {
 	old, cur := before.pages.from(), now.pages.from()
-	q := g.procs[now.pid]
+	q := g.space(g.Known(now.pid))
 	if q == nil || old.of != q || cur.of != q || old.scan == 0 || cur.scan == 0 {
 		return nil
 	}

@@ -41,7 +41,7 @@ func TestIncrements(t *testing.T) {
 					continue
 				}
 				compareImage(t, pod.tentative, dir, e)
-				if !pod.group.list()[0].tracker.on() {
+				if !firstSpace(pod).tracker.on() {
 					t.Skip("this kernel does not track writes: everything is written")
 				}
 				if all := sizeOf(w); e > 1 && w.NewBytes > all/c.part {

@@ -1,7 +1,6 @@
 package pause
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,7 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // lease returns the lease of a descriptor, nil for none. Of one that yields to a writer the kernel
@@ -57,7 +56,7 @@ func (t *fileTable) exclusiveFiles() map[fileKey]bool {
 }
 
 // checkLease finds file leases that cannot be kept.
-func (t *fileTable) checkLease(d *description, obs *obstacles) error {
+func (t *fileTable) checkLease(d *description, obs *tree.Obstacles) error {
 	o, why := d.holders[0], ""
 	switch l := o.lease(); {
 	case slices.ContainsFunc(o.info.Locks, func(line string) bool { return strings.Contains(line, " DELEG ") }):
@@ -66,7 +65,7 @@ func (t *fileTable) checkLease(d *description, obs *obstacles) error {
 		return nil
 	case d.Kind != image.FDFile || o.stat.Nlink == 0 || shmPath(o.link):
 		why = "on a file that is deleted or in memory" // we open those for writing
-	case slices.ContainsFunc(d.holders, func(h *openFile) bool { return h.p.pid == os.Getpid() }): // in a message
+	case slices.ContainsFunc(d.holders, func(h *openFile) bool { return h.p.PID == os.Getpid() }): // in a message
 		why = "of a descriptor that is on its way"
 	case l.Yields != image.ToWriter && slices.ContainsFunc(d.holders, func(h *openFile) bool { return h.num != o.num }):
 		why = "of several descriptors" // its next signal names one of them
@@ -80,7 +79,7 @@ func (t *fileTable) checkLease(d *description, obs *obstacles) error {
 		}
 		why = "that is for writing, or being broken, on a file that is also mapped or locked,"
 	}
-	obs.add(o.p, "descriptor %d (%s): a lease (F_SETLEASE) %s is not supported", o.num, o.link, why)
+	obs.Add(o.p, "descriptor %d (%s): a lease (F_SETLEASE) %s is not supported", o.num, o.link, why)
 	return nil
 }
 
@@ -91,7 +90,7 @@ func (t *fileTable) needsOpening(d *description) (bool, error) {
 		return true, nil
 	}
 	for _, q := range t.procs {
-		maps, err := proc.Maps(q.pid)
+		maps, err := proc.Maps(q.PID)
 		if err != nil {
 			return false, err
 		}
@@ -105,47 +104,32 @@ func (t *fileTable) needsOpening(d *description) (bool, error) {
 // leases returns the file leases of process pid. A lease that processes share is assigned to the first of them.
 func (t *fileTable) leases(pid int) (list []image.Lease) {
 	for _, d := range t.descs {
-		if l := d.holders[0].lease(); l != nil && d.holders[0].p.pid == pid {
+		if l := d.holders[0].lease(); l != nil && d.holders[0].p.PID == pid {
 			list = append(list, *l)
 		}
 	}
 	return list
 }
 
-// freeFiles makes the frozen processes end their asynchronous I/O, which could write to a file after it
-// was put back, and give up their leases: they cannot answer, so whoever puts their files back would
-// wait for lease-break-time. Only a rollback may follow: it restores the contexts and leases of the epoch.
-func (g *group) freeFiles(ctx context.Context) error {
-	return g.eachFrozen(func(q *tracee) error {
-		if err := process.EndAIO(ctx, q.frozen); err != nil && !errors.Is(err, os.ErrNotExist) { // killed meanwhile
-			return fmt.Errorf("end asynchronous I/O: %w", err)
-		}
-		if err := process.EndLeases(ctx, q.frozen); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("give up leases: %w", err)
-		}
-		return nil
-	})
-}
-
 // checkLeases refuses a rollback while somebody asks for a file on which the epoch has a lease. The
 // kernel counts a waiting open as done, so the lease could not be taken again. A break that the epoch
 // has too is no obstacle, unless somebody waits for it.
 func (rb *podRollback) checkLeases() error {
-	obs := &obstacles{retry: true}
+	obs := &tree.Obstacles{Retry: true}
 	for _, c := range rb.snap.procs {
-		q := rb.group.procs[c.pid]
+		q := rb.group.Known(c.pid)
 		for i := 0; q != nil && i < len(c.image.Leases); i++ {
 			then := &c.image.Leases[i]
-			wanted, err := leaseWanted(q.pid, then)
+			wanted, err := leaseWanted(q.PID, then)
 			if err != nil && !errors.Is(err, os.ErrNotExist) { // closed since
 				return fmt.Errorf("lease of %s: %w", then.Path, err)
 			}
 			if wanted {
-				obs.add(q, "descriptor %d (%s): its lease (F_SETLEASE) is being broken", then.FD, then.Path)
+				obs.Add(q, "descriptor %d (%s): its lease (F_SETLEASE) is being broken", then.FD, then.Path)
 			}
 		}
 	}
-	return obs.err()
+	return obs.Err()
 }
 
 // leaseWanted reports whether a lease of the epoch is being broken anew, or somebody waits for it.

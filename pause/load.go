@@ -33,7 +33,7 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	snap := p.committed
 	p.loaded = loaded{}
 	// A process forked after the epoch may share memory with its parent and write to it when it ends.
-	if snap == nil || !snap.whole || snap.epoch != epoch || len(p.group.list()) != len(snap.procs) {
+	if snap == nil || !snap.whole || snap.epoch != epoch || len(p.group.List()) != len(snap.procs) {
 		return nil
 	}
 	rb := newRollback(&p.cfg, p.group, snap)

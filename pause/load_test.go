@@ -24,7 +24,7 @@ func TestLoad(t *testing.T) {
 	if err := pod.Load(ctx, 1, noFile); !errors.Is(err, ErrOrder) {
 		t.Errorf("a load while the program runs: %v", err)
 	}
-	q := pod.group.list()[0]
+	q := firstSpace(pod)
 	q.closeTracker() // all counts as written
 	all := pod.committed.procs[0].pages.bytes()
 	for i, c := range []struct {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -37,7 +38,7 @@ func (t *fileTable) processLocks(pid int) []image.FileLock {
 	seen := map[key]bool{}
 	var out []image.FileLock
 	for _, o := range t.files {
-		if o.p.pid != pid {
+		if o.p.PID != pid {
 			continue
 		}
 		for _, l := range process.ImageLocks(o.locks, o.num, true) {
@@ -58,28 +59,28 @@ func (rb *podRollback) checkLocks() error {
 	if !rb.snap.hasLocks() {
 		return nil
 	}
-	live, err := liveLocks(rb.group.list())
+	live, err := liveLocks(rb.group.List())
 	if err != nil {
 		return err
 	}
-	obs := &obstacles{}
+	obs := &tree.Obstacles{}
 	for _, c := range rb.snap.procs {
-		q := rb.group.procs[c.pid]
+		q := rb.group.Known(c.pid)
 		if q == nil {
 			continue
 		}
 		for fd, l := range process.LocksOf(&c.image, rb.snap.descs) {
 			d := &rb.snap.descs[fd.Desc-1]
-			who, err := lockedBy(q.pid, fd.Num, d, l, live)
+			who, err := lockedBy(q.PID, fd.Num, d, l, live)
 			if err != nil {
 				return err
 			}
 			if who != "" {
-				obs.add(q, "descriptor %d (%s): its lock of bytes %s is held by %s now", fd.Num, d.Path, span(&l), who)
+				obs.Add(q, "descriptor %d (%s): its lock of bytes %s is held by %s now", fd.Num, d.Path, span(&l), who)
 			}
 		}
 	}
-	return obs.err()
+	return obs.Err()
 }
 
 func (s *snapshot) hasLocks() bool {
@@ -123,22 +124,22 @@ func lockedBy(pid, num int, d *image.Description, l proc.Lock, live []proc.Lock)
 }
 
 // liveLocks lists the locks of frozen processes, with the pids that we see.
-func liveLocks(procs []*tracee) ([]proc.Lock, error) {
+func liveLocks(procs []*tree.Process) ([]proc.Lock, error) {
 	var out []proc.Lock
 	for _, q := range procs {
-		nums, err := proc.FDs(q.pid)
+		nums, err := proc.FDs(q.PID)
 		if err != nil {
 			return nil, err
 		}
 		for _, num := range nums {
-			info, err := proc.ReadFDInfo(q.pid, num)
+			info, err := proc.ReadFDInfo(q.PID, num)
 			if err != nil {
 				return nil, err
 			}
 			locks, _ := parseLocks(info.Locks)
 			for _, l := range locks {
 				if l.Kind == proc.LockPOSIX {
-					l.PID = q.pid
+					l.PID = q.PID
 				}
 				out = append(out, l)
 			}

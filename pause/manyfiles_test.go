@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // A program may have the same file open very often. The ranks stand still while
@@ -45,8 +46,8 @@ func TestManyDescriptorsOfAFile(t *testing.T) {
 		}
 		return 0
 	})
-	procs := []*tracee{{pid: cmd.Process.Pid}}
-	table, err := scanFiles(t.Context(), &Config{Sys: sys}, procs, nil, nil, &obstacles{})
+	procs := []*tree.Process{{PID: cmd.Process.Pid}}
+	table, err := scanFiles(t.Context(), &Config{Sys: sys}, procs, nil, nil, &tree.Obstacles{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +72,7 @@ func TestManyDescriptorsOfAFile(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := scanFiles(ctx, &Config{Sys: sys}, procs, nil, nil, &obstacles{}); !errors.Is(err, context.Canceled) {
+	if _, err := scanFiles(ctx, &Config{Sys: sys}, procs, nil, nil, &tree.Obstacles{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("after its time: %v", err)
 	}
 }

@@ -45,7 +45,7 @@ type pages interface {
 // taken records in which scan and from which process memory was captured, to find what has changed since.
 type taken struct {
 	scan int // number of the scan; 0 when that is not known
-	of   *tracee
+	of   *space
 }
 
 func (t taken) from() taken { return t }

@@ -17,8 +17,8 @@ func ownNamespace(o *openFile) string {
 	if !ok || strings.Contains(kind, "/") || kind == "time" {
 		return ""
 	}
-	dir := "/proc/" + strconv.Itoa(o.p.pid)
-	for _, in := range []string{dir + "/ns", proc.Root(o.p.pid) + process.InitNamespaces} {
+	dir := "/proc/" + strconv.Itoa(o.p.PID)
+	for _, in := range []string{dir + "/ns", proc.Root(o.p.PID) + process.InitNamespaces} {
 		if link, err := os.Readlink(in + "/" + kind); err != nil || link != o.link {
 			return "" // it is refused as a file that a restart would not find
 		}

@@ -155,15 +155,15 @@ func openClosed(g *group, snap *snapshot, id int, lost *losses) (*objectAccess, 
 			fd, err := unix.Open(executed(c.pid), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			return &objectAccess{fd: fd}, err
 		}
-		q := g.procs[c.pid]
-		if q == nil || q.frozen == nil || lost != nil && lost.has(c.rank) {
+		q := g.Known(c.pid)
+		if q == nil || q.Frozen == nil || lost != nil && lost.has(c.rank) {
 			continue
 		}
 		for _, v := range c.image.Maps {
 			if v.Object == id && v.Shared {
 				a.segs = append(a.segs, segment{
 					off:  kernel.Range{Start: v.Offset, End: v.Offset + v.End - v.Start},
-					addr: v.Start, f: q.frozen, prot: v.Prot, write: v.Prot&unix.PROT_WRITE != 0, disk: onDisk,
+					addr: v.Start, f: q.Frozen, prot: v.Prot, write: v.Prot&unix.PROT_WRITE != 0, disk: onDisk,
 				})
 			}
 		}

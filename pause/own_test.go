@@ -15,9 +15,9 @@ import (
 	"github.com/lampause/lampause/image"
 )
 
-// tree describes all in dir: kinds, permissions, contents, which names are of one
+// listTree describes all in dir: kinds, permissions, contents, which names are of one
 // file, and with times when that was written.
-func tree(t *testing.T, dir string, times bool) map[string]string {
+func listTree(t *testing.T, dir string, times bool) map[string]string {
 	t.Helper()
 	out, names := map[string]string{}, map[uint64]string{}
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
@@ -95,7 +95,7 @@ func TestOwnDirectories(t *testing.T) {
 			pod.cfg.Temporary, pod.cfg.Own = []string{"/dev/shm"}, []string{own}
 			checkpoint(t, pod, images, 1)
 			times := !strings.HasPrefix(strings.Join(c.before, ""), "open") // of files that are open nobody expects them
-			want := tree(t, own, times)
+			want := listTree(t, own, times)
 			for gen := range uint64(2) {
 				p.again()
 				ctx := testCtx(t)
@@ -112,7 +112,7 @@ func TestOwnDirectories(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if d := cmp.Diff(want, tree(t, own, times)); d != "" {
+				if d := cmp.Diff(want, listTree(t, own, times)); d != "" {
 					t.Errorf("rollback %d: %s", gen+1, d)
 				}
 				if _, err := pod.Release(ctx); err != nil {

@@ -175,7 +175,7 @@ func newPodBacked(t testing.TB, sys *kernel.Sys, b Backing, ranks ...*program) (
 func capture(ctx context.Context, pod *Pod, e job.Epoch) (*Report, error) {
 	if r, err := pod.Freeze(ctx, e); err != nil {
 		return nil, err
-	} else if r.Bytes == 0 && len(pod.group.pids()) > 0 {
+	} else if r.Bytes == 0 && len(pod.group.PIDs()) > 0 {
 		return nil, errors.New("the freeze does not say how much memory there is")
 	}
 	steps := []func(context.Context, job.Epoch) (*Report, error){
@@ -285,3 +285,5 @@ func disturb(t *testing.T, sys *kernel.Sys, backing Backing, p *program, rnd *ra
 		}
 	}
 }
+
+func firstSpace(pod *Pod) *space { return pod.group.space(pod.group.List()[0]) }

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -40,23 +41,23 @@ func (r *inventory) close() error {
 }
 
 // look takes the inventory of sockets and descriptors of the frozen processes.
-func (p *Pod) look(ctx context.Context, obs *obstacles) (_ *inventory, err error) {
+func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (_ *inventory, err error) {
 	r := &inventory{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.group.hidden(err), r.close())
+			err = errors.Join(err, p.group.Hidden(err), r.close())
 		}
 	}()
-	procs := p.group.list()
+	procs := p.group.List()
 	if p.cfg.Streams != nil {
 		if r.set, err = p.cfg.Streams.Scan(ctx, streamProcesses(procs)); err != nil {
 			return nil, err
 		}
 		for _, o := range r.set.Obstacles() {
-			obs.list, obs.retry = append(obs.list, o.String()), obs.retry && o.Retry
+			obs.List, obs.Retry = append(obs.List, o.String()), obs.Retry && o.Retry
 		}
 	}
-	if err := errors.Join(checkSessions(procs, obs), checkSurroundings(procs, obs), checkDirs(&p.cfg, procs, obs), p.group.checkShares(procs, obs)); err != nil {
+	if err := errors.Join(p.group.Check(obs), checkDirs(&p.cfg, procs, obs)); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -71,10 +72,10 @@ func (p *Pod) look(ctx context.Context, obs *obstacles) (_ *inventory, err error
 	return r, err
 }
 
-func streamProcesses(procs []*tracee) []stream.Process {
+func streamProcesses(procs []*tree.Process) []stream.Process {
 	out := make([]stream.Process, len(procs))
 	for i, q := range procs {
-		out[i] = stream.Process{PID: q.pid, Rank: q.rank}
+		out[i] = stream.Process{PID: q.PID, Rank: q.Rank}
 	}
 	return out
 }
@@ -84,27 +85,27 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	begin := time.Now()
 	limit := time.Duration(0) // a recovery waits
 	if e.Op == opFreezeCheckpoint {
-		limit = stopLimit
+		limit = tree.StopLimit
 	}
-	gone, err := p.group.freeze(ctx, limit)
+	gone, err := p.group.Freeze(ctx, limit)
 	r.LostRanks = gone
 	r.TimesMS["stop"] = ms(time.Since(begin))
 	if err != nil || e.Op != opFreezeCheckpoint { // a recovery ends the requests of io_submit in freeFiles
 		return err
 	}
-	obs := &obstacles{retry: true}
-	if err := p.group.awaitAIO(ctx, obs); err != nil {
+	obs := &tree.Obstacles{Retry: true}
+	if err := p.group.AwaitAIO(ctx, obs); err != nil {
 		return errors.Join(err, p.endStall(ctx))
 	}
 	for _, rank := range gone {
-		obs.list = append(obs.list, fmt.Sprintf("rank %d has ended", rank))
+		obs.List = append(obs.List, fmt.Sprintf("rank %d has ended", rank))
 	}
 	p.inventory, err = p.look(ctx, obs)
 	if err == nil {
 		if p.netlinks.meet(p.inventory.files.netlinks, time.Now()) {
-			obs.retry = false
+			obs.Retry = false
 		}
-		err = obs.err()
+		err = obs.Err()
 	}
 	if err != nil {
 		return errors.Join(err, p.endStall(ctx))
@@ -112,7 +113,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	if p.inventory.set != nil {
 		r.Marks = p.inventory.set.Marks()
 	}
-	r.Bytes = residentOf(p.group.pids())
+	r.Bytes = residentOf(p.group.PIDs())
 	p.tentative = newSnapshot(e.Epoch)
 	p.tentative.resident, p.tentative.claim = r.Bytes, p.claimMemory(r.Bytes)
 	return nil
@@ -126,7 +127,7 @@ func (p *Pod) endStall(ctx context.Context) error {
 		p.tentative.dropCopies() // of a checkpoint that failed
 		p.tentative.letGo(false)
 	}
-	return errors.Join(err, p.group.thaw(ctx), p.lingered(ctx))
+	return errors.Join(err, p.group.Thaw(ctx), p.lingered(ctx))
 }
 
 func (p *Pod) closeInventory() error {
@@ -140,8 +141,8 @@ func (p *Pod) closeInventory() error {
 // copied when it returns.
 func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	snap := p.tentative
-	obs := &obstacles{retry: true}
-	procs := p.group.list()
+	obs := &tree.Obstacles{Retry: true}
+	procs := p.group.List()
 	done, err := p.reserve(snap)
 	if err != nil {
 		return err
@@ -164,16 +165,16 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		})
 	}
 	eg.Go(func() error {
-		local := &obstacles{retry: true}
+		local := &tree.Obstacles{Retry: true}
 		begin := time.Now()
 		err := p.inventory.files.capture(ctx, local)
-		if err == nil && len(local.list) == 0 && p.cfg.Files != job.FilesSave {
+		if err == nil && len(local.List) == 0 && p.cfg.Files != job.FilesSave {
 			p.inventory.files.stamp(&p.stamps)
 		}
 		mu.Lock()
 		r.TimesMS["files"] = ms(time.Since(begin))
 		defer mu.Unlock()
-		obs.join(local)
+		obs.Join(local)
 		return err
 	})
 	snap.startCopies(ctx)
@@ -183,23 +184,23 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		snap.room = p.group.room()
 	}
 	for i, q := range procs {
-		c := &captured{pid: q.pid, rank: q.rank, times: map[string]float64{}}
+		c := &captured{pid: q.PID, rank: q.Rank, times: map[string]float64{}}
 		snap.procs[i] = c
 		eg.Go(func() error {
-			local := &obstacles{retry: true}
+			local := &tree.Obstacles{Retry: true}
 			// Run it all on the tracer's thread: switching threads costs more than it would save.
-			err := local.unsupported(q, q.tracer.Do(func() error { return p.captureOne(ctx, q, c, len(procs), local) }))
+			err := local.Unsupported(q, q.Tracer.Do(func() error { return p.captureOne(ctx, p.group.space(q), c, len(procs), local) }))
 			mu.Lock()
 			defer mu.Unlock()
-			obs.join(local)
+			obs.Join(local)
 			r.merge(c.times)
 			if err != nil {
-				return fmt.Errorf("rank %d: %w", q.rank, err)
+				return fmt.Errorf("rank %d: %w", q.Rank, err)
 			}
 			return nil
 		})
 	}
-	if err := errors.Join(eg.Wait(), obs.err()); err != nil {
+	if err := errors.Join(eg.Wait(), obs.Err()); err != nil {
 		return errors.Join(err, snap.waitCopies())
 	}
 	if err := newCapture(&p.cfg, p.group, snap, p.inventory.files, p.captureObject).run(ctx, procs, r); err != nil {
@@ -228,7 +229,7 @@ func (p *Pod) planCopies(ctx context.Context, r *Report) error {
 }
 
 // captureOne starts the copy of a process' memory and describes it meanwhile.
-func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int, obs *obstacles) error {
+func (p *Pod) captureOne(ctx context.Context, q *space, c *captured, procs int, obs *tree.Obstacles) error {
 	begin := time.Now()
 	lap := func(name string) {
 		c.times[name] = ms(time.Since(begin))
@@ -240,14 +241,14 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 	if err != nil {
 		return err
 	}
-	if len(obs.list) > 0 {
+	if len(obs.List) > 0 {
 		return nil
 	}
-	if err := q.frozen.LeaveVDSO(ctx, process.VDSO(maps)); err != nil {
+	if err := q.Frozen.LeaveVDSO(ctx, process.VDSO(maps)); err != nil {
 		return err
 	}
 	// Map the stub now: the mapping would block while memory is being copied.
-	if err := q.frozen.Prepare(ctx); err != nil {
+	if err := q.Frozen.Prepare(ctx); err != nil {
 		return err
 	}
 	q.track(ctx, maps)
@@ -257,7 +258,7 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 		return err
 	}
 	c.image.Guards = imageRanges(s.guards)
-	if c.unkept, err = wishes.Unkept(q.pid, maps, q.frozen.ReadMem); err != nil {
+	if c.unkept, err = wishes.Unkept(q.PID, maps, q.Frozen.ReadMem); err != nil {
 		return err
 	}
 	c.unkept = intersect(c.unkept, kernel.Joined(private))
@@ -266,7 +267,7 @@ func (p *Pod) captureOne(ctx context.Context, q *tracee, c *captured, procs int,
 		return err
 	}
 	begin = time.Now()
-	err = captureProcess(ctx, q, c)
+	err = captureProcess(ctx, q.Process, c)
 	lap("state")
 	return err
 }
@@ -424,14 +425,14 @@ func (p *Pod) adopt(a args) error {
 
 // preflight stops the processes for a moment and looks for obstacles.
 func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
-	gone, err := p.group.freeze(ctx, 0)
+	gone, err := p.group.Freeze(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.endStall(ctx)) }()
-	obs := &obstacles{}
+	obs := &tree.Obstacles{}
 	for _, rank := range gone {
-		obs.list = append(obs.list, fmt.Sprintf("rank %d has ended", rank))
+		obs.List = append(obs.List, fmt.Sprintf("rank %d has ended", rank))
 	}
 	if p.inventory, err = p.look(ctx, obs); err != nil {
 		return nil, err
@@ -439,26 +440,20 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 	if err := p.inventory.files.capture(ctx, obs); err != nil {
 		return nil, err
 	}
-	unfit := &obstacles{}
-	for _, q := range p.group.list() {
-		c := &captured{pid: q.pid, rank: q.rank}
-		if _, _, err := captureMaps(q, c, p.inventory.files, unfit); err != nil {
+	unfit := &tree.Obstacles{}
+	for _, q := range p.group.List() {
+		c := &captured{pid: q.PID, rank: q.Rank}
+		if _, _, err := captureMaps(p.group.space(q), c, p.inventory.files, unfit); err != nil {
 			return nil, err
 		}
-		if err := unfit.unsupported(q, captureProcess(ctx, q, c)); err != nil {
+		if err := unfit.Unsupported(q, captureProcess(ctx, q, c)); err != nil {
 			return nil, err
 		}
 	}
-	slices.Sort(unfit.list)
-	obs.list = append(obs.list, unfit.list...)
-	slices.Sort(obs.list)
-	return &Report{Obstacles: obs.list, Unfit: unfit.list}, nil
-}
-
-// join adds the obstacles of other to o.
-func (o *obstacles) join(other *obstacles) {
-	o.list = append(o.list, other.list...)
-	o.retry = o.retry && other.retry
+	slices.Sort(unfit.List)
+	obs.List = append(obs.List, unfit.List...)
+	slices.Sort(obs.List)
+	return &Report{Obstacles: obs.List, Unfit: unfit.List}, nil
 }
 
 // Close ends the tracers and frees all copies. The ranks run on, even if they were frozen. Call it when

@@ -7,10 +7,11 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // capturePidfd notes which process a pidfd refers to: one of the same rank, or a child that has ended.
-func (t *fileTable) capturePidfd(d *description, o *openFile, obs *obstacles) error {
+func (t *fileTable) capturePidfd(d *description, o *openFile, obs *tree.Obstacles) error {
 	pid := o.info.PID
 	if pid < 0 {
 		d.Ended = o.stat.Ino // it has ended and was waited for
@@ -22,13 +23,13 @@ func (t *fileTable) capturePidfd(d *description, o *openFile, obs *obstacles) er
 			return err
 		}
 		d.PID = st.Inner()
-		if slices.ContainsFunc(t.procs, func(q *tracee) bool {
-			return q.rank == o.p.rank && (q.pid == pid || q.pid == st.PPid && st.State == 'Z')
+		if slices.ContainsFunc(t.procs, func(q *tree.Process) bool {
+			return q.Rank == o.p.Rank && (q.PID == pid || q.PID == st.PPid && st.State == 'Z')
 		}) {
 			return nil
 		}
 	}
-	obs.add(o.p, "descriptor %d (%s): it stands for a process that is not captured", o.num, o.link)
+	obs.Add(o.p, "descriptor %d (%s): it stands for a process that is not captured", o.num, o.link)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package pause
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // Pod checkpoints and rolls back the ranks of one pod. Make one with New, tell
@@ -47,7 +49,12 @@ func New(cfg Config) *Pod {
 func (p *Pod) SetRanks(ranks []Rank, externals []External) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.group.setRanks(ranks, externals)
+	roots := make([]tree.Rank, len(ranks))
+	for i, r := range ranks {
+		roots[i] = tree.Rank(r)
+	}
+	p.group.SetRanks(roots)
+	p.group.externals = slices.Clone(externals)
 }
 
 // State returns the current state of the pod.
@@ -187,7 +194,7 @@ func (p *Pod) Stop(ctx context.Context) (*Report, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return r, p.group.freeFiles(ctx)
+	return r, p.group.FreeFiles(ctx)
 }
 
 // Rollback puts every rank back to the epoch and leaves it frozen. generation numbers the recoveries of the

@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // podCapture is the part of one checkpoint that belongs to no single process: shared memory, files
@@ -33,7 +34,7 @@ func newCapture(cfg *Config, g *group, snap *snapshot, files *fileTable, keep ke
 }
 
 // run completes the snapshot, whose processes are captured.
-func (pc *podCapture) run(ctx context.Context, procs []*tracee, r *Report) (err error) {
+func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, r *Report) (err error) {
 	begin := time.Now()
 	if err := pc.findObjects(ctx); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // settleStreams captures the promoted connections and promotes others, at the end of a stall. The new
@@ -38,7 +39,7 @@ func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) 
 func (p *Pod) replaceSockets(ctx context.Context, sockets map[uint64]int) error {
 	t := p.inventory.files
 	watched, _ := t.socketRegistrations()
-	items := map[*tracee][]stream.Item{}
+	items := map[*tree.Process][]stream.Item{}
 	for _, o := range t.files {
 		cookie, isTCP := t.descs[o.desc-1].cookie()
 		if fd, ok := sockets[cookie]; isTCP && ok {
@@ -47,8 +48,8 @@ func (p *Pod) replaceSockets(ctx context.Context, sockets map[uint64]int) error 
 	}
 	// One after the other: processes may share an epoll set, in which an entry has no owner.
 	for _, q := range t.procs {
-		if err := stream.Install(ctx, q.frozen, items[q]); err != nil {
-			return fmt.Errorf("rank %d: %w", q.rank, err)
+		if err := stream.Install(ctx, q.Frozen, items[q]); err != nil {
+			return fmt.Errorf("rank %d: %w", q.Rank, err)
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/pty"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -29,7 +30,7 @@ func ptyID(terminal fileKey) uint64 { return terminal.dev<<32 | terminal.ino }
 
 // findPtys finds the pseudo-terminals that belong to the program: those whose master the processes
 // have, and those whose master is closed.
-func (t *fileTable) findPtys(ctx context.Context, procs []*tracee, obs *obstacles) error {
+func (t *fileTable) findPtys(ctx context.Context, procs []*tree.Process, obs *tree.Obstacles) error {
 	t.ptys, t.control, t.outer, t.groups = map[fileKey]*ownPty{}, map[int]fileKey{}, map[int]uint64{}, map[int]int{}
 	var terminals []*openFile
 	for _, o := range t.files {
@@ -54,7 +55,7 @@ func (t *fileTable) findPtys(ctx context.Context, procs []*tracee, obs *obstacle
 	}
 	for _, o := range terminals {
 		if o.info.Flags&unix.O_CLOEXEC != 0 { // or so /proc says
-			closes, err := process.ClosesOnExec(ctx, o.p.frozen, o.num)
+			closes, err := process.ClosesOnExec(ctx, o.p.Frozen, o.num)
 			if err != nil {
 				return err
 			}
@@ -92,17 +93,17 @@ func (t *fileTable) findMaster(o *openFile, fd int) error {
 
 // findControlled finds the processes whose terminal is one of the program's own. Two terminals may have
 // the same device number, for example in two containers; the session tells them apart.
-func (t *fileTable) findControlled(procs []*tracee, obs *obstacles) error {
+func (t *fileTable) findControlled(procs []*tree.Process, obs *tree.Obstacles) error {
 	inside := map[int]bool{}
 	for _, q := range procs {
-		inside[q.pid] = true
+		inside[q.PID] = true
 	}
 	for _, q := range procs {
-		stat, err := proc.ReadStat(q.pid)
+		stat, err := proc.ReadStat(q.PID)
 		if err != nil {
 			return err
 		}
-		if t.groups[q.pid] = stat.PGrp; stat.TTY == 0 {
+		if t.groups[q.PID] = stat.PGrp; stat.TTY == 0 {
 			continue
 		}
 		device := uint64(uint32(stat.TTY)) //nolint:gosec // as the kernel writes it
@@ -110,19 +111,19 @@ func (t *fileTable) findControlled(procs []*tracee, obs *obstacles) error {
 			if p.session != stat.Session || p.device != device {
 				continue
 			}
-			if t.control[q.pid] = key; !inside[stat.Session] {
-				obs.add(q, "its terminal is a pseudo-terminal of the program's own, and who began its session is not captured")
+			if t.control[q.PID] = key; !inside[stat.Session] {
+				obs.Add(q, "its terminal is a pseudo-terminal of the program's own, and who began its session is not captured")
 			}
 		}
-		if t.control[q.pid] == (fileKey{}) {
-			t.outer[q.pid] = device
+		if t.control[q.PID] == (fileKey{}) {
+			t.outer[q.PID] = device
 		}
 	}
 	return nil
 }
 
 // findTerminal finds out whether a terminal is one of the program's own.
-func (t *fileTable) findTerminal(o *openFile, obs *obstacles) error {
+func (t *fileTable) findTerminal(o *openFile, obs *tree.Obstacles) error {
 	key := fileKey{o.stat.Dev, o.stat.Ino}
 	if t.ptys[key] != nil {
 		o.terminal = key
@@ -154,11 +155,11 @@ func (t *fileTable) findTerminal(o *openFile, obs *obstacles) error {
 
 // findControl finds the terminal with the given device number that was opened as /dev/tty. Most likely
 // it is the controlling terminal of the process that holds the descriptor.
-func (t *fileTable) findControl(o *openFile, device uint64, obs *obstacles) {
-	if t.outer[o.p.pid] == device {
+func (t *fileTable) findControl(o *openFile, device uint64, obs *tree.Obstacles) {
+	if t.outer[o.p.PID] == device {
 		return
 	}
-	if key := t.control[o.p.pid]; key != (fileKey{}) && t.ptys[key].device == device {
+	if key := t.control[o.p.PID]; key != (fileKey{}) && t.ptys[key].device == device {
 		o.terminal = key
 		return
 	}
@@ -167,7 +168,7 @@ func (t *fileTable) findControl(o *openFile, device uint64, obs *obstacles) {
 			continue
 		}
 		if slices.Contains(slices.Collect(maps.Values(t.outer)), device) {
-			obs.add(o.p, "descriptor %d (%s): two terminals have its number, and which it is cannot be told", o.num, o.link)
+			obs.Add(o.p, "descriptor %d (%s): two terminals have its number, and which it is cannot be told", o.num, o.link)
 			return
 		}
 		o.terminal = key
@@ -189,7 +190,7 @@ func (s *snapshot) describeFronts(t *fileTable) {
 }
 
 // capturePty describes an end of a pseudo-terminal. The state of both ends is recorded with the master.
-func (t *fileTable) capturePty(d *description, o *openFile, obs *obstacles) error {
+func (t *fileTable) capturePty(d *description, o *openFile, obs *tree.Obstacles) error {
 	d.Path = o.link
 	d.Pty = &image.PtyEnd{ID: ptyID(o.terminal), Master: o.master, HungUp: o.hungUp, Control: o.stat.Rdev == unix.Mkdev(5, 0)}
 	if !o.master {
@@ -211,12 +212,12 @@ func (t *fileTable) capturePty(d *description, o *openFile, obs *obstacles) erro
 		}
 		d.Terminal, err = pty.Describe(t.sys, master, terminal, d.Pty)
 		if errors.Is(err, pty.ErrBusy) {
-			obs.addRetry(o.p, "descriptor %d (%s): %v", o.num, o.link, pty.ErrBusy)
+			obs.AddRetry(o.p, "descriptor %d (%s): %v", o.num, o.link, pty.ErrBusy)
 			return nil
 		}
 		// Restoring opens and closes a session's terminal: that must be permitted and go unnoticed.
 		if err == nil && terminal < 0 && p.session != 0 && (!d.Pty.Ended || d.Pty.Locked) {
-			obs.add(o.p, "descriptor %d (%s): a session has its terminal, which is locked, was never opened, or is open outside only", o.num, o.link)
+			obs.Add(o.p, "descriptor %d (%s): a session has its terminal, which is locked, was never opened, or is open outside only", o.num, o.link)
 		}
 		return err
 	})

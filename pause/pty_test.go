@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestFindControl: which terminal a process has opened as /dev/tty, when another one
@@ -27,11 +29,11 @@ func TestFindControl(t *testing.T) {
 		"not known":                {fileKey{}, five, map[int]uint64{1: five}, fileKey{}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o, obs := &openFile{p: &tracee{pid: 7}}, &obstacles{}
+			o, obs := &openFile{p: &tree.Process{PID: 7}}, &tree.Obstacles{}
 			table := &fileTable{ptys: map[fileKey]*ownPty{a: {device: five}, b: {device: six}}, control: map[int]fileKey{7: c.control}, outer: c.outer}
 			table.findControl(o, c.device, obs)
-			if o.terminal != c.want || (len(obs.list) == 1 && strings.Contains(obs.list[0], "two terminals")) != c.refused {
-				t.Errorf("%v, want %v; %q", o.terminal, c.want, obs.list)
+			if o.terminal != c.want || (len(obs.List) == 1 && strings.Contains(obs.List[0], "two terminals")) != c.refused {
+				t.Errorf("%v, want %v; %q", o.terminal, c.want, obs.List)
 			}
 		})
 	}

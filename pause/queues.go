@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -21,15 +22,15 @@ type queueDir struct {
 	dev  uint64
 }
 
-func findQueues(procs []*tracee) (q queueDir, err error) {
+func findQueues(procs []*tree.Process) (q queueDir, err error) {
 	if len(procs) == 0 {
 		return q, nil
 	}
-	if q.path, err = process.QueueDir(procs[0].pid); err != nil || q.path == "" {
+	if q.path, err = process.QueueDir(procs[0].PID); err != nil || q.path == "" {
 		return q, err
 	}
 	// If only part of a program is captured, it shares the queues with the rest, which is not frozen.
-	first, err := proc.ReadStatus(procs[0].pid)
+	first, err := proc.ReadStatus(procs[0].PID)
 	if err != nil {
 		return queueDir{}, err
 	}
@@ -92,9 +93,9 @@ func (t *fileTable) captureQueues() ([]image.Queue, error) {
 
 // rollBackQueues restores the queues to their state at the epoch.
 func (rb *podRollback) rollBackQueues(ctx context.Context, ours *process.Descriptions) error {
-	procs := rb.group.list()
-	if rb.snap.queues == nil || len(procs) == 0 || procs[0].frozen == nil {
+	procs := rb.group.List()
+	if rb.snap.queues == nil || len(procs) == 0 || procs[0].Frozen == nil {
 		return nil
 	}
-	return ours.RestoreQueues(ctx, procs[0].frozen, rb.snap.queues)
+	return ours.RestoreQueues(ctx, procs[0].Frozen, rb.snap.queues)
 }

@@ -227,10 +227,10 @@ func BenchmarkBetween(b *testing.B) {
 					s.add(name+"-ms", programs[name].pass())
 				}
 			}
-			if !pods["tracked"].group.list()[0].tracker.armed {
+			if !firstSpace(pods["tracked"]).tracker.armed {
 				b.Skip("this kernel does not track writes")
 			}
-			if pods["untracked"].group.list()[0].tracker.on() {
+			if firstSpace(pods["untracked"]).tracker.on() {
 				b.Fatal("both programs are tracked")
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // A restart opens files by their paths. Files that it would not find are reported at the checkpoint,
@@ -19,11 +20,11 @@ import (
 // that has lost this name but has another.
 
 // tree returns the root of the file tree that a restart of p will see.
-func (c *Config) tree(p *tracee) string {
+func (c *Config) tree(p *tree.Process) string {
 	if c.Root != "" {
 		return c.Root
 	}
-	return proc.Root(p.pid)
+	return proc.Root(p.PID)
 }
 
 // missing says why path does not lead to the file with status st in the tree
@@ -50,9 +51,9 @@ func missing(root, path string, st *unix.Stat_t) string {
 
 // checkPlace finds files that a restart could not open again and whose contents
 // the image does not have.
-func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
+func (t *fileTable) checkPlace(d *description, o *openFile, obs *tree.Obstacles) {
 	if d.Kind == image.FDDevice && strings.HasSuffix(o.link, deleted) {
-		obs.add(o.p, "descriptor %d (%s): a device that has lost this name and kept another is not supported", o.num, o.link)
+		obs.Add(o.p, "descriptor %d (%s): a device that has lost this name and kept another is not supported", o.num, o.link)
 	}
 	if d.Kind != image.FDFile || shmPath(d.Path) {
 		return
@@ -65,7 +66,7 @@ func (t *fileTable) checkPlace(d *description, o *openFile, obs *obstacles) {
 		why = "POSIX message queues outside of an IPC namespace of its own are not supported"
 	}
 	if why != "" {
-		obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+		obs.Add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 	}
 }
 
@@ -89,9 +90,9 @@ func isQueue(o *openFile) bool {
 }
 
 // checkDirs finds working directories that a restart could not enter.
-func checkDirs(cfg *Config, procs []*tracee, obs *obstacles) error {
+func checkDirs(cfg *Config, procs []*tree.Process, obs *tree.Obstacles) error {
 	for _, q := range procs {
-		link := "/proc/" + strconv.Itoa(q.pid) + "/cwd"
+		link := "/proc/" + strconv.Itoa(q.PID) + "/cwd"
 		dir, err := os.Readlink(link)
 		if err != nil {
 			return err
@@ -101,7 +102,7 @@ func checkDirs(cfg *Config, procs []*tracee, obs *obstacles) error {
 			return &os.PathError{Op: "stat", Path: link, Err: err}
 		}
 		if why := missing(cfg.tree(q), dir, &st); why != "" && !isDeletedEntry(dir, &st) {
-			obs.add(q, "working directory %s: %s", dir, why)
+			obs.Add(q, "working directory %s: %s", dir, why)
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -46,7 +47,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 		r.LostRanks = rb.lost.ranks
 		return err
 	}
-	inv, err := p.look(ctx, &obstacles{}) // obstacles are ignored: the rollback discards their cause
+	inv, err := p.look(ctx, &tree.Obstacles{}) // obstacles are ignored: the rollback discards their cause
 	if err != nil {
 		return err
 	}
@@ -75,7 +76,7 @@ func (rb *podRollback) clear(ctx context.Context) error {
 		return err
 	}
 	if !rb.cfg.undoesFirst() {
-		if err := rb.group.freeFiles(ctx); err != nil {
+		if err := rb.group.FreeFiles(ctx); err != nil {
 			return err
 		}
 	}
@@ -98,7 +99,7 @@ func (rb *podRollback) clear(ctx context.Context) error {
 func (rb *podRollback) plan(live *fileTable) {
 	for _, c := range rb.snap.procs {
 		rb.jobs = append(rb.jobs, &processRollback{
-			p: rb.group.procs[c.pid], c: c, snap: rb.snap, live: live, workers: rb.cfg.workers(len(rb.snap.procs)), times: map[string]float64{},
+			p: rb.group.Known(c.pid), space: rb.group.space(rb.group.Known(c.pid)), c: c, snap: rb.snap, live: live, workers: rb.cfg.workers(len(rb.snap.procs)), times: map[string]float64{},
 		})
 	}
 }
@@ -169,10 +170,10 @@ func (rb *podRollback) files(ctx context.Context, plan *filePlan) error {
 	if err := rb.rollBackQueues(ctx, plan.ours); err != nil {
 		return err
 	}
-	if err := plan.ours.RestoreDeleted(rb.snap.root(rb.group), rb.snap.deleted, rb.group.pids()); err != nil {
+	if err := plan.ours.RestoreDeleted(rb.snap.root(rb.group), rb.snap.deleted, rb.group.PIDs()); err != nil {
 		return err
 	}
-	each(rb.jobs, rb.lost, func(j *processRollback) error { return plan.ours.EnterDeleted(ctx, j.p.frozen, &j.c.image) })
+	each(rb.jobs, rb.lost, func(j *processRollback) error { return plan.ours.EnterDeleted(ctx, j.p.Frozen, &j.c.image) })
 	if err := plan.descriptors(ctx, rb.jobs); err != nil {
 		return err
 	}
@@ -180,7 +181,7 @@ func (rb *podRollback) files(ctx context.Context, plan *filePlan) error {
 		return err
 	}
 	each(rb.jobs, rb.lost, func(j *processRollback) error {
-		return process.RestoreSemUndo(ctx, j.p.frozen, rb.snap.sysv, &j.c.image)
+		return process.RestoreSemUndo(ctx, j.p.Frozen, rb.snap.sysv, &j.c.image)
 	})
 	err := rb.rollBackObjects(ctx, plan)
 	if err == nil && len(rb.lost.ranks) == 0 {
@@ -263,25 +264,25 @@ func (rb *podRollback) endStrangers(ctx context.Context) error {
 	for _, c := range rb.snap.procs {
 		known[c.pid] = true
 	}
-	procs := rb.group.list()
+	procs := rb.group.List()
 	for i := len(procs) - 1; i >= 0; i-- { // children before parents
 		q := procs[i]
-		if known[q.pid] || q.frozen == nil {
+		if known[q.PID] || q.Frozen == nil {
 			continue
 		}
-		st, err := proc.ReadStatus(q.pid)
+		st, err := proc.ReadStatus(q.PID)
 		if err != nil {
 			return err
 		}
-		if err := q.frozen.Kill(); err != nil {
+		if err := q.Frozen.Kill(); err != nil {
 			return err
 		}
-		parent := rb.group.procs[q.parent]
-		rb.group.forget(q)
-		if parent == nil || parent.frozen == nil || !known[parent.pid] {
+		parent := rb.group.Known(q.Parent)
+		rb.group.Forget(q)
+		if parent == nil || parent.Frozen == nil || !known[parent.PID] {
 			continue
 		}
-		if err := parent.frozen.Reap(ctx, st.Inner()); err != nil {
+		if err := parent.Frozen.Reap(ctx, st.Inner()); err != nil {
 			return err
 		}
 	}

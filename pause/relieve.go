@@ -37,7 +37,7 @@ func pressure(inUse, available int64, threads int) (crowds bool, again time.Dura
 
 // crowds returns the result of pressure for the current copies, once the ranks have taken due more bytes.
 func (g *group) crowds(due int64) (_ bool, again time.Duration) {
-	pids := g.pids()
+	pids := g.PIDs()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse == 0 {
@@ -49,7 +49,7 @@ func (g *group) crowds(due int64) (_ bool, again time.Duration) {
 // copiesFit reports whether all processes and what they share can be copied within half of the available memory, and the
 // copies would not have to be freed as soon as they are made. Images that are stored in memory come first.
 func (g *group) copiesFit() bool {
-	pids := g.pids()
+	pids := g.PIDs()
 	resident := residentOf(pids)
 	more := g.copyMemory(resident)
 	g.mu.Lock()
@@ -210,7 +210,7 @@ func (p *Pod) due() int64 {
 	for _, c := range snap.procs {
 		then += c.pages.bytes()
 	}
-	return max(0, then-ownMemoryOf(p.group.pids()))
+	return max(0, then-ownMemoryOf(p.group.PIDs()))
 }
 
 // toImage frees the copy of an epoch whose image is open, unless a Write reads it. snap may be nil.

@@ -235,7 +235,7 @@ func TestLean(t *testing.T) {
 	}
 	awaitLinger(t, pod, true)
 	keepEpoch(t, pod, dir, 1)
-	runsFree(t, pod.group.pids()[0], "after the write")
+	runsFree(t, pod.group.PIDs()[0], "after the write")
 }
 
 // TestRoomForRollback: a program was larger at the epoch, and the memory that it has freed since is
@@ -252,7 +252,7 @@ func TestRoomForRollback(t *testing.T) {
 	}
 	for _, r := range pod.committed.procs[0].pages.ranges() {
 		if r.Len() > 32<<20 {
-			if err := pod.group.list()[0].advise(testCtx(t), []kernel.Range{r}, unix.MADV_DONTNEED); err != nil {
+			if err := firstSpace(pod).advise(testCtx(t), []kernel.Range{r}, unix.MADV_DONTNEED); err != nil {
 				t.Fatal(err)
 			}
 		}

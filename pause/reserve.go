@@ -19,7 +19,7 @@ func (p *Pod) claimMemory(resident int64) *claim {
 		need += g.copyMemory(resident)
 	}
 	var c *claim
-	limit, err := tightest(g.gauge, g.pids(), false)
+	limit, err := tightest(g.gauge, g.PIDs(), false)
 	if err == nil {
 		c, err = newClaim("/"+limit.dir, need)
 	}
@@ -57,7 +57,7 @@ func (p *Pod) reserve(snap *snapshot) (done func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read what memory other checkpoints take: %w", err)
 	}
-	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.pids()))
+	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.PIDs()))
 	// Where the limits cannot be read, the gauge allows no copy.
 	if limit, err := tightest(g.gauge, nil, true); err == nil && limit.left+p.Copies() < need {
 		return nil, &Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(

@@ -14,12 +14,14 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
 // processRollback returns one process to the epoch.
 type processRollback struct {
-	p       *tracee
+	p       *tree.Process
+	space   *space
 	c       *captured
 	snap    *snapshot
 	live    *fileTable // what the processes have open now
@@ -40,7 +42,7 @@ type processRollback struct {
 // layout puts threads, signals, mappings and memory back; memory is still
 // being written when it returns.
 func (u *processRollback) layout(ctx context.Context) error {
-	f := u.p.frozen
+	f := u.p.Frozen
 	begin := time.Now()
 	err := f.Tracer().Do(func() error {
 		if err := process.EndThreads(ctx, f, &u.c.image); err != nil {
@@ -64,7 +66,7 @@ func (u *processRollback) layout(ctx context.Context) error {
 
 // memory drops the pages that did not exist at the epoch and starts to write those that did.
 func (u *processRollback) memory(ctx context.Context) error {
-	f := u.p.frozen
+	f := u.p.Frozen
 	var private []kernel.Range
 	for i := range u.c.image.Maps {
 		if v := &u.c.image.Maps[i]; process.IsPrivate(v) {
@@ -72,14 +74,14 @@ func (u *processRollback) memory(ctx context.Context) error {
 		}
 	}
 	begin := time.Now()
-	mem, err := process.NewMemory(f, &u.c.image, u.p.kin)
+	mem, err := process.NewMemory(f, &u.c.image, u.p.Kin)
 	if err != nil {
 		return err
 	}
 	if err := u.findOrphaned(); err != nil {
 		return err
 	}
-	live, err := u.p.scan(private, false)
+	live, err := u.space.scan(private, false)
 	if err != nil {
 		return err
 	}
@@ -123,7 +125,7 @@ func (u *processRollback) memory(ctx context.Context) error {
 // but the kernel may discard them until they are written again. It only counts them for each mapping, and
 // the most recent ones merely as clean.
 func (u *processRollback) lazilyFreed(kept []kernel.Range) ([]kernel.Range, error) {
-	maps, err := u.p.frozen.SMaps()
+	maps, err := u.p.Frozen.SMaps()
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +138,7 @@ func (u *processRollback) lazilyFreed(kept []kernel.Range) ([]kernel.Range, erro
 		}
 	}
 	clean = intersect(kept, clean)
-	shared, err := u.p.sharedPages(clean) // a fork also makes pages clean; these stay shared
+	shared, err := u.space.sharedPages(clean) // a fork also makes pages clean; these stay shared
 	return kernel.Joined(append(intersect(kept, lazy), subtract(clean, shared)...)), err
 }
 
@@ -146,7 +148,7 @@ func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory)
 	if u.ahead || u.live.cfg.Undone == nil {
 		return nil
 	}
-	root := proc.Root(u.p.pid)
+	root := proc.Root(u.p.PID)
 	for _, m := range u.c.image.Maps {
 		if m.Kind != image.MapSharedFile || !u.live.cfg.Undone(m.File.Path) || !process.OnNFS(root+m.File.Path) {
 			continue
@@ -168,17 +170,17 @@ func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory)
 // findOrphaned determines which mappings are still backed by deleted files; the recreated ones are
 // anonymous and empty.
 func (u *processRollback) findOrphaned() error {
-	u.p.orphaned = nil
+	u.space.orphaned = nil
 	if !slices.ContainsFunc(u.c.image.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
 		return nil
 	}
-	live, err := u.p.frozen.Maps()
+	live, err := u.p.Frozen.Maps()
 	if err != nil {
 		return err
 	}
 	for i := range live {
 		if v, why := process.Describe(&live[i]); why == "" && v.Gone != nil && !u.c.views(v.Start) {
-			u.p.orphaned = append(u.p.orphaned, readable(u.p.frozen, live[i].Range))
+			u.space.orphaned = append(u.space.orphaned, readable(u.p.Frozen, live[i].Range))
 		}
 	}
 	return nil
@@ -189,10 +191,10 @@ func (u *processRollback) findOrphaned() error {
 func (u *processRollback) changed(live *scanned) []kernel.Range {
 	kept := u.c.pages.ranges()
 	at := u.c.pages.from()
-	if at.scan == 0 || at.of != u.p { // the scans are those of another tracker
+	if at.scan == 0 || at.of != u.space { // the scans are those of another tracker
 		return kept
 	}
-	written, ok := u.p.tracker.since(at.scan)
+	written, ok := u.space.tracker.since(at.scan)
 	if !ok {
 		return kept
 	}
@@ -221,7 +223,7 @@ func (u *processRollback) finish(ctx context.Context) error {
 	if err := u.waitPages(); err != nil {
 		return err
 	}
-	left, err := process.Restore(ctx, u.p.frozen, &u.c.image)
+	left, err := process.Restore(ctx, u.p.Frozen, &u.c.image)
 	for _, l := range left {
 		if l.Speed {
 			u.notes = append(u.notes, l.Note(fmt.Sprintf("process %d: ", u.c.image.PID)))

@@ -213,7 +213,7 @@ func (pl *filePlan) keep() error {
 			o := d.live.holders[0]
 			fd, err := pl.live.dup(o)
 			if err != nil {
-				return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.rank, o.num, o.link, err)
+				return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.Rank, o.num, o.link, err)
 			}
 			pl.ours.Keep(d.id, fd)
 		}
@@ -239,7 +239,7 @@ func (pl *filePlan) forgetWritten() error {
 func (pl *filePlan) descriptors(ctx context.Context, jobs []*processRollback) error {
 	frozen := map[*image.Process]*proc.Frozen{}
 	for _, j := range jobs {
-		frozen[&j.c.image] = j.p.frozen
+		frozen[&j.c.image] = j.p.Frozen
 	}
 	for _, step := range []func() error{
 		pl.forgetWritten,

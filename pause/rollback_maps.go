@@ -17,7 +17,7 @@ func (u *processRollback) backing() process.Backing {
 
 // sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
 func (u *processRollback) sameFile(f *image.MappedFile) error {
-	path := proc.Root(u.p.pid) + f.Path
+	path := proc.Root(u.p.PID) + f.Path
 	var st unix.Stat_t
 	err := unix.Stat(path, &st)
 	birth := ""
@@ -57,7 +57,7 @@ func (u *processRollback) object(id int) (fd int, segment *int, err error) {
 	}
 	pids := make([]int, len(u.live.procs))
 	for i, q := range u.live.procs {
-		pids[i] = q.pid
+		pids[i] = q.PID
 	}
 	return u.holdObject(openMapped(pids, o.key))
 }
@@ -71,7 +71,7 @@ func (u *processRollback) openNamed(id int, o *object) (int, error) {
 			}
 		}
 	}
-	return image.OpenPath(proc.Root(u.p.pid), o.Name, unix.O_RDWR, 0)
+	return image.OpenPath(proc.Root(u.p.PID), o.Name, unix.O_RDWR, 0)
 }
 
 // holdObject keeps fd until the mappings are made.

@@ -74,16 +74,16 @@ func (pl *filePlan) control(ctx context.Context, jobs []*processRollback) error 
 }
 
 func (pl *filePlan) controlOne(ctx context.Context, j *processRollback) error {
-	want, now := j.c.image.Terminal, pl.live.control[j.p.pid]
+	want, now := j.c.image.Terminal, pl.live.control[j.p.PID]
 	if want == 0 && now == (fileKey{}) {
 		return nil
 	}
-	stat, err := proc.ReadStat(j.p.pid) // it may have lost it when descriptors were closed
+	stat, err := proc.ReadStat(j.p.PID) // it may have lost it when descriptors were closed
 	if err != nil {
 		return err
 	}
 	if key, lives := pl.terminalOf(want); stat.TTY != 0 && (!lives || key != now) {
-		if err := process.LeaveControl(ctx, j.p.frozen); err != nil {
+		if err := process.LeaveControl(ctx, j.p.Frozen); err != nil {
 			return err
 		}
 		stat.TTY = 0
@@ -91,14 +91,14 @@ func (pl *filePlan) controlOne(ctx context.Context, j *processRollback) error {
 	switch {
 	case want == 0:
 		return nil
-	case stat.TTY == 0 && stat.Session != j.p.pid:
+	case stat.TTY == 0 && stat.Session != j.p.PID:
 		return errLostTerminal
 	case stat.TTY == 0:
-		if err := process.Control(ctx, j.p.frozen, pl.ours.Controlling(want)); err != nil {
+		if err := process.Control(ctx, j.p.Frozen, pl.ours.Controlling(want)); err != nil {
 			return err
 		}
 	}
-	return pl.ours.OpenControl(ctx, j.p.frozen, want)
+	return pl.ours.OpenControl(ctx, j.p.Frozen, want)
 }
 
 // foreground restores the foreground process group of each session's terminal. The groups are already restored.
@@ -115,18 +115,18 @@ func foreground(ctx context.Context, snap *snapshot, jobs []*processRollback, lo
 
 // foregroundOf makes group the foreground group of the terminal of lead's session.
 func foregroundOf(ctx context.Context, group int, lead *processRollback, jobs []*processRollback) error {
-	stat, err := proc.ReadStat(lead.p.pid)
+	stat, err := proc.ReadStat(lead.p.PID)
 	if err != nil {
 		return err
 	}
 	now := 0
 	for _, j := range jobs {
-		if st, err := proc.ReadStat(j.p.pid); err == nil && st.PGrp == stat.TTYGroup {
+		if st, err := proc.ReadStat(j.p.PID); err == nil && st.PGrp == stat.TTYGroup {
 			now = j.c.image.PGID
 		}
 	}
 	if now == group {
 		return nil
 	}
-	return process.SetForeground(ctx, lead.p.frozen, group)
+	return process.SetForeground(ctx, lead.p.Frozen, group)
 }

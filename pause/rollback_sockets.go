@@ -119,10 +119,10 @@ func (pl *filePlan) freeNames(ctx context.Context) error {
 			continue
 		}
 		for _, o := range l.holders {
-			b := o.p.frozen.Batch(o.p.frozen.Leader())
+			b := o.p.Frozen.Batch(o.p.Frozen.Leader())
 			b.Call(unix.SYS_CLOSE, uint64(o.num)) //nolint:gosec // a descriptor
 			if err := b.Run(ctx); err != nil {
-				return fmt.Errorf("rank %d descriptor %d (%s): free its name: %w", o.p.rank, o.num, o.link, err)
+				return fmt.Errorf("rank %d descriptor %d (%s): free its name: %w", o.p.Rank, o.num, o.link, err)
 			}
 		}
 	}

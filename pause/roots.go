@@ -7,16 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // checkRoots finds chroot(2) directories that a restart would not find, and state that cannot be kept
 // together with a chroot. The name of a unix socket does not show under which root it was bound. For
 // terminals and System V objects, the process itself has to open /dev/tty and /proc.
 func (pc *podCapture) checkRoots() error {
-	obs := &obstacles{}
+	obs := &tree.Obstacles{}
 	path := func(name []byte) bool { return len(name) > 0 && name[0] != 0 }
 	for _, c := range pc.snap.procs {
-		root, q := c.image.Root, pc.group.procs[c.pid]
+		root, q := c.image.Root, pc.group.Known(c.pid)
 		if root == "" {
 			continue
 		}
@@ -25,7 +26,7 @@ func (pc *podCapture) checkRoots() error {
 			return fmt.Errorf("root directory %s: %w", root, err)
 		}
 		if why := missing(pc.cfg.tree(q), root, &st); why != "" {
-			obs.add(q, "root directory %s: %s", root, why)
+			obs.Add(q, "root directory %s: %s", root, why)
 		}
 		for what, has := range map[string]bool{
 			"unix sockets with paths": slices.ContainsFunc(pc.snap.descs, func(d image.Description) bool {
@@ -35,9 +36,9 @@ func (pc *podCapture) checkRoots() error {
 			"System V objects": pc.snap.sysv != nil && len(pc.snap.sysv.Segments)+len(pc.snap.sysv.Semaphores)+len(pc.snap.sysv.Queues) > 0,
 		} {
 			if has {
-				obs.add(q, "a root directory of its own is not supported in a program that has %s", what)
+				obs.Add(q, "a root directory of its own is not supported in a program that has %s", what)
 			}
 		}
 	}
-	return obs.err()
+	return obs.Err()
 }

@@ -27,7 +27,7 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := p.state
-	if e.Op == podapi.OpStop && at.Phase != Stopped && !p.group.holds() {
+	if e.Op == podapi.OpStop && at.Phase != Stopped && !p.group.Holds() {
 		at.Phase = Running // a step that let the ranks go failed afterwards: they run
 	}
 	next, acts, err := step(at, e)
@@ -79,8 +79,8 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 		}
 		return err
 	case ActThaw:
-		p.group.leaveStopped = a.stopped
-		defer func() { p.group.leaveStopped = false }()
+		p.group.LeaveStopped = a.stopped
+		defer func() { p.group.LeaveStopped = false }()
 		return p.thaw(ctx, e, a, r)
 	case ActCaptureSend:
 		return p.captureSend(ctx, r)
@@ -89,8 +89,8 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	case ActRollback:
 		return p.rollback(ctx, a, r)
 	case ActRelease:
-		p.group.leaveStopped = a.stopped
-		defer func() { p.group.leaveStopped = false }()
+		p.group.LeaveStopped = a.stopped
+		defer func() { p.group.LeaveStopped = false }()
 		return p.release(ctx, r)
 	case ActAdopt:
 		return p.adopt(a)

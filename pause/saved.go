@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // stamps remembers the sums of files that ranks write, so that a file is read
@@ -125,7 +126,7 @@ func keepFiles(t *fileTable, root string, add func(fileKey, image.Object) int) e
 // root returns the file tree of a live process of the snapshot.
 func (s *snapshot) root(g *group) string {
 	for _, c := range s.procs {
-		if g.procs[c.pid] != nil {
+		if g.Known(c.pid) != nil {
 			return proc.Root(c.pid)
 		}
 	}
@@ -164,7 +165,7 @@ func (rb *podRollback) rollBackKept(ctx context.Context, pl *filePlan, o *object
 func (rb *podRollback) checkFiles() error {
 	against := map[int]string{} // by description; "" when a process that had it still finds it
 	for _, c := range rb.snap.procs {
-		if rb.group.procs[c.pid] == nil {
+		if rb.group.Known(c.pid) == nil {
 			continue
 		}
 		for _, fd := range c.image.FDs {
@@ -179,16 +180,16 @@ func (rb *podRollback) checkFiles() error {
 			against[fd.Desc] = why
 		}
 	}
-	obs := &obstacles{}
+	obs := &tree.Obstacles{}
 	if err := rb.checkWatches(obs); err != nil {
 		return err
 	}
 	for i := range rb.snap.descs {
 		if why := against[i+1]; why != "" {
-			obs.list = append(obs.list, fmt.Sprintf("file %s changed since the epoch: %s", rb.snap.descs[i].Path, why))
+			obs.List = append(obs.List, fmt.Sprintf("file %s changed since the epoch: %s", rb.snap.descs[i].Path, why))
 		}
 	}
-	return obs.err()
+	return obs.Err()
 }
 
 // willBeBack reports whether the file at path is put back before the ranks are.

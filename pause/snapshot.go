@@ -165,13 +165,13 @@ func (s *snapshot) describe(g *group, t *fileTable) {
 		inner[c.pid] = c.image.PID
 	}
 	for _, c := range s.procs {
-		if q := g.procs[c.pid]; q != nil {
-			c.image.PPID = inner[q.parent]
+		if q := g.Known(c.pid); q != nil {
+			c.image.PPID = inner[q.Parent]
 		}
 		c.image.FDs, c.image.Locks, c.image.Terminal = nil, t.processLocks(c.pid), ptyID(t.control[c.pid])
 		c.image.Leases = t.leases(c.pid)
 		for _, o := range t.files {
-			if o.p.pid == c.pid {
+			if o.p.PID == c.pid {
 				c.image.FDs = append(c.image.FDs, image.FD{
 					Num: o.num, CloExec: o.info.Flags&unix.O_CLOEXEC != 0, Desc: o.desc,
 				})
@@ -241,7 +241,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
 	m := r.Manifest()
 	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, dirs: m.Dirs, inputs: m.Inputs, record: rec, clock: m.Clock, whole: true, reader: r}
-	pids, err := g.innerPIDs()
+	pids, err := g.InnerPIDs()
 	if err != nil {
 		return nil, err
 	}

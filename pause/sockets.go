@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // unsupportedSocket is the obstacle for a kind of socket that this package does not know.
@@ -66,7 +67,7 @@ func (t *fileTable) identifyOther(o *openFile, id identity) (_ identity, _ *kern
 
 // captureSockets describes the unix and UDP sockets and what is in them. It comes
 // first, because it adds descriptors in flight to the inventory.
-func (t *fileTable) captureSockets(obs *obstacles) error {
+func (t *fileTable) captureSockets(obs *tree.Obstacles) error {
 	waiting := map[uint64]bool{}
 	for _, d := range t.descs {
 		if d.unix != nil {
@@ -88,17 +89,17 @@ func (t *fileTable) captureSockets(obs *obstacles) error {
 			err = t.captureRaw(d, o, obs)
 		}
 		if err != nil {
-			return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.rank, o.num, o.link, err)
+			return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.Rank, o.num, o.link, err)
 		}
 	}
 	return nil
 }
 
-func (t *fileTable) captureUDP(d *description, o *openFile, obs *obstacles) error {
+func (t *fileTable) captureUDP(d *description, o *openFile, obs *tree.Obstacles) error {
 	return t.withDup(d, func(fd int) error {
 		u, why, err := message.DescribeUDP(t.sys, fd, t.cfg.Streams.Outside)
 		if why != "" {
-			obs.addRetry(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+			obs.AddRetry(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 		}
 		d.UDP = u
 		return err
@@ -107,15 +108,15 @@ func (t *fileTable) captureUDP(d *description, o *openFile, obs *obstacles) erro
 
 // captureRaw describes a raw or packet socket. Its packets could only be put back by sending them, and
 // other sockets would receive them too.
-func (t *fileTable) captureRaw(d *description, o *openFile, obs *obstacles) error {
+func (t *fileTable) captureRaw(d *description, o *openFile, obs *tree.Obstacles) error {
 	return t.withDup(d, func(fd int) error {
 		if ready, err := t.sys.Poll(fd, unix.POLLIN, 0); err != nil || ready&(unix.POLLIN|unix.POLLERR) != 0 {
-			obs.addRetry(o.p, "descriptor %d (%s): a raw or packet socket has packets or errors that were not read", o.num, o.link)
+			obs.AddRetry(o.p, "descriptor %d (%s): a raw or packet socket has packets or errors that were not read", o.num, o.link)
 			return err
 		}
 		r, why, err := message.DescribeRaw(t.sys, fd, o.stat.Ino)
 		if why != "" {
-			obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+			obs.Add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 		}
 		d.Raw = r
 		return err
@@ -123,19 +124,19 @@ func (t *fileTable) captureRaw(d *description, o *openFile, obs *obstacles) erro
 }
 
 // captureUnix describes one unix socket and copies what it has not read.
-func (t *fileTable) captureUnix(d *description, o *openFile, waiting map[uint64]bool, obs *obstacles) error {
-	cwd, err := os.Readlink("/proc/" + strconv.Itoa(o.p.pid) + "/cwd")
+func (t *fileTable) captureUnix(d *description, o *openFile, waiting map[uint64]bool, obs *tree.Obstacles) error {
+	cwd, err := os.Readlink("/proc/" + strconv.Itoa(o.p.PID) + "/cwd")
 	if err != nil {
 		return err
 	}
 	return t.withDup(d, func(fd int) error {
-		u, why, err := message.DescribeUnix(t.sys, fd, d.unix, proc.Root(o.p.pid), cwd)
+		u, why, err := message.DescribeUnix(t.sys, fd, d.unix, proc.Root(o.p.PID), cwd)
 		if err != nil {
 			return err
 		}
 		d.Unix = u
 		if why != "" {
-			obs.add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
+			obs.Add(o.p, "descriptor %d (%s): %s", o.num, o.link, why)
 		}
 		if u.Listen {
 			t.captureWaiting(d, o, obs)
@@ -157,11 +158,11 @@ func (t *fileTable) captureUnix(d *description, o *openFile, waiting map[uint64]
 }
 
 // captureWaiting finds the sockets that wait to be accepted.
-func (t *fileTable) captureWaiting(d *description, o *openFile, obs *obstacles) {
+func (t *fileTable) captureWaiting(d *description, o *openFile, obs *tree.Obstacles) {
 	for _, ino := range d.unix.Waiting {
 		n := t.byInode(ino)
 		if n == 0 {
-			obs.addRetry(o.p, "descriptor %d (%s): a connection from outside of the processes waits to be accepted", o.num, o.link)
+			obs.AddRetry(o.p, "descriptor %d (%s): a connection from outside of the processes waits to be accepted", o.num, o.link)
 			continue
 		}
 		d.Unix.Waiting = append(d.Unix.Waiting, n)
@@ -169,7 +170,7 @@ func (t *fileTable) captureWaiting(d *description, o *openFile, obs *obstacles) 
 }
 
 // capturePeer finds the other end of a connected socket.
-func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool, obs *obstacles) error {
+func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool, obs *tree.Obstacles) error {
 	u := d.Unix
 	datagram := u.Type == unix.SOCK_DGRAM
 	switch {
@@ -185,7 +186,7 @@ func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool,
 			if len(u.Remote) > 0 {
 				to = strconv.Quote(string(u.Remote))
 			}
-			obs.add(o.p, "descriptor %d (%s): connected to %s, which is in no captured process", o.num, o.link, to)
+			obs.Add(o.p, "descriptor %d (%s): connected to %s, which is in no captured process", o.num, o.link, to)
 		}
 	case waits:
 		n, err := t.sys.SockIoctl(fd, unix.SIOCOUTQ)
@@ -193,7 +194,7 @@ func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool,
 			return err
 		}
 		if n > 0 {
-			obs.addRetry(o.p, "descriptor %d (%s): data waits behind a connection that was not accepted yet", o.num, o.link)
+			obs.AddRetry(o.p, "descriptor %d (%s): data waits behind a connection that was not accepted yet", o.num, o.link)
 		}
 	case datagram && len(u.Remote) > 0: // the socket with that name is gone; a later one is found by name
 		u.Remote = nil
@@ -205,19 +206,19 @@ func (t *fileTable) capturePeer(d *description, o *openFile, fd int, waits bool,
 
 // captureQueue copies the messages that were not read, and adds the descriptors that they carry to the
 // inventory.
-func (t *fileTable) captureQueue(d *description, o *openFile, fd int, obs *obstacles) error {
+func (t *fileTable) captureQueue(d *description, o *openFile, fd int, obs *tree.Obstacles) error {
 	// The kernel reports an error only once, to the first reader: a peek would hide it from the program.
 	ready, err := t.sys.Poll(fd, 0, 0)
 	if err != nil {
 		return err
 	}
 	if ready&unix.POLLERR != 0 {
-		obs.addRetry(o.p, "descriptor %d (%s): the program has not heard yet that its connection was reset", o.num, o.link)
+		obs.AddRetry(o.p, "descriptor %d (%s): the program has not heard yet that its connection was reset", o.num, o.link)
 		return nil
 	}
 	q, err := message.Peek(t.sys, fd, d.Unix.Type, true)
 	if errors.Is(err, message.ErrCredentials) {
-		obs.add(o.p, "descriptor %d (%s): %v", o.num, o.link, err)
+		obs.Add(o.p, "descriptor %d (%s): %v", o.num, o.link, err)
 		return nil
 	}
 	if err != nil {
@@ -229,7 +230,7 @@ func (t *fileTable) captureQueue(d *description, o *openFile, fd int, obs *obsta
 	d.Unix.Queue, d.Unix.From = q.Messages, q.Names()
 	for _, from := range d.Unix.From {
 		if len(from) > 0 && !t.hasName(from) {
-			obs.addRetry(o.p, "descriptor %d (%s): an unread message came from %q, which no captured process has", o.num, o.link, from)
+			obs.AddRetry(o.p, "descriptor %d (%s): an unread message came from %q, which no captured process has", o.num, o.link, from)
 		}
 	}
 	d.Unix.Passed, err = q.Passed(func(n int) (int, error) { return t.lookPassed(n, o, obs) })
@@ -245,7 +246,7 @@ func (t *fileTable) hasName(name []byte) bool {
 
 // lookPassed adds a descriptor in flight, which the peek has duplicated into our process, to the
 // inventory and returns the number of its description.
-func (t *fileTable) lookPassed(fd int, through *openFile, obs *obstacles) (int, error) {
+func (t *fileTable) lookPassed(fd int, through *openFile, obs *tree.Obstacles) (int, error) {
 	self := os.Getpid()
 	if _, ok := t.pidfds[self]; !ok {
 		n, err := t.sys.PidfdOpen(self)
@@ -254,8 +255,8 @@ func (t *fileTable) lookPassed(fd int, through *openFile, obs *obstacles) (int, 
 		}
 		t.pidfds[self] = n
 	}
-	found := &obstacles{}
-	o := &openFile{p: &tracee{rank: through.p.rank, pid: self}, num: fd}
+	found := &tree.Obstacles{}
+	o := &openFile{p: &tree.Process{Rank: through.p.Rank, PID: self}, num: fd}
 	err := t.look(o)
 	if err == nil {
 		err = t.join(o, found)
@@ -266,17 +267,10 @@ func (t *fileTable) lookPassed(fd int, through *openFile, obs *obstacles) (int, 
 	if err != nil {
 		return 0, err
 	}
-	if len(found.list) > 0 {
-		obs.add(through.p, "descriptor %d (%s): a descriptor on its way through it, %s, cannot be kept", through.num, through.link, o.link)
+	if len(found.List) > 0 {
+		obs.Add(through.p, "descriptor %d (%s): a descriptor on its way through it, %s, cannot be kept", through.num, through.link, o.link)
 	}
 	return o.desc, nil
-}
-
-// addRetry adds an obstacle that may be transient.
-func (o *obstacles) addRetry(p *tracee, format string, a ...any) {
-	retry := o.retry
-	o.add(p, format, a...)
-	o.retry = retry
 }
 
 // byInode returns the number of the unix socket's description, or 0.

@@ -25,7 +25,7 @@ type softDirty struct {
 
 // chooseTracking selects soft-dirty bits where userfaultfd cannot track writes. It may add a mapping, so
 // it precedes captureMaps.
-func (q *tracee) chooseTracking(ctx context.Context) {
+func (q *space) chooseTracking(ctx context.Context) {
 	t := &q.tracker
 	if t.off || t.fd >= 0 || kernel.PagemapScan.Available() || !kernel.SoftDirty.Available() {
 		return
@@ -33,16 +33,16 @@ func (q *tracee) chooseTracking(ctx context.Context) {
 	if t.soft == nil {
 		t.soft = &softDirty{seed: maphash.MakeSeed()}
 	}
-	t.soft.tokenAt, _ = q.frozen.Scratch(ctx) //nolint:errcheck // with 0, all pages count as written
+	t.soft.tokenAt, _ = q.Frozen.Scratch(ctx) //nolint:errcheck // with 0, all pages count as written
 }
 
 // scanSoftDirty determines s.written; with mark, it numbers the scan and clears the bits.
-func (q *tracee) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
+func (q *space) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	t := &q.tracker
 	// Reading a dropped page maps the zero page, which is not dirty. Without privilege it looks like a page
 	// that is shared since a fork, so only exclusive pages can count as unchanged.
 	const want = kernel.EntryPresent | kernel.EntryExclusive
-	clean, err := q.tracer.Sys().PagemapRead(pm, q.pid, s.present, func(e uint64) bool {
+	clean, err := q.Tracer.Sys().PagemapRead(pm, q.PID, s.present, func(e uint64) bool {
 		return e&(want|kernel.EntryFile|kernel.EntrySoftDirty) == want
 	})
 	if err != nil {
@@ -52,11 +52,11 @@ func (q *tracee) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	if err != nil {
 		return err
 	}
-	layout, err := takeFingerprints(q.frozen.ReadForce, t.soft.seed, s.present)
+	layout, err := takeFingerprints(q.Frozen.ReadForce, t.soft.seed, s.present)
 	if err != nil {
 		return err
 	}
-	if !t.soft.valid(q.frozen, pm) {
+	if !t.soft.valid(q.Frozen, pm) {
 		t.soft.token, clean = nil, nil
 	}
 	for i := range maps {
@@ -68,7 +68,7 @@ func (q *tracee) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	if mark {
 		t.record(s.written)
 		t.soft.layout = layout
-		t.armed = t.soft.clear(q.frozen)
+		t.armed = t.soft.clear(q.Frozen)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // source is memory that is not copied: it is read in place, piece by piece, while the image is written,
@@ -203,24 +204,24 @@ func (s *source) fill(b *batch) error {
 
 // leave keeps the memory of q in place: in a forked copy, so that the program can run on, or in the
 // process itself, which then has to wait.
-func (p *Pod) leave(ctx context.Context, q *tracee, c *captured, s *scanned, obs *obstacles) {
+func (p *Pod) leave(ctx context.Context, q *space, c *captured, s *scanned, obs *tree.Obstacles) {
 	if p.leaveForked(ctx, q, c, s) {
 		return
 	}
 	src := sourceOf(q, s)
 	c.pages = src
 	if !p.cfg.mayStand() {
-		obs.add(q, "there is no room for a copy of its %d MB: %s", total(s.present)>>20, c.choice.reason)
+		obs.Add(q.Process, "there is no room for a copy of its %d MB: %s", total(s.present)>>20, c.choice.reason)
 		return
 	}
 	p.tentative.hold(c.choice.reason)
 	src.held = true
-	f := q.frozen
+	f := q.Frozen
 	src.read = func(r kernel.Range, dst []byte) error { return f.ReadForce(r.Start, dst) }
 }
 
 // sourceOf returns a source of what a scan of q found, which cannot be read yet.
-func sourceOf(q *tracee, s *scanned) *source {
+func sourceOf(q *space, s *scanned) *source {
 	src := &source{runs: s.present}
 	if src.of = q; q.tracker.on() {
 		src.scan = q.tracker.seq
@@ -230,7 +231,7 @@ func sourceOf(q *tracee, s *scanned) *source {
 
 // leaveForked keeps the memory of q in a forked copy, and reports whether that was possible. If not,
 // c.choice has the reason.
-func (p *Pod) leaveForked(ctx context.Context, q *tracee, c *captured, s *scanned) bool {
+func (p *Pod) leaveForked(ctx context.Context, q *space, c *captured, s *scanned) bool {
 	if c.choice = p.tentative.mayFork(q, total(s.present)); !c.choice.fork {
 		return false
 	}
@@ -246,7 +247,7 @@ func (p *Pod) leaveForked(ctx context.Context, q *tracee, c *captured, s *scanne
 
 // leaveFork keeps the memory of q in a fork; what the fork does not inherit is copied. After an error q
 // is as before.
-func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source) error {
+func (p *Pod) leaveFork(ctx context.Context, q *space, c *captured, src *source) error {
 	apart := intersect(src.runs, c.apart)
 	var m *memory
 	if len(apart) > 0 {
@@ -272,9 +273,9 @@ func (p *Pod) leaveFork(ctx context.Context, q *tracee, c *captured, src *source
 		q.stale.Store(err != nil)
 		return err
 	}
-	q.kept.Add(1)
+	release := q.KeepTracer()
 	src.end = func() error {
-		defer q.letTracerGo()
+		defer release()
 		if m != nil {
 			p.group.giveBuffer(m.buf)
 		}
@@ -316,7 +317,7 @@ func lend(a *objectAccess, runs []kernel.Range) *source {
 
 // mayFork decides whether a fork keeps the memory of a process, of present bytes, and deducts what the fork
 // may need from the checkpoint's room. If one process has to stay frozen, all do, and a fork gains nothing.
-func (s *snapshot) mayFork(q *tracee, present int64) choice {
+func (s *snapshot) mayFork(q *space, present int64) choice {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.standing != "" {

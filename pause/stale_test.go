@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestForgottenProcess: a process that could not be frozen once (a debugger had
@@ -56,14 +57,14 @@ func TestForgottenProcess(t *testing.T) {
 // is of another count.
 func TestChangedOfAnotherLook(t *testing.T) {
 	kept := []kernel.Range{{Start: 0, End: 4 * pageSize}}
-	q := &tracee{tracker: tracker{seq: 5, dirty: map[int][]kernel.Range{4: nil, 5: nil}}}
+	q := &space{tracker: tracker{seq: 5, dirty: map[int][]kernel.Range{4: nil, 5: nil}}}
 	for _, c := range []struct {
-		of   *tracee
+		of   *space
 		want int64
-	}{{q, 0}, {&tracee{}, 4 * pageSize}} {
+	}{{q, 0}, {&space{}, 4 * pageSize}} {
 		m := newMemory(kept, nil)
 		m.scan, m.of = 3, c.of
-		u := &processRollback{p: q, c: &captured{pages: m}}
+		u := &processRollback{space: q, c: &captured{pages: m}}
 		if got := total(u.changed(&scanned{present: kept})); got != c.want {
 			t.Errorf("%d bytes are put back, want %d", got, c.want)
 		}
@@ -147,8 +148,8 @@ func TestDroppedPages(t *testing.T) {
 	if _, err := pod.Freeze(testCtx(t), 8); err != nil {
 		t.Fatal(err)
 	}
-	q := pod.group.list()[0]
-	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &obstacles{})
+	q := firstSpace(pod)
+	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &tree.Obstacles{})
 	if err != nil {
 		t.Fatal(err)
 	}

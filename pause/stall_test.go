@@ -41,7 +41,7 @@ func BenchmarkStallRanks(b *testing.B) {
 				s.add(string(k)+"-ms/GB", parts["stall"]*1e9/float64(bytes))
 				s.add(string(k)+"-of-memcpy", float64(bytes)*1e3/parts["stall"]/memcpy)
 			}
-			for _, q := range pods[k].group.procs { // the other pod tracks writes too
+			for _, q := range pods[k].group.spaces { // the other pod tracks writes too
 				q.closeTracker()
 			}
 		}

@@ -32,7 +32,7 @@ func (t *fileTable) findStdio() error {
 		}
 		if name := StdioNames()[o.num]; outside {
 			given[name] = true
-			t.externals = append(t.externals, External{Name: name, Rank: o.p.rank, Dev: o.stat.Dev, Ino: o.stat.Ino})
+			t.externals = append(t.externals, External{Name: name, Rank: o.p.Rank, Dev: o.stat.Dev, Ino: o.stat.Ino})
 		}
 	}
 	return nil
@@ -58,7 +58,7 @@ func (t *fileTable) fromOutside(o *openFile) (bool, error) {
 		}
 	case unix.S_IFSOCK:
 		if t.set != nil {
-			if _, ok := t.set.At(o.p.pid, o.num); ok {
+			if _, ok := t.set.At(o.p.PID, o.num); ok {
 				return false, nil // the set reports connections that lead outside
 			}
 		}
@@ -72,7 +72,7 @@ func (t *fileTable) fromOutside(o *openFile) (bool, error) {
 	default:
 		return false, nil
 	}
-	return givenBy(t.files[0].p.pid, o)
+	return givenBy(t.files[0].p.PID, o)
 }
 
 // hasOtherEnd reports whether the processes have the other end of a pipe, or
@@ -156,7 +156,7 @@ func (t *fileTable) externalsOf(o *openFile) (list []External, err error) {
 			list = append(list, x)
 			continue
 		}
-		order, err := t.sys.Kcmp(os.Getpid(), o.p.pid, kernel.KcmpFile, uintptr(x.FD), uintptr(o.num))
+		order, err := t.sys.Kcmp(os.Getpid(), o.p.PID, kernel.KcmpFile, uintptr(x.FD), uintptr(o.num))
 		if err != nil || order == 0 {
 			return []External{x}, err
 		}

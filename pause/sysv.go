@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -24,11 +25,11 @@ func privateIPC(pid int) bool {
 
 // captureSysV lists the System V objects of the pod; segments become objects.
 func (pc *podCapture) captureSysV(ctx context.Context) error {
-	procs := pc.group.list()
-	if len(procs) == 0 || !privateIPC(procs[0].pid) {
+	procs := pc.group.List()
+	if len(procs) == 0 || !privateIPC(procs[0].PID) {
 		return nil
 	}
-	v, err := procs[0].frozen.ReadSysV(ctx)
+	v, err := procs[0].Frozen.ReadSysV(ctx)
 	if err != nil {
 		return fmt.Errorf("system V objects: %w", err)
 	}
@@ -62,38 +63,38 @@ func (pc *podCapture) captureSysV(ctx context.Context) error {
 // captureSemUndo records the semaphore adjustments (SEM_UNDO) of each process. It refuses processes
 // that share such a list: after a restart each would undo all of it.
 func (pc *podCapture) captureSemUndo(ctx context.Context) (err error) {
-	var holders []*tracee
-	obs := &obstacles{}
+	var holders []*tree.Process
+	obs := &tree.Obstacles{}
 	for _, c := range pc.snap.procs {
-		q := pc.group.procs[c.pid]
-		if c.image.SemUndo, err = q.frozen.ReadSemUndo(ctx, pc.snap.sysv.Semaphores); err != nil {
+		q := pc.group.Known(c.pid)
+		if c.image.SemUndo, err = q.Frozen.ReadSemUndo(ctx, pc.snap.sysv.Semaphores); err != nil {
 			return fmt.Errorf("rank %d: %w", c.rank, err)
 		}
 		if len(c.image.SemUndo) == 0 {
 			continue
 		}
 		for _, other := range holders {
-			order, err := pc.group.sys.Kcmp(q.pid, other.pid, kernel.KcmpSysVSem, 0, 0)
+			order, err := pc.cfg.Sys.Kcmp(q.PID, other.PID, kernel.KcmpSysVSem, 0, 0)
 			if err != nil {
 				return err
 			}
 			if order == 0 {
-				obs.add(q, "it shares what it has to undo of semaphores (SEM_UNDO) with process %d", other.pid)
+				obs.Add(q, "it shares what it has to undo of semaphores (SEM_UNDO) with process %d", other.PID)
 			}
 		}
 		holders = append(holders, q)
 	}
-	return obs.err()
+	return obs.Err()
 }
 
 // attachObject attaches a segment that no process has mapped to the first
 // process.
 func attachObject(g *group, o *object) (*objectAccess, error) {
-	for _, q := range g.list() {
-		if q.frozen == nil {
+	for _, q := range g.List() {
+		if q.Frozen == nil {
 			continue
 		}
-		f, ctx := q.frozen, context.Background()
+		f, ctx := q.Frozen, context.Background()
 		addr, err := f.Attach(ctx, int(o.key.ino), true)
 		if err != nil {
 			return nil, fmt.Errorf("attach segment %d: %w", o.key.ino, err)
@@ -127,11 +128,11 @@ func (s *snapshot) adoptSysV(v *image.SysV) {
 // rollBackSysV restores the System V objects to their state at the epoch. Contents of segments follow with
 // the other objects.
 func (rb *podRollback) rollBackSysV(ctx context.Context) error {
-	procs := rb.group.list()
-	if rb.snap.sysv == nil || len(procs) == 0 || procs[0].frozen == nil {
+	procs := rb.group.List()
+	if rb.snap.sysv == nil || len(procs) == 0 || procs[0].Frozen == nil {
 		return nil
 	}
-	f := procs[0].frozen
+	f := procs[0].Frozen
 	live, err := f.ReadSysV(ctx)
 	if err != nil {
 		return fmt.Errorf("system V objects: %w", err)

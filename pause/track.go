@@ -70,7 +70,7 @@ func twice(fn func() error) error {
 }
 
 // closeTracker ends the tracking; what it knew is forgotten.
-func (q *tracee) closeTracker() {
+func (q *space) closeTracker() {
 	t := &q.tracker
 	if t.fd >= 0 {
 		_ = unix.Close(t.fd) // the kernel forgets its marks
@@ -81,7 +81,7 @@ func (q *tracee) closeTracker() {
 
 // scan finds the present and the written pages of the private mappings. With
 // mark, what it found is protected again, and the scan gets a number.
-func (q *tracee) scan(private []kernel.Range, mark bool) (*scanned, error) {
+func (q *space) scan(private []kernel.Range, mark bool) (*scanned, error) {
 	pm, err := q.pagemap()
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (q *tracee) scan(private []kernel.Range, mark bool) (*scanned, error) {
 }
 
 // findPages returns the pages that only the process has. All count as written unless a userfaultfd protects them.
-func (q *tracee) findPages(pm *os.File, private []kernel.Range) (*scanned, error) {
+func (q *space) findPages(pm *os.File, private []kernel.Range) (*scanned, error) {
 	found, err := q.scanPages(pm)
 	if errors.Is(err, kernel.ErrNotSupported) {
 		return q.readPages(pm, private)
@@ -133,10 +133,10 @@ func (q *tracee) findPages(pm *os.File, private []kernel.Range) (*scanned, error
 	return &scanned{present: present, written: written, guards: intersect(kernel.Joined(guards), private)}, nil
 }
 
-func (q *tracee) pagemap() (*os.File, error) {
-	pm, err := os.Open("/proc/" + strconv.Itoa(q.pid) + "/pagemap")
+func (q *space) pagemap() (*os.File, error) {
+	pm, err := os.Open("/proc/" + strconv.Itoa(q.PID) + "/pagemap")
 	if err != nil {
-		return nil, fmt.Errorf("pid %d: %w", q.pid, err)
+		return nil, fmt.Errorf("pid %d: %w", q.PID, err)
 	}
 	return pm, nil
 }
@@ -144,18 +144,18 @@ func (q *tracee) pagemap() (*os.File, error) {
 // scanPages finds the pages that only the process has. It asks for swapped pages, too: while the kernel
 // moves a page, to make room for huge ones, the page counts as swapped and not as present, and would
 // otherwise be missed.
-func (q *tracee) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
+func (q *space) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
 	const not = kernel.PageIsFile | kernel.PageIsPFNZero
 	scan := kernel.Scan{
 		End: userEnd, Mask: not, Inverted: not, AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped,
 		Return: kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed | kernel.PageIsGuard,
 	}
-	found, err := q.tracer.Sys().PagemapScan(pm, q.pid, scan)
+	found, err := q.Tracer.Sys().PagemapScan(pm, q.PID, scan)
 	if !errors.Is(err, unix.EINVAL) {
 		return found, err
 	}
 	scan.Return &^= kernel.PageIsGuard
-	if found, err = q.tracer.Sys().PagemapScan(pm, q.pid, scan); err != nil {
+	if found, err = q.Tracer.Sys().PagemapScan(pm, q.PID, scan); err != nil {
 		return nil, err
 	}
 	return q.markGuards(found)
@@ -163,7 +163,7 @@ func (q *tracee) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
 
 // markGuards finds guard pages by the fact that they cannot be read. Linux has them since 6.13, but
 // distinguishes them from swapped pages only since 6.16.
-func (q *tracee) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, error) {
+func (q *space) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, error) {
 	var out []kernel.PageRegion
 	one := make([]byte, 1)
 	for _, r := range found {
@@ -173,7 +173,7 @@ func (q *tracee) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, err
 		}
 		for at := r.Start; at < r.End; at += pageSize {
 			page := kernel.PageRegion{Start: at, End: at + pageSize, Categories: r.Categories}
-			err := q.frozen.ReadForce(at, one)
+			err := q.Frozen.ReadForce(at, one)
 			if errors.Is(err, unix.EIO) && kernel.GuardPages() {
 				page.Categories |= kernel.PageIsGuard
 			} else if err != nil {
@@ -186,12 +186,12 @@ func (q *tracee) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, err
 }
 
 // readPages is the scan of kernels before 6.7.
-func (q *tracee) readPages(pm *os.File, private []kernel.Range) (*scanned, error) {
+func (q *space) readPages(pm *os.File, private []kernel.Range) (*scanned, error) {
 	if q.tracker.fd >= 0 {
 		q.closeTracker()
 	}
 	q.tracker.off = q.tracker.soft == nil
-	own, err := q.tracer.Sys().PagemapRead(pm, q.pid, private, func(e uint64) bool {
+	own, err := q.Tracer.Sys().PagemapRead(pm, q.PID, private, func(e uint64) bool {
 		return e&(kernel.EntryPresent|kernel.EntrySwapped) != 0 && e&(kernel.EntryFile|kernel.EntryGuard) == 0
 	})
 	return &scanned{present: own, written: own}, err
@@ -199,8 +199,8 @@ func (q *tracee) readPages(pm *os.File, private []kernel.Range) (*scanned, error
 
 // sharedPages returns the pages of list that the process may still share with its parent or a child since the
 // fork. The check costs a tenth as much as copying, so it is done only where there are such processes.
-func (q *tracee) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
-	if !q.kin {
+func (q *space) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
+	if !q.Kin {
 		return nil, nil
 	}
 	pm, err := q.pagemap()
@@ -208,12 +208,12 @@ func (q *tracee) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
 		return nil, err
 	}
 	defer func() { _ = pm.Close() }() // read only
-	return q.tracer.Sys().PagemapRead(pm, q.pid, list, func(e uint64) bool { return e&kernel.EntryExclusive == 0 })
+	return q.Tracer.Sys().PagemapRead(pm, q.PID, list, func(e uint64) bool { return e&kernel.EntryExclusive == 0 })
 }
 
 // mark numbers a scan and write-protects what was written, so that the next
 // one finds what was written after this one.
-func (q *tracee) mark(pm *os.File, s *scanned) error {
+func (q *space) mark(pm *os.File, s *scanned) error {
 	t := &q.tracker
 	t.record(s.written)
 	if t.armed && total(s.written) > total(s.present)*9/10 {
@@ -225,7 +225,7 @@ func (q *tracee) mark(pm *os.File, s *scanned) error {
 		return nil
 	}
 	const pages = kernel.PageIsWritten | kernel.PageIsWPAllowed | kernel.PageIsPresent
-	_, err := q.tracer.Sys().PagemapScan(pm, q.pid, kernel.Scan{
+	_, err := q.Tracer.Sys().PagemapScan(pm, q.PID, kernel.Scan{
 		End: userEnd, Flags: kernel.ScanWPMatching, Mask: pages, Return: kernel.PageIsWritten,
 	})
 	t.armed = err == nil
@@ -259,7 +259,7 @@ func (g *group) prefill(ctx context.Context, snap *snapshot) error {
 	}
 	for _, c := range snap.procs {
 		m, ok := c.pages.(*memory)
-		if !ok || m.scan == 0 || m.of != g.procs[c.pid] || g.hasCopy(m.of) {
+		if !ok || m.scan == 0 || m.of != g.space(g.Known(c.pid)) || g.hasCopy(m.of) {
 			continue
 		}
 		buf, err := g.takeBuffer(m.size)
@@ -289,7 +289,7 @@ func (g *group) prefill(ctx context.Context, snap *snapshot) error {
 
 // place finds room for a copy of what a scan found, and says which pages must
 // be copied: all, or those written since the older copy in the same place.
-func (g *group) place(ctx context.Context, q *tracee, s *scanned) (m *memory, wanted []kernel.Range, err error) {
+func (g *group) place(ctx context.Context, q *space, s *scanned) (m *memory, wanted []kernel.Range, err error) {
 	if old := g.takeCopy(q); old != nil {
 		written, ok := q.tracker.since(old.scan)
 		if m = reuse(s.present, old); m != nil && ok {

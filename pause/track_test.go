@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestTrackedCopies compares every copy byte for byte with the memory of the
@@ -62,7 +63,7 @@ func TestTrackedCopies(t *testing.T) {
 					}
 				}
 				compareCopy(t, pod)
-				if c.sys == nil && !pod.group.list()[0].tracker.on() {
+				if c.sys == nil && !firstSpace(pod).tracker.on() {
 					t.Skip("this kernel does not track writes: everything is copied")
 				}
 				if e > 1 && r.Copied > r.Bytes/c.part {
@@ -111,7 +112,7 @@ func compareCopy(t *testing.T, pod *Pod) {
 func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 	t.Helper()
 	for _, c := range snap.procs {
-		f := pod.group.procs[c.pid].frozen
+		f := pod.group.Known(c.pid).Frozen
 		err := c.pages.each(testCtx(t), 1, nil, func(addr uint64, data []byte) error {
 			r, want := kernel.Range{Start: addr, End: addr + uint64(len(data))}, bytes.Clone(data)
 			have := make([]byte, len(data))
@@ -227,8 +228,8 @@ func TestMovedPages(t *testing.T) {
 	if _, err := pod.Freeze(testCtx(t), 1); err != nil {
 		t.Fatal(err)
 	}
-	q := pod.group.list()[0]
-	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &obstacles{})
+	q := firstSpace(pod)
+	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &tree.Obstacles{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 
 // track makes sure that writes to the process' private memory are tracked,
 // as far as the kernel can. maps are its mappings, with flags.
-func (q *tracee) track(ctx context.Context, maps []proc.Map) {
+func (q *space) track(ctx context.Context, maps []proc.Map) {
 	t := &q.tracker
 	if t.off || t.soft != nil {
 		return
@@ -27,7 +27,7 @@ func (q *tracee) track(ctx context.Context, maps []proc.Map) {
 		if err != nil || m.Shared || m.Special() || m.Prot&unix.PROT_WRITE == 0 || opened && m.HasFlag("uw") {
 			continue
 		}
-		err = q.tracer.Sys().UffdRegister(t.fd, q.pid, m.Range)
+		err = q.Tracer.Sys().UffdRegister(t.fd, q.PID, m.Range)
 		t.untracked = append(t.untracked, m.Range) // before Linux 6.13, mremap leaves old marks
 		if errors.Is(err, unix.EINVAL) {
 			err = nil // not tracked, hence always taken for written
@@ -49,21 +49,21 @@ func (q *tracee) track(ctx context.Context, maps []proc.Map) {
 
 // openTracker has the process make a userfaultfd, which is bound to its memory,
 // and takes it over.
-func (q *tracee) openTracker(ctx context.Context) error {
+func (q *space) openTracker(ctx context.Context) error {
 	t := &q.tracker
 	if t.fd >= 0 {
 		return nil
 	}
-	sys := q.tracer.Sys()
-	b := q.frozen.Batch(q.frozen.Leader())
+	sys := q.Tracer.Sys()
+	b := q.Frozen.Batch(q.Frozen.Leader())
 	open := b.Call(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|unix.O_NONBLOCK|kernel.UffdUserModeOnly)
 	if err := b.Run(ctx); err != nil {
 		return errors.Join(err, twice(func() error { return q.sweep(ctx) }))
 	}
-	pidfd, err := sys.PidfdOpen(q.pid)
+	pidfd, err := sys.PidfdOpen(q.PID)
 	fd := -1
 	if err == nil {
-		fd, err = sys.PidfdGetfd(pidfd, q.pid, int(open.Ret))
+		fd, err = sys.PidfdGetfd(pidfd, q.PID, int(open.Ret))
 		_ = unix.Close(pidfd) // a pidfd has nothing to lose
 	}
 	b.Call(unix.SYS_CLOSE, uint64(open.Ret))
@@ -72,7 +72,7 @@ func (q *tracee) openTracker(ctx context.Context) error {
 		cerr = errors.Join(cerr, twice(func() error { return q.sweep(ctx) }))
 	}
 	if err == nil && cerr == nil {
-		err = sys.UffdInit(fd, q.pid)
+		err = sys.UffdInit(fd, q.PID)
 	}
 	if err = errors.Join(err, cerr); err != nil {
 		if fd >= 0 {
@@ -86,14 +86,14 @@ func (q *tracee) openTracker(ctx context.Context) error {
 
 // sweep closes userfaultfds in the process, after a failure at an unknown point. The program has none
 // of its own, or the checkpoint would have been refused.
-func (q *tracee) sweep(ctx context.Context) error {
-	fds, err := proc.FDs(q.pid)
+func (q *space) sweep(ctx context.Context) error {
+	fds, err := proc.FDs(q.PID)
 	if err != nil {
 		return err
 	}
-	b := q.frozen.Batch(q.frozen.Leader())
+	b := q.Frozen.Batch(q.Frozen.Leader())
 	for _, fd := range fds {
-		link, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", q.pid, fd))
+		link, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", q.PID, fd))
 		if err == nil && link == "anon_inode:[userfaultfd]" {
 			b.Call(unix.SYS_CLOSE, uint64(fd))
 		}

@@ -11,11 +11,12 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // checkEvents refuses an inotify instance with unread events, because they cannot be put back. It runs
 // before we open files, which may generate events for the program.
-func (t *fileTable) checkEvents(d *description, obs *obstacles) error {
+func (t *fileTable) checkEvents(d *description, obs *tree.Obstacles) error {
 	unread := 0
 	err := t.withDup(d, func(fd int) (err error) {
 		unread, err = unix.IoctlGetInt(fd, unix.TIOCINQ)
@@ -25,23 +26,23 @@ func (t *fileTable) checkEvents(d *description, obs *obstacles) error {
 		return fmt.Errorf("events of inotify: %w", err)
 	}
 	if o := d.holders[0]; unread > 0 {
-		obs.addRetry(o.p, "descriptor %d (%s): the program has not read all events of the files that it watches", o.num, o.link)
+		obs.AddRetry(o.p, "descriptor %d (%s): the program has not read all events of the files that it watches", o.num, o.link)
 	}
 	return nil
 }
 
 // captureInotify notes the watches, and where their files are, which the kernel does not report.
-func (t *fileTable) captureInotify(d *description, o *openFile, obs *obstacles) error {
+func (t *fileTable) captureInotify(d *description, o *openFile, obs *tree.Obstacles) error {
 	if t.watched == nil {
 		if err := t.findWatched(); err != nil {
-			obs.add(o.p, "descriptor %d (%s): its files were not found: %v", o.num, o.link, err)
+			obs.Add(o.p, "descriptor %d (%s): its files were not found: %v", o.num, o.link, err)
 			return nil
 		}
 	}
 	for _, w := range o.info.Watches {
 		at, ok := t.watched[w.File]
 		if !ok {
-			obs.add(o.p, "descriptor %d (%s): the file of watch %d (inode %d) was not found: let the program have it or a directory above it open, or take the checkpoint as root",
+			obs.Add(o.p, "descriptor %d (%s): the file of watch %d (inode %d) was not found: let the program have it or a directory above it open, or take the checkpoint as root",
 				o.num, o.link, w.WD, w.File.Ino)
 			continue
 		}
@@ -122,7 +123,7 @@ func (p *Pod) watchedBefore() []string {
 }
 
 // checkWatches finds watched files that a rollback would not find again.
-func (rb *podRollback) checkWatches(obs *obstacles) error {
+func (rb *podRollback) checkWatches(obs *tree.Obstacles) error {
 	root := rb.snap.root(rb.group)
 	for i := range rb.snap.descs {
 		for _, w := range rb.snap.descs[i].Watches {
@@ -131,7 +132,7 @@ func (rb *podRollback) checkWatches(obs *obstacles) error {
 			}
 			fd, err := image.OpenPath(root, w.Path, unix.O_PATH|unix.O_NOFOLLOW, 0)
 			if isGone(err) {
-				obs.list = append(obs.list, fmt.Sprintf("file %s, which the program watches, was deleted since the epoch", w.Path))
+				obs.List = append(obs.List, fmt.Sprintf("file %s, which the program watches, was deleted since the epoch", w.Path))
 				continue
 			}
 			if err == nil {

@@ -47,12 +47,12 @@ func (p *Pod) Writers() ([]Writer, error) {
 		w := Writer{Append: o.info.Flags&unix.O_APPEND != 0, Leased: d.exclusive()}
 		w.Update = mode == unix.O_RDWR || !w.Append && o.info.Pos != o.stat.Size
 		w.Lowest, w.Highest = d.numbers()
-		if o.p.pid == os.Getpid() {
+		if o.p.PID == os.Getpid() {
 			if w.Path = o.link; strings.HasSuffix(o.link, deleted) {
 				continue
 			}
 		} else {
-			st, err := proc.ReadStatus(o.p.pid)
+			st, err := proc.ReadStatus(o.p.PID)
 			if err != nil {
 				return nil, err
 			}
@@ -70,11 +70,11 @@ func mayWrite(m *proc.Map) bool { return m.Prot&unix.PROT_WRITE != 0 || m.HasFla
 // mappedWriters lists the files that can be written through a mapping, each once.
 func (g *group) mappedWriters() (out []Writer, err error) {
 	writable := map[string]bool{}
-	for _, q := range g.list() {
-		if q.frozen == nil {
+	for _, q := range g.List() {
+		if q.Frozen == nil {
 			continue
 		}
-		list, err := q.maps()
+		list, err := g.space(q).maps()
 		if err != nil {
 			return nil, err
 		}
@@ -94,7 +94,7 @@ func (d *description) numbers() (lowest, highest int) {
 	lowest = math.MaxInt
 	for _, h := range d.holders {
 		n := h.num
-		if h.p.pid == os.Getpid() {
+		if h.p.PID == os.Getpid() {
 			n = -1
 		}
 		lowest, highest = min(lowest, n), max(highest, n)

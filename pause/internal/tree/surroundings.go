@@ -1,4 +1,4 @@
-package pause
+package tree
 
 import (
 	"errors"
@@ -17,17 +17,17 @@ import (
 // checkSurroundings finds processes with namespaces or a file tree of their own: a restarted program
 // gets those of the restart, and an image has one clock for all processes. Source: namespaces(7),
 // time_namespaces(7), chroot(2).
-func checkSurroundings(procs []*tracee, obs *obstacles) error {
+func checkSurroundings(procs []*Process, obs *Obstacles) error {
 	var first *surroundings
 	for _, q := range procs {
-		is, err := surroundingsOf(q.pid, proc.Root(q.pid))
+		is, err := surroundingsOf(q.PID, proc.Root(q.PID))
 		if err != nil {
 			return err
 		}
 		from := first
 		if first == nil {
 			first = is
-			if from, err = parentSurroundings(q.pid); err != nil {
+			if from, err = parentSurroundings(q.PID); err != nil {
 				return err
 			}
 			if from != nil { // a restart gave it the time of its image
@@ -39,22 +39,22 @@ func checkSurroundings(procs []*tracee, obs *obstacles) error {
 			what = is.own.differs(from.children)
 		}
 		if what != "" {
-			obs.add(q, "%s of its own is not supported", what)
+			obs.Add(q, "%s of its own is not supported", what)
 		}
 	}
 	return nil
 }
 
-// hidden explains a permission error by naming the processes that cause it: the /proc files of a
+// Hidden explains a permission error by naming the processes that cause it: the /proc files of a
 // process that is not dumpable belong to root. Source: proc_pid(5).
-func (g *group) hidden(err error) error {
-	obs := &obstacles{}
-	for _, q := range g.list() {
-		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(fmt.Sprintf("/proc/%d/fd", q.pid), unix.R_OK), unix.EACCES) {
-			obs.add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, or a program that its user may not read)")
+func (g *Tree) Hidden(err error) error {
+	obs := &Obstacles{}
+	for _, q := range g.List() {
+		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(fmt.Sprintf("/proc/%d/fd", q.PID), unix.R_OK), unix.EACCES) {
+			obs.Add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, or a program that its user may not read)")
 		}
 	}
-	return obs.err()
+	return obs.Err()
 }
 
 // parentSurroundings returns the surroundings that the first process started with, or nil if they are

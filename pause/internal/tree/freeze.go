@@ -1,0 +1,140 @@
+package tree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+)
+
+// StopLimit is how long all ranks may stay frozen because one process does not stop: it waits for the
+// child of a vfork(2), or an execve(2) reads a slow disk.
+const StopLimit = 2 * time.Second
+
+// Freeze stops all ranks with their descendants. On an error all of them run on. gone lists ranks that
+// have ended; they are not an error. If it takes longer than limit (0: no limit), it fails with a
+// refusal that can be retried.
+func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank, err error) {
+	lost := make([]bool, len(g.ranks))
+	within, cancel := ctx, context.CancelFunc(func() {})
+	if limit > 0 {
+		within, cancel = context.WithTimeout(ctx, limit)
+	}
+	defer cancel()
+	eg, ectx := errgroup.WithContext(within)
+	for i, r := range g.ranks {
+		eg.Go(func() error {
+			err := g.freezeTree(ectx, r.Rank, r.PID, 0)
+			if errors.Is(err, kernel.ErrGone) {
+				lost[i] = true
+				return nil
+			}
+			if err != nil {
+				return fmt.Errorf("rank %d: %w", r.Rank, err)
+			}
+			return nil
+		})
+	}
+	if err := eg.Wait(); err != nil {
+		if limit > 0 && ctx.Err() == nil && (errors.Is(err, kernel.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)) {
+			why := fmt.Sprintf("a process did not stop within %v, as when it waits for a disk or a file server (%v)", limit, err)
+			err = &Refusal{Obstacles: []string{why}, Retry: true}
+		}
+		return nil, errors.Join(err, g.Thaw(context.WithoutCancel(ctx)))
+	}
+	for i, r := range g.ranks {
+		if lost[i] {
+			gone = append(gone, r.Rank)
+		}
+	}
+	for _, p := range g.procs {
+		if p.Frozen == nil {
+			g.Forget(p) // a descendant that ended since
+		}
+	}
+	return gone, nil
+}
+
+// FreezeEach freezes the ranks, and leaves them frozen whatever fails.
+func (g *Tree) FreezeEach(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, StopLimit)
+	defer cancel()
+	var eg errgroup.Group
+	for _, r := range g.ranks {
+		eg.Go(func() error {
+			if err := g.freezeTree(ctx, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
+				return fmt.Errorf("rank %d: %w", r.Rank, err)
+			}
+			return nil
+		})
+	}
+	return eg.Wait()
+}
+
+// freezeTree stops pid and then its children; a stopped parent cannot fork more.
+func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) error {
+	p := g.process(rank, pid, parent)
+	p.Kin = parent != 0
+	if p.Frozen == nil {
+		f, err := p.Tracer.Freeze(ctx, pid)
+		if err != nil {
+			g.Forget(p)
+			return err
+		}
+		p.Frozen = f
+	}
+	kids, err := proc.Children(pid)
+	if err != nil {
+		return err
+	}
+	for _, kid := range kids {
+		if proc.Ended(kid) {
+			continue // captured as a zombie
+		}
+		p.Kin = true
+		if err := g.freezeTree(ctx, rank, kid, pid); err != nil && !errors.Is(err, kernel.ErrGone) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Thaw resumes all frozen processes as nearly simultaneously as possible, because a rank that is ahead
+// only waits for the others. Processes that were killed meanwhile are forgotten.
+func (g *Tree) Thaw(ctx context.Context) error {
+	_ = g.Each(ctx, func(ctx context.Context, p *Process) error {
+		if p.Frozen == nil {
+			return nil
+		}
+		return p.Frozen.Settle(ctx) // Thaw retries and reports the error
+	})
+	return g.Each(ctx, func(ctx context.Context, p *Process) error {
+		if p.Frozen == nil {
+			return nil
+		}
+		p.Frozen.LeaveStopped = p.Frozen.LeaveStopped || g.LeaveStopped
+		err := p.Frozen.Thaw(ctx)
+		p.Frozen = nil
+		if errors.Is(err, kernel.ErrGone) {
+			g.Forget(p)
+			return nil
+		}
+		return err
+	})
+}
+
+// Holds reports whether any process is frozen.
+func (g *Tree) Holds() bool {
+	for _, p := range g.procs {
+		if p.Frozen != nil {
+			return true
+		}
+	}
+	return false
+}

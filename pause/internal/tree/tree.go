@@ -1,0 +1,238 @@
+// Package tree finds, freezes and thaws the processes of a pod: its ranks and their descendants.
+//
+// Each process has a tracer of its own for as long as the tree knows it, which is attached only while the
+// process is frozen. [Tree.Check] reports relations between processes that a restart could not recreate.
+// The other parts of package pause collect their reasons to refuse in [Obstacles], too.
+package tree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+)
+
+// Process is a process of the pod: a rank or a descendant of one.
+type Process struct {
+	Rank   job.Rank
+	PID    int // ours
+	Parent int // pid of the parent within the pod, 0 for a rank
+	Tracer *proc.Tracer
+	Frozen *proc.Frozen // nil while it runs
+	Kin    bool         // it was forked by another process of the pod, or forked one
+
+	cleanups []func()
+	kept     atomic.Int32 // forked copies that need the tracer, less one once the process is forgotten
+}
+
+// Rank is the process that was started for a rank.
+type Rank struct {
+	Rank job.Rank
+	PID  int
+}
+
+// Tree holds the processes of a pod and their tracers. Its methods are called one at a time, except Known.
+type Tree struct {
+	LeaveStopped bool // the next Thaw leaves the processes stopped as by SIGSTOP
+
+	sys   *kernel.Sys
+	fatal bool
+	ranks []Rank
+
+	mu    sync.Mutex // guards procs while ranks are worked on in parallel
+	procs map[int]*Process
+}
+
+// New returns a tree without ranks. With fatal, the kernel kills frozen processes if the caller exits.
+func New(sys *kernel.Sys, fatal bool) *Tree {
+	return &Tree{sys: sys, fatal: fatal, procs: map[int]*Process{}}
+}
+
+// SetRanks replaces the ranks; tracers of processes that are no longer known
+// are closed.
+func (g *Tree) SetRanks(ranks []Rank) {
+	g.ranks = slices.Clone(ranks)
+	for _, p := range g.procs {
+		if !slices.ContainsFunc(ranks, func(r Rank) bool { return r.PID == g.root(p) }) {
+			g.Forget(p)
+		}
+	}
+}
+
+// Ranks returns the ranks, also those that were never frozen.
+func (g *Tree) Ranks() []Rank { return g.ranks }
+
+// root returns the pid of the first process of p's rank, 0 when that is not
+// known any more.
+func (g *Tree) root(p *Process) int {
+	for p != nil && p.Parent != 0 {
+		p = g.procs[p.Parent]
+	}
+	if p == nil {
+		return 0
+	}
+	return p.PID
+}
+
+// List returns the frozen processes, parents before children, ranks in order.
+func (g *Tree) List() []*Process {
+	var out []*Process
+	var add func(p *Process)
+	add = func(p *Process) {
+		out = append(out, p)
+		var kids []*Process
+		for _, c := range g.procs {
+			if c.Parent == p.PID {
+				kids = append(kids, c)
+			}
+		}
+		slices.SortFunc(kids, func(a, b *Process) int { return a.PID - b.PID })
+		for _, c := range kids {
+			add(c)
+		}
+	}
+	for _, r := range g.ranks {
+		if p := g.procs[r.PID]; p != nil && p.Parent == 0 {
+			add(p)
+		}
+	}
+	return out
+}
+
+// PIDs returns the pids, as we see them, of the processes that List returns.
+func (g *Tree) PIDs() []int {
+	var out []int
+	for _, q := range g.List() {
+		out = append(out, q.PID)
+	}
+	return out
+}
+
+// Each runs fn for every process at the same time and joins the errors.
+func (g *Tree) Each(ctx context.Context, fn func(ctx context.Context, p *Process) error) error {
+	procs := g.List()
+	errs := make([]error, len(procs))
+	var wg sync.WaitGroup
+	for i, p := range procs {
+		wg.Go(func() {
+			if err := fn(ctx, p); err != nil {
+				errs[i] = fmt.Errorf("rank %d: %w", p.Rank, err)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// process returns the Process for pid, creating it if needed.
+func (g *Tree) process(rank job.Rank, pid, parent int) *Process {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := g.procs[pid]
+	if p == nil {
+		p = &Process{Rank: rank, PID: pid, Tracer: proc.NewTracer(g.sys)}
+		p.Tracer.Fatal = g.fatal
+		g.procs[pid] = p
+	}
+	p.Rank, p.Parent = rank, parent
+	return p
+}
+
+// Known returns the process pid, or nil. Safe from any goroutine.
+func (g *Tree) Known(pid int) *Process {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.procs[pid]
+}
+
+// Forget drops a process that ended or cannot be traced.
+func (g *Tree) Forget(p *Process) {
+	g.mu.Lock()
+	delete(g.procs, p.PID)
+	g.mu.Unlock()
+	for _, fn := range p.cleanups {
+		fn()
+	}
+	p.letTracerGo()
+}
+
+// OnForget registers fn to be called when the tree forgets the process.
+func (q *Process) OnForget(fn func()) { q.cleanups = append(q.cleanups, fn) }
+
+// KeepTracer keeps the tracer alive until release is called, even if the process is forgotten.
+func (q *Process) KeepTracer() (release func()) {
+	q.kept.Add(1)
+	return q.letTracerGo
+}
+
+// letTracerGo is called once for the process and once for each count of kept; the last call ends the
+// tracer. A forked copy dies with it, and is still needed if the process ends while its image is written.
+func (q *Process) letTracerGo() {
+	if q.kept.Add(-1) < 0 {
+		_ = q.Tracer.Close() // always nil
+	}
+}
+
+// Close ends all tracers.
+func (g *Tree) Close() {
+	for _, p := range g.procs {
+		g.Forget(p)
+	}
+}
+
+// InnerPIDs maps the pids that the ranks see to ours.
+func (g *Tree) InnerPIDs() (map[int]int, error) {
+	out := map[int]int{}
+	var add func(pid int) error
+	add = func(pid int) error {
+		st, err := proc.ReadStatus(pid)
+		if err != nil {
+			return err
+		}
+		out[st.Inner()] = pid
+		kids, err := proc.Children(pid)
+		if err != nil {
+			return err
+		}
+		for _, kid := range kids {
+			if err := add(kid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) {
+				return err
+			}
+		}
+		return nil
+	}
+	for _, r := range g.ranks {
+		if err := add(r.PID); err != nil {
+			return nil, fmt.Errorf("rank %d: %w", r.Rank, err)
+		}
+	}
+	return out, nil
+}
+
+// eachFrozen runs fn for all frozen processes at the same time. A process that was killed meanwhile
+// is no error: the next step reports the loss.
+func (g *Tree) eachFrozen(fn func(q *Process) error) error {
+	var eg errgroup.Group
+	for _, q := range g.List() {
+		if q.Frozen == nil {
+			continue
+		}
+		eg.Go(func() error {
+			if err := fn(q); err != nil && !errors.Is(err, kernel.ErrGone) {
+				return fmt.Errorf("rank %d: %w", q.Rank, err)
+			}
+			return nil
+		})
+	}
+	return eg.Wait()
+}
