@@ -71,7 +71,7 @@ func TestAvailable(t *testing.T) {
 // of its memory fit, it is forked, otherwise it stands still.
 func TestDiskLimited(t *testing.T) {
 	group := progtest.NewMemoryGroup(t, 256<<20)
-	p := start(t, "/bin/sh", "-c", `echo $$ > "$0/cgroup.spaces" && exec "$1" 48 0`, group.Dir, build(t, "big"))
+	p := start(t, "/bin/sh", "-c", `echo $$ > "$0/cgroup.procs" && exec "$1" 48 0`, group.Dir, build(t, "big"))
 	pod, img := newPodBacked(t, nil, BackingDisk, p)
 	diskCheckpoint(t, pod, img, 1, &diskCase{})
 	group.Limit(72 << 20)
