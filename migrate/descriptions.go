@@ -3,7 +3,6 @@ package migrate
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -32,13 +31,6 @@ func (b *builder) closeObjects() {
 	b.objects = nil
 }
 
-// watchFiles adds the watches to the inotify instances, after all work that would generate events for
-// the program.
-func (b *builder) watchFiles() error {
-	b.closeObjects()
-	return b.descs.Watch()
-}
-
 // newDescriptions prepares the descriptions of the image. Files that buildPlaces made count as
 // restored: nothing has written to them.
 func (b *builder) newDescriptions() *process.Descriptions {
@@ -57,8 +49,8 @@ func (b *builder) newDescriptions() *process.Descriptions {
 	}
 }
 
-// buildDescriptions gets or makes every open file description, except those that refer to processes.
-func (b *builder) buildDescriptions(ctx context.Context) error {
+// SupplyDescriptions gets the open file descriptions that lead outside the image.
+func (b *builder) SupplyDescriptions(ctx context.Context) error {
 	for i := range b.m.Descriptions {
 		d := &b.m.Descriptions[i]
 		if !slices.Contains([]image.FDKind{image.FDTCP, image.FDListener, image.FDTTY, image.FDExternal}, d.Kind) {
@@ -73,22 +65,14 @@ func (b *builder) buildDescriptions(ctx context.Context) error {
 		}
 		b.descs.Lend(i+1, fd)
 	}
-	b.descs.BindInside = func(fd int, name []byte) error { return b.bindInSeed(ctx, fd, name) }
-	if err := b.descs.MakeAll(isLate); err != nil {
-		return err
+	b.descs.BindInside = func(fd int, name []byte) error {
+		return b.Inside(ctx, func(seed *proc.Frozen) error { return bindInSeed(ctx, seed, fd, name) })
 	}
-	return b.descs.ResetAll(ctx)
+	return nil
 }
 
 // bindInSeed has a seed bind our unix socket, as it has the mounts of the processes.
-func (b *builder) bindInSeed(ctx context.Context, fd int, name []byte) (err error) {
-	t := proc.NewTracer(b.cfg.Sys)
-	defer func() { err = errors.Join(err, t.Close()) }()
-	seed, err := t.Freeze(ctx, b.cfg.Seeds[0])
-	if err != nil {
-		return fmt.Errorf("seed: %w", err)
-	}
-	defer func() { err = errors.Join(err, seed.Thaw(context.WithoutCancel(ctx))) }()
+func bindInSeed(ctx context.Context, seed *proc.Frozen, fd int, name []byte) error {
 	theirs, err := seed.Receive(ctx, []int{fd})
 	if err != nil {
 		return err

@@ -18,9 +18,8 @@
 // TCP) come from the caller through Sources.
 //
 // Order, per seed: check -> skeleton -> per process: exec, layout, fill (other
-// goroutines) -> per process: protections, mm. Then for all: descriptors, locks,
-// epoll sets -> per process: attributes, threads, signals, registers -> a second
-// look at descriptors -> all frozen -> Release. With Config.Ahead the
+// goroutines) -> per process: protections, mm. The rest follows the order of
+// internal/state/restore, and leaves all frozen until Release. With Config.Ahead the
 // descriptions are made after the fill, when the files are back.
 //
 // # Undo

@@ -8,35 +8,8 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
-
-// descriptors gives the processes their descriptors, in place of those of the seeds,
-// and their locks.
-func (b *builder) descriptors(ctx context.Context) error {
-	frozen := map[*image.Process]*proc.Frozen{}
-	for _, p := range b.out.procs {
-		frozen[p.img] = p.f
-		if err := b.openLate(ctx, p); err != nil {
-			return fmt.Errorf("process %d: %w", p.img.PID, err)
-		}
-	}
-	if err := b.descs.Install(ctx, frozen); err != nil {
-		return err
-	}
-	return b.descs.Attach(ctx)
-}
-
-// verify checks the descriptors a second time. Differences only become notes, because after a restart
-// there is nothing else to try.
-func (b *builder) verify(ctx context.Context) error {
-	left, err := b.descs.Verify(ctx)
-	for _, l := range left {
-		b.note(l.Note(""))
-	}
-	return err
-}
 
 // ofProcess reports whether a description is a file of /proc that belongs to a process.
 func ofProcess(d *image.Description) bool {

@@ -114,7 +114,8 @@ type builder struct {
 	out  *Restored
 	root string // the pod's file tree, seen from here
 
-	ahead bool // the files are not back yet
+	ahead bool      // the files are not back yet
+	built time.Time // when processes and descriptions were both there
 
 	copies map[int]*image.Input // objects of m that stand for inputs
 
@@ -169,31 +170,15 @@ func (b *builder) run(ctx context.Context) (err error) {
 	if err := b.buildObjects(ctx); err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{b.describe, b.buildProcesses}
 	if b.ahead {
-		steps = []func(context.Context) error{b.buildProcesses, func(ctx context.Context) error { return b.awaitFiles(ctx, stamps) }, b.describe}
-	}
-	for _, step := range append(steps, b.state) {
-		if err := step(ctx); err != nil {
+		if err := b.buildProcesses(ctx); err != nil {
+			return err
+		}
+		if err := b.awaitFiles(ctx, stamps); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(b.finishSysV(ctx), b.watchFiles()); err != nil {
-		return err
-	}
-	return b.verify(ctx)
-}
-
-// describe makes the open file descriptions, which no process has yet.
-func (b *builder) describe(ctx context.Context) error {
-	b.descs = b.newDescriptions()
-	if err := errors.Join(b.buildQueues(ctx), b.descs.RestoreDeleted(b.root, b.m.Deleted, nil)); err != nil {
-		return err
-	}
-	if err := b.buildDescriptions(ctx); err != nil {
-		return err
-	}
-	return b.finishPlaces()
+	return b.state(ctx)
 }
 
 // buildProcesses builds the process tree, with its memory.

@@ -10,26 +10,64 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/internal/xsave"
 	"github.com/lampause/lampause/process"
 )
 
-// state restores the rest of the kernel's state of the processes, once their memory is in place. Notes
-// name what the restart has no right to set.
+// state restores the rest of the kernel's state of the processes, with b as the restore.Target. What the
+// restart has no right to set, and what differs at the second look, only becomes a note, because after a
+// restart there is nothing else to try.
 func (b *builder) state(ctx context.Context) error {
-	defer b.timed("state", time.Now())
-	enter := func(ctx context.Context, p *rebuilt) error { return b.descs.EnterDeleted(ctx, p.f, p.img) }
-	if err := b.each(ctx, b.checkRegisters, b.lockMemory, b.zombies, enter); err != nil {
+	b.descs = b.newDescriptions()
+	pod := restore.Pod{Descriptions: b.descs, Deleted: b.m.Deleted, SysV: b.m.SysV, Late: isLate}
+	if len(b.m.Queues) > 0 {
+		pod.Queues = b.m.Queues
+	}
+	if err := pod.Restore(ctx, b); err != nil {
 		return err
 	}
-	if err := b.descriptors(ctx); err != nil {
+	b.timed("state", b.built)
+	left, err := pod.Verify(ctx)
+	for _, l := range left {
+		b.note(l.Note(""))
+	}
+	return err
+}
+
+// PrepareProcesses builds the processes, unless that was done ahead, and the descriptions that refer to them.
+func (b *builder) PrepareProcesses(ctx context.Context) error {
+	err := b.finishPlaces()
+	if err == nil && b.cfg.Ahead == nil {
+		err = b.buildProcesses(ctx)
+	}
+	if err != nil {
 		return err
 	}
-	return b.each(ctx,
-		func(ctx context.Context, p *rebuilt) error { return process.RestoreSemUndo(ctx, p.f, b.m.SysV, p.img) },
-		b.kept,
-		func(ctx context.Context, p *rebuilt) error { return process.PermitReaders(ctx, p.f, p.img) },
-	)
+	b.built = time.Now()
+	if err := b.each(ctx, b.checkRegisters, b.lockMemory, b.zombies); err != nil {
+		return err
+	}
+	for _, p := range b.out.procs {
+		if err := b.openLate(ctx, p); err != nil {
+			return fmt.Errorf("process %d: %w", p.img.PID, err)
+		}
+	}
+	return nil
+}
+
+func (b *builder) FinishObjects(ctx context.Context) error {
+	b.closeObjects()
+	return b.finishSysV(ctx)
+}
+
+func (b *builder) FinishProcesses(ctx context.Context) error {
+	return b.each(ctx, b.kept, func(ctx context.Context, p *rebuilt) error { return process.PermitReaders(ctx, p.f, p.img) })
+}
+
+func (b *builder) Each(ctx context.Context, fn func(*proc.Frozen, *image.Process) error) error {
+	return b.each(ctx, func(_ context.Context, p *rebuilt) error { return fn(p.f, p.img) })
 }
 
 // each takes every process through steps: parents before their children, and those of

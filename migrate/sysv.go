@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// withSeed runs fn with the first seed frozen.
-func (b *builder) withSeed(ctx context.Context, fn func(f *proc.Frozen) error) (err error) {
+// Inside runs fn with the first seed frozen.
+func (b *builder) Inside(ctx context.Context, fn func(f *proc.Frozen) error) (err error) {
 	t := proc.NewTracer(b.cfg.Sys)
 	defer func() { err = errors.Join(err, t.Close()) }()
 	f, err := t.Freeze(ctx, b.cfg.Seeds[0])
@@ -24,14 +24,6 @@ func (b *builder) withSeed(ctx context.Context, fn func(f *proc.Frozen) error) (
 	return fn(f)
 }
 
-// buildQueues makes the POSIX message queues, in the IPC namespace of the first seed.
-func (b *builder) buildQueues(ctx context.Context) error {
-	if len(b.m.Queues) == 0 {
-		return nil
-	}
-	return b.withSeed(ctx, func(f *proc.Frozen) error { return b.descs.RestoreQueues(ctx, f, b.m.Queues) })
-}
-
 // buildSysV makes the System V objects, with numbers, keys and contents, before
 // there is any process. The first seed makes them, as they belong in its IPC
 // namespace.
@@ -40,7 +32,7 @@ func (b *builder) buildSysV(ctx context.Context) error {
 	if v == nil || len(v.Segments)+len(v.Semaphores)+len(v.Queues) == 0 {
 		return nil
 	}
-	return b.withSeed(ctx, func(f *proc.Frozen) error {
+	return b.Inside(ctx, func(f *proc.Frozen) error {
 		if err := b.claimSysV(ctx, f); err != nil {
 			return err
 		}
@@ -132,7 +124,7 @@ func (b *builder) undoSysV(ctx context.Context) error {
 	if len(v.Segments)+len(v.Semaphores)+len(v.Queues) == 0 {
 		return nil
 	}
-	return b.withSeed(context.WithoutCancel(ctx), func(f *proc.Frozen) error {
+	return b.Inside(context.WithoutCancel(ctx), func(f *proc.Frozen) error {
 		return process.RemoveSysV(context.WithoutCancel(ctx), f, v)
 	})
 }

@@ -1,7 +1,6 @@
 package pause
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -89,13 +88,4 @@ func (t *fileTable) captureQueues() ([]image.Queue, error) {
 		}
 	}
 	return list, err
-}
-
-// rollBackQueues restores the queues to their state at the epoch.
-func (rb *podRollback) rollBackQueues(ctx context.Context, ours *process.Descriptions) error {
-	procs := rb.group.List()
-	if rb.snap.queues == nil || len(procs) == 0 || procs[0].Frozen == nil {
-		return nil
-	}
-	return ours.RestoreQueues(ctx, procs[0].Frozen, rb.snap.queues)
 }

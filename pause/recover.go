@@ -8,11 +8,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
-	"github.com/lampause/lampause/process"
 )
 
 // podRollback is one return of a pod's processes to an epoch. It lives for one step, and knows nothing
@@ -136,61 +137,93 @@ func (rb *podRollback) report(r *Report) error {
 
 // settle puts everything back that comes after the mappings. Ranks share descriptions, so if one rank
 // is lost before the descriptions are restored, all are.
-func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream.Restored, r *Report) (err error) {
+func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream.Restored, r *Report) error {
 	if len(rb.lost.ranks) > 0 {
 		rb.lost.all(rb.snap, errors.New("it does not go back without the others"))
 		return nil
 	}
 	begin := time.Now()
-	plan := planFiles(rb.snap, rb.jobs, live, back)
-	defer func() {
-		r.Notes, err = plan.notes, errors.Join(err, plan.ours.Close())
-	}()
-	plan.noteSince()
-	if err := rb.files(ctx, plan); err != nil {
+	t := &survivors{rb: rb, plan: planFiles(rb.snap, rb.jobs, live, back)}
+	t.plan.noteSince()
+	if err := t.restore(ctx); err != nil {
 		rb.lost.all(rb.snap, err)
-		return nil
+	} else {
+		r.TimesMS["descriptors"], r.TimesMS["finish"] = ms(t.finishing.Sub(begin)), ms(time.Since(t.finishing))
 	}
-	r.TimesMS["descriptors"] = ms(time.Since(begin))
-	begin = time.Now()
-	each(rb.jobs, rb.lost, func(j *processRollback) error { return j.finish(ctx) })
-	rb.groups(ctx)
-	foreground(ctx, rb.snap, rb.jobs, rb.lost)
-	if len(rb.lost.ranks) == 0 {
-		if err := errors.Join(plan.verify(ctx), plan.ours.TellBroken(ctx)); err != nil {
-			rb.lost.all(rb.snap, err)
+	r.Notes = t.plan.notes
+	return t.plan.ours.Close()
+}
+
+// survivors is the restore.Target of a rollback in place. An error in one process loses only its rank.
+type survivors struct {
+	rb        *podRollback
+	plan      *filePlan
+	finishing time.Time // when FinishProcesses began
+}
+
+// restore puts the state back and checks the descriptors a second time. What still differs is an error, as a
+// restart may be able to put it back, unless processes outside may be the cause.
+func (t *survivors) restore(ctx context.Context) error {
+	snap := t.rb.snap
+	pod := restore.Pod{Descriptions: t.plan.ours, Queues: snap.queues, Deleted: snap.deleted, SysV: snap.sysv, Live: t.rb.group.PIDs()}
+	if err := pod.Restore(ctx, t); err != nil || len(t.rb.lost.ranks) > 0 {
+		return err
+	}
+	left, err := pod.Verify(ctx)
+	for _, l := range left {
+		if l.Shared {
+			t.plan.note(l.Note(""))
+		} else {
+			err = errors.Join(err, errors.New(l.What))
 		}
 	}
-	r.TimesMS["finish"] = ms(time.Since(begin))
+	return err
+}
+
+func (t *survivors) Inside(_ context.Context, fn func(*proc.Frozen) error) error {
+	if procs := t.rb.group.List(); len(procs) > 0 && procs[0].Frozen != nil {
+		return fn(procs[0].Frozen)
+	}
 	return nil
 }
 
-// files puts descriptors, System V objects and contents back.
-func (rb *podRollback) files(ctx context.Context, plan *filePlan) error {
-	if err := rb.rollBackQueues(ctx, plan.ours); err != nil {
+func (t *survivors) Each(_ context.Context, fn func(*proc.Frozen, *image.Process) error) error {
+	each(t.rb.jobs, t.rb.lost, func(j *processRollback) error { return fn(j.p.Frozen, &j.c.image) })
+	return nil
+}
+
+func (t *survivors) SupplyDescriptions(ctx context.Context) error {
+	if err := t.plan.forgetWritten(); err != nil {
 		return err
 	}
-	if err := plan.ours.RestoreDeleted(rb.snap.root(rb.group), rb.snap.deleted, rb.group.PIDs()); err != nil {
+	if err := t.plan.keep(); err != nil {
 		return err
 	}
-	each(rb.jobs, rb.lost, func(j *processRollback) error { return plan.ours.EnterDeleted(ctx, j.p.Frozen, &j.c.image) })
-	if err := plan.descriptors(ctx, rb.jobs); err != nil {
-		return err
-	}
+	return t.plan.freeNames(ctx)
+}
+
+func (t *survivors) PrepareProcesses(ctx context.Context) error {
+	return t.plan.control(ctx, t.rb.jobs)
+}
+
+func (t *survivors) FinishObjects(ctx context.Context) error {
+	rb := t.rb
 	if err := rb.rollBackSysV(ctx); err != nil {
 		return err
 	}
-	each(rb.jobs, rb.lost, func(j *processRollback) error {
-		return process.RestoreSemUndo(ctx, j.p.Frozen, rb.snap.sysv, &j.c.image)
-	})
-	err := rb.rollBackObjects(ctx, plan)
-	if err == nil && len(rb.lost.ranks) == 0 {
-		err = ownDirs(rb.cfg.Own).finishNames(rb.snap.root(rb.group), plan)
-	}
-	if err != nil {
+	if err := rb.rollBackObjects(ctx, t.plan); err != nil || len(rb.lost.ranks) > 0 {
 		return err
 	}
-	return plan.ours.Watch() // last, or our changes to files would generate events
+	return ownDirs(rb.cfg.Own).finishNames(rb.snap.root(rb.group), t.plan)
+}
+
+func (t *survivors) FinishProcesses(ctx context.Context) error {
+	rb := t.rb
+	t.finishing = time.Now()
+	each(rb.jobs, rb.lost, func(j *processRollback) error { return j.finish(ctx) })
+	rb.groups(ctx)
+	foreground(ctx, rb.snap, rb.jobs, rb.lost)
+	return nil
 }
 
 // losses collects the ranks that could not be put back.

@@ -1,8 +1,6 @@
 package pause
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -233,41 +231,4 @@ func (pl *filePlan) forgetWritten() error {
 		}
 	}
 	return nil
-}
-
-// descriptors puts the descriptions and the descriptors of all processes back.
-func (pl *filePlan) descriptors(ctx context.Context, jobs []*processRollback) error {
-	frozen := map[*image.Process]*proc.Frozen{}
-	for _, j := range jobs {
-		frozen[&j.c.image] = j.p.Frozen
-	}
-	for _, step := range []func() error{
-		pl.forgetWritten,
-		pl.keep,
-		func() error { return pl.freeNames(ctx) },
-		func() error { return pl.ours.MakeAll(nil) },
-		func() error { return pl.control(ctx, jobs) },
-		func() error { return pl.ours.Install(ctx, frozen) },
-		func() error { return pl.ours.ResetAll(ctx) },
-		func() error { return pl.ours.Attach(ctx) },
-	} {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// verify checks the descriptors a second time. What still differs is an error, as a restart may be able
-// to put it back, unless processes outside may be the cause.
-func (pl *filePlan) verify(ctx context.Context) error {
-	left, err := pl.ours.Verify(ctx)
-	for _, l := range left {
-		if l.Shared {
-			pl.note(l.Note(""))
-		} else {
-			err = errors.Join(err, errors.New(l.What))
-		}
-	}
-	return err
 }

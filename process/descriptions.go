@@ -21,7 +21,7 @@ import (
 
 // Descriptions are the open file descriptions of an image while they are being restored, and the
 // descriptors that refer to them in the processes. We hold a descriptor for each: a duplicate of a
-// surviving one (Keep), one from outside (Lend), or a newly made one. The package comment gives
+// surviving one (Keep), one from outside (Lend), or a newly made one. Package restore gives
 // the order of the steps. Ids count from 1, as in images.
 type Descriptions struct {
 	Sys   *kernel.Sys

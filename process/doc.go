@@ -28,14 +28,7 @@
 //
 // Processes share open file descriptions, so [Descriptions] restores them for all processes at
 // once. The caller hands over the descriptions that survive or come from outside (Keep, Lend); a
-// restarted pod has no surviving ones. Then:
-//
-//	MakeAll   makes the others (descriptions.go, sockets.go, terminals.go)
-//	Install   looks at each table, plans what to close, flag and install, and does so (table.go)
-//	ResetAll  offsets, flags, contents, messages (reset.go); before or after Install
-//	Attach    locks and the entries of epoll sets (locks.go, epoll.go)
-//	Watch     watches of inotify, when nothing touches files any more
-//	Verify    the second look, when all else is back, too (verify.go)
+// restarted pod has no surviving ones. The order of the steps that follow is in internal/state/restore.
 //
 // A new kind of description has a case in Make and in Reset, and one in verify.go for
 // what can be compared without changing it.
