@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )
 
@@ -51,13 +52,7 @@ func Boot(ctx context.Context, o BootOptions) (*Cluster, error) {
 	if o.Slots > 0 {
 		c.boot = append(c.boot, "--slots", strconv.Itoa(o.Slots))
 	}
-	c.client = control.NewClient(func() []string {
-		found, err := filepath.Glob(filepath.Join(c.runtime(), "*", control.Socket))
-		if err != nil {
-			return nil
-		}
-		return found
-	}, c.runtime())
+	c.client = c.dirs().Client()
 	for _, d := range []string{c.runtime(), c.state()} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, fmt.Errorf("bench: boot: %w", err)
@@ -70,8 +65,9 @@ func Boot(ctx context.Context, o BootOptions) (*Cluster, error) {
 // for Boot and Halt.
 func Booted(lam string, client *control.Client) *Cluster { return &Cluster{lam: lam, client: client} }
 
-func (c *Cluster) runtime() string { return filepath.Join(c.dir, "r") }
-func (c *Cluster) state() string   { return filepath.Join(c.dir, "s") }
+func (c *Cluster) runtime() string  { return filepath.Join(c.dir, "r") }
+func (c *Cluster) state() string    { return filepath.Join(c.dir, "s") }
+func (c *Cluster) dirs() paths.Dirs { return paths.Dirs{Runtime: c.runtime(), State: c.state()} }
 
 // Env is the environment in which commands reach the cluster.
 func (c *Cluster) Env() []string {

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -99,7 +98,7 @@ func (c *Cluster) costs(ctx context.Context) (map[string]Cost, error) {
 	if err != nil {
 		return nil, err
 	}
-	held, err := local.Find(ctx, paths.Dirs{Runtime: c.runtime(), State: c.state()})
+	held, err := local.Find(ctx, c.dirs())
 	if err != nil {
 		return nil, err
 	}

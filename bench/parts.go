@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -133,7 +132,7 @@ func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) (ms float64, 
 	if err != nil {
 		return 0, false, err
 	}
-	c, err := local.Fail(ctx, paths.Dirs{Runtime: s.cluster.runtime(), State: s.cluster.state()}, lost)
+	c, err := local.Fail(ctx, s.cluster.dirs(), lost)
 	if err != nil {
 		return 0, false, err
 	}

@@ -80,13 +80,7 @@ func OSProcess(name string) (p Process, release func(), err error) {
 
 // client returns a client of the cluster in p's runtime directory.
 func (p Process) client() *control.Client {
-	c := control.NewClient(func() []string {
-		var all []string
-		for _, n := range p.Dirs.Nodes() {
-			all = append(all, p.Dirs.NodeSocket(n))
-		}
-		return all
-	}, p.Dirs.Runtime)
+	c := p.Dirs.Client()
 	c.Notice = func(text string) { _, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.Name, text) } // nowhere to report it
 	return c
 }

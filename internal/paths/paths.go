@@ -234,6 +234,16 @@ func (d Dirs) Nodes() []job.NodeID {
 	return nodes
 }
 
+// Client returns a client of the daemons in Runtime, whichever they are at the time of a call.
+func (d Dirs) Client() *control.Client {
+	return control.NewClient(func() (all []string) {
+		for _, n := range d.Nodes() {
+			all = append(all, d.NodeSocket(n))
+		}
+		return all
+	}, d.Runtime)
+}
+
 // CheckSockets reports whether the sockets of the given nodes and their pods
 // fit into MaxSocketPath.
 //

@@ -88,14 +88,7 @@ func (a *App) Client() (*control.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	sockets := func() []string {
-		var all []string
-		for _, n := range d.Nodes() {
-			all = append(all, d.NodeSocket(n))
-		}
-		return all
-	}
-	c := control.NewClient(sockets, d.Runtime)
+	c := d.Client()
 	c.Old, c.Notice = true, func(text string) { a.note("%s", text) }
 	return c, nil
 }

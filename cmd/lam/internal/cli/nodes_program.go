@@ -95,12 +95,7 @@ func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 	}
 	d := paths.Dirs{Runtime: n.on.RuntimeDir, State: n.on.StateDir}
 	r := &nodesProgram{cluster: cluster, signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
-	r.client = control.NewClient(func() (all []string) {
-		for _, node := range d.Nodes() {
-			all = append(all, d.NodeSocket(node))
-		}
-		return all
-	}, d.Runtime)
+	r.client = d.Client()
 	p, release, err := n.a.process("lam")
 	if err == nil {
 		release() // batch.Carry handles the signals
