@@ -91,6 +91,10 @@ func layers() []struct {
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/nsinit", "internal/pid1", "internal/host/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
+		{"cmd/lam/internal/slurm", []string{
+			"cmd/lam/internal/batch", "job", "image", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
+			"internal/engine/undo", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths",
+		}, "steps and clusters in an allocation; knows no flags"},
 		{"cmd/lam/internal/solo", []string{
 			"internal/cpus", "internal/engine",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/batch", "internal/kernel",

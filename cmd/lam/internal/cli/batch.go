@@ -17,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
@@ -43,10 +44,10 @@ type batchOptions struct {
 	quiet            bool
 	system           batch.Settings
 	signals          []string
-	stdio            string   // name of the socket that our standard streams come from
-	spares           int      // of srun on several nodes
-	ports            string   // likewise: the range from which its clusters take their ports
-	cluster          *onNodes // of the program there; nil: it runs here
+	stdio            string         // name of the socket that our standard streams come from
+	spares           int            // of srun on several nodes
+	ports            string         // likewise: the range from which its clusters take their ports
+	cluster          *slurm.OnNodes // of the program there; nil: it runs here
 
 	scope      journal.Config
 	onConflict job.OnConflict
@@ -220,7 +221,8 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	}
 	engine := batch.Engine(solo.Engine{})
 	if o.cluster != nil {
-		o.cluster.hear(signals, link.Stdio)
+		a.Stderr = link.Stdio[2]
+		o.cluster.Hear(signals, link.Stdio[1])
 		engine = o.cluster
 	}
 	status, err := batch.Carry(ctx, batch.Config{

@@ -72,7 +72,7 @@ Exit status: 0 when nothing is missing (warnings do not count), else 1.`,
 			case "":
 				return a.examineHere(cmd.Context(), c, quick, wait)
 			case stageSelfTest:
-				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: a.launcher}, a.Stdin, a.Stdout)
+				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: a.allocation().Launcher}, a.Stdin, a.Stdout)
 			}
 			return c.RunStage(cmd.Context(), stage, a.Stdin, a.Stdout)
 		},

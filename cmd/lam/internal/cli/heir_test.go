@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -9,8 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/check/controltest"
@@ -130,50 +127,6 @@ func TestHeir(t *testing.T) {
 			}
 			if c.ends && !strings.Contains(string(said), fmt.Sprintf("has ended with %d,", c.code)) {
 				t.Errorf("said %q", said)
-			}
-		})
-	}
-}
-
-// TestScriptIsBack: who goes on for a lost script touches nothing of the program's any more once the
-// script may be there again: it stores the program itself.
-func TestScriptIsBack(t *testing.T) {
-	for state, lost := range map[string]bool{"dead": true, "alive": false, "suspect": false} {
-		t.Run(state, func(t *testing.T) {
-			var stored atomic.Bool
-			mux := http.NewServeMux()
-			mux.HandleFunc("GET /v1/nodes", func(w http.ResponseWriter, _ *http.Request) {
-				controltest.JSON(w, []control.Node{{Node: "n1", State: state}, {Node: "n2", State: "alive"}})
-			})
-			mux.HandleFunc("POST /", func(w http.ResponseWriter, _ *http.Request) {
-				stored.Store(true)
-				controltest.Refuse(w, http.StatusConflict, job.ExitCheckpoint, "no room")
-			})
-			runtime, bin, step := controltest.Runtime(t), t.TempDir(), t.TempDir()
-			controltest.Serve(t, runtime, "n2", mux)
-			if err := os.WriteFile(bin+"/scontrol", []byte(scontrol), 0o700); err != nil { //nolint:gosec // a program
-				t.Fatal(err)
-			}
-			store(t, step)
-			t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-			a, _, said := testApp(map[string]string{"LAM_RUNTIME_DIR": runtime, "LAM_STATE_DIR": runtime, "SLURM_JOB_ID": "100"})
-			client, err := a.Client()
-			if err != nil {
-				t.Fatal(err)
-			}
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			signals, done := make(chan os.Signal, 1), make(chan struct{})
-			signals <- unix.SIGTERM
-			ranks := a.attend(ctx, client, 1, []string{"n1", "", "", step}, signals, done)
-			told := false
-			select {
-			case <-ranks:
-				told = true
-			case <-done:
-			}
-			if told != lost || stored.Load() != lost {
-				t.Errorf("stored %v, ranks told to end %v: %s", stored.Load(), told, said)
 			}
 		})
 	}

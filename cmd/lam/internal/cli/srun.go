@@ -16,8 +16,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/hosts"
 )
 
 const srunLong = `Run a program of a batch script so that it outlives the time limit of its job, and
@@ -60,7 +63,7 @@ func newSrun(a *App) *cobra.Command {
 			if err := a.presets(own); err != nil {
 				return err
 			}
-			if a.several(c) {
+			if a.allocation().Several(c) {
 				return a.srunNodes(context.WithoutCancel(cmd.Context()), &o, c, args)
 			}
 			if !batch.Continues(a.Env.Get) && slices.ContainsFunc(c.Own, func(word string) bool { return strings.HasPrefix(word, "--lam-spares") }) {
@@ -82,23 +85,61 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error 
 		return a.batch(ctx, o, c.Program)
 	}
 	exe, err := os.Executable()
-	if err == nil {
-		c, err = a.step(ctx, c)
-	}
 	if err != nil {
 		return err
 	}
-	if node := a.Env.Get("SLURMD_NODENAME"); node != "" && c.Nodes == "1" { // the script's streams are only here
-		c.Options = append(c.Options, "--nodelist="+node)
+	srun, program, err := a.allocation().Step(ctx, c)
+	if err != nil {
+		return usage("%v", err)
 	}
 	return a.throughStep(ctx, o, func(offer string) []string {
-		line := append([]string{"srun"}, c.Options...)
-		if isLauncher(c.Program[0]) {
-			line = append(without(perTaskVariables()), line...)
-		}
-		line = append(line, "--input=none", exe, "batch", "--lam-stdio", offer)
-		return slices.Concat(line, a.scriptSettings(), c.Own, []string{"--"}, c.Program)
+		return slices.Concat(srun, []string{exe, "batch", "--lam-stdio", offer}, a.scriptSettings(), c.Own, []string{"--"}, program)
 	})
+}
+
+// srunNodes runs a program on the nodes of a job, as mpirun does, on a cluster that lasts
+// as long as one run of the program. Each node of it is a step of the job, and so is the process that carries
+// the program from run to run: it runs args again, with o.stdio.
+func (a *App) srunNodes(ctx context.Context, o *batchOptions, c batch.Command, args []string) error {
+	cluster, err := a.allocation().Cluster(ctx, c, o.spares, fileflags.ScopeArgs(o.scope))
+	if err != nil {
+		return usage("%v", err)
+	}
+	pods, err := a.podRange("")
+	if err != nil {
+		return err
+	}
+	cluster.On.Daemon = podRangeArgs(pods)
+	if cluster.On.Lamd, err = a.lamd(); err != nil {
+		return err
+	}
+	if cluster.On.Ports, err = hosts.ParsePorts(o.ports); err != nil {
+		return usage("--lam-ports: %v", err)
+	}
+	if o.stdio != "" {
+		release, err := cluster.Apart(ctx)
+		if err != nil {
+			return err
+		}
+		defer release()
+		o.cluster = cluster
+		return a.batch(ctx, o, c.Program)
+	}
+	srun, err := cluster.Step(ctx, c, o.quiet)
+	if err != nil {
+		return usage("%v", err)
+	}
+	exe, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	return a.throughStep(ctx, o, func(offer string) []string {
+		return slices.Concat(srun, []string{exe, "srun", "--lam-stdio=" + offer}, args)
+	})
+}
+
+func (a *App) allocation() *slurm.Allocation {
+	return &slurm.Allocation{Env: a.Env, Note: a.note, Process: a.process}
 }
 
 // throughStep runs a program by a step, whose command line gets the name of the socket where
@@ -176,4 +217,26 @@ func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
 		return false, err
 	}
 	return batch.Rescue(ctx, system, dir, false)
+}
+
+// newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.
+func newHeir(a *App) *cobra.Command {
+	return &cobra.Command{
+		Use: "heir NODE OUTPUT MESSAGES STORED [" + hosts.Leaving + "]", Hidden: true, Args: cobra.RangeArgs(4, 5),
+		Short: "Follow the program of a lam srun that is gone to its end",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			h := slurm.Heir{Allocation: a.allocation(), Script: job.NodeID(args[0]), Output: args[1], Dir: args[3]}
+			said, err := h.Create(args[2], os.O_APPEND)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = said.Close() }()
+			a.Stderr = said
+			if h.Client, err = a.Client(); err != nil {
+				return err
+			}
+			h.Client.Old = false
+			return h.Run(cmd.Context(), len(args) == 5)
+		},
+	}
 }

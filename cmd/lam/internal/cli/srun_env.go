@@ -37,23 +37,3 @@ func withSettings(getenv func(string) string, settings []string) func(string) st
 		return getenv(key)
 	}
 }
-
-// perTaskVariables tell srun the CPUs of one rank. They do not apply to a step whose only task starts all
-// ranks of its node. sbatch --cpus-per-task sets SLURM_TRES_PER_TASK since Slurm 23.11.
-func perTaskVariables() []string {
-	return []string{"SLURM_CPUS_PER_TASK", "SRUN_CPUS_PER_TASK", "SLURM_TRES_PER_TASK", "SLURM_CPUS_PER_GPU"}
-}
-
-// exactVariables have srun give a step less than all that the job has on a node: each implies --exact.
-func exactVariables() []string {
-	return append(perTaskVariables(), "SLURM_EXACT", "SLURM_EXCLUSIVE", "SLURM_THREADS_PER_CORE", "SLURM_HINT")
-}
-
-// without is the start of a command line that runs the rest without some variables.
-func without(variables []string) []string {
-	line := []string{"env"}
-	for _, name := range variables {
-		line = append(line, "-u", name)
-	}
-	return line
-}

@@ -1,4 +1,4 @@
-package cli
+package slurm
 
 import (
 	"fmt"
@@ -7,6 +7,11 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 )
+
+// variables is an environment.
+type variables map[string]string
+
+func (v variables) get(key string) string { return v[key] }
 
 // TestSpreadOver places ranks as srun would, and keeps spares free.
 func TestSpreadOver(t *testing.T) {
@@ -40,12 +45,12 @@ func TestSpreadOver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		env := map[string]string{}
+		env := variables{}
 		for _, v := range strings.Fields(c.env) {
 			key, value, _ := strings.Cut(v, "=")
 			env[key] = value
 		}
-		s, err := spreadOver(command, c.spares, env["living"], func(key string) string { return env[key] })
+		s, err := spreadOver(command, c.spares, env["living"], env.get)
 		got := fmt.Sprintf("%d:", s.ranks)
 		for i, h := range s.hosts {
 			if i < len(s.hosts)-s.spares {
@@ -75,7 +80,7 @@ func FuzzCounts(f *testing.F) {
 }
 
 func TestFewerCPUsThanRanks(t *testing.T) {
-	env := withSettings(func(string) string { return "" }, []string{"SLURM_JOB_NODELIST=n[1-2]", "SLURM_JOB_CPUS_PER_NODE=4,2", "SLURMD_NODENAME=n1"})
+	env := variables{"SLURM_JOB_NODELIST": "n[1-2]", "SLURM_JOB_CPUS_PER_NODE": "4,2", "SLURMD_NODENAME": "n1"}.get
 	for _, c := range []struct {
 		perNode, here int
 		want          string

@@ -1,4 +1,4 @@
-package cli
+package slurm
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -22,22 +23,21 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// onNodes runs programs for package batch as jobs on several nodes. Each run of a program
+// OnNodes runs programs for package batch as jobs on several nodes. Each run of a program
 // has a cluster of its own.
-type onNodes struct {
-	a     *App
-	on    hosts.Options
-	args  []string // of mpirun
-	ranks int      // unless these say otherwise
+type OnNodes struct {
+	On hosts.Options // the caller sets the daemon and its ports
 
-	stdout  *os.File // of the script
-	warning string   // about the nodes, printed when the program runs on them
+	a      *Allocation
+	placed spread
+	args   []string // of mpirun; they may overrule the number of ranks
+	stdout *os.File // of the script
 }
 
-// hear turns the batch system's notice to the nodes into a SIGTERM on signals.
-func (n *onNodes) hear(signals chan<- os.Signal, own batch.Stdio) {
-	n.a.Stderr, n.stdout = own[2], own[1]
-	n.on.Told = func() {
+// Hear turns the batch system's notice to the nodes into a SIGTERM on signals. stdout is the script's.
+func (n *OnNodes) Hear(signals chan<- os.Signal, stdout *os.File) {
+	n.stdout = stdout
+	n.On.Told = func() {
 		select {
 		case signals <- unix.SIGTERM:
 		default: // enough signals are queued
@@ -46,7 +46,7 @@ func (n *onNodes) hear(signals chan<- os.Signal, own batch.Stdio) {
 }
 
 // Start implements batch.Engine.
-func (n *onNodes) Start(ctx context.Context, _ job.Program, a batch.Around) (batch.Program, error) {
+func (n *OnNodes) Start(ctx context.Context, _ job.Program, a batch.Around) (batch.Program, error) {
 	if a.Preflight {
 		n.args = append([]string{"--preflight"}, n.args...)
 	}
@@ -54,7 +54,12 @@ func (n *onNodes) Start(ctx context.Context, _ job.Program, a batch.Around) (bat
 }
 
 // Check implements batch.Engine. The nodes check the contents when they read them, all at once.
-func (n *onNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) error {
+func (n *OnNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) error {
+	return eachImage(images, e, func(img *image.Reader) error { return img.BelongsTo(os.Geteuid()) })
+}
+
+// eachImage checks the image of each pod of an epoch, up to the first error.
+func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) error) error {
 	all, err := images.Epochs()
 	for _, one := range all {
 		for _, pod := range one.Pods {
@@ -63,7 +68,7 @@ func (n *onNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) er
 			}
 			var img *image.Reader
 			if img, err = images.Open(e, pod); err == nil {
-				err = errors.Join(img.BelongsTo(os.Geteuid()), img.Close())
+				err = errors.Join(check(img), img.Close())
 			}
 		}
 	}
@@ -71,7 +76,7 @@ func (n *onNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) er
 }
 
 // Restart implements batch.Engine.
-func (n *onNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
+func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
 	p, err := n.run(ctx, a, &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict})
 	if apierror.ExitCode(err) == job.ExitConflict {
 		err = conflictError{err}
@@ -85,21 +90,21 @@ type conflictError struct{ error }
 func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflict} }
 
 // run boots the cluster, and has mpirun start the program or follow it from an epoch on.
-func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared) (_ batch.Program, err error) {
-	if n.warning != "" {
-		n.a.note("%s", n.warning)
+func (n *OnNodes) run(ctx context.Context, a batch.Around, from *control.Shared) (_ batch.Program, err error) {
+	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
+		n.a.Note("%s", warning)
 	}
-	cluster, err := hosts.Hold(ctx, n.on, n.a.heir(ctx, n.on, n.stdout, a.Step))
+	cluster, err := hosts.Hold(ctx, n.On, n.a.heir(ctx, n.On, n.stdout, a.Step))
 	if err != nil {
 		return nil, err
 	}
-	d := paths.Dirs{Runtime: n.on.RuntimeDir, State: n.on.StateDir}
+	d := paths.Dirs{Runtime: n.On.RuntimeDir, State: n.On.StateDir}
 	r := &nodesProgram{cluster: cluster, signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
 	r.client = d.Client()
-	p, release, err := n.a.process("lam")
+	p, release, err := n.a.Process("lam")
 	if err == nil {
 		release() // batch.Carry handles the signals
-		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.ranks
+		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.placed.ranks
 		if from != nil {
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
 		}
@@ -145,12 +150,12 @@ func (n *onNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 }
 
 // restart starts the program from where it is stored.
-func (n *onNodes) restart(ctx context.Context, c *control.Client, from control.Shared, printed string) (e mpirun.Earlier, err error) {
+func (n *OnNodes) restart(ctx context.Context, c *control.Client, from control.Shared, printed string) (e mpirun.Earlier, err error) {
 	if e.Printed, err = control.ParseCursor(printed); err != nil {
 		return e, err
 	}
 	defer time.AfterFunc(3*time.Second, func() {
-		n.a.note("waiting until it is certain that the program runs nowhere else, which may take a minute")
+		n.a.Note("waiting until it is certain that the program runs nowhere else, which may take a minute")
 	}).Stop()
 	is, err := c.RestartFrom(ctx, from)
 	if apierror.CodeOf(err) == apierror.NoRoom { // fewer nodes than before
@@ -331,25 +336,12 @@ func storedSince(
 	if err != nil {
 		return s, err
 	}
-	all, err := images.Epochs()
-	for _, one := range all {
-		for _, pod := range one.Pods {
-			if one.Epoch != done.Epoch || err != nil {
-				continue
-			}
-			err = hasSince(images, done.Epoch, pod, since)
-		}
-	}
+	err = eachImage(images, done.Epoch, func(img *image.Reader) error { return hasSince(img, since) })
 	return batch.Saved{Epoch: done.Epoch, Bytes: done.Bytes, New: done.Stored}, err
 }
 
 // hasSince refuses an image without all that its ranks have written since a position.
-func hasSince(images *image.JobDir, e job.Epoch, pod job.PodIndex, since control.Cursor) error {
-	img, err := images.Open(e, pod)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = img.Close() }()
+func hasSince(img *image.Reader, since control.Cursor) error {
 	for _, n := range img.Manifest().Stdio {
 		if n.FD > 0 && n.Bytes-since[control.Stream{Rank: n.Rank, FD: n.FD}] > job.OutputTail {
 			return fmt.Errorf("rank %d has written more than %s since the one before", n.Rank, job.SizeText(job.OutputTail))
@@ -381,7 +373,7 @@ func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
 		return 0, ctx.Err()
 	case <-r.gone:
 		if r.status.ExitStatus() == job.ExitConflict { // mpirun has listed the files; another run would end alike
-			return 0, WithExit(job.ExitConflict, job.ErrConflict)
+			return 0, &apierror.Exit{Code: job.ExitConflict, Err: job.ErrConflict}
 		}
 		return 0, batch.ErrLost
 	case <-r.ended:

@@ -1,0 +1,34 @@
+// Package slurm runs the program of lam srun in a Slurm allocation. On one node that is a single job
+// step (Allocation.Step). On several it is a cluster with a step for each node (OnNodes), in which
+// another node takes over if that of the batch script dies (Heir). Package batch carries the program
+// from one allocation to the next.
+package slurm
+
+import (
+	"strconv"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/mpirun"
+)
+
+// Allocation is the Slurm job in which this process runs.
+type Allocation struct {
+	Env  paths.Env
+	Note func(format string, args ...any) // prints a line for the user
+	// Process describes this process to mpirun, and catches signals until release is called.
+	Process func(name string) (p mpirun.Process, release func(), err error)
+}
+
+// system returns the client of Slurm's controller.
+func (a *Allocation) system() *batch.Slurm {
+	s, _ := batch.NewSlurm(a.Env.Get)
+	return s
+}
+
+// Several reports whether a program is to run in a job with more than one node, and not
+// on one of them alone.
+func (a *Allocation) Several(c batch.Command) bool {
+	n, err := strconv.Atoi(a.Env.Get("SLURM_JOB_NUM_NODES"))
+	return err == nil && n > 1 && c.Nodes != "1"
+}

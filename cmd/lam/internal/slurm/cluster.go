@@ -1,0 +1,153 @@
+package slurm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/internal/host/version"
+	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/local"
+)
+
+// Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.
+//
+// Expected errors: one for users, when the ranks do not fit or this host is not in the job.
+func (a *Allocation) Cluster(ctx context.Context, c batch.Command, spares int, options []string) (*OnNodes, error) {
+	living, err := a.system().Nodes(ctx)
+	if err != nil {
+		living = "" // a busy Slurm: the nodes themselves will tell
+	}
+	placed, err := spreadOver(c, spares, living, a.Env.Get)
+	if err != nil {
+		return nil, err
+	}
+	if a.Env.Get("SLURMD_NODENAME") == "" {
+		return nil, errors.New("this is no node of the job: run the script with sbatch, or the command with srun --overlap --nodes=1 --ntasks=1 --pty")
+	}
+	return &OnNodes{On: a.steps(placed), a: a, placed: placed, args: slices.Concat(options, a.command(c, placed))}, nil
+}
+
+// Step returns the command line that runs its arguments as a step on this node, with the Slurm variables
+// of the script. It warns of risks in the job's settings, and prints the placement unless quiet.
+//
+// Expected errors: one for users, when an option of c cannot be honoured.
+func (n *OnNodes) Step(ctx context.Context, c batch.Command, quiet bool) ([]string, error) {
+	if err := n.a.heeded(c); err != nil {
+		return nil, err
+	}
+	if !quiet {
+		n.a.Note("%s", n.placed)
+	}
+	if len(n.placed.hosts) > 2 && n.a.system().EndsWithNode(ctx) {
+		n.a.Note("unless it was submitted with --no-kill, Slurm ends the job when a node dies: add the line #SBATCH --no-kill")
+	}
+	if inMemory(n.On.StateDir) {
+		n.a.Note("checkpoints are in memory, in %s, and take that of the job: if ranks may need it later, set LAM_STATE_DIR to a directory on a disk of each node", filepath.Dir(n.On.StateDir))
+	}
+	return slices.Concat(n.On.Launcher, []string{n.a.Env.Get("SLURMD_NODENAME"), "env"}, ofScript(os.Environ())), nil
+}
+
+// inMemory reports whether a directory is in memory, or will be.
+func inMemory(dir string) bool {
+	var fs unix.Statfs_t
+	err := unix.Statfs(dir, &fs)
+	if errors.Is(err, unix.ENOENT) {
+		return inMemory(filepath.Dir(dir))
+	}
+	return err == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC)
+}
+
+// ofScript returns the variables that Slurm sets for a job's script. In a step they have other
+// values.
+func ofScript(environ []string) (all []string) {
+	for _, v := range environ {
+		if strings.HasPrefix(v, "SLURM_") && !strings.HasPrefix(v, "SLURM_JWT=") { // that is a secret
+			all = append(all, v)
+		}
+	}
+	return all
+}
+
+// heeded refuses srun options that cannot safely be ignored, and names others that have no effect.
+//
+// Expected errors: one for users.
+func (a *Allocation) heeded(c batch.Command) error {
+	var idle []string
+	for _, name := range c.Others {
+		switch name {
+		case "chdir":
+			return errors.New("srun option --chdir: on several nodes, write \"cd DIR\" before lam srun")
+		case "export":
+			return errors.New("srun option --export: on several nodes, write \"VAR=VALUE lam srun\"")
+		case "overcommit", "O":
+			return errors.New("srun option --overcommit: on several nodes, ranks that wait for each other need a core each")
+		}
+		idle = append(idle, strings.Repeat("-", min(len(name), 2))+name)
+	}
+	if len(idle) > 0 {
+		a.Note("on several nodes %s has no effect", strings.Join(idle, ", "))
+	}
+	return nil
+}
+
+// command returns the arguments of mpirun for what srun was to run. Slurm never gives a lost
+// node back to a job: to wait for one would only use up the time of the others.
+func (a *Allocation) command(c batch.Command, s spread) (args []string) {
+	if a.Env.Get("LAM_NO_SPARE") == "" {
+		args = append(args, "--no-spare", "abort")
+	}
+	if isLauncher(c.Program[0]) {
+		return append(args, c.Program[1:]...)
+	}
+	return append(append(args, "-n", strconv.Itoa(s.ranks)), c.Program...)
+}
+
+// steps describes a cluster on the nodes of the job, in directories that no other job has:
+// a user's jobs may share hosts. Its pods have TAP links, as clusters that share a host
+// cannot both have the port of VXLAN.
+func (a *Allocation) steps(s spread) hosts.Options {
+	name := fmt.Sprintf("lam-%d-%s", a.Env.UID, a.Env.Get("SLURM_JOB_ID"))
+	in := func(key, otherwise string) string {
+		if dir := a.Env.Get(key); dir != "" {
+			otherwise = dir
+		}
+		return filepath.Join(otherwise, name)
+	}
+	return hosts.Options{
+		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
+		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
+		Say: func(string) {}, // the script's output is the program's
+		// A step has all that the job has on its host, unless it asks for less, as by these variables.
+		Launcher: append(without(exactVariables()),
+			"srun", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
+			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL", "--nodelist",
+		),
+	}
+}
+
+// Apart gives a cluster directories that no other cluster of the job uses: programs may run side by side. All
+// clusters are booted from this host, so each holds a number that is free here until release. Number 1 leaves
+// the directories unchanged.
+func (n *OnNodes) Apart(ctx context.Context) (release func(), err error) {
+	for i := 1; ; i++ {
+		l, err := new(net.ListenConfig).Listen(ctx, "unix", fmt.Sprintf("@lam-%d-%s-%d", n.a.Env.UID, n.a.Env.Get("SLURM_JOB_ID"), i))
+		if errors.Is(err, unix.EADDRINUSE) {
+			continue
+		}
+		if i > 1 {
+			n.On.RuntimeDir += fmt.Sprintf("-%d", i)
+			n.On.StateDir += fmt.Sprintf("-%d", i)
+		}
+		return func() { _ = l.Close() }, err
+	}
+}
