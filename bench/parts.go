@@ -47,10 +47,8 @@ func (s *Suite) stall(ctx context.Context) error {
 	}
 	values := map[string][]float64{}
 	for _, e := range events {
-		for key, v := range e.Data {
-			if ms, ok := v.(float64); ok && strings.HasSuffix(key, "_ms") {
-				values[key] = append(values[key], ms)
-			}
+		for name, ms := range phases(e) {
+			values[name+"_ms"] = append(values[name+"_ms"], ms)
 		}
 	}
 	s.result.Stall = &Stall{MB: s.MB, Parts: summarizeAll(values)}
@@ -124,48 +122,39 @@ func (s *Suite) loseOne(ctx context.Context, id job.ID, round int) (ms float64, 
 	if err := s.checkpoint(ctx, id); err != nil {
 		return 0, false, err
 	}
-	lost, led, err := s.victim(ctx, id, round)
+	nodes, err := s.cluster.client.Nodes(ctx)
 	if err != nil {
 		return 0, false, err
 	}
-	after, err := s.cluster.LastEvent(ctx)
+	choose := func(pods []job.PodPlacement) (lost job.NodeID) {
+		lost, led = victim(pods, nodes, round)
+		return lost
+	}
+	var off local.Node
+	l, err := s.cluster.LoseNode(ctx, id, choose, func(ctx context.Context, lost job.NodeID) error {
+		c, err := local.Fail(ctx, s.cluster.dirs(), lost)
+		if err == nil {
+			off, _ = c.Find(lost) // on busy cores it takes 50 to 100 ms until the order gets this far
+		}
+		return err
+	})
 	if err != nil {
 		return 0, false, err
 	}
-	c, err := local.Fail(ctx, s.cluster.dirs(), lost)
-	if err != nil {
-		return 0, false, err
-	}
-	n, _ := c.Find(lost) // on busy cores it takes 50 to 100 ms until the order gets this far
-	if err := s.cluster.AwaitRecovery(ctx, id, after); err != nil {
-		return 0, false, fmt.Errorf("%s was lost: %w", lost, err)
-	}
-	done, err := s.eventsAfter(ctx, after, "recovery.done")
-	if err != nil || len(done) == 0 {
-		return 0, false, errors.Join(err, errors.New("no event tells when the recovery was done"))
-	}
-	return done[0].Time.Sub(n.OffAt).Seconds() * 1000, led, s.cluster.Revive(ctx, lost)
+	return Millis(l.Done.Sub(off.OffAt)), led, s.cluster.Revive(ctx, l.Node)
 }
 
 // victim chooses a node with a rank. In every second round that is the leader if it has one,
 // and in the others it is not.
-func (s *Suite) victim(ctx context.Context, id job.ID, round int) (lost job.NodeID, leads bool, err error) {
-	d, err := s.cluster.client.Job(ctx, id)
-	if err != nil {
-		return "", false, err
-	}
-	nodes, err := s.cluster.client.Nodes(ctx)
-	if err != nil {
-		return "", false, err
-	}
-	for i := range d.Placement {
-		lost = d.Placement[(round+i)%len(d.Placement)].Node
+func victim(pods []job.PodPlacement, nodes []control.Node, round int) (lost job.NodeID, leads bool) {
+	for i := range pods {
+		lost = pods[(round+i)%len(pods)].Node
 		leads = slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Node == lost && n.Raft == "leader" })
 		if leads == (round%2 == 1) {
 			break
 		}
 	}
-	return lost, leads, nil
+	return lost, leads
 }
 
 // sameDigests compares the digests printed so far with those of an undisturbed

@@ -53,19 +53,6 @@ func (c *Cluster) Checkpoint(ctx context.Context, id job.ID) (control.Checkpoint
 	}
 }
 
-// AwaitRecovery waits for the end of the first recovery of a job after event number after.
-//
-// Expected errors: the job ended instead; those of AwaitEvent.
-func (c *Cluster) AwaitRecovery(ctx context.Context, id job.ID, after uint64) error {
-	e, err := c.AwaitEvent(ctx, after, func(e control.Event) bool {
-		return e.Job == id && (e.Event == "recovery.done" || e.Event == "job.ended")
-	})
-	if err == nil && e.Event == "job.ended" {
-		err = fmt.Errorf("bench: job %v ended without a recovery: %v", id, e.Data["reason"])
-	}
-	return err
-}
-
 // RestartTimes are the parts of a whole-job restart.
 type RestartTimes struct {
 	RebootMS  float64 `json:"reboot_ms"`  // lam halt and lam boot

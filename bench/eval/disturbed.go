@@ -25,10 +25,9 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	if err != nil {
 		return t.cutShort(ctx, j, what, err)
 	}
-	var bill map[string]float64
-	victim := t.victim(round)
-	if victim != "" {
-		bill, err = t.lose(ctx, j, victim)
+	var loss bench.Loss
+	if victim := t.victim(round); victim != "" {
+		loss, err = t.site.LoseNode(ctx, j.id, func([]job.PodPlacement) job.NodeID { return victim }, t.site.fail)
 	}
 	if err == nil {
 		err = t.site.Vacate(ctx, j.id, j.Run)
@@ -37,8 +36,8 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	if over {
 		err = t.cutShort(ctx, j, what, err)
 	}
-	if victim != "" {
-		err = errors.Join(err, t.revive(ctx, victim))
+	if loss.Node != "" {
+		err = errors.Join(err, t.revive(ctx, loss.Node))
 	}
 	if over || err != nil {
 		return err
@@ -49,7 +48,7 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	if nextMB > 0 {
 		t.NextMB.Add(nextMB)
 	}
-	t.enter(bill)
+	t.enter(loss.Bill)
 	return nil
 }
 
@@ -102,24 +101,6 @@ func (t *trial) victim(round int) job.NodeID {
 		return job.NodeID(others[round%len(others)])
 	}
 	return ""
-}
-
-// lose powers a node off and returns the bill of the recovery.
-func (t *trial) lose(ctx context.Context, j running, victim job.NodeID) (map[string]float64, error) {
-	if err := t.site.fail(ctx, victim); err != nil {
-		return nil, err
-	}
-	if err := t.site.AwaitRecovery(ctx, j.id, 0); err != nil {
-		return nil, err
-	}
-	d, err := t.site.Client().Job(ctx, j.id)
-	if err != nil {
-		return nil, err
-	}
-	if len(d.Bills) == 0 {
-		return nil, fmt.Errorf("job %v has no recovery on record", j.id)
-	}
-	return d.Bills[0].MS, nil
 }
 
 // enter adds a bill to the case.

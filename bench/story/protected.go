@@ -184,25 +184,26 @@ func (l *life) requeue(ctx context.Context, kind Kind, queue time.Duration) erro
 
 // powerOff fails the node of the last rank, and waits until the job goes on.
 func (l *life) powerOff(ctx context.Context) error {
-	before, err := l.await(ctx, "the job", func(d control.JobDetail) bool { return len(d.Placement) > 0 })
+	var off float64
+	limited, cancel := context.WithTimeout(ctx, stepLimit+l.Interval)
+	defer cancel()
+	loss, err := l.cluster.LoseNode(limited, theJob, func(pods []job.PodPlacement) job.NodeID {
+		off = l.now()
+		return pods[len(pods)-1].Node
+	}, l.cluster.Fail)
+	if errors.Is(err, bench.ErrNoRecovery) { // the launcher tells how the job ended
+		_, err = l.await(ctx, "the end of the launcher", func(control.JobDetail) bool { return false })
+	}
 	if err != nil {
 		return err
 	}
-	node, off := before.Placement[len(before.Placement)-1].Node, l.now()
-	if err := l.cluster.Fail(ctx, node); err != nil {
-		return err
-	}
-	after, err := l.await(ctx, "the recovery", func(d control.JobDetail) bool { return len(d.Bills) > len(before.Bills) })
-	if err != nil {
-		return err
-	}
-	r, bill := l.run(), after.Bills[len(after.Bills)-1]
-	r.Pause = &Pause{Back: r.Going, Off: off, On: l.now()}
-	if ms, ok := bill.MS["lost_work"]; ok { // not reported for the epoch of an earlier cluster
+	r := l.run()
+	r.Pause = &Pause{Back: r.Going, Off: off, On: loss.Done.Sub(l.began).Seconds()}
+	if ms, ok := loss.Bill["lost_work"]; ok { // not reported for the epoch of an earlier cluster
 		r.Pause.Back = max(r.Going, off-ms/1000)
 	}
 	l.events = append(l.events, Event{PowerOff, off})
-	l.Say("  %s of %s: the job goes on after %s, %s of work are lost", PowerOff, node, Clock(r.Pause.On-off), Clock(off-r.Pause.Back))
+	l.Say("  %s of %s: the job goes on after %s, %s of work are lost", PowerOff, loss.Node, Clock(r.Pause.On-off), Clock(off-r.Pause.Back))
 	return nil
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -66,16 +67,15 @@ func (d *demo) undisturbed(ctx context.Context) error {
 func (d *demo) disturbed(ctx context.Context) error {
 	for {
 		id, o, err := d.tryLoss(ctx)
-		if err == nil {
-			err = d.readBill(ctx, id)
-		}
 		switch {
 		case err != nil:
 			return err
 		case d.result.Bill != nil:
 			d.result.Disturbed = o.Elapsed.Seconds()
 			d.result.Equal = bench.Digits(o.Stdout) == d.result.Digits
-			return nil
+			detail, err := d.cluster.Client().Job(ctx, id)
+			d.result.Recoveries = detail.Recoveries
+			return err
 		case !o.Outran(d.length):
 			return WithExit(job.ExitInternal, fmt.Errorf("%s was over before a node could fail; choose a longer kernel with --kernel", d.kernel))
 		case d.result.Lost != "": // just as the job ended
@@ -125,26 +125,16 @@ func (d *demo) strike(ctx context.Context, id job.ID, r *bench.Run) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	detail, err := d.cluster.Client().Job(ctx, id)
-	if err != nil || detail.State.Final() {
-		return err
+	loss, err := d.cluster.LoseNode(ctx, id, func(pods []job.PodPlacement) job.NodeID {
+		last := pods[len(pods)-1]
+		d.head("POWER OFF: node %s, with rank %s", last.Node, ranksText(last.Ranks))
+		return last.Node
+	}, d.cluster.Fail)
+	d.result.Lost, d.result.Bill, d.result.PauseMS = loss.Node, loss.Bill, bench.PauseMS(loss.Bill)
+	if errors.Is(err, bench.ErrNoRecovery) {
+		return nil
 	}
-	last := detail.Placement[len(detail.Placement)-1]
-	d.result.Lost = last.Node
-	d.head("POWER OFF: node %s, with rank %s", last.Node, ranksText(last.Ranks))
-	return d.cluster.Fail(ctx, last.Node)
-}
-
-// readBill takes the figures of the recovery from the job's record, if it has had one.
-func (d *demo) readBill(ctx context.Context, id job.ID) error {
-	detail, err := d.cluster.Client().Job(ctx, id)
-	if err != nil || len(detail.Bills) == 0 {
-		return err
-	}
-	d.result.Recoveries = detail.Recoveries
-	d.result.Bill = detail.Bills[0].MS
-	d.result.PauseMS = bench.PauseMS(d.result.Bill)
-	return nil
+	return err
 }
 
 // awaitIteration is how long the third run may take at most to print its first
