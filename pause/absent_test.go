@@ -42,18 +42,3 @@ func TestKeepFilesAbsent(t *testing.T) {
 		t.Errorf("%d of %d absent journals noted, %v", len(got), len(want), err)
 	}
 }
-
-// TestDropAbsent: an epoch with files that were not there can be dropped, and
-// the next one finds its buffers.
-func TestDropAbsent(t *testing.T) {
-	g := newGroup(Config{Budget: 64 << 20})
-	defer g.close()
-	snap := newSnapshot(1)
-	snap.objects = []*object{{Object: image.Object{Kind: image.ObjectAbsent}, pages: newMemory(nil, nil)}}
-	snap.release(g)
-	b, err := g.takeBuffer(pageSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	g.giveBuffer(b)
-}

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
@@ -22,7 +23,7 @@ var (
 	// ErrUnknownEpoch means that the pod keeps no state of the requested epoch.
 	ErrUnknownEpoch = errors.New("epoch is not kept here")
 	// ErrBudget means that the copy would need more memory than is allowed.
-	ErrBudget = errors.New("memory budget exceeded")
+	ErrBudget = memory.ErrBudget
 	// ErrLost means that a rank could not be put back and must be restored from its image;
 	// Report.LostRanks names the ranks.
 	ErrLost = errors.New("rank lost")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/timing"
 )
 
 // BenchmarkStall measures Freeze to Resume of a small program with six
@@ -36,7 +37,7 @@ func BenchmarkStall(b *testing.B) {
 				sum[k] += v
 			}
 		}
-		sum["stall"] += ms(time.Since(begin))
+		sum["stall"] += timing.MS(time.Since(begin))
 		if err := pod.Abandon(ctx, e); err != nil {
 			b.Fatal(err)
 		}
@@ -75,12 +76,12 @@ func BenchmarkCycle(b *testing.B) {
 				sum["stall-"+k] += r.TimesMS[k]
 			}
 		}
-		sum["stall"] += ms(time.Since(begin))
+		sum["stall"] += timing.MS(time.Since(begin))
 		begin = time.Now()
 		if _, err := pod.Write(testCtx(b), e, dir, image.Options{}, Extra{}); err != nil {
 			b.Fatal(err)
 		}
-		sum["write"] += ms(time.Since(begin))
+		sum["write"] += timing.MS(time.Since(begin))
 		if err := pod.Commit(testCtx(b), e); err != nil {
 			b.Fatal(err)
 		}

@@ -21,8 +21,7 @@ func TestNoRoom(t *testing.T) {
 	pod, dir := newPod(t, nil, p)
 	var stands atomic.Int32
 	pod.cfg.Budget, pod.cfg.Lingered = 1<<20, func(context.Context, time.Duration) error { stands.Add(1); return nil }
-	pod.group.cfg = pod.cfg
-	pod.group.available = func(...int) int64 { return 1 << 30 }
+	newPool(pod, nil, func(...int) int64 { return 1 << 30 })
 	for e := job.Epoch(1); e <= 3; e++ {
 		r, err := capture(testCtx(t), pod, e)
 		if err != nil {
@@ -32,11 +31,11 @@ func TestNoRoom(t *testing.T) {
 			t.Fatalf("epoch %d: %q, held %v", e, r.Backing, r.Held)
 		}
 		keepEpoch(t, pod, dir, e)
-		if left := copies(t, p); len(left) > 0 || pod.group.inUse != 0 {
-			t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.group.inUse)
+		if left := copies(t, p); len(left) > 0 || pod.Copies() != 0 {
+			t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.Copies())
 		}
 		back := rollbackCompared(t, pod, e)
-		if firstSpace(pod).tracker.on() && back.Bytes > pod.committed.procs[0].pages.bytes()/2 {
+		if tracksWrites() && back.Bytes > pod.committed.procs[0].pages.Bytes()/2 {
 			t.Errorf("epoch %d: %d bytes were put back", e, back.Bytes)
 		}
 	}
@@ -51,25 +50,25 @@ func TestRelieve(t *testing.T) {
 	p := start(t, build(t, "big"), "48", "1")
 	pod, dir := newPod(t, nil, p)
 	left := int64(1 << 30)
-	pod.group.available = func(...int) int64 { return left }
+	newPool(pod, nil, func(...int) int64 { return left })
 	for e := job.Epoch(1); e <= 4; e++ {
 		checkpoint(t, pod, dir, e)
 		if err := pod.Prepare(testCtx(t)); err != nil {
 			t.Fatal(err)
 		}
-		before := pod.group.inUse
+		before := pod.Copies()
 		if left = 2 * before; e%2 == 0 {
 			left = before / 5
 		}
 		if _, err := pod.Relieve(dir, time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		if now := pod.group.inUse; e%2 == 1 && now != before || e%2 == 0 && now > before/2 {
+		if now := pod.Copies(); e%2 == 1 && now != before || e%2 == 0 && now > before/2 {
 			t.Errorf("epoch %d: copies took %d bytes, and take %d", e, before, now)
 		}
 		if left = 0; e == 4 { // nothing stays
-			if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.group.inUse != 0 {
-				t.Errorf("%v, %d bytes are kept", err, pod.group.inUse)
+			if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() != 0 {
+				t.Errorf("%v, %d bytes are kept", err, pod.Copies())
 			}
 		}
 		left = 1 << 30
@@ -82,65 +81,21 @@ func TestRelieve(t *testing.T) {
 func TestSpareOfGrowingProgram(t *testing.T) {
 	p := start(t, build(t, "big"), "96", "1")
 	pod, dir := newPod(t, nil, p)
-	checkpoint(t, pod, dir, 1)
-	kept := pod.group.inUse
-	looks := 0
-	pod.group.available = func(...int) int64 {
+	growing, looks := false, 0
+	newPool(pod, nil, func(...int) int64 {
+		if !growing {
+			return 1 << 30
+		}
 		if looks++; looks > 2 { // the budget, and the first piece
 			return 100 << 20
 		}
 		return 1 << 30
-	}
-	if err := pod.Prepare(testCtx(t)); !errors.Is(err, ErrBudget) || pod.group.inUse != kept {
-		t.Errorf("%v; copies took %d bytes, and take %d", err, kept, pod.group.inUse)
-	}
-}
-
-func TestPressure(t *testing.T) {
-	const mb, ms = 1 << 20, time.Millisecond
-	for _, c := range []struct {
-		inUse, available int64
-		ranks            int
-		crowds           bool
-		again            time.Duration
-	}{
-		{500, 40000, 1, false, lookMost},
-		{500, 8192, 1, false, 250 * ms},
-		{500, 8192, 4, false, 125 * ms},
-		{140, 300, 1, false, lookLeast},
-		{140, 130, 1, true, lookLeast}, // a rank takes that between two looks
-		{5, 130, 1, false, lookSmall},
-		{256000, 32768, 64, true, 125 * ms},
-	} {
-		if crowds, again := pressure(c.inUse*mb, c.available*mb, c.ranks); crowds != c.crowds || again != c.again {
-			t.Errorf("%+v: %v, %v", c, crowds, again)
-		}
-	}
-}
-
-// TestSqueeze: ranks stand still before memory is used up, and go on when twice the margin is there again.
-func TestSqueeze(t *testing.T) {
-	const mb = 1 << 20
-	for _, c := range []struct {
-		begin, available, forked int64
-		running, standing        bool // whether such ranks have to stand
-	}{
-		{1000, 1000, 0, false, false},
-		{1000, 400, 0, false, true},
-		{1000, 249, 0, true, true}, // they have grown
-		{1000, 1000, 5000, false, false},
-		{1000, 700, 5000, false, true},
-		{1000, 450, 5000, true, true},
-		{120, 120, 480, true, true}, // they once ran, and took the rest between two looks
-		{300, 300, 200, false, true},
-		{300, 300, 100, false, false}, // all second versions fit
-		{10, 10, 0, true, true},
-		{10, 200, 0, false, false},
-	} {
-		s := squeeze{begin: c.begin * mb, burst: 400 * mb}
-		if r, st := s.stand(false, c.available*mb, c.forked*mb), s.stand(true, c.available*mb, c.forked*mb); r != c.running || st != c.standing {
-			t.Errorf("%+v: %v, %v", c, r, st)
-		}
+	})
+	checkpoint(t, pod, dir, 1)
+	kept := pod.Copies()
+	growing = true
+	if err := pod.Prepare(testCtx(t)); !errors.Is(err, ErrBudget) || pod.Copies() != kept {
+		t.Errorf("%v; copies took %d bytes, and take %d", err, kept, pod.Copies())
 	}
 }
 

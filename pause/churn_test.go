@@ -99,9 +99,9 @@ func (c *churn) compare() {
 	c.must(err)
 	snap := c.pod.committed
 	pages := snap.procs[0].pages
-	slots := intersect(pages.ranges(), []kernel.Range{{Start: churnBase, End: churnBase + 8*churnSlot}})
-	c.must(pages.each(testCtx(c.t), 1, slots, func(addr uint64, data []byte) error {
-		for ; len(data) > 0; addr, data = addr+pageSize, data[pageSize:] {
+	slots := kernel.Range{Start: churnBase, End: churnBase + 8*churnSlot}
+	c.must(pages.Each(testCtx(c.t), 1, func(addr uint64, data []byte) error {
+		for ; len(data) > 0 && slots.Contains(addr); addr, data = addr+pageSize, data[pageSize:] {
 			if _, err := mem.ReadAt(have, int64(addr)); err != nil {
 				return err
 			}
@@ -113,7 +113,7 @@ func (c *churn) compare() {
 		}
 		return nil
 	}))
-	if _, inRAM := pages.(*memory); inRAM {
+	if c.pod.cfg.Backing != BackingDisk {
 		compareImage(c.t, snap, c.dir, snap.epoch)
 	}
 }
@@ -144,7 +144,7 @@ func TestChurnAtRandom(t *testing.T) {
 		t.Run(fmt.Sprint(b, seed), func(t *testing.T) {
 			c := newChurn(t, b, seed)
 			c.play("CwC")
-			if tracks := kernel.PagemapScan.Available() || kernel.SoftDirty.Available(); tracks && c.wrote > churnSlot {
+			if tracksWrites() && c.wrote > churnSlot {
 				t.Errorf("the second checkpoint wrote %d bytes", c.wrote)
 			}
 			script := make([]byte, 50)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/pause/internal/timing"
 )
 
 // crowds says how many of each kind a program may well have (testdata/c/crowd.c).
@@ -126,9 +127,9 @@ func BenchmarkCrowds(b *testing.B) {
 			for b.Loop() {
 				fewTaking, fewBack := cost(most / 4)
 				taking, back := cost(most)
-				s.add("checkpoint-cpu-ms", ms(taking))
-				s.add("rollback-cpu-ms", ms(back))
-				s.add("of-linear", ms(taking+back)/(4*ms(fewTaking+fewBack)))
+				s.add("checkpoint-cpu-ms", timing.MS(taking))
+				s.add("rollback-cpu-ms", timing.MS(back))
+				s.add("of-linear", timing.MS(taking+back)/(4*timing.MS(fewTaking+fewBack)))
 			}
 			s.report(b)
 		})

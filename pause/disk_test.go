@@ -18,14 +18,6 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// memoryOf returns the memory of the first process of snap, nil for none.
-func memoryOf(snap *snapshot) pages {
-	if snap == nil || len(snap.procs) == 0 || snap.procs[0] == nil {
-		return nil
-	}
-	return snap.procs[0].pages
-}
-
 // diskCase is a program whose memory is never copied, and why it is held.
 type diskCase struct {
 	name, program string
@@ -60,11 +52,12 @@ func TestDisk(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p := start(t, build(t, c.program), c.args...)
 			pod, dir := newPodBacked(t, nil, BackingDisk, p)
-			pod.cfg.Budget, pod.group.cfg.Budget = c.budget, c.budget
+			pod.cfg.Budget = c.budget
+			newPool(pod, nil, nil)
 			for e := job.Epoch(1); e <= 4; e++ {
 				diskCheckpoint(t, pod, dir, e, &c)
-				if left := copies(t, p); len(left) > 0 || pod.group.inUse != 0 {
-					t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.group.inUse)
+				if left := copies(t, p); len(left) > 0 || pod.Copies() != 0 {
+					t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.Copies())
 				}
 				runsFree(t, p.pid(), fmt.Sprintf("after epoch %d", e))
 			}
@@ -115,7 +108,7 @@ func diskCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, c *d
 		t.Fatal(err)
 	}
 	compareWritten(t, pod.tentative, dir, e, want)
-	if all := sizeOf(w); c.part > 0 && e > 1 && firstSpace(pod).tracker.on() && w.NewBytes > all/c.part {
+	if all := sizeOf(w); c.part > 0 && e > 1 && tracksWrites() && w.NewBytes > all/c.part {
 		t.Errorf("epoch %d: wrote %d of %d bytes", e, w.NewBytes, all)
 	}
 	if e%4 == 3 {
@@ -146,7 +139,7 @@ func frozenMemory(t *testing.T, pod *Pod) []map[kernel.Range][]byte {
 	var out []map[kernel.Range][]byte
 	for _, c := range pod.tentative.procs {
 		mem := map[kernel.Range][]byte{}
-		for _, r := range c.pages.ranges() {
+		for _, r := range c.pages.Ranges() {
 			mem[r] = make([]byte, r.Len())
 			if err := pod.group.Known(c.pid).Frozen.ReadForce(r.Start, mem[r]); err != nil {
 				t.Fatal(err)
@@ -156,7 +149,7 @@ func frozenMemory(t *testing.T, pod *Pod) []map[kernel.Range][]byte {
 	}
 	for _, o := range pod.tentative.objects {
 		mem := map[kernel.Range][]byte{}
-		err := o.pages.each(testCtx(t), 1, nil, func(addr uint64, data []byte) error {
+		err := o.pages.Each(testCtx(t), 1, func(addr uint64, data []byte) error {
 			mem[kernel.Range{Start: addr, End: addr + uint64(len(data))}] = bytes.Clone(data)
 			return nil
 		})
@@ -276,7 +269,7 @@ func TestDiskGivenUp(t *testing.T) {
 		}
 		runsFree(t, p.pid(), "abandoned")
 		err := <-done
-		if r, oerr := dir.Open(e, 0); errors.Is(err, errPassed) == (oerr == nil) {
+		if r, oerr := dir.Open(e, 0); strings.Contains(fmt.Sprint(err), "what was to be written is not there any more") == (oerr == nil) {
 			t.Errorf("epoch %d: write: %v, open: %v", e, err, oerr)
 		} else if oerr == nil {
 			_ = r.Close()

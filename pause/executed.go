@@ -1,7 +1,6 @@
 package pause
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -53,16 +52,4 @@ func (s *snapshot) executable(id int) *image.MappedFile {
 		return nil
 	}
 	return &s.procs[i].image.Exe
-}
-
-// keepExecuted is the keeper of a deleted executable.
-func keepExecuted(ctx context.Context, o *object, a *objectAccess) error {
-	runs, err := a.data(ctx, o.Size)
-	if err != nil {
-		a.close()
-		return err
-	}
-	src := lend(a, runs)
-	src.held, o.pages = false, src
-	return nil
 }

@@ -2,6 +2,7 @@ package pause
 
 import (
 	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -73,10 +74,16 @@ func TestForkedCopies(t *testing.T) {
 		if _, err := pod.Write(ctx, e, dir, image.Options{}, Extra{}); err != nil {
 			t.Fatal(err)
 		}
-		for r, want := range frozen {
-			if have := pod.tentative.procs[0].pages.(*memory).view(r); !bytes.Equal(have, want) {
-				t.Fatalf("epoch %d: the copy of %x-%x differs", e, r.Start, r.End)
+		err := pod.tentative.procs[0].pages.Each(ctx, 1, func(addr uint64, data []byte) error {
+			for r, want := range frozen {
+				if lo, hi := max(r.Start, addr), min(r.End, addr+uint64(len(data))); lo < hi && !bytes.Equal(data[lo-addr:hi-addr], want[lo-r.Start:hi-r.Start]) {
+					return fmt.Errorf("epoch %d: the copy of %x-%x differs", e, lo, hi)
+				}
 			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
 		if left := copies(t, p); len(left) > 0 {
 			t.Fatalf("epoch %d: written, and %v are left", e, left)
@@ -115,7 +122,7 @@ func captureFrozen(t *testing.T, pod *Pod, e job.Epoch) map[kernel.Range][]byte 
 			kernels = append(kernels, kernel.Range{Start: page, End: page + pageSize})
 		}
 	}
-	for _, x := range subtract(intersect(c.pages.ranges(), c.later), kernel.Joined(kernels)) {
+	for _, x := range kernel.Subtract(c.pages.Ranges(), kernel.Joined(kernels)) {
 		out[x] = make([]byte, x.Len())
 		if err := pod.group.Known(c.pid).Frozen.ReadForce(x.Start, out[x]); err != nil {
 			t.Fatal(err)
@@ -145,7 +152,7 @@ func TestForkApart(t *testing.T) {
 	if _, err := capture(ctx, pod, 4); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := pod.Write(ctx, 4, dir, image.Options{}, Extra{}); err == nil || !strings.Contains(err.Error(), errAdvice.Error()) {
+	if _, err := pod.Write(ctx, 4, dir, image.Options{}, Extra{}); err == nil || !strings.Contains(err.Error(), "madvise(2) changed what a fork inherits") {
 		t.Fatalf("write: %v", err)
 	}
 	if err := pod.Abandon(ctx, 4); err != nil {
@@ -300,39 +307,7 @@ func forkVanished(t *testing.T, backing Backing) {
 	}
 }
 
-// TestDecide goes through the rules of the choice.
-func TestDecide(t *testing.T) {
-	const mb = 1 << 20
-	usual := outlook{changed: 125 * mb, present: 125 * mb, room: 1 << 40, copyRate: 4 << 30, forkRate: 30 << 30}
-	with := func(f func(*outlook)) outlook { o := usual; f(&o); return o }
-	for _, c := range []struct {
-		name string
-		mode Backing
-		o    outlook
-		fork bool
-		word string
-	}{
-		{"much", BackingAuto, usual, true, "125 MB changed"},
-		{"zero value", "", usual, true, "125 MB changed"},
-		{"little", BackingAuto, with(func(o *outlook) { o.changed = 12 * mb }), false, "12 MB changed"},
-		{"little, asked for", BackingFork, with(func(o *outlook) { o.changed = 12 * mb }), true, "configured"},
-		{"much, not asked for", BackingCopy, usual, false, "configured"},
-		{"huge process", BackingAuto, with(func(o *outlook) { o.present = 10 << 30 }), false, "takes as long"},
-		{"no room", BackingAuto, with(func(o *outlook) { o.room = 100 * mb }), false, "budget has 100 MB"},
-		{"no room, asked for", BackingFork, with(func(o *outlook) { o.room = 100 * mb }), false, "budget"},
-		{"to disk", BackingDisk, with(func(o *outlook) { o.changed = 12 * mb }), true, "configured"},
-		{"no room, to disk", BackingDisk, with(func(o *outlook) { o.room = 100 * mb }), false, "budget"},
-		{"reaper", BackingFork, with(func(o *outlook) { o.reaper = true }), false, "orphans"},
-		{"dear", BackingAuto, with(func(o *outlook) { o.after, o.since = 130*time.Millisecond, 2*time.Second }), false, "130 of the 2000 ms"},
-		{"dear, and rare", BackingAuto, with(func(o *outlook) { o.after, o.since = 900*time.Millisecond, 100*time.Second }), false, "900 of the 100000 ms"},
-		{"dear but rare", BackingAuto, with(func(o *outlook) { o.after, o.since = 130*time.Millisecond, 30*time.Second }), true, "125 MB"},
-		{"slow machine", BackingAuto, with(func(o *outlook) { o.changed, o.copyRate = 12*mb, 1<<29 }), true, "12 MB"},
-	} {
-		got := decide(c.mode, c.o)
-		if got.fork != c.fork || !strings.Contains(got.reason, c.word) {
-			t.Errorf("%s: %+v, want fork %v because %q", c.name, got, c.fork, c.word)
-		}
-	}
+func TestParseBacking(t *testing.T) {
 	for _, name := range []string{"", "auto", "copy", "fork", "disk"} {
 		if b, err := ParseBacking(name); err != nil || name != "" && string(b) != name {
 			t.Errorf("ParseBacking(%q): %q, %v", name, b, err)

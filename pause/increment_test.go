@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 )
 
 // TestIncrements writes image after image of a running program, also after
@@ -41,7 +42,7 @@ func TestIncrements(t *testing.T) {
 					continue
 				}
 				compareImage(t, pod.tentative, dir, e)
-				if !firstSpace(pod).tracker.on() {
+				if !tracksWrites() {
 					t.Skip("this kernel does not track writes: everything is written")
 				}
 				if all := sizeOf(w); e > 1 && w.NewBytes > all/c.part {
@@ -118,9 +119,9 @@ func compareImage(t *testing.T, snap *snapshot, dir *image.JobDir, e job.Epoch) 
 	}
 }
 
-func comparePages(t *testing.T, want pages, pr *image.PageReader, e job.Epoch) {
+func comparePages(t *testing.T, want *memory.Copy, pr *image.PageReader, e job.Epoch) {
 	t.Helper()
-	err := want.each(t.Context(), 2, nil, func(addr uint64, data []byte) error {
+	err := want.Each(t.Context(), 2, func(addr uint64, data []byte) error {
 		got := make([]byte, len(data))
 		if err := pr.ReadAt(addr, got); err != nil {
 			return err
@@ -134,7 +135,7 @@ func comparePages(t *testing.T, want pages, pr *image.PageReader, e job.Epoch) {
 		t.Fatal(err)
 	}
 	data, zero := pr.Pages()
-	if n := int64(data+zero) * image.PageSize; n != want.bytes() { //nolint:gosec // counts of pages
-		t.Errorf("epoch %d: %d bytes in the image, %d in the copy", e, n, want.bytes())
+	if n := int64(data+zero) * image.PageSize; n != want.Bytes() { //nolint:gosec // counts of pages
+		t.Errorf("epoch %d: %d bytes in the image, %d in the copy", e, n, want.Bytes())
 	}
 }

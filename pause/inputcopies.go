@@ -9,9 +9,12 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 )
 
 // What the image of a pod keeps of its inputs, in bytes.
@@ -55,11 +58,11 @@ func writeCopies(ctx context.Context, root string, kept []*inputFile, w *image.W
 		return nil
 	}
 	shared := placeCopies(kept, w.BaseInputs())
-	buf, err := newBuffer(image.MaxRunBytes)
+	buf, err := unix.Mmap(-1, 0, image.MaxRunBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return err
 	}
-	defer buf.release()
+	defer func() { _ = unix.Munmap(buf) }() // not of the heap, where it would linger
 	pw, err := w.Inputs()
 	if err != nil {
 		return err
@@ -69,9 +72,9 @@ func writeCopies(ctx context.Context, root string, kept []*inputFile, w *image.W
 	for _, in := range kept {
 		all = append(all, kernel.Range(in.Span()))
 	}
-	left := keep(pw, all, shared)
+	left := memory.Keep(pw, all, shared)
 	for i, in := range kept {
-		if err := in.write(ctx, root, intersect(all[i:i+1], left), buf.mem, pw); err != nil {
+		if err := in.write(ctx, root, kernel.Intersect(all[i:i+1], left), buf, pw); err != nil {
 			return fmt.Errorf("keep a copy of %s: %w", in.Path, err)
 		}
 	}
@@ -141,7 +144,7 @@ func (in *inputFile) write(ctx context.Context, root string, pages []kernel.Rang
 		return nil
 	}
 	defer func() { _ = f.Close() }() // read only
-	for _, r := range slices.Concat(cut(pages, uint64(len(buf)))...) {
+	for _, r := range kernel.Pieces(pages, uint64(len(buf))) {
 		n, err := f.ReadAt(buf[:r.Len()], int64(r.Start-in.Copy))
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err

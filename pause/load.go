@@ -36,7 +36,7 @@ func (p *Pod) Load(ctx context.Context, epoch job.Epoch, covered func(path strin
 	if snap == nil || !snap.whole || snap.epoch != epoch || len(p.group.List()) != len(snap.procs) {
 		return nil
 	}
-	rb := newRollback(&p.cfg, p.group, snap)
+	rb := p.newRollback(snap)
 	if rb.checkProcesses(ctx); len(rb.lost.ranks) > 0 {
 		return rb.lost.err()
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -20,7 +22,7 @@ import (
 type object struct {
 	image.Object
 	key   fileKey
-	pages pages
+	pages *memory.Copy
 }
 
 // fileKey identifies a file as long as it exists.
@@ -106,7 +108,7 @@ func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
 
 // openObject gets access to the contents of object id, to copy them. It opens nothing for writing,
 // because a watcher of the file would get a write event.
-func openObject(g *group, snap *snapshot, t *fileTable, id int) (*objectAccess, error) {
+func openObject(g *tree.Tree, snap *snapshot, t *fileTable, id int) (*objectAccess, error) {
 	o := snap.objects[id-1]
 	for _, d := range t.descs {
 		h := d.holders[0]
@@ -137,7 +139,7 @@ func openObject(g *group, snap *snapshot, t *fileTable, id int) (*objectAccess, 
 
 // openClosed is openObject for an object that no process has open. It uses the name, which alone gives
 // access to the whole file, or else the mappings of ranks that are not lost.
-func openClosed(g *group, snap *snapshot, id int, lost *losses) (*objectAccess, error) {
+func openClosed(g *tree.Tree, snap *snapshot, id int, lost *losses) (*objectAccess, error) {
 	o, a := snap.objects[id-1], &objectAccess{fd: -1}
 	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectSpare || o.Kind == image.ObjectShm {
 		mode := unix.O_RDWR
@@ -207,36 +209,23 @@ func openFileObject(root string, o *object, mode int) (*objectAccess, error) {
 	return a, nil
 }
 
-// captureObject copies the contents, or leaves them where they are. It takes ownership of a.
-func (p *Pod) captureObject(ctx context.Context, o *object, a *objectAccess) error {
+// keep keeps the contents of object id, within the pod's budget of memory. It takes ownership of a.
+func (s *snapshot) keep(ctx context.Context, id int, a *objectAccess) error {
+	o, writers := s.objects[id-1], memory.Anyone
 	runs, err := a.data(ctx, o.Size)
-	mayStand := p.cfg.mayStand() && (p.cfg.Lingered == nil || o.ofPod()) // the other pods of a job run on
-	if err == nil && mayStand && p.tentative.stands() != "" {
-		o.pages = lend(a, runs)
-		return nil
-	}
-	var buf *buffer
-	if err == nil {
-		buf, err = p.group.takeBuffer(int(total(runs)))
-	}
-	if errors.Is(err, ErrBudget) && !mayStand {
-		a.close()
-		return &Refusal{Obstacles: []string{fmt.Sprintf("there is no room for a copy of %s, %s: %v", o.label(), job.SizeText(total(runs)), err)}}
-	}
-	if errors.Is(err, ErrBudget) {
-		p.tentative.hold(fmt.Sprintf("shared memory cannot be copied: %v", err))
-		o.pages = lend(a, runs)
-		return nil
-	}
-	defer a.close()
 	if err != nil {
+		a.close()
 		return err
 	}
-	m := newMemory(runs, buf)
-	o.pages = m
-	return spread(ctx, p.cfg.workers(1), len(runs), func(i int) error {
-		return a.read(runs[i], m.view(runs[i]))
-	})
+	if s.executable(id) != nil {
+		writers = memory.Immutable
+	} else if o.ofPod() {
+		writers = memory.PodOnly
+	}
+	if o.pages, err = s.mem.Object(ctx, writers, runs, a.read, a.close); errors.Is(err, memory.ErrBudget) {
+		return &Refusal{Obstacles: []string{fmt.Sprintf("there is no room for a copy of %s, %s: %v", o.label(), job.SizeText(kernel.Total(runs)), err)}}
+	}
+	return err
 }
 
 // data returns the offsets that hold data, in whole pages, ascending.
@@ -250,7 +239,7 @@ func (a *objectAccess) data(ctx context.Context, size int64) ([]kernel.Range, er
 			}
 			runs = append(runs, r...)
 		}
-		return pieces(kernel.Joined(runs)), nil
+		return kernel.Joined(runs), nil
 	}
 	for at := int64(0); at < size; {
 		start, err := unix.Seek(a.fd, at, unix.SEEK_DATA)
@@ -269,18 +258,7 @@ func (a *objectAccess) data(ctx context.Context, size int64) ([]kernel.Range, er
 		})
 		at = end
 	}
-	return pieces(kernel.Joined(runs)), nil
-}
-
-// pieces cuts ranges into ones of at most unitSize.
-func pieces(list []kernel.Range) []kernel.Range {
-	var out []kernel.Range
-	for _, r := range list {
-		for at := r.Start; at < r.End; at += unitSize {
-			out = append(out, kernel.Range{Start: at, End: min(r.End, at+unitSize)})
-		}
-	}
-	return out
+	return kernel.Joined(runs), nil
 }
 
 // read fills dst with the contents of r; bytes beyond the end of a file read as zero.

@@ -167,7 +167,7 @@ func TestManyOwnFiles(t *testing.T) {
 	pod, images := newPod(t, nil, p)
 	pod.cfg.Temporary, pod.cfg.Own = []string{own}, []string{own}
 	checkpoint(t, pod, images, 1)
-	if n := pod.group.inUse; n > 100<<20 {
+	if n := pod.Copies(); n > 100<<20 {
 		t.Errorf("%d MB are in use", n>>20)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -21,6 +22,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 )
 
 // TestMain keeps descriptors that the shell left open away from the programs
@@ -286,4 +288,12 @@ func disturb(t *testing.T, sys *kernel.Sys, backing Backing, p *program, rnd *ra
 	}
 }
 
-func firstSpace(pod *Pod) *space { return pod.group.space(pod.group.List()[0]) }
+// tracksWrites reports whether this kernel can tell which pages were written.
+func tracksWrites() bool { return kernel.PagemapScan.Available() || kernel.SoftDirty.Available() }
+
+// newPool applies changes of pod.cfg to a pod without epochs. It sees the limits in files, or available bytes.
+func newPool(pod *Pod, files fs.FS, available func(...int) int64) {
+	o := pod.cfg.memoryOptions()
+	o.FS, o.Available = files, available
+	pod.pool = memory.NewPool(pod.group, o)
+}

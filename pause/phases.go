@@ -10,12 +10,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
-	"github.com/lampause/lampause/process"
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // inventory is what a stall holds besides the frozen processes.
@@ -65,7 +64,7 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (_ *inventory, err 
 			err = r.files.checkProcFiles(procs, obs)
 		}
 	}()
-	r.files, err = scanFiles(ctx, &p.cfg, procs, p.group.externals, r.set, obs)
+	r.files, err = scanFiles(ctx, &p.cfg, procs, p.externals, r.set, obs)
 	if err == nil {
 		r.files.known, r.files.sought = p.watchedBefore(), &p.sought
 	}
@@ -89,7 +88,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	}
 	gone, err := p.group.Freeze(ctx, limit)
 	r.LostRanks = gone
-	r.TimesMS["stop"] = ms(time.Since(begin))
+	r.TimesMS["stop"] = timing.MS(time.Since(begin))
 	if err != nil || e.Op != opFreezeCheckpoint { // a recovery ends the requests of io_submit in freeFiles
 		return err
 	}
@@ -113,9 +112,8 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	if p.inventory.set != nil {
 		r.Marks = p.inventory.set.Marks()
 	}
-	r.Bytes = residentOf(p.group.PIDs())
 	p.tentative = newSnapshot(e.Epoch)
-	p.tentative.resident, p.tentative.claim = r.Bytes, p.claimMemory(r.Bytes)
+	p.tentative.mem, r.Bytes = p.pool.Begin()
 	return nil
 }
 
@@ -124,8 +122,7 @@ func (p *Pod) endStall(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	err := p.closeInventory()
 	if p.tentative != nil {
-		p.tentative.dropCopies() // of a checkpoint that failed
-		p.tentative.letGo(false)
+		p.tentative.mem.LetGo(false)
 	}
 	return errors.Join(err, p.group.Thaw(ctx), p.lingered(ctx))
 }
@@ -133,7 +130,6 @@ func (p *Pod) endStall(ctx context.Context) error {
 func (p *Pod) closeInventory() error {
 	err := p.inventory.close()
 	p.inventory = nil
-	p.group.fixLimit(false)
 	return err
 }
 
@@ -143,14 +139,11 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	snap := p.tentative
 	obs := &tree.Obstacles{Retry: true}
 	procs := p.group.List()
-	done, err := p.reserve(snap)
+	done, err := snap.mem.Start(ctx, p.thrift.left > 0, r.TimesMS)
 	if err != nil {
 		return err
 	}
 	defer done()
-	if err := p.planCopies(ctx, r); err != nil {
-		return err
-	}
 	snap.procs = make([]*captured, len(procs))
 	var eg errgroup.Group
 	var mu sync.Mutex // guards obs and r
@@ -160,7 +153,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 			err := refusalOf(p.inventory.set.CaptureSend(ctx))
 			mu.Lock()
 			defer mu.Unlock()
-			r.TimesMS["send_queues"] = ms(time.Since(begin))
+			r.TimesMS["send_queues"] = timing.MS(time.Since(begin))
 			return err
 		})
 	}
@@ -172,28 +165,22 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 			p.inventory.files.stamp(&p.stamps)
 		}
 		mu.Lock()
-		r.TimesMS["files"] = ms(time.Since(begin))
+		r.TimesMS["files"] = timing.MS(time.Since(begin))
 		defer mu.Unlock()
 		obs.Join(local)
 		return err
 	})
-	snap.startCopies(ctx)
-	p.group.fixLimit(true)
-	snap.room = noLimit // the brake enforces the limit
-	if p.cfg.Lingered == nil {
-		snap.room = p.group.room()
-	}
 	for i, q := range procs {
-		c := &captured{pid: q.PID, rank: q.Rank, times: map[string]float64{}}
+		c, times := &captured{pid: q.PID, rank: q.Rank}, timing.Parts{}
 		snap.procs[i] = c
 		eg.Go(func() error {
 			local := &tree.Obstacles{Retry: true}
 			// Run it all on the tracer's thread: switching threads costs more than it would save.
-			err := local.Unsupported(q, q.Tracer.Do(func() error { return p.captureOne(ctx, p.group.space(q), c, len(procs), local) }))
+			err := local.Unsupported(q, q.Tracer.Do(func() error { return p.captureOne(ctx, q, c, local, times) }))
 			mu.Lock()
 			defer mu.Unlock()
 			obs.Join(local)
-			r.merge(c.times)
+			timing.Parts(r.TimesMS).Merge(times)
 			if err != nil {
 				return fmt.Errorf("rank %d: %w", q.Rank, err)
 			}
@@ -201,10 +188,12 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 		})
 	}
 	if err := errors.Join(eg.Wait(), obs.Err()); err != nil {
-		return errors.Join(err, snap.waitCopies())
+		snap.mem.LetGo(false)
+		return err
 	}
-	if err := newCapture(&p.cfg, p.group, snap, p.inventory.files, p.captureObject).run(ctx, procs, r); err != nil {
-		return errors.Join(err, snap.waitCopies())
+	if err := newCapture(&p.cfg, p.group, snap, p.inventory.files).run(ctx, procs, r); err != nil {
+		snap.mem.LetGo(false)
+		return err
 	}
 	if p.inventory.set != nil {
 		r.Marks = p.inventory.set.Marks()
@@ -212,72 +201,16 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	return nil
 }
 
-// planCopies decides whether the tentative epoch has room for copies, and which processes can be forked.
-func (p *Pod) planCopies(ctx context.Context, r *Report) error {
-	snap := p.tentative
-	snap.lean = p.cfg.Backing != BackingDisk && (p.thrift.left > 0 || !p.group.copiesFit())
-	if snap.lean && p.cfg.ImagesInMemory {
-		p.group.dropSpares()
-	}
-	if p.cfg.Backing == BackingCopy && !snap.lean {
-		return nil
-	}
-	begin := time.Now()
-	err := p.group.askReapers(ctx)
-	r.TimesMS["reapers"] = ms(time.Since(begin))
-	return err
-}
-
 // captureOne starts the copy of a process' memory and describes it meanwhile.
-func (p *Pod) captureOne(ctx context.Context, q *space, c *captured, procs int, obs *tree.Obstacles) error {
+func (p *Pod) captureOne(ctx context.Context, q *tree.Process, c *captured, obs *tree.Obstacles, times timing.Parts) (err error) {
+	describe := func(maps []proc.Map) error { return captureMaps(q, c, maps, p.inventory.files, obs) }
+	if c.pages, err = p.tentative.mem.Process(ctx, q, &c.image, describe, obs, times); err != nil || c.pages == nil {
+		return err
+	}
 	begin := time.Now()
-	lap := func(name string) {
-		c.times[name] = ms(time.Since(begin))
-		begin = time.Now()
-	}
-	q.chooseTracking(ctx)
-	private, maps, err := captureMaps(q, c, p.inventory.files, obs)
-	lap("maps")
-	if err != nil {
-		return err
-	}
-	if len(obs.List) > 0 {
-		return nil
-	}
-	if err := q.Frozen.LeaveVDSO(ctx, process.VDSO(maps)); err != nil {
-		return err
-	}
-	// Map the stub now: the mapping would block while memory is being copied.
-	if err := q.Frozen.Prepare(ctx); err != nil {
-		return err
-	}
-	q.track(ctx, maps)
-	s, err := q.scan(private, true)
-	lap("scan")
-	if err != nil {
-		return err
-	}
-	c.image.Guards = imageRanges(s.guards)
-	if c.unkept, err = wishes.Unkept(q.PID, maps, q.Frozen.ReadMem); err != nil {
-		return err
-	}
-	c.unkept = intersect(c.unkept, kernel.Joined(private))
-	s.present = subtract(s.present, c.unkept)
-	if err := p.retain(ctx, q, c, s, procs, obs); err != nil {
-		return err
-	}
-	begin = time.Now()
-	err = captureProcess(ctx, q.Process, c)
-	lap("state")
+	err = captureProcess(ctx, q, c)
+	times["state"] = timing.MS(time.Since(begin))
 	return err
-}
-
-// workers is how many goroutines copy the memory of one of n processes.
-func (c *Config) workers(n int) int {
-	if c.Workers > 0 {
-		return c.Workers
-	}
-	return max(1, 4/max(1, n))
 }
 
 // captureRecv captures receive queues and waits for memory.
@@ -295,23 +228,15 @@ func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 		p.inventory.files.pinSockets()
 		r.Marks = p.inventory.set.Marks()
 	}
-	r.TimesMS["recv_queues"] = ms(time.Since(begin))
+	r.TimesMS["recv_queues"] = timing.MS(time.Since(begin))
 	begin = time.Now()
-	if err := p.tentative.waitCopies(); err != nil {
+	var err error
+	if r.Bytes, r.Copied, r.Backing, err = p.tentative.mem.Wait(); err != nil {
 		return err
 	}
-	r.TimesMS["copy"] = ms(time.Since(begin))
-	p.tentative.learn(p.group)
-	r.Backing = summary(p.tentative.procs)
-	if why := p.tentative.stands(); why != "" {
+	r.TimesMS["copy"] = timing.MS(time.Since(begin))
+	if why := p.tentative.mem.Held(); why != "" {
 		r.Held, r.Backing = true, "held: "+why
-	}
-	for _, c := range p.tentative.procs {
-		r.Bytes += c.pages.bytes()
-		r.Copied += c.copied
-	}
-	for _, o := range p.tentative.objects {
-		r.Bytes += o.pages.bytes()
 	}
 	p.tentative.whole = true
 	return nil
@@ -354,7 +279,7 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 		p.tentative.whole = false
 		return err
 	}
-	p.tentative.copyLater(ctx, p.group)
+	p.tentative.mem.CopyLater(ctx)
 	return nil
 }
 
@@ -387,7 +312,7 @@ func refusalOf(err error) error {
 // dropTentative forgets the tentative epoch.
 func (p *Pod) dropTentative() {
 	if p.tentative != nil {
-		p.tentative.release(p.group)
+		p.tentative.release()
 		p.tentative = nil
 	}
 	p.state.Tentative, p.state.Written = 0, false
@@ -399,7 +324,7 @@ func (p *Pod) commit() {
 		return
 	}
 	if p.committed != nil {
-		p.committed.release(p.group)
+		p.committed.release()
 	}
 	p.thrift.committed()
 	p.committed, p.tentative = p.tentative, nil
@@ -417,7 +342,7 @@ func (p *Pod) adopt(a args) error {
 		return err
 	}
 	if p.committed != nil {
-		p.committed.release(p.group)
+		p.committed.release()
 	}
 	p.committed = snap
 	return nil
@@ -443,7 +368,11 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 	unfit := &tree.Obstacles{}
 	for _, q := range p.group.List() {
 		c := &captured{pid: q.PID, rank: q.Rank}
-		if _, _, err := captureMaps(p.group.space(q), c, p.inventory.files, unfit); err != nil {
+		maps, err := p.pool.Maps(q)
+		if err != nil {
+			return nil, err
+		}
+		if err := captureMaps(q, c, maps, p.inventory.files, unfit); err != nil {
 			return nil, err
 		}
 		if err := unfit.Unsupported(q, captureProcess(ctx, q, c)); err != nil {
@@ -464,9 +393,10 @@ func (p *Pod) Close() error {
 	err := p.endStall(context.Background())
 	p.dropTentative()
 	if p.committed != nil {
-		p.committed.release(p.group)
+		p.committed.release()
 		p.committed = nil
 	}
-	p.group.close()
+	p.group.Close()
+	p.pool.Close()
 	return err
 }

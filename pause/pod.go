@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -20,11 +21,15 @@ type Pod struct {
 	cfg  Config
 	open func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error) // may hang with the disk: never called under mu
 
+	pool  *memory.Pool
+	files identities // of mapped files
+
 	writeDue time.Duration // how long ranks may linger for a Write that does not come
 
 	mu        sync.Mutex // held during a step; guards the fields below
 	state     State
-	group     *group                // the processes
+	group     *tree.Tree // the processes
+	externals []External
 	tentative *snapshot             // of state.Tentative
 	committed *snapshot             // of state.Committed
 	loaded    loaded                // between Load and Rollback
@@ -41,7 +46,11 @@ type Pod struct {
 
 // New returns a pod without ranks.
 func New(cfg Config) *Pod {
-	return &Pod{cfg: cfg, open: (*image.JobDir).Open, writeDue: 30 * time.Second, state: State{Phase: Running}, group: newGroup(cfg), reports: map[podapi.Op]*Report{}}
+	procs := tree.New(cfg.Sys, cfg.Fatal)
+	return &Pod{
+		cfg: cfg, open: (*image.JobDir).Open, writeDue: 30 * time.Second, state: State{Phase: Running},
+		group: procs, pool: memory.NewPool(procs, cfg.memoryOptions()), reports: map[podapi.Op]*Report{},
+	}
 }
 
 // SetRanks says which processes are the ranks, and which files they were given from outside. Descendants of a
@@ -54,7 +63,7 @@ func (p *Pod) SetRanks(ranks []Rank, externals []External) {
 		roots[i] = tree.Rank(r)
 	}
 	p.group.SetRanks(roots)
-	p.group.externals = slices.Clone(externals)
+	p.externals = slices.Clone(externals)
 }
 
 // State returns the current state of the pod.
@@ -72,21 +81,14 @@ func (p *Pod) State() State {
 func (p *Pod) Prepare(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cfg.Backing == BackingDisk {
-		return nil
+	if p.committed == nil {
+		return p.pool.Prepare(ctx, nil)
 	}
-	if err := p.group.prepare(ctx); err != nil {
-		return err
-	}
-	return p.group.prefill(ctx, p.committed)
+	return p.pool.Prepare(ctx, p.committed.mem)
 }
 
 // Copies returns how much memory the copies of the processes' memory take, in bytes.
-func (p *Pod) Copies() int64 {
-	p.group.mu.Lock()
-	defer p.group.mu.Unlock()
-	return p.group.inUse
-}
+func (p *Pod) Copies() int64 { return p.pool.InUse() }
 
 // Preflight stops the ranks for a moment and reports every obstacle to a
 // checkpoint, by name.

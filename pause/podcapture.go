@@ -12,6 +12,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -19,18 +21,14 @@ import (
 // whose contents are kept, System V objects, queues, and names in temporary directories.
 type podCapture struct {
 	cfg   *Config
-	group *group
+	group *tree.Tree
 	snap  *snapshot
 	files *fileTable
-	keep  keeper
 	byKey map[fileKey]int // numbers of the objects found so far
 }
 
-// keeper keeps the contents of an object, within the pod's budget of memory, and closes the access.
-type keeper func(context.Context, *object, *objectAccess) error
-
-func newCapture(cfg *Config, g *group, snap *snapshot, files *fileTable, keep keeper) *podCapture {
-	return &podCapture{cfg: cfg, group: g, snap: snap, files: files, keep: keep, byKey: map[fileKey]int{}}
+func newCapture(cfg *Config, g *tree.Tree, snap *snapshot, files *fileTable) *podCapture {
+	return &podCapture{cfg: cfg, group: g, snap: snap, files: files, byKey: map[fileKey]int{}}
 }
 
 // run completes the snapshot, whose processes are captured.
@@ -42,7 +40,7 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, r *Report)
 	if err := pc.keepObjects(ctx); err != nil {
 		return err
 	}
-	r.TimesMS["objects"] = ms(time.Since(begin))
+	r.TimesMS["objects"] = timing.MS(time.Since(begin))
 	if pc.snap.clock, err = readClock(ctx, procs); err != nil {
 		return err
 	}
@@ -117,14 +115,12 @@ func (pc *podCapture) addMapped(v *image.Mapping) {
 func (pc *podCapture) keepObjects(ctx context.Context) error {
 	for i, o := range pc.snap.objects {
 		if o.Kind == image.ObjectAbsent {
-			o.pages = newMemory(nil, nil)
+			o.pages = memory.FromImage(nil)
 			continue
 		}
 		a, err := openObject(pc.group, pc.snap, pc.files, i+1)
-		if err == nil && pc.snap.executable(i+1) != nil {
-			err = keepExecuted(ctx, o, a)
-		} else if err == nil {
-			err = pc.keep(ctx, o, a)
+		if err == nil {
+			err = pc.snap.keep(ctx, i+1, a)
 		}
 		if errors.As(err, new(*Refusal)) {
 			return err

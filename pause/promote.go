@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -29,7 +30,7 @@ func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) 
 		Replace: p.replaceSockets,
 	})
 	if r.Promoted > 0 {
-		r.TimesMS["settle"] = ms(time.Since(begin))
+		r.TimesMS["settle"] = timing.MS(time.Since(begin))
 	}
 	return err
 }

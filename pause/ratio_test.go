@@ -14,7 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/timing"
 )
 
 // samples are measurements by name.
@@ -82,7 +84,7 @@ func (p *program) pass() float64 {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		return ms(time.Duration(ns))
+		return timing.MS(time.Duration(ns))
 	case <-time.After(30 * time.Second):
 		p.t.Fatal("the program does not answer")
 	}
@@ -181,13 +183,13 @@ func costOf(b *testing.B, pod *Pod, dir *image.JobDir, e job.Epoch) cost {
 	if err != nil {
 		b.Fatal(err)
 	}
-	c := cost{stall: ms(time.Since(begin)), copied: float64(r.Copied) / float64(r.Bytes)}
+	c := cost{stall: timing.MS(time.Since(begin)), copied: float64(r.Copied) / float64(r.Bytes)}
 	begin = time.Now()
 	w, err := pod.Write(ctx, e, dir, image.Options{}, Extra{})
 	if err != nil {
 		b.Fatal(err)
 	}
-	c.write, c.written = ms(time.Since(begin)), float64(w.NewBytes)/float64(r.Bytes)
+	c.write, c.written = timing.MS(time.Since(begin)), float64(w.NewBytes)/float64(r.Bytes)
 	if err := pod.Commit(ctx, e); err != nil {
 		b.Fatal(err)
 	}
@@ -213,7 +215,8 @@ func BenchmarkBetween(b *testing.B) {
 	for _, name := range names {
 		programs[name] = start(b, exe, strconv.Itoa(mb), strconv.Itoa(part))
 		pods[name], _ = newPodBacked(b, nil, BackingCopy, programs[name])
-		pods[name].group.cfg.NoTracking = name == "untracked"
+		pods[name].cfg.NoTracking = name == "untracked"
+		newPool(pods[name], nil, nil)
 	}
 	s := samples{}
 	e := job.Epoch(0)
@@ -227,10 +230,10 @@ func BenchmarkBetween(b *testing.B) {
 					s.add(name+"-ms", programs[name].pass())
 				}
 			}
-			if !firstSpace(pods["tracked"]).tracker.armed {
+			if !tracksWrites() {
 				b.Skip("this kernel does not track writes")
 			}
-			if firstSpace(pods["untracked"]).tracker.on() {
+			if maps, _ := proc.SMaps(programs["untracked"].pid()); slices.ContainsFunc(maps, func(m proc.Map) bool { return m.HasFlag("uw") }) {
 				b.Fatal("both programs are tracked")
 			}
 		}

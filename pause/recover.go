@@ -13,21 +13,25 @@ import (
 	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // podRollback is one return of a pod's processes to an epoch. It lives for one step, and knows nothing
 // of the phases or the other epochs of the Pod.
 type podRollback struct {
-	cfg   *Config
-	group *group
-	snap  *snapshot
-	lost  *losses
-	jobs  []*processRollback // one for each process, since plan
+	cfg    *Config
+	group  *tree.Tree
+	pool   *memory.Pool
+	mapped *identities
+	snap   *snapshot
+	lost   *losses
+	jobs   []*processRollback // one for each process, since plan
 }
 
-func newRollback(cfg *Config, g *group, snap *snapshot) *podRollback {
-	return &podRollback{cfg: cfg, group: g, snap: snap, lost: &losses{}}
+func (p *Pod) newRollback(snap *snapshot) *podRollback {
+	return &podRollback{cfg: &p.cfg, group: p.group, pool: p.pool, mapped: &p.files, snap: snap, lost: &losses{}}
 }
 
 // rollback puts all processes back to the committed epoch.
@@ -43,7 +47,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 	if err := p.endRecovery(); err != nil { // of a recovery that failed half-way
 		return err
 	}
-	rb := newRollback(&p.cfg, p.group, snap)
+	rb := p.newRollback(snap)
 	if err := rb.clear(ctx); err != nil {
 		r.LostRanks = rb.lost.ranks
 		return err
@@ -100,7 +104,7 @@ func (rb *podRollback) clear(ctx context.Context) error {
 func (rb *podRollback) plan(live *fileTable) {
 	for _, c := range rb.snap.procs {
 		rb.jobs = append(rb.jobs, &processRollback{
-			p: rb.group.Known(c.pid), space: rb.group.space(rb.group.Known(c.pid)), c: c, snap: rb.snap, live: live, workers: rb.cfg.workers(len(rb.snap.procs)), times: map[string]float64{},
+			p: rb.group.Known(c.pid), pool: rb.pool, c: c, snap: rb.snap, live: live, workers: rb.pool.Workers(len(rb.snap.procs)), times: map[string]float64{},
 		})
 	}
 }
@@ -120,7 +124,7 @@ func (rb *podRollback) layout(ctx context.Context, inv *inventory, ahead loaded,
 		return j.layout(ctx)
 	})
 	wg.Wait()
-	r.TimesMS["layout"] = ms(time.Since(begin))
+	r.TimesMS["layout"] = timing.MS(time.Since(begin))
 	return back, err
 }
 
@@ -129,7 +133,7 @@ func (rb *podRollback) report(r *Report) error {
 	for _, j := range rb.jobs {
 		r.Bytes += j.bytes
 		r.Notes = append(r.Notes, j.notes...)
-		r.merge(j.times)
+		timing.Parts(r.TimesMS).Merge(j.times)
 	}
 	r.LostRanks = rb.lost.ranks
 	return rb.lost.err()
@@ -148,7 +152,7 @@ func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream
 	if err := t.restore(ctx); err != nil {
 		rb.lost.all(rb.snap, err)
 	} else {
-		r.TimesMS["descriptors"], r.TimesMS["finish"] = ms(t.finishing.Sub(begin)), ms(time.Since(t.finishing))
+		r.TimesMS["descriptors"], r.TimesMS["finish"] = timing.MS(t.finishing.Sub(begin)), timing.MS(time.Since(t.finishing))
 	}
 	r.Notes = t.plan.notes
 	return t.plan.ours.Close()
@@ -330,7 +334,7 @@ func (p *Pod) release(ctx context.Context, r *Report) error {
 			return err
 		}
 	}
-	r.TimesMS["refill"] = ms(time.Since(begin))
+	r.TimesMS["refill"] = timing.MS(time.Since(begin))
 	return errors.Join(p.endRecovery(), p.endStall(ctx))
 }
 

@@ -4,71 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
-	"slices"
 	"time"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 )
-
-// A program may grow at any time, and the kernel kills it if our copies hold the memory that it needs.
-// So the copies leave more memory free than the program can fill before the next check.
-const (
-	headroom  = 256 << 20 // bytes
-	growth    = 16 << 30  // bytes a second that a thread fills; one alone did up to 25 GB, so at least two count
-	growers   = 16        // more threads than these are limited by the bandwidth of memory
-	lookLeast = 10 * time.Millisecond
-	lookSmall = 50 * time.Millisecond // the least for copies that would free little
-	lookMost  = time.Second
-	lookNone  = 250 * time.Millisecond // without copies; a checkpoint may make some
-)
-
-// pressure reports whether copies of inUse bytes leave too little memory to the ranks, and when to
-// check again if the copies are kept. They must leave a quarter of their size free, and headroom unless
-// they are too small to matter. threads is how many can fill memory at the same time.
-func pressure(inUse, available int64, threads int) (crowds bool, again time.Duration) {
-	lasts := time.Duration(float64(available) / float64(growth*min(max(2, threads), growers)) * float64(time.Second))
-	if inUse < headroom/8 {
-		lasts = max(lasts, lookSmall)
-	}
-	return available < max(inUse/4, min(2*inUse, headroom)), min(max(lasts, lookLeast), lookMost)
-}
-
-// crowds returns the result of pressure for the current copies, once the ranks have taken due more bytes.
-func (g *group) crowds(due int64) (_ bool, again time.Duration) {
-	pids := g.PIDs()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.inUse == 0 {
-		return false, lookNone
-	}
-	return pressure(g.inUse, g.available(pids...)-due, min(max(len(pids), g.threads), runtime.NumCPU()))
-}
-
-// copiesFit reports whether all processes and what they share can be copied within half of the available memory, and the
-// copies would not have to be freed as soon as they are made. Images that are stored in memory come first.
-func (g *group) copiesFit() bool {
-	pids := g.PIDs()
-	resident := residentOf(pids)
-	more := g.copyMemory(resident)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	available := g.available(pids...) - g.cfg.imageMemory(resident)
-	crowds, _ := pressure(g.inUse+more, available-more, 1)
-	return more <= available/2 && !crowds
-}
-
-// ownMemoryOf adds up the anonymous memory of processes, in bytes. Those that have ended have none.
-func ownMemoryOf(pids []int) int64 {
-	var sum int64
-	for _, pid := range pids {
-		if n, err := ownMemory(pid); err == nil {
-			sum += int64(n)
-		}
-	}
-	return sum
-}
 
 // Relieve frees copies of memory when memory is short, so that the ranks can use it. A rollback then
 // reads the image of its epoch in dir, and the next checkpoint copies more. If that is not enough, an
@@ -86,7 +27,7 @@ func (p *Pod) Relieve(dir *image.JobDir, patience time.Duration) (again time.Dur
 	p.mu.Lock()
 	crowds, again := p.crowds()
 	if crowds {
-		p.group.dropSpares()
+		p.pool.DropSpares()
 		crowds, again = p.crowds()
 	}
 	var pending []*opening
@@ -109,9 +50,9 @@ func (p *Pod) Relieve(dir *image.JobDir, patience time.Duration) (again time.Dur
 // crowds reports whether copies have to be freed now, and when to look again. p.mu is held.
 func (p *Pod) crowds() (_ bool, again time.Duration) {
 	if p.state.Phase.Stalled() || p.state.Phase == Torn { // copies may be under way
-		return false, lookNone
+		return false, memory.IdlePoll
 	}
-	return p.group.crowds(p.due())
+	return p.pool.Pressure(p.due())
 }
 
 // relieve frees copies in the order of what their loss costs. Written epochs whose image is not open
@@ -133,7 +74,7 @@ func (p *Pod) relieve() (again time.Duration, err error) {
 			break
 		}
 		err = errors.Join(err, free())
-		p.group.dropSpares()
+		p.pool.DropSpares()
 	}
 	return again, err
 }
@@ -200,7 +141,7 @@ func (o *opening) wait(patience time.Duration) error {
 	}
 }
 
-// due returns how much more memory stopped ranks will have after their rollback.
+// due returns how much private memory stopped ranks will have after their rollback.
 func (p *Pod) due() int64 {
 	snap := p.committed
 	if p.state.Phase != Stopped || snap == nil {
@@ -208,9 +149,9 @@ func (p *Pod) due() int64 {
 	}
 	var then int64
 	for _, c := range snap.procs {
-		then += c.pages.bytes()
+		then += c.pages.Bytes()
 	}
-	return max(0, then-ownMemoryOf(p.group.PIDs()))
+	return then
 }
 
 // toImage frees the copy of an epoch whose image is open, unless a Write reads it. snap may be nil.
@@ -218,7 +159,7 @@ func (p *Pod) toImage(snap *snapshot) error {
 	if snap == nil || snap.reader == nil || snap.used() {
 		return nil
 	}
-	return snap.settle(p.group, true)
+	return snap.settle(true)
 }
 
 // giveWay gives up the tentative epoch, which is not written yet, and frees its copy at once, even if
@@ -226,20 +167,15 @@ func (p *Pod) toImage(snap *snapshot) error {
 // brake holds the ranks instead.
 func (p *Pod) giveWay() {
 	snap := p.tentative
-	if snap == nil || snap.lean || !slices.ContainsFunc(snap.procs, func(c *captured) bool { return !isSource(c.pages) }) {
-		return
-	}
-	for _, cancel := range snap.writes { // before the copy is wiped: see store
-		cancel(gaveWay())
-	}
-	snap.endForks()
-	for _, c := range snap.contents() {
-		if m, ok := c.(*memory); ok {
-			p.group.wipe(m.buf)
+	cancelWrites := func() { // before the copy is wiped: see store
+		for _, cancel := range snap.writes {
+			cancel(gaveWay())
 		}
 	}
-	p.group.dropSpares()
-	snap.release(p.group)
+	if snap == nil || !snap.mem.Wipe(cancelWrites) {
+		return
+	}
+	snap.release()
 	p.tentative = nil
 	if err := p.endLinger(context.Background()); err != nil { // Abandon may have to wait for the disk
 		p.cfg.Log.Warn().Err(err).Msg("ranks not let go")

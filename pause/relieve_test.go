@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -23,10 +22,9 @@ func scarce(t *testing.T, b Backing, p ...*program) (*Pod, *image.JobDir, *atomi
 	t.Helper()
 	pod, dir := newPodBacked(t, nil, b, p...)
 	pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
-	pod.group.cfg = pod.cfg
 	left := &atomic.Int64{}
 	left.Store(1 << 30)
-	pod.group.available = func(...int) int64 { return left.Load() }
+	newPool(pod, nil, func(...int) int64 { return left.Load() })
 	return pod, dir, left
 }
 
@@ -57,8 +55,7 @@ func TestGiveWay(t *testing.T) {
 			checkpoint(t, pod, dir, 1)
 			mustCapture(t, pod, 2, string(b))
 			snap := pod.tentative
-			mem := snap.procs[0].pages.(*memory).buf.mem
-			pod.group.files.mu.Lock() // a Write needs it before it reads the copy
+			pod.files.mu.Lock() // a Write needs it before it reads the copy
 			failed := make(chan error, 1)
 			go func() {
 				_, err := pod.Write(testCtx(t), 2, dir, image.Options{}, Extra{})
@@ -67,13 +64,18 @@ func TestGiveWay(t *testing.T) {
 			for !snap.used() {
 				runtime.Gosched()
 			}
-			done := snap.use() // keeps mem mapped, wherever the Write is
+			done := snap.use() // keeps the copy mapped, wherever the Write is
 			short(t, pod, dir, left)
-			if n, forks := len(mem)-bytes.Count(mem, []byte{0}), copies(t, p); n > 0 || len(forks) > 0 || pod.Copies() != 0 {
+			n := 0
+			err := snap.procs[0].pages.Each(testCtx(t), 1, func(_ uint64, data []byte) error {
+				n += len(data) - bytes.Count(data, []byte{0})
+				return nil
+			})
+			if forks := copies(t, p); err != nil || n > 0 || len(forks) > 0 || pod.Copies() != 0 {
 				t.Errorf("%d bytes of the copy, the forks %v and buffers of %d bytes are left", n, forks, pod.Copies())
 			}
 			done()
-			pod.group.files.mu.Unlock()
+			pod.files.mu.Unlock()
 			wantGivenUp(t, pod, dir, 2, <-failed)
 			rollbackCompared(t, pod, 1)
 			mustCapture(t, pod, 3, "disk")
@@ -250,9 +252,12 @@ func TestRoomForRollback(t *testing.T) {
 	if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() == 0 {
 		t.Fatalf("%v; the copy of a program that has kept its size takes %d bytes", err, pod.Copies())
 	}
-	for _, r := range pod.committed.procs[0].pages.ranges() {
+	for _, r := range pod.committed.procs[0].pages.Ranges() {
 		if r.Len() > 32<<20 {
-			if err := firstSpace(pod).advise(testCtx(t), []kernel.Range{r}, unix.MADV_DONTNEED); err != nil {
+			f := pod.group.List()[0].Frozen
+			b := f.Batch(f.Leader())
+			b.Call(unix.SYS_MADVISE, r.Start, r.Len(), unix.MADV_DONTNEED)
+			if err := b.Run(testCtx(t)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"testing"
@@ -43,8 +44,9 @@ func TestPodsShareMemory(t *testing.T) {
 		var pods []*Pod
 		for range c.pods {
 			pod, _ := newPodBacked(t, nil, BackingCopy, start(t, exe, "16", "0"))
-			pod.group.gauge.FS, pod.cfg.ImagesInMemory, pod.group.cfg.ImagesInMemory = limit, c.inMemory, c.inMemory
+			pod.cfg.ImagesInMemory = c.inMemory
 			pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
+			newPool(pod, limit, nil)
 			if _, err := pod.Freeze(testCtx(t), 1); err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +69,8 @@ func TestPodsShareMemory(t *testing.T) {
 func TestSkippedWithoutMemory(t *testing.T) {
 	p := start(t, build(t, "big"), "16", "0")
 	pod, dir := newPod(t, nil, p)
-	pod.group.gauge.FS = limitedTo(t, 8<<20)
+	limit := limitedTo(t, 8<<20)
+	newPool(pod, limit, nil)
 	var no *Refusal
 	if _, err := capture(testCtx(t), pod, 1); !errors.As(err, &no) || !no.Retry || !strings.Contains(err.Error(), "ask for more memory") {
 		t.Errorf("got %v, want a refusal", err)
@@ -79,7 +82,7 @@ func TestSkippedWithoutMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	runsFree(t, p.pid(), "after the refusal")
-	pod.group.gauge.FS = limitedTo(t, 1<<30)
+	maps.Copy(limit, limitedTo(t, 1<<30))
 	checkpoint(t, pod, dir, 2)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
@@ -21,7 +22,7 @@ import (
 // processRollback returns one process to the epoch.
 type processRollback struct {
 	p       *tree.Process
-	space   *space
+	pool    *memory.Pool
 	c       *captured
 	snap    *snapshot
 	live    *fileTable // what the processes have open now
@@ -57,7 +58,7 @@ func (u *processRollback) layout(ctx context.Context) error {
 		err = errors.Join(err, unix.Close(fd))
 	}
 	u.held = nil
-	u.times["mappings"] = ms(time.Since(begin))
+	u.times["mappings"] = timing.MS(time.Since(begin))
 	if err != nil {
 		return err
 	}
@@ -66,80 +67,26 @@ func (u *processRollback) layout(ctx context.Context) error {
 
 // memory drops the pages that did not exist at the epoch and starts to write those that did.
 func (u *processRollback) memory(ctx context.Context) error {
-	f := u.p.Frozen
-	var private []kernel.Range
-	for i := range u.c.image.Maps {
-		if v := &u.c.image.Maps[i]; process.IsPrivate(v) {
-			private = append(private, kernel.Range{Start: v.Start, End: v.End})
-		}
-	}
 	begin := time.Now()
-	mem, err := process.NewMemory(f, &u.c.image, u.p.Kin)
+	r, err := u.pool.Restore(ctx, u.p, &u.c.image, u.c.pages, u.loaded)
 	if err != nil {
 		return err
 	}
-	if err := u.findOrphaned(); err != nil {
+	if err := u.forgetMapped(ctx, r.Target); err != nil {
 		return err
 	}
-	live, err := u.space.scan(private, false)
-	if err != nil {
-		return err
-	}
-	kept := u.c.pages.ranges()
-	extra := kernel.Joined(subtract(live.present, kept))
-	if len(extra) > 0 {
-		if err := mem.Drop(ctx, extra); err != nil {
-			return fmt.Errorf("drop pages: %w", err)
-		}
-	}
-	if err := u.forgetMapped(ctx, mem); err != nil {
-		return err
-	}
-	if err := mem.Guard(ctx, imageRanges(live.guards), u.c.image.Guards); err != nil {
-		return err
-	}
-	lazy, err := u.lazilyFreed(kept)
-	if err != nil {
-		return err
-	}
-	mem.Overwrite(lazy)
-	u.times["scan"] = ms(time.Since(begin))
-	within := subtract(kernel.Joined(append(lazy, u.changed(live)...)), intersect(u.loaded, live.present))
+	u.times["scan"] = timing.MS(time.Since(begin))
 	if u.ahead {
-		within = intersect(within, withoutFile(&u.c.image))
+		r.Ranges = kernel.Intersect(r.Ranges, withoutFile(&u.c.image))
 	}
-	if u.written, u.bytes = within, total(within); len(within) == 0 {
-		return nil
-	}
-	u.filling = &errgroup.Group{}
+	u.written, u.bytes, u.filling = r.Ranges, kernel.Total(r.Ranges), &errgroup.Group{}
 	u.filling.Go(func() error {
 		begin := time.Now()
-		err := u.c.pages.each(ctx, u.workers, within, mem.Write)
-		u.pagesMS = ms(time.Since(begin))
+		err := r.Write(ctx, u.workers)
+		u.pagesMS = timing.MS(time.Since(begin))
 		return err
 	})
 	return nil
-}
-
-// lazilyFreed returns the kept pages that the program may have given up with MADV_FREE. They look unchanged,
-// but the kernel may discard them until they are written again. It only counts them for each mapping, and
-// the most recent ones merely as clean.
-func (u *processRollback) lazilyFreed(kept []kernel.Range) ([]kernel.Range, error) {
-	maps, err := u.p.Frozen.SMaps()
-	if err != nil {
-		return nil, err
-	}
-	var lazy, clean []kernel.Range
-	for i := range maps {
-		if m := &maps[i]; m.LazyFree > 0 {
-			lazy = append(lazy, m.Range)
-		} else if m.Ino == 0 && m.PrivateClean > 0 {
-			clean = append(clean, m.Range)
-		}
-	}
-	clean = intersect(kept, clean)
-	shared, err := u.space.sharedPages(clean) // a fork also makes pages clean; these stay shared
-	return kernel.Joined(append(intersect(kept, lazy), subtract(clean, shared)...)), err
 }
 
 // forgetMapped drops the cached pages of files on NFS that were put back, and that the process only reads
@@ -165,41 +112,6 @@ func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory)
 		}
 	}
 	return nil
-}
-
-// findOrphaned determines which mappings are still backed by deleted files; the recreated ones are
-// anonymous and empty.
-func (u *processRollback) findOrphaned() error {
-	u.space.orphaned = nil
-	if !slices.ContainsFunc(u.c.image.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
-		return nil
-	}
-	live, err := u.p.Frozen.Maps()
-	if err != nil {
-		return err
-	}
-	for i := range live {
-		if v, why := process.Describe(&live[i]); why == "" && v.Gone != nil && !u.c.views(v.Start) {
-			u.space.orphaned = append(u.space.orphaned, readable(u.p.Frozen, live[i].Range))
-		}
-	}
-	return nil
-}
-
-// changed returns the kept pages that may differ from what the process has:
-// written since the epoch, or not there.
-func (u *processRollback) changed(live *scanned) []kernel.Range {
-	kept := u.c.pages.ranges()
-	at := u.c.pages.from()
-	if at.scan == 0 || at.of != u.space { // the scans are those of another tracker
-		return kept
-	}
-	written, ok := u.space.tracker.since(at.scan)
-	if !ok {
-		return kept
-	}
-	written = kernel.Joined(append(written, live.written...))
-	return kernel.Joined(append(subtract(kept, kernel.Joined(live.present)), intersect(kept, written)...))
 }
 
 // waitPages waits until memory is written.

@@ -94,7 +94,7 @@ func (x *identities) buildID(f *image.MappedFile) string {
 // followNames brings the names of the snapshot up to date, once files are rolled back.
 func (rb *podRollback) followNames() {
 	for _, c := range rb.snap.procs {
-		if err := c.followCode(rb.group.Known(c.pid).Frozen, &rb.group.files); err != nil {
+		if err := c.followCode(rb.group.Known(c.pid).Frozen, rb.mapped); err != nil {
 			rb.lost.add(c.rank, err)
 		}
 	}

@@ -129,18 +129,18 @@ func (rb *podRollback) rollBackObject(ctx context.Context, pl *filePlan, o *obje
 	if a.fd >= 0 {
 		return o.rollBackFile(ctx, a.fd, pl.ours)
 	}
-	kept := kernel.Joined(o.pages.ranges())
+	kept := kernel.Joined(o.pages.Ranges())
 	now, err := a.data(ctx, o.Size)
 	if err != nil {
 		return err
 	}
-	for _, r := range subtract(kernel.Joined(now), kept) {
+	for _, r := range kernel.Subtract(kernel.Joined(now), kept) {
 		err := a.walk(r, func(s *segment, addr uint64, _, n int) error { return s.zero(ctx, addr, n) }, true)
 		if err != nil {
 			return fmt.Errorf("remove pages: %w", err)
 		}
 	}
-	return o.pages.each(ctx, rb.cfg.workers(1), nil, func(off uint64, data []byte) error {
+	return o.pages.Each(ctx, rb.pool.Workers(1), func(off uint64, data []byte) error {
 		r := kernel.Range{Start: off, End: off + uint64(len(data))}
 		err := a.walk(r, func(s *segment, addr uint64, at, n int) error {
 			return s.f.WriteMem(addr, data[at:at+n])
@@ -164,8 +164,8 @@ func (a *objectAccess) compare(r kernel.Range, data []byte, why error) error {
 // rollBackFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
 // which is checked by comparing it.
 func (o *object) rollBackFile(ctx context.Context, fd int, x *process.Descriptions) error {
-	kept := kernel.Joined(o.pages.ranges())
-	each := func(fn func(uint64, []byte) error) error { return o.pages.each(ctx, 1, nil, fn) }
+	kept := kernel.Joined(o.pages.Ranges())
+	each := func(fn func(uint64, []byte) error) error { return o.pages.Each(ctx, 1, fn) }
 	if err := x.RestoreObject(fd, &o.Object, kept, each); err != nil {
 		if err := o.compareFile(ctx, fd, kept, err); err != nil {
 			return err
@@ -195,12 +195,12 @@ func (o *object) compareFile(ctx context.Context, fd int, kept []kernel.Range, w
 	if err != nil {
 		return errors.Join(why, err)
 	}
-	for _, r := range subtract(kernel.Joined(now), kept) {
+	for _, r := range kernel.Subtract(kernel.Joined(now), kept) {
 		if err := a.compare(r, make([]byte, r.Len()), why); err != nil {
 			return err
 		}
 	}
-	return o.pages.each(ctx, 1, nil, func(off uint64, data []byte) error {
+	return o.pages.Each(ctx, 1, func(off uint64, data []byte) error {
 		data = o.within(off, data)
 		return a.compare(kernel.Range{Start: off, End: off + uint64(len(data))}, data, why)
 	})

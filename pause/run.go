@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/pause/internal/timing"
 )
 
 // args are what a step needs besides its event.
@@ -46,7 +47,7 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 	for _, act := range acts {
 		begin := time.Now()
 		err := p.perform(ctx, act, e, a, r)
-		r.TimesMS[string(act)] = ms(time.Since(begin))
+		r.TimesMS[string(act)] = timing.MS(time.Since(begin))
 		if err == nil {
 			continue
 		}
@@ -66,8 +67,6 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 
 func newReport() *Report { return &Report{TimesMS: map[string]float64{}} }
 
-func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-
 // perform carries out one action. An action whose effect must survive the failure of a later action
 // updates the state itself.
 func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Report) error {
@@ -75,7 +74,7 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	case ActFreeze:
 		err := p.freeze(ctx, e, r)
 		if err == nil && a.held {
-			p.tentative.hold("asked for")
+			p.tentative.mem.Hold("asked for")
 		}
 		return err
 	case ActThaw:
@@ -102,11 +101,4 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 		return fmt.Errorf("unknown action %q", act)
 	}
 	return nil
-}
-
-// merge adds times of the parts of a step to r; for processes handled in parallel, the longest time counts.
-func (r *Report) merge(times map[string]float64) {
-	for k, v := range times {
-		r.TimesMS[k] = max(r.TimesMS[k], v)
-	}
 }

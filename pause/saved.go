@@ -124,7 +124,7 @@ func keepFiles(t *fileTable, root string, add func(fileKey, image.Object) int) e
 }
 
 // root returns the file tree of a live process of the snapshot.
-func (s *snapshot) root(g *group) string {
+func (s *snapshot) root(g *tree.Tree) string {
 	for _, c := range s.procs {
 		if g.Known(c.pid) != nil {
 			return proc.Root(c.pid)

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/memory"
 )
 
 // segment is a part of an object that a process has mapped: the only way to memory
@@ -45,14 +46,14 @@ func (o *object) mayBeOnDisk(root string) bool {
 // moment: reading them would fill them.
 func (s *segment) present(ctx context.Context) ([]kernel.Range, error) {
 	runs, err := s.resident(ctx)
-	if err != nil || total(runs) == int64(s.off.Len()) {
+	if err != nil || kernel.Total(runs) == int64(s.off.Len()) {
 		return runs, err
 	}
 	// Check this last: while the processes are frozen, pages can leave memory but not return.
 	if evicted, err := s.evicted(); err != nil || !evicted {
 		return runs, err
 	}
-	all := readable(s.f, kernel.Range{Start: s.addr, End: s.addr + s.off.Len()})
+	all := memory.Readable(s.f, kernel.Range{Start: s.addr, End: s.addr + s.off.Len()})
 	return []kernel.Range{{Start: s.off.Start, End: s.off.Start + all.Len()}}, nil
 }
 
@@ -108,11 +109,13 @@ func (s *segment) zero(ctx context.Context, addr uint64, n int) error {
 	if err := b.Run(ctx); !errors.Is(err, unix.EOPNOTSUPP) {
 		return err
 	}
-	zeros := make([]byte, min(n, unitSize))
-	for _, r := range pieces([]kernel.Range{{Start: addr, End: addr + uint64(n)}}) {
+	zeros := make([]byte, min(n, 4<<20))
+	for _, r := range kernel.Pieces([]kernel.Range{{Start: addr, End: addr + uint64(n)}}, uint64(len(zeros))) {
 		if err := s.f.WriteMem(r.Start, zeros[:r.Len()]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
+
+const pageSize = image.PageSize

@@ -6,13 +6,14 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 const (
@@ -22,9 +23,7 @@ const (
 
 // snapshot is the state of all processes of a pod at an epoch.
 type snapshot struct {
-	resident int64  // bytes that the processes had at the freeze
-	claim    *claim // until it is written; may be nil
-
+	mem     *memory.Epoch
 	epoch   job.Epoch
 	procs   []*captured
 	descs   []image.Description
@@ -39,87 +38,28 @@ type snapshot struct {
 	sysv    *image.SysV   // nil: not ours to look at
 	queues  []image.Queue // likewise
 	whole   bool          // everything was captured, and is kept
-	lean    bool          // memory is short: processes are copied only if they cannot be forked
 	reader  *image.Reader // of the image, when memory is kept there
 	opening *opening      // of reader, while it is under way; guarded by Pod.mu
 
-	later   *background               // copying after the stall; nil for none
-	brake   *brake                    // while an image is written from a fork, or is lean; nil for none
-	writes  []context.CancelCauseFunc // end the Writes; guarded by Pod.mu
-	copies  *errgroup.Group
-	copyCtx context.Context //nolint:containedctx // of copies
-	cancel  context.CancelFunc
+	brake  *brake                    // while an image is written from a fork, or is lean; nil for none
+	writes []context.CancelCauseFunc // end the Writes; guarded by Pod.mu
 
-	mu       sync.Mutex // guards the fields below
-	users    int        // Writes under way
-	dropped  func()     // frees the memory when the last user ends
-	room     int64      // bytes that forks of this checkpoint may still need
-	standing string     // why the processes stay frozen until the image is written; "" when they need not
+	mu      sync.Mutex // guards the fields below
+	users   int        // Writes under way
+	dropped func()     // frees the memory when the last user ends
 
 	damaged bool // see Pod.DistrustImage; guarded by Pod.mu
 }
 
-func newSnapshot(epoch job.Epoch) *snapshot { return &snapshot{epoch: epoch} }
-
-// startCopies prepares the group of memory copies. They outlive the step that starts them, but keep its
-// context's values.
-func (s *snapshot) startCopies(ctx context.Context) {
-	var cctx context.Context
-	cctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	s.copies, s.copyCtx = errgroup.WithContext(cctx)
-}
-
-// waitCopies waits for the memory copies, once.
-func (s *snapshot) waitCopies() error {
-	if s.copies == nil {
-		return nil
-	}
-	err := s.copies.Wait()
-	s.copies = nil
-	s.cancel()
-	if err != nil {
-		return fmt.Errorf("copy memory: %w", err)
-	}
-	return nil
-}
-
-// dropCopies ends memory copies that are still under way. They read from frozen processes, so call it
-// before the processes resume.
-func (s *snapshot) dropCopies() {
-	if s.copies != nil {
-		s.cancel()
-		_ = s.waitCopies() // what is dropped need not be whole
-	}
-}
+func newSnapshot(epoch job.Epoch) *snapshot { return &snapshot{mem: &memory.Epoch{}, epoch: epoch} }
 
 // release gives the buffers to the next snapshot, at once or when a Write that
 // still reads them ends.
-func (s *snapshot) release(g *group) {
-	s.dropCopies()
-	s.endForks()
-	s.letGo(true)
+func (s *snapshot) release() {
 	s.brake.release()
-	s.claim.release()
+	buffers := s.mem.Release()
 	free := func() {
-		for _, c := range s.procs {
-			if c.pages == nil {
-				continue
-			}
-			if m, ok := c.pages.(*memory); ok {
-				if m.scan == 0 {
-					g.giveBuffer(m.buf)
-				} else {
-					g.giveCopy(m)
-				}
-				continue
-			}
-			c.pages.free()
-		}
-		for _, o := range s.objects {
-			if m, ok := o.pages.(*memory); ok {
-				g.giveBuffer(m.buf)
-			}
-		}
+		buffers()
 		closeImage(s.reader)
 	}
 	s.mu.Lock()
@@ -155,7 +95,7 @@ func (s *snapshot) used() bool {
 }
 
 // describe turns the inventory of descriptors into the vocabulary of images.
-func (s *snapshot) describe(g *group, t *fileTable) {
+func (s *snapshot) describe(g *tree.Tree, t *fileTable) {
 	s.descs = make([]image.Description, len(t.descs))
 	for i, d := range t.descs {
 		s.descs[i] = d.Description
@@ -238,9 +178,9 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 
 // adopted builds the snapshot of a pod that was rebuilt from r; built says that it
 // has not run since.
-func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
+func adopted(g *tree.Tree, r *image.Reader, rec *stream.Record, built bool) (*snapshot, error) {
 	m := r.Manifest()
-	s := &snapshot{epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, dirs: m.Dirs, inputs: m.Inputs, record: rec, clock: m.Clock, whole: true, reader: r}
+	s := &snapshot{mem: &memory.Epoch{}, epoch: m.Epoch, descs: slices.Clone(m.Descriptions), places: m.Places, queues: m.Queues, deleted: m.Deleted, dirs: m.Dirs, inputs: m.Inputs, record: rec, clock: m.Clock, whole: true, reader: r}
 	pids, err := g.InnerPIDs()
 	if err != nil {
 		return nil, err
@@ -255,7 +195,7 @@ func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapsh
 		if err != nil {
 			return nil, err
 		}
-		c.pages = newStored(pr)
+		c.pages = memory.FromImage(pr)
 		s.procs = append(s.procs, c)
 	}
 	for i := range m.Objects {
@@ -263,7 +203,7 @@ func adopted(g *group, r *image.Reader, rec *stream.Record, built bool) (*snapsh
 		if err != nil {
 			return nil, err
 		}
-		s.objects = append(s.objects, &object{Object: m.Objects[i], pages: newStored(pr)})
+		s.objects = append(s.objects, &object{Object: m.Objects[i], pages: memory.FromImage(pr)})
 	}
 	if err := s.adoptFiles(built); err != nil {
 		return nil, err
@@ -320,4 +260,25 @@ func rankOf(m *image.Manifest, pid int) job.Rank {
 		pid = im.PPID
 	}
 	return -1
+}
+
+// settle releases memory that the image now holds: all of it, or only what was never copied. From then
+// on a rollback reads it from the image.
+// Precondition: s has its reader.
+func (s *snapshot) settle(all bool) error {
+	for _, c := range s.procs {
+		pr, err := s.reader.Process(c.image.PID)
+		if err != nil {
+			return err
+		}
+		c.pages.Settle(pr, all)
+	}
+	for i, o := range s.objects {
+		pr, err := s.reader.Object(i + 1)
+		if err != nil {
+			return err
+		}
+		o.pages.Settle(pr, all)
+	}
+	return nil
 }

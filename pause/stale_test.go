@@ -1,8 +1,6 @@
 package pause
 
 import (
-	"reflect"
-	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -12,7 +10,6 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestForgottenProcess: a process that could not be frozen once (a debugger had
@@ -50,24 +47,6 @@ func TestForgottenProcess(t *testing.T) {
 			round(false)
 		}
 		rollbackCompared(t, pod, kept)
-	}
-}
-
-// TestChangedOfAnotherLook: a rollback puts everything back when the copy's scan
-// is of another count.
-func TestChangedOfAnotherLook(t *testing.T) {
-	kept := []kernel.Range{{Start: 0, End: 4 * pageSize}}
-	q := &space{tracker: tracker{seq: 5, dirty: map[int][]kernel.Range{4: nil, 5: nil}}}
-	for _, c := range []struct {
-		of   *space
-		want int64
-	}{{q, 0}, {&space{}, 4 * pageSize}} {
-		m := newMemory(kept, nil)
-		m.scan, m.of = 3, c.of
-		u := &processRollback{space: q, c: &captured{pages: m}}
-		if got := total(u.changed(&scanned{present: kept})); got != c.want {
-			t.Errorf("%d bytes are put back, want %d", got, c.want)
-		}
 	}
 }
 
@@ -111,15 +90,8 @@ func checkpointCompared(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, 
 // copies must not be taken for what the program has, neither by a checkpoint nor
 // by a rollback, whichever of program and rollback dropped it.
 func TestDroppedPages(t *testing.T) {
-	var old atomic.Bool // the next scan is told that the kernel knows no guard pages
-	sys := kernel.New(func(op string, _ int) unix.Errno {
-		if op == "pagemap scan" && old.Swap(false) {
-			return unix.EINVAL
-		}
-		return 0
-	})
 	p := start(t, build(t, "drops"))
-	pod, dir := newPodBacked(t, sys, BackingCopy, p)
+	pod, dir := newPodBacked(t, nil, BackingCopy, p)
 	tell := func(sig unix.Signal) {
 		t.Helper()
 		if err := unix.Kill(p.pid(), sig); err != nil {
@@ -141,24 +113,5 @@ func TestDroppedPages(t *testing.T) {
 	tell(unix.SIGUSR2)
 	for e := job.Epoch(5); e < 8; e++ {
 		checkpointCompared(t, pod, dir, e, true)
-	}
-
-	tell(unix.SIGUSR1)
-	tell(unix.SIGUSR2)
-	if _, err := pod.Freeze(testCtx(t), 8); err != nil {
-		t.Fatal(err)
-	}
-	q := firstSpace(pod)
-	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &tree.Obstacles{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	want, err := q.scan(private, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	old.Store(true)
-	if got, err := q.scan(private, false); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("before Linux 6.16 a scan finds %x, %v; want %x", got, err, want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/timing"
 )
 
 // BenchmarkStallRanks measures the stall of four ranks with 125 MB each, all of
@@ -41,8 +42,8 @@ func BenchmarkStallRanks(b *testing.B) {
 				s.add(string(k)+"-ms/GB", parts["stall"]*1e9/float64(bytes))
 				s.add(string(k)+"-of-memcpy", float64(bytes)*1e3/parts["stall"]/memcpy)
 			}
-			for _, q := range pods[k].group.spaces { // the other pod tracks writes too
-				q.closeTracker()
+			for _, q := range pods[k].group.List() { // the other pod tracks writes too
+				pods[k].group.Forget(q)
 			}
 		}
 	}
@@ -85,12 +86,12 @@ func stallOnce(b *testing.B, pod *Pod, e job.Epoch, keep func(string, float64)) 
 		}
 		bytes = cmp.Or(r.Bytes, bytes) // the last is exact
 	}
-	keep("stall", ms(time.Since(begin)))
+	keep("stall", timing.MS(time.Since(begin)))
 	begin = time.Now()
-	if err := pod.tentative.finish(ctx); err != nil {
+	if err := pod.tentative.mem.Finish(ctx); err != nil {
 		b.Fatal(err)
 	}
-	keep("later", ms(time.Since(begin)))
+	keep("later", timing.MS(time.Since(begin)))
 	if err := pod.Abandon(ctx, e); err != nil {
 		b.Fatal(err)
 	}

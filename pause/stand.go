@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/timing"
 )
 
 // The ranks of a job linger when they are frozen although the pod was resumed: the image of a job needs
@@ -17,12 +18,9 @@ import (
 //
 // SIGSTOP would not do. Anybody may send SIGCONT, and programs notice it: orterun prints a line.
 
-// mayStand reports whether the processes may be kept frozen for as long as an image is written.
-func (c *Config) mayStand() bool { return c.Backing == BackingDisk || c.Lingered != nil }
-
 // mustStand reports whether the tentative epoch is nowhere but in the frozen processes.
 func (p *Pod) mustStand() bool {
-	return p.tentative != nil && p.tentative.stands() != "" && !p.state.Written
+	return p.tentative != nil && p.tentative.mem.Held() != "" && !p.state.Written
 }
 
 func (p *Pod) lingers() bool { return !p.lingering.IsZero() }
@@ -52,7 +50,7 @@ func (p *Pod) stopWaiting(snap *snapshot, failed bool) {
 		return
 	}
 	snap.brake.release()
-	snap.letGo(true)
+	snap.mem.LetGo(true)
 	if err := p.endLinger(context.Background()); err != nil {
 		p.cfg.Log.Warn().Err(err).Msg("ranks not let go")
 	}
@@ -66,7 +64,7 @@ func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 		return acts
 	case e.Op == podapi.OpStop:
 		p.lingering = time.Time{}
-		p.tentative.letGo(false)
+		p.tentative.mem.LetGo(false)
 		return acts
 	}
 	return slices.Insert(acts, slices.Index(acts, ActDropTentative)+1, ActThaw)
@@ -75,7 +73,7 @@ func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 // undisturbed checks that no process has ended while memory was read in place: the kernel marks the
 // robust mutexes of a process that ends, also in memory that it shares.
 func (s *snapshot) undisturbed() error {
-	if s.stands() == "" {
+	if s.mem.Held() == "" {
 		return nil
 	}
 	for _, c := range s.procs {
@@ -93,31 +91,6 @@ func (p *Pod) lingered(ctx context.Context) error {
 	}
 	stood := time.Since(p.lingering)
 	p.lingering = time.Time{}
-	p.cfg.Log.Info().Float64("stood_ms", ms(stood)).Msg("the ranks waited for their image, as memory is short")
+	p.cfg.Log.Info().Float64("stood_ms", timing.MS(stood)).Msg("the ranks waited for their image, as memory is short")
 	return p.cfg.Lingered(ctx, stood)
-}
-
-// hold records that the processes must stay frozen until the image is written, and why.
-func (s *snapshot) hold(reason string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.standing == "" {
-		s.standing = reason
-	}
-}
-
-// stands returns why the processes must stay frozen; "" when they need not.
-func (s *snapshot) stands() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.standing
-}
-
-// letGo stops reading from processes that are about to resume and, if all is set, from forked copies too.
-func (s *snapshot) letGo(all bool) {
-	for _, p := range s.contents() {
-		if src, ok := p.(*source); ok && (all || src.held) {
-			src.free()
-		}
-	}
 }

@@ -21,8 +21,9 @@ import (
 // withoutRoom returns the pod of a job that has no room for copies.
 func withoutRoom(t *testing.T, p *program) (*Pod, *image.JobDir) {
 	t.Helper()
-	pod, dir, _ := scarce(t, BackingAuto, p)
-	pod.cfg.Budget, pod.group.cfg.Budget = 1, 1
+	pod, dir, left := scarce(t, BackingAuto, p)
+	pod.cfg.Budget = 1
+	newPool(pod, nil, func(...int) int64 { return left.Load() })
 	return pod, dir
 }
 
@@ -92,12 +93,12 @@ func TestNoImageComes(t *testing.T) {
 			}
 			if hangs {
 				snap := pod.tentative
-				pod.group.files.mu.Lock() // a Write needs it before it reads memory
+				pod.files.mu.Lock() // a Write needs it before it reads memory
 				go write()
 				await(t, "the Write has begun", snap.used)
 				cancel()
 				awaitLinger(t, pod, false)
-				pod.group.files.mu.Unlock()
+				pod.files.mu.Unlock()
 			} else {
 				awaitLinger(t, pod, false)
 				write()
@@ -125,7 +126,8 @@ func TestEndWhileLingering(t *testing.T) {
 func TestGiveWayWhileLingering(t *testing.T) {
 	p := start(t, build(t, "script"), sharing(t)...)
 	pod, dir, left := scarce(t, BackingCopy, p)
-	pod.cfg.Budget, pod.group.cfg.Budget = 3<<20, 3<<20 // enough for its private memory
+	pod.cfg.Budget = 3 << 20 // enough for its private memory
+	newPool(pod, nil, func(...int) int64 { return left.Load() })
 	mustCapture(t, pod, 1, "held")
 	short(t, pod, dir, left)
 	if pod.tentative != nil {

@@ -89,7 +89,7 @@ func (pc *podCapture) captureSemUndo(ctx context.Context) (err error) {
 
 // attachObject attaches a segment that no process has mapped to the first
 // process.
-func attachObject(g *group, o *object) (*objectAccess, error) {
+func attachObject(g *tree.Tree, o *object) (*objectAccess, error) {
 	for _, q := range g.List() {
 		if q.Frozen == nil {
 			continue

@@ -2,24 +2,20 @@ package pause
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
-	"pgregory.net/rapid"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestTrackedCopies compares every copy byte for byte with the memory of the
@@ -63,7 +59,7 @@ func TestTrackedCopies(t *testing.T) {
 					}
 				}
 				compareCopy(t, pod)
-				if c.sys == nil && !firstSpace(pod).tracker.on() {
+				if c.sys == nil && !tracksWrites() {
 					t.Skip("this kernel does not track writes: everything is copied")
 				}
 				if e > 1 && r.Copied > r.Bytes/c.part {
@@ -113,7 +109,7 @@ func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 	t.Helper()
 	for _, c := range snap.procs {
 		f := pod.group.Known(c.pid).Frozen
-		err := c.pages.each(testCtx(t), 1, nil, func(addr uint64, data []byte) error {
+		err := c.pages.Each(testCtx(t), 1, func(addr uint64, data []byte) error {
 			r, want := kernel.Range{Start: addr, End: addr + uint64(len(data))}, bytes.Clone(data)
 			have := make([]byte, len(data))
 			if err := f.ReadForce(addr, have); err != nil {
@@ -127,7 +123,7 @@ func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 					for have[k] == want[k] {
 						k++
 					}
-					t.Errorf("epoch %d: byte %x differs, %d of %d bytes were copied", snap.epoch, addr+uint64(k), c.copied, c.pages.bytes())
+					t.Errorf("epoch %d: byte %x differs", snap.epoch, addr+uint64(k))
 					for _, th := range c.image.Threads {
 						t.Logf("thread %d: rseq %x+%d, tid at %x", th.TID, th.RseqAddr, th.RseqLen, th.ClearTID)
 					}
@@ -187,7 +183,7 @@ func clearRseq(c *captured, r kernel.Range, copies ...[]byte) {
 			regs := kernel.FromWords(&th.Regs)
 			area = kernel.Range{Start: regs.Fs_base, End: regs.Fs_base + 0x1000}
 		}
-		for _, x := range intersect([]kernel.Range{area}, []kernel.Range{r}) {
+		for _, x := range kernel.Intersect([]kernel.Range{area}, []kernel.Range{r}) {
 			for _, b := range copies {
 				clear(b[x.Start-r.Start : x.End-r.Start])
 			}
@@ -211,92 +207,4 @@ func rollbackCompared(t *testing.T, pod *Pod, e job.Epoch) *Report {
 		t.Fatal(err)
 	}
 	return r
-}
-
-// TestMovedPages: the kernel moves the pages of a program to make room for huge
-// ones. No page may be missing in a scan meanwhile: it would come back as zeroes.
-func TestMovedPages(t *testing.T) {
-	if os.Getenv("LAM_TEST_LONG") == "" {
-		t.Skip("takes 10 s: set LAM_TEST_LONG=1")
-	}
-	compact := func() error { return os.WriteFile("/proc/sys/vm/compact_memory", []byte("1"), 0) }
-	if err := compact(); err != nil {
-		t.Skipf("the kernel cannot be made to move pages here: %v", err)
-	}
-	p := start(t, build(t, "big"), "600", "1")
-	pod, _ := newPodBacked(t, nil, BackingCopy, p)
-	if _, err := pod.Freeze(testCtx(t), 1); err != nil {
-		t.Fatal(err)
-	}
-	q := firstSpace(pod)
-	private, _, err := captureMaps(q, &captured{}, &fileTable{}, &tree.Obstacles{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	wg.Go(func() {
-		for ctx.Err() == nil {
-			if b, err := newBuffer(64 << 20); err == nil { // something to make room for
-				_ = populate(ctx, b.mem)
-				_ = compact()
-				b.release()
-			}
-		}
-	})
-	want := int64(0)
-	for n := 0; ctx.Err() == nil; n++ {
-		s, err := q.scan(private, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n == 0 {
-			want = total(s.present)
-		}
-		if got := total(s.present); got != want {
-			t.Fatalf("scan %d: %d bytes of %d", n, got, want)
-		}
-	}
-}
-
-// TestReuse lays random ranges into the buffer of random older ones: every page
-// has a place of its own, and what was there before keeps it.
-func TestReuse(t *testing.T) {
-	const pages = 64
-	draw := func(t *rapid.T, name string) []kernel.Range {
-		var list []kernel.Range
-		for i := uint64(0); i < pages; i++ {
-			if rapid.Bool().Draw(t, name) {
-				list = append(list, kernel.Range{Start: i * pageSize, End: (i + 1) * pageSize})
-			}
-		}
-		return kernel.Joined(list)
-	}
-	rapid.Check(t, func(t *rapid.T) {
-		old := newMemory(draw(t, "old"), &buffer{mem: make([]byte, pages*pageSize)})
-		for k := range 3 {
-			now := reuse(draw(t, "now"), old)
-			if now == nil {
-				t.Fatal("no room")
-			}
-			seen := map[int]bool{}
-			for i, r := range now.runs {
-				for at := uint64(0); at < r.Len(); at += pageSize {
-					off := now.offs[i] + int(at)
-					if seen[off] || off+pageSize > len(now.buf.mem) {
-						t.Fatalf("checkpoint %d: offset %x twice or outside", k, off)
-					}
-					seen[off] = true
-				}
-			}
-			for _, r := range intersect(now.runs, old.runs) {
-				if &now.view(r)[0] != &old.view(r)[0] {
-					t.Fatalf("checkpoint %d: page %x moved", k, r.Start)
-				}
-			}
-			old = now
-		}
-	})
 }

@@ -44,8 +44,3 @@ func viewObjects(snap *snapshot, byKey map[fileKey]int) {
 		}
 	}
 }
-
-// views reports whether the epoch has a mapping of an object at addr.
-func (c *captured) views(addr uint64) bool {
-	return slices.ContainsFunc(c.image.Maps, func(v image.Mapping) bool { return v.Object != 0 && v.Start <= addr && addr < v.End })
-}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -32,9 +30,8 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 	}
 	context.AfterFunc(ctx, func() { p.stopWaiting(snap, true) }) // store may hang with the disk
 	written, err := p.store(ctx, snap, x, dir, o)
-	snap.claim.release()
-	var r *image.Reader // of an image that will stand in for memory, or may have to before a brake ends
-	if err == nil && (p.cfg.Backing == BackingDisk || snap.lean || slices.ContainsFunc(snap.contents(), isSource)) {
+	var r *image.Reader
+	if needsImage := snap.mem.EndWrite(); needsImage && err == nil {
 		r, err = p.open(dir, epoch, p.cfg.Pod)
 	}
 	defer func() { closeImage(r) }() // after the unlock
@@ -48,7 +45,7 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 		return nil, fmt.Errorf("pause: write: epoch %d was given up: %w", epoch, ErrUnknownEpoch)
 	case r != nil:
 		r = p.giveImage(snap, r)
-		err = snap.settle(p.group, p.cfg.Backing == BackingDisk)
+		err = snap.settle(p.cfg.Backing == BackingDisk)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
@@ -71,7 +68,7 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 // store completes the copy of an epoch, and writes what the committed image does not have.
 func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.JobDir, o image.Options) (job.Written, error) {
 	id := image.Identity{Job: p.cfg.Job, Pod: p.cfg.Pod, Epoch: snap.epoch, Incarnation: p.cfg.Incarnation}
-	if err := snap.finish(ctx); err != nil {
+	if err := snap.mem.Finish(ctx); err != nil {
 		return job.Written{}, err
 	}
 	inc := p.increment(snap)
@@ -79,9 +76,9 @@ func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.Job
 	if inc.base == 0 && p.cfg.ReuseInputs && o.Compression == image.CompressNone {
 		inc.base = epochWithCopies(ctx, dir, id)
 	}
-	written, err := snap.store(ctx, p.cfg, x, &p.group.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
+	written, err := snap.store(ctx, p.cfg, x, &p.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		p.group.files.inputs.tighten()
+		p.files.inputs.tighten()
 	}
 	if snap.record != nil {
 		written.Outside = snap.record.Outside
@@ -114,7 +111,7 @@ func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch, cancel context.Ca
 		if err := p.tentative.pair(nil); err != nil {
 			return nil, nil, nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
 		}
-		p.tentative.copyLater(ctx, p.group)
+		p.tentative.mem.CopyLater(ctx)
 	}
 	p.tentative.writes = append(p.tentative.writes, cancel)
 	return p.tentative, p.tentative.use(), nil, nil
@@ -144,16 +141,16 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 	eg.Go(func() error { return files.inputs.record(ectx, &cfg, s.tree(), m, w) })
 	for _, c := range s.procs {
 		eg.Go(func() error {
-			return storePages(ectx, c.pages, inc.same[c.pid], func() (*image.PageWriter, error) { return w.Process(c.image.PID) })
+			return c.pages.Store(ectx, inc.same[c.pid], func() (*image.PageWriter, error) { return w.Process(c.image.PID) })
 		})
 	}
 	for i, o := range s.objects {
 		same := inc.objects[i+1]
 		if exe := s.executable(i + 1); exe != nil && w.BaseExecutes(i+1, exe) {
-			same = o.pages.ranges()
+			same = o.pages.Ranges()
 		}
 		eg.Go(func() error {
-			return storePages(ectx, o.pages, same, func() (*image.PageWriter, error) { return w.Object(i + 1) })
+			return o.pages.Store(ectx, same, func() (*image.PageWriter, error) { return w.Object(i + 1) })
 		})
 	}
 	if err := cmp.Or(eg.Wait(), s.undisturbed()); err != nil {
@@ -163,27 +160,6 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 	s.inputs = m.Inputs
 	s.mu.Unlock()
 	return w.Commit(ctx, m) // it fails if ctx has ended, so a copy that giveWay wiped never becomes an image
-}
-
-// storePages writes one page file, without what is the same as in the base.
-//
-// Memory that is not copied goes through buffers.
-func storePages(ctx context.Context, p pages, same []kernel.Range, open func() (*image.PageWriter, error)) (err error) {
-	pw, err := open()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, pw.Close()) }()
-	left := []kernel.Range(nil) // all
-	if len(same) > 0 {
-		if left = keep(pw, p.ranges(), same); len(left) == 0 {
-			return nil
-		}
-	}
-	if src, ok := p.(*source); ok {
-		return src.store(ctx, left, pw)
-	}
-	return p.each(ctx, 1, left, pw.Write)
 }
 
 // identities caches the identities of files, so that each is read once and not at every checkpoint. It

@@ -60,7 +60,7 @@ func (p *Pod) Writers() ([]Writer, error) {
 		}
 		out = append(out, w)
 	}
-	mapped, err := p.group.mappedWriters()
+	mapped, err := p.mappedWriters()
 	return append(out, mapped...), err
 }
 
@@ -68,13 +68,13 @@ func (p *Pod) Writers() ([]Writer, error) {
 func mayWrite(m *proc.Map) bool { return m.Prot&unix.PROT_WRITE != 0 || m.HasFlag("mw") }
 
 // mappedWriters lists the files that can be written through a mapping, each once.
-func (g *group) mappedWriters() (out []Writer, err error) {
+func (p *Pod) mappedWriters() (out []Writer, err error) {
 	writable := map[string]bool{}
-	for _, q := range g.List() {
+	for _, q := range p.group.List() {
 		if q.Frozen == nil {
 			continue
 		}
-		list, err := g.space(q).maps()
+		list, err := p.pool.Maps(q)
 		if err != nil {
 			return nil, err
 		}

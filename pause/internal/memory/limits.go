@@ -1,4 +1,4 @@
-package pause
+package memory
 
 import (
 	"errors"
@@ -13,25 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory returns what is available for images, as an image.Memory: size is the machine's memory, or the
-// limit of a control group that would be reached first. An image cannot be freed when the ranks grow,
-// so an eighth of size, 256 MB at most, is left to them.
-//
-// Expected errors: those of /proc and of the control groups.
-func Memory() (left, size int64, err error) {
-	left, size, err = availableIn(os.DirFS("/"), nil)
-	return max(0, left-min(size/8, headroom)), size, err
+// ForImages is pause.Memory.
+func ForImages() (left, size int64, err error) {
+	limit, err := tightest(os.DirFS("/"), nil, false)
+	return max(0, limit.left-min(limit.size/8, headroom)), limit.size, err
 }
 
 // noLimit is the room in a group without a limit. It is also what version 1 groups report when they
 // have no limit.
 const noLimit = math.MaxInt64 &^ 0xfff
-
-// availableIn returns what is left to us and to pids, and of what limit. It reads its files below root.
-func availableIn(root fs.FS, pids []int) (left, size int64, err error) {
-	limit, err := tightest(root, pids, false)
-	return limit.left, limit.size, err
-}
 
 // memoryLimit is the memory of the machine or of a control group, in bytes.
 type memoryLimit struct {

@@ -1,4 +1,4 @@
-package pause
+package memory
 
 import (
 	"hash/maphash"
@@ -54,9 +54,9 @@ func unmoved(clean []kernel.Range, before, now fingerprints) []kernel.Range {
 			unique = append(unique, kernel.Range{Start: at[0], End: at[0] + pageSize})
 		}
 	}
-	for _, page := range intersect(kernel.Joined(unique), clean) {
+	for _, page := range kernel.Intersect(kernel.Joined(unique), clean) {
 		table := page.Start &^ (tableSpan - 1)
 		tables = append(tables, kernel.Range{Start: table, End: table + tableSpan})
 	}
-	return intersect(clean, kernel.Joined(tables))
+	return kernel.Intersect(clean, kernel.Joined(tables))
 }

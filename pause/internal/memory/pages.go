@@ -1,6 +1,7 @@
-package pause
+package memory
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -34,10 +35,6 @@ type pages interface {
 	// each hands the kept pages to fn, in pieces, from several goroutines. data is valid until fn
 	// returns. If within, an ascending list, is given, pages outside it may be left out.
 	each(ctx context.Context, workers int, within []kernel.Range, fn func(addr uint64, data []byte) error) error
-	// bytes is the size of all kept pages.
-	bytes() int64
-	// free gives memory back; nothing may be used afterwards.
-	free()
 	// from says which scan found the pages.
 	from() taken
 }
@@ -50,8 +47,8 @@ type taken struct {
 
 func (t taken) from() taken { return t }
 
-// memory is a copy in RAM.
-type memory struct {
+// ramCopy is a copy in RAM.
+type ramCopy struct {
 	taken
 	runs []kernel.Range
 	offs []int // of each range in buf
@@ -59,9 +56,9 @@ type memory struct {
 	buf  *buffer
 }
 
-// newMemory lays the ranges one after the other into buf.
-func newMemory(runs []kernel.Range, buf *buffer) *memory {
-	m := &memory{runs: runs, offs: make([]int, len(runs)), buf: buf}
+// newRAMCopy lays the ranges one after the other into buf.
+func newRAMCopy(runs []kernel.Range, buf *buffer) *ramCopy {
+	m := &ramCopy{runs: runs, offs: make([]int, len(runs)), buf: buf}
 	for i, r := range runs {
 		m.offs[i] = m.size
 		m.size += int(r.Len())
@@ -69,28 +66,21 @@ func newMemory(runs []kernel.Range, buf *buffer) *memory {
 	return m
 }
 
-func (m *memory) ranges() []kernel.Range { return m.runs }
-func (m *memory) bytes() int64           { return int64(m.size) }
-func (m *memory) free()                  { m.buf.release() }
+func (m *ramCopy) ranges() []kernel.Range { return m.runs }
 
 // view returns the kept bytes of r, which must lie within one range.
-func (m *memory) view(r kernel.Range) []byte {
+func (m *ramCopy) view(r kernel.Range) []byte {
 	i := sort.Search(len(m.runs), func(i int) bool { return m.runs[i].End > r.Start })
 	at := m.offs[i] + int(r.Start-m.runs[i].Start)
 	return m.buf.mem[at : at+int(r.Len()) : at+int(r.Len())]
 }
 
-func (m *memory) each(ctx context.Context, workers int, within []kernel.Range, fn func(addr uint64, data []byte) error) error {
-	var pieces []kernel.Range
+func (m *ramCopy) each(ctx context.Context, workers int, within []kernel.Range, fn func(addr uint64, data []byte) error) error {
 	runs := m.runs
 	if within != nil {
-		runs = intersect(runs, within)
+		runs = kernel.Intersect(runs, within)
 	}
-	for _, r := range runs {
-		for at := r.Start; at < r.End; at += unitSize {
-			pieces = append(pieces, kernel.Range{Start: at, End: min(r.End, at+unitSize)})
-		}
-	}
+	pieces := kernel.Pieces(runs, unitSize)
 	return spread(ctx, workers, len(pieces), func(i int) error {
 		return fn(pieces[i].Start, m.view(pieces[i]))
 	})
@@ -125,22 +115,18 @@ type stored struct {
 	taken // unknown for a rebuilt process
 	r     *image.PageReader
 	list  []kernel.Range
-	size  int64
 }
 
 func newStored(r *image.PageReader) *stored {
 	s := &stored{r: r}
 	for _, run := range r.Runs() {
 		s.list = append(s.list, kernel.Range{Start: run.Addr, End: run.End()})
-		s.size += int64(run.Len())
 	}
 	s.list = kernel.Joined(s.list)
 	return s
 }
 
 func (s *stored) ranges() []kernel.Range { return s.list }
-func (s *stored) bytes() int64           { return s.size }
-func (s *stored) free()                  {}
 
 func (s *stored) each(ctx context.Context, workers int, within []kernel.Range, fn func(addr uint64, data []byte) error) error {
 	runs := s.r.Runs()
@@ -166,19 +152,19 @@ func (s *stored) each(ctx context.Context, workers int, within []kernel.Range, f
 
 // copyIn reads the pages of wanted that m covers from the process, with several workers. forced lists
 // the pages that copyForced has to read.
-func copyIn(ctx context.Context, f *proc.Frozen, m *memory, wanted, forced []kernel.Range, workers int) error {
-	wanted = intersect(m.runs, wanted)
-	if err := copyUnits(ctx, m, subtract(wanted, forced), workers, f.ReadMemV); err != nil {
+func copyIn(ctx context.Context, f *proc.Frozen, m *ramCopy, wanted, forced []kernel.Range, workers int) error {
+	wanted = kernel.Intersect(m.runs, wanted)
+	if err := copyUnits(ctx, m, kernel.Subtract(wanted, forced), workers, f.ReadMemV); err != nil {
 		return err
 	}
-	return copyForced(ctx, f, m, intersect(wanted, forced), workers)
+	return copyForced(ctx, f, m, kernel.Intersect(wanted, forced), workers)
 }
 
 // copyForced reads ranges of the process into m through /proc/PID/mem. It is for memory that the
 // process itself may not read or that it shares with a fork. process_vm_readv(2) is faster, but it pins
 // pages, and before the kernel pins a page that forks share it makes a private copy, which stays
 // (measured on 6.18: as much memory again for each process).
-func copyForced(ctx context.Context, f *proc.Frozen, m *memory, ranges []kernel.Range, workers int) error {
+func copyForced(ctx context.Context, f *proc.Frozen, m *ramCopy, ranges []kernel.Range, workers int) error {
 	if len(ranges) == 0 {
 		return nil
 	}
@@ -196,7 +182,7 @@ func copyForced(ctx context.Context, f *proc.Frozen, m *memory, ranges []kernel.
 }
 
 // copyUnits has workers read the ranges piece by piece into their places in m.
-func copyUnits(ctx context.Context, m *memory, ranges []kernel.Range, workers int, read func([][]byte, []kernel.Range) error) error {
+func copyUnits(ctx context.Context, m *ramCopy, ranges []kernel.Range, workers int, read func([][]byte, []kernel.Range) error) error {
 	units := cut(ranges, unitSize)
 	return spread(ctx, workers, len(units), func(i int) error {
 		local := make([][]byte, len(units[i]))
@@ -210,13 +196,13 @@ func copyUnits(ctx context.Context, m *memory, ranges []kernel.Range, workers in
 // reuse lays the ranges into the buffer of an older copy, so that the pages of the older copy stay in
 // place. It returns nil when the buffer is too small or the copy would be cut into too many pieces. The
 // older copy is not to be used afterwards.
-func reuse(runs []kernel.Range, old *memory) *memory {
-	m := &memory{buf: old.buf, size: int(total(runs))}
+func reuse(runs []kernel.Range, old *ramCopy) *ramCopy {
+	m := &ramCopy{buf: old.buf, size: int(kernel.Total(runs))}
 	if m.size > len(old.buf.mem) {
 		return nil
 	}
-	kept := intersect(runs, old.runs)
-	fresh := subtract(runs, old.runs)
+	kept := kernel.Intersect(runs, old.runs)
+	fresh := kernel.Subtract(runs, old.runs)
 	if len(kept)+len(fresh) > 4*len(runs)+256 {
 		return nil
 	}
@@ -235,7 +221,7 @@ func reuse(runs []kernel.Range, old *memory) *memory {
 		list = append(list, place{r, off})
 		used = append(used, kernel.Range{Start: uint64(off), End: uint64(off) + r.Len()})
 	}
-	room := subtract([]kernel.Range{{Start: 0, End: uint64(len(old.buf.mem))}}, kernel.Joined(used))
+	room := kernel.Subtract([]kernel.Range{{Start: 0, End: uint64(len(old.buf.mem))}}, kernel.Joined(used))
 	for _, r := range fresh {
 		for r.Start < r.End {
 			n := min(r.Len(), room[0].Len())
@@ -246,12 +232,7 @@ func reuse(runs []kernel.Range, old *memory) *memory {
 			}
 		}
 	}
-	slices.SortFunc(list, func(a, b place) int {
-		if a.Start < b.Start {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(list, func(a, b place) int { return cmp.Compare(a.Start, b.Start) })
 	for _, p := range list {
 		m.runs, m.offs = append(m.runs, p.Range), append(m.offs, p.off)
 	}
@@ -288,59 +269,12 @@ func imageRanges(list []kernel.Range) []image.Range {
 	return out
 }
 
-// intersect returns the parts of a that lie in b; both ascend and do not
-// overlap themselves. Pieces end where a range of either ends.
-func intersect(a, b []kernel.Range) []kernel.Range {
-	var out []kernel.Range
-	for i, j := 0, 0; i < len(a) && j < len(b); {
-		if lo, hi := max(a[i].Start, b[j].Start), min(a[i].End, b[j].End); lo < hi {
-			out = append(out, kernel.Range{Start: lo, End: hi})
-		}
-		if a[i].End < b[j].End {
-			i++
-		} else {
-			j++
-		}
-	}
-	return out
-}
-
-// subtract returns the parts of a outside of b.
-func subtract(a, b []kernel.Range) []kernel.Range {
-	var out []kernel.Range
-	j := 0
-	for _, r := range a {
-		for j < len(b) && b[j].End <= r.Start {
-			j++
-		}
-		for k := j; k < len(b) && b[k].Start < r.End; k++ {
-			if b[k].Start > r.Start {
-				out = append(out, kernel.Range{Start: r.Start, End: b[k].Start})
-			}
-			r.Start = max(r.Start, b[k].End)
-		}
-		if r.Start < r.End {
-			out = append(out, r)
-		}
-	}
-	return out
-}
-
-// total returns the length of all ranges in bytes.
-func total(ranges []kernel.Range) int64 {
-	var n int64
-	for _, r := range ranges {
-		n += int64(r.Len())
-	}
-	return n
-}
-
 // buffer is anonymous memory in our process, in huge pages where the kernel provides them, prefaulted
 // before use.
 type buffer struct {
 	mem   []byte
-	of    *memory // older copy that it holds; nil for none
-	wiped bool    // its memory was given back, and it is not used again
+	of    *ramCopy // older copy that it holds; nil for none
+	wiped bool     // its memory was given back, and it is not used again
 }
 
 // newBuffer maps size bytes or more, which take no memory before they are written.

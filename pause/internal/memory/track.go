@@ -1,7 +1,6 @@
-package pause
+package memory
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -93,12 +92,12 @@ func (q *space) scan(private []kernel.Range, mark bool) (*scanned, error) {
 	}
 	// Pages that are still those of a deleted file have no marks.
 	t := &q.tracker
-	unmarked := subtract(intersect(kernel.Joined(q.orphaned), private), s.present)
-	s.present = intersect(kernel.Joined(append(s.present, unmarked...)), private)
+	unmarked := kernel.Subtract(kernel.Intersect(kernel.Joined(q.orphaned), private), s.present)
+	s.present = kernel.Intersect(kernel.Joined(append(s.present, unmarked...)), private)
 	if t.soft != nil {
 		return s, q.scanSoftDirty(pm, s, mark)
 	}
-	s.written = intersect(kernel.Joined(slices.Concat(s.written, unmarked, t.untracked)), s.present)
+	s.written = kernel.Intersect(kernel.Joined(slices.Concat(s.written, unmarked, t.untracked)), s.present)
 	if mark && t.fd >= 0 {
 		err = q.mark(pm, s)
 	}
@@ -130,7 +129,7 @@ func (q *space) findPages(pm *os.File, private []kernel.Range) (*scanned, error)
 			written = append(written, at)
 		}
 	}
-	return &scanned{present: present, written: written, guards: intersect(kernel.Joined(guards), private)}, nil
+	return &scanned{present: present, written: written, guards: kernel.Intersect(kernel.Joined(guards), private)}, nil
 }
 
 func (q *space) pagemap() (*os.File, error) {
@@ -216,7 +215,7 @@ func (q *space) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
 func (q *space) mark(pm *os.File, s *scanned) error {
 	t := &q.tracker
 	t.record(s.written)
-	if t.armed && total(s.written) > total(s.present)*9/10 {
+	if t.armed && kernel.Total(s.written) > kernel.Total(s.present)*9/10 {
 		t.armed, t.rest = false, restCheckpoints
 	}
 	if t.rest > 0 {
@@ -246,67 +245,4 @@ func (t *tracker) since(seq int) (list []kernel.Range, ok bool) {
 		list = append(list, d...)
 	}
 	return kernel.Joined(list), true
-}
-
-// lookEvery is after how many pieces prefill checks whether memory is short.
-const lookEvery = 16
-
-// prefill makes a second copy of what is kept, where there is none yet, so that even the second
-// checkpoint copies only what changed.
-func (g *group) prefill(ctx context.Context, snap *snapshot) error {
-	if snap == nil {
-		return nil
-	}
-	for _, c := range snap.procs {
-		m, ok := c.pages.(*memory)
-		if !ok || m.scan == 0 || m.of != g.space(g.Known(c.pid)) || g.hasCopy(m.of) {
-			continue
-		}
-		buf, err := g.takeBuffer(m.size)
-		if err != nil {
-			return err
-		}
-		second := newMemory(m.runs, buf)
-		list := pieces(m.runs)
-		err = spread(ctx, 2, len(list), func(i int) error {
-			if i%lookEvery == lookEvery-1 { // Relieve has to wait meanwhile
-				if crowds, _ := g.crowds(0); crowds {
-					return fmt.Errorf("the ranks need the memory of the spare copy: %w", ErrBudget)
-				}
-			}
-			copy(second.view(list[i]), m.view(list[i]))
-			return nil
-		})
-		if err != nil {
-			g.giveBuffer(buf)
-			return err
-		}
-		second.scan, second.of = m.scan, m.of
-		g.giveCopy(second)
-	}
-	return nil
-}
-
-// place finds room for a copy of what a scan found, and says which pages must
-// be copied: all, or those written since the older copy in the same place.
-func (g *group) place(ctx context.Context, q *space, s *scanned) (m *memory, wanted []kernel.Range, err error) {
-	if old := g.takeCopy(q); old != nil {
-		written, ok := q.tracker.since(old.scan)
-		if m = reuse(s.present, old); m != nil && ok {
-			m.scan, m.of = q.tracker.seq, q
-			missing := subtract(m.runs, old.runs)
-			return m, kernel.Joined(append(missing, intersect(m.runs, written)...)), nil
-		}
-		g.giveBuffer(old.buf)
-	}
-	buf, err := g.takeBuffer(int(total(s.present)))
-	if err != nil {
-		return nil, nil, err
-	}
-	m = newMemory(s.present, buf)
-	m.of = q
-	if q.tracker.on() {
-		m.scan = q.tracker.seq
-	}
-	return m, m.runs, nil
 }

@@ -1,4 +1,4 @@
-package pause
+package memory
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -22,7 +23,7 @@ import (
 type source struct {
 	taken
 	runs  []kernel.Range
-	apart *memory      // parts that were copied all the same; nil for none
+	apart *ramCopy     // parts that were copied all the same; nil for none
 	check func() error // checks before reading that everything is there; may be nil
 	held  bool         // the processes must not go on before it is read
 
@@ -32,7 +33,7 @@ type source struct {
 	read  func(r kernel.Range, dst []byte) error       // nil when there is nothing to read any more
 	drop  func(context.Context, ...kernel.Range) error // gives memory back that was written; nil where others need it
 	spent bool                                         // something was dropped
-	end   func() error                                 // releases the source; may be nil
+	end   func()                                       // releases the source; may be nil
 }
 
 // errPassed means that memory was not read in time.
@@ -42,27 +43,19 @@ var errPassed = errors.New("what was to be written is not there any more")
 // use for each file of an image that is being written, and two files at a time.
 const sourceBytes = 8 << 20
 
-func isSource(p pages) bool {
-	_, ok := p.(*source)
-	return ok
-}
-
 func (s *source) ranges() []kernel.Range { return s.runs }
-func (s *source) bytes() int64           { return total(s.runs) }
-func (s *source) free()                  { _ = s.close() } // a forked copy dies with its tracer at the latest
 
-// close ends the reading after the piece at hand. Ranges and scan of the source
+// free ends the reading after the piece at hand. Ranges and scan of the source
 // are still known afterwards.
-func (s *source) close() error {
+func (s *source) free() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.forked.Store(0)
 	s.read = nil
-	end := s.end
-	if s.end = nil; end == nil {
-		return nil
+	if s.end != nil {
+		s.end()
+		s.end = nil
 	}
-	return end()
 }
 
 // each reads one piece at a time, whatever workers says.
@@ -138,15 +131,15 @@ func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*ba
 	}
 	list := s.runs
 	if within != nil {
-		list = intersect(list, within)
+		list = kernel.Intersect(list, within)
 	}
 	if s.apart != nil {
-		list = append(intersect(list, s.apart.runs), subtract(list, s.apart.runs)...)
+		list = append(kernel.Intersect(list, s.apart.runs), kernel.Subtract(list, s.apart.runs)...)
 	}
 	units := cut(list, sourceBytes)
 	empty, full := make(chan []byte, 2), make(chan *batch)
 	for range min(len(units), cap(empty)) {
-		buf, err := newBuffer(int(min(total(list), sourceBytes))) // not of the heap, where it would linger
+		buf, err := newBuffer(int(min(kernel.Total(list), sourceBytes))) // not of the heap, where it would linger
 		if err != nil {
 			return err
 		}
@@ -194,7 +187,7 @@ func (s *source) fill(b *batch) error {
 	}
 	return b.each(func(addr uint64, dst []byte) error {
 		r := kernel.Range{Start: addr, End: addr + uint64(len(dst))}
-		if s.apart != nil && len(intersect(s.apart.runs, []kernel.Range{r})) > 0 { // all of it: see batches
+		if s.apart != nil && len(kernel.Intersect(s.apart.runs, []kernel.Range{r})) > 0 { // all of it: see batches
 			copy(dst, s.apart.view(r))
 			return nil
 		}
@@ -204,25 +197,25 @@ func (s *source) fill(b *batch) error {
 
 // leave keeps the memory of q in place: in a forked copy, so that the program can run on, or in the
 // process itself, which then has to wait.
-func (p *Pod) leave(ctx context.Context, q *space, c *captured, s *scanned, obs *tree.Obstacles) {
-	if p.leaveForked(ctx, q, c, s) {
+func (s *Epoch) leave(ctx context.Context, q *space, c *Copy, found *scanned, obs *tree.Obstacles) {
+	if s.leaveForked(ctx, q, c, found) {
 		return
 	}
-	src := sourceOf(q, s)
+	src := sourceOf(q, found)
 	c.pages = src
-	if !p.cfg.mayStand() {
-		obs.Add(q.Process, "there is no room for a copy of its %d MB: %s", total(s.present)>>20, c.choice.reason)
+	if !s.pool.cfg.mayStand() {
+		obs.Add(q.Process, "there is no room for a copy of its %d MB: %s", kernel.Total(found.present)>>20, c.choice.reason)
 		return
 	}
-	p.tentative.hold(c.choice.reason)
+	s.Hold(c.choice.reason)
 	src.held = true
 	f := q.Frozen
 	src.read = func(r kernel.Range, dst []byte) error { return f.ReadForce(r.Start, dst) }
 }
 
 // sourceOf returns a source of what a scan of q found, which cannot be read yet.
-func sourceOf(q *space, s *scanned) *source {
-	src := &source{runs: s.present}
+func sourceOf(q *space, found *scanned) *source {
+	src := &source{runs: found.present}
 	if src.of = q; q.tracker.on() {
 		src.scan = q.tracker.seq
 	}
@@ -231,70 +224,70 @@ func sourceOf(q *space, s *scanned) *source {
 
 // leaveForked keeps the memory of q in a forked copy, and reports whether that was possible. If not,
 // c.choice has the reason.
-func (p *Pod) leaveForked(ctx context.Context, q *space, c *captured, s *scanned) bool {
-	if c.choice = p.tentative.mayFork(q, total(s.present)); !c.choice.fork {
+func (s *Epoch) leaveForked(ctx context.Context, q *space, c *Copy, found *scanned) bool {
+	if c.choice = s.mayFork(q, kernel.Total(found.present)); !c.choice.fork {
 		return false
 	}
-	src := sourceOf(q, s)
-	if err := p.leaveFork(ctx, q, c, src); err != nil {
+	src := sourceOf(q, found)
+	if err := s.leaveFork(ctx, q, c, src); err != nil {
 		c.choice = choice{reason: fmt.Sprintf("no fork: %v", err)}
 		return false
 	}
 	c.pages = src
-	c.choice = choice{fork: true, disk: true, reason: fmt.Sprintf("no copy is kept of %d MB", total(s.present)>>20)}
+	c.choice = choice{fork: true, disk: true, reason: fmt.Sprintf("no copy is kept of %d MB", kernel.Total(found.present)>>20)}
 	return true
 }
 
 // leaveFork keeps the memory of q in a fork; what the fork does not inherit is copied. After an error q
 // is as before.
-func (p *Pod) leaveFork(ctx context.Context, q *space, c *captured, src *source) error {
-	apart := intersect(src.runs, c.apart)
-	var m *memory
+func (s *Epoch) leaveFork(ctx context.Context, q *space, c *Copy, src *source) error {
+	apart := kernel.Intersect(src.runs, c.apart)
+	var m *ramCopy
 	if len(apart) > 0 {
-		buf, err := p.group.takeBuffer(int(total(apart)))
+		buf, err := s.pool.takeBuffer(int(kernel.Total(apart)))
 		if err != nil {
 			return err
 		}
-		m = newMemory(apart, buf)
+		m = newRAMCopy(apart, buf)
 	}
 	begin := time.Now()
 	child, err := q.fork(ctx, c)
-	c.times["fork"] = ms(time.Since(begin))
+	c.times["fork"] = timing.MS(time.Since(begin))
 	if err != nil {
 		if m != nil {
-			p.group.giveBuffer(m.buf)
+			s.pool.giveBuffer(m.buf)
 		}
 		return err
 	}
 	src.read = func(r kernel.Range, dst []byte) error { return child.ReadForce(r.Start, dst) }
-	inherited := subtract(src.runs, apart)
+	inherited := kernel.Subtract(src.runs, apart)
 	src.check = func() error {
 		err := checkInherited(child, inherited)
 		q.stale.Store(err != nil)
 		return err
 	}
 	release := q.KeepTracer()
-	src.end = func() error {
+	src.end = func() {
 		defer release()
 		if m != nil {
-			p.group.giveBuffer(m.buf)
+			s.pool.giveBuffer(m.buf)
 		}
-		return child.Discard()
+		_ = child.Discard() // a forked copy dies with its tracer at the latest
 	}
 	src.drop = func(ctx context.Context, ranges ...kernel.Range) error {
-		ranges = intersect(kernel.Joined(ranges), inherited)
+		ranges = kernel.Intersect(kernel.Joined(ranges), inherited)
 		err := giveBack(ctx, child, ranges)
 		if err == nil {
-			src.forked.Add(-total(ranges))
+			src.forked.Add(-kernel.Total(ranges))
 		}
 		return err
 	}
-	src.forked.Store(total(inherited))
+	src.forked.Store(kernel.Total(inherited))
 	if m == nil {
 		return nil
 	}
-	src.apart, c.copied = m, total(apart)
-	p.tentative.copies.Go(func() error { return q.copyNow(p.tentative.copyCtx, c, m, apart, 1) })
+	src.apart, c.copied = m, kernel.Total(apart)
+	s.copies.Go(func() error { return q.copyNow(s.copyCtx, c, m, apart, 1) })
 	return nil
 }
 
@@ -307,79 +300,17 @@ func giveBack(ctx context.Context, child *proc.Frozen, ranges []kernel.Range) er
 	return b.Run(ctx)
 }
 
-// lend leaves the contents of an object where they are, until the processes go on.
-func lend(a *objectAccess, runs []kernel.Range) *source {
-	return &source{runs: runs, held: true, read: a.read, end: func() error {
-		a.close()
-		return nil
-	}}
-}
-
 // mayFork decides whether a fork keeps the memory of a process, of present bytes, and deducts what the fork
 // may need from the checkpoint's room. If one process has to stay frozen, all do, and a fork gains nothing.
-func (s *snapshot) mayFork(q *space, present int64) choice {
+func (s *Epoch) mayFork(q *space, present int64) choice {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.standing != "" {
 		return choice{reason: s.standing}
 	}
-	c := decide(BackingDisk, q.habits.outlook(present, present, s.room, q.reaper))
+	c := decide(backingDisk, q.habits.outlook(present, present, s.room, q.reaper))
 	if c.fork {
 		s.room -= present
 	}
 	return c
-}
-
-// contents returns the memory of all processes and objects, as far as captured.
-func (s *snapshot) contents() []pages {
-	var out []pages
-	for _, c := range s.procs {
-		if c != nil && c.pages != nil {
-			out = append(out, c.pages)
-		}
-	}
-	for _, o := range s.objects {
-		if o.pages != nil {
-			out = append(out, o.pages)
-		}
-	}
-	return out
-}
-
-// settle releases memory that the image now holds: all of it, or only what was never copied. From then
-// on a rollback reads it from the image. What the next epoch needs to write only the changes is kept.
-// Precondition: s has its reader.
-func (s *snapshot) settle(g *group, all bool) error {
-	for _, c := range s.procs {
-		pr, err := s.reader.Process(c.image.PID)
-		if err != nil {
-			return err
-		}
-		c.pages = g.settled(c.pages, pr, all)
-	}
-	for i, o := range s.objects {
-		pr, err := s.reader.Object(i + 1)
-		if err != nil {
-			return err
-		}
-		o.pages = g.settled(o.pages, pr, all)
-	}
-	return nil
-}
-
-func (g *group) settled(p pages, pr *image.PageReader, all bool) pages {
-	switch p := p.(type) {
-	case *source:
-		p.free()
-	case *memory:
-		if !all {
-			return p
-		}
-		g.giveBuffer(p.buf)
-	default:
-		return p
-	}
-	now := newStored(pr)
-	now.taken = p.from()
-	return now
 }

@@ -1,9 +1,10 @@
-package pause
+package memory
 
 import (
 	"fmt"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // A checkpoint claims its memory at the freeze, and reads the claims of others before it copies or forks
@@ -11,26 +12,25 @@ import (
 
 // claimMemory claims the most that a checkpoint of resident bytes can take. It returns nil if the
 // limits cannot be read or locked.
-func (p *Pod) claimMemory(resident int64) *claim {
-	g := p.group
+func (g *Pool) claimMemory(resident int64) *claim {
 	g.gauge.forget()                               // a checkpoint goes by the limits of this moment
-	need := resident + p.cfg.imageMemory(resident) // a fork may double every page
-	if p.cfg.Backing != BackingDisk {
+	need := resident + g.cfg.imageMemory(resident) // a fork may double every page
+	if g.cfg.Backing != backingDisk {
 		need += g.copyMemory(resident)
 	}
 	var c *claim
-	limit, err := tightest(g.gauge, g.PIDs(), false)
+	limit, err := tightest(g.gauge, g.tree.PIDs(), false)
 	if err == nil {
 		c, err = newClaim("/"+limit.dir, need)
 	}
 	if err != nil {
-		p.cfg.Log.Warn().Err(err).Msg("other checkpoints on this machine cannot see what memory this one takes")
+		g.cfg.Log.Warn().Err(err).Msg("other checkpoints on this machine cannot see what memory this one takes")
 	}
 	return c
 }
 
 // imageMemory estimates the memory for the image of resident bytes, and for a replica from another node.
-func (c *Config) imageMemory(resident int64) int64 {
+func (c *Options) imageMemory(resident int64) int64 {
 	if c.ImagesInMemory {
 		return 2 * resident
 	}
@@ -38,7 +38,7 @@ func (c *Config) imageMemory(resident int64) int64 {
 }
 
 // copyMemory returns what a copy of resident bytes takes beyond the spare buffers.
-func (g *group) copyMemory(resident int64) int64 {
+func (g *Pool) copyMemory(resident int64) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	more := resident + resident/8 // as in makeBuffer
@@ -51,16 +51,15 @@ func (g *group) copyMemory(resident int64) int64 {
 // reserve restricts the capture of snap to its share of the free memory, until done is called.
 //
 // Expected errors: *Refusal, if not even the buffers for writing an image have room.
-func (p *Pod) reserve(snap *snapshot) (done func(), err error) {
-	g := p.group
+func (g *Pool) reserve(snap *Epoch) (done func(), err error) {
 	n, others, err := snap.claim.others()
 	if err != nil {
 		return nil, fmt.Errorf("read what memory other checkpoints take: %w", err)
 	}
-	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.PIDs()))
+	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.tree.PIDs()))
 	// Where the limits cannot be read, the gauge allows no copy.
-	if limit, err := tightest(g.gauge, nil, true); err == nil && limit.left+p.Copies() < need {
-		return nil, &Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(
+	if limit, err := tightest(g.gauge, nil, true); err == nil && limit.left+g.InUse() < need {
+		return nil, &tree.Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(
 			"too little memory is left for a checkpoint: it needs %s, and %s of %s are free; ask for more memory",
 			job.SizeText(need), job.SizeText(max(0, limit.left)), job.SizeText(limit.size))}}
 	}
@@ -89,4 +88,18 @@ func (s *share) of(free int64) int64 {
 		return free
 	}
 	return max(free-s.others, int64(float64(free)*float64(s.own)/float64(s.own+s.others)), free/16)
+}
+
+// room is how many more bytes the budget allows.
+func (g *Pool) room() int64 {
+	pids := g.tree.PIDs()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.cfg.Budget > 0:
+		return g.cfg.Budget - g.inUse
+	case g.cfg.Backing == backingDisk: // no copy needs memory as well
+		return g.available(pids...) / 4 * 3
+	}
+	return g.available(pids...) / 2
 }

@@ -1,4 +1,4 @@
-package pause
+package memory
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // takeBuffer returns a buffer of at least size bytes: the smallest spare one
 // that fits, or a new one.
-func (g *group) takeBuffer(size int) (*buffer, error) {
+func (g *Pool) takeBuffer(size int) (*buffer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	best := -1
@@ -35,7 +35,7 @@ func (g *group) takeBuffer(size int) (*buffer, error) {
 }
 
 // releaseSpares gives the memory of all spare buffers back. g.mu is held.
-func (g *group) releaseSpares() {
+func (g *Pool) releaseSpares() {
 	for _, b := range g.spares {
 		g.inUse -= int64(len(b.mem))
 		b.release()
@@ -43,7 +43,8 @@ func (g *group) releaseSpares() {
 	g.spares = nil
 }
 
-func (g *group) dropSpares() {
+// DropSpares frees the buffers that no epoch uses.
+func (g *Pool) DropSpares() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.releaseSpares()
@@ -51,7 +52,7 @@ func (g *group) dropSpares() {
 
 // wipe gives the memory of a buffer back although it may still be read; readers find zeroes. The buffer
 // is unmapped when it is given. b may be nil.
-func (g *group) wipe(b *buffer) {
+func (g *Pool) wipe(b *buffer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if b == nil || b.wiped {
@@ -63,7 +64,7 @@ func (g *group) wipe(b *buffer) {
 }
 
 // makeBuffer maps a new buffer within the budget. g.mu is held.
-func (g *group) makeBuffer(size int) (*buffer, error) {
+func (g *Pool) makeBuffer(size int) (*buffer, error) {
 	size += size / 8 // room to grow
 	limit := g.limit
 	if limit == 0 {
@@ -83,7 +84,7 @@ func (g *group) makeBuffer(size int) (*buffer, error) {
 // makeSpare makes a buffer for size bytes and prefaults it. That takes seconds, during which Relieve
 // cannot run, and most programs are still growing when their first buffer is made. So it gives up as
 // soon as the finished buffer would leave the ranks too little memory. g.mu is held.
-func (g *group) makeSpare(ctx context.Context, size int, pids []int) (*buffer, error) {
+func (g *Pool) makeSpare(ctx context.Context, size int, pids []int) (*buffer, error) {
 	b, err := g.makeBuffer(size)
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func (g *group) makeSpare(ctx context.Context, size int, pids []int) (*buffer, e
 }
 
 // allowed is how much memory copies may take from now on. g.mu is held.
-func (g *group) allowed() int64 {
+func (g *Pool) allowed() int64 {
 	if g.cfg.Budget > 0 {
 		return g.cfg.Budget
 	}
@@ -115,7 +116,7 @@ func (g *group) allowed() int64 {
 
 // fixLimit pins the result of allowed for a stall, or unpins it. New buffers take no memory before they
 // are filled, so all processes would otherwise count on the same free memory.
-func (g *group) fixLimit(on bool) {
+func (g *Pool) fixLimit(on bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.limit = 0
@@ -127,7 +128,7 @@ func (g *group) fixLimit(on bool) {
 // takeCopy returns an older copy of the memory of q, to be brought up to date, or nil. The newest one
 // is taken. Copies made before the process was forgotten and found again do not count: their scans come
 // from another tracker.
-func (g *group) takeCopy(q *space) *memory {
+func (g *Pool) takeCopy(q *space) *ramCopy {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	best := -1
@@ -145,21 +146,21 @@ func (g *group) takeCopy(q *space) *memory {
 }
 
 // hasCopy reports whether there is an older copy of the memory of q.
-func (g *group) hasCopy(q *space) bool {
+func (g *Pool) hasCopy(q *space) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.ContainsFunc(g.spares, func(b *buffer) bool { return b.of != nil && b.of.of == q })
 }
 
 // giveCopy keeps a copy that is no longer needed, for reuse.
-func (g *group) giveCopy(m *memory) {
+func (g *Pool) giveCopy(m *ramCopy) {
 	m.buf.of = m
 	g.give(m.buf)
 }
 
 // giveBuffer keeps a buffer for the next snapshot; its contents are forgotten. b
 // may be nil.
-func (g *group) giveBuffer(b *buffer) {
+func (g *Pool) giveBuffer(b *buffer) {
 	if b == nil {
 		return
 	}
@@ -167,14 +168,14 @@ func (g *group) giveBuffer(b *buffer) {
 	g.give(b)
 }
 
-func (g *group) give(b *buffer) {
+func (g *Pool) give(b *buffer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if b.wiped {
 		b.release()
 		return
 	}
-	if g.closed || g.cfg.Backing == BackingDisk { // nothing is kept for a next copy
+	if g.closed || g.cfg.Backing == backingDisk { // nothing is kept for a next copy
 		g.inUse -= int64(len(b.mem))
 		b.release()
 		return
@@ -184,12 +185,12 @@ func (g *group) give(b *buffer) {
 
 // prepare makes spare buffers for all processes, as large as their memory is
 // now, and touches them.
-func (g *group) prepare(ctx context.Context) error {
-	pids := g.PIDs()
+func (g *Pool) prepare(ctx context.Context) error {
+	pids := g.tree.PIDs()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	want := make([]int, 0, len(g.Ranks()))
-	for _, r := range g.Ranks() {
+	want := make([]int, 0, len(g.tree.Ranks()))
+	for _, r := range g.tree.Ranks() {
 		n, err := ownMemory(r.PID)
 		if err != nil {
 			if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {

@@ -1,4 +1,4 @@
-package pause
+package memory
 
 import (
 	"io/fs"
@@ -32,15 +32,15 @@ const gaugeKeeps = time.Second
 // the minimum of what the machine has left and what the control groups' limits leave to us and to pids, whose
 // groups are charged for their copy-on-write pages. It returns 0 if that cannot be determined.
 func (g *gauge) available(pids ...int) int64 {
-	left, _, err := availableIn(g, pids)
+	limit, err := tightest(g, pids, false)
 	if err != nil {
 		g.forget() // a group may be gone
-		left, _, err = availableIn(g, pids)
+		limit, err = tightest(g, pids, false)
 	}
 	if err != nil {
 		return 0
 	}
-	return g.share.Load().of(max(0, left))
+	return g.share.Load().of(max(0, limit.left))
 }
 
 // forget has the next look read all files.

@@ -1,4 +1,4 @@
-package pause
+package memory
 
 import (
 	"bytes"
@@ -64,7 +64,7 @@ func (q *space) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 			t.untracked = append(t.untracked, maps[i].Range)
 		}
 	}
-	s.written = subtract(s.present, unmoved(subtract(clean, kernel.Joined(t.untracked)), t.soft.layout, layout))
+	s.written = kernel.Subtract(s.present, unmoved(kernel.Subtract(clean, kernel.Joined(t.untracked)), t.soft.layout, layout))
 	if mark {
 		t.record(s.written)
 		t.soft.layout = layout

@@ -1,0 +1,118 @@
+package memory
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
+)
+
+// Restore is the private memory that a process needs written to be as at an epoch.
+type Restore struct {
+	Ranges []kernel.Range
+	Target *process.Memory
+	from   pages
+}
+
+// Write writes the ranges.
+func (r *Restore) Write(ctx context.Context, workers int) error {
+	if len(r.Ranges) == 0 {
+		return nil
+	}
+	return r.from.each(ctx, workers, r.Ranges, r.Target.Write)
+}
+
+// Restore drops the pages of p that c does not have, and finds those that must be written. p has the
+// mappings of im. loaded is what an earlier Restore has written since p was frozen.
+func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, c *Copy, loaded []kernel.Range) (*Restore, error) {
+	q := g.space(p)
+	mem, err := process.NewMemory(q.Frozen, im, q.Kin)
+	if err != nil {
+		return nil, err
+	}
+	if err := q.findOrphaned(im); err != nil {
+		return nil, err
+	}
+	live, err := q.scan(rangesOf(im, nil), false)
+	if err != nil {
+		return nil, err
+	}
+	kept := c.pages.ranges()
+	extra := kernel.Joined(kernel.Subtract(live.present, kept))
+	if len(extra) > 0 {
+		if err := mem.Drop(ctx, extra); err != nil {
+			return nil, fmt.Errorf("drop pages: %w", err)
+		}
+	}
+	if err := mem.Guard(ctx, imageRanges(live.guards), im.Guards); err != nil {
+		return nil, err
+	}
+	lazy, err := q.lazilyFreed(kept)
+	if err != nil {
+		return nil, err
+	}
+	mem.Overwrite(lazy)
+	within := kernel.Subtract(kernel.Joined(append(lazy, q.changed(c, live)...)), kernel.Intersect(loaded, live.present))
+	return &Restore{Ranges: within, Target: mem, from: c.pages}, nil
+}
+
+// lazilyFreed returns the kept pages that the program may have given up with MADV_FREE. They look unchanged,
+// but the kernel may discard them until they are written again. It only counts them for each mapping, and
+// the most recent ones merely as clean.
+func (q *space) lazilyFreed(kept []kernel.Range) ([]kernel.Range, error) {
+	maps, err := q.Frozen.SMaps()
+	if err != nil {
+		return nil, err
+	}
+	var lazy, clean []kernel.Range
+	for i := range maps {
+		if m := &maps[i]; m.LazyFree > 0 {
+			lazy = append(lazy, m.Range)
+		} else if m.Ino == 0 && m.PrivateClean > 0 {
+			clean = append(clean, m.Range)
+		}
+	}
+	clean = kernel.Intersect(kept, clean)
+	shared, err := q.sharedPages(clean) // a fork also makes pages clean; these stay shared
+	return kernel.Joined(append(kernel.Intersect(kept, lazy), kernel.Subtract(clean, shared)...)), err
+}
+
+// findOrphaned determines which mappings are still backed by deleted files; the recreated ones are
+// anonymous and empty.
+func (q *space) findOrphaned(im *image.Process) error {
+	q.orphaned = nil
+	if !slices.ContainsFunc(im.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
+		return nil
+	}
+	live, err := q.Frozen.Maps()
+	if err != nil {
+		return err
+	}
+	for i := range live {
+		ofObject := func(v image.Mapping) bool { return v.Object != 0 && v.Start <= live[i].Start && live[i].Start < v.End }
+		if v, why := process.Describe(&live[i]); why == "" && v.Gone != nil && !slices.ContainsFunc(im.Maps, ofObject) {
+			q.orphaned = append(q.orphaned, Readable(q.Frozen, live[i].Range))
+		}
+	}
+	return nil
+}
+
+// changed returns the kept pages that may differ from what the process has:
+// written since the epoch, or not there.
+func (q *space) changed(c *Copy, live *scanned) []kernel.Range {
+	kept := c.pages.ranges()
+	at := c.pages.from()
+	if at.scan == 0 || at.of != q { // the scans are those of another tracker
+		return kept
+	}
+	written, ok := q.tracker.since(at.scan)
+	if !ok {
+		return kept
+	}
+	written = kernel.Joined(append(written, live.written...))
+	return kernel.Joined(append(kernel.Subtract(kept, kernel.Joined(live.present)), kernel.Intersect(kept, written)...))
+}

@@ -1,0 +1,107 @@
+package memory
+
+import (
+	"sort"
+	"sync/atomic"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
+)
+
+// space is the address space of a process.
+type space struct {
+	*tree.Process
+	tracker tracker
+	flags   map[mapKey][]string // VmFlags that were read before
+	// orphaned lists private mappings of deleted files. Their contents exist nowhere else, so all their
+	// pages count as the process's own.
+	orphaned []kernel.Range
+	reaper   bool // the program would reap its orphans; see askReapers
+	habits   habits
+
+	// Set by the copying that goes on after a stall.
+	stale     atomic.Bool  // flags are out of date
+	afterFork atomic.Int64 // ns that writes after the last fork cost; 0 when not known
+}
+
+// space returns the address space of q, which lasts until the tree forgets q. It returns nil for nil.
+func (g *Pool) space(q *tree.Process) *space {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if q == nil || g.spaces[q] != nil {
+		return g.spaces[q]
+	}
+	s := &space{Process: q, tracker: tracker{fd: -1, off: g.cfg.NoTracking}}
+	g.spaces[q] = s
+	q.OnForget(func() {
+		s.closeTracker()
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.spaces, q)
+	})
+	return s
+}
+
+// Maps reads the mappings of a frozen process, with their VmFlags.
+func (g *Pool) Maps(q *tree.Process) ([]proc.Map, error) { return g.space(q).maps() }
+
+// mapKey recognises a mapping from one checkpoint to the next.
+type mapKey struct {
+	start, ino uint64
+	path       string
+	shared     bool
+}
+
+// maps reads the mappings with their VmFlags. Reading the flags walks the page tables (some
+// milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
+// madvise(2) calls on a known mapping go unnoticed.
+func (q *space) maps() ([]proc.Map, error) {
+	list, err := q.Frozen.Maps()
+	if err != nil {
+		return nil, err
+	}
+	if q.stale.Swap(false) {
+		q.flags = nil
+	}
+	known := true
+	for i := range list {
+		m := &list[i]
+		if m.Flags, known = q.flags[mapKey{m.Start, m.Ino, m.Path, m.Shared}]; !known {
+			break
+		}
+	}
+	if known {
+		return list, nil
+	}
+	if list, err = q.Frozen.SMaps(); err != nil {
+		return nil, err
+	}
+	q.flags = make(map[mapKey][]string, len(list))
+	for _, m := range list {
+		q.flags[mapKey{m.Start, m.Ino, m.Path, m.Shared}] = m.Flags
+	}
+	return list, nil
+}
+
+// Readable returns the pages of a file mapping that exist: the mapping may be
+// longer than the file.
+func Readable(f *proc.Frozen, r kernel.Range) kernel.Range {
+	one := make([]byte, 1)
+	n := sort.Search(int(r.Len()/pageSize), func(i int) bool {
+		return f.ReadForce(r.Start+uint64(i)*pageSize, one) != nil
+	})
+	return kernel.Range{Start: r.Start, End: r.Start + uint64(n)*pageSize}
+}
+
+// rangesOf returns the private mappings of p that match; nil matches all.
+func rangesOf(p *image.Process, match func(*image.Mapping) bool) (out []kernel.Range) {
+	for i := range p.Maps {
+		if v := &p.Maps[i]; process.IsPrivate(v) && (match == nil || match(v)) {
+			out = append(out, kernel.Range{Start: v.Start, End: v.End})
+		}
+	}
+	return out
+}
