@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"strings"
 	"time"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // ErrTooFewCores refuses a measurement in which ranks would share cores.
@@ -28,17 +30,8 @@ type Machine struct {
 // ThisMachine describes where this runs. What cannot be read stays empty.
 func ThisMachine() Machine {
 	m := Machine{Cores: runtime.NumCPU(), Root: os.Geteuid() == 0, Date: time.Now().UTC().Format(time.DateOnly)}
-	if text, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
-		m.Kernel = strings.TrimSpace(string(text))
-	}
-	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(text)) {
-			if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == "model name" {
-				m.CPU = strings.TrimSpace(value)
-				break
-			}
-		}
-	}
+	m.Kernel = kernel.Release()
+	m.CPU, _ = procfs.CPUInfo("model name")
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
 		_, _ = fmt.Sscanf(string(text), "%f", &m.Load)
 	}

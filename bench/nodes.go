@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -145,22 +145,17 @@ type usage struct {
 func usages(nodes []local.Node) (map[job.NodeID]usage, error) {
 	out := map[job.NodeID]usage{}
 	for _, n := range nodes {
-		dir := fmt.Sprintf("/proc/%d/task", n.DaemonPID)
-		threads, err := os.ReadDir(dir)
+		threads, err := procfs.Tasks(n.DaemonPID)
 		if err != nil {
 			return nil, fmt.Errorf("daemon of %s: %w", n.Node, err)
 		}
 		u := usage{at: time.Now()}
 		for _, t := range threads {
-			var ran, waited, runs int64
-			text, err := os.ReadFile(filepath.Join(dir, t.Name(), "schedstat"))
-			if err == nil {
-				_, err = fmt.Sscan(string(text), &ran, &waited, &runs)
-			}
+			s, err := procfs.ReadSchedstat(t)
 			if err != nil {
 				return nil, fmt.Errorf("daemon of %s: %w", n.Node, err)
 			}
-			u.time, u.runs = u.time+time.Duration(ran), u.runs+runs
+			u.time, u.runs = u.time+s.Ran, u.runs+s.Turns
 		}
 		out[n.Node] = u
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
 
@@ -120,8 +121,7 @@ func readSome(fd int, p []byte, at int64, cached bool) (int, error) {
 			return n, err
 		}
 		// A file system in memory has nothing to wait for.
-		var fs unix.Statfs_t
-		if err := unix.Fstatfs(fd, &fs); err != nil || fs.Type != unix.TMPFS_MAGIC {
+		if filesys.KindOf(fd) != filesys.Tmpfs {
 			return 0, errNotCached
 		}
 	}

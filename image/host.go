@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -29,11 +30,7 @@ type Host struct {
 // Expected errors: those of reading /proc/cpuinfo.
 // Source: uname(2), proc_cpuinfo(5).
 func LocalHost() (Host, error) {
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return Host{}, fmt.Errorf("uname: %w", err)
-	}
-	info, err := os.ReadFile("/proc/cpuinfo")
+	flags, err := procfs.CPUInfo(arch.FeaturesField)
 	if err != nil {
 		return Host{}, fmt.Errorf("cpu features: %w", err)
 	}
@@ -44,46 +41,20 @@ func LocalHost() (Host, error) {
 	return Host{
 		VDSO:     buildID(bytes.NewReader(code)),
 		VDSOCode: code,
-		Kernel:   unix.ByteSliceToString(u.Release[:]),
-		Machine:  unix.ByteSliceToString(u.Machine[:]),
+		Kernel:   kernel.Release(),
+		Machine:  arch.Machine,
 		PageSize: os.Getpagesize(),
-		CPU:      cpuFeatures(string(info)),
+		CPU:      cpuFeatures(flags),
 		UID:      uint32(os.Getuid()), //nolint:gosec // uids are 32 bits
 		GID:      uint32(os.Getgid()), //nolint:gosec // as are gids
 	}, nil
 }
 
-// userFeatures are the CPU flags that libraries choose code by (ifunc, cpuid)
-// or that change the size of XSTATE. Other flags concern the kernel only.
-func userFeatures() []string {
-	return []string{
-		"adx", "aes", "avx", "avx2", "avx512_bf16", "avx512_bitalg", "avx512_fp16", "avx512_vbmi2",
-		"avx512_vnni", "avx512_vpopcntdq", "avx512bw", "avx512cd", "avx512dq", "avx512f", "avx512ifma",
-		"avx512vbmi", "avx512vl", "avx_vnni", "amx_bf16", "amx_int8", "amx_tile", "bmi1", "bmi2", "clflushopt",
-		"clwb", "clzero", "cmov", "cx16", "cx8", "erms", "f16c", "fma", "fsgsbase", "fsrm", "fxsr", "gfni",
-		"lahf_lm", "lzcnt", "abm", "movbe", "movdir64b", "movdiri", "mmx", "ospke", "pclmulqdq", "pku", "pni",
-		"popcnt", "rdpid", "rdrand", "rdseed", "rdtscp", "rtm", "sha_ni", "sse", "sse2", "sse4_1", "sse4_2",
-		"sse4a", "ssse3", "tsc", "vaes", "vpclmulqdq", "waitpkg", "xgetbv1", "xsave", "xsavec", "xsaveopt",
-	}
-}
-
-func cpuFeatures(cpuinfo string) []string {
-	for line := range strings.Lines(cpuinfo) {
-		name, flags, ok := strings.Cut(line, ":")
-		if !ok || strings.TrimSpace(name) != "flags" {
-			continue
-		}
-		known := userFeatures()
-		var got []string
-		for _, f := range strings.Fields(flags) {
-			if slices.Contains(known, f) {
-				got = append(got, f)
-			}
-		}
-		slices.Sort(got)
-		return got
-	}
-	return nil
+func cpuFeatures(flags string) []string {
+	known := arch.UserFeatures()
+	got := slices.DeleteFunc(strings.Fields(flags), func(f string) bool { return !slices.Contains(known, f) })
+	slices.Sort(got)
+	return got
 }
 
 // Offers returns what h offers to the programs of any user.
@@ -113,25 +84,21 @@ func (h Host) Fits(here Host) error {
 // readVDSO reads the vdso of the calling process, nil when there is none.
 // Source: vdso(7).
 func readVDSO() ([]byte, error) {
-	maps, err := os.ReadFile("/proc/self/maps")
+	maps, err := procfs.Maps(procfs.Self)
 	if err != nil {
 		return nil, err
 	}
-	for line := range strings.Lines(string(maps)) {
-		if !strings.HasSuffix(strings.TrimSpace(line), "[vdso]") {
+	for _, m := range maps {
+		if m.Path != "[vdso]" {
 			continue
-		}
-		var start, end int64
-		if _, err := fmt.Sscanf(line, "%x-%x", &start, &end); err != nil {
-			return nil, fmt.Errorf("maps line %q: %w", line, err)
 		}
 		mem, err := os.Open("/proc/self/mem")
 		if err != nil {
 			return nil, err
 		}
 		defer mem.Close()
-		code := make([]byte, end-start)
-		if err := readAt(mem, code, start); err != nil {
+		code := make([]byte, m.Len())
+		if err := readAt(mem, code, int64(m.Start)); err != nil {
 			return nil, err
 		}
 		return code, nil

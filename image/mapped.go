@@ -28,11 +28,7 @@ func IdentifyFile(path string) (MappedFile, error) {
 		return MappedFile{}, fmt.Errorf("identify: %w", err)
 	}
 	defer f.Close()
-	id, err := identify(f, path)
-	if err != nil {
-		return MappedFile{}, fmt.Errorf("identify %s: %w", path, err)
-	}
-	return id, nil
+	return IdentifyOpen(f, path)
 }
 
 // IdentifyOpen is IdentifyFile for an open file that is reached by path; it

@@ -307,6 +307,8 @@ func (m *Manifest) CheckFilesExcept(root string, skip func(path string) bool) er
 // 0..n-1 of one epoch of one job, each exactly once.
 //
 // Expected errors: ErrIncomplete for a missing rank, ErrCorrupt otherwise.
+//
+// Deprecated: lampause no longer uses it.
 func CheckRanks(n int, pods ...*Manifest) error {
 	at := map[job.Rank]job.PodIndex{}
 	for _, m := range pods {

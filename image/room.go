@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // DiskError says what is wrong with the disk of a directory of images, and what helps. It replaces
@@ -72,20 +73,20 @@ type bound struct {
 //
 // Expected errors: those of fstatfs(2) and of memory.
 func bounds(f *os.File, memory Memory) ([]bound, error) {
-	var fs unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &fs); err != nil {
+	fs, err := filesys.StatFD(int(f.Fd()))
+	if err != nil {
 		return nil, fmt.Errorf("free space: %w", err)
 	}
 	var all []bound
-	if memory != nil && inMemory(&fs) {
+	if memory != nil && fs.Kind.InMemory() {
 		left, size, err := memory()
 		if err != nil {
 			return nil, fmt.Errorf("free memory, of which images take some here: %w", err)
 		}
 		all = append(all, bound{uint64(left), uint64(size), errMemory}) //nolint:gosec // positive
 	}
-	if block := uint64(fs.Bsize); fs.Blocks > 0 { //nolint:gosec // positive
-		all = append(all, bound{fs.Bavail * block, fs.Blocks * block, unix.ENOSPC})
+	if fs.Size > 0 {
+		all = append(all, bound{fs.Free, fs.Size, unix.ENOSPC})
 	}
 	return all, nil
 }
@@ -106,15 +107,8 @@ func room(f *os.File, more int64, memory Memory) error {
 	return nil
 }
 
-func inMemory(fs *unix.Statfs_t) bool {
-	return fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC
-}
-
 // InMemory reports whether the directory is known to be on a file system in memory.
-func (d *JobDir) InMemory() bool {
-	var fs unix.Statfs_t
-	return unix.Fstatfs(int(d.dir.Fd()), &fs) == nil && inMemory(&fs)
-}
+func (d *JobDir) InMemory() bool { return filesys.KindOf(int(d.dir.Fd())).InMemory() }
 
 // Reserve announces how many bytes of pages will be written. On a file system in memory, it and every
 // write fail unless Options.Memory has room for all that is still to come. So an image that cannot be

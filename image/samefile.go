@@ -2,13 +2,12 @@ package image
 
 import (
 	"encoding/hex"
-	"errors"
 	"fmt"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // IsAt reports whether path leads to the very file that f describes on this machine,
@@ -43,23 +42,16 @@ func (f *MappedFile) SameVersion(st *unix.Stat_t) bool {
 func Birth(path string) (string, error) {
 	flags := unix.AT_SYMLINK_FOLLOW
 	if kernel.HandleFID.Available() {
-		flags |= 0x200 // AT_HANDLE_FID: also where handles cannot be opened
+		flags |= filesys.HandleFID
 	}
-	h, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, flags)
-	switch {
-	case err == nil:
-		return hex.EncodeToString(h.Bytes()), nil
-	case !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOSYS) && !errors.Is(err, unix.EPERM):
+	switch id, err := filesys.Identify(unix.AT_FDCWD, path, flags); {
+	case err != nil:
 		return "", fmt.Errorf("file handle: %w", err)
+	case id.HasBirth:
+		return fmt.Sprintf("at %d.%d", id.Birth.Sec, id.Birth.Nsec), nil
+	default:
+		return hex.EncodeToString(id.Handle), nil
 	}
-	var x unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME, &x); err != nil {
-		return "", fmt.Errorf("time of birth: %w", err)
-	}
-	if x.Mask&unix.STATX_BTIME == 0 {
-		return "", nil
-	}
-	return "at " + strconv.FormatInt(x.Btime.Sec, 10) + "." + strconv.FormatUint(uint64(x.Btime.Nsec), 10), nil
 }
 
 // OpenFlags are the flags to open the file of d with, which exists. O_ASYNC works

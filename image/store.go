@@ -84,6 +84,8 @@ func (s *Store) Jobs() ([]job.ID, error) {
 // RemoveJob deletes all images of job id. It is no error if there are none.
 //
 // Expected errors: those of the file system.
+//
+// Deprecated: Use JobDir.Remove for each epoch.
 func (s *Store) RemoveJob(id job.ID) error {
 	gone := "." + id.String() + ".gone"
 	if err := removeTree(s.jobs, gone, 2, nil); err != nil {

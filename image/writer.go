@@ -37,8 +37,8 @@ type Writer struct {
 	done  bool
 }
 
-// CreateAt begins an image in the new directory path, outside of any store,
-// as `lam proc checkpoint --out` does. Its parent must exist.
+// CreateAt begins an image in the new directory path, outside of any store.
+// Its parent must exist.
 //
 // Expected errors: ErrExists, or those of the file system.
 func CreateAt(path string, id Identity, o Options) (*Writer, error) {

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Of a file that the job only appends to, the journal keeps the length alone. Two things about it can
@@ -60,7 +60,7 @@ func positionOf(descriptor string) int64 {
 	if err != nil {
 		return -1
 	}
-	info, err := proc.ParseFDInfo(text)
+	info, err := procfs.ParseFDInfo(text)
 	if err != nil {
 		return -1
 	}

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // fewBlocks is how many blocks are copied in one go. A file with no more blocks is copied whole.
@@ -259,7 +259,7 @@ func (p *player) putBlock(to *os.File, old store, i int64, mark byte, was, is []
 		return err
 	}
 	if mark == zeros {
-		return p.disk.do("write", func() error { return kernel.ZeroRange(int(to.Fd()), at, at+int64(len(was))) })
+		return p.disk.do("write", func() error { return filesys.ZeroRange(int(to.Fd()), at, at+int64(len(was))) })
 	}
 	return p.disk.write(to, was, at)
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
 
@@ -98,23 +99,7 @@ func (e *epoch) keepContents(s *spot, f file, most int64) error {
 
 // openToRead opens a file that its owner may have no right to read.
 func (d disk) openToRead(name string) (*os.File, error) {
-	const flags = unix.O_RDONLY | unix.O_CLOEXEC | unix.O_NONBLOCK
-	fd, err := unix.Open(name, flags, 0)
-	if err == unix.EACCES {
-		var st unix.Stat_t
-		if err := unix.Stat(name, &st); err != nil {
-			return nil, err
-		}
-		if err := d.chmod(unix.AT_FDCWD, name, st.Mode&0o7777|0o400); err != nil {
-			return nil, unix.EACCES
-		}
-		fd, err = unix.Open(name, flags, 0)
-		_ = d.chmod(unix.AT_FDCWD, name, st.Mode&0o7777)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), name), nil
+	return filesys.OpenToRead(name, func(name string, mode uint32) error { return d.chmod(unix.AT_FDCWD, name, mode) })
 }
 
 // clone keeps contents by sharing their blocks, where the file system can.

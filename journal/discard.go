@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
 
@@ -148,7 +149,7 @@ func (p *player) differing(name string, id fileID, size int64, add func(at, end 
 	}
 	step := min(size, 64<<10)
 	is, was := make([]byte, step), make([]byte, step)
-	return extents(both[0], size, func(at, end int64) error {
+	return filesys.EachExtent(int(both[0].Fd()), 0, size, func(at, end int64) error {
 		for ; at < end; at += step {
 			n := min(step, end-at)
 			if err := cmp.Or(p.ctx.Err(), readPadded(both[0], is[:n], at), readPadded(both[1], was[:n], at)); err != nil {
@@ -159,7 +160,7 @@ func (p *player) differing(name string, id fileID, size int64, add func(at, end 
 			}
 		}
 		return nil
-	}, func(int64, int64) error { return nil })
+	})
 }
 
 // keptBlocks calls add for the blocks of a file that the job has written to.

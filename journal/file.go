@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // fileID identifies a file within a file system. Inode numbers are reused, so it is the handle by
@@ -54,18 +56,16 @@ func look(dir int, name string) (file, error) {
 }
 
 func identify(dir int, name string) (fileID, int, error) {
-	h, mount, err := unix.NameToHandleAt(dir, name, unix.AT_EMPTY_PATH)
-	switch err {
-	case nil:
-		return handleID(h.Bytes()), mount, nil
-	case unix.ENOENT, unix.ESTALE: // removed just now, or on another node
+	id, err := filesys.Identify(dir, name, unix.AT_EMPTY_PATH)
+	switch {
+	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ESTALE): // removed just now, or on another node
 		return nothing, 0, nil
-	case unix.EOPNOTSUPP, unix.ENOSYS, unix.EPERM: // some layered file systems, some containers
-		var st unix.Statx_t
-		err = unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_EMPTY_PATH, unix.STATX_INO|unix.STATX_BTIME|unix.STATX_MNT_ID, &st)
-		return fileID(fmt.Sprintf("%x.%x.%x", st.Ino, st.Btime.Sec, st.Btime.Nsec)), int(st.Mnt_id), err
+	case err != nil:
+		return nothing, 0, err
+	case id.Handle == nil:
+		return fileID(fmt.Sprintf("%x.%x.%x", id.Ino, id.Birth.Sec, id.Birth.Nsec)), id.Mount, nil
 	}
-	return nothing, 0, err
+	return handleID(id.Handle), id.Mount, nil
 }
 
 var errOverlay = errors.New("this overlay file system takes a file for another one once it was changed " +
@@ -77,20 +77,16 @@ var errFUSE = errors.New("this file system (FUSE, such as sshfs or virtiofs) may
 // handles change when the kernel forgets a file, and on an overlay without handles a file of a
 // lower layer gets a new birth time at its first change.
 func tellsApart(d folder) error {
-	var fs unix.Statfs_t
-	if err := unix.Fstatfs(d.fd, &fs); err != nil {
-		return err
-	}
-	if fs.Type == unix.FUSE_SUPER_MAGIC {
+	fs, err := filesys.StatFD(d.fd)
+	switch fs.Kind {
+	case filesys.FUSE:
 		return errFUSE
+	case filesys.Overlay:
+		if id, _ := filesys.Identify(d.fd, "", unix.AT_EMPTY_PATH); id.Handle == nil {
+			return errOverlay
+		}
 	}
-	if fs.Type != unix.OVERLAYFS_SUPER_MAGIC {
-		return nil
-	}
-	if _, _, err := unix.NameToHandleAt(d.fd, "", unix.AT_EMPTY_PATH); err != nil {
-		return errOverlay
-	}
-	return nil
+	return err
 }
 
 // handleID encodes a handle, short enough for a file name.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -100,8 +101,8 @@ func examineOutside(name string) outsideEvent {
 	}
 	defer d.close()
 	if ev.Dir = d.id; !isRemote(d) {
-		boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it the directory alone decides
-		ev.Boot = string(boot[:min(len(boot), 8)])
+		boot, _ := procfs.BootID() // without it the directory alone decides
+		ev.Boot = boot[:min(len(boot), 8)]
 	}
 	stable := tellsApart(d) == nil
 	if !stable {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // Snapshot describes all files below a directory but the journals, as the file server knows
@@ -93,7 +94,7 @@ func (v *volume) hash(file string, size int64) (string, error) {
 	defer func() { _ = f.Close() }()
 	v.forgetContents(f)
 	sum, block := sha256.New(), make([]byte, 4096)
-	err = extents(f, size, func(at, end int64) error {
+	err = filesys.EachExtent(int(f.Fd()), 0, size, func(at, end int64) error {
 		for ; at < end; at += int64(len(block)) {
 			b := block[:min(int64(len(block)), end-at)]
 			if _, err := f.ReadAt(b, at); err != nil {
@@ -104,7 +105,7 @@ func (v *volume) hash(file string, size int64) (string, error) {
 			}
 		}
 		return nil
-	}, func(int64, int64) error { return nil })
+	})
 	return fmt.Sprintf("%x", sum.Sum(nil))[:12], err
 }
 

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -109,11 +110,10 @@ func (v *volume) isTried(dir, kind string) bool {
 
 // mountOf names the file system of a mount.
 func mountOf(mount int) quota.Mount {
-	all, _ := os.ReadFile("/proc/self/mountinfo")
-	for line := range strings.Lines(string(all)) {
-		if before, after, ok := strings.Cut(line, " - "); ok && strings.HasPrefix(before, fmt.Sprint(mount, " ")) {
-			f := append(strings.Split(strings.TrimSpace(after), " "), "", "")
-			return quota.Mount{Kind: f[0], Source: f[1], Options: f[2]}
+	all, _ := procfs.Mounts(procfs.Self)
+	for _, m := range all {
+		if m.ID == mount {
+			return quota.Mount{Kind: m.Type, Source: m.Source, Options: m.SuperOptions}
 		}
 	}
 	return quota.Mount{Kind: "unknown"}

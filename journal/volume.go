@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/quota"
 )
@@ -167,7 +167,7 @@ func (v *volume) settle() error {
 	return err
 }
 
-func isRemote(place folder) bool { return syspath.IsRemote(place.fd) }
+func isRemote(place folder) bool { return !filesys.KindOf(place.fd).Local() }
 
 func (j *Journal) hasRemote() bool {
 	return slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.remote })

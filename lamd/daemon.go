@@ -14,7 +14,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -28,6 +27,7 @@ import (
 	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/host/logfile"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -183,9 +183,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 		log.Warn().Err(err).Msg("nobody is told when ranks get lower limits here")
 	}
 	maps.DeleteFunc(machine.Limits, func(_ string, l job.Limit) bool { return l.Hard == unix.RLIM_INFINITY })
-	if boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil { // else ranks of a local cluster may crowd on one core
-		machine.Kernel = strings.TrimSpace(string(boot))
-	}
+	machine.Kernel, _ = procfs.BootID() // without it, ranks of a local cluster may crowd on one core
 	last, err := d.images.LastJob()
 	if err == nil {
 		d.member, err = member.New(member.Config{

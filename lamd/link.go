@@ -6,8 +6,7 @@ import (
 	"net"
 	"net/netip"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
@@ -44,8 +43,7 @@ func (n Network) settle() Network {
 
 // apart reports whether pods of one job that are on this node do not reach each other.
 func (n Network) apart() bool {
-	var u unix.Utsname
-	return n.settle() == NetworkVxlan && (unix.Uname(&u) != nil || nodelink.VxlanApart(unix.ByteSliceToString(u.Release[:])))
+	return n.settle() == NetworkVxlan && nodelink.VxlanApart(kernel.Release())
 }
 
 // linker makes the links of pods on a node with an address.

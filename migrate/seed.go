@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // SeedPath is the path by which the seed is executed: its descriptor 0 is the file that SeedFile returned.
@@ -45,11 +46,7 @@ func seedELF() []byte {
 		base    = 0x10000
 		headers = 64 + 2*56
 	)
-	code := []byte{
-		0xb8, 34, 0, 0, 0, // mov eax, SYS_pause
-		0x0f, 0x05, // syscall
-		0xeb, 0xf7, // jmp to the start
-	}
+	code := arch.IdleCode()
 	size := uint64(headers + len(code))
 	var b bytes.Buffer
 	put := func(v ...any) {
@@ -59,13 +56,13 @@ func seedELF() []byte {
 	}
 	b.WriteString("\x7fELF\x02\x01\x01")
 	b.Write(make([]byte, 9))
-	put(uint16(2), uint16(62), uint32(1))              // executable, x86-64, version
-	put(uint64(base+headers), uint64(64), uint64(0))   // entry, program headers, sections
-	put(uint32(0), uint16(64), uint16(56), uint16(2))  // flags, sizes, number of program headers
-	put(uint16(64), uint16(0), uint16(0))              // no sections
-	put(uint32(1), uint32(5), uint64(0), uint64(base)) // PT_LOAD, r-x
-	put(uint64(base), size, size, uint64(0x1000))      //
-	put(uint32(0x6474e551), uint32(6), uint64(0))      // PT_GNU_STACK, rw-
+	put(uint16(2), uint16(arch.ELFMachine), uint32(1))   // executable, machine, version
+	put(uint64(base+headers), uint64(64), uint64(0))     // entry, program headers, sections
+	put(uint32(0), uint16(64), uint16(56), uint16(2))    // flags, sizes, number of program headers
+	put(uint16(64), uint16(0), uint16(0))                // no sections
+	put(uint32(1), uint32(5), uint64(0), uint64(base))   // PT_LOAD, r-x
+	put(uint64(base), size, size, uint64(arch.PageSize)) //
+	put(uint32(0x6474e551), uint32(6), uint64(0))        // PT_GNU_STACK, rw-
 	put(uint64(0), uint64(0), uint64(0), uint64(0), uint64(16))
 	b.Write(code)
 	return b.Bytes()

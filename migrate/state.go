@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,7 +11,6 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/restore"
-	"github.com/lampause/lampause/internal/xsave"
 	"github.com/lampause/lampause/process"
 )
 
@@ -90,21 +88,6 @@ func (b *builder) each(ctx context.Context, steps ...func(context.Context, *rebu
 		})
 	}
 	return g.Wait()
-}
-
-// checkRegisters refuses a processor on which the program would overflow its buffers for registers.
-func (b *builder) checkRegisters(_ context.Context, p *rebuilt) error {
-	if slices.Contains(b.m.Host.CPU, "xsavec") {
-		return nil
-	}
-	here, err := p.f.XState(p.f.Leader())
-	if err != nil {
-		return err
-	}
-	if err := xsave.CheckLazyBinding(p.img.Threads[0].XState, here); err != nil {
-		return fmt.Errorf("%w: %w; restart on the CPU model of the checkpoint", image.ErrMismatch, err)
-	}
-	return nil
 }
 
 // kept puts threads, signals, timers, limits and the like back.

@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -111,13 +113,11 @@ func checkAbove(root string, e *image.DeletedEntry) error {
 	}
 	defer func() { _ = unix.Close(dir) }() // O_PATH
 	var st unix.Stat_t
-	var fs unix.Statfs_t
-	if err := errors.Join(unix.Fstat(dir, &st), unix.Fstatfs(dir, &fs)); err != nil {
+	if err := unix.Fstat(dir, &st); err != nil {
 		return err
 	}
 	// A file server forgets a deleted entry even while it is open, so it could not be recreated there.
-	local := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}
-	if st.Dev != e.Dev || !slices.Contains(local, fs.Type) {
+	if st.Dev != e.Dev || !filesys.KindOf(dir).Local() {
 		return errors.New("its file system is not a local one, or is not mounted there")
 	}
 	return unix.Faccessat2(dir, "", unix.W_OK|unix.X_OK, unix.AT_EACCESS|unix.AT_EMPTY_PATH)
@@ -125,14 +125,14 @@ func checkAbove(root string, e *image.DeletedEntry) error {
 
 // checkMaker checks that we have the rights to recreate e: to give it its owner, and to make a device node.
 func checkMaker(e *image.DeletedEntry) error {
-	ids, err := os.ReadFile("/proc/self/uid_map")
+	ids, err := procfs.UIDMap(procfs.Self)
 	st, serr := proc.ReadStatus(os.Getpid())
 	groups, gerr := os.Getgroups()
 	if err := errors.Join(err, serr, gerr); err != nil {
 		return err
 	}
 	may := func(capability int) bool { // in a user namespace, capabilities are not enough
-		return st.CapEff&(1<<capability) != 0 && slices.Equal(strings.Fields(string(ids)), []string{"0", "0", "4294967295"})
+		return st.CapEff&(1<<capability) != 0 && ids.Complete()
 	}
 	switch {
 	case e.Mode&unix.S_IFMT == unix.S_IFCHR && !may(unix.CAP_MKNOD):

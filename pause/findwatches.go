@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -156,11 +157,7 @@ func (x *watchFinder) try(list []watchedAt) (err error) {
 			at[wd] = p
 		}
 	}
-	text, err := os.ReadFile("/proc/self/fdinfo/" + strconv.Itoa(fd))
-	if err != nil {
-		return err
-	}
-	info, err := proc.ParseFDInfo(text)
+	info, err := procfs.ReadFDInfo(procfs.Self, fd)
 	if err != nil {
 		return err
 	}
@@ -179,31 +176,22 @@ func (x *watchFinder) try(list []watchedAt) (err error) {
 
 // byHandle has the kernel open the remaining files by their handles, which only root may do.
 func (x *watchFinder) byHandle(pid int) []string {
-	mounts, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/mountinfo")
+	mounts, err := procfs.Mounts(pid)
 	if err != nil || len(x.left) == 0 {
 		return nil
 	}
 	var out []string
-	for line := range strings.Lines(string(mounts)) {
-		f := strings.Fields(line) // number, parent, device, root, mount point: proc_pid_mountinfo(5)
-		var major, minor uint64
-		if len(f) < 5 {
-			continue
-		}
-		if _, err := fmt.Sscanf(f[2], "%d:%d", &major, &minor); err != nil {
-			continue
-		}
+	for _, m := range mounts {
 		var files []proc.WatchedFile
 		for file := range x.left {
-			if file.Dev == major<<20|minor && file.Handle != "" {
+			if file.Dev == m.Major<<20|m.Minor && file.Handle != "" {
 				files = append(files, file)
 			}
 		}
 		if len(files) == 0 {
 			continue
 		}
-		point := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(f[4])
-		mount, err := unix.Open(x.root+point, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+		mount, err := unix.Open(x.root+m.Point, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			continue
 		}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -41,9 +41,7 @@ func missing(root, path string, st *unix.Stat_t) string {
 	if now.Dev == st.Dev && now.Ino == st.Ino {
 		return ""
 	}
-	var fs unix.Statfs_t
-	const overlay = 0x794c7630 // OVERLAYFS_SUPER_MAGIC: a file's numbers may change when it is written
-	if err := unix.Statfs(at, &fs); err == nil && fs.Type == overlay {
+	if filesys.KindAt(at) == filesys.Overlay { // a file's numbers may change when it is written
 		return ""
 	}
 	return "a restart would find another file of this name"
@@ -85,8 +83,7 @@ func forbidden(o *openFile) string {
 
 // isQueue reports whether an open file is a POSIX message queue.
 func isQueue(o *openFile) bool {
-	var fs unix.Statfs_t
-	return unix.Statfs(o.path(), &fs) == nil && fs.Type == kernel.QueueMagic
+	return filesys.KindAt(o.path()) == filesys.Mqueue
 }
 
 // checkDirs finds working directories that a restart could not enter.

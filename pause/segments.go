@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/memory"
 )
@@ -36,9 +37,8 @@ func (o *object) mayBeOnDisk(root string) bool {
 		return true // unknown
 	}
 	defer func() { _ = unix.Close(dir) }() // nothing is read through it
-	var fs unix.Statfs_t
 	var st unix.Stat_t
-	return unix.Fstatfs(dir, &fs) != nil || fs.Type != unix.TMPFS_MAGIC || unix.Fstat(dir, &st) != nil || st.Dev != o.key.dev
+	return filesys.KindOf(dir) != filesys.Tmpfs || unix.Fstat(dir, &st) != nil || st.Dev != o.key.dev
 }
 
 // present returns the parts of the object that have data, as far as the segment goes.

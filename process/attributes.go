@@ -78,9 +78,8 @@ func canonicalIOPriority(value int64) int64 {
 func processAttributes() []attribute {
 	const registrations = 1 << 9 // MEMBARRIER_CMD_GET_REGISTRATIONS, Linux 6.3
 	const setMerge, getMerge = 67, 68
-	return []attribute{
+	return append([]attribute{
 		{name: "subreaper", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_CHILD_SUBREAPER)}}, stored: true, set: one(unix.SYS_PRCTL, num(unix.PR_SET_CHILD_SUBREAPER))},
-		{name: permittedRegisters, get: call{unix.SYS_ARCH_PRCTL, []arg{num(getXCompPerm)}}, stored: true},
 		{name: "no huge pages", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_THP_DISABLE)}}, set: one(unix.SYS_PRCTL, num(unix.PR_SET_THP_DISABLE))},
 		{name: "merging of equal pages", get: call{unix.SYS_PRCTL, []arg{num(getMerge)}}, set: one(unix.SYS_PRCTL, num(setMerge))},
 		{name: "memory barriers", get: call{unix.SYS_MEMBARRIER, []arg{num(registrations), num(0)}}, bits: barrierTrials(), set: func(v int64) []call {
@@ -92,7 +91,7 @@ func processAttributes() []attribute {
 			}
 			return out
 		}},
-	}
+	}, cpuAttributes()...)
 }
 
 // barrierTrials returns, where the kernel does not list registrations, the barriers that fail

@@ -2,7 +2,6 @@ package process
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -10,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -80,8 +80,7 @@ func (x *Descriptions) register(ctx context.Context, f *proc.Frozen, p *image.Pr
 			case ok:
 				op = unix.EPOLL_CTL_MOD
 			}
-			ev := binary.LittleEndian.AppendUint32(nil, e.Events) // struct epoll_event is packed
-			ev = binary.LittleEndian.AppendUint64(ev, e.Data)
+			ev := arch.EpollEvent(e.Events, e.Data)
 			b.Call(unix.SYS_EPOLL_CTL, uint64(fd.Num), op, uint64(e.FD), b.Bytes(ev))
 		}
 		for num := range have {

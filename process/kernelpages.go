@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -115,7 +116,7 @@ func parking(maps []proc.Map, wanted []image.Mapping, parts []proc.Map) ([]uint6
 		}
 		at = max(at, r.End)
 	}
-	if at+size > 1<<47-1<<21 {
+	if at+size > arch.AddressLimit-1<<21 {
 		return nil, errors.New("no room in the address space")
 	}
 	out := make([]uint64, len(parts))

@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// flock is struct flock of fcntl(2) on x86-64.
+// flock is struct flock of fcntl(2) on 64-bit CPUs.
 func flock(kind uint16, start, length int64) []byte {
 	b := make([]byte, 32)
 	binary.LittleEndian.PutUint16(b, kind)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
 
@@ -166,7 +167,7 @@ func writeFile(fd int, size int64, kept []kernel.Range, each func(fn func(off ui
 		if end <= at || int64(at) >= st.Size { // what was added above is a hole
 			return nil
 		}
-		if err := kernel.ZeroRange(fd, int64(at), int64(end)); err != nil {
+		if err := filesys.ZeroRange(fd, int64(at), int64(end)); err != nil {
 			return fmt.Errorf("punch hole: %w", err)
 		}
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -42,14 +43,14 @@ func QueueDir(pid int) (string, error) {
 	for fd := 3; fd < early && spaces[2] == spaces[1]; fd++ {
 		at := first + "/fd/" + strconv.Itoa(fd)
 		link, err := os.Readlink(at)
-		var fs unix.Statfs_t
+		var fs filesys.Info
 		if link == "/" {
-			err = unix.Statfs(at, &fs)
+			fs, err = filesys.Stat(at)
 		}
 		if err != nil && !errors.Is(err, unix.ENOENT) {
 			return "", err
 		}
-		if fs.Type == kernel.QueueMagic {
+		if fs.Kind == filesys.Mqueue {
 			return at, nil
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"debug/elf"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -101,9 +101,9 @@ func leadTo(old, code []byte, base uint64) ([]byte, error) {
 	}
 	out := slices.Clone(old)
 	for name, at := range from {
-		jump := []byte{0x48, 0xc7, 0xc0, 0xda, 0xff, 0xff, 0xff, 0xc3} // mov rax, -ENOSYS; ret
+		jump := arch.NoSysCode()
 		if new, ok := to[name]; ok {
-			jump = binary.LittleEndian.AppendUint64([]byte{0xff, 0x25, 0, 0, 0, 0}, base+new) // jmp [rip]; address
+			jump = arch.JumpCode(base + new)
 		}
 		for other, next := range from {
 			if at < next && next < at+uint64(len(jump)) {

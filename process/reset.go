@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
@@ -97,9 +98,8 @@ func ForgetContents(fd int) error {
 
 // OnNFS reports whether the file at path is on NFS. It may be, if its file system does not answer.
 func OnNFS(path string) bool {
-	var fs unix.Statfs_t
-	err := unix.Statfs(path, &fs)
-	return err != nil && err != unix.ENOENT || fs.Type == unix.NFS_SUPER_MAGIC
+	fs, err := filesys.Stat(path)
+	return err != nil && !errors.Is(err, unix.ENOENT) || fs.Kind == filesys.NFS
 }
 
 // overwritten is image.FileState.Overwritten for a file that may be open for writing only.

@@ -131,7 +131,7 @@ func differences(have, want *image.Process) []change {
 
 // setRegisters sets the registers with which the threads resume.
 func setRegisters(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) error {
-	if err := permitAMX(ctx, f, want); err != nil {
+	if err := permitRegisters(ctx, f, want); err != nil {
 		return err
 	}
 	for i := range want.Threads {

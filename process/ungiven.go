@@ -39,8 +39,7 @@ func (u *ungiven) ask(b *proc.Batch, st *proc.Status, leader bool) {
 	}
 	if leader {
 		u.keyrings = append(u.keyrings, keyring{"a process", b.Call(unix.SYS_KEYCTL, getKeyringID, ofProcess, 0)})
-		const read = 0
-		u.segments = b.Call(unix.SYS_MODIFY_LDT, read, b.Alloc(8), 8) // 0 bytes: it never had any
+		u.segments = askSegments(b)
 	}
 }
 

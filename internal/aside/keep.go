@@ -11,13 +11,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // keep stores what a change discards. It returns no item if that is nothing.
 func (s *Store) keep(c Change) (*Item, error) {
-	from, err := openToRead(c.File)
+	from, err := filesys.OpenToRead(c.File, unix.Chmod)
 	if err != nil {
-		return nil, err
+		return nil, &fs.PathError{Op: "open", Path: c.File, Err: err}
 	}
 	defer from.Close()
 	m, err := describe(from, c)
@@ -50,21 +52,6 @@ func (s *Store) keep(c Change) (*Item, error) {
 	return &it, nil
 }
 
-// openToRead also opens a file that its owner has made write-only.
-func openToRead(name string) (*os.File, error) {
-	const flags = os.O_RDONLY | unix.O_NONBLOCK
-	f, err := os.OpenFile(name, flags, 0)
-	if !errors.Is(err, fs.ErrPermission) {
-		return f, err
-	}
-	st, failed := os.Stat(name)
-	if failed != nil || os.Chmod(name, st.Mode()|0o400) != nil {
-		return nil, err
-	}
-	defer func() { _ = os.Chmod(name, st.Mode()) }() // it was allowed a moment ago
-	return os.OpenFile(name, flags, 0)
-}
-
 // describe finds the data that a change discards; holes need no copy.
 func describe(f *os.File, c Change) (manifest, error) {
 	st, err := f.Stat()
@@ -80,35 +67,17 @@ func describe(f *os.File, c Change) (manifest, error) {
 			m.Span.At = r.At
 		}
 		m.Span.End = min(r.End, st.Size())
-		data, err := dataIn(f, Range{r.At, m.Span.End})
+		err := filesys.EachExtent(int(f.Fd()), r.At, m.Span.End, func(at, end int64) error {
+			m.Data = append(m.Data, Range{at, end})
+			m.Bytes += end - at
+			return nil
+		})
 		if err != nil {
 			return m, err
 		}
-		m.Data = append(m.Data, data...)
-	}
-	for _, r := range m.Data {
-		m.Bytes += r.End - r.At
 	}
 	m.Whole = len(c.Ranges) == 1 && m.Span == Range{0, st.Size()}
 	return m, nil
-}
-
-// dataIn returns the parts of a range that are no holes.
-func dataIn(f *os.File, r Range) (data []Range, err error) {
-	for r.At < r.End {
-		at, err := f.Seek(r.At, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) || err == nil && at >= r.End {
-			break
-		}
-		if err == nil {
-			r.At, err = f.Seek(at, unix.SEEK_HOLE)
-		}
-		if err != nil {
-			return nil, err
-		}
-		data = append(data, Range{at, min(r.At, r.End)})
-	}
-	return data, nil
 }
 
 // copyTo writes the data into a new file, which begins where the span does.

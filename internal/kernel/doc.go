@@ -34,5 +34,7 @@
 // calls may come from any thread. Sys itself is immutable and safe for
 // concurrent use; a Hook must be so too.
 //
-// Only linux/amd64 is supported.
+// # Below this package
+//
+// arch describes the CPU, procfs parses /proc, and filesys knows the kinds of file systems.
 package kernel

@@ -86,35 +86,25 @@ func (s *Sys) Reopen(fd, flags int) (int, error) {
 //
 // Expected errors: *Error with EIO or EFAULT where nothing is mapped.
 func (s *Sys) WriteForce(mem *os.File, pid int, addr uint64, buf []byte) error {
-	return s.do("pwrite /proc/pid/mem", pid, func() error {
-		for len(buf) > 0 {
-			n, err := unix.Pwrite(int(mem.Fd()), buf, int64(addr))
-			if err != nil {
-				return err
-			}
-			if n == 0 {
-				return unix.EIO
-			}
-			buf, addr = buf[n:], addr+uint64(n)
-		}
-		return nil
-	})
+	return s.do("pwrite /proc/pid/mem", pid, func() error { return transferAll(unix.Pwrite, mem, addr, buf) })
 }
 
 // ReadForce is the inverse of WriteForce: it fills buf, also from pages
 // without PROT_READ.
 func (s *Sys) ReadForce(mem *os.File, pid int, addr uint64, buf []byte) error {
-	return s.do("pread /proc/pid/mem", pid, func() error {
-		for len(buf) > 0 {
-			n, err := unix.Pread(int(mem.Fd()), buf, int64(addr))
-			if err != nil {
-				return err
-			}
-			if n == 0 {
-				return unix.EIO
-			}
-			buf, addr = buf[n:], addr+uint64(n)
+	return s.do("pread /proc/pid/mem", pid, func() error { return transferAll(unix.Pread, mem, addr, buf) })
+}
+
+func transferAll(call func(int, []byte, int64) (int, error), mem *os.File, addr uint64, buf []byte) error {
+	for len(buf) > 0 {
+		n, err := call(int(mem.Fd()), buf, int64(addr))
+		if err != nil {
+			return err
 		}
-		return nil
-	})
+		if n == 0 {
+			return unix.EIO
+		}
+		buf, addr = buf[n:], addr+uint64(n)
+	}
+	return nil
 }

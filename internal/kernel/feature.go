@@ -122,11 +122,11 @@ func Presets() []Preset { return slices.Clone(presets) }
 
 // Lacks reports whether the distribution's kernel is without f.
 func (p Preset) Lacks(f Feature) bool {
-	return older(p.version, f.Info().Since) && !slices.Contains(p.backports, f)
+	return Older(p.version, f.Info().Since) && !slices.Contains(p.backports, f)
 }
 
-// older compares two kernel versions by their first two numbers.
-func older(a, b string) bool {
+// Older compares two kernel versions by their first two numbers.
+func Older(a, b string) bool {
 	numbers := func(version string) []int {
 		n := make([]int, 2)
 		_, _ = fmt.Sscanf(version, "%d.%d", &n[0], &n[1]) // what is no number counts as 0

@@ -12,7 +12,7 @@ func TestProbesFindWhatTheVersionHas(t *testing.T) {
 	for _, row := range Features() {
 		err := row.Name.Check()
 		configurable := slices.Contains([]Feature{SoftDirty, QuotactlFD}, row.Name)
-		if err != nil && !configurable && !older(Release(), row.Since) {
+		if err != nil && !configurable && !Older(Release(), row.Since) {
 			t.Errorf("%s: %v", row.Name, err)
 		}
 		t.Log(row.Name, err)

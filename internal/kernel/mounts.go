@@ -1,11 +1,7 @@
 package kernel
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,65 +16,4 @@ func FollowMounts() error {
 		return fmt.Errorf("set mount propagation: %w", err)
 	}
 	return nil
-}
-
-// MountSysfs covers /sys with a sysfs that lists the links of the caller's network namespace. MPI libraries
-// look for them there. What was mounted below /sys, such as the control groups, stays visible.
-//
-// Precondition: CAP_SYS_ADMIN over the mount and the network namespace; mounts do not propagate to the host.
-//
-// Expected errors: unix.EPERM where a container hides parts of /sys.
-func MountSysfs() error {
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return err
-	}
-	old, err := os.OpenFile("/sys", unix.O_PATH, 0)
-	if err != nil {
-		return err
-	}
-	defer old.Close()
-	var st unix.Statfs_t
-	if err = unix.Fstatfs(int(old.Fd()), &st); err == nil {
-		err = unix.Mount("sysfs", "/sys", "sysfs", lockedFlags(&st)|unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
-	}
-	if err != nil {
-		return fmt.Errorf("mount /sys: %w", err)
-	}
-	var failed []error
-	for _, name := range outermostMounts(string(mounts), "/sys/") {
-		err := unix.Mount(fmt.Sprintf("/proc/self/fd/%d/%s", old.Fd(), name), "/sys/"+name, "", unix.MS_BIND|unix.MS_REC, "")
-		if err != nil {
-			failed = append(failed, fmt.Errorf("mount /sys/%s: %w", name, err))
-		}
-	}
-	return errors.Join(failed...)
-}
-
-// lockedFlags returns the flags of a mount that a user namespace has to repeat to mount the same file system
-// again (mnt_already_visible in the kernel's fs/namespace.c).
-func lockedFlags(st *unix.Statfs_t) uintptr {
-	flags := uintptr(st.Flags) & (unix.MS_RDONLY | unix.MS_NOATIME | unix.MS_NODIRATIME) // equal to their ST_ values
-	if st.Flags&(unix.ST_NOATIME|unix.ST_RELATIME) == 0 {
-		flags |= unix.MS_STRICTATIME
-	}
-	return flags
-}
-
-// outermostMounts returns the mount points of a proc_pid_mountinfo(5) that begin with prefix, without it. It
-// leaves out those below another.
-func outermostMounts(mountinfo, prefix string) (outermost []string) {
-	var all []string
-	for line := range strings.Lines(mountinfo) {
-		if f := strings.Fields(line); len(f) > 4 && strings.HasPrefix(f[4], prefix) {
-			all = append(all, f[4][len(prefix):])
-		}
-	}
-	slices.Sort(all)
-	for _, name := range all {
-		if !slices.ContainsFunc(outermost, func(outer string) bool { return strings.HasPrefix(name+"/", outer+"/") }) {
-			outermost = append(outermost, name)
-		}
-	}
-	return outermost
 }

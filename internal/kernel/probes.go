@@ -174,7 +174,7 @@ func probeTCPRTOMax() error { return unix.Access("/proc/sys/net/ipv4/tcp_rto_max
 // probePtraceRseq goes by the version, as the kernel looks at a request only if there is a tracee,
 // and every init asks. The call shows whether a sandbox forbids it.
 func probePtraceRseq() error {
-	if older(Release(), "5.13") {
+	if Older(Release(), "5.13") {
 		return unix.EIO
 	}
 	return answers(unix.ESRCH, unix.SYS_PTRACE, unix.PTRACE_GET_RSEQ_CONFIGURATION, 0, 0)

@@ -9,9 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// QueueMagic is the type of the file system of POSIX message queues in statfs(2).
-const QueueMagic = 0x19800202
-
 // HoldQueues mounts the POSIX message queues of the caller's IPC namespace outside of
 // any file tree, and keeps a descriptor of the mount for the life of the process. Only a
 // mount can list queues, and only the init of a namespace has the right to make one.

@@ -58,6 +58,8 @@ func (s *Sys) UffdRegister(fd, pid int, r Range) error {
 }
 
 // UffdUnregister ends the tracking of r.
+//
+// Deprecated: Close the userfaultfd.
 func (s *Sys) UffdUnregister(fd, pid int, r Range) error {
 	arg := [2]uint64{r.Start, r.Len()}
 	return s.do("uffd unregister", pid, func() error {

@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // Refusal says why a program with that MPI is not run, and what to do.
@@ -31,8 +33,8 @@ const Static = "linked statically"
 // is: 0 before MPI_Init. Source: ompi/runtime/mpiruntime.h.
 const stateSymbol = "ompi_mpi_state"
 
-// page is the size in bytes to which mappings are rounded, on x86-64.
-const page = 4096
+// page is the size in bytes to which mappings are rounded.
+const page = arch.PageSize
 
 // maxFiles bounds the libraries that are looked at for one program.
 const maxFiles = 200
@@ -147,7 +149,8 @@ func dependencies(path string) (needed, dirs []string) {
 
 // system lists the directories in which distributions keep their libraries.
 func system() []string {
-	return []string{"/lib/x86_64-linux-gnu", "/usr/lib/x86_64-linux-gnu", "/lib64", "/usr/lib64", "/usr/local/lib", "/lib", "/usr/lib"}
+	const multiarch = "/lib/" + arch.Machine + "-linux-gnu"
+	return []string{multiarch, "/usr" + multiarch, "/lib64", "/usr/lib64", "/usr/local/lib", "/lib", "/usr/lib"}
 }
 
 func find(name string, dirs ...[]string) string {

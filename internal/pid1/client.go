@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Process is a process that init started. Its Pidfd stays valid after its end; the owner closes
@@ -255,14 +255,9 @@ func FD(f *os.File) int {
 // pidOf returns the number of a pidfd's process in this process's /proc, -1
 // when it has ended. Source: the Pid field of fdinfo, pidfd_open(2).
 func pidOf(pidfd int) (int, error) {
-	b, err := os.ReadFile("/proc/self/fdinfo/" + strconv.Itoa(pidfd))
+	info, err := procfs.ReadFDInfo(procfs.Self, pidfd)
 	if err != nil {
 		return 0, fmt.Errorf("pidfd: %w", err)
 	}
-	for line := range strings.Lines(string(b)) {
-		if v, ok := strings.CutPrefix(line, "Pid:"); ok {
-			return strconv.Atoi(strings.TrimSpace(v))
-		}
-	}
-	return 0, errors.New("pidfd: no Pid line in fdinfo")
+	return info.PID, nil
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestThreadsEndDuringAttach: a process calls execve or exits when two of its three threads are seized.
@@ -37,7 +38,7 @@ func TestThreadsEndDuringAttach(t *testing.T) {
 					t.Error(err)
 				}
 				for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
-					if st, err := ReadStatus(seized[1]); err != nil || st.State == 'Z' {
+					if st, err := procfs.ReadStatus(seized[1]); err != nil || st.State == 'Z' {
 						break
 					}
 				}
@@ -64,7 +65,7 @@ func TestIgnoredSignalAtStop(t *testing.T) {
 	awaitEpoll := func() {
 		t.Helper()
 		for ; ; time.Sleep(time.Millisecond) {
-			call, err := readProc(p.pid(), "syscall")
+			call, err := procfs.Read(p.pid(), "syscall")
 			if err != nil || ctx.Err() != nil || Ended(p.pid()) {
 				t.Fatalf("the program does not wait: %s, %v", call, err)
 			}

@@ -4,12 +4,14 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // ReadAttribute reads a file of /proc/PID that holds one number. The number in coredump_filter is
 // hexadecimal.
 func (f *Frozen) ReadAttribute(name string) (int64, error) {
-	b, err := readProc(f.PID, name)
+	b, err := procfs.Read(f.PID, name)
 	if err != nil {
 		return 0, err
 	}

@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // CloneArgs are the parts of struct clone_args (clone(2)) that matter here.
@@ -73,7 +75,7 @@ func (f *Frozen) CloneThread(ctx context.Context, a CloneArgs) (th *Thread, err 
 // adoptStrays adds to f the threads that a failed clone left behind. They are attached to our own
 // OS thread and stopped, and would otherwise never be released.
 func (f *Frozen) adoptStrays() error {
-	tids, err := Tasks(f.PID)
+	tids, err := procfs.Tasks(f.PID)
 	if err != nil {
 		return err
 	}
@@ -81,7 +83,7 @@ func (f *Frozen) adoptStrays() error {
 		if f.Thread(tid) != nil {
 			continue
 		}
-		st, err := ReadStatus(tid)
+		st, err := procfs.ReadStatus(tid)
 		if err != nil || st.TracerPid != unix.Gettid() {
 			continue // gone, or not ours
 		}
@@ -183,7 +185,8 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 func (f *Frozen) adopt(tid int) (*Thread, error) {
 	lead := f.Leader()
 	th := &Thread{TID: tid, Regs: lead.Regs, SigMask: lead.SigMask, running: true, foreign: true}
-	th.Regs.Rax, th.Regs.Orig_rax = 0, ^uint64(0)
+	arch.SetResult(&th.Regs, 0)
+	arch.SetCall(&th.Regs, arch.NoCall)
 	err := twice(func() error {
 		_, err := f.sys.WaitStop(tid, time.Now().Add(waitLimit))
 		return err

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestCloneThreadFaults makes every call of a new thread's birth fail once:
@@ -40,7 +41,7 @@ func TestCloneThreadFaults(t *testing.T) {
 		if err != nil && (!errors.Is(err, unix.EIO) || th != nil) {
 			t.Fatalf("call %d (%s): %v, %v", n, hit, th, err)
 		}
-		tids, terr := Tasks(p.pid())
+		tids, terr := procfs.Tasks(p.pid())
 		if terr != nil || len(tids) != len(f.Threads) {
 			t.Fatalf("call %d (%s): %d threads are known, there are %v, %v", n, hit, len(f.Threads), tids, terr)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -101,4 +102,19 @@ func goneIsFine(err error) error {
 		return nil
 	}
 	return err
+}
+
+// AwaitReaped waits until a killed process has been reaped by its parent, so that its pid is free.
+// The kernel notifies no other process of that.
+//
+// Expected errors: ctx.Err().
+func AwaitReaped(ctx context.Context, pid int) error {
+	for !errors.Is(unix.Kill(pid, 0), unix.ESRCH) {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Millisecond):
+		}
+	}
+	return nil
 }

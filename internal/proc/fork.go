@@ -6,38 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
-
-// Layout of the code that forks, within the stub's page: the loop of the stub
-// at forkEntry, then clone3, and for the child, should it ever run, exit_group.
-const (
-	forkEntry = 0x80
-	forkChild = forkEntry + 0x51           // where the child begins, with rax 0
-	forkEnd   = forkEntry + 0x5c + stopEnd // rip at which the parent stops
-)
-
-// forkCode executes records as loopCode does, then calls clone3 with its arguments at rbp, and
-// stops. A child that returns from the call exits: it is stopped before its first instruction, and
-// runs only if its tracer is gone.
-func forkCode() []byte {
-	return slices.Concat(loopCode(), []byte{
-		0xb8, 0xb3, 0x01, 0x00, 0x00, // 42 mov eax, 435 (clone3)
-		0x48, 0x89, 0xef, // 47 mov rdi, rbp
-		0xbe, 0x58, 0x00, 0x00, 0x00, // 4a mov esi, 88
-		0x0f, 0x05, // 4f syscall
-		0x48, 0x85, 0xc0, // 51 test rax, rax
-		0x75, 0x06, // 54 jnz end
-		0xb0, 0xe7, // 56 mov al, 231 (exit_group; rax was 0)
-		0x31, 0xff, // 58 xor edi, edi
-		0x0f, 0x05, // 5a syscall, which does not return
-	}, stopCode()) // 5c end
-}
 
 // exitOnKill is PTRACE_O_EXITKILL: the tracee dies with its tracer.
 const exitOnKill = unix.PTRACE_O_EXITKILL
@@ -166,7 +142,7 @@ func (f *Frozen) newborn(pid int) *Frozen {
 		TID: pid, Regs: callRegs(f.Leader(), f.stub+forkChild), SigMask: ^uint64(sigTrapBit),
 		running: true, rseqDone: true, // registrations are not inherited where memory is shared
 	}
-	th.Regs.Rax = 0
+	arch.SetResult(&th.Regs, 0)
 	return &Frozen{PID: pid, Threads: []*Thread{th}, t: f.t, sys: f.sys, stub: f.stub, gadget: f.gadget, options: f.options}
 }
 
@@ -177,9 +153,8 @@ func (f *Frozen) runFork(ctx context.Context, th *Thread, args uint64, n int) (b
 	if err := f.abortRseq(th); err != nil {
 		return 0, err
 	}
-	r := callRegs(th, f.stub+forkEntry)
-	r.R12, r.R13, r.R14 = f.stub+stubCalls, uint64(n), 0
-	r.Rbp, r.Rsp = args, f.stub+stubCalls
+	r := f.loopRegs(th, forkEntry, uint64(n), false)
+	setForkArgs(&r, args)
 	defer func() { err = errors.Join(err, f.settle(th)) }()
 	if err := f.load(th, &r); err != nil {
 		return 0, err
@@ -194,11 +169,11 @@ func (f *Frozen) runFork(ctx context.Context, th *Thread, args uint64, n int) (b
 	if err != nil {
 		return born, err
 	}
-	if errno := Errno(int64(now.Rbx)); errno != 0 {
+	if errno := Errno(forkResult(&now)); errno != 0 {
 		return 0, &kernel.Error{Op: "inject clone3", PID: f.PID, Errno: errno}
 	}
 	if born == 0 {
-		return 0, fmt.Errorf("clone3 answered %d without an event", now.Rbx)
+		return 0, fmt.Errorf("clone3 answered %d without an event", forkResult(&now))
 	}
 	return born, nil
 }
@@ -206,12 +181,12 @@ func (f *Frozen) runFork(ctx context.Context, th *Thread, args uint64, n int) (b
 // endStrays kills the processes that a failed fork left behind unreported: children of f that our
 // own OS thread traces.
 func (f *Frozen) endStrays(ctx context.Context, flags uint64) error {
-	kids, err := Children(f.PID)
+	kids, err := procfs.Children(f.PID)
 	if err != nil {
 		return err
 	}
 	for _, pid := range kids {
-		st, err := ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err != nil || st.TracerPid != unix.Gettid() {
 			continue // not ours, or gone
 		}
@@ -228,7 +203,7 @@ func (f *Frozen) endStrays(ctx context.Context, flags uint64) error {
 // reapHelpers makes f reap its helpers that have ended; only f can do that.
 func (f *Frozen) reapHelpers(ctx context.Context) error {
 	for len(f.helpers) > 0 {
-		st, err := ReadStatus(f.helpers[0])
+		st, err := procfs.ReadStatus(f.helpers[0])
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 			f.helpers = f.helpers[1:] // an earlier attempt reaped it before it failed
 			continue

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestMain makes the tests the reaper of orphans: not every pid 1 of a
@@ -26,7 +27,7 @@ func TestMain(m *testing.M) {
 // the status of those that ended, as a reaper does.
 func orphans(t *testing.T, programs ...int) []int {
 	t.Helper()
-	kids, err := Children(os.Getpid())
+	kids, err := procfs.Children(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,7 @@ func TestFork(t *testing.T) {
 				}
 			}
 		}
-		if fds, err := FDs(child.PID); err != nil || len(fds) != 0 {
+		if fds, err := procfs.FDs(child.PID); err != nil || len(fds) != 0 {
 			t.Fatalf("the copy holds descriptors %v, %v", fds, err)
 		}
 		if err := child.Kill(); err != nil {
@@ -115,7 +116,7 @@ func TestFork(t *testing.T) {
 	p.finish()
 }
 
-func largest(maps []Map) (r kernel.Range) {
+func largest(maps []procfs.Map) (r kernel.Range) {
 	for _, m := range maps {
 		if m.Path == "" && m.Prot == unix.PROT_READ|unix.PROT_WRITE && m.Len() > r.Len() {
 			r = m.Range
@@ -168,7 +169,7 @@ func TestForkFaults(t *testing.T) {
 			t.Fatalf("call %d (%s): thaw: %v", n, hit, err)
 		}
 		if left := orphans(t, p.pid()); len(left) > 0 {
-			st, _ := ReadStatus(left[0])
+			st, _ := procfs.ReadStatus(left[0])
 			t.Fatalf("call %d (%s): left behind: %v, %+v", n, hit, left, st)
 		}
 		if hit == "" {
@@ -199,12 +200,12 @@ func TestDiscardSlowExit(t *testing.T) {
 	if err := child.discard(time.Now()); err != nil {
 		t.Error(err)
 	}
-	if _, err := ReadStatus(child.PID); err != nil {
+	if _, err := procfs.ReadStatus(child.PID); err != nil {
 		t.Skipf("this kernel does not stop a killed process at its exit: %v", err)
 	}
 	for err == nil {
 		_ = tr.Do(func() error { return unix.PtraceCont(child.PID, 0) }) // fails before and after the stop
-		if _, err = ReadStatus(child.PID); ctx.Err() != nil {
+		if _, err = procfs.ReadStatus(child.PID); ctx.Err() != nil {
 			t.Fatal("the copy is not reaped")
 		}
 		time.Sleep(time.Millisecond)

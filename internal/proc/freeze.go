@@ -13,10 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
-
-// userCS is the code segment selector of 64-bit user code.
-const userCS = 0x33
 
 // ErrUnsupported marks a process that cannot be worked on; the text says why.
 var ErrUnsupported = errors.New("process not supported")
@@ -70,9 +69,9 @@ func reapThreads(pid int) (stop func()) {
 				return
 			case <-time.After(50 * time.Millisecond):
 			}
-			tids, _ := Tasks(pid) //nolint:errcheck // it has ended
+			tids, _ := procfs.Tasks(pid) //nolint:errcheck // it has ended
 			for _, tid := range tids {
-				if st, err := ReadStatus(tid); err == nil && st.State == 'Z' && tid != pid {
+				if st, err := procfs.ReadStatus(tid); err == nil && st.State == 'Z' && tid != pid {
 					_, _, _ = sys.TryWait(tid) //nolint:errcheck // fails if another process traces it
 				}
 			}
@@ -90,7 +89,7 @@ func deadlineOf(ctx context.Context) time.Time {
 }
 
 func (f *Frozen) freeze(ctx context.Context) error {
-	st, err := ReadStat(f.PID)
+	st, err := procfs.ReadStat(f.PID)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 			return kernel.ErrGone
@@ -135,14 +134,14 @@ func (f *Frozen) freeze(ctx context.Context) error {
 // threads disappear soon.
 func Ended(pid int) bool {
 	for range 50 {
-		st, err := ReadStat(pid)
+		st, err := procfs.ReadStat(pid)
 		if err != nil {
 			return errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH)
 		}
 		if st.State != 'Z' && st.State != 'X' {
 			return false
 		}
-		if tids, err := Tasks(pid); err != nil || len(tids) < 2 {
+		if tids, err := procfs.Tasks(pid); err != nil || len(tids) < 2 {
 			awaitParentTold(pid)
 			return true
 		}
@@ -160,7 +159,7 @@ func (f *Frozen) requeue(ctx context.Context, th *Thread) error {
 	if th.Signal == unix.SIGTRAP { // our own stops come as SIGTRAP
 		return nil
 	}
-	st, err := ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return err
 	}
@@ -212,7 +211,7 @@ func (f *Frozen) stopAll(ctx context.Context) error {
 // found. Those that had ended are added to ended and not counted again. All are
 // told to stop before the first one is waited for.
 func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
-	tids, err := Tasks(f.PID)
+	tids, err := procfs.Tasks(f.PID)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
 			return 0, kernel.ErrGone
@@ -279,7 +278,7 @@ func (f *Frozen) seize(tid int, deadline time.Time) (bool, error) {
 	if errors.Is(err, kernel.ErrGone) {
 		return false, nil
 	}
-	st, serr := ReadThreadStat(tid)
+	st, serr := procfs.ReadThreadStat(tid)
 	if serr != nil || st.State == 'Z' || st.State == 'X' {
 		return false, nil //nolint:nilerr // it has ended
 	}
@@ -332,7 +331,7 @@ func (f *Frozen) readThread(th *Thread) error {
 		}
 	}
 	th.known = true
-	f.newHandlers = f.newHandlers || th.Regs.Orig_rax == unix.SYS_RT_SIGACTION
+	f.newHandlers = f.newHandlers || arch.Call(&th.Regs) == unix.SYS_RT_SIGACTION
 	return nil
 }
 
@@ -348,7 +347,7 @@ func (f *Frozen) forget(th *Thread) {
 // checkThreads puts the leader first and refuses what cannot be worked on.
 func (f *Frozen) checkThreads() error {
 	for i, th := range f.Threads {
-		if th.Regs.Cs != userCS {
+		if !arch.Native(&th.Regs) {
 			return fmt.Errorf("32-bit code: %w", ErrUnsupported)
 		}
 		if th.TID == f.PID {

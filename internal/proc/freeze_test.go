@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestFreezeOfDying has the process end between the first look at it and the
@@ -29,7 +30,7 @@ func TestFreezeOfDying(t *testing.T) {
 			t.Error(err)
 		}
 		for ctx := testCtx(t); ctx.Err() == nil; {
-			if st, err := ReadStat(p.pid()); err != nil || st.State == 'Z' {
+			if st, err := procfs.ReadStat(p.pid()); err != nil || st.State == 'Z' {
 				break
 			}
 		}
@@ -47,7 +48,7 @@ func TestFreezeOfDying(t *testing.T) {
 // first thread is told when all others were waited for. It was waited for first.
 func TestGiveUpDying(t *testing.T) {
 	p := start(t, build(t, "count"))
-	tids, err := Tasks(p.pid())
+	tids, err := procfs.Tasks(p.pid())
 	if err != nil || len(tids) < 2 {
 		t.Fatalf("threads %v, %v", tids, err)
 	}
@@ -86,18 +87,18 @@ func TestEnding(t *testing.T) {
 		}
 	}
 	until("the first thread does not end", func() bool {
-		st, err := ReadStat(p.pid())
+		st, err := procfs.ReadStat(p.pid())
 		return err == nil && st.State == 'Z'
 	})
-	if Ending(p.pid()) {
+	if procfs.Ending(p.pid()) {
 		t.Error("it is said to end while a thread runs")
 	}
 	if err := unix.Kill(p.pid(), unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	until("its end is not seen", func() bool { return Ending(p.pid()) })
+	until("its end is not seen", func() bool { return procfs.Ending(p.pid()) })
 	_ = p.cmd.Wait() // killed
-	if !Ending(p.pid()) {
+	if !procfs.Ending(p.pid()) {
 		t.Error("it is said to run when it is gone")
 	}
 }
@@ -121,7 +122,7 @@ func TestStopDuringAFreeze(t *testing.T) {
 		must(unix.Kill(p.pid(), unix.SIGSTOP))
 		maps, err := f.Maps()
 		must(err)
-		data := maps[slices.IndexFunc(maps, func(m Map) bool { return m.Path == path && m.Prot&unix.PROT_WRITE != 0 })]
+		data := maps[slices.IndexFunc(maps, func(m procfs.Map) bool { return m.Path == path && m.Prot&unix.PROT_WRITE != 0 })]
 		before, after := make([]byte, data.Len()), make([]byte, data.Len())
 		must(f.ReadMem(data.Start, before))
 		must(f.Thaw(ctx))
@@ -139,7 +140,7 @@ func TestStopDuringAFreeze(t *testing.T) {
 // the program's waits take the signal, and it has to be pending again before the first thread is let go.
 func TestStopDuringAFailedFreeze(t *testing.T) {
 	p := start(t, build(t, "waits"), "600000")
-	tids, err := Tasks(p.pid())
+	tids, err := procfs.Tasks(p.pid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +154,7 @@ func TestStopDuringAFailedFreeze(t *testing.T) {
 	tr := newTracer(t, func(op string, _ int) unix.Errno {
 		switch {
 		case ctx.Err() != nil && !detached:
-			st, err := ReadStatus(p.pid())
+			st, err := procfs.ReadStatus(p.pid())
 			pending = err == nil && st.ShdPnd&(1<<(unix.SIGSTOP-1)) != 0
 			taken, detached = taken || !pending, op == "ptrace detach"
 		case op == "ptrace getregs":

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Thread is a stopped thread of a Frozen process.
@@ -191,18 +192,18 @@ func (f *Frozen) OpenMem() error {
 }
 
 // Maps reads the mappings of the process without the stub.
-func (f *Frozen) Maps() ([]Map, error) {
-	maps, err := Maps(f.PID)
+func (f *Frozen) Maps() ([]procfs.Map, error) {
+	maps, err := procfs.Maps(f.PID)
 	return f.withoutStub(maps), err
 }
 
 // SMaps is Maps with VmFlags.
-func (f *Frozen) SMaps() ([]Map, error) {
-	maps, err := SMaps(f.PID)
+func (f *Frozen) SMaps() ([]procfs.Map, error) {
+	maps, err := procfs.SMaps(f.PID)
 	return f.withoutStub(maps), err
 }
 
-func (f *Frozen) withoutStub(maps []Map) []Map {
+func (f *Frozen) withoutStub(maps []procfs.Map) []procfs.Map {
 	if f.stub == 0 {
 		return maps
 	}

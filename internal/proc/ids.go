@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // A rollback recreates threads, zombies and System V objects with their old ids. Choosing an id takes
@@ -31,7 +32,7 @@ func (f *Frozen) withNextPID(ctx context.Context, id int, create func() error) e
 			return err
 		}
 		defer func() { err = errors.Join(err, inside.Kill()) }()
-		newest, err := ReadStatus(inside.PID)
+		newest, err := procfs.ReadStatus(inside.PID)
 		if err != nil {
 			return err
 		}
@@ -76,7 +77,7 @@ func (f *Frozen) processWithID(ctx context.Context, a CloneArgs) (child *Frozen,
 
 // checkID returns the innermost id of a new thread, and EEXIST if that is not want.
 func checkID(tid, want int) (int, error) {
-	st, err := ReadStatus(tid)
+	st, err := procfs.ReadStatus(tid)
 	if err != nil {
 		return want, err
 	}

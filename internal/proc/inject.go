@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // Call is a system call to be injected. Ret is the kernel's raw result, valid when Done.
@@ -217,12 +218,7 @@ func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	if err := f.abortRseq(th); err != nil {
 		return n, err
 	}
-	r := callRegs(th, f.stub)
-	r.R12, r.R13, r.R14 = f.stub+stubCalls, n, 0
-	r.Rsp = f.stub + stubCalls // not on an alternate signal stack, which could not be changed then
-	if strict {
-		r.R14 = 1
-	}
+	r := f.loopRegs(th, 0, n, strict)
 	defer func() { err = errors.Join(err, f.settle(th)) }()
 	if err := f.load(th, &r); err != nil {
 		return n, err
@@ -242,7 +238,7 @@ func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	if ended {
 		return 0, nil
 	}
-	return now.R13, nil
+	return recordsLeft(&now), nil
 }
 
 // runTo lets th run until it stops in stopCode, at address end, and returns its
@@ -275,11 +271,11 @@ func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func
 		if now, err = f.sys.GetRegs(th.TID); err != nil {
 			return now, err
 		}
-		if now.Rip == end || now.Rip == end+1 { // the latter: after its int3
+		if stoppedAt(&now, end) {
 			return now, nil
 		}
 		if ws.StopSignal() != unix.SIGTRAP {
-			return now, errorf(f.PID, "inject: thread %d: signal %v at %#x", th.TID, ws.StopSignal(), now.Rip)
+			return now, errorf(f.PID, "inject: thread %d: signal %v at %#x", th.TID, ws.StopSignal(), arch.PC(&now))
 		}
 		if time.Now().After(deadline) {
 			return now, kernel.ErrTimeout

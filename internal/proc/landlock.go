@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Landlock(7) confines a thread permanently, with everything that it starts, and no file or call
@@ -26,7 +26,7 @@ type LandlockAsk struct {
 
 // AskLandlock makes the thread of b inspect the first process of its pid namespace. st is the
 // thread's status from /proc. Without Landlock in the kernel it returns nil.
-func AskLandlock(b *Batch, st *Status) *LandlockAsk {
+func AskLandlock(b *Batch, st *procfs.Status) *LandlockAsk {
 	if !kernel.HasLandlock() {
 		return nil
 	}
@@ -70,12 +70,8 @@ func (q *LandlockAsk) Confined(ctx context.Context, f *Frozen) (bool, error) {
 // has that capability. root says that root could get it.
 // Source: user_namespaces(7), capabilities(7).
 func oneUser(pid int, root bool) (bool, error) {
-	b, err := readProc(pid, "uid_map")
-	if err != nil {
-		return false, err
-	}
-	ids := strings.Fields(string(b)) // first one inside, first one outside, how many
-	return len(ids) == 3 && ids[2] == "1" && (ids[0] != "0" || !root), nil
+	ids, err := procfs.UIDMap(pid)
+	return len(ids) == 1 && ids[0].Count == 1 && (ids[0].Inside != 0 || !root), err
 }
 
 // landlockDepth counts how many times thread th is confined. The thread forks a temporary process

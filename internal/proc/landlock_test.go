@@ -6,6 +6,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestLandlockDepth makes every call of the count fail once: no answer is taken for
@@ -41,7 +42,7 @@ func TestLandlockDepth(t *testing.T) {
 		if err := f.Thaw(ctx); err != nil {
 			t.Fatal(err)
 		}
-		if kids, err := Children(p.pid()); err != nil || len(kids) > 0 {
+		if kids, err := procfs.Children(p.pid()); err != nil || len(kids) > 0 {
 			t.Fatalf("call %d (%s): children %v (%v)", n, hit, kids, err)
 		}
 		if hit == "" {

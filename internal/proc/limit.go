@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // limit says where a system call has its timeout, counted from the start of the call. Calls that
@@ -25,9 +25,9 @@ type limit struct {
 func limitOf(nr uint64, args [6]uint64) (limit, bool) {
 	const spec, val = time.Nanosecond, time.Microsecond
 	switch nr {
-	case unix.SYS_EPOLL_WAIT, unix.SYS_EPOLL_PWAIT:
+	case arch.SysEpollWait, unix.SYS_EPOLL_PWAIT:
 		return limit{arg: 3, unit: time.Millisecond}, true
-	case unix.SYS_POLL:
+	case arch.SysPoll:
 		return limit{arg: 2, unit: time.Millisecond}, true
 	case unix.SYS_NANOSLEEP:
 		return limit{arg: 0, frac: spec}, true
@@ -42,7 +42,7 @@ func limitOf(nr uint64, args [6]uint64) (limit, bool) {
 		return limit{arg: 2, frac: spec}, true
 	case unix.SYS_IO_GETEVENTS, unix.SYS_IO_PGETEVENTS, unix.SYS_PSELECT6:
 		return limit{arg: 4, frac: spec}, true
-	case unix.SYS_SELECT:
+	case arch.SysSelect:
 		return limit{arg: 4, frac: val}, true
 	case unix.SYS_READ, unix.SYS_READV, unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG,
 		unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
@@ -115,13 +115,4 @@ func (f *Frozen) duplicate(fd int) (int, error) {
 	}
 	defer func() { _ = unix.Close(pidfd) }() // nothing is behind it
 	return f.sys.PidfdGetfd(pidfd, f.PID, fd)
-}
-
-// arguments returns where a system call finds its arguments.
-func arguments(r *kernel.Regs) [6]*uint64 {
-	return [6]*uint64{&r.Rdi, &r.Rsi, &r.Rdx, &r.R10, &r.R8, &r.R9}
-}
-
-func argValues(r *kernel.Regs) [6]uint64 {
-	return [6]uint64{r.Rdi, r.Rsi, r.Rdx, r.R10, r.R8, r.R9}
 }

@@ -5,13 +5,14 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // ReadLimits reads the resource limits of process pid, which may be any that can
 // be traced; prlimit(2) permits less. Source: proc_pid_limits(5); the lines are
 // in the order of the resources' numbers.
 func ReadLimits(pid int) ([]image.Rlimit, error) {
-	b, err := readProc(pid, "limits")
+	b, err := procfs.Read(pid, "limits")
 	if err != nil {
 		return nil, err
 	}

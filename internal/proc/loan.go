@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // ResidentName begins the name of the thread that runs a Resident. The rest is the number of a
@@ -44,7 +45,7 @@ type borrowed struct {
 
 // residentSocket returns the number of the socket of thread tid, if that runs a Resident.
 func residentSocket(tid int) (int, bool) {
-	name, err := readProc(tid, "comm")
+	name, err := procfs.Read(tid, "comm")
 	number, ok := strings.CutPrefix(strings.TrimSpace(string(name)), ResidentName)
 	fd, nerr := strconv.Atoi(number)
 	return fd, err == nil && ok && nerr == nil
@@ -54,7 +55,7 @@ func residentSocket(tid int) (int, bool) {
 // short stops at signals, so such a process is watched for a second. A frozen process is not stopped.
 func GroupStopped(pid int) bool {
 	for range 100 {
-		s, err := ReadStat(pid)
+		s, err := procfs.ReadStat(pid)
 		if err != nil || s.State != 't' || tracingResident(pid) == 0 {
 			return err == nil && s.State == 'T'
 		}
@@ -65,7 +66,7 @@ func GroupStopped(pid int) bool {
 
 // tracingResident returns the thread of the Resident that traces tid, or 0.
 func tracingResident(tid int) int {
-	if st, err := ReadStatus(tid); err == nil && st.TracerPid != 0 {
+	if st, err := procfs.ReadStatus(tid); err == nil && st.TracerPid != 0 {
 		if _, ok := residentSocket(st.TracerPid); ok {
 			return st.TracerPid
 		}
@@ -78,14 +79,14 @@ func residentOf(pid int) int {
 	if resident := tracingResident(pid); resident != 0 {
 		return resident
 	}
-	st, err := ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	for err == nil && st.Inner() != 1 {
-		st, err = ReadStatus(st.PPid)
+		st, err = procfs.ReadStatus(st.PPid)
 	}
 	if err != nil {
 		return 0
 	}
-	tids, _ := Tasks(st.Tgid) //nolint:errcheck // it ends, and so does the process
+	tids, _ := procfs.Tasks(st.Tgid) //nolint:errcheck // it ends, and so does the process
 	for _, tid := range tids {
 		if _, ok := residentSocket(tid); ok {
 			return tid
@@ -137,9 +138,9 @@ func dialResident(pid, tid int) (*os.File, error) {
 //
 // Expected errors: kernel.ErrTimeout if a thread does not stop; kernel.ErrGone.
 func (f *Frozen) borrow(resident int, deadline time.Time) error {
-	init, ierr := ReadStatus(resident)
-	st, serr := ReadStatus(f.PID)
-	tids, terr := Tasks(f.PID)
+	init, ierr := procfs.ReadStatus(resident)
+	st, serr := procfs.ReadStatus(f.PID)
+	tids, terr := procfs.Tasks(f.PID)
 	if err := errors.Join(ierr, serr, terr); errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return kernel.ErrGone
 	} else if err != nil {
@@ -186,7 +187,7 @@ func (f *Frozen) unpark(th *Thread) error {
 	if !isParked(&th.Regs) {
 		return nil
 	}
-	st, err := ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return err
 	}
@@ -255,7 +256,7 @@ func (f *Frozen) endLoan(limit time.Duration) {
 	stream, deadline := f.loan.stream, time.Now().Add(limit)
 	// A pending stop must begin first: while one thread reports it to a tracer, the others would run.
 	for ; time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
-		if st, err := ReadStatus(f.PID); err != nil || st.ShdPnd&f.loan.stop == 0 || st.State != 'R' && st.State != 'S' && st.State != 'D' {
+		if st, err := procfs.ReadStatus(f.PID); err != nil || st.ShdPnd&f.loan.stop == 0 || st.State != 'R' && st.State != 'S' && st.State != 'D' {
 			break
 		}
 	}

@@ -1,6 +1,10 @@
 package proc
 
-import "golang.org/x/sys/unix"
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/arch"
+)
 
 // LockAsk is the query of a batch for whether new mappings of the process are locked in memory
 // automatically. The kernel does not report this, but the stub is such a mapping.
@@ -11,10 +15,10 @@ type LockAsk struct {
 
 // AskLock adds the query to b. The result reflects the time when the stub was mapped.
 func AskLock(b *Batch) *LockAsk {
-	const last = stubSize - 4096 // an unused page
+	const last = stubSize - arch.PageSize // an unused page
 	q := &LockAsk{at: b.Alloc(1)}
-	b.Call(unix.SYS_MINCORE, b.f.stub+last, 4096, q.at)
-	q.drop = b.Call(unix.SYS_MADVISE, b.f.stub+last, 4096, unix.MADV_DONTNEED) // EINVAL: it is locked
+	b.Call(unix.SYS_MINCORE, b.f.stub+last, arch.PageSize, q.at)
+	q.drop = b.Call(unix.SYS_MADVISE, b.f.stub+last, arch.PageSize, unix.MADV_DONTNEED) // EINVAL: it is locked
 	return q
 }
 

@@ -1,13 +1,11 @@
 package proc
 
 import (
-	"bytes"
-	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // nap describes a waiting thread as it was just before the stop. The zero value means that nothing
@@ -21,11 +19,11 @@ type nap struct {
 // napOf looks at thread tid, which still runs or sleeps. Only one that waits in a
 // call with a limit is looked at closely, which takes 50 us instead of 7.
 func (f *Frozen) napOf(tid int) nap {
-	b, err := readProc(tid, "syscall")
+	b, err := procfs.Read(tid, "syscall")
 	if err != nil {
 		return nap{}
 	}
-	nr, args, at, ok := parseSyscall(string(b))
+	nr, args, at, ok := procfs.ParseSyscall(string(b))
 	if !ok || isDetour(at) {
 		return nap{} // it runs, or its detour knows when the call is over
 	}
@@ -36,67 +34,15 @@ func (f *Frozen) napOf(tid int) nap {
 	if _, ok := f.span(l, args); !ok {
 		return nap{}
 	}
-	st, err := ReadThreadStat(tid)
+	st, err := procfs.ReadThreadStat(tid)
 	if err != nil {
 		return nap{}
 	}
-	n, err := readSched(strconv.Itoa(tid))
+	n, err := procfs.ReadSched(tid)
 	if err != nil {
 		return nap{} // this kernel does not report it
 	}
-	n.cpu = st.CPU
-	return n
-}
-
-// parseSyscall parses /proc/PID/syscall: the number of the call that a thread
-// sleeps in, its arguments, the stack pointer and rip. A thread that runs has
-// none.
-func parseSyscall(text string) (nr uint64, args [6]uint64, rip uint64, ok bool) {
-	f := strings.Fields(text)
-	if len(f) != 9 {
-		return 0, args, 0, false
-	}
-	var w [9]uint64
-	for i, s := range f {
-		var err error
-		if w[i], err = strconv.ParseUint(s, 0, 64); err != nil {
-			return 0, args, 0, false
-		}
-	}
-	return w[0], [6]uint64(w[1:7]), w[8], true
-}
-
-// readSched reads /proc/WHO/sched as far as a nap needs it.
-func readSched(who string) (nap, error) {
-	b, err := readWhole("/proc/" + who + "/sched")
-	if err != nil {
-		return nap{}, err
-	}
-	return parseSched(b)
-}
-
-// parseSched parses lines "name : value"; times are in ms with six decimals.
-//
-// Expected errors: one that says what is missing.
-func parseSched(text []byte) (n nap, err error) {
-	n.ran, n.sleeps = -1, -1
-	for line := range bytes.Lines(text) {
-		key, value, _ := strings.Cut(string(line), ":")
-		value = strings.TrimSpace(value)
-		switch strings.TrimSpace(key) {
-		case "se.exec_start":
-			n.ran, err = time.ParseDuration(value + "ms")
-		case "nr_voluntary_switches":
-			n.sleeps, err = strconv.ParseInt(value, 10, 64)
-		}
-		if err != nil {
-			return nap{}, fmt.Errorf("sched: line %q: %w", line, err)
-		}
-	}
-	if n.ran < 0 || n.sleeps < 0 {
-		return nap{}, fmt.Errorf("sched: says not when it ran")
-	}
-	return n, nil
+	return nap{ran: n.Ran, cpu: st.CPU, sleeps: n.Sleeps}
 }
 
 // began returns the latest time, by CLOCK_MONOTONIC, at which the call that th was stopped in can
@@ -131,8 +77,8 @@ func (f *Frozen) lag(cpu int) (time.Duration, bool) {
 	if err := unix.SchedSetaffinity(0, &there); err != nil {
 		return 0, false // not one of ours
 	}
-	own, err := readSched("thread-self")
-	lag := monotonic() - own.ran
+	own, err := procfs.ReadSched(procfs.ThreadSelf)
+	lag := monotonic() - own.Ran
 	if serr := unix.SchedSetaffinity(0, &before); serr != nil || err != nil {
 		return 0, false
 	}

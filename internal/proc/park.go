@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // A thread has one tracer at a time, and runs between two of them. To pass from one to the next
@@ -25,24 +25,12 @@ type Parked struct {
 	Thawed bool `json:"thawed"`
 }
 
-// parkedMark identifies a parked thread, in two registers that pause(2) ignores.
-const parkedMark = 0x6c616d7061726b21
-
-func isParked(r *kernel.Regs) bool { return r.Rdi == parkedMark && r.Rsi == ^r.Rdi }
-
-// parkedRegs returns the registers that park th. Precondition: readyForCall.
-func (f *Frozen) parkedRegs(th *Thread) kernel.Regs {
-	r := callRegs(th, f.gadget)
-	r.Rax, r.Rdi, r.Rsi = unix.SYS_PAUSE, parkedMark, ^uint64(parkedMark)
-	return r
-}
-
 // readyForCall prepares th for a system call of ours that its seccomp filters will see, and returns
 // its status.
 //
 // Expected errors: ErrUnsupported if the call might kill the program.
-func (f *Frozen) readyForCall(th *Thread) (*Status, error) {
-	st, err := ReadStatus(th.TID)
+func (f *Frozen) readyForCall(th *Thread) (*procfs.Status, error) {
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +39,11 @@ func (f *Frozen) readyForCall(th *Thread) (*Status, error) {
 	if err := errors.Join(ferr, derr); err != nil {
 		return nil, err
 	}
-	if own || dispatches || th.Regs.Cs != userCS {
+	if own || dispatches || !arch.Native(&th.Regs) {
 		return nil, ErrUnsupported
 	}
 	if f.gadget == 0 {
-		maps, err := Maps(th.TID)
+		maps, err := procfs.Maps(th.TID)
 		if err == nil {
 			err = f.findGadget(maps)
 		}

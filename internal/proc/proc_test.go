@@ -17,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // build compiles testdata/NAME.c and returns the program's path.
@@ -123,7 +124,7 @@ func cycle(ctx context.Context, tr *Tracer, pid int) (err error) {
 func TestFreezeInjectThaw(t *testing.T) {
 	p := start(t, build(t, "count"))
 	tr := newTracer(t, nil)
-	before, err := Maps(p.pid())
+	before, err := procfs.Maps(p.pid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +133,7 @@ func TestFreezeInjectThaw(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	after, err := Maps(p.pid())
+	after, err := procfs.Maps(p.pid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +168,7 @@ func TestFailEveryCall(t *testing.T) {
 			break
 		}
 		failed[hit] = true
-		st, serr := ReadStatus(p.pid())
+		st, serr := procfs.ReadStatus(p.pid())
 		if serr != nil || st.TracerPid != 0 || strings.ContainsRune("tTZX", rune(st.State)) {
 			t.Fatalf("call %d (%s): program in state %+v, %v", n, hit, st, serr)
 		}
@@ -199,10 +200,10 @@ func TestStoppedProgramStaysStopped(t *testing.T) {
 
 func waitState(t *testing.T, pid int, want byte) {
 	t.Helper()
-	var st *Status
+	var st *procfs.Status
 	for range 2000 {
 		var err error
-		if st, err = ReadStatus(pid); err != nil {
+		if st, err = procfs.ReadStatus(pid); err != nil {
 			t.Fatal(err)
 		}
 		if st.State == want {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Receive gives the process duplicates of our descriptors and returns their numbers there, in
@@ -21,7 +22,7 @@ func (f *Frozen) Receive(ctx context.Context, ours []int) (theirs []int, err err
 	if len(ours) == 0 {
 		return nil, nil
 	}
-	had, err := FDs(f.PID)
+	had, err := procfs.FDs(f.PID)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +56,7 @@ func (f *Frozen) Receive(ctx context.Context, ours []int) (theirs []int, err err
 func (f *Frozen) CloseOthers(ctx context.Context, keep []int) error {
 	ctx = context.WithoutCancel(ctx)
 	return twice(func() error {
-		now, err := FDs(f.PID)
+		now, err := procfs.FDs(f.PID)
 		if err != nil {
 			return err
 		}

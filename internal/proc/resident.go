@@ -7,6 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Resident does the work on registers for a tracer that stays attached (internal/sigtrace). Its
@@ -73,11 +75,11 @@ func (r *Resident) Unpark(tid int, p Parked) bool {
 // InterruptedCall returns the system call that a thread with regs leaves with EINTR if a handler
 // without SA_RESTART runs next, and repeats otherwise. Such a call has had no effect.
 func InterruptedCall(regs *kernel.Regs) (nr uint64, args [6]uint64, ok bool) {
-	return regs.Orig_rax, argValues(regs), InCall(regs) && -int64(regs.Rax) == restartSys
+	return arch.Call(regs), arch.Args(regs), InCall(regs) && -int64(arch.Result(regs)) == restartSys
 }
 
 // InCall reports whether a thread with regs has stopped on its way out of a 64-bit system call.
-func InCall(regs *kernel.Regs) bool { return regs.Cs == userCS && int64(regs.Orig_rax) >= 0 }
+func InCall(regs *kernel.Regs) bool { return arch.Native(regs) && arch.InCall(regs) }
 
 // CallStop is the signal in the status of a stop at the entry or exit of a system call.
 const CallStop = unix.SIGTRAP | 0x80
@@ -87,7 +89,7 @@ const Restart = unix.Errno(restartNoIntr)
 
 // RestartCall makes a thread repeat its InterruptedCall after the handler.
 func (r *Resident) RestartCall(tid int, regs kernel.Regs) error {
-	regs.Rax = errnoResult(Restart)
+	arch.SetResult(&regs, errnoResult(Restart))
 	return r.t.sys.SetRegs(tid, &regs)
 }
 
@@ -121,10 +123,7 @@ func (r *Resident) HideStop(ctx context.Context, pid, tid int) (busy bool, err e
 
 func mapPage(f *Frozen, th *Thread) error {
 	call := Parked{Regs: callRegs(th, f.gadget), Mask: ^uint64(0)}
-	call.Regs.Rax = unix.SYS_MMAP
-	for i, arg := range detourPageArgs() {
-		*arguments(&call.Regs)[i] = arg
-	}
+	arch.SetNextCall(&call.Regs, unix.SYS_MMAP, detourPageArgs()...)
 	if err := call.restore(f.sys, th.TID); err != nil {
 		return err
 	}
@@ -148,12 +147,12 @@ func (r *Resident) Step(tid int, ws unix.WaitStatus) error {
 		return err
 	case int(ws)>>16 == 0 && sig != CallStop:
 		return unix.PtraceSyscall(tid, int(sig))
-	case sig != CallStop || th.Regs.Rax == errnoResult(unix.ENOSYS): // the latter: at its entry
+	case sig != CallStop || arch.Result(&th.Regs) == errnoResult(unix.ENOSYS): // the latter: at its entry
 		return unix.PtraceSyscall(tid, 0)
 	}
 	r.tried[tid] = true
-	if at := th.Regs.Rax; Errno(int64(at)) == 0 && f.WriteForce(at, detourCode()) == nil {
-		if st, err := ReadStatus(tid); err == nil {
+	if at := arch.Result(&th.Regs); Errno(int64(at)) == 0 && f.WriteForce(at, detourCode()) == nil {
+		if st, err := procfs.ReadStatus(tid); err == nil {
 			r.t.detours[st.Tgid] = at
 		}
 	}

@@ -6,16 +6,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Results of interrupted system calls that user code never sees; the kernel turns them into a
 // restart or EINTR on the way out. linux/errno.h.
 const (
-	restartSys     = 512
-	restartNoIntr  = 513
-	restartNoHand  = 514
-	restartBlock   = 516
-	syscallInsnLen = 2
+	restartSys    = 512
+	restartNoIntr = 513
+	restartNoHand = 514
+	restartBlock  = 516
 )
 
 // Normalise returns r as an image has it. A system call that the stop
@@ -23,23 +24,23 @@ const (
 // loads the registers, unless the handler of a pending signal comes first.
 // [Frozen.Left] says how long it may still wait. A transfer that is half done keeps its call, too.
 func Normalise(r kernel.Regs) kernel.Regs {
-	if int64(r.Orig_rax) < 0 || shapeOf(&r) != noTransfer {
+	if !arch.InCall(&r) || shapeOf(&r) != noTransfer {
 		return r
 	}
-	switch -int64(r.Rax) {
+	switch -int64(arch.Result(&r)) {
 	case restartSys, restartNoIntr, restartNoHand, restartBlock:
-		if r.Orig_rax == unix.SYS_RESTART_SYSCALL {
+		if arch.Call(&r) == unix.SYS_RESTART_SYSCALL {
 			// Somebody else stopped and continued the program in this call, and only
 			// this kernel knows which call it is: it ends as if by a signal.
-			r.Rax = errnoResult(unix.EINTR)
+			arch.SetResult(&r, errnoResult(unix.EINTR))
 			break
 		}
-		if -int64(r.Rax) == restartBlock { // the restart block stays with this kernel
+		if -int64(arch.Result(&r)) == restartBlock { // the restart block stays with this kernel
 			r = interrupted(r)
 		}
 		return r
 	}
-	r.Orig_rax = ^uint64(0) // the call is over: nothing is to be restarted
+	arch.SetCall(&r, arch.NoCall) // the call is over: nothing is to be restarted
 	return r
 }
 
@@ -47,20 +48,20 @@ func errnoResult(e unix.Errno) uint64 { return -uint64(e) }
 
 // again moves r back to its system call.
 func again(r kernel.Regs) kernel.Regs {
-	r.Rip -= syscallInsnLen
-	r.Rax = r.Orig_rax
-	r.Orig_rax = ^uint64(0)
+	arch.SetPC(&r, arch.PC(&r)-arch.SyscallLen)
+	arch.SetNextCall(&r, arch.Call(&r))
+	arch.SetCall(&r, arch.NoCall)
 	return r
 }
 
 // interrupted is the reverse of again: the kernel repeats the system call when the thread resumes,
 // and returns EINTR if a signal handler runs first.
 func interrupted(r kernel.Regs) kernel.Regs {
-	if int64(r.Orig_rax) < 0 {
-		r.Rip += syscallInsnLen
-		r.Orig_rax = r.Rax
+	if !arch.InCall(&r) {
+		arch.SetPC(&r, arch.PC(&r)+arch.SyscallLen)
+		arch.SetCall(&r, arch.NextCall(&r))
 	}
-	r.Rax = errnoResult(restartNoHand)
+	arch.SetResult(&r, errnoResult(restartNoHand))
 	return r
 }
 
@@ -70,14 +71,14 @@ func interrupted(r kernel.Regs) kernel.Regs {
 // cannot update their timeout.
 func leaksEINTR(nr uint64) bool {
 	switch nr {
-	case unix.SYS_EPOLL_WAIT, unix.SYS_EPOLL_PWAIT, unix.SYS_EPOLL_PWAIT2,
+	case arch.SysEpollWait, unix.SYS_EPOLL_PWAIT, unix.SYS_EPOLL_PWAIT2,
 		unix.SYS_IO_URING_ENTER, unix.SYS_IO_GETEVENTS, unix.SYS_IO_PGETEVENTS,
 		unix.SYS_SEMOP, unix.SYS_SEMTIMEDOP,
 		unix.SYS_RT_SIGTIMEDWAIT,
 		unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG, unix.SYS_READ, unix.SYS_READV,
 		unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG, unix.SYS_SENDFILE, unix.SYS_WRITE, unix.SYS_WRITEV,
 		unix.SYS_ACCEPT, unix.SYS_ACCEPT4, unix.SYS_CONNECT,
-		unix.SYS_SELECT, unix.SYS_PSELECT6, unix.SYS_PPOLL:
+		arch.SysSelect, unix.SYS_PSELECT6, unix.SYS_PPOLL:
 		return true
 	}
 	return false
@@ -86,13 +87,14 @@ func leaksEINTR(nr uint64) bool {
 // waiting is a call that the kernel resumes by itself after a stop. From then on it appears as
 // restart_syscall(2) from outside.
 type waiting struct {
-	regs kernel.Regs // of the thread, without rax and orig_rax
+	regs kernel.Regs // of the thread, without the call's number and result
 	nr   uint64
 	end  time.Duration
 }
 
 func callKey(r kernel.Regs) kernel.Regs {
-	r.Rax, r.Orig_rax = 0, 0
+	arch.SetResult(&r, 0)
+	arch.SetCall(&r, 0)
 	return r
 }
 
@@ -100,39 +102,40 @@ func callKey(r kernel.Regs) kernel.Regs {
 // a handler runs first. The kernel decides that: a pending signal may be ignored, or go to another thread.
 func (f *Frozen) readWait(th *Thread) error {
 	r := th.Regs
-	if r.Cs != userCS {
+	if !arch.Native(&r) {
 		return nil
 	}
 	fr, err := f.readDetour(&r)
 	if err != nil {
 		return err
 	}
-	if at := detourOffset(r.Rip); fr != nil && (at == detourCall || at == detourSocket) {
+	if at := detourOffset(arch.PC(&r)); fr != nil && (at == detourCall || at == detourSocket) {
 		fr.leave(&r)
 		th.Regs, th.end, th.dirty = interrupted(r), time.Duration(fr.End), true
 		return nil
 	}
-	code := -int64(r.Rax)
-	ours := code == restartBlock || code == int64(unix.EINTR) && leaksEINTR(r.Orig_rax) ||
+	code := -int64(arch.Result(&r))
+	ours := code == restartBlock || code == int64(unix.EINTR) && leaksEINTR(arch.Call(&r)) ||
 		code == restartNoHand && fr != nil // from the previous stop: it has not resumed yet
-	if int64(r.Orig_rax) < 0 || !ours {
+	if !arch.InCall(&r) || !ours {
 		return nil
 	}
-	st, err := ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return err
 	}
 	if fr != nil {
 		fr.leave(&r)
 		th.end, th.dirty = time.Duration(fr.End), true
-	} else if r.Orig_rax == unix.SYS_RESTART_SYSCALL {
+	} else if arch.Call(&r) == unix.SYS_RESTART_SYSCALL {
 		if w, ok := f.t.waiting[th.TID]; ok && w.regs == callKey(r) {
-			r.Orig_rax, th.end = w.nr, w.end
+			arch.SetCall(&r, w.nr)
+			th.end = w.end
 		}
 	} else {
 		th.end = f.endOf(th, &r, st.Sleeps)
 	}
-	if code != restartBlock || int64(r.Orig_rax) < 0 {
+	if code != restartBlock || !arch.InCall(&r) {
 		r, th.dirty = interrupted(r), true
 	}
 	th.Regs = r
@@ -141,8 +144,8 @@ func (f *Frozen) readWait(th *Thread) error {
 
 // endOf returns when the call that th was stopped in times out, or 0 if it waits for ever.
 func (f *Frozen) endOf(th *Thread, r *kernel.Regs, sleeps int64) time.Duration {
-	args := argValues(r)
-	l, ok := limitOf(r.Orig_rax, args)
+	args := arch.Args(r)
+	l, ok := limitOf(arch.Call(r), args)
 	if !ok {
 		return 0
 	}
@@ -155,8 +158,8 @@ func (f *Frozen) endOf(th *Thread, r *kernel.Regs, sleeps int64) time.Duration {
 
 // noteWait records what th waits for, if the kernel resumes the call by itself.
 func (f *Frozen) noteWait(th *Thread) {
-	if r := &th.Regs; int64(r.Orig_rax) >= 0 && -int64(r.Rax) == restartBlock && r.Orig_rax != unix.SYS_RESTART_SYSCALL {
-		f.t.waiting[th.TID] = waiting{regs: callKey(*r), nr: r.Orig_rax, end: th.end}
+	if r := &th.Regs; arch.InCall(r) && -int64(arch.Result(r)) == restartBlock && arch.Call(r) != unix.SYS_RESTART_SYSCALL {
+		f.t.waiting[th.TID] = waiting{regs: callKey(*r), nr: arch.Call(r), end: th.end}
 	}
 }
 

@@ -11,13 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // RightsAsk holds the calls of a batch that ask for the rights of a thread.
 type RightsAsk struct {
-	Status     *Status // of the thread
-	at         uint64  // real, effective and saved user, and the same of the group
-	uid, gid   *Call   // of the file system; nil: the effective ones
+	Status     *procfs.Status // of the thread
+	at         uint64         // real, effective and saved user, and the same of the group
+	uid, gid   *Call          // of the file system; nil: the effective ones
 	securebits *Call
 }
 
@@ -26,7 +27,7 @@ type RightsAsk struct {
 //
 // Expected errors: those of ReadStatus; ErrUnsupported.
 func AskRights(b *Batch) (*RightsAsk, error) {
-	st, err := ReadStatus(b.th.TID)
+	st, err := procfs.ReadStatus(b.th.TID)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Seccomp filters are inherited and never removed. So the filters of the init of a pid namespace
@@ -21,7 +22,7 @@ import (
 // ownFilters reports whether a thread has filters of its own.
 //
 // Expected errors: as for givenFilters.
-func ownFilters(st *Status) (bool, error) {
+func ownFilters(st *procfs.Status) (bool, error) {
 	n, err := givenFilters(st)
 	return n != st.Filters, err
 }
@@ -30,7 +31,7 @@ func ownFilters(st *Status) (bool, error) {
 // determined.
 //
 // Expected errors: those of reading the status of its ancestors.
-func givenFilters(st *Status) (int, error) {
+func givenFilters(st *procfs.Status) (int, error) {
 	if st.Seccomp == 0 {
 		return st.Filters, nil
 	}
@@ -40,7 +41,7 @@ func givenFilters(st *Status) (int, error) {
 			return -1, nil // its init is not visible from here
 		}
 		var err error
-		if at, err = ReadStatus(at.PPid); err != nil {
+		if at, err = procfs.ReadStatus(at.PPid); err != nil {
 			return -1, fmt.Errorf("parent: %w", err)
 		}
 	}
@@ -49,15 +50,15 @@ func givenFilters(st *Status) (int, error) {
 
 // startedWith is givenFilters for the status of init. One thread of init starts everything.
 // That is usually the first, or else the one with the most filters (journal/witness).
-func startedWith(init, st *Status) int {
-	same := func(t *Status) bool { return t.Seccomp == st.Seccomp && t.Filters == st.Filters }
+func startedWith(init, st *procfs.Status) int {
+	same := func(t *procfs.Status) bool { return t.Seccomp == st.Seccomp && t.Filters == st.Filters }
 	if same(init) {
 		return st.Filters
 	}
 	most := init.Filters
-	tids, _ := Tasks(init.Tgid) //nolint:errcheck // it ends, and so does the process
+	tids, _ := procfs.Tasks(init.Tgid) //nolint:errcheck // it ends, and so does the process
 	for _, tid := range tids {
-		t, err := ReadStatus(tid)
+		t, err := procfs.ReadStatus(tid)
 		if err != nil {
 			continue // it has ended
 		}
@@ -76,7 +77,7 @@ func startedWith(init, st *Status) int {
 // first thread. Call it between Batch and Run.
 //
 // Expected errors: as for SuspendFilters.
-func (f *Frozen) CheckThread(st *Status) error {
+func (f *Frozen) CheckThread(st *procfs.Status) error {
 	if f.filters != nil && *f.filters != [2]int{st.Seccomp, st.Filters} {
 		return f.SuspendFilters()
 	}
@@ -122,7 +123,7 @@ func (f *Frozen) Filters(th *Thread) (list []image.SeccompFilter, err error) {
 }
 
 func (f *Frozen) readFilters(th *Thread) (list []image.SeccompFilter, err error) {
-	st, err := ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +166,7 @@ func checkFilter(program []byte) error {
 
 // filtered reports whether thread th may have filters of its own.
 func filtered(th *Thread) bool {
-	st, err := ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return true
 	}

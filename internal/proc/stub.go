@@ -11,44 +11,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Layout of the stub: code, data of the caller, call records. It is mapped
 // lazily by the kernel, so unused parts cost nothing.
 const (
-	stubSize    = 1 << 20
-	stubData    = 4096 // offset of the data area
-	stubCalls   = 768 << 10
-	recordSize  = 64 // number, six arguments, result: 8 bytes each
-	maxRecords  = (stubSize - stubCalls) / recordSize
-	stubEnd     = 0x42 + stopEnd // offset of rip at the stop
-	stubSyscall = 0x29           // offset of rip after a system call
-	sigTrapBit  = 1 << (uint(unix.SIGTRAP) - 1)
+	stubSize   = 1 << 20
+	stubData   = arch.PageSize // offset of the data area
+	stubCalls  = 768 << 10
+	recordSize = 64 // number, six arguments, result: 8 bytes each
+	maxRecords = (stubSize - stubCalls) / recordSize
+	sigTrapBit = 1 << (uint(unix.SIGTRAP) - 1)
 )
-
-// loopCode executes r13 records at r12; stopCode follows it. With r14 = 1 it ends after the first
-// call that failed. It touches no memory but the records, and no stack.
-func loopCode() []byte {
-	return []byte{
-		0x4d, 0x85, 0xed, // 00 loop: test r13, r13
-		0x74, 0x3d, // 03 jz end
-		0x49, 0x8b, 0x04, 0x24, // 05 mov rax, [r12]
-		0x49, 0x8b, 0x7c, 0x24, 0x08, // 09 mov rdi, [r12+8]
-		0x49, 0x8b, 0x74, 0x24, 0x10, // 0e mov rsi, [r12+16]
-		0x49, 0x8b, 0x54, 0x24, 0x18, // 13 mov rdx, [r12+24]
-		0x4d, 0x8b, 0x54, 0x24, 0x20, // 18 mov r10, [r12+32]
-		0x4d, 0x8b, 0x44, 0x24, 0x28, // 1d mov r8, [r12+40]
-		0x4d, 0x8b, 0x4c, 0x24, 0x30, // 22 mov r9, [r12+48]
-		0x0f, 0x05, // 27 syscall
-		0x49, 0x89, 0x44, 0x24, 0x38, // 29 mov [r12+56], rax
-		0x49, 0x83, 0xc4, 0x40, // 2e add r12, 64
-		0x49, 0xff, 0xcd, // 32 dec r13
-		0x4d, 0x85, 0xf6, // 35 test r14, r14
-		0x74, 0xc6, // 38 jz loop
-		0x48, 0x3d, 0x01, 0xf0, 0xff, 0xff, // 3a cmp rax, -4095
-		0x72, 0xbe, // 40 jb loop; 42 end
-	}
-}
 
 // Avoid keeps the stub out of ranges, where something will be mapped before
 // the process is thawed.
@@ -78,7 +54,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	if f.resident {
 		return errorf(f.PID, "inject: the process is running: %w", ErrUnsupported)
 	}
-	st, err := ReadStatus(f.PID)
+	st, err := procfs.ReadStatus(f.PID)
 	if err != nil {
 		return err
 	}
@@ -102,7 +78,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 			return errorf(f.PID, "inject: the program takes its own system calls (PR_SET_SYSCALL_USER_DISPATCH): %w", ErrUnsupported)
 		}
 	}
-	maps, err := Maps(f.PID)
+	maps, err := procfs.Maps(f.PID)
 	if err != nil {
 		return err
 	}
@@ -137,7 +113,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 
 // trapPending refuses a thread that blocks SIGTRAP while one is pending: injected calls end with
 // that signal, and would consume the pending one.
-func trapPending(st *Status) error {
+func trapPending(st *procfs.Status) error {
 	if (st.SigPnd|st.ShdPnd)&sigTrapBit != 0 {
 		return fmt.Errorf("a SIGTRAP is pending: %w", ErrUnsupported)
 	}
@@ -147,7 +123,7 @@ func trapPending(st *Status) error {
 // dropHalfMade unmaps the stub after a failure that leaves open whether it was
 // mapped at addr, which was a hole before.
 func (f *Frozen) dropHalfMade(ctx context.Context, addr uint64) error {
-	maps, err := Maps(f.PID)
+	maps, err := procfs.Maps(f.PID)
 	if err != nil {
 		return nil //nolint:nilerr // it is gone, or the failure at hand says it
 	}
@@ -184,14 +160,14 @@ func (f *Frozen) dropStub(ctx context.Context) error {
 
 // hole returns the middle of the largest gap between the mappings and the
 // ranges to avoid: far from everything that grows.
-func hole(maps []Map, avoid []kernel.Range, size uint64) (uint64, error) {
+func hole(maps []procfs.Map, avoid []kernel.Range, size uint64) (uint64, error) {
 	used := make([]kernel.Range, 0, len(maps)+len(avoid))
 	for _, m := range maps {
 		used = append(used, m.Range)
 	}
 	used = append(used, avoid...)
 	sortRanges(used)
-	const low, high = 1 << 20, 1<<47 - 1<<21
+	const low, high = 1 << 20, arch.AddressLimit - 1<<21
 	var best kernel.Range
 	at := uint64(low)
 	for _, r := range append(used, kernel.Range{Start: high, End: high}) {
@@ -207,7 +183,7 @@ func hole(maps []Map, avoid []kernel.Range, size uint64) (uint64, error) {
 }
 
 // findGadget looks for a `syscall` instruction, in the vdso first.
-func (f *Frozen) findGadget(maps []Map) error {
+func (f *Frozen) findGadget(maps []procfs.Map) error {
 	if f.gadget != 0 {
 		return nil
 	}
@@ -222,22 +198,13 @@ func (f *Frozen) findGadget(maps []Map) error {
 				unread = err
 				continue // a part may be unreadable: try the next mapping
 			}
-			if i := bytes.Index(buf, []byte{0x0f, 0x05}); i >= 0 {
+			if i := bytes.Index(buf, []byte(arch.SyscallInsn)); i >= 0 {
 				f.gadget = m.Start + uint64(i)
 				return nil
 			}
 		}
 	}
 	return errorf(f.PID, "inject: no syscall instruction found: %w", errors.Join(ErrUnsupported, unread))
-}
-
-// callRegs prepares the registers of th for a system call of ours.
-func callRegs(th *Thread, rip uint64) kernel.Regs {
-	r := th.Regs
-	r.Orig_rax = ^uint64(0) // no restart of an interrupted call
-	r.Rip = rip
-	r.Eflags &^= 1<<8 | 1<<10 // no single steps, no backward strings
-	return r
 }
 
 // step carries out one system call by stepping over the gadget.
@@ -249,12 +216,7 @@ func (f *Frozen) step(ctx context.Context, th *Thread, nr uint64, args ...uint64
 		return 0, err
 	}
 	r := callRegs(th, f.gadget)
-	r.Rax = nr
-	for i, p := range arguments(&r) {
-		if i < len(args) {
-			*p = args[i]
-		}
-	}
+	arch.SetNextCall(&r, nr, args...)
 	defer func() { err = errors.Join(err, f.settle(th)) }()
 	if err := f.load(th, &r); err != nil {
 		return 0, err
@@ -286,15 +248,15 @@ func (f *Frozen) stepOver(th *Thread, deadline time.Time) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
-		switch now.Rip {
+		switch arch.PC(&now) {
 		case f.gadget: // another stop came first
 			if sig := ws.StopSignal(); int(ws)>>16 == 0 && sig != unix.SIGTRAP && sig != unix.SIGSTOP {
-				return 0, errorf(f.PID, "inject: thread %d: signal %v at %#x", th.TID, sig, now.Rip)
+				return 0, errorf(f.PID, "inject: thread %d: signal %v at %#x", th.TID, sig, arch.PC(&now))
 			}
-		case f.gadget + 2:
-			return int64(now.Rax), nil
+		case f.gadget + arch.SyscallLen:
+			return int64(arch.Result(&now)), nil
 		default:
-			return 0, errorf(f.PID, "inject: thread %d went astray to %#x", th.TID, now.Rip)
+			return 0, errorf(f.PID, "inject: thread %d went astray to %#x", th.TID, arch.PC(&now))
 		}
 	}
 	return 0, errorf(f.PID, "inject: thread %d does not leave %#x: %w", th.TID, f.gadget, kernel.ErrTimeout)
@@ -376,12 +338,12 @@ func (f *Frozen) abortRseq(th *Thread) error {
 		th.rseqDone = err == nil
 		return err
 	}
-	abort, err := f.RseqAbort(rs.Addr, th.Regs.Rip)
+	abort, err := f.RseqAbort(rs.Addr, arch.PC(&th.Regs))
 	if err != nil {
 		return err
 	}
 	if abort != 0 {
-		th.Regs.Rip = abort
+		arch.SetPC(&th.Regs, abort)
 		th.dirty = true
 	}
 	th.rseqDone = true

@@ -12,7 +12,7 @@ import (
 )
 
 // Numbers of linux/shm.h, linux/sem.h, linux/msg.h and linux/ipc.h, and the
-// layout of their structures on x86-64: struct ipc64_perm is 48 bytes.
+// layout of their structures on 64-bit CPUs: struct ipc64_perm is 48 bytes.
 const (
 	shmInfo, shmStat = 14, 15 // SHM_STAT_ANY: includes what the program may not read
 	semInfo, semStat = 19, 20

@@ -6,11 +6,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // A transfer is a blocking system call that returns only when it has moved all its bytes, such as a
 // write to a pipe. If a stop interrupts it half done, the kernel returns the count so far. Such a
-// thread keeps the call's number in orig_rax and that count in rax, also in an image, and transfers
+// thread keeps the call's number and that count in its registers, also in an image, and transfers
 // the remainder when it is thawed (remainder.go).
 
 const (
@@ -36,10 +37,10 @@ const (
 
 // shapeOf returns the shape of the call that r returns from, if it has moved some bytes.
 func shapeOf(r *kernel.Regs) callShape {
-	if int64(r.Rax) <= 0 {
+	if int64(arch.Result(r)) <= 0 {
 		return noTransfer
 	}
-	switch r.Orig_rax {
+	switch arch.Call(r) {
 	case unix.SYS_WRITE, unix.SYS_READ, unix.SYS_SENDTO, unix.SYS_RECVFROM:
 		return plainCall
 	case unix.SYS_WRITEV, unix.SYS_READV, unix.SYS_PWRITEV2:
@@ -72,22 +73,23 @@ type remainder struct {
 
 // remainderOf reads the arguments of the call that r returns from.
 func (f *Frozen) remainderOf(r *kernel.Regs) (remainder, error) {
-	msg, buffers := msghdr{}, []iovec{{r.Rsi, r.Rdx}}
+	args, done := arch.Args(r), arch.Result(r)
+	msg, buffers := msghdr{}, []iovec{{args[1], args[2]}}
 	switch shapeOf(r) {
 	case noTransfer, plainCall:
 	case fileCall:
-		buffers[0] = iovec{Len: r.R10}
+		buffers[0] = iovec{Len: args[3]}
 	case randomCall:
-		buffers[0] = iovec{r.Rdi, r.Rsi}
+		buffers[0] = iovec{args[0], args[1]}
 	case spliceCall:
-		buffers[0] = iovec{Len: r.R8}
+		buffers[0] = iovec{Len: args[4]}
 	case batchCall:
-		buffers[0] = iovec{Len: min(uint64(uint32(r.Rdx)), maxIovecs)}
+		buffers[0] = iovec{Len: min(uint64(uint32(args[2])), maxIovecs)}
 	case vectorCall:
-		msg.Iov, msg.IovLen = r.Rsi, uint64(uint32(r.Rdx))
+		msg.Iov, msg.IovLen = args[1], uint64(uint32(args[2]))
 	case messageCall:
 		// The kernel has overwritten the size of a control buffer, so a second receive could not use it.
-		if err := f.readStruct(r.Rsi, &msg); err != nil || r.Orig_rax == unix.SYS_RECVMSG && msg.Control != 0 {
+		if err := f.readStruct(args[1], &msg); err != nil || arch.Call(r) == unix.SYS_RECVMSG && msg.Control != 0 {
 			return remainder{}, err
 		}
 	}
@@ -101,8 +103,8 @@ func (f *Frozen) remainderOf(r *kernel.Regs) (remainder, error) {
 	var start uint64
 	for i, b := range buffers {
 		end := start + min(b.Len, maxTransfer-start)
-		if start <= r.Rax && r.Rax < end {
-			rest = remainder{first: iovec{b.Base + r.Rax - start, end - r.Rax}, iov: msg.Iov + uint64(i+1)*iovecSize}
+		if start <= done && done < end {
+			rest = remainder{first: iovec{b.Base + done - start, end - done}, iov: msg.Iov + uint64(i+1)*iovecSize}
 		} else if rest.first.Len > 0 && start < maxTransfer {
 			rest.more++
 		}
@@ -114,13 +116,12 @@ func (f *Frozen) remainderOf(r *kernel.Regs) (remainder, error) {
 // readTransfer finds out whether the stop has interrupted a transfer of th, or the remainder of one.
 func (f *Frozen) readTransfer(th *Thread) error {
 	r := th.Regs
-	if r.Cs != userCS {
+	if !arch.Native(&r) {
 		return nil
 	}
-	// A thread can stop once more after the kernel has set it back to repeat a call. rax then holds the
-	// call's number, and no count.
-	if shapeOf(&r) != noTransfer && r.Rax == r.Orig_rax && f.holds(r.Rip, remainderCode()[:insnLen]) {
-		th.Regs.Orig_rax, th.dirty = ^uint64(0), true
+	if shapeOf(&r) != noTransfer && f.rewound(&r) {
+		arch.SetCall(&th.Regs, arch.NoCall)
+		th.dirty = true
 		return nil
 	}
 	end, err := f.leaveRemainder(&r)
@@ -139,7 +140,7 @@ func (f *Frozen) readTransfer(th *Thread) error {
 	}
 	switch {
 	case !partial:
-		r.Orig_rax = ^uint64(0) // the result stands
+		arch.SetCall(&r, arch.NoCall) // the result stands
 	case end != 0:
 		th.end = end
 	default:
@@ -151,23 +152,24 @@ func (f *Frozen) readTransfer(th *Thread) error {
 
 // movesAll reports whether the call of r, undisturbed, waits until it has moved all its bytes.
 func (f *Frozen) movesAll(r *kernel.Regs) (bool, error) {
-	if r.Orig_rax == unix.SYS_GETRANDOM {
+	if arch.Call(r) == unix.SYS_GETRANDOM {
 		return true, nil
 	}
-	fd := r.Rdi
-	if r.Orig_rax == unix.SYS_SPLICE {
-		fd = r.Rdx
+	args := arch.Args(r)
+	fd := args[0]
+	if arch.Call(r) == unix.SYS_SPLICE {
+		fd = args[2]
 	}
 	kind, err := f.blockingKind(fd)
 	if err != nil {
 		return false, err
 	}
-	flags := r.R10
+	flags := args[3]
 	if shapeOf(r) == messageCall {
-		flags = r.Rdx
+		flags = args[2]
 	}
 	const never = unix.MSG_DONTWAIT | unix.MSG_OOB | unix.MSG_PEEK | unix.MSG_ERRQUEUE | unix.MSG_ZEROCOPY | unix.MSG_FASTOPEN
-	switch r.Orig_rax {
+	switch arch.Call(r) {
 	case unix.SYS_READ, unix.SYS_READV:
 		return kind == endlessDevice, nil
 	case unix.SYS_RECVFROM, unix.SYS_RECVMSG:
@@ -179,7 +181,7 @@ func (f *Frozen) movesAll(r *kernel.Regs) (bool, error) {
 	case unix.SYS_SENDFILE, unix.SYS_SPLICE:
 		return kind == streamSocket, nil
 	case unix.SYS_PWRITEV2:
-		if r.R9&unix.RWF_NOWAIT != 0 {
+		if args[5]&unix.RWF_NOWAIT != 0 {
 			return false, nil
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // TestTransfersComplete stops a program whose blocking calls are half done, with and without progress in
@@ -96,7 +97,8 @@ func TestRepeatedCallIsNoTransfer(t *testing.T) {
 		}
 		writers++
 		again := &Thread{TID: th.TID, Regs: th.Regs}
-		again.Regs.Rax, again.Regs.Rip = th.Regs.Orig_rax, th.Regs.Rip-insnLen
+		arch.SetNextCall(&again.Regs, arch.Call(&th.Regs))
+		arch.SetPC(&again.Regs, arch.PC(&th.Regs)-arch.SyscallLen)
 		if err := f.readTransfer(again); err != nil || shapeOf(&again.Regs) != noTransfer {
 			t.Errorf("the number of the call counts as bytes: %v", err)
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Injected code stops with SIGTRAP. When the processor raises that signal (int3, a single step), the
@@ -12,26 +14,9 @@ import (
 // alone, and stops a traced thread even if it is ignored. Source: ptrace(2); force_sig_info_to_task
 // in kernel/signal.c.
 
-// stopEnd is the offset of rip in stopCode when the thread has stopped.
-const stopEnd = 0x18
-
-// stopCode saves rax in rbx, and makes the thread send itself SIGTRAP.
-func stopCode() []byte {
-	return []byte{
-		0x48, 0x89, 0xc3, // 00 mov rbx, rax
-		0xb8, 0xba, 0, 0, 0, // 03 mov eax, 186 (gettid)
-		0x0f, 0x05, // 08 syscall
-		0x89, 0xc7, // 0a mov edi, eax
-		0xbe, 0x05, 0, 0, 0, // 0c mov esi, 5 (SIGTRAP)
-		0xb8, 0xc8, 0, 0, 0, // 11 mov eax, 200 (tkill)
-		0x0f, 0x05, // 16 syscall
-		0xcc, // 18 int3, in case the call was refused
-	}
-}
-
 // ignoresTrap reports whether the process ignores SIGTRAP now; a restore may change that.
 func (f *Frozen) ignoresTrap() bool {
-	st, err := ReadStatus(f.PID)
+	st, err := procfs.ReadStatus(f.PID)
 	return err == nil && st.SigIgn&sigTrapBit != 0
 }
 

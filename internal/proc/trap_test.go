@@ -9,16 +9,18 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestIgnoredTrapStaysIgnored single-steps, injects and forks, with each call failing once.
 func TestIgnoredTrapStaysIgnored(t *testing.T) {
 	p := start(t, build(t, "notrap"))
-	maps, err := Maps(p.pid())
+	maps, err := procfs.Maps(p.pid())
 	if err != nil {
 		t.Fatal(err)
 	}
-	vdso := maps[slices.IndexFunc(maps, func(m Map) bool { return m.Path == "[vdso]" })].Range
+	vdso := maps[slices.IndexFunc(maps, func(m procfs.Map) bool { return m.Path == "[vdso]" })].Range
 	var fault progtest.Fault
 	tr := newTracer(t, fault.Hook)
 	for _, act := range []func(context.Context, *Frozen) error{
@@ -54,7 +56,7 @@ func freezeIn(t *testing.T, tr *Tracer, pid int, r kernel.Range) *Frozen {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Contains(f.Leader().Regs.Rip) {
+		if r.Contains(arch.PC(&f.Leader().Regs)) {
 			return f
 		}
 		if err := f.Thaw(ctx); err != nil {

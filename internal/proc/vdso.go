@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // LeaveVDSO lets threads that are inside the kernel's vdso, at r, run until they return from it,
@@ -17,7 +18,7 @@ import (
 func (f *Frozen) LeaveVDSO(ctx context.Context, r kernel.Range) error {
 	return f.t.Do(func() error {
 		for _, th := range f.Threads {
-			if !r.Contains(th.Regs.Rip) {
+			if !r.Contains(arch.PC(&th.Regs)) {
 				continue
 			}
 			if err := f.keepingTrapAction(ctx, func() error { return f.stepOut(ctx, th, r) }); err != nil {
@@ -56,8 +57,8 @@ func (f *Frozen) stepOut(ctx context.Context, th *Thread, r kernel.Range) (err e
 		if err != nil {
 			return err
 		}
-		if !r.Contains(now.Rip) {
-			now.Orig_rax = ^uint64(0)
+		if !r.Contains(arch.PC(&now)) {
+			arch.SetCall(&now, arch.NoCall)
 			th.Regs = now
 			return nil
 		}

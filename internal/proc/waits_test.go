@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestWaitsEndInTime stops a program again and again, in less time than its
@@ -109,7 +110,7 @@ func TestSignalDuringStop(t *testing.T) {
 				tr := newTracer(t, nil)
 				for n := 1; n <= stops; n++ {
 					for ctx := testCtx(t); ; {
-						b, err := readProc(p.pid(), "syscall")
+						b, err := procfs.Read(p.pid(), "syscall")
 						if err != nil || ctx.Err() != nil {
 							t.Fatal(string(b), err)
 						}

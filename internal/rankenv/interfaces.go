@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // PodInterfaces returns the value in a pod for an MCA parameter that names network interfaces; ok is false
@@ -84,7 +86,7 @@ func (v vars) configDirs(launcher string) []string {
 		case "/usr": // Debian's packages
 			return []string{"/etc/openmpi", "/etc"}
 		case "/usr/lib64/openmpi": // Red Hat's
-			return []string{"/etc/openmpi-x86_64"}
+			return []string{"/etc/openmpi-" + arch.Machine}
 		default:
 			return []string{prefix + "/etc"}
 		}

@@ -9,14 +9,13 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // patience bounds the wait for readers after the program's end.
@@ -119,19 +118,16 @@ type readers struct {
 
 // add notes process pid, if it still is there.
 func (r *readers) add(pid int) {
-	st, err := proc.ReadStat(pid)
+	st, err := procfs.ReadStat(pid)
 	if err != nil {
 		return
 	}
 	r.names = append(r.names, st.Comm)
-	dir := "/proc/" + strconv.Itoa(pid)
-	call, _ := os.ReadFile(dir + "/syscall") //nolint:errcheck // it may have ended, which shows
-	nr, _, _ := strings.Cut(string(call), " ")
-	r.writes = r.writes || nr == strconv.Itoa(unix.SYS_WRITE) || nr == strconv.Itoa(unix.SYS_WRITEV)
-	sched, _ := os.ReadFile(dir + "/schedstat") //nolint:errcheck // likewise
-	ns, _, _ := strings.Cut(string(sched), " ")
-	ran, _ := strconv.ParseInt(ns, 10, 64) //nolint:errcheck // likewise
-	r.ran += time.Duration(ran)
+	call, _ := procfs.Read(pid, "syscall") // it may have ended, which shows
+	nr, _, _, inCall := procfs.ParseSyscall(string(call))
+	r.writes = r.writes || inCall && (nr == unix.SYS_WRITE || nr == unix.SYS_WRITEV)
+	sched, _ := procfs.ReadSchedstat(pid) // likewise
+	r.ran += sched.Ran
 }
 
 // among finds the readers among the processes. Without open, only pipes count that
@@ -168,12 +164,12 @@ func (w *Wait) among(open bool) (r readers, err error) {
 // reads reports whether process pid has data or an end of file to read from a pipe,
 // and notes in pipes how much is left.
 func (w *Wait) reads(sys *kernel.Sys, pid int, pipes map[string]int, open bool) (bool, error) {
-	nums, err := proc.FDs(pid)
+	nums, err := procfs.FDs(pid)
 	if err != nil {
 		return false, nil //nolint:nilerr // it ended, or belongs to somebody else now
 	}
 	for _, num := range nums {
-		link, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/fd/" + strconv.Itoa(num))
+		link, err := os.Readlink(procfs.FDPath(pid, num))
 		if err != nil || !strings.HasPrefix(link, "pipe:[") || link == w.Input {
 			continue
 		}

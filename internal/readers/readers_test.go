@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // start runs a script until the test ends, and returns its process.
@@ -48,7 +48,7 @@ func appears(t *testing.T, w *Wait, name string) {
 func TestReaderLeftBehind(t *testing.T) {
 	root := start(t, "true | while :; do sleep 0.01; done")
 	below := func() ([]int, error) {
-		list, err := proc.Tree(root)
+		list, err := procfs.Tree(root)
 		return list[min(1, len(list)):], err
 	}
 	var said []string
@@ -100,7 +100,7 @@ func TestEndlessPipe(t *testing.T) {
 	var slept time.Duration
 	var said string
 	w := Wait{
-		Below: func() ([]int, error) { return proc.Tree(root) },
+		Below: func() ([]int, error) { return procfs.Tree(root) },
 		Sleep: func(d time.Duration) bool { time.Sleep(d); slept += d; return slept < time.Minute },
 		Say:   func(s string) { said = s },
 	}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -35,7 +36,7 @@ func (p *process) leaves(tid int) bool { return p != nil && (p.lent || p.yieldin
 // Trace attaches to the process of thread tid. Threads that have another tracer follow when they
 // are free.
 func (t *Tracer) Trace(tid int) {
-	st, err := proc.ReadStatus(tid)
+	st, err := procfs.ReadStatus(tid)
 	if err != nil || st.TracerPid == t.tid {
 		return
 	}
@@ -61,7 +62,7 @@ func (t *Tracer) movingOf(tid int) *process {
 	if p := t.moving[tid]; p != nil || len(t.moving) == 0 {
 		return p
 	}
-	st, err := proc.ReadStatus(tid)
+	st, err := procfs.ReadStatus(tid)
 	if err != nil {
 		return nil
 	}
@@ -70,9 +71,9 @@ func (t *Tracer) movingOf(tid int) *process {
 
 // threadsOf returns the live threads of a process: those that t traces, and the others.
 func (t *Tracer) threadsOf(pid int) (ours, others []int) {
-	tids, _ := proc.Tasks(pid) //nolint:errcheck // it has ended
+	tids, _ := procfs.Tasks(pid) //nolint:errcheck // it has ended
 	for _, tid := range tids {
-		switch st, err := proc.ReadStatus(tid); {
+		switch st, err := procfs.ReadStatus(tid); {
 		case err != nil || st.State == 'Z' || st.State == 'X' || st.Tgid != pid:
 		case st.TracerPid == t.tid:
 			ours = append(ours, tid)
@@ -137,7 +138,7 @@ func (t *Tracer) advance(p *process) {
 
 // alive reports whether a thread exists and has not ended.
 func alive(pid, tid int) bool {
-	if st, err := proc.ReadStatus(tid); err == nil {
+	if st, err := procfs.ReadStatus(tid); err == nil {
 		return st.State != 'Z' && st.State != 'X'
 	}
 	return unix.Tgkill(pid, tid, 0) != unix.ESRCH

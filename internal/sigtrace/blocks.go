@@ -9,7 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // call is an announced call that a signal has interrupted.
@@ -26,9 +28,9 @@ type call struct {
 // repeating it is right, as if the signal had come before it.
 func (c call) blocks() bool {
 	switch c.nr {
-	case unix.SYS_OPEN:
+	case arch.SysOpen:
 		return c.openBlocks(unix.AT_FDCWD, c.args[0], c.args[1])
-	case unix.SYS_CREAT:
+	case arch.SysCreat:
 		return c.openBlocks(unix.AT_FDCWD, c.args[0], unix.O_WRONLY)
 	case unix.SYS_OPENAT:
 		return c.openBlocks(c.fd(0), c.args[1], c.args[2])
@@ -61,7 +63,7 @@ func (c call) word(at uint64) uint64 {
 
 // text reads a file name of the caller, page by page; "" if it cannot.
 func (c call) text(at uint64) string {
-	const page = 4096
+	const page = arch.PageSize
 	for all := []byte(nil); len(all) < unix.PathMax; at += page - at%page {
 		part := make([]byte, page-at%page)
 		if c.sys.ReadMem(c.tid, at, part) != nil {
@@ -109,22 +111,19 @@ func (c call) openBlocks(dir int, at, flags uint64) bool {
 }
 
 // isPipe reports whether path leads to a pipe without a name, as /dev/stdout may. That opens at once.
-func isPipe(path string) bool {
-	var fs unix.Statfs_t
-	return unix.Statfs(path, &fs) == nil && fs.Type == unix.PIPEFS_MAGIC
-}
+func isPipe(path string) bool { return filesys.KindAt(path) == filesys.Pipefs }
 
 // hasOtherEnd reports whether a process of the job has a FIFO open in another access mode than
 // mode. Opening it to find out would wake them.
 func hasOtherEnd(fifo [3]uint64, mode int) bool {
-	pids, _ := proc.Tree(1) //nolint:errcheck // init exists
+	pids, _ := procfs.Tree(1) //nolint:errcheck // init exists
 	for _, pid := range pids {
-		fds, _ := proc.FDs(pid) //nolint:errcheck // it has ended
+		fds, _ := procfs.FDs(pid) //nolint:errcheck // it has ended
 		for _, fd := range fds {
 			if _, id := identify(ofDescriptor(pid, fd)); id != fifo {
 				continue
 			}
-			if info, err := proc.ReadFDInfo(pid, fd); err == nil && info.Flags&unix.O_PATH == 0 && info.Flags&unix.O_ACCMODE != mode {
+			if info, err := procfs.ReadFDInfo(pid, fd); err == nil && info.Flags&unix.O_PATH == 0 && info.Flags&unix.O_ACCMODE != mode {
 				return true
 			}
 		}
@@ -157,7 +156,7 @@ func ready(fd int, event int16) bool {
 }
 
 func (c call) duplicate(fd int) (int, error) {
-	st, err := proc.ReadStatus(c.tid)
+	st, err := procfs.ReadStatus(c.tid)
 	if err != nil {
 		return -1, err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Synchronous lists the signals that a thread causes itself, so that they do not arrive while it
@@ -26,14 +26,14 @@ func Interrupts(tid int, sig unix.Signal, handler, flags uint64) bool {
 // inUCX reports whether addr is in UCX, which catches SIGHUP in every rank to turn its debug log on
 // (UCX_DEBUG_SIGNO). That is not worth locking debuggers out of all ranks.
 func inUCX(tid int, addr uint64) bool {
-	maps, err := proc.Maps(tid)
-	return err == nil && slices.ContainsFunc(maps, func(m proc.Map) bool {
+	maps, err := procfs.Maps(tid)
+	return err == nil && slices.ContainsFunc(maps, func(m procfs.Map) bool {
 		return m.Contains(addr) && strings.HasPrefix(filepath.Base(m.Path), "libucs.so")
 	})
 }
 
 // ignores reports whether the kernel would have discarded sig if the thread were not traced.
-func ignores(st *proc.Status, sig unix.Signal) bool {
+func ignores(st *procfs.Status, sig unix.Signal) bool {
 	byDefault := sig == unix.SIGCHLD || sig == unix.SIGCONT || sig == unix.SIGURG || sig == unix.SIGWINCH
 	bit := uint64(1) << (sig - 1)
 	return st.SigIgn&bit != 0 || byDefault && st.SigCgt&bit == 0

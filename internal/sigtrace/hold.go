@@ -6,6 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -30,7 +32,7 @@ type Hold struct {
 // Expected errors: unix.EINTR if the thread has left the call, which it will repeat; with all
 // others, as when it has another tracer, it may still be waiting.
 func (t *Tracer) Hold(tid int, nr uint64, args [6]uint64) (*Hold, error) {
-	st, err := proc.ReadStatus(tid)
+	st, err := procfs.ReadStatus(tid)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +116,7 @@ func (h *Hold) Lasts() bool {
 func (h *Hold) Return(errno unix.Errno) {
 	h.t.post(func() {
 		if regs, err := h.t.sys.GetRegs(h.tid); err == nil && h.Lasts() {
-			regs.Rax = -uint64(errno)
+			arch.SetResult(&regs, -uint64(errno))
 			_ = h.t.sys.SetRegs(h.tid, &regs)
 			h.release()
 		}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -83,7 +84,7 @@ const debuggerTime = 2 * time.Second
 // tracer attaches again when that thread is free.
 func (t *Tracer) Yield(caller, target int) {
 	for _, tid := range threadsKnownAs(caller, target) {
-		if st, err := proc.ReadStatus(tid); err == nil && st.TracerPid == t.tid && tid != caller {
+		if st, err := procfs.ReadStatus(tid); err == nil && st.TracerPid == t.tid && tid != caller {
 			t.await(func(done func()) { t.yield(st.Tgid, tid, done) })
 		}
 	}
@@ -92,7 +93,7 @@ func (t *Tracer) Yield(caller, target int) {
 // YieldCaller is Yield for a thread that waits in an announced PTRACE_TRACEME, where it cannot
 // stop. If it returns true, answer the call with proc.Restart: the thread repeats it untraced.
 func (t *Tracer) YieldCaller(tid int) bool {
-	st, err := proc.ReadStatus(tid)
+	st, err := procfs.ReadStatus(tid)
 	return err == nil && st.TracerPid == t.tid && t.await(func(done func()) {
 		t.yield(st.Tgid, tid, func() {})
 		done()
@@ -117,16 +118,16 @@ func (p *process) yielded(tid int) {
 // threadsKnownAs returns the threads that have the id inner in a pid namespace as deep as that of
 // thread caller.
 func threadsKnownAs(caller, inner int) (found []int) {
-	from, err := proc.ReadStatus(caller)
+	from, err := procfs.ReadStatus(caller)
 	if err != nil || len(from.NSPid) < 2 {
 		return []int{inner}
 	}
 	depth := len(from.NSPid) - 1
-	pids, _ := proc.Tree(1) //nolint:errcheck // init exists
+	pids, _ := procfs.Tree(1) //nolint:errcheck // init exists
 	for _, pid := range pids {
-		tids, _ := proc.Tasks(pid) //nolint:errcheck // it has ended
+		tids, _ := procfs.Tasks(pid) //nolint:errcheck // it has ended
 		for _, tid := range tids {
-			if st, err := proc.ReadStatus(tid); err == nil && depth < len(st.NSPid) && st.NSPid[depth] == inner {
+			if st, err := procfs.ReadStatus(tid); err == nil && depth < len(st.NSPid) && st.NSPid[depth] == inner {
 				found = append(found, tid)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -54,7 +55,7 @@ func (h *Hold) interruptIfDue() {
 	if !h.Lasts() {
 		return
 	}
-	if st, err := proc.ReadStatus(h.tid); err == nil && (st.SigPnd|st.ShdPnd)&^h.replay.mask != 0 || h.replay.deferred {
+	if st, err := procfs.ReadStatus(h.tid); err == nil && (st.SigPnd|st.ShdPnd)&^h.replay.mask != 0 || h.replay.deferred {
 		_ = h.t.sys.Interrupt(h.tid)
 	}
 	h.replay.watch.Reset(signalDelay)

@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -67,7 +68,7 @@ func (t *Tracer) signalled(tid int, sig unix.Signal) {
 	nr, args, interrupted := proc.InterruptedCall(&regs)
 	switch {
 	case !interrupted:
-		if st, err := proc.ReadStatus(tid); err != nil || !ignores(st, sig) {
+		if st, err := procfs.ReadStatus(tid); err != nil || !ignores(st, sig) {
 			t.resume(tid, sig)
 		} else if !t.hideStop(tid) {
 			t.resume(tid, 0)
@@ -93,7 +94,7 @@ func (t *Tracer) signalled(tid int, sig unix.Signal) {
 // hideStop hides a stop that an untraced thread would not have had. If it returns true, the thread
 // is running and will stop again.
 func (t *Tracer) hideStop(tid int) (running bool) {
-	if st, err := proc.ReadStatus(tid); err == nil {
+	if st, err := procfs.ReadStatus(tid); err == nil {
 		running, _ = t.threads.HideStop(context.Background(), st.Tgid, tid) //nolint:errcheck // at worst a timeout starts again
 	}
 	return running

@@ -7,6 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -33,10 +35,10 @@ type throttled struct {
 
 // starves reports whether a thread has not advanced since it last got sig, which is already pending again.
 func (t *Tracer) starves(tid int, sig unix.Signal, regs *kernel.Regs) bool {
-	const syscallLen, firstRealTime, fromTimer = 2, 32, 1<<32 - 2 // SI_TIMER
-	last := t.delivered[tid]
-	t.delivered[tid] = delivery{sig, regs.Rsp, regs.Rip}
-	if proc.InCall(regs) || sig == unix.SIGSTOP || last.sig != sig || last.sp != regs.Rsp || last.ip != regs.Rip && last.ip != regs.Rip+syscallLen {
+	const firstRealTime, fromTimer = 32, 1<<32 - 2 // SI_TIMER
+	last, sp, ip := t.delivered[tid], arch.SP(regs), arch.PC(regs)
+	t.delivered[tid] = delivery{sig, sp, ip}
+	if proc.InCall(regs) || sig == unix.SIGSTOP || last.sig != sig || last.sp != sp || last.ip != ip && last.ip != ip+arch.SyscallLen {
 		return false
 	}
 	if sig >= firstRealTime { // those of other senders must keep their order
@@ -44,7 +46,7 @@ func (t *Tracer) starves(tid int, sig unix.Signal, regs *kernel.Regs) bool {
 			return false
 		}
 	}
-	st, err := proc.ReadStatus(tid)
+	st, err := procfs.ReadStatus(tid)
 	return err == nil && (st.SigPnd|st.ShdPnd)>>(sig-1)&1 != 0 && !t.movingOf(tid).leaves(tid)
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -140,7 +141,7 @@ func (t *Tracer) Reap() (int, unix.WaitStatus, error) {
 			return 0, 0, err
 		}
 		child := true
-		if st, err := proc.ReadStatus(pid); err == nil && st.TracerPid != 0 {
+		if st, err := procfs.ReadStatus(pid); err == nil && st.TracerPid != 0 {
 			child = st.PPid == 1 && st.Tgid == pid
 		}
 		ws, ok, err := sys.TryWait(pid)

@@ -2,17 +2,17 @@ package stream
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -64,7 +64,7 @@ type installer struct {
 }
 
 func (in *installer) run(ctx context.Context) (err error) {
-	if in.had, err = proc.FDs(in.f.PID); err != nil {
+	if in.had, err = procfs.FDs(in.f.PID); err != nil {
 		return err
 	}
 	ours := make([]int, len(in.items))
@@ -102,7 +102,7 @@ func (in *installer) stepAside(ctx context.Context) error {
 	if len(slots) == 0 {
 		return nil
 	}
-	open, err := proc.FDs(in.f.PID)
+	open, err := procfs.FDs(in.f.PID)
 	if err != nil {
 		return err
 	}
@@ -152,8 +152,7 @@ func (in *installer) place(ctx context.Context) error {
 		}
 		b.Call(unix.SYS_DUP3, uint64(in.got[i]), uint64(it.FD), flags)
 		for _, r := range it.Epoll {
-			ev := binary.LittleEndian.AppendUint32(nil, r.Events) // struct epoll_event is packed
-			ev = binary.LittleEndian.AppendUint64(ev, r.Data)
+			ev := arch.EpollEvent(r.Events, r.Data)
 			b.Call(unix.SYS_EPOLL_CTL, uint64(r.EpollFD), unix.EPOLL_CTL_ADD, uint64(it.FD), b.Bytes(ev))
 		}
 	}
@@ -163,25 +162,20 @@ func (in *installer) place(ctx context.Context) error {
 // registrations returns, for every descriptor number, the epoll descriptors of
 // the process that have an entry of that number.
 func registrations(pid int) (map[int][]int, error) {
-	dir := "/proc/" + strconv.Itoa(pid) + "/fd"
-	names, err := os.ReadDir(dir)
+	fds, err := procfs.FDs(pid)
 	if err != nil {
 		return nil, err
 	}
 	regs := map[int][]int{}
-	for _, n := range names {
-		link, err := os.Readlink(dir + "/" + n.Name())
+	for _, ep := range fds {
+		link, err := os.Readlink(procfs.FDPath(pid, ep))
 		if err != nil {
 			return nil, err
 		}
 		if link != "anon_inode:[eventpoll]" {
 			continue
 		}
-		ep, err := strconv.Atoi(n.Name())
-		if err != nil {
-			return nil, err
-		}
-		info, err := proc.ReadFDInfo(pid, ep)
+		info, err := procfs.ReadFDInfo(pid, ep)
 		if err != nil {
 			return nil, err
 		}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -199,7 +200,7 @@ func (p *program) thaw() {
 type soul struct {
 	regs   kernel.Regs
 	xstate []byte
-	maps   []proc.Map
+	maps   []procfs.Map
 	mem    [][]byte
 	epolls map[int][]Registration // by descriptor
 }
@@ -238,7 +239,7 @@ func (p *program) epolls() map[int][]Registration {
 	out := map[int][]Registration{}
 	for fd, eps := range regs {
 		for _, ep := range eps {
-			info, err := proc.ReadFDInfo(p.pid(), ep)
+			info, err := procfs.ReadFDInfo(p.pid(), ep)
 			if err != nil {
 				p.t.Fatal(err)
 			}

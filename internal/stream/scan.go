@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 	"github.com/lampause/lampause/job"
 )
@@ -134,28 +135,13 @@ func (set *Set) scanProcess(p Process, inodes map[string]*end) (err error) {
 		if e == nil {
 			continue
 		}
-		cloexec, err := closeOnExec(p.PID, fd)
+		info, err := procfs.ReadFDInfo(p.PID, fd)
 		if err != nil {
 			return err
 		}
-		set.slots = append(set.slots, Slot{Rank: p.Rank, PID: p.PID, FD: fd, CloExec: cloexec, Cookie: e.tcp.Cookie})
+		set.slots = append(set.slots, Slot{Rank: p.Rank, PID: p.PID, FD: fd, CloExec: info.Flags&unix.O_CLOEXEC != 0, Cookie: e.tcp.Cookie})
 	}
 	return nil
-}
-
-// closeOnExec reads the descriptor's own flag.
-func closeOnExec(pid, fd int) (bool, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", pid, fd))
-	if err != nil {
-		return false, err
-	}
-	for line := range strings.Lines(string(b)) {
-		if v, ok := strings.CutPrefix(line, "flags:"); ok {
-			n, err := strconv.ParseUint(strings.TrimSpace(v), 8, 32)
-			return n&unix.O_CLOEXEC != 0, err
-		}
-	}
-	return false, fmt.Errorf("fdinfo of %d has no flags", fd)
 }
 
 // open duplicates a socket, when it is a TCP socket.

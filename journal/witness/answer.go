@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -149,7 +150,7 @@ func (r *request) finish(fd int, err error) {
 	case errors.As(err, &errno) && r.err == nil:
 		r.complete(errno)
 	default:
-		if errors.Is(err, errNote) && (r.NR == unix.SYS_LINK || r.NR == unix.SYS_LINKAT) {
+		if errors.Is(err, errNote) && (r.NR == arch.SysLink || r.NR == unix.SYS_LINKAT) {
 			r.noteSource()
 		}
 		if errors.Is(err, errNote) || errors.Is(err, journal.ErrOutside) {

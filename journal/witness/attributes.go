@@ -3,6 +3,7 @@ package witness
 import (
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -26,7 +27,7 @@ func (r *request) chmod(at []journal.At) (int, error) {
 func (r *request) chown(at []journal.At) (int, error) {
 	flags, uid := 0, r.last()
 	switch r.NR {
-	case unix.SYS_LCHOWN:
+	case arch.SysLchown:
 		flags = unix.AT_SYMLINK_NOFOLLOW
 	case unix.SYS_FCHOWNAT:
 		flags = r.arg(4)
@@ -46,7 +47,7 @@ func (r *request) utimes(at []journal.At) (int, error) {
 	var t [4]uint64
 	n, fraction := 4, int64(1000)
 	switch r.NR {
-	case unix.SYS_UTIME:
+	case arch.SysUtime:
 		n = 2
 	case unix.SYS_UTIMENSAT:
 		fraction = 1

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -32,37 +33,37 @@ var (
 
 // calls are those of announced, and open, openat and fcntl.
 var calls = map[int32]call{
-	unix.SYS_OPEN:    {names: [][2]int{{here, 0}}, do: (*request).open, change: journal.Contents},
+	arch.SysOpen:     {names: [][2]int{{here, 0}}, do: (*request).open, change: journal.Contents},
 	unix.SYS_OPENAT:  {names: [][2]int{{0, 1}}, do: (*request).open, change: journal.Contents},
-	unix.SYS_CREAT:   {names: [][2]int{{here, 0}}, do: (*request).open, change: journal.Contents},
+	arch.SysCreat:    {names: [][2]int{{here, 0}}, do: (*request).open, change: journal.Contents},
 	unix.SYS_OPENAT2: {names: [][2]int{{0, 1}}, do: (*request).open, change: journal.Contents},
 
-	unix.SYS_RENAME:    {names: [][2]int{{here, 0}, {here, 1}}, do: (*request).rename, change: journal.Removal},
+	arch.SysRename:     {names: [][2]int{{here, 0}, {here, 1}}, do: (*request).rename, change: journal.Removal},
 	unix.SYS_RENAMEAT:  {names: [][2]int{{0, 1}, {2, 3}}, do: (*request).rename, change: journal.Removal},
 	unix.SYS_RENAMEAT2: {names: [][2]int{{0, 1}, {2, 3}}, do: (*request).rename, change: journal.Removal},
-	unix.SYS_UNLINK:    {names: [][2]int{{here, 0}}, do: (*request).unlink, change: journal.Removal},
+	arch.SysUnlink:     {names: [][2]int{{here, 0}}, do: (*request).unlink, change: journal.Removal},
 	unix.SYS_UNLINKAT:  {names: [][2]int{{0, 1}}, do: (*request).unlink, change: journal.Removal},
-	unix.SYS_RMDIR:     {names: [][2]int{{here, 0}}, do: (*request).unlink, change: journal.Removal},
-	unix.SYS_LINK:      {names: [][2]int{{here, 1}}, do: (*request).link, change: journal.Naming},
+	arch.SysRmdir:      {names: [][2]int{{here, 0}}, do: (*request).unlink, change: journal.Removal},
+	arch.SysLink:       {names: [][2]int{{here, 1}}, do: (*request).link, change: journal.Naming},
 	unix.SYS_LINKAT:    {names: [][2]int{{2, 3}}, do: (*request).link, change: journal.Naming},
-	unix.SYS_SYMLINK:   {names: [][2]int{{here, 1}}, do: (*request).symlink, change: journal.Naming},
+	arch.SysSymlink:    {names: [][2]int{{here, 1}}, do: (*request).symlink, change: journal.Naming},
 	unix.SYS_SYMLINKAT: {names: [][2]int{{1, 2}}, do: (*request).symlink, change: journal.Naming},
-	unix.SYS_MKDIR:     {names: [][2]int{{here, 0}}, do: (*request).mkdir, change: journal.Naming},
+	arch.SysMkdir:      {names: [][2]int{{here, 0}}, do: (*request).mkdir, change: journal.Naming},
 	unix.SYS_MKDIRAT:   {names: [][2]int{{0, 1}}, do: (*request).mkdir, change: journal.Naming},
-	unix.SYS_MKNOD:     {names: [][2]int{{here, 0}}, do: (*request).mknod, change: journal.Naming},
+	arch.SysMknod:      {names: [][2]int{{here, 0}}, do: (*request).mknod, change: journal.Naming},
 	unix.SYS_MKNODAT:   {names: [][2]int{{0, 1}}, do: (*request).mknod, change: journal.Naming},
 	unix.SYS_BIND:      {do: (*request).bind, change: journal.Naming},
 
 	unix.SYS_TRUNCATE:  {names: [][2]int{{here, 0}}, do: (*request).truncate, change: journal.Contents},
-	unix.SYS_CHMOD:     {names: [][2]int{{here, 0}}, do: (*request).chmod},
+	arch.SysChmod:      {names: [][2]int{{here, 0}}, do: (*request).chmod},
 	unix.SYS_FCHMODAT:  {names: [][2]int{{0, 1}}, do: (*request).chmod},
 	unix.SYS_FCHMODAT2: {names: [][2]int{{0, 1}}, do: (*request).chmod},
-	unix.SYS_CHOWN:     {names: [][2]int{{here, 0}}, do: (*request).chown},
-	unix.SYS_LCHOWN:    {names: [][2]int{{here, 0}}, do: (*request).chown},
+	arch.SysChown:      {names: [][2]int{{here, 0}}, do: (*request).chown},
+	arch.SysLchown:     {names: [][2]int{{here, 0}}, do: (*request).chown},
 	unix.SYS_FCHOWNAT:  {names: [][2]int{{0, 1}}, do: (*request).chown},
-	unix.SYS_UTIME:     {names: [][2]int{{here, 0}}, do: (*request).utimes},
-	unix.SYS_UTIMES:    {names: [][2]int{{here, 0}}, do: (*request).utimes},
-	unix.SYS_FUTIMESAT: {names: [][2]int{{0, 1}}, do: (*request).utimes},
+	arch.SysUtime:      {names: [][2]int{{here, 0}}, do: (*request).utimes},
+	arch.SysUtimes:     {names: [][2]int{{here, 0}}, do: (*request).utimes},
+	arch.SysFutimesat:  {names: [][2]int{{0, 1}}, do: (*request).utimes},
 	unix.SYS_UTIMENSAT: {names: [][2]int{{0, 1}}, do: (*request).utimes},
 
 	unix.SYS_SETXATTR:      {names: [][2]int{{here, 0}}, do: (*request).xattr},
@@ -89,9 +90,9 @@ var calls = map[int32]call{
 // how returns the flags and mode of an open.
 func (r *request) how() (flags int, mode uint32, err error) {
 	switch r.NR {
-	case unix.SYS_OPEN:
+	case arch.SysOpen:
 		return int(r.Args[1]), uint32(r.Args[2]), nil //nolint:gosec // as the kernel takes them
-	case unix.SYS_CREAT:
+	case arch.SysCreat:
 		return unix.O_CREAT | unix.O_WRONLY | unix.O_TRUNC, uint32(r.Args[1]), nil //nolint:gosec // as above
 	case unix.SYS_OPENAT:
 		return int(r.Args[2]), uint32(r.Args[3]), nil //nolint:gosec // as above
@@ -111,7 +112,7 @@ func (r *request) how() (flags int, mode uint32, err error) {
 
 // onlyReads reports whether the call is an open that changes nothing.
 func (r *request) onlyReads() bool {
-	if r.NR != unix.SYS_OPEN && r.NR != unix.SYS_OPENAT && r.NR != unix.SYS_OPENAT2 {
+	if r.NR != arch.SysOpen && r.NR != unix.SYS_OPENAT && r.NR != unix.SYS_OPENAT2 {
 		return false
 	}
 	flags, _, err := r.how()

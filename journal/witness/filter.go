@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // announced lists the calls that change files, or begin to, whatever their arguments are.
@@ -12,15 +14,15 @@ import (
 // a descriptor of callsOnSeen.
 func announced() []uint32 {
 	return []uint32{
-		unix.SYS_OPENAT2, unix.SYS_CREAT, // openat2 has its flags in memory
-		unix.SYS_RENAME, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2,
-		unix.SYS_UNLINK, unix.SYS_UNLINKAT, unix.SYS_RMDIR,
-		unix.SYS_LINK, unix.SYS_LINKAT, unix.SYS_SYMLINK, unix.SYS_SYMLINKAT,
-		unix.SYS_MKDIR, unix.SYS_MKDIRAT, unix.SYS_MKNOD, unix.SYS_MKNODAT, unix.SYS_BIND,
+		unix.SYS_OPENAT2, arch.SysCreat, // openat2 has its flags in memory
+		arch.SysRename, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2,
+		arch.SysUnlink, unix.SYS_UNLINKAT, arch.SysRmdir,
+		arch.SysLink, unix.SYS_LINKAT, arch.SysSymlink, unix.SYS_SYMLINKAT,
+		arch.SysMkdir, unix.SYS_MKDIRAT, arch.SysMknod, unix.SYS_MKNODAT, unix.SYS_BIND,
 		unix.SYS_TRUNCATE, unix.SYS_FTRUNCATE, unix.SYS_FALLOCATE,
-		unix.SYS_CHMOD, unix.SYS_FCHMOD, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2,
-		unix.SYS_CHOWN, unix.SYS_LCHOWN, unix.SYS_FCHOWN, unix.SYS_FCHOWNAT,
-		unix.SYS_UTIME, unix.SYS_UTIMES, unix.SYS_FUTIMESAT, unix.SYS_UTIMENSAT,
+		arch.SysChmod, unix.SYS_FCHMOD, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2,
+		arch.SysChown, arch.SysLchown, unix.SYS_FCHOWN, unix.SYS_FCHOWNAT,
+		arch.SysUtime, arch.SysUtimes, arch.SysFutimesat, unix.SYS_UTIMENSAT,
 		unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
 		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT,
 		unix.SYS_IO_SUBMIT,              // has its descriptors in memory
@@ -100,7 +102,7 @@ func rules(reads bool) []rule {
 	}
 	all = append(all,
 		rule{unix.SYS_OPENAT, []test{has(2, changing)}},
-		rule{unix.SYS_OPEN, []test{has(1, changing)}},
+		rule{arch.SysOpen, []test{has(1, changing)}},
 		// Without O_APPEND a program may change what it could only add to before.
 		rule{unix.SYS_FCNTL, []test{is(1, unix.F_SETFL), {2, unix.BPF_JSET, unix.O_APPEND, false}}},
 		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
@@ -108,7 +110,7 @@ func rules(reads bool) []rule {
 		rule{unix.SYS_PIDFD_GETFD, seen(1)})
 	all = append(all, tracerRules()...)
 	if reads {
-		all = append(all, rule{unix.SYS_OPENAT, []test{{2, unix.BPF_JSET, unread, false}}}, rule{unix.SYS_OPEN, []test{{1, unix.BPF_JSET, unread, false}}})
+		all = append(all, rule{unix.SYS_OPENAT, []test{{2, unix.BPF_JSET, unread, false}}}, rule{arch.SysOpen, []test{{1, unix.BPF_JSET, unread, false}}})
 	}
 	for _, nr := range announced() {
 		all = append(all, rule{nr: nr})
@@ -134,7 +136,7 @@ func filter(reads bool) []unix.SockFilter {
 	allow := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW}
 
 	// 32-bit programs use different call numbers.
-	out := []unix.SockFilter{load(dataArch), unless(test{op: unix.BPF_JEQ, k: unix.AUDIT_ARCH_X86_64}, 1), allow, load(dataNR)}
+	out := []unix.SockFilter{load(dataArch), unless(test{op: unix.BPF_JEQ, k: arch.Audit}, 1), allow, load(dataNR)}
 	all := rules(reads)
 	for i, r := range all {
 		body := []unix.SockFilter{announce}

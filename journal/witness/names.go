@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -23,7 +24,7 @@ func (r *request) rename(at []journal.At) (int, error) {
 func (r *request) unlink(at []journal.At) (int, error) {
 	flags := 0
 	switch r.NR {
-	case unix.SYS_RMDIR:
+	case arch.SysRmdir:
 		flags = unix.AT_REMOVEDIR
 	case unix.SYS_UNLINKAT:
 		flags = r.arg(2)
@@ -32,7 +33,7 @@ func (r *request) unlink(at []journal.At) (int, error) {
 }
 
 func (r *request) link(to []journal.At) (int, error) {
-	if r.NR == unix.SYS_LINK {
+	if r.NR == arch.SysLink {
 		from := r.at(here, 0)
 		if r.err != nil {
 			return none, errHarmless
@@ -72,7 +73,7 @@ func (r *request) symlink(at []journal.At) (int, error) {
 // last returns the index of the argument after the name: calls with a directory have one more before it.
 func (r *request) last() int {
 	switch r.NR {
-	case unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2, unix.SYS_FCHOWNAT, unix.SYS_FUTIMESAT, unix.SYS_UTIMENSAT:
+	case unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2, unix.SYS_FCHOWNAT, arch.SysFutimesat, unix.SYS_UTIMENSAT:
 		return 2
 	}
 	return 1

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/nsinit"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -119,7 +119,7 @@ func (p *pod) awaitStop(all []*nsinit.Program) {
 	p.t.Helper()
 	for _, x := range all {
 		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-			st, err := proc.ReadStat(x.PID)
+			st, err := procfs.ReadStat(x.PID)
 			if err != nil || st.State == 'Z' || time.Now().After(deadline) {
 				p.t.Fatalf("%+v does not stop: %+v %v", x, st, err)
 			}
@@ -135,7 +135,7 @@ func (p *pod) writers(all []*nsinit.Program) (out []witness.Writer) {
 	p.t.Helper()
 	for _, x := range all {
 		for fd := 3; fd < 1024; fd++ { // files that are open for update have high numbers
-			info, err := proc.ReadFDInfo(x.PID, fd)
+			info, err := procfs.ReadFDInfo(x.PID, fd)
 			if err != nil || info.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 				continue
 			}

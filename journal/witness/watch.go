@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // watched finds out which of some files the processes open for reading. Safe for concurrent use.
@@ -73,7 +75,7 @@ func (w *watched) list() []string {
 // noteWatched notes an open that reads a watched file, or finds it missing. A file that was written since it is
 // watched does not count: the job may have done that, on any node.
 func (r *request) noteWatched() {
-	if r.err != nil || r.NR != unix.SYS_OPEN && r.NR != unix.SYS_OPENAT && r.NR != unix.SYS_OPENAT2 {
+	if r.err != nil || r.NR != arch.SysOpen && r.NR != unix.SYS_OPENAT && r.NR != unix.SYS_OPENAT2 {
 		return
 	}
 	at := r.names[0]

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -34,13 +35,8 @@ func Writers(procDir string, list []Writer) []journal.Writer {
 
 // programs lists the processes but init.
 func programs(procDir string) (pids []int, err error) {
-	all, err := os.ReadDir(procDir)
-	for _, e := range all {
-		if pid, err := strconv.Atoi(e.Name()); err == nil && pid > 1 {
-			pids = append(pids, pid)
-		}
-	}
-	return pids, err
+	pids, err = procfs.Numbered(procDir)
+	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 1 }), err
 }
 
 // heldDirs lists the directories that processes work in or have open.
@@ -79,7 +75,7 @@ func sharedFiles(procDir string) (map[inode]bool, error) {
 		if err != nil {
 			return nil, err
 		}
-		all, err := proc.ParseMaps(text)
+		all, err := procfs.ParseMaps(text)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +109,7 @@ func writing(procDir string, among func(fd int) bool) (out []journal.Writer) {
 				continue
 			}
 			text, _ := os.ReadFile(dir + "info/" + e.Name())
-			if info, err := proc.ParseFDInfo(text); err == nil && info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+			if info, err := procfs.ParseFDInfo(text); err == nil && info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
 				out = append(out, journal.Writer{File: dir + "/" + e.Name(), Append: info.Flags&unix.O_APPEND != 0})
 			}
 		}

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -50,7 +51,7 @@ func callsOnSeen() map[int32]onSeen {
 		unix.SYS_SPLICE:          {2, nil},
 		unix.SYS_COPY_FILE_RANGE: {2, nil},
 		unix.SYS_DUP:             {0, nil},
-		unix.SYS_DUP2:            {0, (*request).renumbered},
+		arch.SysDup2:             {0, (*request).renumbered},
 		unix.SYS_DUP3:            {0, (*request).renumbered},
 		unix.SYS_FCNTL:           {0, nil}, // F_DUPFD
 		unix.SYS_MMAP:            {4, nil}, // MAP_SHARED: what cannot be written now can after mprotect(2)
@@ -99,9 +100,9 @@ func (r *request) noteAll(pid, number int) {
 	}
 }
 
-func (r *request) info(pid, fd int) (info *proc.FDInfo, err error) {
+func (r *request) info(pid, fd int) (info *procfs.FDInfo, err error) {
 	err = r.rights.asInit(func() (err error) {
-		info, err = proc.ReadFDInfo(pid, fd)
+		info, err = procfs.ReadFDInfo(pid, fd)
 		return err
 	})
 	return info, err
@@ -218,7 +219,7 @@ func (r *request) renumbered() (at, n int64, err error) {
 
 // noteSubmitted notes the files of io_submit(2), whose descriptors are in memory.
 func (r *request) noteSubmitted() {
-	const page = 4096
+	const page = arch.PageSize
 	var err error
 	for at, left := r.Args[2], uint64(max(r.long(1), 0)); left > 0 && err == nil; {
 		list := make([]uint64, min(left, max(1, (page-at%page)/8))) // up to the end of a page: the next one may not be there
@@ -326,7 +327,7 @@ func (r *request) descriptors() (int64, error) {
 		if err := unix.Stat(ofThread(int(r.TID), "fd"), &table); err != nil || table.Size > 0 {
 			return err
 		}
-		all, err := proc.FDs(int(r.TID)) // before Linux 6.2 the size does not tell
+		all, err := procfs.FDs(int(r.TID)) // before Linux 6.2 the size does not tell
 		table.Size = int64(len(all))
 		return err
 	})

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/nsinit"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -81,7 +81,7 @@ func (p *pod) stopped(argv ...string) *nsinit.Program {
 	p.t.Helper()
 	x := p.start(argv...)
 	for begin := time.Now(); time.Since(begin) < time.Minute; time.Sleep(time.Millisecond) {
-		if st, err := proc.ReadStat(x.PID); err != nil || st.State == 'T' {
+		if st, err := procfs.ReadStat(x.PID); err != nil || st.State == 'T' {
 			return x
 		}
 	}

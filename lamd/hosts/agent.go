@@ -3,7 +3,6 @@ package hosts
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -24,6 +23,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/doctor"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/trial"
@@ -217,11 +217,7 @@ func (a *agent) look(ctx context.Context, o lookOrder) (Facts, error) {
 	if f.Lamd, err = os.Executable(); err != nil {
 		return f, err
 	}
-	var u unix.Utsname
-	if err := unix.Uname(&u); err != nil {
-		return f, err
-	}
-	f.Kernel = unix.ByteSliceToString(u.Release[:])
+	f.Kernel = kernel.Release()
 	here, err := image.LocalHost()
 	if err != nil {
 		return f, err
@@ -271,66 +267,27 @@ func (f *Facts) place(o lookOrder) error {
 // server would all be lost with it.
 func (f *Facts) placeState(chosen bool) error {
 	const elsewhere = "/var/tmp"
-	fs, err := statfs(f.State)
+	_, fs, err := filesys.Nearest(f.State)
 	if err != nil {
 		return err
 	}
-	if name := networked(fs); name != "" {
+	if name := fs.Kind.NetworkName(); name != "" {
 		if chosen {
 			f.Notes = append(f.Notes, fmt.Sprintf("%s is on %s: all copies of an image may be lost together", f.State, name))
 			f.State = filepath.Join(f.State, f.Hostname) // other hosts share the directory
 		} else {
 			f.State = filepath.Join(elsewhere, "lam-"+strconv.Itoa(f.UID))
-			if fs, err = statfs(f.State); err != nil {
+			if _, fs, err = filesys.Nearest(f.State); err != nil {
 				return err
 			}
-			if name := networked(fs); name != "" {
+			if name := fs.Kind.NetworkName(); name != "" {
 				return apierror.New(apierror.Refused, "no disk of its own: %s is on %s, too; set LAM_STATE_DIR to a directory that each host has for itself",
 					elsewhere, name).WithExit(job.ExitConfig)
 			}
 		}
 	}
-	f.FreeBytes = fs.Bavail * uint64(fs.Bsize)
+	f.FreeBytes = fs.Free
 	return nil
-}
-
-// statfs looks at the file system that dir is on, or will be.
-func statfs(dir string) (*unix.Statfs_t, error) {
-	var fs unix.Statfs_t
-	for {
-		err := unix.Statfs(dir, &fs)
-		if err == nil {
-			return &fs, nil
-		}
-		if !errors.Is(err, unix.ENOENT) || dir == "/" {
-			return nil, fmt.Errorf("%s: %w", dir, err)
-		}
-		dir = filepath.Dir(dir)
-	}
-}
-
-// networked names a file system that other hosts may share; "" means a local one. Magic
-// numbers that package unix lacks come from the file systems' own sources.
-func networked(fs *unix.Statfs_t) string {
-	switch uint32(fs.Type) {
-	case unix.NFS_SUPER_MAGIC:
-		return "NFS"
-	case unix.V9FS_MAGIC:
-		return "9p"
-	case unix.CEPH_SUPER_MAGIC:
-		return "Ceph"
-	case unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC:
-		return "SMB"
-	case unix.AFS_SUPER_MAGIC:
-		return "AFS"
-	case 0x0BD00BD0:
-		return "Lustre"
-	case 0x47504653:
-		return "GPFS"
-	case 0x19830326:
-		return "BeeGFS"
-	}
-	return ""
 }
 
 // links lists the addresses of this host.

@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -123,11 +124,7 @@ func openShared(r nodeapi.SharedRequest) (*image.JobDir, error) {
 // fileSystem names the file system that path is on, or would be, by its type and where it
 // is mounted. "" when that is not known.
 func fileSystem(path string) string {
-	var st unix.Statfs_t
-	err := unix.Statfs(path, &st)
-	for ; errors.Is(err, fs.ErrNotExist) && path != "/"; err = unix.Statfs(path, &st) {
-		path = filepath.Dir(path)
-	}
+	path, st, err := filesys.Nearest(path)
 	mount, merr := mountOf(path)
 	for path != "/" && merr == nil {
 		var above uint64
@@ -139,7 +136,7 @@ func fileSystem(path string) string {
 	if err != nil || merr != nil {
 		return ""
 	}
-	return fmt.Sprintf("%x %s", st.Type, path)
+	return fmt.Sprintf("%x %s", st.Kind, path)
 }
 
 // mountOf returns the number of the mount that has path; 0 for all before Linux 5.8.

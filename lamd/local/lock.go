@@ -8,8 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )
@@ -282,30 +281,14 @@ func awaitGone(ctx context.Context, c *Cluster, limit time.Duration) error {
 }
 
 // BootID identifies this run of the kernel (random(4)).
-func BootID() (string, error) {
-	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(raw)), err
-}
+func BootID() (string, error) { return procfs.BootID() }
 
 // startTime returns field 22 of /proc/PID/stat, in clock ticks after boot
 // (proc_pid_stat(5)); with the pid it names a process for good.
 func startTime(pid int) (uint64, error) {
-	raw, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	st, err := procfs.ReadStat(pid)
 	if err != nil {
 		return 0, err
 	}
-	return parseStartTime(string(raw))
-}
-
-func parseStartTime(stat string) (uint64, error) {
-	// The second field, the name in parentheses, may hold anything.
-	end := strings.LastIndexByte(stat, ')')
-	if end < 0 {
-		return 0, fmt.Errorf("stat %q: no name", stat)
-	}
-	f := strings.Fields(stat[end+1:])
-	if len(f) < 20 {
-		return 0, fmt.Errorf("stat %q: too short", stat)
-	}
-	return strconv.ParseUint(f[19], 10, 64)
+	return st.StartTicks, nil
 }

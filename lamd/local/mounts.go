@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // privateMounts gives the node, whose mount namespace this process is in, its
@@ -18,7 +19,7 @@ func privateMounts(warn func(string, error)) error {
 	if err := ownProc(); err != nil {
 		return err
 	}
-	if err := kernel.MountSysfs(); err != nil {
+	if err := filesys.MountSysfs(); err != nil {
 		warn("own /sys", err)
 	}
 	if err := unix.Mount("shm", "/dev/shm", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {

@@ -1,16 +1,15 @@
 package local
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 )
 
@@ -62,24 +61,14 @@ func below(pid, top int, parents map[int]int) bool {
 
 // parentsOfAll maps every visible process to its parent.
 func parentsOfAll() (map[int]int, error) {
-	paths, err := filepath.Glob("/proc/[0-9]*/stat")
+	pids, err := procfs.Numbered("/proc")
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
 	out := map[int]int{}
-	for _, path := range paths {
-		b, err := os.ReadFile(path)
-		if err != nil {
-			continue // ended
-		}
-		// "PID (NAME) STATE PPID ...": the name may hold anything.
-		f := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-		pid, perr := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-		if len(f) < 2 || perr != nil {
-			continue
-		}
-		if ppid, err := strconv.Atoi(string(f[1])); err == nil {
-			out[pid] = ppid
+	for _, pid := range pids {
+		if st, err := procfs.ReadStat(pid); err == nil { // else it has ended
+			out[pid] = st.PPid
 		}
 	}
 	return out, nil

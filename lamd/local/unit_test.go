@@ -79,49 +79,6 @@ func wantRefused(t *testing.T, err error, exit int, text string) {
 	}
 }
 
-func TestParseStartTime(t *testing.T) {
-	const tail = " 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 777 20"
-	for _, tc := range []struct {
-		stat string
-		want uint64
-		ok   bool
-	}{
-		{"12 (lamd) S" + tail, 777, true},
-		{"12 (a) b) (c) S" + tail, 777, true},
-		{"12 (lamd) Z" + tail, 777, true},
-		{"12 (lamd) S 1 2", 0, false},
-		{"nonsense", 0, false},
-	} {
-		got, err := parseStartTime(tc.stat)
-		if got != tc.want || (err == nil) != tc.ok {
-			t.Errorf("%q: %d, %v", tc.stat, got, err)
-		}
-	}
-	if n, err := startTime(os.Getpid()); err != nil || n == 0 {
-		t.Errorf("own start time %d, %v", n, err)
-	}
-}
-
-func FuzzParseStartTime(f *testing.F) {
-	f.Add("12 (lamd) S 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 777 20")
-	f.Add(")")
-	f.Fuzz(func(_ *testing.T, s string) { _, _ = parseStartTime(s) })
-}
-
-func TestInnermostPID(t *testing.T) {
-	for status, want := range map[string]int{
-		"Name:\tx\nNSpid:\t4711\t12\t3\nThreads:\t1\n": 3,
-		"NSpid:\t9\n":     9,
-		"NSpid:\n":        0,
-		"Name:\tx\n":      0,
-		"NSpid:\t1\tzwei": 0,
-	} {
-		if got := innermostPID(status); got != want {
-			t.Errorf("%q: %d, want %d", status, got, want)
-		}
-	}
-}
-
 func TestBootNumbersRise(t *testing.T) {
 	dir := t.TempDir()
 	for want := job.Boot(1); want <= 3; want++ {

@@ -1,33 +1,30 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
 	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // process is a process of a pod. Its start time distinguishes it from a later process that
 // got the same number.
 type process struct {
 	pid   int
-	start string // field 22 of /proc/PID/stat, clock ticks since boot
+	start uint64 // field 22 of /proc/PID/stat, clock ticks since boot
 }
 
 // processOf identifies the process that has the number pid now; false when
 // there is none.
 func processOf(pid int) (process, bool) {
-	if pid <= 1 {
+	st, err := procfs.ReadStat(pid)
+	if pid <= 1 || err != nil {
 		return process{}, false
 	}
-	_, start, ok := procStat(pid)
-	return process{pid, start}, ok
+	return process{pid, st.StartTicks}, true
 }
 
 // processesOf identifies those of pids that exist and belong to the owner, who may have
@@ -36,32 +33,17 @@ func processesOf(owner int, pids ...int) []process {
 	var out []process
 	for _, pid := range pids {
 		p, ok := processOf(pid)
-		if uid, has := uidOf(pid); ok && has && uid == owner {
+		if st, err := procfs.ReadStatus(pid); ok && err == nil && st.UID[0] == owner {
 			out = append(out, p)
 		}
 	}
 	return out
 }
 
-// uidOf returns who runs a process; false when there is none.
-func uidOf(pid int) (int, bool) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		return 0, false
-	}
-	_, rest, _ := bytes.Cut(b, []byte("\nUid:"))
-	f := bytes.Fields(rest)
-	if len(f) == 0 {
-		return 0, false
-	}
-	uid, err := strconv.Atoi(string(f[0]))
-	return uid, err == nil
-}
-
 // alive reports whether the process exists and is no zombie.
 func (p process) alive() bool {
-	state, start, ok := procStat(p.pid)
-	return ok && start == p.start && state != "Z" && state != "X"
+	st, err := procfs.ReadStat(p.pid)
+	return err == nil && st.StartTicks == p.start && st.State != 'Z' && st.State != 'X'
 }
 
 // kill ends the process if it is still the same one.
@@ -69,40 +51,6 @@ func (p process) kill() {
 	if p.alive() {
 		_ = syscall.Kill(p.pid, syscall.SIGKILL) // gone already is what we want
 	}
-}
-
-// procStat reads the state and the start time of a process (proc_pid_stat(5)).
-func procStat(pid int) (state, start string, ok bool) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
-		return "", "", false
-	}
-	f := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:]) // f[0] is field 3
-	if len(f) < 20 {
-		return "", "", false
-	}
-	return string(f[0]), string(f[19]), true
-}
-
-// children lists the children of all threads of a process.
-func children(pid int) []int {
-	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
-	if err != nil {
-		return nil
-	}
-	var out []int
-	for _, f := range files {
-		b, err := os.ReadFile(f)
-		if err != nil {
-			continue // the thread has ended
-		}
-		for _, w := range bytes.Fields(b) {
-			if n, err := strconv.Atoi(string(w)); err == nil {
-				out = append(out, n)
-			}
-		}
-	}
-	return out
 }
 
 // processes returns the processes to wait for when the pod ends. If a supervisor never
@@ -122,7 +70,8 @@ func (p *localPod) processes(ctx context.Context) []process {
 		return nil
 	}
 	pid := int(cred.Pid)
-	return processesOf(int(cred.Uid), append([]int{pid}, children(pid)...)...)
+	kids, _ := procfs.Children(pid) // none: it has ended
+	return processesOf(int(cred.Uid), append([]int{pid}, kids...)...)
 }
 
 // awaitGone waits until every process is gone or a zombie. A zombie pod-init

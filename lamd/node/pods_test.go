@@ -214,7 +214,7 @@ func TestProcessIsToldFromItsSuccessor(t *testing.T) {
 	if !ok || !me.alive() {
 		t.Fatalf("own process: %+v, %v", me, ok)
 	}
-	former := process{pid: me.pid, start: "1"}
+	former := process{pid: me.pid, start: 1}
 	if former.alive() {
 		t.Error("another process was taken for it")
 	}

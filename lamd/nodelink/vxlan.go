@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -122,11 +123,7 @@ func (v *Vxlan) add(attrs netlink.LinkAttrs) error {
 
 // VxlanApart reports whether pods on one node do not reach each other over VXLAN: with
 // that kernel release, as uname(2) has it.
-func VxlanApart(release string) bool {
-	var major, minor int
-	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
-	return err != nil || major < 6 || major == 6 && minor < 5
-}
+func VxlanApart(release string) bool { return kernel.Older(release, "6.5") }
 
 // mtu returns how large a packet of a pod may be. The address of a host that has
 // several ways out may be on lo: then the smallest of them counts.

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/pod/lease"
@@ -107,7 +107,7 @@ func TestLeaseOutlastsAStop(t *testing.T) {
 
 func parentOf(t *testing.T, pid int) int {
 	t.Helper()
-	st, err := proc.ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/lamd/pod/lease"
 )
 
@@ -42,7 +42,7 @@ func waitState(t *testing.T, pid int, want string) {
 func waitHandler(t *testing.T, pid int, sig unix.Signal) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(2 * time.Millisecond) {
-		if st, err := proc.ReadStatus(pid); err == nil && st.SigCgt>>(uint(sig)-1)&1 == 1 {
+		if st, err := procfs.ReadStatus(pid); err == nil && st.SigCgt>>(uint(sig)-1)&1 == 1 {
 			return
 		}
 		if time.Now().After(deadline) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
 )
 
 // awaitLoaded waits until a pod that loads has executed the program of its rank.
@@ -20,9 +20,9 @@ func (p *testPod) awaitLoaded(exe string) {
 		if err := p.call(p.h.t.Context(), "GET", podapi.PathStatus, nil, &st); err != nil {
 			p.h.t.Fatal(err)
 		}
-		kids, _ := proc.Children(st.InitPID) // none before pod-init is there
+		kids, _ := procfs.Children(st.InitPID) // none before pod-init is there
 		for _, pid := range kids {
-			if s, err := proc.ReadThreadStat(pid); err == nil && s.Comm == filepath.Base(exe) {
+			if s, err := procfs.ReadThreadStat(pid); err == nil && s.Comm == filepath.Base(exe) {
 				return
 			}
 		}

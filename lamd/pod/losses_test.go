@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/record"
@@ -68,7 +68,7 @@ func TestRankKilledOthersWait(t *testing.T) {
 		// The supervisor hears of the end late, as on a busy machine: until then the
 		// rank's connections are closed, and the rank seems to live.
 		rank := h.pods[1].status.Ranks[0].PID
-		st, err := proc.ReadStat(rank)
+		st, err := procfs.ReadStat(rank)
 		if err != nil {
 			t.Fatal(err)
 		}

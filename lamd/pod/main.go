@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/gate"
@@ -19,6 +20,8 @@ import (
 )
 
 // Commands are the first arguments with which a program must call Main.
+//
+// Deprecated: lampause no longer uses it.
 func Commands() []string {
 	return []string{"pod", "podinit", frames.Command, gate.Command, trial.Command}
 }
@@ -72,7 +75,7 @@ func inside(ctx context.Context, args []string, log zerolog.Logger) error {
 		return fmt.Errorf("gid: %w", err)
 	}
 	// pod-init inherits this mount: it has no rights over the network namespace to make it itself.
-	if err := kernel.MountSysfs(); err != nil {
+	if err := filesys.MountSysfs(); err != nil {
 		log.Warn().Err(err).Msg("MPI may not find the pod's link in /sys; see lam doctor")
 	}
 	err = runSupervisor(ctx, args[2], launch.Owner{UID: uid, GID: gid}, ready, os.NewFile(gateFD, "gate"), log)

@@ -19,8 +19,8 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -226,12 +226,12 @@ func (p *testPod) wantClocks() {
 	if errors.Is(err, fs.ErrNotExist) {
 		return // a kernel without time namespaces
 	}
-	kids, kerr := proc.Children(p.status.InitPID)
+	kids, kerr := procfs.Children(p.status.InitPID)
 	if err = errors.Join(err, kerr); err != nil {
 		p.h.t.Fatalf("pod %d: %v", p.index, err)
 	}
 	for _, kid := range kids {
-		if proc.Ending(kid) {
+		if procfs.Ending(kid) {
 			continue // a seed that has done its work
 		}
 		if theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/time", kid)); err != nil || theirs == machine {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
@@ -184,28 +185,7 @@ func supervisorEnv() []string {
 // ownID returns the caller's uid and gid as the users of the machine know them: in a user namespace,
 // those of the parent namespace (user_namespaces(7)).
 func ownID() (launch.Owner, error) {
-	uid, err := outside("/proc/self/uid_map", os.Geteuid())
-	if err != nil {
-		return launch.Owner{}, err
-	}
-	gid, err := outside("/proc/self/gid_map", os.Getegid())
-	return launch.Owner{UID: uid, GID: gid}, err
-}
-
-// outside translates id by a map of lines "inside outside count".
-func outside(file string, id int) (int, error) {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(b)) {
-		var in, out, n int
-		if _, err := fmt.Sscan(line, &in, &out, &n); err != nil {
-			return 0, fmt.Errorf("%s: %q: %w", file, strings.TrimSpace(line), err)
-		}
-		if id >= in && id-in < n {
-			return out + id - in, nil
-		}
-	}
-	return id, nil
+	uids, uerr := procfs.UIDMap(procfs.Self)
+	gids, gerr := procfs.GIDMap(procfs.Self)
+	return launch.Owner{UID: uids.Outside(os.Geteuid()), GID: gids.Outside(os.Getegid())}, errors.Join(uerr, gerr)
 }

@@ -85,6 +85,8 @@ func New(v View, root job.NodeID, skip ...job.NodeID) (*Tree, bool) {
 }
 
 // Root returns the member from which t is seen.
+//
+// Deprecated: lampause no longer uses it.
 func (t *Tree) Root() job.NodeID { return t.nodes[0] }
 
 // Children lists the children of n, in the order of their numbers; nil for a leaf, a dead member or a
@@ -104,6 +106,8 @@ func (t *Tree) Children(n job.NodeID) []job.NodeID {
 }
 
 // Parent returns the parent of n; false for the root, dead members and non-members.
+//
+// Deprecated: lampause no longer uses it.
 func (t *Tree) Parent(n job.NodeID) (job.NodeID, bool) {
 	path, _ := t.descend(n)
 	if len(path) < 2 {
@@ -114,6 +118,8 @@ func (t *Tree) Parent(n job.NodeID) (job.NodeID, bool) {
 
 // Route lists the members that a message from the root to n passes, both included; nil for dead members and
 // non-members.
+//
+// Deprecated: lampause no longer uses it.
 func (t *Tree) Route(n job.NodeID) []job.NodeID {
 	path, _ := t.descend(n)
 	return path

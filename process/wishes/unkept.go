@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -36,7 +37,7 @@ func Unkept(pid int, maps []proc.Map, read func(addr uint64, b []byte) error) ([
 
 // rangesIn reads the ranges of a page, leaving out what makes no sense.
 func rangesIn(b []byte) []kernel.Range {
-	const unit, rebuilt, userEnd = 4096, 1, 1<<47 - 4096
+	const unit, rebuilt = 4096, 1
 	order := word(b, atOrder)
 	asked := Event(order%8) == before && word(b, atDone) == order && word(b, atAttended) == 1 && word(b, atStatus) == 0
 	var out []kernel.Range
@@ -46,7 +47,7 @@ func rangesIn(b []byte) []kernel.Range {
 		if start&rebuilt != 0 && !asked {
 			continue
 		}
-		if start &^= rebuilt; start != 0 && start%unit == 0 && end%unit == 0 && start < end && end <= userEnd {
+		if start &^= rebuilt; start != 0 && start%unit == 0 && end%unit == 0 && start < end && end <= arch.UserEnd {
 			out = append(out, kernel.Range{Start: start, End: end})
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
 )
@@ -191,7 +191,7 @@ func (m *machines) killSwitches() (n int) {
 		if err != nil {
 			m.t.Fatal(err)
 		}
-		st, err := proc.ReadStat(pid)
+		st, err := procfs.ReadStat(pid)
 		if err != nil {
 			continue // it has ended
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -210,7 +211,7 @@ func countRanks(t *testing.T, dir, program string, umask uint32, stack uint64) (
 		if err != nil {
 			t.Fatal(err)
 		}
-		st, err := proc.ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,9 +16,7 @@ const (
 
 // TestSizes bounds files and functions; tables in tests are not functions.
 func TestSizes(t *testing.T) {
-	ex := except(map[string]string{
-		"internal/proc/names.go syscallName": "one case per system call",
-	})
+	ex := except(map[string]string{})
 	defer ex.check(t)
 	for _, f := range source(t) {
 		limit := maxFileLines

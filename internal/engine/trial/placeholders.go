@@ -16,12 +16,10 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
-
-// defaultLoader is the dynamic loader of the x86-64 ABI, for programs that come out of the image.
-const defaultLoader = "/lib64/ld-linux-x86-64.so.2"
 
 // placeholders are the files that a restore expects to find. As the processes never run, only programs need
 // their contents; other regular files are holes of the right length.
@@ -43,7 +41,7 @@ type entry struct {
 func newPlaceholders(m *image.Manifest, own []string) *placeholders {
 	t := &placeholders{m: m, own: own, entries: map[string]*entry{}}
 	m.Inputs, m.Dirs = nil, nil
-	t.addProgram(defaultLoader)
+	t.addProgram(arch.Loader)
 	for i := range m.Objects {
 		if o := &m.Objects[i]; o.Kind == image.ObjectMapped || o.Kind == image.ObjectShm {
 			t.add(o.Name, unix.S_IFREG)

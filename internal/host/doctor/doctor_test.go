@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestMain lets the test binary be its own stages.
@@ -103,7 +104,10 @@ func TestFeatures(t *testing.T) {
 }
 
 func TestDescribeMount(t *testing.T) {
-	const mounts = "/dev/a / ext4 rw 0 0\nauto /my\\040home autofs rw 0 0\n//server/x /my\\040home cifs ro,vers=3,password=secret 0 0\n"
+	mounts := procfs.ParseMounts([]byte(`1 0 8:1 / / rw - ext4 /dev/a rw
+2 1 0:2 / /my\040home rw - autofs auto rw
+3 2 0:3 / /my\040home ro - cifs //server/x ro,vers=3,password=secret
+`))
 	for dir, want := range map[string]string{"/my home": "cifs ro vers=3", "/my home/u": "cifs ro vers=3", "/my homes": "ext4"} {
 		if got := describeMount(mounts, dir); got != want {
 			t.Errorf("%s: %q, want %q", dir, got, want)

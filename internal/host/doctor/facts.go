@@ -15,6 +15,8 @@ import (
 	rlimits "github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -37,12 +39,13 @@ func Facts(ctx context.Context, c Config) []Result {
 }
 
 func systemFacts() map[string]string {
-	groups, _ := os.Getgroups() // none, then
+	groups, _ := os.Getgroups()            // none, then
+	cpu, _ := procfs.CPUInfo("model name") // likewise
 	return map[string]string{
 		"lampause": version.Build().String(),
-		"kernel":   sysctl("kernel.osrelease"),
+		"kernel":   kernel.Release(),
 		"system":   pick(readText("/etc/os-release"), "=", "PRETTY_NAME")["PRETTY_NAME"],
-		"cpu":      pick(readText("/proc/cpuinfo"), ":", "model name")["model name"],
+		"cpu":      cpu,
 		"cpus":     strconv.Itoa(runtime.NumCPU()),
 		"user":     fmt.Sprintf("uid %d, %d groups", os.Geteuid(), len(groups)),
 	}
@@ -106,8 +109,9 @@ func slurmFacts(ctx context.Context) map[string]string {
 }
 
 func (c Config) mountFacts() map[string]string {
-	mounts, facts := readText("/proc/self/mounts"), map[string]string{}
-	wd, _ := os.Getwd() // left out, then
+	facts := map[string]string{}
+	mounts, _ := procfs.Mounts(procfs.Self) // no descriptions, then
+	wd, _ := os.Getwd()                     // left out, then
 	for name, dir := range map[string]string{
 		"working directory": wd, "home": os.Getenv("HOME"), "TMPDIR": os.TempDir(), "state directory": c.State,
 		"/dev/shm": "/dev/shm", "/proc": "/proc", "control groups": "/sys/fs/cgroup",
@@ -115,7 +119,7 @@ func (c Config) mountFacts() map[string]string {
 		if !filepath.IsAbs(dir) {
 			continue
 		}
-		dir, _, err := freeSpace(dir)
+		dir, _, err := filesys.Nearest(dir)
 		if err == nil {
 			dir, err = filepath.EvalSymlinks(dir)
 		}
@@ -126,19 +130,17 @@ func (c Config) mountFacts() map[string]string {
 	return facts
 }
 
-// describeMount returns the type of the file system of dir, and the options that matter. mounts is in the
-// format of fstab(5).
-func describeMount(mounts, dir string) (text string) {
+// describeMount returns the type of the file system of dir, and the options that matter.
+func describeMount(mounts []procfs.Mount, dir string) (text string) {
 	matter := strings.Fields("ro noexec vers soft nolock local_lock flock localflock noflock noac nocto lookupcache hidepid size")
 	longest := 0
-	for line := range strings.Lines(mounts) {
-		f := strings.Fields(line)
-		if len(f) < 4 || len(f[1]) < longest || f[1] != "/" && !job.Within(dir, []string{strings.ReplaceAll(f[1], `\040`, " ")}) {
+	for _, m := range mounts {
+		if len(m.Point) < longest || m.Point != "/" && !job.Within(dir, []string{m.Point}) {
 			continue
 		}
-		longest, text = len(f[1]), f[2]
-		for option := range strings.SplitSeq(f[3], ",") {
-			if name, _, _ := strings.Cut(option, "="); slices.Contains(matter, name) {
+		longest, text = len(m.Point), m.Type
+		for option := range strings.SplitSeq(m.Options+","+m.SuperOptions, ",") {
+			if name, _, _ := strings.Cut(option, "="); slices.Contains(matter, name) && !slices.Contains(strings.Fields(text), option) {
 				text += " " + option
 			}
 		}

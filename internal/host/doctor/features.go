@@ -5,8 +5,6 @@ import (
 	"runtime"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/internal/kernel"
 )
 
@@ -18,13 +16,9 @@ const (
 
 // features judges the kernel by its table of features: one result for each purpose.
 func features() []Result {
-	var u unix.Utsname
-	_ = unix.Uname(&u) // it fails for a bad address only
-	release := "Linux " + unix.ByteSliceToString(u.Release[:]) + " on " + runtime.GOARCH
+	release := "Linux " + kernel.Release() + " on " + runtime.GOARCH
 	base := Result{Check: checkKernel, Status: OK, Detail: release}
-	if runtime.GOARCH != "amd64" {
-		base.Status, base.Cure = Missing, "checkpoints know the registers of x86-64 only"
-	} else if err := kernel.CanCheckpoint(); err != nil {
+	if err := kernel.CanCheckpoint(); err != nil {
 		base.Status, base.Cure = Missing, err.Error()
 	}
 	journal, noJournal := probe(kernel.ForFiles)

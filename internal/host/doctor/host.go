@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/internal/paths"
 )
@@ -127,7 +128,8 @@ func (c Config) room() []Result {
 	if c.State == "" {
 		return all
 	}
-	dir, free, err := freeSpace(c.State)
+	dir, disk, err := filesys.Nearest(c.State)
+	free := disk.Free
 	r = result("disk", err, fmt.Sprintf("%d MiB free at %s", free>>20, dir), Missing, "set LAM_STATE_DIR to a directory on a disk with room")
 	if err == nil && free < leastDisk {
 		r.Status, r.Cure = Warn, "set LAM_STATE_DIR to a directory on a disk with room for the images"
@@ -139,32 +141,9 @@ func (c Config) room() []Result {
 
 // memAvailable reads /proc/meminfo, in bytes (proc_meminfo(5)).
 func memAvailable() (uint64, error) {
-	f, err := os.Open("/proc/meminfo")
-	if err != nil {
-		return 0, err
+	text, err := os.ReadFile("/proc/meminfo")
+	if kib, ok := procfs.Counter(text, "MemAvailable:"); ok {
+		return uint64(kib) << 10, nil
 	}
-	defer func() { _ = f.Close() }()
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		if f := strings.Fields(lines.Text()); len(f) > 1 && f[0] == "MemAvailable:" {
-			kib, err := strconv.ParseUint(f[1], 10, 64)
-			return kib << 10, err
-		}
-	}
-	return 0, errors.Join(lines.Err(), errors.New("/proc/meminfo: no MemAvailable"))
-}
-
-// freeSpace returns the room, in bytes, where dir is or would be made.
-func freeSpace(dir string) (existing string, bytes uint64, err error) {
-	for {
-		var st unix.Statfs_t
-		err := unix.Statfs(dir, &st)
-		if err == nil {
-			return dir, st.Bavail * uint64(st.Bsize), nil
-		}
-		if !errors.Is(err, unix.ENOENT) || dir == "/" {
-			return dir, 0, fmt.Errorf("%s: %w", dir, err)
-		}
-		dir = filepath.Dir(dir)
-	}
+	return 0, errors.Join(err, errors.New("/proc/meminfo: no MemAvailable"))
 }

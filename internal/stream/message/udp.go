@@ -139,12 +139,6 @@ func shutForWriting(sys *kernel.Sys, fd int, local netip.AddrPort) (bool, error)
 	return sys.UDPShutForWriting(st.Ino, t)
 }
 
-// Yield lets a socket that is about to be closed share its address with the one
-// that takes its place.
-func Yield(sys *kernel.Sys, fd int) error {
-	return sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-}
-
 // UDP makes the UDP sockets of an image, by description, from 1.
 type UDP struct {
 	sys     *kernel.Sys

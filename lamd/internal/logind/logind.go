@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // ErrEnds says that what this process starts will be killed when its user logs out.
@@ -85,13 +87,9 @@ func inSession() bool {
 // ofSession reads a /proc/PID/cgroup. systemd has the group of version 2, or one by its
 // name.
 func ofSession(groups string) bool {
-	for line := range strings.Lines(groups) {
-		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(f) == 3 && (f[1] == "" || f[1] == "name=systemd") && strings.Contains(f[2], "/session-") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(procfs.ParseCgroups(groups), func(g procfs.Cgroup) bool {
+		return (g.Controllers == "" || g.Controllers == "name=systemd") && strings.Contains(g.Path, "/session-")
+	})
 }
 
 // kills reads KillUserProcesses, KillOnlyUsers and KillExcludeUsers as busctl prints them,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -100,12 +100,12 @@ func (p *Processes) pids() []int { return slices.Collect(maps.Keys(p.Everybody()
 func (p *Processes) Everybody() map[int]job.Rank {
 	all := map[int]job.Rank{}
 	for r, pid := range p.Running() {
-		tree, err := proc.Tree(pid)
+		tree, err := procfs.Tree(pid)
 		if err != nil {
 			continue // the rank is exiting, which is reported elsewhere
 		}
 		for _, pid := range tree {
-			if !proc.Ending(pid) {
+			if !procfs.Ending(pid) {
 				all[pid] = r
 			}
 		}

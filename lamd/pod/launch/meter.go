@@ -3,7 +3,7 @@ package launch
 import (
 	"time"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // meter measures the run time that running ranks lose to a checkpoint, because other processes use
@@ -45,8 +45,8 @@ func (m *meter) lost(end reading) time.Duration {
 func (p *Processes) read() reading {
 	r := reading{at: time.Now(), waited: map[int]time.Duration{}}
 	for _, pid := range p.pids() {
-		if d, err := proc.Waited(pid); err == nil { // else it has ended
-			r.waited[pid] = d
+		if s, err := procfs.ReadSchedstat(pid); err == nil { // else it has ended
+			r.waited[pid] = s.Waited
 		}
 	}
 	return r

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
 
@@ -121,7 +121,7 @@ func awaitState(t *testing.T, p *Processes, state byte) {
 	t.Helper()
 	for _, r := range p.Ranks() {
 		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-			st, err := proc.ReadStat(r.PID)
+			st, err := procfs.ReadStat(r.PID)
 			if err != nil || time.Now().After(deadline) {
 				t.Fatalf("rank %d is %+v (%v), want %c", r.Rank, st, err, state)
 			}

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/readers"
 	"github.com/lampause/lampause/job"
 )
@@ -94,7 +94,7 @@ func (p *Processes) ended(e ended) *job.Exit {
 //
 // Expected errors: those of /proc.
 func (p *Processes) Strays() ([]int, error) {
-	kids, err := proc.Children(p.InitPID())
+	kids, err := procfs.Children(p.InitPID())
 	if err != nil {
 		return nil, fmt.Errorf("children of pod-init: %w", err)
 	}
@@ -118,7 +118,7 @@ func (p *Processes) awaitReaders(ctx context.Context, exit job.Exit) {
 		Below: func() (all []int, err error) {
 			list, err := p.Strays()
 			for _, pid := range list {
-				if tree, err := proc.Tree(pid); err == nil { // else it ended meanwhile
+				if tree, err := procfs.Tree(pid); err == nil { // else it ended meanwhile
 					all = append(all, tree...)
 				}
 			}

@@ -8,14 +8,15 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pmi"
 )
@@ -99,7 +100,7 @@ type initFlag struct {
 // started; "" for none. loaded means that one of these processes could call it soon. Processes that
 // end meanwhile, or that a launcher of Open MPI started inside the pod, do not count.
 func (l *mpiLook) rank(pid int) (called string, loaded bool) {
-	pids, _ := proc.Tree(pid) // none: it has ended
+	pids, _ := procfs.Tree(pid) // none: it has ended
 	for _, pid := range pids {
 		lib, begun := l.process(pid)
 		if lib == "" || launched(pid) {
@@ -125,7 +126,7 @@ func (l *mpiLook) process(pid int) (lib string, begun bool) {
 	if err != nil || !l.flag(dir+"exe", program).there && !bytes.Contains(text, []byte("/libmpi")) {
 		return "", false // the usual case; the remaining checks cost more
 	}
-	maps, err := proc.ParseMaps(text)
+	maps, err := procfs.ParseMaps(text)
 	if err != nil {
 		return "", false
 	}
@@ -166,6 +167,6 @@ func (l *mpiLook) flag(path, name string) initFlag {
 // part of a job that the program runs by itself. Our own ranks have no such variable,
 // though they have OMPI_COMM_WORLD_RANK.
 func launched(pid int) bool {
-	env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	return err == nil && bytes.Contains(append([]byte{0}, env...), []byte("\x00PMIX_RANK="))
+	env, err := procfs.Environ(pid)
+	return err == nil && slices.ContainsFunc(env, func(v string) bool { return strings.HasPrefix(v, "PMIX_RANK=") })
 }

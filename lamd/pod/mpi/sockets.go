@@ -1,15 +1,14 @@
 package mpi
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/lampause/lampause/internal/proc"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -23,13 +22,8 @@ type prober struct {
 // /proc/PID/fd, their queues those of /proc/net/tcp of the pod's network
 // namespace (proc_pid_net(5)), unless they are promoted.
 func (p prober) Unread(_ context.Context, ranks []job.Rank) (bool, error) {
-	f, err := os.Open("/proc/self/net/tcp")
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = f.Close() }() // read only
-	unread, err := unreadSockets(f)
-	promoted := p.promoted()
+	sockets, err := procfs.TCPSockets()
+	unread, promoted := unreadSockets(sockets), p.promoted()
 	if err != nil || len(unread)+len(promoted) == 0 {
 		return false, err
 	}
@@ -48,12 +42,11 @@ func (p prober) Unread(_ context.Context, ranks []job.Rank) (bool, error) {
 // be started by a shell: all that the rank started counts.
 func openFiles(rank int) []string {
 	var out []string
-	pids, _ := proc.Tree(rank) // none: it has ended
+	pids, _ := procfs.Tree(rank) // none: it has ended
 	for _, pid := range pids {
-		dir := "/proc/" + strconv.Itoa(pid) + "/fd"
-		entries, _ := os.ReadDir(dir) // likewise
-		for _, e := range entries {
-			if to, err := os.Readlink(dir + "/" + e.Name()); err == nil { // else closed meanwhile
+		fds, _ := procfs.FDs(pid) // likewise
+		for _, fd := range fds {
+			if to, err := os.Readlink(procfs.FDPath(pid, fd)); err == nil { // else closed meanwhile
 				out = append(out, to)
 			}
 		}
@@ -63,19 +56,12 @@ func openFiles(rank int) []string {
 
 // unreadSockets returns the inodes of the connections with unread bytes:
 // established, or closed by the peer.
-func unreadSockets(r io.Reader) (map[string]bool, error) {
-	const established, closeWait = "01", "08"
+func unreadSockets(all []procfs.TCPSocket) map[string]bool {
 	out := map[string]bool{}
-	lines := bufio.NewScanner(r)
-	for lines.Scan() {
-		w := strings.Fields(lines.Text())
-		if len(w) < 10 || w[3] != established && w[3] != closeWait {
-			continue
-		}
-		_, rx, ok := strings.Cut(w[4], ":")
-		if ok && strings.Trim(rx, "0") != "" {
-			out[w[9]] = true
+	for _, s := range all {
+		if s.Unread > 0 && (s.State == unix.BPF_TCP_ESTABLISHED || s.State == unix.BPF_TCP_CLOSE_WAIT) {
+			out[s.Inode] = true
 		}
 	}
-	return out, lines.Err()
+	return out
 }

@@ -1,8 +1,9 @@
 package mpi
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Lines of /proc/net/tcp: a listener, an idle connection, one with unread
@@ -15,13 +16,13 @@ const procTCP = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->w
 `
 
 func TestUnreadSockets(t *testing.T) {
-	unread, err := unreadSockets(strings.NewReader(procTCP))
-	if err != nil || len(unread) != 1 || !unread["13"] {
-		t.Errorf("unread %v %v", unread, err)
+	unread := unreadSockets(procfs.ParseTCPSockets(procTCP))
+	if len(unread) != 1 || !unread["13"] {
+		t.Errorf("unread %v", unread)
 	}
 }
 
 func FuzzUnreadSockets(f *testing.F) {
 	f.Add("   2: 0A08090A:8AE8 0B08090A:9001 01 00000000:00000019 00:0 0 0 0 13")
-	f.Fuzz(func(_ *testing.T, text string) { _, _ = unreadSockets(strings.NewReader(text)) })
+	f.Fuzz(func(_ *testing.T, text string) { unreadSockets(procfs.ParseTCPSockets(text)) })
 }

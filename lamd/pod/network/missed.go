@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
@@ -25,7 +26,7 @@ func (l *Link) Missed(ctx context.Context) (why string) {
 		if err != nil {
 			return ""
 		}
-		now := counter(string(text), "Ip", "OutNoRoutes")
+		now := procfs.SNMPCounter(string(text), "Ip", "OutNoRoutes")
 		_, _, state := l.place()
 		// While the links are down again, packets for other pods have no route either.
 		if state > 0 && (state == at || at == 0) && now > before && !nodelink.HasWayOut() {

@@ -1,14 +1,11 @@
 package network
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/pmi"
@@ -160,8 +157,8 @@ const endKnown = time.Second
 // kills the others.
 func (s *Shield) killed() bool {
 	for begin := time.Now(); ; time.Sleep(time.Millisecond) {
-		ending := slices.ContainsFunc(slices.Collect(maps.Values(s.ranks.Running())), proc.Ending)
-		if proc.Ending(s.ranks.Init()) || slices.ContainsFunc(s.ranks.Exits(), func(x job.Exit) bool { return x.Signal == int(unix.SIGKILL) }) {
+		ending := slices.ContainsFunc(slices.Collect(maps.Values(s.ranks.Running())), procfs.Ending)
+		if procfs.Ending(s.ranks.Init()) || slices.ContainsFunc(s.ranks.Exits(), func(x job.Exit) bool { return x.Signal == int(unix.SIGKILL) }) {
 			return true
 		}
 		if !ending || time.Since(begin) > endKnown {
@@ -278,7 +275,7 @@ func (s *Shield) look(closed bool) shieldView {
 	v.closing = s.closings.count()
 	var ended []job.Rank
 	for r, pid := range running {
-		if (closed || v.closing > 0) && proc.Ending(pid) {
+		if (closed || v.closing > 0) && procfs.Ending(pid) {
 			ended = append(ended, r)
 		}
 	}
@@ -298,14 +295,13 @@ func (s *Shield) look(closed bool) shieldView {
 // closingSockets counts the sockets in states FIN_WAIT1, LAST_ACK and CLOSING of /proc/net/tcp
 // (proc_pid_net(5)), except those with an end outside of the job. half means that the peer of some
 // socket has closed (CLOSE_WAIT).
-func closingSockets(r io.Reader) (n int, half bool) {
-	lines := bufio.NewScanner(r)
-	for lines.Scan() {
-		w := strings.Fields(lines.Text())
-		if len(w) > 3 && (w[3] == "04" || w[3] == "09" || w[3] == "0B") && network(w[1]) == network(w[2]) {
+func closingSockets(all []procfs.TCPSocket) (n int, half bool) {
+	for _, s := range all {
+		closing := s.State == unix.BPF_TCP_FIN_WAIT1 || s.State == unix.BPF_TCP_LAST_ACK || s.State == unix.BPF_TCP_CLOSING
+		if closing && network(s.Local) == network(s.Remote) {
 			n++
 		}
-		half = half || len(w) > 3 && w[3] == "08"
+		half = half || s.State == unix.BPF_TCP_CLOSE_WAIT
 	}
 	return n, half
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // Pace of an appendWatch.
@@ -54,7 +54,7 @@ func (r appendRecord) ownsTail(path string, st *unix.Stat_t, from int64) bool {
 func (c *carrier) resumeAppended(m *Mark, keep bool) {
 	c.step.notes = nil
 	for _, f := range c.streams.files {
-		if f.owner != others || syspath.IsRemote(int(f.Fd())) { // writers on other nodes leave no evidence
+		if f.owner != others || !filesys.KindOf(int(f.Fd())).Local() { // writers on other nodes leave no evidence
 			continue
 		}
 		record := filepath.Join(c.step.Dir, fmt.Sprintf("appended.%d", f.number))

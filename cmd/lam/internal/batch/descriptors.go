@@ -1,51 +1,40 @@
 package batch
 
 import (
-	"bytes"
-	"fmt"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // numbered returns the numeric names in a directory of /proc. Like the other functions of this file it
 // knows nothing of processes that have ended or belong to another user.
-func numbered(dir string) (all []int) {
-	entries, _ := os.ReadDir(dir)
-	for _, e := range entries {
-		if n, err := strconv.Atoi(e.Name()); err == nil {
-			all = append(all, n)
-		}
-	}
+func numbered(dir string) []int {
+	all, _ := procfs.Numbered(dir)
 	return all
 }
 
 // target returns what a descriptor of a process refers to, or "".
 func target(pid, fd int) string {
-	link, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, fd))
+	link, _ := os.Readlink(procfs.FDPath(pid, fd))
 	return link
 }
 
 // openFlags returns the O_* flags of a descriptor of a process, or 0.
 func openFlags(pid, fd int) int {
-	info, _ := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", pid, fd))
-	_, text, _ := strings.Cut(string(info), "flags:")
-	flags, _ := strconv.ParseInt(strings.Fields(text + " 0")[0], 8, 32)
-	return int(flags)
-}
-
-// processState returns the state and the parent of a process, or zero values. Source: proc_pid_stat(5).
-func processState(pid int) (state string, parent int) {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, _ = fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent)
-	return state, parent
+	if info, err := procfs.ReadFDInfo(pid, fd); err == nil {
+		return info.Flags
+	}
+	return 0
 }
 
 // lineage returns a process and its ancestors.
 func lineage(pid int) (all []int) {
-	for ; pid > 0 && !slices.Contains(all, pid); _, pid = processState(pid) {
+	for pid > 0 && !slices.Contains(all, pid) {
 		all = append(all, pid)
+		if st, err := procfs.ReadStat(pid); err == nil {
+			pid = st.PPid
+		}
 	}
 	return all
 }

@@ -7,32 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/lampause/lampause/internal/host/statefile"
 )
-
-// readLine returns the first line of a small file.
-func readLine(path string) (string, error) {
-	b, err := os.ReadFile(path)
-	line, _, _ := strings.Cut(string(b), "\n")
-	return line, err
-}
-
-// startOf returns when process pid began, in the kernel's ticks since boot; "" when
-// it is gone. Source: proc_pid_stat(5).
-func startOf(pid int) string {
-	line, err := readLine(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return ""
-	}
-	rest := line[strings.LastIndexByte(line, ')')+1:] // names may have spaces
-	if words := strings.Fields(rest); len(words) > 19 {
-		return words[19]
-	}
-	return ""
-}
 
 // readJSON reads path into v. A missing file is no error: v stays as it is.
 func readJSON(path string, v any) error {

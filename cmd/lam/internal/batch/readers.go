@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -124,7 +125,7 @@ func appendedByReaders(pipe string) (paths []string) {
 // awaitIdle waits until a process neither runs nor waits for a disk.
 func awaitIdle(pid int, deadline time.Time) {
 	for ; time.Now().Before(deadline); time.Sleep(time.Millisecond) {
-		if state, _ := processState(pid); state != "R" && state != "D" {
+		if st, err := procfs.ReadStat(pid); err != nil || st.State != 'R' && st.State != 'D' {
 			return
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Settings describe any batch system by what the user knows about it.
@@ -190,12 +192,16 @@ func sessionName() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("session: %w", err)
 	}
-	boot, err := readLine("/proc/sys/kernel/random/boot_id")
+	boot, err := procfs.BootID()
 	if err != nil {
 		return "", err
 	}
 	// The leader may have ended; then its number stays taken as long as we are here.
-	return fmt.Sprintf("%s %d %s", boot, sid, startOf(sid)), nil
+	start := ""
+	if st, err := procfs.ReadStat(sid); err == nil {
+		start = strconv.FormatUint(st.StartTicks, 10)
+	}
+	return fmt.Sprintf("%s %d %s", boot, sid, start), nil
 }
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9._-]+`)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/host/version"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -51,20 +52,10 @@ func (n *OnNodes) Step(ctx context.Context, c batch.Command, quiet bool) ([]stri
 	if len(n.placed.hosts) > 2 && n.a.system().EndsWithNode(ctx) {
 		n.a.Note("unless it was submitted with --no-kill, Slurm ends the job when a node dies: add the line #SBATCH --no-kill")
 	}
-	if inMemory(n.On.StateDir) {
+	if _, state, _ := filesys.Nearest(n.On.StateDir); state.Kind.InMemory() {
 		n.a.Note("checkpoints are in memory, in %s, and take that of the job: if ranks may need it later, set LAM_STATE_DIR to a directory on a disk of each node", filepath.Dir(n.On.StateDir))
 	}
 	return slices.Concat(n.On.Launcher, []string{n.a.Env.Get("SLURMD_NODENAME"), "env"}, ofScript(os.Environ())), nil
-}
-
-// inMemory reports whether a directory is in memory, or will be.
-func inMemory(dir string) bool {
-	var fs unix.Statfs_t
-	err := unix.Statfs(dir, &fs)
-	if errors.Is(err, unix.ENOENT) {
-		return inMemory(filepath.Dir(dir))
-	}
-	return err == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC)
 }
 
 // ofScript returns the variables that Slurm sets for a job's script. In a step they have other

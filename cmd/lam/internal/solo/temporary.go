@@ -14,8 +14,8 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/nsinit"
-	"github.com/lampause/lampause/internal/syspath"
 )
 
 // temporary lists the directories that are local to each machine, as process pid sees them.
@@ -42,7 +42,7 @@ func localParents(root string, dirs []string) (local []string) {
 		if err != nil {
 			continue
 		}
-		if len(parent) > 1 && !syspath.IsRemote(fd) {
+		if len(parent) > 1 && filesys.KindOf(fd).Local() {
 			local = append(local, parent)
 		}
 		unix.Close(fd)

@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/nsinit"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
@@ -62,7 +62,7 @@ func TestCheckpointFaults(t *testing.T) {
 			if aerr := pod.Abandon(t.Context(), epoch); aerr != nil {
 				t.Fatalf("%s: abandon: %v", hit, aerr)
 			}
-			if st, serr := proc.ReadStatus(l.pid); serr != nil || st.TracerPid != 0 {
+			if st, serr := procfs.ReadStatus(l.pid); serr != nil || st.TracerPid != 0 {
 				t.Fatalf("%s: %+v %v", hit, st, serr)
 			}
 			if solo.Passing(err) {
@@ -215,13 +215,13 @@ func runOn(t *testing.T, w *world, n *nsinit.Namespace, built *solo.Rebuilt, roo
 func leftOver(init int) (left string) {
 	for range 2000 {
 		left = ""
-		kids, err := proc.Children(init)
+		kids, err := procfs.Children(init)
 		if err != nil {
 			return err.Error()
 		}
 		for _, kid := range kids {
 			exe, _ := os.Readlink("/proc/" + strconv.Itoa(kid) + "/exe")
-			if st, err := proc.ReadStat(kid); err == nil && st.State != 'Z' && exe != "" {
+			if st, err := procfs.ReadStat(kid); err == nil && st.State != 'Z' && exe != "" {
 				left = exe
 			}
 		}

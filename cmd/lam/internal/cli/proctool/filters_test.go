@@ -6,13 +6,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // mayReadFilters reports whether lam may read and suspend seccomp filters here.
 func mayReadFilters(t *testing.T) bool {
 	t.Helper()
-	st, err := proc.ReadStatus(unix.Getpid())
+	st, err := procfs.ReadStatus(unix.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestNameOfAnotherProgram: a rollback leaves the socket alone that another program has put
@@ -83,7 +83,7 @@ func TestQueuesOfTheRest(t *testing.T) {
 		await("make"); syscall(240, $q, 0102, 0600, 0) >= 0 or die "$!"; print "step 2 \n"; wait; exit(syscall(241, $q) ? 1 : 0)`))
 	l := w.start("run", "perl", "p.pl")
 	w.until("step 1 ")
-	kids, err := proc.Children(l.pid)
+	kids, err := procfs.Children(l.pid)
 	if err != nil || len(kids) != 1 {
 		t.Fatalf("children %v: %v", kids, err)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/process/wishes"
@@ -339,7 +339,7 @@ func TestForksAsBefore(t *testing.T) {
 		if err := pod.Abandon(t.Context(), epoch); err != nil {
 			t.Fatal(err)
 		}
-		maps, err := proc.SMaps(l.pid)
+		maps, err := procfs.SMaps(l.pid)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,13 +12,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // rights returns what every thread of a process may do.
 func rights(t *testing.T, pid int) string {
 	t.Helper()
-	tids, err := proc.Tasks(pid)
+	tids, err := procfs.Tasks(pid)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // tailText writes lines to a file, and prints those that tail -f tells of. It starts
@@ -38,7 +38,7 @@ kill $tail
 // without one where it does not trust the file system.
 func watching(t *testing.T, l *life) {
 	t.Helper()
-	pids, err := proc.Tree(l.pid)
+	pids, err := procfs.Tree(l.pid)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/nsinit"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
 )
@@ -128,21 +128,21 @@ func (w *world) backAndForth(n *nsinit.Namespace, p *nsinit.Program) *image.Read
 // writersOf lists what the processes of a tree have open for writing.
 func writersOf(t *testing.T, root int) (out []witness.Writer) {
 	t.Helper()
-	all, err := proc.Tree(root)
+	all, err := procfs.Tree(root)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, pid := range all {
-		st, err := proc.ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err != nil {
 			t.Fatal(err)
 		}
-		fds, err := proc.FDs(pid)
+		fds, err := procfs.FDs(pid)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, fd := range fds {
-			info, err := proc.ReadFDInfo(pid, fd)
+			info, err := procfs.ReadFDInfo(pid, fd)
 			if err != nil || info.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 				continue
 			}

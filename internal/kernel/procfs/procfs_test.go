@@ -1,4 +1,4 @@
-package proc
+package procfs
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ func TestReadingAfterTheEnd(t *testing.T) {
 	if _, err := Tree(cmd.Process.Pid); !errors.Is(err, os.ErrNotExist) || !strings.HasSuffix(err.Error(), ": no such process") {
 		t.Errorf("its tree: %v", err)
 	}
-	if _, err := readProc(os.Getpid(), "nothing"); err == nil || strings.Contains(err.Error(), "no such process") {
+	if _, err := Read(os.Getpid(), "nothing"); err == nil || strings.Contains(err.Error(), "no such process") {
 		t.Errorf("a file that is not there, of a process that is: %v", err)
 	}
 }
@@ -39,9 +39,9 @@ func TestWaited(t *testing.T) {
 		pids = append(pids, cmd.Process.Pid)
 	}
 	for _, pid := range pids {
-		for d := time.Duration(0); d < 10*time.Millisecond; time.Sleep(time.Millisecond) {
+		for s := (Schedstat{}); s.Waited < 10*time.Millisecond; time.Sleep(time.Millisecond) {
 			var err error
-			if d, err = Waited(pid); err != nil || t.Context().Err() != nil {
+			if s, err = ReadSchedstat(pid); err != nil || t.Context().Err() != nil {
 				t.Fatal(err)
 			}
 		}

@@ -21,8 +21,19 @@ const (
 	reqXCompPerm = 0x1023
 )
 
-// permitAMX asks for AMX if the program had done so. Older images show that only by tiles in use.
-func permitAMX(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+// cpuAttributes are the attributes of a process that only this CPU has.
+func cpuAttributes() []attribute {
+	return []attribute{{name: permittedRegisters, get: call{unix.SYS_ARCH_PRCTL, []arg{num(getXCompPerm)}}, stored: true}}
+}
+
+// askSegments adds a query for the size of the local descriptor table: 0 if the process never had one.
+func askSegments(b *proc.Batch) *proc.Call {
+	const read = 0
+	return b.Call(unix.SYS_MODIFY_LDT, read, b.Alloc(8), 8)
+}
+
+// permitRegisters asks for AMX if the program had done so. Older images show that only by tiles in use.
+func permitRegisters(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 	needed := want.Attributes[permittedRegisters]>>xsave.TileData&1 != 0
 	for i := range want.Threads {
 		needed = needed || xsave.InUse(want.Threads[i].XState, xsave.TileData)

@@ -1,4 +1,4 @@
-package proc
+package procfs
 
 import (
 	"fmt"
@@ -41,15 +41,7 @@ type EpollTarget struct {
 
 // ReadFDInfo reads /proc/PID/fdinfo/fd.
 func ReadFDInfo(pid, fd int) (*FDInfo, error) {
-	b, err := readProc(pid, "fdinfo/"+strconv.Itoa(fd))
-	if err != nil {
-		return nil, err
-	}
-	info, err := ParseFDInfo(b)
-	if err != nil {
-		return nil, errorf(pid, "fdinfo/%d: %w", fd, err)
-	}
-	return info, nil
+	return parsed(pid, "fdinfo/"+strconv.Itoa(fd), ParseFDInfo)
 }
 
 // ParseFDInfo parses the text of a file of /proc/PID/fdinfo.

@@ -1,7 +1,8 @@
-package proc
+package procfs
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -126,6 +127,8 @@ func FuzzParseStat(f *testing.F) {
 		f.Add(b)
 	}
 	f.Add([]byte("1 (a) b) R 1"))
+	f.Add([]byte("12 (lamd) S 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 777 20"))
+	f.Add([]byte(")"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if s, err := ParseStat(b); err == nil && s == nil {
 			t.Error("neither a result nor an error")
@@ -145,12 +148,12 @@ func FuzzParseFDInfo(f *testing.F) {
 }
 
 func TestParseSyscall(t *testing.T) {
-	nr, args, rip, ok := parseSyscall("232 0x3 0x7ffd10 0x4 0x7d0 0x0 0x8 0x7ffd00 0x7f0000108613\n")
-	if !ok || nr != unix.SYS_EPOLL_WAIT || args != [6]uint64{3, 0x7ffd10, 4, 2000, 0, 8} || rip != 0x7f0000108613 {
+	nr, args, rip, ok := ParseSyscall("232 0x3 0x7ffd10 0x4 0x7d0 0x0 0x8 0x7ffd00 0x7f0000108613\n")
+	if !ok || nr != 232 || args != [6]uint64{3, 0x7ffd10, 4, 2000, 0, 8} || rip != 0x7f0000108613 {
 		t.Errorf("got %d %x %x %v", nr, args, rip, ok)
 	}
 	for _, text := range []string{"", "running\n", "-1 0x7ffd00 0x7f00\n", "232 0x3 x 0x4 0x7d0 0x0 0x8 0x7ffd00 0x7f\n"} {
-		if _, _, _, ok := parseSyscall(text); ok {
+		if _, _, _, ok := ParseSyscall(text); ok {
 			t.Errorf("%q was taken for a call", text)
 		}
 	}
@@ -160,12 +163,79 @@ func TestParseSched(t *testing.T) {
 	const head = "sleep (14518, #threads: 1)\n-----\n"
 	const ran, sleeps = "se.exec_start     :    185697.713027\n", "nr_voluntary_switches   :   7\n"
 	got, err := parseSched([]byte(head + ran + "se.vruntime : 1.5\n" + sleeps))
-	if want := (nap{ran: 185697713027, sleeps: 7}); err != nil || got != want {
+	if want := (Sched{Ran: 185697713027, Sleeps: 7}); err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 	for _, text := range []string{head, head + ran, head + sleeps, head + "se.exec_start : soon\n" + sleeps} {
 		if got, err := parseSched([]byte(text)); err == nil {
 			t.Errorf("%q gave %+v", text, got)
 		}
+	}
+}
+
+func TestParseStartTime(t *testing.T) {
+	tail := " 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 777" + strings.Repeat(" 0", 30)
+	for _, tc := range []struct {
+		stat string
+		want uint64
+		ok   bool
+	}{
+		{"12 (lamd) S" + tail, 777, true},
+		{"12 (a) b) (c) S" + tail, 777, true},
+		{"12 (lamd) Z" + tail, 777, true},
+		{"12 (lamd) S 1 2", 0, false},
+		{"nonsense", 0, false},
+	} {
+		got, err := ParseStat([]byte(tc.stat))
+		if (err == nil) != tc.ok || tc.ok && got.StartTicks != tc.want {
+			t.Errorf("%q: %+v, %v", tc.stat, got, err)
+		}
+	}
+	if st, err := ReadStat(Self); err != nil || st.StartTicks == 0 {
+		t.Errorf("own start time: %+v, %v", st, err)
+	}
+}
+
+func TestInnermostPID(t *testing.T) {
+	for status, want := range map[string]int{
+		"Name:\tx\nNSpid:\t4711\t12\t3\nThreads:\t1\n": 3,
+		"NSpid:\t9\n":     9,
+		"NSpid:\n":        0,
+		"Name:\tx\n":      0,
+		"NSpid:\t1\tzwei": 0,
+	} {
+		got := 0
+		if st, err := ParseStatus([]byte(status)); err == nil {
+			got = st.Inner()
+		}
+		if got != want {
+			t.Errorf("%q: %d, want %d", status, got, want)
+		}
+	}
+}
+
+func TestOutsideID(t *testing.T) {
+	m, err := parseIDMap([]byte("         0       1500          1\n      1000     100000      65536\n"))
+	for in, want := range map[int]int{0: 1500, 1000: 100000, 1234: 100234, 5: 5} {
+		if got := m.Outside(in); got != want || err != nil {
+			t.Errorf("%d is %d (%v), want %d", in, got, err, want)
+		}
+	}
+	if initial, _ := parseIDMap([]byte("0 0 4294967295\n")); !initial.Complete() || m.Complete() {
+		t.Errorf("only the first of %v and %v is complete", initial, m)
+	}
+}
+
+func TestParseMounts(t *testing.T) {
+	const text = `36 35 0:53 /a\134b /my\040home\040 rw,noexec shared:4 master:1 - nfs4 server:/x\040y rw,vers=4.2
+37 35 254:1 / /tmp ro - tmpfs  rw
+38 35 0:1 / /cut
+`
+	want := []Mount{
+		{36, 0, 53, `/a\b`, "/my home ", "rw,noexec", "nfs4", "server:/x y", "rw,vers=4.2"},
+		{37, 254, 1, "/", "/tmp", "ro", "tmpfs", "", "rw"},
+	}
+	if d := cmp.Diff(want, ParseMounts([]byte(text))); d != "" {
+		t.Error(d)
 	}
 }

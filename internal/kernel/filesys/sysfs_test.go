@@ -1,4 +1,4 @@
-package kernel
+package filesys
 
 import (
 	"os/exec"

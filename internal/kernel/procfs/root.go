@@ -1,8 +1,7 @@
-package proc
+package procfs
 
 import (
 	"os"
-	"strconv"
 	"strings"
 )
 
@@ -11,7 +10,7 @@ import (
 //
 // Expected errors: those of reading /proc.
 func OwnRoot(pid int) (string, error) {
-	dir, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/root")
+	dir, err := os.Readlink(Path(pid, "root"))
 	return strings.TrimSuffix(dir, "/"), err
 }
 
@@ -21,5 +20,5 @@ func OwnRoot(pid int) (string, error) {
 // Source: path_resolution(7).
 func Root(pid int) string {
 	dir, _ := OwnRoot(pid) //nolint:errcheck // whoever takes the way gets the error
-	return "/proc/" + strconv.Itoa(pid) + "/root" + strings.Repeat("/..", strings.Count(dir, "/"))
+	return Path(pid, "root") + strings.Repeat("/..", strings.Count(dir, "/"))
 }

@@ -1,0 +1,35 @@
+package procfs
+
+import (
+	"os"
+	"strconv"
+	"strings"
+)
+
+// BootID identifies this run of the kernel (random(4)).
+func BootID() (string, error) {
+	text, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(text)), err
+}
+
+// CPUInfo returns a field of the first processor in proc_cpuinfo(5), "" if there is no such field.
+func CPUInfo(field string) (string, error) {
+	text, err := os.ReadFile("/proc/cpuinfo")
+	for line := range strings.Lines(string(text)) {
+		if key, value, _ := strings.Cut(line, ":"); strings.TrimSpace(key) == field {
+			return strings.TrimSpace(value), err
+		}
+	}
+	return "", err
+}
+
+// Counter returns the number after key in a file of lines "key number", such as /proc/meminfo.
+func Counter(text []byte, key string) (int64, bool) {
+	for line := range strings.Lines(string(text)) {
+		if f := strings.Fields(line); len(f) >= 2 && f[0] == key {
+			n, err := strconv.ParseInt(f[1], 10, 64)
+			return n, err == nil
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,188 @@
+// Package procfs reads and parses the files of /proc (proc(5)). It never stops or changes a
+// process; internal/proc does that.
+//
+// Functions that take a pid use the caller's /proc. If the process is gone, their error matches
+// os.ErrNotExist or ESRCH. The Parse functions serve callers that read another mount of /proc.
+package procfs
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Self and ThreadSelf stand for the caller in place of a pid. Unlike os.Getpid, they are also right
+// in the /proc of an outer pid namespace.
+const (
+	Self = math.MinInt + iota
+	ThreadSelf
+)
+
+// Path returns the path of a file in /proc/PID.
+func Path(pid int, name string) string { return "/proc/" + dirName(pid) + "/" + name }
+
+// FDPath returns the link to the file behind a descriptor of process pid.
+func FDPath(pid, fd int) string { return Path(pid, "fd/"+strconv.Itoa(fd)) }
+
+func dirName(pid int) string {
+	switch pid {
+	case Self:
+		return "self"
+	case ThreadSelf:
+		return "thread-self"
+	}
+	return strconv.Itoa(pid)
+}
+
+func errorf(pid int, format string, args ...any) error {
+	return fmt.Errorf("proc: pid %s: %w", dirName(pid), fmt.Errorf(format, args...))
+}
+
+// parsed reads and parses a file of /proc/PID.
+func parsed[T any](pid int, name string, parse func([]byte) (T, error)) (v T, err error) {
+	text, err := Read(pid, name)
+	if err != nil {
+		return v, err
+	}
+	if v, err = parse(text); err != nil {
+		err = errorf(pid, "%s: %w", name, err)
+	}
+	return v, err
+}
+
+// Read reads a file of /proc/PID, a long one in large pieces: the kernel hands out
+// whole lines of a seq_file, so big reads mean few calls and a steadier view.
+func Read(pid int, name string) ([]byte, error) {
+	b, err := readWhole(Path(pid, name))
+	if err != nil {
+		return nil, readError(pid, err)
+	}
+	return b, nil
+}
+
+// readError wraps an error of reading below /proc/PID. If the process is gone, it says so in place
+// of naming a file.
+func readError(pid int, err error) error {
+	if errors.Is(err, os.ErrNotExist) {
+		if _, gone := os.Stat(Path(pid, "")); errors.Is(gone, os.ErrNotExist) {
+			err = noProcess{err}
+		}
+	}
+	return errorf(pid, "%w", err)
+}
+
+// noProcess gives the error of a file in /proc the text of ESRCH.
+type noProcess struct{ error }
+
+func (noProcess) Error() string   { return unix.ESRCH.Error() }
+func (e noProcess) Unwrap() error { return e.error }
+
+func readWhole(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // read only
+	buf := make([]byte, 0, 4<<10)    // most are short
+	for {
+		if len(buf) == cap(buf) {
+			buf = slices.Grow(buf, max(cap(buf), 64<<10))
+		}
+		n, err := f.Read(buf[len(buf):cap(buf)])
+		buf = buf[:len(buf)+n]
+		if err == io.EOF {
+			return buf, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// unescape undoes the kernel's octal escapes of newlines and backslashes.
+func unescape(s string) string {
+	if !strings.Contains(s, `\`) {
+		return s
+	}
+	var b strings.Builder
+	for i := 0; i < len(s); i++ {
+		if s[i] == '\\' && i+3 < len(s) {
+			if n, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
+				b.WriteByte(byte(n))
+				i += 3
+				continue
+			}
+		}
+		b.WriteByte(s[i])
+	}
+	return b.String()
+}
+
+// FDs lists the descriptors of process pid, ascending.
+func FDs(pid int) ([]int, error) {
+	return listNumbers(pid, "fd")
+}
+
+func listNumbers(pid int, dir string) ([]int, error) {
+	all, err := Numbered(Path(pid, dir))
+	if err != nil {
+		return nil, readError(pid, err)
+	}
+	return all, nil
+}
+
+// Numbered lists the numeric names in a directory, ascending. Those of "/proc" are the processes.
+func Numbered(dir string) ([]int, error) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = d.Close() }() // read only
+	names, err := d.Readdirnames(-1)
+	out := make([]int, 0, len(names))
+	for _, name := range names {
+		if n, err := strconv.Atoi(name); err == nil {
+			out = append(out, n)
+		}
+	}
+	sort.Ints(out)
+	return out, err
+}
+
+// Environ returns the environment that process pid was started with, as "NAME=value".
+func Environ(pid int) ([]string, error) {
+	text, err := os.ReadFile(Path(pid, "environ"))
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 }), err
+}
+
+// lines calls fn with "Key" and trimmed "value" of each "Key:\tvalue" line.
+func lines(text []byte, fn func(key, value string) error) error {
+	sc := bufio.NewScanner(bytes.NewReader(text))
+	sc.Buffer(nil, 1<<20)
+	for sc.Scan() {
+		key, value, ok := strings.Cut(sc.Text(), ":")
+		if !ok {
+			continue
+		}
+		if err := fn(key, strings.TrimSpace(value)); err != nil {
+			return fmt.Errorf("line %q: %w", sc.Text(), err)
+		}
+	}
+	return sc.Err()
+}
+
+// number parses a field that the kernel always writes as a number.
+func number(field string, base int) uint64 {
+	n, _ := strconv.ParseUint(field, base, 64)
+	return n
+}
