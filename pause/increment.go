@@ -84,11 +84,13 @@ func (inc increment) bytes(snap *snapshot) (sum int64) {
 	return sum
 }
 
+type createImage func(*image.JobDir, image.Identity, image.Options) (*image.Writer, error)
+
 // begin starts the image, based on the committed epoch's image if that is available here. Call release
 // once the image is written.
-func (inc increment) begin(dir *image.JobDir, id image.Identity, o image.Options) (w *image.Writer, release func() error, err error) {
+func (inc increment) begin(create createImage, dir *image.JobDir, id image.Identity, o image.Options) (w *image.Writer, release func() error, err error) {
 	release = func() error { return nil }
-	if w, err = dir.Create(id, o); err != nil || inc.base == 0 {
+	if w, err = create(dir, id, o); err != nil || inc.base == 0 {
 		return w, release, err
 	}
 	r, rerr := dir.Open(inc.base, id.Pod)

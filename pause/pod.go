@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -18,11 +19,12 @@ import (
 // Pod checkpoints and rolls back the ranks of one pod. Make one with New, tell
 // it the ranks with SetRanks, Close it when the ranks are gone.
 type Pod struct {
-	cfg  Config
-	open func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error) // may hang with the disk: never called under mu
+	cfg    Config
+	open   func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error) // may hang with the disk: never called under mu
+	create createImage                                                         // likewise
 
 	pool  *memory.Pool
-	files identities // of mapped files
+	files *inputs.Cache
 
 	writeDue time.Duration // how long ranks may linger for a Write that does not come
 
@@ -48,7 +50,8 @@ type Pod struct {
 func New(cfg Config) *Pod {
 	procs := tree.New(cfg.Sys, cfg.Fatal)
 	return &Pod{
-		cfg: cfg, open: (*image.JobDir).Open, writeDue: 30 * time.Second, state: State{Phase: Running},
+		cfg: cfg, open: (*image.JobDir).Open, create: (*image.JobDir).Create, writeDue: 30 * time.Second, state: State{Phase: Running},
+		files: &inputs.Cache{Own: cfg.Own, KeepInputs: cfg.KeepInputs, ImagesInMemory: cfg.ImagesInMemory, Started: cfg.Started},
 		group: procs, pool: memory.NewPool(procs, cfg.memoryOptions()), reports: map[podapi.Op]*Report{},
 	}
 }
@@ -251,4 +254,18 @@ func (p *Pod) Suspend(ctx context.Context) error {
 func (p *Pod) Continue(ctx context.Context) error {
 	_, err := p.do(ctx, Event{Op: podapi.OpContinue}, args{})
 	return err
+}
+
+// EditedInputs names the inputs that were edited in place since the committed epoch. The processes may have read
+// the old bytes before they were put back, and would read the new ones now. Call it after Rollback or Adopt,
+// before they run. exempt has patterns for job.Exempt.
+func (p *Pod) EditedInputs(ctx context.Context, exempt []string) (notes []job.Note) {
+	var root string
+	var held []inputs.Held
+	p.mu.Lock()
+	if s := p.committed; s != nil && p.cfg.Files == job.FilesUndo { // else the job's own changes would count as edits
+		root, held = s.root(p.group), inputs.HeldBy(s.state())
+	}
+	p.mu.Unlock()
+	return inputs.Edited(ctx, root, held, exempt)
 }

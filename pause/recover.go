@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -24,14 +25,14 @@ type podRollback struct {
 	cfg    *Config
 	group  *tree.Tree
 	pool   *memory.Pool
-	mapped *identities
+	mapped *inputs.Cache
 	snap   *snapshot
 	lost   *losses
 	jobs   []*processRollback // one for each process, since plan
 }
 
 func (p *Pod) newRollback(snap *snapshot) *podRollback {
-	return &podRollback{cfg: &p.cfg, group: p.group, pool: p.pool, mapped: &p.files, snap: snap, lost: &losses{}}
+	return &podRollback{cfg: &p.cfg, group: p.group, pool: p.pool, mapped: p.files, snap: snap, lost: &losses{}}
 }
 
 // rollback puts all processes back to the committed epoch.

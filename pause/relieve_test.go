@@ -55,7 +55,7 @@ func TestGiveWay(t *testing.T) {
 			checkpoint(t, pod, dir, 1)
 			mustCapture(t, pod, 2, string(b))
 			snap := pod.tentative
-			pod.files.mu.Lock() // a Write needs it before it reads the copy
+			cure := hangWrites(pod)
 			failed := make(chan error, 1)
 			go func() {
 				_, err := pod.Write(testCtx(t), 2, dir, image.Options{}, Extra{})
@@ -75,7 +75,7 @@ func TestGiveWay(t *testing.T) {
 				t.Errorf("%d bytes of the copy, the forks %v and buffers of %d bytes are left", n, forks, pod.Copies())
 			}
 			done()
-			pod.files.mu.Unlock()
+			cure()
 			wantGivenUp(t, pod, dir, 2, <-failed)
 			rollbackCompared(t, pod, 1)
 			mustCapture(t, pod, 3, "disk")
@@ -134,6 +134,16 @@ func hang(t *testing.T, pod *Pod) (opens *atomic.Int32, cure func()) {
 	cure = sync.OnceFunc(func() { close(cured) })
 	t.Cleanup(cure)
 	return opens, cure
+}
+
+// hangWrites has a pod's Writes hang before they read memory, until cure is called.
+func hangWrites(pod *Pod) (cure func()) {
+	cured := make(chan struct{})
+	pod.create = func(dir *image.JobDir, id image.Identity, o image.Options) (*image.Writer, error) {
+		<-cured
+		return dir.Create(id, o)
+	}
+	return func() { close(cured) }
 }
 
 // begin runs f in the background, and returns a function that waits for its error.

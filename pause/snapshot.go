@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -150,7 +151,7 @@ func (s *snapshot) describeStreams() {
 }
 
 // manifest returns the image's manifest, without what Writer.Commit sets.
-func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Manifest, error) {
+func (s *snapshot) manifest(cfg Config, x Extra, files *inputs.Cache) (*image.Manifest, error) {
 	host, err := image.LocalHost()
 	if err != nil {
 		return nil, err
@@ -165,7 +166,7 @@ func (s *snapshot) manifest(cfg Config, x Extra, files *identities) (*image.Mani
 	m.SysV, m.Queues, m.Places, m.Deleted = s.sysv, s.queues, s.places, s.deleted
 	for _, c := range s.procs {
 		im := c.image
-		if im.Exe, im.Maps, err = files.identifyFiles(c); err != nil {
+		if im.Exe, im.Maps, err = files.Identify(c.pid, &c.image); err != nil {
 			return nil, fmt.Errorf("rank %d: %w", c.rank, err)
 		}
 		m.Processes = append(m.Processes, im)

@@ -93,12 +93,12 @@ func TestNoImageComes(t *testing.T) {
 			}
 			if hangs {
 				snap := pod.tentative
-				pod.files.mu.Lock() // a Write needs it before it reads memory
+				cure := hangWrites(pod)
 				go write()
 				await(t, "the Write has begun", snap.used)
 				cancel()
 				awaitLinger(t, pod, false)
-				pod.files.mu.Unlock()
+				cure()
 			} else {
 				awaitLinger(t, pod, false)
 				write()

@@ -5,10 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"sync"
-	"syscall"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -17,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/inputs"
 )
 
 // write stores the tentative epoch while the ranks run. The mutex is not held meanwhile: a reference
@@ -74,11 +71,11 @@ func (p *Pod) store(ctx context.Context, snap *snapshot, x Extra, dir *image.Job
 	inc := p.increment(snap)
 	p.compareObjects(snap, &inc)
 	if inc.base == 0 && p.cfg.ReuseInputs && o.Compression == image.CompressNone {
-		inc.base = epochWithCopies(ctx, dir, id)
+		inc.base = inputs.EpochWithCopies(ctx, dir, id)
 	}
-	written, err := snap.store(ctx, p.cfg, x, &p.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(dir, id, o) })
+	written, err := snap.store(ctx, p.cfg, x, p.files, inc, func() (*image.Writer, func() error, error) { return inc.begin(p.create, dir, id, o) })
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		p.files.inputs.tighten()
+		p.files.Tighten()
 	}
 	if snap.record != nil {
 		written.Outside = snap.record.Outside
@@ -118,7 +115,7 @@ func (p *Pod) beginWrite(ctx context.Context, epoch job.Epoch, cancel context.Ca
 }
 
 // store writes the page files of all processes in parallel, then the manifest.
-func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identities, inc increment, open func() (*image.Writer, func() error, error)) (_ job.Written, err error) {
+func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *inputs.Cache, inc increment, open func() (*image.Writer, func() error, error)) (_ job.Written, err error) {
 	m, err := s.manifest(cfg, x, files)
 	if err != nil {
 		return job.Written{}, err
@@ -138,7 +135,7 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 	}
 	eg, ectx := errgroup.WithContext(ctx)
 	eg.SetLimit(2) // the ranks need the cores
-	eg.Go(func() error { return files.inputs.record(ectx, &cfg, s.tree(), m, w) })
+	eg.Go(func() error { return files.Record(ectx, s.tree(), m, w) })
 	for _, c := range s.procs {
 		eg.Go(func() error {
 			return c.pages.Store(ectx, inc.same[c.pid], func() (*image.PageWriter, error) { return w.Process(c.image.PID) })
@@ -162,85 +159,12 @@ func (s *snapshot) store(ctx context.Context, cfg Config, x Extra, files *identi
 	return w.Commit(ctx, m) // it fails if ctx has ended, so a copy that giveWay wiped never becomes an image
 }
 
-// identities caches the identities of files, so that each is read once and not at every checkpoint. It
-// is safe for concurrent use.
-type identities struct {
-	mu    sync.Mutex
-	known map[string]identified
-
-	inputs inputFiles
-}
-
-// identified is a file that was read, and how it looked then.
-type identified struct {
-	file image.MappedFile
-	mod  time.Time
-}
-
-// get identifies the file at path of process pid; if the process is gone, it looks in our own file
-// tree, which is the same.
-func (x *identities) get(pid int, path string) (image.MappedFile, error) {
-	f, err := x.below(proc.Root(pid), path)
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
-		return x.below("", path)
-	}
-	return f, err
-}
-
-// below identifies the file at path below a root directory.
-func (x *identities) below(root, path string) (image.MappedFile, error) {
-	full := root + path
-	st, err := os.Stat(full)
-	if err != nil {
-		return image.MappedFile{}, err
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if k, ok := x.known[path]; ok && k.mod.Equal(st.ModTime()) && k.file.Size == st.Size() && k.file.Ino == inode(st) {
-		return k.file, nil
-	}
-	f, err := image.IdentifyFile(full)
-	if err != nil {
-		return f, err
-	}
-	f.Path = path
-	if x.known == nil {
-		x.known = map[string]identified{}
-	}
-	x.known[path] = identified{f, st.ModTime()}
-	return f, nil
-}
-
-func inode(st os.FileInfo) uint64 {
-	if s, ok := st.Sys().(*syscall.Stat_t); ok {
-		return s.Ino
-	}
-	return 0
-}
-
-// identifyFiles completes the files of the mappings with build-ids and sizes. It
-// reads the files, so it is not done during the stall. When a file was replaced
-// since then, there is no image: the next epoch takes its pages from memory.
-func (x *identities) identifyFiles(c *captured) (exe image.MappedFile, maps []image.Mapping, err error) {
-	exe = c.image.Exe
-	if c.image.ExeObject == 0 {
-		if exe, err = x.get(c.pid, exe.Path); err != nil {
-			return exe, nil, err
+// tree returns the file tree of the snapshot's processes, which may be running; ours if all have ended.
+func (s *snapshot) tree() string {
+	for _, c := range s.procs {
+		if root := proc.Root(c.pid); unix.Access(root, unix.F_OK) == nil {
+			return root
 		}
 	}
-	maps = append(maps, c.image.Maps...)
-	for i := range maps {
-		if maps[i].File == nil || maps[i].Object != 0 {
-			continue
-		}
-		f, err := x.get(c.pid, maps[i].File.Path)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return exe, nil, err
-		}
-		if was := maps[i].File; err != nil || f.Ino != was.Ino || was.Birth != "" && f.Birth != was.Birth {
-			return exe, nil, &Refusal{Retry: true, Obstacles: []string{fmt.Sprintf("mapped file %s was replaced while the image was written", was.Path)}}
-		}
-		maps[i].File = &f
-	}
-	return exe, maps, nil
+	return ""
 }

@@ -1,4 +1,4 @@
-package pause
+package inputs
 
 import (
 	"cmp"
@@ -81,9 +81,9 @@ func writeCopies(ctx context.Context, root string, kept []*inputFile, w *image.W
 	return nil
 }
 
-// epochWithCopies returns the newest committed epoch before id if its copies are large and intact, or else 0.
+// EpochWithCopies returns the newest committed epoch before id if its copies are large and intact, or else 0.
 // They are read for that: a restart may have passed over this image because it is damaged.
-func epochWithCopies(ctx context.Context, dir *image.JobDir, id image.Identity) job.Epoch {
+func EpochWithCopies(ctx context.Context, dir *image.JobDir, id image.Identity) job.Epoch {
 	all, err := dir.Epochs()
 	all = slices.DeleteFunc(all, func(e image.EpochInfo) bool { return !e.Committed || e.Epoch >= id.Epoch })
 	if err != nil || len(all) == 0 {
@@ -93,7 +93,7 @@ func epochWithCopies(ctx context.Context, dir *image.JobDir, id image.Identity) 
 	if err != nil {
 		return 0
 	}
-	defer closeImage(r)
+	defer func() { _ = r.Close() }() // read only
 	m := r.Manifest()
 	var size int64
 	for i := range m.Inputs {
@@ -114,7 +114,7 @@ func epochWithCopies(ctx context.Context, dir *image.JobDir, id image.Identity) 
 
 // placeCopies gives the copies their addresses, sorts them by those, and returns the pages that base has.
 func placeCopies(kept []*inputFile, base []image.Input) (shared []kernel.Range) {
-	free, before := uint64(pageSize), map[string]*image.Input{}
+	free, before := uint64(image.PageSize), map[string]*image.Input{}
 	for i := range base {
 		if old := &base[i]; old.Copy != 0 && old.Size > 0 {
 			free, before[old.Path] = max(free, old.Span().End), old

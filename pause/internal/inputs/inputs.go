@@ -1,4 +1,6 @@
-package pause
+// Package inputs identifies the programs, libraries and input files of a pod, keeps copies of them in
+// its images, and finds those that were edited since an epoch. It reads files, so none of it runs in the stall.
+package inputs
 
 import (
 	"cmp"
@@ -13,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 )
@@ -24,8 +25,17 @@ const (
 	largestHash = 16 << 30
 )
 
-// inputFiles finds the image.Inputs of a pod's epochs. It is safe for concurrent use.
-type inputFiles struct {
+// Cache remembers what was read of a pod's files, so that each is read once and not at every checkpoint.
+// It is safe for concurrent use. The exported fields are those of pause.Config.
+type Cache struct {
+	Own            []string
+	KeepInputs     bool
+	ImagesInMemory bool
+	Started        time.Time
+
+	reading sync.Mutex // guards mapped
+	mapped  map[string]identified
+
 	mu    sync.Mutex
 	known map[string]inputFile // of the last epoch, by path
 	tight bool                 // an image with copies has not fitted on its disk
@@ -105,24 +115,14 @@ func observed(m *image.Manifest) map[string]bool {
 	return paths
 }
 
-// tree returns the file tree of the snapshot's processes, which may be running; ours if all have ended.
-func (s *snapshot) tree() string {
-	for _, c := range s.procs {
-		if root := proc.Root(c.pid); unix.Access(root, unix.F_OK) == nil {
-			return root
-		}
-	}
-	return ""
-}
-
-// record sets m.Inputs, and writes the copies that cfg asks for.
-func (x *inputFiles) record(ctx context.Context, cfg *Config, root string, m *image.Manifest, w *image.Writer) error {
+// Record sets m.Inputs, and writes the copies that KeepInputs asks for.
+func (x *Cache) Record(ctx context.Context, root string, m *image.Manifest, w *image.Writer) error {
 	x.mu.Lock() // not held meanwhile: a write that hangs must not block the next
 	known, tight := x.known, x.tight
 	x.mu.Unlock()
 	// Manifest.CheckFiles covers the mapped files of others.
-	list := slices.DeleteFunc(listInputs(m, cfg.Own), func(in *inputFile) bool {
-		in.users = cfg.KeepInputs && in.isUsers(root)
+	list := slices.DeleteFunc(listInputs(m, x.Own), func(in *inputFile) bool {
+		in.users = x.KeepInputs && in.isUsers(root)
 		return in.Private && (in.Code || syspath.OfSystem(in.Path)) && !in.users && in.BuildID+in.SHA256 != ""
 	})
 	hashing, cancel := context.WithTimeout(ctx, hashTime)
@@ -140,15 +140,15 @@ func (x *inputFiles) record(ctx context.Context, cfg *Config, root string, m *im
 	x.mu.Lock()
 	x.known = next
 	x.mu.Unlock()
-	err := writeCopies(ctx, root, chooseCopies(list, cfg.Started, tight || cfg.ImagesInMemory), w)
+	err := writeCopies(ctx, root, chooseCopies(list, x.Started, tight || x.ImagesInMemory), w)
 	for _, in := range list {
 		m.Inputs = append(m.Inputs, in.Input)
 	}
 	return err
 }
 
-// tighten keeps large copies out of later images: a checkpoint is worth more than they are.
-func (x *inputFiles) tighten() {
+// Tighten keeps large copies out of later images: a checkpoint is worth more than they are.
+func (x *Cache) Tighten() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.tight = true

@@ -1,4 +1,4 @@
-package pause
+package inputs
 
 import (
 	"context"
@@ -14,11 +14,8 @@ import (
 // largestControl is the size up to which an input may be a control file, which a program polls and its user edits.
 const largestControl = 4096
 
-// EditedInputs names the inputs that were edited in place since the committed epoch. The processes may have read
-// the old bytes before they were put back, and would read the new ones now. Call it after Rollback or Adopt,
-// before they run. exempt has patterns for job.Exempt.
-func (p *Pod) EditedInputs(ctx context.Context, exempt []string) (notes []job.Note) {
-	root, all := p.heldInputs()
+// Edited names the inputs that were edited in place, in the file tree root. exempt has patterns for job.Exempt.
+func Edited(ctx context.Context, root string, all []Held, exempt []string) (notes []job.Note) {
 	ctx, cancel := context.WithTimeout(ctx, hashTime)
 	defer cancel()
 	for i := range all {
@@ -36,43 +33,37 @@ func (p *Pod) EditedInputs(ctx context.Context, exempt []string) (notes []job.No
 	return notes
 }
 
-// heldInput is an input, and how far the processes had got with it at the epoch.
-type heldInput struct {
+// Held is an input, and how far the processes had got with it at the epoch.
+type Held struct {
 	image.Input
 	unread bool // it is mapped, or a descriptor has more than a final newline ahead
 	partly bool // such a descriptor has left the start
 }
 
-// heldInputs returns the file tree of the processes, and the inputs that they hold themselves and not as a copy.
-func (p *Pod) heldInputs() (root string, all []heldInput) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s := p.committed
-	if s == nil || p.cfg.Files != job.FilesUndo { // the job's own changes would count as edits
-		return "", nil
-	}
+// HeldBy returns the inputs that the processes of m hold themselves and not as a copy.
+func HeldBy(m *image.Manifest) (all []Held) {
 	type file struct {
 		path string
 		ino  uint64
 	}
 	offsets := map[file][]int64{}
-	for i := range s.descs {
-		if d := &s.descs[i]; d.File != nil && d.Flags&unix.O_ACCMODE != unix.O_WRONLY {
+	for i := range m.Descriptions {
+		if d := &m.Descriptions[i]; d.File != nil && d.Flags&unix.O_ACCMODE != unix.O_WRONLY {
 			f := file{d.Path, d.File.Ino}
 			offsets[f] = append(offsets[f], d.File.Offset)
 		}
 	}
-	for _, c := range s.procs {
-		for i := range c.image.Maps {
-			if v := c.image.Maps[i].File; v != nil {
+	for _, c := range m.Processes {
+		for i := range c.Maps {
+			if v := c.Maps[i].File; v != nil {
 				f := file{v.Path, v.Ino}
 				offsets[f] = append(offsets[f], 0)
 			}
 		}
 	}
-	for _, in := range s.inputs {
+	for _, in := range m.Inputs {
 		at := offsets[file{in.Path, in.Ino}]
-		r := heldInput{
+		r := Held{
 			Input:  in,
 			unread: slices.ContainsFunc(at, func(n int64) bool { return n < in.Size-1 }),
 			partly: slices.ContainsFunc(at, func(n int64) bool { return n > 0 && n < in.Size-1 }),
@@ -82,12 +73,12 @@ func (p *Pod) heldInputs() (root string, all []heldInput) {
 			all = append(all, r)
 		}
 	}
-	return s.root(p.group), all
+	return all
 }
 
 // edited reports whether the bytes that the file had at the epoch may have changed, and whether that is proven.
 // It is read in full until ctx ends.
-func (r *heldInput) edited(ctx context.Context, root string) (edited, proven bool) {
+func (r *Held) edited(ctx context.Context, root string) (edited, proven bool) {
 	var st unix.Stat_t
 	if unix.Stat(root+r.Path, &st) != nil || st.Ino != r.Ino { // the processes keep the old file
 		return false, false

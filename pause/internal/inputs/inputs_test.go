@@ -1,0 +1,54 @@
+package inputs
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/job"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestEdited: only a change of bytes that the epoch had matters, and it is certain to if the reader was in mid-file.
+func TestEdited(t *testing.T) {
+	for _, c := range []struct {
+		offset int64
+		now    string
+		want   []job.NoteKind
+	}{
+		{2, "abcdef", nil},
+		{2, "abcdefgh", nil},
+		{2, "abcXef", []job.NoteKind{job.NoteFile}},
+		{2, "abc", []job.NoteKind{job.NoteFile}},
+		{6, "abcXef", []job.NoteKind{job.NoteDoubt}},
+	} {
+		path := filepath.Join(t.TempDir(), "input")
+		must(t, os.WriteFile(path, []byte("abcdef"), 0o600))
+		must(t, os.Chtimes(path, time.Time{}, time.Unix(1e9, 0)))
+		file, err := image.IdentifyFile(path)
+		must(t, err)
+		m := &image.Manifest{Descriptions: []image.Description{
+			{Kind: image.FDFile, Path: path, File: &image.FileState{MappedFile: file, Mode: unix.S_IFREG, Offset: c.offset}},
+		}}
+		must(t, new(Cache).Record(t.Context(), "", m, nil))
+		must(t, os.WriteFile(path, []byte(c.now), 0o600))
+		var got []job.NoteKind
+		for _, n := range Edited(t.Context(), "", HeldBy(m), nil) {
+			got = append(got, n.Kind)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
