@@ -250,25 +250,3 @@ func mountNamespace(t *testing.T, dir string) []string {
 	}
 	return args
 }
-
-// TestEndedWhileWritten: the files of a process are known also when it ends while they are looked
-// at. They were taken for replaced ones.
-func TestEndedWhileWritten(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "lib")
-	if err := os.WriteFile(path, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for range 200 {
-		cmd := exec.CommandContext(t.Context(), "true")
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		ended := make(chan error, 1)
-		go func() { ended <- cmd.Wait() }()
-		for len(ended) == 0 {
-			if _, err := new(identities).get(cmd.Process.Pid, path); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-}

@@ -2,6 +2,7 @@ package inputs
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -49,6 +50,28 @@ func TestEdited(t *testing.T) {
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+// TestEndedWhileWritten: the files of a process are known also when it ends while they are looked
+// at. They were taken for replaced ones.
+func TestEndedWhileWritten(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "lib")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for range 200 {
+		cmd := exec.CommandContext(t.Context(), "true")
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan error, 1)
+		go func() { ended <- cmd.Wait() }()
+		for len(ended) == 0 {
+			if _, err := new(Cache).get(cmd.Process.Pid, path); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 }
