@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
 )
 
@@ -53,7 +54,7 @@ func (b *builder) newDescriptions() *process.Descriptions {
 func (b *builder) SupplyDescriptions(ctx context.Context) error {
 	for i := range b.m.Descriptions {
 		d := &b.m.Descriptions[i]
-		if !slices.Contains([]image.FDKind{image.FDTCP, image.FDListener, image.FDTTY, image.FDExternal}, d.Kind) {
+		if !fdkind.Of(d).Supplied {
 			continue
 		}
 		if b.cfg.Sources == nil {

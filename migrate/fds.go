@@ -5,27 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
 )
-
-// ofProcess reports whether a description is a file of /proc that belongs to a process.
-func ofProcess(d *image.Description) bool {
-	rest, ok := strings.CutPrefix(d.Path, "/proc/")
-	return ok && d.Kind == image.FDFile && rest != "" && rest[0] >= '0' && rest[0] <= '9'
-}
-
-// isLate reports whether a description can only be made once there are processes.
-func isLate(d *image.Description) bool { return ofProcess(d) || d.Kind == image.FDPidfd }
 
 // openLate opens those of the descriptors of p that were left out because there
 // was no process yet.
 func (b *builder) openLate(ctx context.Context, p *rebuilt) error {
 	for _, fd := range p.img.FDs {
 		d := b.m.Description(fd.Desc)
-		if b.descs.FD(fd.Desc) >= 0 || !isLate(d) {
+		if b.descs.FD(fd.Desc) >= 0 || !fdkind.IsLate(d) {
 			continue
 		}
 		if err := b.openOneLate(ctx, p, fd.Desc, d); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/process"
 )
@@ -19,7 +20,7 @@ import (
 // restart there is nothing else to try.
 func (b *builder) state(ctx context.Context) error {
 	b.descs = b.newDescriptions()
-	pod := restore.Pod{Descriptions: b.descs, Deleted: b.m.Deleted, SysV: b.m.SysV, Late: isLate}
+	pod := restore.Pod{Descriptions: b.descs, Deleted: b.m.Deleted, SysV: b.m.SysV, Late: fdkind.IsLate}
 	if len(b.m.Queues) > 0 {
 		pod.Queues = b.m.Queues
 	}

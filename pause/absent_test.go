@@ -8,28 +8,30 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 )
 
 // TestKeepFilesAbsent: each journal that is not there is noted, whatever the
 // inode numbers of the databases are.
 func TestKeepFilesAbsent(t *testing.T) {
 	dir := t.TempDir()
-	ft := &fileTable{}
+	ft := &fdtable.Table{}
 	var want, got []string
 	for i := range uint64(12) {
-		d := &description{}
+		d := &fdkind.Description{}
 		d.Kind, d.Path, d.File = image.FDFile, filepath.Join(dir, string(rune('a'+i))), &image.FileState{}
-		d.id.mode = unix.O_RDWR
-		o := &openFile{}
-		o.stat.Dev, o.stat.Ino, o.stat.Mode = 1, 100+i, unix.S_IFREG|0o600
-		d.holders = []*openFile{o}
-		ft.descs = append(ft.descs, d)
+		d.Flags = unix.O_RDWR
+		o := &fdkind.Descriptor{}
+		o.Stat.Dev, o.Stat.Ino, o.Stat.Mode = 1, 100+i, unix.S_IFREG|0o600
+		d.Holders = []*fdkind.Descriptor{o}
+		ft.Descs = append(ft.Descs, d)
 		for _, s := range journals() {
 			want = append(want, d.Path+s)
 		}
 	}
-	seen := map[fileKey]int{}
-	err := keepFiles(ft, "", func(k fileKey, o image.Object) int {
+	seen := map[fdkind.FileKey]int{}
+	err := keepFiles(ft, "", func(k fdkind.FileKey, o image.Object) int {
 		if seen[k] == 0 {
 			seen[k] = len(seen) + 1
 			if o.Kind == image.ObjectAbsent {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
 )
 
@@ -58,15 +59,15 @@ func (s *snapshot) adoptMaps(c *captured, built bool) error {
 	c.image.Maps = slices.Clone(c.image.Maps)
 	for i := range c.image.Maps {
 		v := &c.image.Maps[i]
-		if o := v.Object; o != 0 && v.File != nil && !built && s.objects[o-1].key == (fileKey{}) {
-			s.objects[o-1].key = fileKey{v.File.Dev, v.File.Ino} // of a file that may be unmapped by now
+		if o := v.Object; o != 0 && v.File != nil && !built && s.objects[o-1].key == (fdkind.FileKey{}) {
+			s.objects[o-1].key = fdkind.FileKey{Dev: v.File.Dev, Ino: v.File.Ino} // of a file that may be unmapped by now
 		}
 		k := slices.IndexFunc(live, func(m proc.Map) bool { return m.Start <= v.Start && v.Start < m.End })
 		switch {
 		case k < 0 || v.Object != 0 && v.Shared != live[k].Shared || v.Object != 0 && !mapsObject(&live[k], s.objects[v.Object-1]):
 		case v.Object != 0:
 			v.File = &image.MappedFile{Path: live[k].Path, Dev: live[k].Dev, Ino: live[k].Ino}
-			s.objects[v.Object-1].key = fileKey{live[k].Dev, live[k].Ino}
+			s.objects[v.Object-1].key = fdkind.FileKey{Dev: live[k].Dev, Ino: live[k].Ino}
 		case built && v.File != nil:
 			f := *v.File
 			f.Path, f.Dev, f.Ino = process.MappedName(&live[k]), live[k].Dev, live[k].Ino
@@ -100,7 +101,7 @@ func (s *snapshot) nowIs(d *image.Description, path string) error {
 	f.Dev, f.Ino, f.Birth = st.Dev, st.Ino, birth
 	d.File = &f
 	if d.Object != 0 {
-		s.objects[d.Object-1].key = fileKey{st.Dev, st.Ino}
+		s.objects[d.Object-1].key = fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 	}
 	return nil
 }

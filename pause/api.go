@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -167,3 +168,9 @@ type Extra struct {
 // Refusal is the error of a checkpoint that cannot be carried out. The ranks stay as they were, running
 // or frozen. Obstacles has at least one line for the user; Retry says that a later checkpoint may succeed.
 type Refusal = tree.Refusal
+
+// undoesFirst reports whether the caller puts the files back itself, between Stop and Rollback.
+func (c *Config) undoesFirst() bool { return c.Undone != nil && c.Undo == nil }
+
+// StdioNames returns the External names of the standard streams, by descriptor number.
+func StdioNames() [3]string { return fdkind.StdioNames() }

@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -24,7 +25,7 @@ type captured struct {
 }
 
 // captureMaps describes the mappings of p, and finds those that cannot be captured.
-func captureMaps(p *tree.Process, c *captured, maps []proc.Map, files *fileTable, obs *tree.Obstacles) error {
+func captureMaps(p *tree.Process, c *captured, maps []proc.Map, files *fdtable.Table, obs *tree.Obstacles) error {
 	c.image.Maps = make([]image.Mapping, 0, len(maps))
 	for i := range maps {
 		m := &maps[i]
@@ -36,7 +37,7 @@ func captureMaps(p *tree.Process, c *captured, maps []proc.Map, files *fileTable
 		if process.IsSegment(m.Path) && !privateIPC(p.PID) {
 			obs.Add(p, "mapping %x-%x %s: System V shared memory outside of an IPC namespace of its own is not supported", m.Start, m.End, m.Path)
 		}
-		if v.Gone != nil && (files.writes(m, maps) || mapsExecuted(p.PID, m)) {
+		if v.Gone != nil && (files.Writes(m, maps) || mapsExecuted(p.PID, m)) {
 			v.Kind = image.MapPrivate // see viewObjects
 		}
 		v.ReadOnly = v.Kind == image.MapSharedFile && !mayWrite(m)

@@ -6,18 +6,18 @@ import (
 	"fmt"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/process"
 )
 
 // checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
 // them to lost. Every error is a *Refusal, because the processes are untouched.
 func (rb *podRollback) checkBack(ctx context.Context) error {
-	err := errors.Join(rb.checkLeases(), rb.checkLocks(), rb.checkFiles())
+	err := fdtable.Check(rb.epoch(), rb.group.PIDs())
 	if no := new(Refusal); err != nil && !errors.As(err, &no) {
 		return errors.Join(err, &Refusal{Obstacles: []string{err.Error()}})
 	}
@@ -27,7 +27,7 @@ func (rb *podRollback) checkBack(ctx context.Context) error {
 	if rb.checkProcesses(ctx); len(rb.lost.ranks) == 0 {
 		checkMapped(rb.snap, rb.lost)
 		checkUnmapped(rb.snap, rb.lost)
-		checkPidfds(rb.snap, rb.lost)
+		rb.epoch().CheckPidfds(rb.lost.add)
 	}
 	if len(rb.lost.ranks) == 0 {
 		err = rb.endAllAgain(ctx)
@@ -55,7 +55,7 @@ func (rb *podRollback) checkProcesses(ctx context.Context) {
 		wg.Go(func() {
 			err := process.CheckBack(ctx, q.Frozen, &c.image)
 			if err == nil {
-				err = c.keepsTerminal()
+				err = fdtable.KeepsTerminal(c.pid, &c.image)
 			}
 			if err != nil {
 				rb.lost.add(c.rank, fmt.Errorf("process %d: %w", c.pid, err))
@@ -68,7 +68,7 @@ func (rb *podRollback) checkProcesses(ctx context.Context) {
 // checkMapped finds nameless files that were open and mapped at the epoch and that no process has open
 // any more: a recreated file would not be the mapped one.
 func checkMapped(snap *snapshot, lost *losses) {
-	var open map[fileKey]bool // looked up when it is needed
+	var open map[fdkind.FileKey]bool // looked up when it is needed
 	for _, c := range snap.procs {
 		for _, fd := range c.image.FDs {
 			id := snap.descs[fd.Desc-1].Object
@@ -79,7 +79,7 @@ func checkMapped(snap *snapshot, lost *losses) {
 			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted {
 				continue
 			}
-			if now, err := leadsTo(c.pid, fd.Num); err == nil && now == o.key || !snap.maps(id) { // openNow reports the error
+			if now, err := fdtable.LeadsTo(c.pid, fd.Num); err == nil && now == o.key || !snap.maps(id) { // openNow reports the error
 				continue
 			}
 			if open == nil {
@@ -98,13 +98,13 @@ func checkMapped(snap *snapshot, lost *losses) {
 }
 
 // openNow returns the files that the processes of an epoch have open now.
-func (s *snapshot) openNow() (map[fileKey]bool, error) {
-	open := map[fileKey]bool{}
+func (s *snapshot) openNow() (map[fdkind.FileKey]bool, error) {
+	open := map[fdkind.FileKey]bool{}
 	for _, c := range s.procs {
 		fds, err := proc.FDs(c.pid)
 		for i := 0; err == nil && i < len(fds); i++ {
-			var file fileKey
-			file, err = leadsTo(c.pid, fds[i])
+			var file fdkind.FileKey
+			file, err = fdtable.LeadsTo(c.pid, fds[i])
 			open[file] = true
 		}
 		if err != nil {
@@ -112,16 +112,6 @@ func (s *snapshot) openNow() (map[fileKey]bool, error) {
 		}
 	}
 	return open, nil
-}
-
-// leadsTo returns the file of a descriptor. It does not ask the file server, so it does not fail on a
-// file that the server has lost.
-func leadsTo(pid, fd int) (fileKey, error) {
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, fmt.Sprintf("/proc/%d/fd/%d", pid, fd), unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
-		return fileKey{}, fmt.Errorf("descriptor %d: %w", fd, err)
-	}
-	return fileKey{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}, nil
 }
 
 // endAllAgain recreates the zombies of the epoch that have been reaped since; only trying shows whether

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // TestMappedAndNotListed: when the descriptors of a process cannot be listed, that is the reason
@@ -13,7 +14,7 @@ func TestMappedAndNotListed(t *testing.T) {
 	const nobody = 1 << 23 // above every limit of pids
 	snap := &snapshot{
 		descs:   []image.Description{{Kind: image.FDMemfd, Object: 1}},
-		objects: []*object{{Object: image.Object{Kind: image.ObjectMemfd}, key: fileKey{1, 1}}},
+		objects: []*object{{Object: image.Object{Kind: image.ObjectMemfd}, key: fdkind.FileKey{Dev: 1, Ino: 1}}},
 		procs:   []*captured{{pid: nobody, image: image.Process{FDs: []image.FD{{Num: 3, Desc: 1}}, Maps: []image.Mapping{{Object: 1}}}}},
 	}
 	lost := &losses{}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // An executable that was deleted or replaced while it runs becomes an object, which its processes map. It cannot
@@ -24,13 +25,13 @@ func executed(pid int) string { return "/proc/" + strconv.Itoa(pid) + "/exe" }
 func mapsExecuted(pid int, m *proc.Map) bool {
 	var st unix.Stat_t
 	link, err := os.Readlink(executed(pid))
-	return err == nil && link == m.Path+deleted && unix.Stat(executed(pid), &st) == nil && st.Dev == m.Dev && st.Ino == m.Ino
+	return err == nil && link == m.Path+fdkind.DeletedSuffix && unix.Stat(executed(pid), &st) == nil && st.Dev == m.Dev && st.Ino == m.Ino
 }
 
 // captureExecuted makes objects of deleted executables.
-func captureExecuted(snap *snapshot, add func(fileKey, image.Object) int) error {
+func captureExecuted(snap *snapshot, add func(fdkind.FileKey, image.Object) int) error {
 	for _, c := range snap.procs {
-		path, gone := strings.CutSuffix(c.image.Exe.Path, deleted)
+		path, gone := strings.CutSuffix(c.image.Exe.Path, fdkind.DeletedSuffix)
 		if !gone {
 			continue
 		}
@@ -40,7 +41,7 @@ func captureExecuted(snap *snapshot, add func(fileKey, image.Object) int) error 
 			return fmt.Errorf("program %s: %w", path, err)
 		}
 		c.image.Exe = image.MappedFile{Path: path, Dev: st.Dev, Ino: st.Ino, Birth: birth, Size: st.Size, Written: st.Mtim.Nano()}
-		c.image.ExeObject = add(fileKey{st.Dev, st.Ino}, image.Object{Kind: image.ObjectDeleted, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
+		c.image.ExeObject = add(fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}, image.Object{Kind: image.ObjectDeleted, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
 	}
 	return nil
 }

@@ -4,7 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // TestNetlinkPasses: a checkpoint that comes while a program looks up a name is tried again. It
@@ -16,31 +17,11 @@ func TestNetlinkPasses(t *testing.T) {
 	if _, err := pod.Freeze(testCtx(t), 1); !errors.As(err, &no) || !no.Retry || !strings.Contains(err.Error(), "netlink") {
 		t.Errorf("at first sight: %v, %+v", err, no)
 	}
-	for ino, since := range pod.netlinks {
-		pod.netlinks[ino] = since.Add(-netlinkMoment)
+	for ino, since := range pod.history.Netlinks {
+		pod.history.Netlinks[ino] = since.Add(-fdkind.NetlinkMoment)
 	}
 	if _, err := pod.Freeze(testCtx(t), 2); !errors.As(err, &no) || no.Retry {
 		t.Errorf("a moment later: %v, %+v", err, no)
 	}
 	p.wait()
-}
-
-func TestNetlinksKept(t *testing.T) {
-	var n netlinks
-	var begin time.Time
-	for _, step := range []struct {
-		after time.Duration
-		open  []uint64
-		kept  bool
-	}{
-		{0, []uint64{1}, false},
-		{netlinkMoment, []uint64{2}, false}, // another call of the library
-		{netlinkMoment * 3 / 2, []uint64{1, 2}, false},
-		{netlinkMoment * 2, []uint64{2, 3}, true},
-		{netlinkMoment * 3, nil, false},
-	} {
-		if kept := n.meet(step.open, begin.Add(step.after)); kept != step.kept {
-			t.Errorf("%+v: kept is %v", step, kept)
-		}
-	}
 }

@@ -10,7 +10,9 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -21,12 +23,9 @@ import (
 // pod sees: shared anonymous memory, memfds, deleted files, /dev/shm.
 type object struct {
 	image.Object
-	key   fileKey
+	key   fdkind.FileKey
 	pages *memory.Copy
 }
-
-// fileKey identifies a file as long as it exists.
-type fileKey struct{ dev, ino uint64 }
 
 // objectAccess gives access to an object's contents: a descriptor of ours, or mappings of frozen processes.
 type objectAccess struct {
@@ -52,12 +51,9 @@ func (o *object) ofPod() bool {
 	case image.ObjectMemfd:
 		return !strings.HasPrefix(o.Name, wishes.PageName) // we write to that when the stall ends
 	default:
-		return o.Kind == image.ObjectDeleted && shmPath(o.Name)
+		return o.Kind == image.ObjectDeleted && fdkind.InShm(o.Name)
 	}
 }
-
-// shmPath reports whether a file is in /dev/shm, the memory file system that is private to each pod.
-func shmPath(path string) bool { return strings.HasPrefix(path, "/dev/shm/") }
 
 // label names an object in messages.
 func (o *object) label() string {
@@ -73,22 +69,15 @@ func (o *object) label() string {
 }
 
 // objectsOfDescriptions makes objects of the open files that have no name, or that live in memory only.
-func objectsOfDescriptions(t *fileTable, add func(fileKey, image.Object) int) {
-	for _, d := range t.descs {
-		o := d.holders[0]
-		obj := image.Object{Size: o.stat.Size, Mode: o.stat.Mode & 0o7777}
-		switch {
-		case d.Kind == image.FDMemfd:
-			obj.Kind = image.ObjectMemfd
-			obj.Name = strings.TrimSuffix(strings.TrimPrefix(o.link, "/memfd:"), deleted)
-		case d.Kind == image.FDFile && d.File != nil && d.File.Deleted:
-			obj.Kind, obj.Name = image.ObjectDeleted, d.Path
-		case d.Kind == image.FDFile && shmPath(d.Path) && o.stat.Mode&unix.S_IFMT == unix.S_IFREG:
-			obj.Kind, obj.Name = image.ObjectShm, d.Path
-		default:
+func objectsOfDescriptions(t *fdtable.Table, add func(fdkind.FileKey, image.Object) int) {
+	for _, d := range t.Descs {
+		o, object := d.Holders[0], fdkind.Of(&d.Description).Object
+		if object == nil {
 			continue
 		}
-		d.Object = add(fileKey{o.stat.Dev, o.stat.Ino}, obj)
+		if kind, name := object(d, o); kind != "" {
+			d.Object = add(o.Key(), image.Object{Kind: kind, Name: name, Size: o.Stat.Size, Mode: o.Stat.Mode & 0o7777})
+		}
 	}
 }
 
@@ -108,16 +97,16 @@ func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
 
 // openObject gets access to the contents of object id, to copy them. It opens nothing for writing,
 // because a watcher of the file would get a write event.
-func openObject(g *tree.Tree, snap *snapshot, t *fileTable, id int) (*objectAccess, error) {
+func openObject(g *tree.Tree, snap *snapshot, t *fdtable.Table, id int) (*objectAccess, error) {
 	o := snap.objects[id-1]
-	for _, d := range t.descs {
-		h := d.holders[0]
-		if (d.Kind != image.FDMemfd && d.Kind != image.FDFile) || (fileKey{h.stat.Dev, h.stat.Ino}) != o.key {
+	for _, d := range t.Descs {
+		h := d.Holders[0]
+		if d.File == nil || h.Key() != o.key {
 			continue
 		}
 		a := &objectAccess{fd: -1}
-		err := t.withDup(d, func(fd int) (err error) {
-			a.fd, err = t.sys.Reopen(fd, unix.O_RDONLY)
+		err := d.WithDup(func(fd int) (err error) {
+			a.fd, err = t.Sys.Reopen(fd, unix.O_RDONLY)
 			if o.Kind == image.ObjectMemfd && err == nil {
 				o.Seals, err = unix.FcntlInt(uintptr(a.fd), unix.F_GET_SEALS, 0)
 			}
@@ -198,7 +187,7 @@ func openFileObject(root string, o *object, mode int) (*objectAccess, error) {
 		return nil, err
 	}
 	var st unix.Stat_t
-	if err = unix.Fstat(a.fd, &st); err == nil && st.Ino != o.key.ino {
+	if err = unix.Fstat(a.fd, &st); err == nil && st.Ino != o.key.Ino {
 		err = errors.New("another file has its path now")
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
 )
 
@@ -67,21 +68,21 @@ type ownNames struct {
 	root  string
 	snap  *snapshot
 	have  map[string]unix.Stat_t
-	where map[fileKey]string // a name of each regular file that is there
+	where map[fdkind.FileKey]string // a name of each regular file that is there
 }
 
 // rollBackNames makes what is missing in the directories of Config.Own, and removes what the epoch did not
 // have. An existing file keeps its inode, whatever its current name; contents are restored with the
 // other objects. A missing file that a process had open is left to the code that reopens it.
 func (own ownDirs) rollBackNames(root string, snap *snapshot) error {
-	n := &ownNames{root, snap, map[string]unix.Stat_t{}, map[fileKey]string{}}
+	n := &ownNames{root, snap, map[string]unix.Stat_t{}, map[fdkind.FileKey]string{}}
 	if n.root == "" || len(own) == 0 {
 		return nil
 	}
 	err := own.walk(n.root, func(path string, st *unix.Stat_t) {
 		n.have[path] = *st
 		if st.Mode&unix.S_IFMT == unix.S_IFREG {
-			n.where[fileKey{st.Dev, st.Ino}] = path
+			n.where[fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}] = path
 		}
 	})
 	if err != nil {
@@ -135,7 +136,7 @@ func (n *ownNames) rollBack(at *image.Place) error {
 		return errors.New("the socket has lost this name since the epoch")
 	case at.Object != 0:
 		o = n.snap.objects[at.Object-1]
-		same = same && o.key == fileKey{st.Dev, st.Ino}
+		same = same && o.key == fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 	}
 	if same {
 		return nil
@@ -153,7 +154,7 @@ func (n *ownNames) rollBack(at *image.Place) error {
 		err := process.MakePlace(n.open, dir, name, at, first)
 		if err == nil && at.Object != 0 && first == "" {
 			err = unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
-			o.key = fileKey{st.Dev, st.Ino}
+			o.key = fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 			n.where[o.key] = at.Path
 		}
 		return err
@@ -183,18 +184,16 @@ func (own ownDirs) finishNames(root string, pl *filePlan) error {
 		return nil
 	}
 	open := func(path string, flags int, mode uint32) (int, error) { return image.OpenPath(root, path, flags, mode) }
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		named := d.want.Kind == image.FDFifo && !strings.HasSuffix(d.want.Path, deleted) || d.want.Kind == image.FDFile && !d.want.File.Deleted
-		if !named || d.fd() < 0 || !own.owns(d.want.Path) {
+	for i, d := range pl.Descs {
+		if !fdkind.IsNamed(d.Want) || pl.ours.FD(i+1) < 0 || !own.owns(d.Want.Path) {
 			continue
 		}
 		var st unix.Stat_t
-		if err := unix.Fstat(d.fd(), &st); err != nil {
+		if err := unix.Fstat(pl.ours.FD(i+1), &st); err != nil {
 			return err
 		}
-		if !leads(root, d.want.Path, &st) {
-			return fmt.Errorf("%s has lost its name since the epoch", d.want.Path)
+		if !leads(root, d.Want.Path, &st) {
+			return fmt.Errorf("%s has lost its name since the epoch", d.Want.Path)
 		}
 	}
 	for _, at := range slices.Backward(pl.snap.places) {
@@ -203,7 +202,7 @@ func (own ownDirs) finishNames(root string, pl *filePlan) error {
 		}
 		if at.Object != 0 {
 			key := pl.snap.objects[at.Object-1].key
-			if !leads(root, at.Path, &unix.Stat_t{Dev: key.dev, Ino: key.ino}) {
+			if !leads(root, at.Path, &unix.Stat_t{Dev: key.Dev, Ino: key.Ino}) {
 				return fmt.Errorf("%s has lost its name since the epoch", at.Path)
 			}
 		}

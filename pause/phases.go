@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -20,7 +23,7 @@ import (
 // inventory is what a stall holds besides the frozen processes.
 type inventory struct {
 	set   *stream.Set // nil without Streams
-	files *fileTable
+	files *fdtable.Table
 }
 
 // close closes all our duplicates. The processes must still be frozen; otherwise a file that they close
@@ -34,7 +37,7 @@ func (r *inventory) close() error {
 		err = r.set.Close()
 	}
 	if r.files != nil {
-		r.files.close()
+		r.files.Close()
 	}
 	return err
 }
@@ -56,18 +59,20 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (_ *inventory, err 
 			obs.List, obs.Retry = append(obs.List, o.String()), obs.Retry && o.Retry
 		}
 	}
-	if err := errors.Join(p.group.Check(obs), checkDirs(&p.cfg, procs, obs)); err != nil {
+	if err := p.group.Check(obs); err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err == nil {
-			err = r.files.checkProcFiles(procs, obs)
-		}
-	}()
-	r.files, err = scanFiles(ctx, &p.cfg, procs, p.externals, r.set, obs)
-	if err == nil {
-		r.files.known, r.files.sought = p.watchedBefore(), &p.sought
+	cfg := &p.cfg
+	kinds := fdkind.Options{
+		Root: cfg.Root, Stdio: cfg.Stdio, Servers: cfg.Servers, Sys: cfg.Sys, Streams: cfg.Streams, Set: r.set, History: &p.history,
 	}
+	for _, x := range p.externals {
+		kinds.Externals = append(kinds.Externals, fdkind.External(x))
+	}
+	if p.committed != nil {
+		kinds.Committed = p.committed.descs
+	}
+	r.files, err = fdtable.Scan(ctx, fdtable.Options{Options: kinds, Files: cfg.Files, Own: ownDirs(cfg.Own).owns, Removed: cfg.Removed}, procs, obs)
 	return r, err
 }
 
@@ -101,7 +106,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	}
 	p.inventory, err = p.look(ctx, obs)
 	if err == nil {
-		if p.netlinks.meet(p.inventory.files.netlinks, time.Now()) {
+		if p.inventory.files.NetlinkStuck(time.Now()) {
 			obs.Retry = false
 		}
 		err = obs.Err()
@@ -160,9 +165,9 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) error {
 	eg.Go(func() error {
 		local := &tree.Obstacles{Retry: true}
 		begin := time.Now()
-		err := p.inventory.files.capture(ctx, local)
+		err := p.inventory.files.Capture(ctx, local)
 		if err == nil && len(local.List) == 0 && p.cfg.Files != job.FilesSave {
-			p.inventory.files.stamp(&p.stamps)
+			p.inventory.files.Stamp()
 		}
 		mu.Lock()
 		r.TimesMS["files"] = timing.MS(time.Since(begin))
@@ -225,7 +230,7 @@ func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 			return err
 		}
 		p.tentative.record = rec
-		p.inventory.files.pinSockets()
+		p.inventory.files.PinSockets()
 		r.Marks = p.inventory.set.Marks()
 	}
 	r.TimesMS["recv_queues"] = timing.MS(time.Since(begin))
@@ -362,7 +367,7 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 	if p.inventory, err = p.look(ctx, obs); err != nil {
 		return nil, err
 	}
-	if err := p.inventory.files.capture(ctx, obs); err != nil {
+	if err := p.inventory.files.Capture(ctx, obs); err != nil {
 		return nil, err
 	}
 	unfit := &tree.Obstacles{}
@@ -398,5 +403,25 @@ func (p *Pod) Close() error {
 	}
 	p.group.Close()
 	p.pool.Close()
+	return err
+}
+
+// settleStreams captures the promoted connections and promotes others, at the end of a stall. The new
+// sockets do not change the epoch: a rollback finds the epoch's sockets closed.
+//
+// Expected errors: those of stream.Set.Settle.
+func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) {
+	snap := p.tentative
+	if snap == nil || snap.record == nil || p.inventory == nil || p.inventory.set == nil {
+		return nil
+	}
+	begin := time.Now()
+	r.Promoted, err = p.inventory.set.Settle(ctx, snap.record, a.peers, stream.Settling{
+		Name: strconv.FormatUint(uint64(snap.epoch), 10), Promote: a.promote,
+		Replace: p.inventory.files.ReplaceSockets,
+	})
+	if r.Promoted > 0 {
+		r.TimesMS["settle"] = timing.MS(time.Since(begin))
+	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // capturePlaces notes what the processes use in temporary directories: files,
@@ -27,7 +28,7 @@ func (pc *podCapture) capturePlaces() error {
 			places[path] = true
 		}
 	}
-	for _, d := range pc.files.descs {
+	for _, d := range pc.files.Descs {
 		switch {
 		case d.Kind == image.FDFile && !d.File.Deleted, d.Kind == image.FDFifo:
 			use(d.Path)
@@ -66,7 +67,7 @@ func (pc *podCapture) capturePlaces() error {
 
 // notePlaces describes the given paths, directories first. Files with an exclusive lease get no spare copy.
 func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
-	leased := pc.files.exclusiveFiles()
+	leased := pc.files.ExclusiveFiles()
 	left := int64(image.SpareLimit)
 	for _, path := range slices.Sorted(maps.Keys(places)) {
 		var st unix.Stat_t
@@ -81,7 +82,7 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 		switch st.Mode & unix.S_IFMT {
 		case unix.S_IFDIR, unix.S_IFIFO, unix.S_IFSOCK:
 		case unix.S_IFREG:
-			key := fileKey{st.Dev, st.Ino}
+			key := fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 			at.Object = pc.byKey[key]
 			whole := pc.cfg.Whole && (ownDirs(pc.cfg.Own).owns(path) || pc.isScratch(path))
 			if size := st.Blocks * 512; at.Object == 0 && !leased[key] && (whole || size <= left) {
@@ -104,5 +105,5 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 
 // isScratch reports whether the processes are writing to a temporary file that another machine would lack.
 func (pc *podCapture) isScratch(path string) bool {
-	return !isBelow(path, pc.cfg.Durable) && slices.ContainsFunc(pc.files.descs, func(d *description) bool { return d.Path == path && d.writable() })
+	return !isBelow(path, pc.cfg.Durable) && slices.ContainsFunc(pc.files.Descs, func(d *fdkind.Description) bool { return d.Path == path && d.Writable() })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/inputs"
@@ -40,9 +41,7 @@ type Pod struct {
 	back      *stream.Restored      // the sockets, between Rollback and Release
 	reports   map[podapi.Op]*Report // last answer of each op
 	written   *job.Written          // answer of the last Write
-	stamps    stamps                // of files that ranks write
-	sought    sought                // watched files
-	netlinks  netlinks              // that the last checkpoint met
+	history   fdkind.History        // of descriptors
 	thrift    thrift                // after a checkpoint that gave way
 }
 

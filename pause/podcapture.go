@@ -10,8 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -23,12 +25,12 @@ type podCapture struct {
 	cfg   *Config
 	group *tree.Tree
 	snap  *snapshot
-	files *fileTable
-	byKey map[fileKey]int // numbers of the objects found so far
+	files *fdtable.Table
+	byKey map[fdkind.FileKey]int // numbers of the objects found so far
 }
 
-func newCapture(cfg *Config, g *tree.Tree, snap *snapshot, files *fileTable) *podCapture {
-	return &podCapture{cfg: cfg, group: g, snap: snap, files: files, byKey: map[fileKey]int{}}
+func newCapture(cfg *Config, g *tree.Tree, snap *snapshot, files *fdtable.Table) *podCapture {
+	return &podCapture{cfg: cfg, group: g, snap: snap, files: files, byKey: map[fdkind.FileKey]int{}}
 }
 
 // run completes the snapshot, whose processes are captured.
@@ -50,7 +52,7 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, r *Report)
 }
 
 // add returns the number of the object of a file, which is o if the file is new.
-func (pc *podCapture) add(key fileKey, o image.Object) int {
+func (pc *podCapture) add(key fdkind.FileKey, o image.Object) int {
 	id, ok := pc.byKey[key]
 	if !ok {
 		pc.snap.objects = append(pc.snap.objects, &object{Object: o, key: key})
@@ -82,10 +84,7 @@ func (pc *podCapture) findObjects(ctx context.Context) (err error) {
 	if err := pc.captureSysV(ctx); err != nil {
 		return err
 	}
-	if pc.snap.queues, err = pc.files.captureQueues(); err != nil {
-		return err
-	}
-	if err := pc.captureDeleted(); err != nil {
+	if pc.snap.queues, pc.snap.deleted, err = pc.files.CaptureShared(pc.snap.images()); err != nil {
 		return err
 	}
 	return pc.capturePlaces()
@@ -93,7 +92,7 @@ func (pc *podCapture) findObjects(ctx context.Context) (err error) {
 
 // addMapped gives a mapping its object, if its contents are shared and have to be kept.
 func (pc *podCapture) addMapped(v *image.Mapping) {
-	shm := v.Kind == image.MapSharedFile && shmPath(v.File.Path)
+	shm := v.Kind == image.MapSharedFile && fdkind.InShm(v.File.Path)
 	writes := v.Prot&unix.PROT_WRITE != 0 || !v.ReadOnly && pc.cfg.Files == job.FilesSave
 	file := v.Kind == image.MapSharedFile && !shm && writes && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify
 	// nscd passes its clients a descriptor of a cache that they may not open. They get a copy back.
@@ -108,7 +107,7 @@ func (pc *podCapture) addMapped(v *image.Mapping) {
 	if obj.Kind == image.ObjectMemfd {
 		obj.Name = strings.TrimPrefix(obj.Name, "/memfd:")
 	}
-	v.Kind, v.Object = image.MapObject, pc.add(fileKey{v.File.Dev, v.File.Ino}, obj)
+	v.Kind, v.Object = image.MapObject, pc.add(fdkind.FileKey{Dev: v.File.Dev, Ino: v.File.Ino}, obj)
 }
 
 // keepObjects keeps the contents of all objects.

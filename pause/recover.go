@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/timing"
@@ -58,7 +59,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) error {
 		return err
 	}
 	p.inventory = inv
-	if err := inv.files.endLeases(); err != nil {
+	if err := inv.files.EndLeases(); err != nil {
 		return err
 	}
 	rb.plan(inv.files)
@@ -102,10 +103,10 @@ func (rb *podRollback) clear(ctx context.Context) error {
 }
 
 // plan matches the processes of the snapshot with the live ones.
-func (rb *podRollback) plan(live *fileTable) {
+func (rb *podRollback) plan(live *fdtable.Table) {
 	for _, c := range rb.snap.procs {
 		rb.jobs = append(rb.jobs, &processRollback{
-			p: rb.group.Known(c.pid), pool: rb.pool, c: c, snap: rb.snap, live: live, workers: rb.pool.Workers(len(rb.snap.procs)), times: map[string]float64{},
+			p: rb.group.Known(c.pid), pool: rb.pool, c: c, snap: rb.snap, live: live, undone: rb.cfg.Undone, workers: rb.pool.Workers(len(rb.snap.procs)), times: map[string]float64{},
 		})
 	}
 }
@@ -142,14 +143,13 @@ func (rb *podRollback) report(r *Report) error {
 
 // settle puts everything back that comes after the mappings. Ranks share descriptions, so if one rank
 // is lost before the descriptions are restored, all are.
-func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream.Restored, r *Report) error {
+func (rb *podRollback) settle(ctx context.Context, live *fdtable.Table, back *stream.Restored, r *Report) error {
 	if len(rb.lost.ranks) > 0 {
 		rb.lost.all(rb.snap, errors.New("it does not go back without the others"))
 		return nil
 	}
 	begin := time.Now()
-	t := &survivors{rb: rb, plan: planFiles(rb.snap, rb.jobs, live, back)}
-	t.plan.noteSince()
+	t := &survivors{rb: rb, plan: rb.planFiles(live), back: back}
 	if err := t.restore(ctx); err != nil {
 		rb.lost.all(rb.snap, err)
 	} else {
@@ -163,7 +163,8 @@ func (rb *podRollback) settle(ctx context.Context, live *fileTable, back *stream
 type survivors struct {
 	rb        *podRollback
 	plan      *filePlan
-	finishing time.Time // when FinishProcesses began
+	back      *stream.Restored // nil without TCP
+	finishing time.Time        // when FinishProcesses began
 }
 
 // restore puts the state back and checks the descriptors a second time. What still differs is an error, as a
@@ -198,17 +199,11 @@ func (t *survivors) Each(_ context.Context, fn func(*proc.Frozen, *image.Process
 }
 
 func (t *survivors) SupplyDescriptions(ctx context.Context) error {
-	if err := t.plan.forgetWritten(); err != nil {
-		return err
-	}
-	if err := t.plan.keep(); err != nil {
-		return err
-	}
-	return t.plan.freeNames(ctx)
+	return t.plan.Supply(ctx, t.back)
 }
 
 func (t *survivors) PrepareProcesses(ctx context.Context) error {
-	return t.plan.control(ctx, t.rb.jobs)
+	return t.plan.Control(ctx)
 }
 
 func (t *survivors) FinishObjects(ctx context.Context) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -25,8 +26,9 @@ type processRollback struct {
 	pool    *memory.Pool
 	c       *captured
 	snap    *snapshot
-	live    *fileTable // what the processes have open now
-	held    []int      // descriptors of ours that mappings are made with
+	live    *fdtable.Table         // what the processes have open now
+	undone  func(path string) bool // of Config
+	held    []int                  // descriptors of ours that mappings are made with
 	workers int
 	times   map[string]float64
 	bytes   int64
@@ -92,12 +94,12 @@ func (u *processRollback) memory(ctx context.Context) error {
 // forgetMapped drops the cached pages of files on NFS that were put back, and that the process only reads
 // through a shared mapping. Nothing else would: a page fault does not ask the server.
 func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory) error {
-	if u.ahead || u.live.cfg.Undone == nil {
+	if u.ahead || u.undone == nil {
 		return nil
 	}
 	root := proc.Root(u.p.PID)
 	for _, m := range u.c.image.Maps {
-		if m.Kind != image.MapSharedFile || !u.live.cfg.Undone(m.File.Path) || !process.OnNFS(root+m.File.Path) {
+		if m.Kind != image.MapSharedFile || !u.undone(m.File.Path) || !process.OnNFS(root+m.File.Path) {
 			continue
 		}
 		if err := mem.Drop(ctx, []kernel.Range{{Start: m.Start, End: m.End}}); err != nil { // mapped pages would stay

@@ -1,113 +1,85 @@
 package pause
 
 import (
-	"fmt"
-	"strings"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/internal/stream/message"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/process"
 )
 
-// filePlan says which live open file descriptions can be reused for those of an epoch. Package process
-// creates the others and does the rest.
+// filePlan joins the plan for the descriptions with the objects of the epoch.
 type filePlan struct {
+	*fdtable.Plan
 	snap  *snapshot
-	live  *fileTable
-	back  *stream.Restored // nil without TCP
-	files job.FilePolicy
-	other func(path string) bool // of Config.Undone
 	ours  *process.Descriptions
-	descs []planned    // of snap.descs
 	made  map[int]bool // objects that were made anew, with their contents
 	notes []job.Note   // what is not as it was
 }
 
-// planned is one description of the epoch.
-type planned struct {
-	*process.Descriptions
-	id     int
-	want   *image.Description
-	live   *description // nil: made anew
-	holder holder       // a process that had it, for paths
+// epoch returns the descriptors of the snapshot, and those of its processes that are alive.
+func (rb *podRollback) epoch() *fdkind.Epoch {
+	e := &fdkind.Epoch{Descs: rb.snap.descs, Root: rb.snap.root(rb.group), Files: rb.cfg.Files}
+	e.WillBeBack = func(path string) bool { return rb.cfg.Undo != nil && rb.undone(path) }
+	e.Settled = func(path string) bool { return rb.guard().Settles(path, rb.undone(path)) }
+	for _, c := range rb.snap.procs {
+		if q := rb.group.Known(c.pid); q != nil {
+			e.Procs = append(e.Procs, &fdkind.Process{Rank: c.rank, PID: c.pid, Frozen: q.Frozen, Image: &c.image})
+		}
+	}
+	return e
 }
 
 // undone reports whether the file at path was restored by the caller (Config.Undone).
-func (pl *filePlan) undone(path string) bool { return pl.other != nil && pl.other(path) }
+func (rb *podRollback) undone(path string) bool { return rb.cfg.Undone != nil && rb.cfg.Undone(path) }
 
-// fd returns our descriptor of d, -1 without.
-func (d *planned) fd() int { return d.FD(d.id) }
-
-// holder is a descriptor that referred to a description at the epoch.
-type holder struct {
-	c   *captured
-	num int
+func (rb *podRollback) guard() *process.Guard {
+	var g process.Guard
+	if rb.cfg.Guard != nil {
+		g = rb.cfg.Guard()
+	}
+	return &g
 }
 
-// planFiles matches the descriptions of the epoch that the processes of jobs
-// had with live ones.
-func planFiles(snap *snapshot, jobs []*processRollback, live *fileTable, back *stream.Restored) *filePlan {
-	cfg := live.cfg
-	pl := &filePlan{snap: snap, live: live, back: back, files: cfg.Files, other: cfg.Undone, descs: make([]planned, len(snap.descs)), made: map[int]bool{}}
+// planFiles matches the descriptions of the epoch with live ones.
+func (rb *podRollback) planFiles(live *fdtable.Table) *filePlan {
+	pl := &filePlan{snap: rb.snap, made: map[int]bool{}}
 	pl.ours = &process.Descriptions{
-		Sys: live.sys, Want: snap.descs, Files: cfg.Files, Undone: pl.undone, NowIs: snap.nowIs, Object: pl.openObjectOf, PID: pl.pidOf,
-		Note: pl.note, Bound: live.bound(), MakeWay: pl.makeWay, Permit: cfg.Permit,
+		Undone: rb.undone, NowIs: rb.snap.nowIs, Object: pl.openObjectOf, Note: pl.note, Permit: rb.cfg.Permit, Guard: *rb.guard(),
 	}
-	if cfg.Guard != nil {
-		pl.ours.Guard = cfg.Guard()
+	pl.Plan = live.Plan(rb.epoch(), pl.ours, pl.keeps)
+	kept := map[string]bool{}
+	for _, o := range rb.snap.objects {
+		kept[o.Name] = true
 	}
-	holders := make([][]holder, len(snap.descs))
-	var first holder // stands in for those that are only in flight
-	for _, j := range jobs {
-		if first.c == nil {
-			first.c, pl.ours.Root = j.c, proc.Root(j.c.pid)
-		}
-		pl.ours.Procs = append(pl.ours.Procs, &j.c.image)
-		for _, fd := range j.c.image.FDs {
-			holders[fd.Desc-1] = append(holders[fd.Desc-1], holder{j.c, fd.Num})
-		}
-	}
-	used := map[*description]bool{}
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		d.Descriptions, d.id, d.want, d.holder = pl.ours, i+1, &snap.descs[i], first
-		for _, h := range holders[i] {
-			d.holder = h
-			o := live.find(h.c.pid, h.num)
-			if o == nil {
-				continue
-			}
-			l := live.descs[o.desc-1]
-			if !used[l] && sameDescription(d.want, l, live) && pl.keeps(d.want, h, o) {
-				d.live, used[l] = l, true
-				break
-			}
-		}
-	}
-	pl.matchNetlinks()
-	pl.splitPipes()
-	pl.splitPtys()
-	pl.splitSockets()
+	pl.NoteSince(kept)
 	return pl
+}
+
+// note records a difference that the rollback leaves, once.
+func (pl *filePlan) note(n job.Note) {
+	if !slices.Contains(pl.notes, n) {
+		pl.notes = append(pl.notes, n)
+	}
 }
 
 // keeps reports whether a live file can be reset to its state at the epoch. The file of a kept object
 // must still have its name, because contents are restored by name. Seals cannot be removed.
-func (pl *filePlan) keeps(want *image.Description, h holder, o *openFile) bool {
-	if want.Object == 0 {
-		return !pl.madeAnew(want, h, o) && !pl.misnamed(want, o)
-	}
+func (pl *filePlan) keeps(want *image.Description, o *fdkind.Descriptor) bool {
 	x := pl.snap.objects[want.Object-1]
 	switch x.Kind {
 	case image.ObjectMapped:
-		return leads(proc.Root(h.c.pid), want.Path, &o.stat)
+		return leads(proc.Root(o.P.PID), want.Path, &o.Stat)
 	case image.ObjectMemfd:
-		fd, err := unix.Open(o.path(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		fd, err := unix.Open(o.Path(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return false // making it anew reports the error
 		}
@@ -118,117 +90,70 @@ func (pl *filePlan) keeps(want *image.Description, h holder, o *openFile) bool {
 	return true
 }
 
-// sameDescription reports whether the live description l can be reset to the state want.
-func sameDescription(want *image.Description, l *description, t *fileTable) bool {
-	if want.Kind != l.Kind {
-		return want.Kind == image.FDExternal && t.hasEnded(l, want.Link)
+// self is the link to the file behind a descriptor of ours.
+func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
+
+// openObjectOf reopens a memfd or deleted file that a process still has, or recreates it with its contents.
+func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
+	d := &pl.Descs[id-1]
+	w, sys := d.Want, pl.ours.Sys
+	for i, x := range pl.Descs {
+		if x.Want.Object == w.Object && pl.ours.FD(i+1) >= 0 {
+			return sys.Reopen(pl.ours.FD(i+1), w.Flags&process.FixedFlags)
+		}
 	}
-	if want.Kind == image.FDExternal {
-		return want.External == l.External
+	o := pl.snap.objects[w.Object-1]
+	fd, err := pl.makeObject(d, o)
+	if err != nil {
+		return -1, err
 	}
-	if (want.Flags^l.Flags)&process.FixedFlags != 0 {
-		return false
+	defer func() { err = errors.Join(err, unix.Close(fd)) }()
+	if err := o.rollBackFile(context.Background(), fd, pl.ours); err != nil {
+		return -1, err
 	}
-	o := l.holders[0]
-	switch want.Kind {
-	case image.FDFile, image.FDMemfd:
-		same, err := want.File.IsAt(o.path())
-		return err == nil && same // else it is opened anew, which reports the error
-	case image.FDDevice, image.FDTTY:
-		return want.Path == o.link
-	case image.FDPipe: // splitPipes has the rest
-		return true
-	case image.FDPty:
-		return samePty(want, l)
-	case image.FDFifo: // its name may have gone since
-		return strings.TrimSuffix(want.Path, deleted) == strings.TrimSuffix(o.link, deleted)
-	case image.FDUnix, image.FDUnixPair:
-		return l.unix != nil
-	case image.FDUDP:
-		return want.UDP.Family == l.id.family && want.UDP.Local == l.id.name &&
-			(want.UDP.ShutR || !l.id.shutR) && (want.UDP.ShutW || !l.id.shutW) && !t.holdsBack(l)
-	case image.FDNetlink:
-		return sameNetlink(want.Netlink, l.Netlink)
-	case image.FDEventfd:
-		return want.Event.Semaphore == o.info.EventSemaph
-	case image.FDTimerfd:
-		return want.Timer.Clock == o.info.TimerClock
-	case image.FDSignalfd:
-		return want.SigMask == o.info.SigMask
-	case image.FDPidfd:
-		return samePidfd(want, o)
-	case image.FDEpoll:
-		return t.removable(o)
+	if err := process.Seal(fd, &o.Object); err != nil {
+		return -1, err
+	}
+	pl.made[w.Object] = true
+	for i := range pl.snap.descs { // the next rollback finds it
+		if x := &pl.snap.descs[i]; x.Object == w.Object && x.File != nil {
+			if err := pl.snap.nowIs(x, self(fd)); err != nil {
+				return -1, err
+			}
+		}
+	}
+	return sys.Reopen(fd, w.Flags&(process.FixedFlags|unix.O_APPEND))
+}
+
+// makeObject returns the file that has the name of an object, if that is the
+// one of the epoch, and else a new one.
+func (pl *filePlan) makeObject(d *fdkind.Planned, o *object) (int, error) {
+	if o.Kind == image.ObjectShm || o.Kind == image.ObjectMapped {
+		fd, err := process.OpenSame(proc.Root(d.Holder), d.Want.File, unix.O_RDWR|unix.O_NONBLOCK)
+		kept := o.Kind == image.ObjectMapped && pl.ours.Files == job.FilesSave // its contents go where the name leads
+		if !errors.Is(err, unix.ENOENT) && !(kept && errors.Is(err, process.ErrReplaced)) {
+			return fd, err
+		}
+	}
+	if pl.snap.maps(d.Want.Object) {
+		return -1, errors.New("it was closed since the epoch, while it is mapped")
+	}
+	return process.MakeObject(proc.Root(d.Holder), &o.Object)
+}
+
+// maps reports whether a process of the epoch had the object mapped.
+func (s *snapshot) maps(object int) bool {
+	for _, c := range s.procs {
+		for i := range c.image.Maps {
+			if c.image.Maps[i].Object == object {
+				return true
+			}
+		}
 	}
 	return false
 }
 
-// holdsBack reports whether a UDP socket holds the first part of a datagram that would go out with the next one.
-func (t *fileTable) holdsBack(l *description) bool {
-	held := true // on an error it is recreated, which reports the error
-	_ = t.withDup(l, func(fd int) (err error) {
-		held, err = message.HoldsBack(t.sys, fd)
-		return err
-	})
-	return held
-}
-
-// splitPipes marks for recreation the pipes whose live ends do not belong together.
-func (pl *filePlan) splitPipes() {
-	inode := map[uint64]uint64{} // of the epoch -> live
-	bad := map[uint64]bool{}
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		if d.want.Kind != image.FDPipe {
-			continue
-		}
-		id := d.want.Pipe.ID
-		if d.live == nil {
-			bad[id] = true
-			continue
-		}
-		if ino, ok := inode[id]; ok && ino != d.live.id.ino {
-			bad[id] = true
-		}
-		inode[id] = d.live.id.ino
-	}
-	for i := range pl.descs {
-		if d := &pl.descs[i]; d.want.Kind == image.FDPipe && bad[d.want.Pipe.ID] {
-			d.live = nil
-		}
-	}
-}
-
-// keep gives package process the descriptions that stay, and the TCP sockets.
-func (pl *filePlan) keep() error {
-	for i := range pl.descs {
-		switch d := &pl.descs[i]; {
-		case d.want.TCP != nil && pl.back != nil:
-			if fd, ok := pl.back.Socket(d.want.TCP.Cookie); ok {
-				pl.ours.Lend(d.id, fd)
-			}
-		case d.live != nil:
-			o := d.live.holders[0]
-			fd, err := pl.live.dup(o)
-			if err != nil {
-				return fmt.Errorf("rank %d descriptor %d (%s): %w", o.p.Rank, o.num, o.link, err)
-			}
-			pl.ours.Keep(d.id, fd)
-		}
-	}
-	return nil
-}
-
-// forgetWritten drops what this node has cached of the files that are open for writing now, and will be closed.
-func (pl *filePlan) forgetWritten() error {
-	for _, l := range pl.live.descs {
-		o := l.holders[0]
-		if l.Kind != image.FDFile || l.Flags&unix.O_ACCMODE == unix.O_RDONLY || o.stat.Mode&unix.S_IFMT != unix.S_IFREG {
-			continue
-		}
-		if err := pl.live.withDup(l, process.ForgetContents); err != nil {
-			return fmt.Errorf("drop the cached contents of %s: %w", o.link, err)
-		}
-	}
-	return nil
+// holds reports whether a process of the epoch had the object open or mapped.
+func (s *snapshot) holds(object int) bool {
+	return s.maps(object) || slices.ContainsFunc(s.descs, func(d image.Description) bool { return d.Object == object })
 }

@@ -38,25 +38,25 @@ func (u *processRollback) sameFile(f *image.MappedFile) error {
 func (u *processRollback) object(id int) (fd int, segment *int, err error) {
 	o := u.snap.objects[id-1]
 	if o.Kind == image.ObjectSysV {
-		n := int(o.key.ino)
+		n := int(o.key.Ino)
 		return -1, &n, nil
 	}
 	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectShm {
 		fd, err := u.openNamed(id, o)
 		return u.holdObject(fd, err)
 	}
-	for _, d := range u.live.descs {
-		if h := d.holders[0]; (fileKey{h.stat.Dev, h.stat.Ino}) != o.key {
+	for _, d := range u.live.Descs {
+		if h := d.Holders[0]; h.Key() != o.key {
 			continue
 		}
-		err := u.live.withDup(d, func(own int) (err error) {
-			fd, err = u.live.sys.Reopen(own, unix.O_RDWR)
+		err := d.WithDup(func(own int) (err error) {
+			fd, err = u.live.Sys.Reopen(own, unix.O_RDWR)
 			return err
 		})
 		return u.holdObject(fd, err)
 	}
-	pids := make([]int, len(u.live.procs))
-	for i, q := range u.live.procs {
+	pids := make([]int, len(u.live.Procs))
+	for i, q := range u.live.Procs {
 		pids[i] = q.PID
 	}
 	return u.holdObject(openMapped(pids, o.key))

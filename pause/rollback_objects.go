@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
@@ -81,25 +82,24 @@ func (rb *podRollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) e
 // openObject finds a way to write to object id through the descriptions that
 // came back; nil when none is of it.
 func (pl *filePlan) openObject(id int) (*objectAccess, error) {
-	var last *planned
-	for i := range pl.descs {
-		d := &pl.descs[i]
-		f := d.want.File
-		if d.fd() < 0 || f == nil || (fileKey{f.Dev, f.Ino}) != pl.snap.objects[id-1].key {
+	last := -1
+	for i, d := range pl.Descs {
+		f, ours := d.Want.File, pl.ours.FD(i+1)
+		if ours < 0 || f == nil || (fdkind.FileKey{Dev: f.Dev, Ino: f.Ino}) != pl.snap.objects[id-1].key {
 			continue
 		}
-		if fd, err := pl.live.sys.Reopen(d.fd(), unix.O_RDWR); err == nil {
+		if fd, err := pl.ours.Sys.Reopen(ours, unix.O_RDWR); err == nil {
 			return &objectAccess{fd: fd}, nil
 		}
-		if d.want.Flags&unix.O_PATH == 0 && d.want.Flags&unix.O_ACCMODE != unix.O_RDONLY {
-			return borrow(d.fd()) // its mode does not let us, but the program may write
+		if d.Want.Flags&unix.O_PATH == 0 && d.Want.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+			return borrow(ours) // its mode does not let us, but the program may write
 		}
-		last = d
+		last = ours
 	}
-	if last == nil {
+	if last < 0 {
 		return nil, nil //nolint:nilnil // nobody has it open
 	}
-	fd, err := pl.live.sys.Reopen(last.fd(), unix.O_RDONLY) // enough to see that it is as it was
+	fd, err := pl.ours.Sys.Reopen(last, unix.O_RDONLY) // enough to see that it is as it was
 	return &objectAccess{fd: fd}, err
 }
 

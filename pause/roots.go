@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -25,7 +26,7 @@ func (pc *podCapture) checkRoots() error {
 		if err := unix.Stat(fmt.Sprintf("/proc/%d/root", c.pid), &st); err != nil {
 			return fmt.Errorf("root directory %s: %w", root, err)
 		}
-		if why := missing(pc.cfg.tree(q), root, &st); why != "" {
+		if why := fdkind.Missing(pc.files.Tree(q.PID), root, &st); why != "" {
 			obs.Add(q, "root directory %s: %s", root, why)
 		}
 		for what, has := range map[string]bool{

@@ -38,7 +38,7 @@ func (o *object) mayBeOnDisk(root string) bool {
 	}
 	defer func() { _ = unix.Close(dir) }() // nothing is read through it
 	var st unix.Stat_t
-	return filesys.KindOf(dir) != filesys.Tmpfs || unix.Fstat(dir, &st) != nil || st.Dev != o.key.dev
+	return filesys.KindOf(dir) != filesys.Tmpfs || unix.Fstat(dir, &st) != nil || st.Dev != o.key.Dev
 }
 
 // present returns the parts of the object that have data, as far as the segment goes.

@@ -6,12 +6,11 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -96,11 +95,8 @@ func (s *snapshot) used() bool {
 }
 
 // describe turns the inventory of descriptors into the vocabulary of images.
-func (s *snapshot) describe(g *tree.Tree, t *fileTable) {
-	s.descs = make([]image.Description, len(t.descs))
-	for i, d := range t.descs {
-		s.descs[i] = d.Description
-	}
+func (s *snapshot) describe(g *tree.Tree, t *fdtable.Table) {
+	s.descs = t.Describe(s.images())
 	inner := map[int]int{}
 	for _, c := range s.procs {
 		inner[c.pid] = c.image.PID
@@ -109,28 +105,16 @@ func (s *snapshot) describe(g *tree.Tree, t *fileTable) {
 		if q := g.Known(c.pid); q != nil {
 			c.image.PPID = inner[q.Parent]
 		}
-		c.image.FDs, c.image.Locks, c.image.Terminal = nil, t.processLocks(c.pid), ptyID(t.control[c.pid])
-		c.image.Leases = t.leases(c.pid)
-		for _, o := range t.files {
-			if o.p.PID == c.pid {
-				c.image.FDs = append(c.image.FDs, image.FD{
-					Num: o.num, CloExec: o.info.Flags&unix.O_CLOEXEC != 0, Desc: o.desc,
-				})
-			}
-		}
-	}
-	s.describeFronts(t)
-	for i := range s.descs {
-		if s.descs[i].Kind == image.FDTCP {
-			s.descs[i].TCP = &image.TCPEnd{Cookie: cookieOf(t.descs[i].id.name)}
-		}
 	}
 }
 
-func cookieOf(name string) uint64 {
-	var n uint64
-	_, _ = fmt.Sscanf(name, "%d", &n) // written by identifySocket
-	return n
+// images returns the captured processes by our pids.
+func (s *snapshot) images() map[int]*image.Process {
+	all := map[int]*image.Process{}
+	for _, c := range s.procs {
+		all[c.pid] = &c.image
+	}
+	return all
 }
 
 // describeStreams fills the TCP ends in, once they are trimmed.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
@@ -40,7 +41,7 @@ func (pc *podCapture) captureSysV(ctx context.Context) error {
 	pc.snap.sysv = v
 	for i := range v.Segments {
 		s := &v.Segments[i]
-		key := fileKey{^uint64(0), uint64(s.ID)}
+		key := fdkind.FileKey{Dev: ^uint64(0), Ino: uint64(s.ID)}
 		whole := (s.Size + pageSize - 1) &^ (pageSize - 1)
 		for _, c := range pc.snap.procs {
 			for k := range c.image.Maps {
@@ -52,7 +53,7 @@ func (pc *podCapture) captureSysV(ctx context.Context) error {
 					return &Refusal{Obstacles: []string{fmt.Sprintf(
 						"rank %d pid %d: mapping %x-%x: a part of a System V segment is not supported", c.rank, c.pid, m.Start, m.End)}}
 				}
-				key = fileKey{m.File.Dev, m.File.Ino}
+				key = fdkind.FileKey{Dev: m.File.Dev, Ino: m.File.Ino}
 			}
 		}
 		s.Object = pc.add(key, image.Object{Kind: image.ObjectSysV, Size: int64(whole), Mode: s.Mode, Key: s.Key})
@@ -95,9 +96,9 @@ func attachObject(g *tree.Tree, o *object) (*objectAccess, error) {
 			continue
 		}
 		f, ctx := q.Frozen, context.Background()
-		addr, err := f.Attach(ctx, int(o.key.ino), true)
+		addr, err := f.Attach(ctx, int(o.key.Ino), true)
 		if err != nil {
-			return nil, fmt.Errorf("attach segment %d: %w", o.key.ino, err)
+			return nil, fmt.Errorf("attach segment %d: %w", o.key.Ino, err)
 		}
 		const rw = unix.PROT_READ | unix.PROT_WRITE
 		return &objectAccess{
@@ -119,8 +120,8 @@ func (s *snapshot) adoptSysV(v *image.SysV) {
 		return
 	}
 	for _, x := range v.Segments {
-		if o := s.objects[x.Object-1]; o.key == (fileKey{}) {
-			o.key = fileKey{^uint64(0), uint64(x.ID)}
+		if o := s.objects[x.Object-1]; o.key == (fdkind.FileKey{}) {
+			o.key = fdkind.FileKey{Dev: ^uint64(0), Ino: uint64(x.ID)}
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
 )
 
@@ -53,14 +54,14 @@ func (s *snapshot) reaches(v image.Mapping) error {
 
 // openMapped opens shared memory by a mapping that one of the processes has of it.
 // Source: proc_pid_map_files(5).
-func openMapped(pids []int, key fileKey) (int, error) {
+func openMapped(pids []int, key fdkind.FileKey) (int, error) {
 	for _, pid := range pids {
 		maps, err := proc.Maps(pid)
 		if err != nil {
 			return -1, err
 		}
 		for _, m := range maps {
-			if (fileKey{m.Dev, m.Ino}) == key && m.Shared {
+			if (fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}) == key && m.Shared {
 				return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
 			}
 		}

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // Writer is a regular file that the ranks have open for writing.
@@ -38,25 +38,24 @@ func (p *Pod) Writers() ([]Writer, error) {
 		return nil, fmt.Errorf("list open files: %w", ErrOrder)
 	}
 	var out []Writer
-	for _, d := range p.inventory.files.descs {
-		o := d.holders[0]
-		mode := d.id.mode & unix.O_ACCMODE
-		if d.Kind != image.FDFile || d.id.mode&unix.O_PATH != 0 || mode == unix.O_RDONLY || o.stat.Mode&unix.S_IFMT != unix.S_IFREG || o.stat.Nlink == 0 || shmPath(o.link) {
+	for _, d := range p.inventory.files.Descs {
+		o := d.Holders[0]
+		if !d.Writable() || o.Stat.Nlink == 0 {
 			continue
 		}
-		w := Writer{Append: o.info.Flags&unix.O_APPEND != 0, Leased: d.exclusive()}
-		w.Update = mode == unix.O_RDWR || !w.Append && o.info.Pos != o.stat.Size
-		w.Lowest, w.Highest = d.numbers()
-		if o.p.PID == os.Getpid() {
-			if w.Path = o.link; strings.HasSuffix(o.link, deleted) {
+		w := Writer{Append: o.Info.Flags&unix.O_APPEND != 0, Leased: d.Exclusive()}
+		w.Update = d.Flags&unix.O_ACCMODE == unix.O_RDWR || !w.Append && o.Info.Pos != o.Stat.Size
+		w.Lowest, w.Highest = numbers(d)
+		if o.P.PID == os.Getpid() {
+			if w.Path = o.Link; strings.HasSuffix(o.Link, fdkind.DeletedSuffix) {
 				continue
 			}
 		} else {
-			st, err := proc.ReadStatus(o.p.PID)
+			st, err := proc.ReadStatus(o.P.PID)
 			if err != nil {
 				return nil, err
 			}
-			w.PID, w.FD = st.Inner(), o.num
+			w.PID, w.FD = st.Inner(), o.Num
 		}
 		out = append(out, w)
 	}
@@ -90,11 +89,11 @@ func (p *Pod) mappedWriters() (out []Writer, err error) {
 	return out, nil
 }
 
-func (d *description) numbers() (lowest, highest int) {
+func numbers(d *fdkind.Description) (lowest, highest int) {
 	lowest = math.MaxInt
-	for _, h := range d.holders {
-		n := h.num
-		if h.p.PID == os.Getpid() {
+	for _, h := range d.Holders {
+		n := h.Num
+		if h.P.PID == os.Getpid() {
 			n = -1
 		}
 		lowest, highest = min(lowest, n), max(highest, n)

@@ -30,8 +30,7 @@
 // once. The caller hands over the descriptions that survive or come from outside (Keep, Lend); a
 // restarted pod has no surviving ones. The order of the steps that follow is in internal/state/restore.
 //
-// A new kind of description has a case in Make and in Reset, and one in verify.go for
-// what can be compared without changing it.
+// Each step runs the table of package internal/state/fdkind, which has one file for each kind.
 //
 // # What it does not do
 //

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
 
@@ -75,6 +76,9 @@ func (x *Descriptions) discard(c aside.Change, plain bool) error {
 
 // resetLength gives a regular file that is open for writing its length back, as the policy requires.
 func (x *Descriptions) resetLength(f *image.FileState, flags, fd int, st *unix.Statx_t) error {
+	if err := ForgetContents(fd); err != nil {
+		return fmt.Errorf("drop the cached contents of %s: %w", f.Path, err)
+	}
 	if x.Guard.Settles(f.Path, x.undone(f.Path)) {
 		return nil
 	}
@@ -188,4 +192,35 @@ func hasContents(fd int, size int64, kept []kernel.Range, each func(fn func(off 
 		at = int64(r.End)
 	}
 	return each(compare) == nil
+}
+
+// overwritten is image.FileState.Overwritten for a file that may be open for writing only.
+func overwritten(f *image.FileState, fd int) (why job.Note, err error) {
+	if f.Stamp == nil {
+		return why, nil
+	}
+	again, err := unix.Open(self(fd), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return job.Notef(job.NoteDoubt, "whether it was overwritten since the epoch is not known: %v", err), nil
+	}
+	why, err = f.Overwritten(again)
+	return why, errors.Join(err, unix.Close(again))
+}
+
+// ForgetContents drops what this node has cached of a file on NFS. While a file is open for writing, the
+// client takes every change on the server for its own and keeps its pages, so the program would read
+// what it wrote after the epoch, although another node has put the file back.
+//
+// Expected errors: those of posix_fadvise(2).
+func ForgetContents(fd int) error {
+	if !OnNFS(self(fd)) {
+		return nil
+	}
+	return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED)
+}
+
+// OnNFS reports whether the file at path is on NFS. It may be, if its file system does not answer.
+func OnNFS(path string) bool {
+	fs, err := filesys.Stat(path)
+	return err != nil && !errors.Is(err, unix.ENOENT) || fs.Kind == filesys.NFS
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // flock is struct flock of fcntl(2) on 64-bit CPUs.
@@ -159,7 +160,7 @@ func planLocks(have []descriptor, want *image.Process, descs []image.Description
 		}
 		return index[key]
 	}
-	at := byNumber(want)
+	at := fdkind.ByNumber(want)
 	for _, l := range want.Locks {
 		i := file(l.FD, at[l.FD])
 		files[i].want = append(files[i].want, l)

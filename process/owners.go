@@ -85,3 +85,19 @@ func owners(have, want *image.Process) []change {
 	}
 	return list
 }
+
+// signal makes O_ASYNC signals carry the right descriptor in si_fd, where the program reads it.
+// The kernel reports the descriptor through which they were enabled. Source: fcntl(2), F_SETSIG;
+// ioctl(2), FIOASYNC.
+func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
+	const fioAsync = 0x5452
+	for _, o := range p.Owners {
+		if desc := at[o.FD]; o.Signal == 0 || desc == 0 || x.Want[desc-1].Flags&unix.O_ASYNC == 0 ||
+			x.Want[desc-1].Kind == image.FDFile { // a file gets the flag from its lease, which sets the descriptor
+			continue
+		}
+		for _, on := range []uint64{0, 1} {
+			b.Call(unix.SYS_IOCTL, uint64(o.FD), fioAsync, b.Words(on)) //nolint:gosec // a descriptor
+		}
+	}
+}

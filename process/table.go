@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 )
 
@@ -51,7 +52,7 @@ type epollEntry struct{ set, fd int }
 // sorted by number. It is pure.
 func planTable(have []descriptor, want *image.Process, descs []image.Description) tablePlan {
 	var p tablePlan
-	wanted, stays := byNumber(want), make(map[int]image.FD, len(have))
+	wanted, stays := fdkind.ByNumber(want), make(map[int]image.FD, len(have))
 	for _, d := range have {
 		if d.Desc != 0 {
 			stays[d.Num] = d.FD
@@ -84,7 +85,7 @@ func (x *Descriptions) look(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	wanted := byNumber(t.want)
+	wanted := fdkind.ByNumber(t.want)
 	t.have = make([]descriptor, len(nums))
 	for i, num := range nums {
 		if err := ctx.Err(); err != nil {
@@ -125,16 +126,8 @@ func readDescriptor(pid, num int) (d descriptor, err error) {
 		return d, err
 	}
 	d.Num, d.CloExec = num, d.info.Flags&unix.O_CLOEXEC != 0
-	for _, line := range d.info.Locks {
-		l, err := proc.ParseLock(line)
-		if err != nil {
-			return d, fmt.Errorf("lock %q: %w", line, err)
-		}
-		if !l.Blocked && l.Kind != proc.LockLease {
-			d.locks = append(d.locks, l)
-		}
-	}
-	return d, nil
+	d.locks, err = fdkind.HeldLocks(d.info)
+	return d, err
 }
 
 // Install gives every process of Procs the descriptors that it had, and closes all others. frozen
@@ -219,12 +212,18 @@ func (x *Descriptions) Attach(ctx context.Context) error {
 	for i, t := range x.tables {
 		procs[i] = t.want
 	}
-	who := x.registrars(procs)
+	r := x.restorer()
+	who := r.Registrars(procs)
 	err := x.each(func(t *table) error {
-		if err := x.register(ctx, t.f, t.want, who); err != nil {
+		b := t.f.Batch(t.f.Leader())
+		if err := r.Register(b, t.f.PID, t.want, who); err != nil {
 			return err
 		}
-		return x.registerClosed(t.want, who)
+		x.signal(b, t.want, fdkind.ByNumber(t.want))
+		if err := b.Run(ctx); err != nil {
+			return err
+		}
+		return r.RegisterClosed(t.want, who)
 	})
 	if err != nil {
 		return err

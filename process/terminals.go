@@ -8,95 +8,18 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/stream/pty"
-	"github.com/lampause/lampause/job"
 )
 
-// makePty makes an end of a pseudo-terminal and all its other missing ends. If the master
-// survives, the terminal is reopened through it.
-func (x *Descriptions) makePty(id int) error {
-	p := x.Want[id-1].Pty
-	if p.HungUp {
-		fd, err := x.makeHungUp(id)
-		return x.keep(id, fd, err)
-	}
-	master := x.ptyEnd(p.ID, true)
-	if master == 0 {
-		return fmt.Errorf("%w: a pseudo-terminal without its master", image.ErrCorrupt)
-	}
-	m := &x.Want[master-1]
-	if x.FD(master) < 0 {
-		fd, err := pty.Make(m.Pty.Number, func() (int, error) { return x.open(master, m.OpenFlags()) })
-		if err := x.keep(master, fd, err); err != nil {
-			return err
-		}
-		if n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN); err == nil && n != m.Pty.Number && m.Pty.Mode != 0 {
-			x.Note(job.Notef(job.NoteInfo, "pseudo-terminal /dev/pts/%d is /dev/pts/%d now", m.Pty.Number, n))
-		}
-	}
-	if err := pty.Permit(x.FD(master), x.Terminal(p.ID)); err != nil { // Reset forbids it again
-		return err
-	}
-	for i := range x.Want {
-		d := &x.Want[i]
-		if d.Pty == nil || d.Pty.ID != p.ID || d.Pty.Master || d.Pty.HungUp || x.FD(i+1) >= 0 {
-			continue
-		}
-		end, err := x.Sys.Terminal(x.FD(master), d.OpenFlags())
-		if err := x.keep(i+1, end, err); err != nil {
-			return err
-		}
-		if d.Pty.Control {
-			if x.standIn == nil {
-				x.standIn = map[int]bool{}
-			}
-			x.standIn[i+1] = true
-		}
-	}
-	return nil
-}
-
-// makeHungUp opens a terminal whose master is then closed.
-func (x *Descriptions) makeHungUp(id int) (fd int, err error) {
-	master, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return -1, err
-	}
-	defer func() { err = errors.Join(err, unix.Close(master)) }()
-	if err := pty.Unlock(master); err != nil {
-		return -1, err
-	}
-	return x.Sys.Terminal(master, x.Want[id-1].OpenFlags())
-}
-
-// ptyEnd returns the master of a pseudo-terminal, or an end that we have of the
-// terminal itself; 0: there is none.
-func (x *Descriptions) ptyEnd(terminal uint64, master bool) int {
-	for i := range x.Want {
-		if p := x.Want[i].Pty; p != nil && p.ID == terminal && !p.HungUp && p.Master == master && (master || x.FD(i+1) >= 0) {
-			return i + 1
-		}
-	}
-	return 0
-}
-
 // Terminal returns our descriptor of a terminal, or -1 if we have none.
-func (x *Descriptions) Terminal(terminal uint64) int { return x.FD(x.ptyEnd(terminal, false)) }
+func (x *Descriptions) Terminal(terminal uint64) int {
+	return x.FD(x.restorer().PtyEnd(terminal, false))
+}
 
 // Controlling returns our descriptor through which a session acquires a terminal, or -1 if we have
 // none. The master will do when no process has the terminal itself open.
 func (x *Descriptions) Controlling(terminal uint64) int {
-	return x.FD(cmp.Or(x.ptyEnd(terminal, false), x.ptyEnd(terminal, true)))
-}
-
-// resetPty puts a pseudo-terminal back. Its master does so for both ends.
-func (x *Descriptions) resetPty(w *image.Description, fd int) error {
-	if !w.Pty.Master {
-		return nil
-	}
-	return pty.Restore(x.Sys, fd, x.Terminal(w.Pty.ID), w.Pty, w.Terminal)
+	return x.FD(cmp.Or(x.restorer().PtyEnd(terminal, false), x.restorer().PtyEnd(terminal, true)))
 }
 
 // OpenControl makes f, whose controlling terminal is terminal, open /dev/tty on behalf of the
@@ -106,7 +29,7 @@ func (x *Descriptions) resetPty(w *image.Description, fd int) error {
 func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal uint64) error {
 	for i := range x.Want {
 		id, d := i+1, &x.Want[i]
-		if !x.standIn[id] || d.Pty.ID != terminal {
+		if !x.held.StandIn[id] || d.Pty.ID != terminal {
 			continue
 		}
 		err := withControl(ctx, f, d.OpenFlags(), func(theirs int) error {
@@ -120,7 +43,7 @@ func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal
 			}
 			old := x.FD(id)
 			x.Keep(id, fd)
-			delete(x.standIn, id)
+			delete(x.held.StandIn, id)
 			return errors.Join(unix.Close(old), x.Reset(id))
 		})
 		if err != nil {

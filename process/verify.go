@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 
@@ -14,7 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/stream/message"
+	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
 // Verify is the second look at descriptors, after everything is restored: the plan of each table
@@ -82,24 +81,24 @@ func (p *tablePlan) left() (list []Left) {
 // isOwn reports whether this package had to restore the state of description id. Package stream
 // finishes its work on TCP sockets only when they are released.
 func (x *Descriptions) isOwn(id int) bool {
-	return x.FD(id) >= 0 && !x.lent[id-1] && x.Want[id-1].Kind != image.FDExternal
+	return x.FD(id) >= 0 && !x.lent[id-1] && !fdkind.Of(&x.Want[id-1]).Foreign
 }
 
-// lookAtAll returns a descriptor of every description that we have, by id: one that the last
+// lookAtAll returns the state of a descriptor of every description that we have, by id: one that the last
 // look has found, or else ours.
-func (x *Descriptions) lookAtAll() (have []descriptor, err error) {
-	have = make([]descriptor, len(x.Want)+1)
+func (x *Descriptions) lookAtAll() (have []*proc.FDInfo, err error) {
+	have = make([]*proc.FDInfo, len(x.Want)+1)
 	for _, t := range x.tables {
 		for _, d := range t.have {
-			have[d.Desc] = d
+			have[d.Desc] = d.info
 		}
 	}
-	have[0] = descriptor{}
+	have[0] = nil
 	for id := 1; id < len(have); id++ {
-		if have[id].info != nil || x.FD(id) < 0 {
+		if have[id] != nil || x.FD(id) < 0 {
 			continue
 		}
-		if have[id], err = readDescriptor(os.Getpid(), x.FD(id)); err != nil {
+		if have[id], err = proc.ReadFDInfo(os.Getpid(), x.FD(id)); err != nil {
 			return nil, x.named(id, err)
 		}
 	}
@@ -107,40 +106,39 @@ func (x *Descriptions) lookAtAll() (have []descriptor, err error) {
 }
 
 // compare returns how description id differs from the image.
-func (x *Descriptions) compare(have []descriptor, id int) ([]Left, error) {
+func (x *Descriptions) compare(have []*proc.FDInfo, id int) (list []Left, _ error) {
 	want, fd := &x.Want[id-1], x.FD(id)
 	if is, err := isOfKind(fd, want); err != nil || !is {
 		return []Left{{What: "its kind"}}, err
 	}
-	list := descriptionLeft(have, id, want)
-	names, err := message.Differences(x.Sys, fd, want)
-	for _, name := range names {
-		list = append(list, Left{What: name})
+	c := &fdkind.Comparison{Sys: x.Sys, Want: want, FD: fd, Now: have[id], All: have}
+	c.Report = func(what string, shared bool) { list = append(list, Left{What: what, Shared: shared}) }
+	compared := settable | FixedFlags
+	if want.Path != "" && want.Pty == nil { // open(2) takes O_ASYNC for any file, to no effect, and then nothing changes it
+		compared &^= unix.O_ASYNC
 	}
-	return list, err
+	c.Equal("flags", octal(c.Now.Flags&compared), octal(want.Flags&compared))
+	if verify := fdkind.Of(want).Verify; verify != nil {
+		verify(c)
+	}
+	locks, err := fdkind.HeldLocks(c.Now)
+	if !sameLocks(ImageLocks(locks, 0, false), want.Locks) {
+		c.Report("its locks", false)
+	}
+	return list, errors.Join(c.Err, err)
 }
 
 // isOfKind reports whether our descriptor fd is of the kind of want.
 func isOfKind(fd int, want *image.Description) (bool, error) {
-	var format uint32
-	switch want.Kind {
-	case image.FDFile, image.FDMemfd:
-		if format = unix.S_IFREG; want.File != nil {
-			format = want.File.Mode & unix.S_IFMT
-		}
-	case image.FDDevice, image.FDTTY, image.FDPty:
-		format = unix.S_IFCHR
-	case image.FDPipe, image.FDFifo:
-		format = unix.S_IFIFO
-	case image.FDUnix, image.FDUnixPair, image.FDUDP, image.FDNetlink, image.FDRaw:
-		format = unix.S_IFSOCK
-	case image.FDEventfd, image.FDTimerfd, image.FDSignalfd, image.FDPidfd:
-		return hasLink(fd, "anon_inode:["+string(want.Kind)+"]")
-	case image.FDEpoll:
-		return hasLink(fd, "anon_inode:[eventpoll]")
-	case image.FDInotify:
-		return hasLink(fd, "anon_inode:inotify")
-	default:
+	k := fdkind.Of(want)
+	format := k.Format
+	switch {
+	case k.Link != "":
+		link, err := os.Readlink(self(fd))
+		return link == k.Link, err
+	case want.File != nil:
+		format = want.File.Mode & unix.S_IFMT
+	case format == 0:
 		return true, nil // only the call that made it distinguishes it from the others
 	}
 	var st unix.Statx_t
@@ -148,76 +146,13 @@ func isOfKind(fd int, want *image.Description) (bool, error) {
 	return uint32(st.Mode)&unix.S_IFMT == format, err
 }
 
-func hasLink(fd int, want string) (bool, error) {
-	link, err := os.Readlink(self(fd))
-	return link == want, err
-}
-
-// descriptionLeft compares the /proc state of description id with want. have is by id. It is pure.
-func descriptionLeft(have []descriptor, id int, want *image.Description) (list []Left) {
-	compared := settable | FixedFlags
-	if want.Path != "" && want.Pty == nil { // open(2) takes O_ASYNC for any file, to no effect, and then nothing changes it
-		compared &^= unix.O_ASYNC
-	}
-	now := have[id].info
-	differs := func(what string, is, was any) {
-		if is != was {
-			list = append(list, Left{What: fmt.Sprintf("%s %v, not %v", what, is, was), Shared: what == "offset"})
-		}
-	}
-	differs("flags", octal(now.Flags&compared), octal(want.Flags&compared))
-	switch {
-	case want.File != nil:
-		differs("offset", now.Pos, want.File.Offset)
-	case want.Event != nil:
-		differs("counter", now.EventCount, want.Event.Count)
-	case want.Timer != nil:
-		differs("clock", now.TimerClock, want.Timer.Clock)
-		differs("interval in ns", now.TimerIntvlNS, want.Timer.IntervalNS)
-	case want.Kind == image.FDSignalfd:
-		differs("signals", now.SigMask, want.SigMask)
-	case want.Kind == image.FDEpoll && !sameEntries(have, now.Epoll, want.Epoll):
-		list = append(list, Left{What: "its entries"})
-	}
-	if !sameLocks(ImageLocks(have[id].locks, 0, false), want.Locks) {
-		list = append(list, Left{What: "its locks"})
-	}
-	return list
-}
-
 type octal int
 
 func (o octal) String() string { return fmt.Sprintf("%#o", int(o)) }
 
-// sameEntries compares the entries of an epoll set. Their files are identified by inode: kcmp(2)
-// would walk the set for each.
-func sameEntries(have []descriptor, now []proc.EpollTarget, want []image.EpollItem) bool {
-	const always = unix.EPOLLERR | unix.EPOLLHUP // added to every entry, also to a one-shot that had fired
-	is, was := map[proc.EpollTarget]int{}, map[proc.EpollTarget]int{}
-	known := true
-	for _, e := range want {
-		known = known && e.Desc < len(have) && have[e.Desc].info != nil && have[e.Desc].info.Ino != 0 // reported since Linux 5.14
-	}
-	for _, e := range want {
-		t := proc.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}
-		if known {
-			t.Ino = have[e.Desc].info.Ino
-		}
-		was[t]++
-	}
-	for _, e := range now {
-		t := proc.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}
-		if known {
-			t.Ino = e.Ino
-		}
-		is[t]++
-	}
-	return maps.Equal(is, was)
-}
-
 // twins finds descriptions that were two at the epoch and are one now. They are neighbours in the
 // order of kcmp(2).
-func (x *Descriptions) twins(have []descriptor) (pairs [][2]int, err error) {
+func (x *Descriptions) twins(have []*proc.FDInfo) (pairs [][2]int, err error) {
 	var ids []int
 	for id := 1; id < len(have); id++ {
 		if x.isOwn(id) {
@@ -226,7 +161,7 @@ func (x *Descriptions) twins(have []descriptor) (pairs [][2]int, err error) {
 	}
 	pid := os.Getpid()
 	order := func(a, b int) int {
-		if c := cmp.Compare(have[a].info.Ino, have[b].info.Ino); c != 0 {
+		if c := cmp.Compare(have[a].Ino, have[b].Ino); c != 0 {
 			return c
 		}
 		c, failed := x.Sys.Kcmp(pid, pid, kernel.KcmpFile, uintptr(x.FD(a)), uintptr(x.FD(b)))

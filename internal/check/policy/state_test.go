@@ -35,7 +35,7 @@ func TestOneWayBack(t *testing.T) {
 	defer ex.check(t)
 	found := map[string]string{} // by call, its file
 	for _, f := range source(t) {
-		if f.test || f.path == "process/look.go" || !underAny(f.pkg, []string{"process", "pause", "migrate"}) {
+		if f.test || f.path == "process/look.go" || !underAny(f.pkg, []string{"process", "pause", "migrate", "internal/state"}) {
 			continue // a look reads by the calls that also set
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
@@ -66,7 +66,7 @@ func TestOneWayBack(t *testing.T) {
 // those that it does not know for harmless: its default branch makes or passes on an error.
 func TestNoDefaultDropsAnError(t *testing.T) {
 	for _, f := range source(t) {
-		if f.test || !underAny(f.pkg, []string{"process", "pause", "migrate", "internal/proc", "internal/stream"}) {
+		if f.test || !underAny(f.pkg, []string{"process", "pause", "migrate", "internal/state", "internal/proc", "internal/stream"}) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {

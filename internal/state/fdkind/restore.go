@@ -1,0 +1,131 @@
+package fdkind
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/stream/message"
+	"github.com/lampause/lampause/job"
+)
+
+// Epoch is the descriptors of a checkpoint, and the live processes that had them.
+type Epoch struct {
+	Descs []image.Description
+	Procs []*Process
+	Root  string // their file tree
+
+	// For Kind.CheckRollback.
+	Files      job.FilePolicy
+	WillBeBack func(path string) bool // the file is put back before the ranks are
+	Settled    func(path string) bool // the caller has rolled the file back, or decided that it stays
+}
+
+// Plan says which live descriptions a rollback in place reuses for those of an epoch.
+type Plan struct {
+	Live  *Inventory
+	Descs []Planned // by index of Epoch.Descs
+}
+
+// Planned is one description of the epoch.
+type Planned struct {
+	Want   *image.Description
+	Live   *Description // nil: it is recreated
+	Holder int          // a process that had it, for paths
+}
+
+// Discarded returns the live descriptions that are not reused.
+func (pl *Plan) Discarded() []*Description {
+	reused := map[*Description]bool{}
+	for _, d := range pl.Descs {
+		reused[d.Live] = true
+	}
+	return slices.DeleteFunc(slices.Clone(pl.Live.Descs), func(l *Description) bool { return reused[l] })
+}
+
+// Restorer is the kinds' view of a process.Descriptions, which explains the fields.
+type Restorer struct {
+	*Held
+	Sys        *kernel.Sys
+	Want       []image.Description
+	Root       string
+	Files      job.FilePolicy
+	Bound      map[message.Bound]bool
+	FD         func(id int) int
+	Keep       func(id, fd int)
+	Undone     func(path string) bool
+	NowIs      func(d *image.Description, at string) error
+	PID        func(d *image.Description) (int, error)
+	Note       func(job.Note)
+	BindInside func(fd int, name []byte) error
+	MakeWay    func(udp *message.UDP) error
+	// ResetLength gives a regular file that is open for writing its length back, as the policy requires.
+	ResetLength func(f *image.FileState, flags, fd int, st *unix.Statx_t) error
+}
+
+// Held is what the kinds keep between the steps of a restore. The zero value is empty.
+type Held struct {
+	// StandIn are terminals that a process has to open as /dev/tty.
+	StandIn map[int]bool
+
+	held    []int         // descriptors of ours, which Close closes
+	queues  []int         // subset of held, by index of Manifest.Queues
+	entries []int         // subset of held, by index of Manifest.Deleted
+	unix    *message.Unix // between CreateAll and ResetAll
+	udp     *message.UDP  // likewise
+}
+
+// Close closes the descriptors.
+func (x *Held) Close() error {
+	err := x.closeSockets()
+	for _, fd := range x.held {
+		err = errors.Join(err, unix.Close(fd))
+	}
+	x.held = nil
+	return err
+}
+
+// keep is Keep for the results of a call that may have failed.
+func (x *Restorer) keep(id, fd int, err error) error {
+	if err == nil {
+		x.Keep(id, fd)
+	}
+	return err
+}
+
+// self is the link to the file behind a descriptor of ours.
+func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
+
+// Comparison compares a restored description with the image.
+type Comparison struct {
+	Sys  *kernel.Sys
+	Want *image.Description
+	FD   int // ours
+	Now  *proc.FDInfo
+	All  []*proc.FDInfo // of every description that we have, by id
+
+	// Report names a difference. shared says that outside processes may have caused it.
+	Report func(what string, shared bool)
+	Err    error
+}
+
+// Equal reports a value that is not as it was.
+func (c *Comparison) Equal(what string, is, was any) {
+	if is != was {
+		c.Report(fmt.Sprintf("%s %v, not %v", what, is, was), false)
+	}
+}
+
+func verifySocket(c *Comparison) {
+	var names []string
+	names, c.Err = message.Differences(c.Sys, c.FD, c.Want)
+	for _, name := range names {
+		c.Report(name, false)
+	}
+}

@@ -1,0 +1,288 @@
+// Package fdtable finds out which descriptors the frozen processes of a pod have, and which of them share
+// an open file description. A [Table] serves one stall: a checkpoint captures and describes it, a rollback
+// plans which of its descriptions are reused. Locks and leases are here; what depends on the kind of a
+// description is in package fdkind.
+package fdtable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
+)
+
+// Options configures Scan. pause.Config explains the fields.
+type Options struct {
+	fdkind.Options
+	Files   job.FilePolicy
+	Own     func(path string) bool
+	Removed func(path string) string
+}
+
+// Table is the inventory of descriptors of all processes of a pod.
+type Table struct {
+	fdkind.Inventory
+	cfg      Options
+	byNum    map[[2]int]*fdkind.Descriptor             // by pid and number
+	byID     map[fdkind.Identity][]*fdkind.Description // in the order of kcmp(2)
+	pidfds   map[int]int
+	links    proc.Links              // of the process looked at last
+	nameless map[fdkind.FileKey]bool // deleted files that are open for writing
+}
+
+// Scan lists the descriptors of procs and finds out which of them share a description. The table
+// holds pidfds and must be closed.
+func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obstacles) (_ *Table, err error) {
+	t := &Table{cfg: cfg, byNum: map[[2]int]*fdkind.Descriptor{}, byID: map[fdkind.Identity][]*fdkind.Description{}, pidfds: map[int]int{}}
+	t.Options, t.AddInFlight = cfg.Options, t.addInFlight
+	t.Find = func(pid, num int) *fdkind.Descriptor { return t.byNum[[2]int{pid, num}] }
+	defer func() {
+		if t.report(obs); err != nil {
+			t.Close()
+		}
+	}()
+	for _, p := range procs {
+		if err := t.list(ctx, &fdkind.Process{Rank: p.Rank, PID: p.PID, Frozen: p.Frozen}); err != nil {
+			return nil, err
+		}
+	}
+	if err := t.Survey(); err != nil {
+		return nil, err
+	}
+	for _, o := range t.Files {
+		if err := t.join(o); err != nil {
+			return nil, fmt.Errorf("rank %d descriptor %d: %w", o.P.Rank, o.Num, err)
+		}
+	}
+	for _, d := range t.Descs { // before we open any file
+		if err := t.checkLease(d); err != nil {
+			return nil, err
+		}
+	}
+	t.noteNameless()
+	return t, nil
+}
+
+// report moves the obstacles that the kinds have found to obs.
+func (t *Table) report(obs *tree.Obstacles) {
+	for _, o := range t.Obstacles {
+		add := obs.Add
+		if o.Retry {
+			add = obs.AddRetry
+		}
+		add(&tree.Process{Rank: o.P.Rank, PID: o.P.PID}, "%s", o.Text)
+	}
+	t.Obstacles = nil
+}
+
+// Close closes our descriptors.
+func (t *Table) Close() {
+	for _, fd := range t.Held {
+		_ = unix.Close(fd) // a pidfd or a duplicate
+	}
+	t.pidfds, t.Held = nil, nil
+}
+
+// list adds a process and its descriptors to the table.
+func (t *Table) list(ctx context.Context, p *fdkind.Process) error {
+	t.Procs = append(t.Procs, p)
+	if err := t.openPidfd(p.PID); err != nil {
+		return err
+	}
+	nums, err := proc.FDs(p.PID)
+	for _, num := range nums {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		o := &fdkind.Descriptor{P: p, Num: num}
+		err := t.look(o)
+		if err == nil && o.IsTerminal() && o.Info.Flags&unix.O_CLOEXEC != 0 { // or so /proc says
+			var closes bool
+			if closes, err = process.ClosesOnExec(ctx, p.Frozen, num); !closes {
+				o.Info.Flags &^= unix.O_CLOEXEC
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("rank %d descriptor %d: %w", p.Rank, num, err)
+		}
+	}
+	return err
+}
+
+func (t *Table) openPidfd(pid int) error {
+	if _, ok := t.pidfds[pid]; ok {
+		return nil
+	}
+	fd, err := t.Sys.PidfdOpen(pid)
+	if err == nil {
+		t.pidfds[pid], t.Held = fd, append(t.Held, fd)
+	}
+	return err
+}
+
+func (t *Table) addInFlight(rank job.Rank, fd int) (*fdkind.Descriptor, error) {
+	o := &fdkind.Descriptor{P: &fdkind.Process{Rank: rank, PID: os.Getpid()}, Num: fd}
+	if err := errors.Join(t.openPidfd(o.P.PID), t.look(o)); err != nil {
+		return nil, err
+	}
+	if err := t.join(o); err != nil {
+		return nil, err
+	}
+	return o, t.checkLease(t.Descs[o.Desc-1])
+}
+
+// look adds one descriptor to the table.
+func (t *Table) look(o *fdkind.Descriptor) (err error) {
+	if o.Link, err = os.Readlink(o.Path()); err != nil {
+		return err
+	}
+	if err := unix.Stat(o.Path(), &o.Stat); err != nil {
+		return fmt.Errorf("stat: %w", err)
+	}
+	if path, gone := strings.CutSuffix(o.Link, fdkind.DeletedSuffix); gone && o.Stat.Nlink > 0 && o.Format() == unix.S_IFREG {
+		if root := t.Tree(o.P.PID); t.links.Root != root {
+			t.links = proc.Links{Root: root}
+		}
+		if other, ok := t.links.Find(path, o.Stat.Dev, o.Stat.Ino); ok {
+			o.Link = other
+		}
+	}
+	if t.cfg.Removed != nil && o.Format() == unix.S_IFREG {
+		if was := t.cfg.Removed(o.Link); was != "" {
+			o.Link, o.Stat.Nlink = was+fdkind.DeletedSuffix, 0
+		}
+	}
+	if o.Info, err = proc.ReadFDInfo(o.P.PID, o.Num); err != nil {
+		return err
+	}
+	o.Dup = func() (int, error) { return t.Sys.PidfdGetfd(t.pidfds[o.P.PID], o.P.PID, o.Num) }
+	t.Files, t.byNum[[2]int{o.P.PID, o.Num}] = append(t.Files, o), o
+	return nil
+}
+
+// join finds the description of a descriptor.
+func (t *Table) join(o *fdkind.Descriptor) (err error) {
+	if err := t.Identify(o); err != nil {
+		return err
+	}
+	if o.Locks, err = fdkind.HeldLocks(o.Info); err != nil {
+		t.Refuse(o, "%v", err)
+	}
+	at, same, err := t.place(o)
+	if err != nil {
+		return err
+	}
+	if same {
+		d := t.byID[o.ID][at]
+		d.Holders, o.Desc = append(d.Holders, o), d.Num
+		return nil
+	}
+	d, err := t.AddDescription(o)
+	d.Locks = process.ImageLocks(o.Locks, o.Num, false)
+	t.byID[o.ID] = slices.Insert(t.byID[o.ID], at, d)
+	return err
+}
+
+// place finds the description of o among those with the same identity, or the index at which to insert
+// it. It is a binary search, because a program may open the same file thousands of times.
+func (t *Table) place(o *fdkind.Descriptor) (at int, same bool, err error) {
+	at, same = slices.BinarySearchFunc(t.byID[o.ID], o, func(d *fdkind.Description, o *fdkind.Descriptor) int {
+		h := d.Holders[0]
+		order, failed := t.Sys.Kcmp(h.P.PID, o.P.PID, kernel.KcmpFile, uintptr(h.Num), uintptr(o.Num))
+		err = errors.Join(err, failed)
+		if order == 1 {
+			return -1
+		}
+		return order
+	})
+	return at, same, err
+}
+
+// Capture fills in the state of every description. TCP ends come from the streams, after their own capture.
+func (t *Table) Capture(ctx context.Context, obs *tree.Obstacles) error {
+	defer t.report(obs)
+	for _, sockets := range []bool{true, false} { // sockets add the descriptors in flight
+		for i := 0; i < len(t.Descs); i++ { // it grows
+			d := t.Descs[i]
+			k := fdkind.Of(&d.Description)
+			if k.Capture == nil || sockets != (k.Format == unix.S_IFSOCK) {
+				continue
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := k.Capture(&t.Inventory, d, d.Holders[0]); err != nil {
+				return fmt.Errorf("%v: %w", d.Holders[0], err)
+			}
+		}
+	}
+	return nil
+}
+
+// CaptureShared describes the message queues and deleted entries that descriptions refer to. images has
+// the captured processes, by pid.
+//
+// Expected errors: *tree.Refusal.
+func (t *Table) CaptureShared(images map[int]*image.Process) ([]image.Queue, []image.DeletedEntry, error) {
+	queues, err := t.CaptureQueues()
+	if errors.Is(err, fdkind.ErrNotifies) {
+		err = &tree.Refusal{Obstacles: []string{err.Error()}}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	deleted, obs := t.CaptureDeleted(images), &tree.Obstacles{}
+	t.report(obs)
+	return queues, deleted, obs.Err()
+}
+
+// Describe gives images, which is by pid, their descriptors, locks, leases and terminals, and returns the
+// descriptions.
+func (t *Table) Describe(images map[int]*image.Process) []image.Description {
+	for pid, im := range images {
+		im.FDs, im.Locks, im.Leases = nil, t.processLocks(pid), t.leases(pid)
+		t.DescribeTerminal(pid, im)
+	}
+	for _, o := range t.Files {
+		if im := images[o.P.PID]; im != nil {
+			im.FDs = append(im.FDs, image.FD{Num: o.Num, CloExec: o.Info.Flags&unix.O_CLOEXEC != 0, Desc: o.Desc})
+		}
+	}
+	descs := make([]image.Description, len(t.Descs))
+	for i, d := range t.Descs {
+		descs[i] = d.Description
+	}
+	return descs
+}
+
+// noteNameless notes the deleted files that are open for writing. Mappings are examined while
+// descriptors in flight are still being added to the table, so that code cannot read the table itself.
+func (t *Table) noteNameless() {
+	t.nameless = map[fdkind.FileKey]bool{}
+	for _, d := range t.Descs {
+		if o := d.Holders[0]; (d.Kind == image.FDFile || d.Kind == image.FDMemfd) && o.Stat.Nlink == 0 && d.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+			t.nameless[o.Key()] = true
+		}
+	}
+}
+
+// Writes reports whether the program can write what the private mapping m shows: through a descriptor,
+// or through a shared mapping in maps that covers it.
+func (t *Table) Writes(m *proc.Map, maps []proc.Map) bool {
+	return t.nameless[fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}] || slices.ContainsFunc(maps, func(s proc.Map) bool {
+		return s.Shared && s.Dev == m.Dev && s.Ino == m.Ino && s.Prot&unix.PROT_WRITE != 0 &&
+			s.Offset <= m.Offset && m.Offset+m.Len() <= s.Offset+s.Len()
+	})
+}

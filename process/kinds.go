@@ -1,0 +1,56 @@
+package process
+
+import (
+	"context"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
+)
+
+// The names in this file are the public face of package fdkind, which has the details.
+
+var (
+	// ErrReplaced means that a path leads to a different file than at the epoch.
+	ErrReplaced = fdkind.ErrReplaced
+	// ErrNotifies means that a process has asked to be notified of a message, which cannot be saved.
+	ErrNotifies = fdkind.ErrNotifies
+)
+
+// InitNamespaces is the directory with the namespaces of a program's init, in the program's file tree.
+const InitNamespaces = fdkind.InitNamespaces
+
+// OpenNoted opens a file of the tree root by the path that the checkpoint noted, following no symbolic link.
+func OpenNoted(root, path string, flags int, mode uint32) (int, error) {
+	return fdkind.OpenNoted(root, path, flags, mode)
+}
+
+// OpenSame is OpenNoted for the very file that f describes; any other yields ErrReplaced.
+func OpenSame(root string, f *image.FileState, flags int) (int, error) {
+	return fdkind.OpenSame(root, f, flags)
+}
+
+// OpenAbove opens, with O_PATH, the directory of the file tree root in which e is recreated.
+func OpenAbove(root string, e *image.DeletedEntry) (int, error) { return fdkind.OpenAbove(root, e) }
+
+// QueueDir returns a directory with the POSIX message queues of process pid, "" if they are not its own.
+func QueueDir(pid int) (string, error) { return fdkind.QueueDir(pid) }
+
+// ReadQueue describes the queue at path, except for its name. Every process that has it must be frozen.
+func ReadQueue(path string) (q image.Queue, err error) { return fdkind.ReadQueue(path) }
+
+// RestoreQueues changes the POSIX message queues of f's IPC namespace to those of want, before Make.
+func (x *Descriptions) RestoreQueues(ctx context.Context, f *proc.Frozen, want []image.Queue) error {
+	return x.restorer().RestoreQueues(ctx, f, want)
+}
+
+// RestoreDeleted finds the deleted entries of want in the frozen processes live, or recreates them in the
+// file tree root, before Make and EnterDeleted.
+func (x *Descriptions) RestoreDeleted(root string, want []image.DeletedEntry, live []int) error {
+	return x.restorer().RestoreDeleted(root, want, live)
+}
+
+// EnterDeleted restores the working directory of process p if that directory is deleted.
+func (x *Descriptions) EnterDeleted(ctx context.Context, f *proc.Frozen, p *image.Process) error {
+	return x.restorer().EnterDeleted(ctx, f, p)
+}
