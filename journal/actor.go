@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -135,7 +136,7 @@ func (a *Actor) write(at At, flags int) {
 	}
 	f := os.NewFile(uintptr(fd), at.Name)
 	a.put(f, "%d\n")
-	a.mayKeep(f, Writer{File: fdPath(fd), Append: flags&unix.O_APPEND != 0, Update: flags&unix.O_RDWR != 0})
+	a.mayKeep(f, Writer{File: procfs.OwnFD(fd), Append: flags&unix.O_APPEND != 0, Update: flags&unix.O_RDWR != 0})
 }
 
 // update changes a file in place and announces the writes. Now and then it stops announcing.
@@ -152,7 +153,7 @@ func (a *Actor) update(at At) {
 	if !announce {
 		a.put(f, "%d")
 	}
-	a.mayKeep(f, Writer{File: fdPath(fd), Update: true, Announced: announce})
+	a.mayKeep(f, Writer{File: procfs.OwnFD(fd), Update: true, Announced: announce})
 }
 
 // patch writes or truncates at a random offset, so most files get too large to be copied whole.

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // file makes a call that acts on the file that a name leads to. before notes anything else that the
@@ -87,7 +89,7 @@ func (a At) file() string {
 	if a.Dir == unix.AT_FDCWD || a.Name == "" || a.Name[0] == '/' {
 		return a.Name
 	}
-	return fdPath(a.Dir) + "/" + a.Name
+	return procfs.OwnFD(a.Dir) + "/" + a.Name
 }
 
 // Link is linkat(2).
@@ -126,6 +128,6 @@ func (j *Journal) linkOpen(from, to At, flags int) error {
 		}
 		return false
 	}, func(dir int, name string) error {
-		return unix.Linkat(unix.AT_FDCWD, fdPath(fd), dir, name, unix.AT_SYMLINK_FOLLOW)
+		return unix.Linkat(unix.AT_FDCWD, procfs.OwnFD(fd), dir, name, unix.AT_SYMLINK_FOLLOW)
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -391,7 +392,7 @@ func (p *player) loosen(d folder) error {
 	if _, ok := p.inodes[d.id]; !ok && !below(d.path, p.e.v.place.path) {
 		return nil // the next step reports the error
 	}
-	err := p.disk.do("chmod", func() error { return unix.Chmod(fdPath(d.fd), 0o700) })
+	err := p.disk.do("chmod", func() error { return unix.Chmod(procfs.OwnFD(d.fd), 0o700) })
 	if err == unix.EPERM {
 		return nil
 	}

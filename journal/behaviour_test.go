@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestOneNodePlays has two nodes return with one claim, and then with another.
@@ -128,7 +130,7 @@ func TestWriters(t *testing.T) {
 				r.ok(err)
 			}
 			open = append(open, o)
-			w = append(w, Writer{File: fdPath(int(o.Fd())), Append: f.flags&unix.O_APPEND != 0, Update: f.flags&unix.O_RDWR != 0})
+			w = append(w, Writer{File: procfs.OwnFD(int(o.Fd())), Append: f.flags&unix.O_APPEND != 0, Update: f.flags&unix.O_RDWR != 0})
 		}
 		notes, err := r.j.Begin(t.Context(), 1, 0, w)
 		r.ok(err)
@@ -339,7 +341,7 @@ func TestWriterOutside(t *testing.T) {
 	defer func() { _ = f.Close() }()
 	r.ok(os.Chmod(closed, 0))
 	defer func() { _ = os.Chmod(closed, 0o700) }()
-	r.begin(1, Writer{File: fdPath(int(f.Fd()))})
+	r.begin(1, Writer{File: procfs.OwnFD(int(f.Fd()))})
 }
 
 // TestRemovedFile is changed in place by a program that had it open to add to it.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // noise is a text in which no block is like another.
@@ -58,7 +59,7 @@ func (u updated) cut(at int64) {
 }
 
 func (u updated) writer() Writer {
-	return Writer{File: fdPath(u.fd), Update: true, Announced: u.announce}
+	return Writer{File: procfs.OwnFD(u.fd), Update: true, Announced: u.announce}
 }
 
 // room returns how much of the disk the files of the journals take.
@@ -159,7 +160,7 @@ func TestNamelessAndUnseen(t *testing.T) {
 	r := newRig(t)
 	r.create("a", noise(4000))
 	f := r.update("a")
-	r.begin(1, Writer{File: fdPath(f.fd), Update: true})
+	r.begin(1, Writer{File: procfs.OwnFD(f.fd), Update: true})
 	want := snapshot(t, r.dir)
 	r.ok(os.Link(r.dir+"/a", r.dir+"/../hidden"))
 	r.j.volumes[0].remote = true
@@ -178,7 +179,7 @@ func TestBlocksNamed(t *testing.T) {
 		_, err := unix.Pwrite(f.fd, []byte("unseen"), at)
 		f.r.ok(err)
 	}
-	passed := func(f updated) []Writer { return []Writer{{File: fdPath(f.fd), Update: true}} }
+	passed := func(f updated) []Writer { return []Writer{{File: procfs.OwnFD(f.fd), Update: true}} }
 	for name, c := range map[string]struct {
 		do   func(r *rig, f updated)
 		note string

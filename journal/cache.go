@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/quota"
 )
@@ -54,7 +55,7 @@ func (p *player) outdate(d folder) {
 	st, err := fresh(d.fd, "")
 	if err == nil {
 		same := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: st.Mtime.Sec, Nsec: int64(st.Mtime.Nsec)}}
-		err = p.disk.do("utimes", func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, fdPath(d.fd), same, 0) })
+		err = p.disk.do("utimes", func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(d.fd), same, 0) })
 	}
 	if err != nil && !p.changed[d.id] { // only its owner may
 		for name := range p.names[d.id] {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -64,7 +65,7 @@ func (p *player) takeAway(d folder, name string, f file) error {
 // takeDoubtful takes the files out of a new directory that may not be the job's alone.
 func (p *player) takeDoubtful(d folder) error {
 	if unix.Faccessat(d.fd, ".", unix.W_OK, unix.AT_EACCESS) != nil {
-		_ = p.disk.chmod(unix.AT_FDCWD, fdPath(d.fd), 0o700) // else the next step reports the error
+		_ = p.disk.chmod(unix.AT_FDCWD, procfs.OwnFD(d.fd), 0o700) // else the next step reports the error
 	}
 	return p.eachNew(d, func(name string, f file, _ bool) error {
 		switch _, old := p.inodes[f.id]; {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // fileID identifies a file within a file system. Inode numbers are reused, so it is the handle by
@@ -133,7 +134,7 @@ func (d folder) close() {
 
 // pathOf returns where the file behind a descriptor is now, as the kernel knows it.
 func pathOf(fd int) (string, error) {
-	return readLink(unix.AT_FDCWD, fdPath(fd))
+	return readLink(unix.AT_FDCWD, procfs.OwnFD(fd))
 }
 
 func readLink(dir int, name string) (string, error) {
@@ -144,9 +145,6 @@ func readLink(dir int, name string) (string, error) {
 	}
 	return string(buf[:n]), nil
 }
-
-// fdPath leads to the file behind a descriptor of ours.
-func fdPath(fd int) string { return fmt.Sprintf("/proc/self/fd/%d", fd) }
 
 // below reports whether path is dir or in it.
 func below(p, dir string) bool {
@@ -170,7 +168,7 @@ func in(dir int, name string) string {
 	if dir == unix.AT_FDCWD {
 		return name
 	}
-	return path.Join(fdPath(dir), name)
+	return path.Join(procfs.OwnFD(dir), name)
 }
 
 // at is the name for a call that is made from its directory.

@@ -4,6 +4,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // putInstead keeps a file that is about to be emptied, and replaces it with an empty file that programs cannot
@@ -38,7 +40,7 @@ func (e *epoch) putInstead(s *spot, f file) bool {
 	}
 	e.v.added.add(f.takes(), 1)
 	// Truncation leaves the directory's mtime alone. Only the owner can set it back.
-	_ = unix.UtimesNanoAt(unix.AT_FDCWD, fdPath(s.dir.fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
+	_ = unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(s.dir.fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
 	return true
 }
 
@@ -58,7 +60,7 @@ func (e *epoch) makeLike(name string, s *spot, f file) error {
 	if err != nil {
 		return err
 	}
-	if err := setXattrs(fdPath(int(file.Fd())), x); err != nil {
+	if err := setXattrs(procfs.OwnFD(int(file.Fd())), x); err != nil {
 		return err
 	}
 	return unix.Fchmod(int(file.Fd()), uint32(f.st.Mode)&0o7777)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // withBlocks returns a rig in whose first epoch a block was kept of a file that is too large to
@@ -87,7 +89,7 @@ func TestEmptiedAndDuplicated(t *testing.T) {
 	r.ok(r.j.NoteUnannounced(f.fd))
 	_, err := unix.Pwrite(f.fd, []byte("unseen"), 0)
 	r.ok(err)
-	r.j.Suspect(func() []Writer { return []Writer{{File: fdPath(f.fd), Update: true}} })
+	r.j.Suspect(func() []Writer { return []Writer{{File: procfs.OwnFD(f.fd), Update: true}} })
 	r.silently(1, "a", want)
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // A job may share its directories with other jobs and with users. A rollback removes only what the
@@ -100,7 +102,7 @@ func (p *player) foreign(f file) bool {
 // eachNew goes through a new directory. known says that the job made the name.
 func (p *player) eachNew(d folder, do func(name string, f file, known bool) error) error {
 	if unix.Faccessat(d.fd, ".", unix.R_OK|unix.X_OK, unix.AT_EACCESS) != nil {
-		_ = p.disk.chmod(unix.AT_FDCWD, fdPath(d.fd), 0o700)
+		_ = p.disk.chmod(unix.AT_FDCWD, procfs.OwnFD(d.fd), 0o700)
 	}
 	all, err := list(d.fd, "")
 	if err != nil {

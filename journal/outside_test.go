@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -29,7 +30,7 @@ func newHolder(t *testing.T, top, key string, flags int, announced bool) *holder
 	name := filepath.Join(top, "results")
 	fd, err := h.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: name}, name, flags|unix.O_CREAT, 0o600, true)
 	h.ok(err)
-	h.file, h.how = os.NewFile(uintptr(fd), name), Writer{File: fdPath(fd), Append: flags&unix.O_APPEND != 0, Announced: announced}
+	h.file, h.how = os.NewFile(uintptr(fd), name), Writer{File: procfs.OwnFD(fd), Append: flags&unix.O_APPEND != 0, Announced: announced}
 	t.Cleanup(func() { _, _ = h.file.Close(), h.j.Close() })
 	h.checkpoint(1)
 	return h

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -72,7 +73,7 @@ func (r *watchedRig) hold(name string, flags int) *os.File {
 	f := os.NewFile(uintptr(fd), name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.open[f] = Writer{File: fdPath(fd), Append: flags&unix.O_APPEND != 0, Update: announce, Announced: announce}
+	r.open[f] = Writer{File: procfs.OwnFD(fd), Append: flags&unix.O_APPEND != 0, Update: announce, Announced: announce}
 	return f
 }
 

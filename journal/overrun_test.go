@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -19,7 +20,7 @@ func (r *rig) appender(name string) (*os.File, Writer) {
 	r.ok(err)
 	f := os.NewFile(uintptr(fd), name)
 	r.Cleanup(func() { r.ok(f.Close()) })
-	return f, Writer{File: fdPath(fd), Append: true}
+	return f, Writer{File: procfs.OwnFD(fd), Append: true}
 }
 
 func (r *rig) overtaken() bool {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestPlaceIsGone: somebody removed the journals, and there is no new place for them, until
@@ -31,7 +33,7 @@ func TestPlaceIsGone(t *testing.T) {
 	r.ok(err)
 	defer func() { _ = unix.Close(fd) }()
 	v.remote = true
-	if notes, err := r.j.keepWriters(t.Context(), []Writer{{File: fdPath(fd), Update: true}}); err != nil || len(notes) > 0 {
+	if notes, err := r.j.keepWriters(t.Context(), []Writer{{File: procfs.OwnFD(fd), Update: true}}); err != nil || len(notes) > 0 {
 		t.Errorf("%q %v", notes, err)
 	}
 	r.j.disk.before = nil

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // caller makes the calls of a program in a directory: through a journal, or as they are.
@@ -136,7 +138,7 @@ func nameOf(at At) string {
 	if at.Name == "" || strings.HasPrefix(at.Name, "/") {
 		return at.Name
 	}
-	return fdPath(at.Dir) + "/" + at.Name
+	return procfs.OwnFD(at.Dir) + "/" + at.Name
 }
 
 func oddName(r *rand.Rand) string {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestSlowServer takes for ever to write a file, and the job goes on.
@@ -28,7 +30,7 @@ func TestSlowServer(t *testing.T) {
 		}
 		return nil
 	}
-	notes, err := r.j.Begin(t.Context(), 1, 0, []Writer{{File: fdPath(fd), Update: true}})
+	notes, err := r.j.Begin(t.Context(), 1, 0, []Writer{{File: procfs.OwnFD(fd), Update: true}})
 	r.ok(err)
 	if len(notes) != 1 || !strings.Contains(notes[0], "/work/a is still on its way") {
 		t.Errorf("notes: %q", notes)
@@ -48,7 +50,7 @@ func TestWrittenOver(t *testing.T) {
 		defer func() { _ = f.Close() }()
 		_, err = f.Seek(0, io.SeekEnd)
 		r.ok(err)
-		open, w = append(open, f), append(w, Writer{File: fdPath(int(f.Fd()))})
+		open, w = append(open, f), append(w, Writer{File: procfs.OwnFD(int(f.Fd()))})
 	}
 	r.j.volumes[0].cloneless = true
 	r.begin(1, w...)
@@ -83,7 +85,7 @@ func TestAddedBySeveral(t *testing.T) {
 	_, err = f.Seek(0, io.SeekEnd)
 	r.ok(err)
 	r.j.volumes[0].cloneless, r.j.volumes[0].remote = true, true
-	w := Writer{File: fdPath(int(f.Fd()))}
+	w := Writer{File: procfs.OwnFD(int(f.Fd()))}
 	r.begin(1, w)
 	for _, add := range []bool{false, true} { // the other node's descriptor
 		_, err = f.Write(text[:100000])

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -230,24 +231,13 @@ func (a *objectAccess) data(ctx context.Context, size int64) ([]kernel.Range, er
 		}
 		return kernel.Joined(runs), nil
 	}
-	for at := int64(0); at < size; {
-		start, err := unix.Seek(a.fd, at, unix.SEEK_DATA)
-		if err == unix.ENXIO { // only a hole follows
-			break
-		}
-		if err != nil {
-			return nil, fmt.Errorf("seek data: %w", err)
-		}
-		end, err := unix.Seek(a.fd, start, unix.SEEK_HOLE)
-		if err != nil {
-			return nil, fmt.Errorf("seek hole: %w", err)
-		}
+	err := filesys.EachExtent(a.fd, 0, size, func(start, end int64) error {
 		runs = append(runs, kernel.Range{
 			Start: uint64(start) &^ (pageSize - 1), End: (uint64(end) + pageSize - 1) &^ (pageSize - 1),
 		})
-		at = end
-	}
-	return kernel.Joined(runs), nil
+		return nil
+	})
+	return kernel.Joined(runs), err
 }
 
 // read fills dst with the contents of r; bytes beyond the end of a file read as zero.

@@ -108,3 +108,13 @@ func transferAll(call func(int, []byte, int64) (int, error), mem *os.File, addr 
 	}
 	return nil
 }
+
+// DupFrom is PidfdGetfd for a caller that has no pidfd.
+func (s *Sys) DupFrom(pid, fd int) (int, error) {
+	pidfd, err := s.PidfdOpen(pid)
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(pidfd)
+	return s.PidfdGetfd(pidfd, pid, fd)
+}

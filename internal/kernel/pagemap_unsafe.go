@@ -17,15 +17,12 @@ const (
 	PageIsPresent   = 1 << 3
 	PageIsSwapped   = 1 << 4 // also while the kernel moves it; also write-protect and guard markers
 	PageIsPFNZero   = 1 << 5
-	PageIsHuge      = 1 << 6
-	PageIsSoftDirty = 1 << 7
 	PageIsGuard     = 1 << 8 // guard region of madvise(2); EINVAL before Linux 6.16
 )
 
 // Flags of PagemapScan.
 const (
-	ScanWPMatching   = 1 << 0 // write-protect the pages that are returned
-	ScanCheckWPAsync = 1 << 1 // fail where write tracking is not registered
+	ScanWPMatching = 1 << 0 // write-protect the pages that are returned
 )
 
 const pagemapScanIoctl = 0xc0606610 // _IOWR('f', 16, struct pm_scan_arg)

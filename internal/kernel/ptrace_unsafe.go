@@ -12,12 +12,8 @@ const siginfoSize = 128 // sizeof(siginfo_t)
 
 // Event numbers of ptrace stops: int(status) >> 16.
 const (
-	EventFork  = unix.PTRACE_EVENT_FORK
-	EventVfork = unix.PTRACE_EVENT_VFORK
-	EventClone = unix.PTRACE_EVENT_CLONE
-	EventExec  = unix.PTRACE_EVENT_EXEC
-	EventExit  = unix.PTRACE_EVENT_EXIT
-	EventStop  = unix.PTRACE_EVENT_STOP
+	EventExec = unix.PTRACE_EVENT_EXEC
+	EventStop = unix.PTRACE_EVENT_STOP
 )
 
 // Regs holds the general registers of a thread.

@@ -17,15 +17,12 @@ import (
 //
 // Expected errors: *Error with ENOPROTOOPT, EOPNOTSUPP. Source: getsockopt(2).
 func (s *Sys) SockInt(fd, level, opt int) (int, error) {
-	var v int
-	err := s.do("getsockopt", 0, func() (err error) {
+	return get(s, "getsockopt", 0, func() (int, error) {
 		if optionDisabled(level, opt) {
-			return unix.ENOPROTOOPT
+			return 0, unix.ENOPROTOOPT
 		}
-		v, err = unix.GetsockoptInt(fd, level, opt)
-		return err
+		return unix.GetsockoptInt(fd, level, opt)
 	})
-	return v, err
 }
 
 // SetSockInt sets an int option of a socket.
@@ -50,12 +47,7 @@ func optionDisabled(level, opt int) bool {
 //
 // Expected errors: *Error with ENOPROTOOPT.
 func (s *Sys) SockString(fd, level, opt int) (string, error) {
-	var v string
-	err := s.do("getsockopt", 0, func() (err error) {
-		v, err = unix.GetsockoptString(fd, level, opt)
-		return err
-	})
-	return v, err
+	return get(s, "getsockopt", 0, func() (string, error) { return unix.GetsockoptString(fd, level, opt) })
 }
 
 // SetSockString sets a string option; value may hold raw bytes.
@@ -110,44 +102,24 @@ func (s *Sys) SetSockTimeout(fd, opt int, us int64) error {
 //
 // Source: socket(7), Linux 4.6.
 func (s *Sys) SockCookie(fd int) (uint64, error) {
-	var v uint64
-	err := s.do("getsockopt", 0, func() (err error) {
-		v, err = unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
-		return err
-	})
-	return v, err
+	return get(s, "getsockopt", 0, func() (uint64, error) { return unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE) })
 }
 
 // SockName and PeerName return the addresses of a socket.
 //
 // Expected errors: *Error with ENOTCONN (PeerName).
 func (s *Sys) SockName(fd int) (unix.Sockaddr, error) {
-	var sa unix.Sockaddr
-	err := s.do("getsockname", 0, func() (err error) {
-		sa, err = unix.Getsockname(fd)
-		return err
-	})
-	return sa, err
+	return get(s, "getsockname", 0, func() (unix.Sockaddr, error) { return unix.Getsockname(fd) })
 }
 
 // PeerName returns the address of the other end; see SockName.
 func (s *Sys) PeerName(fd int) (unix.Sockaddr, error) {
-	var sa unix.Sockaddr
-	err := s.do("getpeername", 0, func() (err error) {
-		sa, err = unix.Getpeername(fd)
-		return err
-	})
-	return sa, err
+	return get(s, "getpeername", 0, func() (unix.Sockaddr, error) { return unix.Getpeername(fd) })
 }
 
 // FileFlags returns the O_* flags of an open file description.
 func (s *Sys) FileFlags(fd int) (int, error) {
-	var v int
-	err := s.do("fcntl getfl", 0, func() (err error) {
-		v, err = unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
-		return err
-	})
-	return v, err
+	return get(s, "fcntl getfl", 0, func() (int, error) { return unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0) })
 }
 
 // SetFileFlags sets the O_* flags of an open file description.
@@ -162,12 +134,7 @@ func (s *Sys) SetFileFlags(fd, flags int) error {
 //
 // Expected errors: *Error with EINVAL (listening socket). Source: tcp(7).
 func (s *Sys) SockIoctl(fd int, req uint) (int, error) {
-	var v int
-	err := s.do("ioctl socket", 0, func() (err error) {
-		v, err = unix.IoctlGetInt(fd, req)
-		return err
-	})
-	return v, err
+	return get(s, "ioctl socket", 0, func() (int, error) { return unix.IoctlGetInt(fd, req) })
 }
 
 // Peek copies bytes from the queue of a socket into buf without taking them
@@ -176,16 +143,13 @@ func (s *Sys) SockIoctl(fd int, req uint) (int, error) {
 //
 // Expected errors: *Error with EFAULT when a send queue does not fit.
 func (s *Sys) Peek(fd int, buf []byte, flags int) (int, error) {
-	var n int
-	err := s.do("recv peek", 0, func() error {
-		var err error
-		n, _, err = unix.Recvfrom(fd, buf, flags|unix.MSG_PEEK|unix.MSG_DONTWAIT)
+	return get(s, "recv peek", 0, func() (int, error) {
+		n, _, err := unix.Recvfrom(fd, buf, flags|unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		if errors.Is(err, unix.EAGAIN) {
-			n, err = 0, nil
+			return 0, nil
 		}
-		return err
+		return n, err
 	})
-	return n, err
 }
 
 // Send writes bytes to a socket without waiting and without SIGPIPE. It
@@ -193,16 +157,13 @@ func (s *Sys) Peek(fd int, buf []byte, flags int) (int, error) {
 //
 // Expected errors: *Error with EPIPE, ECONNRESET, ENOMEM.
 func (s *Sys) Send(fd int, buf []byte) (int, error) {
-	var n int
-	err := s.do("send", 0, func() error {
-		var err error
-		n, err = unix.SendmsgN(fd, buf, nil, nil, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+	return get(s, "send", 0, func() (int, error) {
+		n, err := unix.SendmsgN(fd, buf, nil, nil, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
 		if errors.Is(err, unix.EAGAIN) {
-			n, err = 0, nil
+			return 0, nil
 		}
-		return err
+		return n, err
 	})
-	return n, err
 }
 
 // Socket makes a close-on-exec TCP socket of a family inside the network
@@ -300,12 +261,7 @@ func (s *Sys) Shutdown(fd, how int) error {
 // Poll returns which of events a descriptor has, waiting up to waitMS
 // milliseconds (0: not at all). Errors and hang-ups are always reported.
 func (s *Sys) Poll(fd int, events int16, waitMS int) (int16, error) {
-	var ready int16
-	err := s.do("poll", 0, func() (err error) {
-		ready, err = poll(fd, events, waitMS)
-		return err
-	})
-	return ready, err
+	return get(s, "poll", 0, func() (int16, error) { return poll(fd, events, waitMS) })
 }
 
 func poll(fd int, events int16, waitMS int) (int16, error) {

@@ -36,3 +36,12 @@ func (s *Sys) do(op string, pid int, call func() error) error {
 	}
 	return wrap(op, pid, call())
 }
+
+// get is do for a call that returns a value.
+func get[T any](s *Sys, op string, pid int, call func() (T, error)) (v T, err error) {
+	if err := s.Check(op, pid); err != nil {
+		return v, err
+	}
+	v, err = call()
+	return v, wrap(op, pid, err)
+}

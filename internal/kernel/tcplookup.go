@@ -24,21 +24,16 @@ type TCPFound struct {
 // inet_diag_msg of linux/inet_diag.h.
 func (s *Sys) TCPLookup(netns int, t TCPTuple) (found TCPFound, err error) {
 	err = s.do("sock_diag tcp", 0, func() error {
-		return withDiag(netns, func(fd int) error {
-			request := diagRequest(diagByFamily, unix.NLM_F_REQUEST, t.Family, allStates, t.id())
-			return diagAsk(fd, request, func(typ uint16, body []byte) (bool, error) {
-				const inodeAt = 4 + diagIDLen + 16
-				switch {
-				case typ == unix.NLMSG_ERROR:
-					return true, diagStatus(body)
-				case len(body) < inodeAt+4:
-					return true, fmt.Errorf("socket description of %d bytes", len(body))
-				}
-				found.State = body[1]
-				found.Unread = binary.NativeEndian.Uint32(body[4+diagIDLen+4:])
-				found.Ino = binary.NativeEndian.Uint32(body[inodeAt:])
-				return true, nil
-			})
+		request := diagRequest(diagByFamily, 0, t.Family, unix.IPPROTO_TCP, allStates, t.id())
+		return diagQuery(netns, request, func(body []byte) (bool, error) {
+			const inodeAt = 4 + diagIDLen + 16
+			if len(body) < inodeAt+4 {
+				return true, fmt.Errorf("socket description of %d bytes", len(body))
+			}
+			found.State = body[1]
+			found.Unread = binary.NativeEndian.Uint32(body[4+diagIDLen+4:])
+			found.Ino = binary.NativeEndian.Uint32(body[inodeAt:])
+			return true, nil
 		})
 	})
 	return found, err

@@ -3,10 +3,8 @@ package kernel
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -28,7 +26,6 @@ type UnixInfo struct {
 
 // Numbers of linux/sock_diag.h and linux/unix_diag.h.
 const (
-	sockDiagByFamily  = 20
 	unixDiagShowName  = 1
 	unixDiagShowVFS   = 2
 	unixDiagShowPeer  = 4
@@ -48,72 +45,29 @@ const (
 //
 // Expected errors: *Error with ENOENT (no such socket here, or the kernel is
 // built without CONFIG_UNIX_DIAG). Source: sock_diag(7).
-func (s *Sys) UnixSocket(ino uint64) (UnixInfo, error) {
-	var info UnixInfo
-	err := s.do("sock_diag unix", 0, func() (err error) {
-		info, err = unixSocket(ino)
-		return err
+func (s *Sys) UnixSocket(ino uint64) (info UnixInfo, err error) {
+	ne := binary.NativeEndian
+	id := ne.AppendUint32(nil, uint32(ino)) // the rest of struct unix_diag_req; inodes of sockets are 32 bits
+	id = ne.AppendUint32(id, unixDiagShowName|unixDiagShowVFS|unixDiagShowPeer|unixDiagShowIcons|unixDiagShowQueue)
+	id = ne.AppendUint64(id, ^uint64(0)) // any cookie
+	err = s.do("sock_diag unix", 0, func() error {
+		return diagQuery(-1, diagRequest(diagByFamily, 0, unix.AF_UNIX, 0, allStates, id), func(body []byte) (last bool, err error) {
+			info, err = parseUnixDiag(body)
+			return true, err
+		})
 	})
 	return info, err
-}
-
-func unixSocket(ino uint64) (info UnixInfo, err error) {
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
-	if err != nil {
-		return info, err
-	}
-	defer func() { err = errors.Join(err, unix.Close(fd)) }()
-	limit := unix.NsecToTimeval(int64(2 * time.Second))
-	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit); err != nil {
-		return info, err
-	}
-	le := binary.LittleEndian
-	var q []byte
-	q = le.AppendUint32(q, 16+24) // struct nlmsghdr
-	q = le.AppendUint16(q, sockDiagByFamily)
-	q = le.AppendUint16(q, unix.NLM_F_REQUEST)
-	q = append(q, make([]byte, 8)...)
-	q = append(q, unix.AF_UNIX, 0, 0, 0) // struct unix_diag_req
-	q = le.AppendUint32(q, ^uint32(0))
-	q = le.AppendUint32(q, uint32(ino)) //nolint:gosec // inodes of sockets are 32 bits
-	q = le.AppendUint32(q, unixDiagShowName|unixDiagShowVFS|unixDiagShowPeer|unixDiagShowIcons|unixDiagShowQueue)
-	q = le.AppendUint64(q, ^uint64(0)) // any cookie
-	if err := unix.Sendto(fd, q, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return info, err
-	}
-	buf := make([]byte, 32<<10)
-	for {
-		n, _, err := unix.Recvfrom(fd, buf, 0)
-		if errors.Is(err, unix.EINTR) {
-			continue
-		}
-		if err != nil {
-			return info, err
-		}
-		return parseUnixDiag(buf[:n])
-	}
 }
 
 // parseUnixDiag parses one answer.
 func parseUnixDiag(b []byte) (info UnixInfo, err error) {
 	le := binary.LittleEndian
-	if len(b) < 20 {
-		return info, fmt.Errorf("answer of %d bytes", len(b))
-	}
-	if le.Uint16(b[4:]) == unix.NLMSG_ERROR {
-		return info, unix.Errno(-int32(le.Uint32(b[16:]))) //nolint:gosec // a negative errno
-	}
-	if len(b) < 16+unixDiagHeaderLen {
+	if len(b) < unixDiagHeaderLen {
 		return info, fmt.Errorf("answer of %d bytes", len(b))
 	}
 	const listen = 10 // TCP_LISTEN
-	info.Type, info.Listens = int(b[17]), b[18] == listen
-	for b = b[16+unixDiagHeaderLen:]; len(b) >= 4; {
-		size, kind := int(le.Uint16(b)), le.Uint16(b[2:])
-		if size < 4 || size > len(b) {
-			return info, fmt.Errorf("attribute of %d bytes", size)
-		}
-		v := b[4:size]
+	info.Type, info.Listens = int(b[1]), b[2] == listen
+	err = eachAttribute(b[unixDiagHeaderLen:], func(kind uint16, v []byte) {
 		switch {
 		case kind == unixDiagAttrName && len(v) > 0:
 			info.Named = true
@@ -134,7 +88,6 @@ func parseUnixDiag(b []byte) (info UnixInfo, err error) {
 		case kind == unixDiagAttrShut && len(v) >= 1:
 			info.Shutdown = int(v[0])
 		}
-		b = b[min(len(b), (size+3)&^3):]
-	}
-	return info, nil
+	})
+	return info, err
 }

@@ -95,7 +95,7 @@ func spanOf(sec, frac uint64, unit time.Duration) (time.Duration, bool) {
 
 // socketSpan reads a timeout of socket fd of the process.
 func (f *Frozen) socketSpan(fd, option int) (time.Duration, bool) {
-	own, err := f.duplicate(fd)
+	own, err := f.sys.DupFrom(f.PID, fd)
 	if err != nil {
 		return 0, false
 	}
@@ -105,14 +105,4 @@ func (f *Frozen) socketSpan(fd, option int) (time.Duration, bool) {
 		return 0, false // not a socket
 	}
 	return spanOf(uint64(tv.Sec), uint64(tv.Usec), time.Microsecond)
-}
-
-// duplicate returns a descriptor of ours for the open file fd of the process.
-func (f *Frozen) duplicate(fd int) (int, error) {
-	pidfd, err := f.sys.PidfdOpen(f.PID)
-	if err != nil {
-		return -1, err
-	}
-	defer func() { _ = unix.Close(pidfd) }() // nothing is behind it
-	return f.sys.PidfdGetfd(pidfd, f.PID, fd)
 }

@@ -110,12 +110,7 @@ func dialResident(pid, tid int) (*os.File, error) {
 	if !ok {
 		return nil, kernel.ErrGone
 	}
-	pidfd, err := sys.PidfdOpen(pid)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = unix.Close(pidfd) }() // nothing is behind it
-	sock, err := sys.PidfdGetfd(pidfd, pid, number)
+	sock, err := sys.DupFrom(pid, number)
 	if err != nil {
 		return nil, err
 	}

@@ -103,12 +103,7 @@ func (b *Batch) ints(at uint64, n int) ([]int, error) {
 
 // sendTo sends descriptors of ours to the process through its socket end.
 func (f *Frozen) sendTo(end int, fds []int) (err error) {
-	pidfd, err := f.sys.PidfdOpen(f.PID)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, f.sys.Close(pidfd)) }()
-	sock, err := f.sys.PidfdGetfd(pidfd, f.PID, end)
+	sock, err := f.sys.DupFrom(f.PID, end)
 	if err != nil {
 		return err
 	}

@@ -201,7 +201,7 @@ const (
 
 // blockingKind returns the kind of descriptor fd of the process.
 func (f *Frozen) blockingKind(fd uint64) (fileKind, error) {
-	own, err := f.duplicate(int(int32(fd)))
+	own, err := f.sys.DupFrom(f.PID, int(int32(fd)))
 	if errors.Is(err, unix.EBADF) { // another thread has closed it
 		return otherFile, nil
 	} else if err != nil {

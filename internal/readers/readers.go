@@ -186,12 +186,7 @@ func (w *Wait) reads(sys *kernel.Sys, pid int, pipes map[string]int, open bool) 
 
 // readable polls a duplicate of the descriptor, as a reopened pipe does not report end of file.
 func readable(sys *kernel.Sys, pid, num int, open bool) (left int, ready bool, err error) {
-	pidfd, err := sys.PidfdOpen(pid)
-	if err != nil {
-		return 0, false, err
-	}
-	defer func() { err = errors.Join(err, unix.Close(pidfd)) }()
-	fd, err := sys.PidfdGetfd(pidfd, pid, num)
+	fd, err := sys.DupFrom(pid, num)
 	if err != nil {
 		return 0, false, err
 	}

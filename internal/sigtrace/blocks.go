@@ -45,7 +45,7 @@ func (c call) blocks() bool {
 	case unix.SYS_SPLICE:
 		return c.waitsFor(2, unix.POLLOUT) || c.waitsFor(0, unix.POLLIN)
 	case unix.SYS_IOCTL: // only the driver knows
-		return kindOf(ofDescriptor(c.tid, c.fd(0))) == unix.S_IFCHR
+		return kindOf(procfs.FDPath(c.tid, c.fd(0))) == unix.S_IFCHR
 	}
 	return false
 }
@@ -77,8 +77,6 @@ func (c call) text(at uint64) string {
 	return ""
 }
 
-func ofDescriptor(tid, fd int) string { return fmt.Sprintf("/proc/%d/fd/%d", tid, fd) }
-
 // identify returns the type and identity of a file, or zeros. Unlike stat(2), it does not make NFS
 // write the file back.
 func identify(path string) (kind uint16, id [3]uint64) {
@@ -100,7 +98,7 @@ func (c call) openBlocks(dir int, at, flags uint64) bool {
 	if flags&(unix.O_NONBLOCK|unix.O_PATH) != 0 || mode == unix.O_RDWR {
 		return false
 	}
-	name, from := c.text(at), ofDescriptor(c.tid, dir)
+	name, from := c.text(at), procfs.FDPath(c.tid, dir)
 	if strings.HasPrefix(name, "/") {
 		from = fmt.Sprintf("/proc/%d/root", c.tid)
 	} else if dir == unix.AT_FDCWD {
@@ -120,7 +118,7 @@ func hasOtherEnd(fifo [3]uint64, mode int) bool {
 	for _, pid := range pids {
 		fds, _ := procfs.FDs(pid) //nolint:errcheck // it has ended
 		for _, fd := range fds {
-			if _, id := identify(ofDescriptor(pid, fd)); id != fifo {
+			if _, id := identify(procfs.FDPath(pid, fd)); id != fifo {
 				continue
 			}
 			if info, err := procfs.ReadFDInfo(pid, fd); err == nil && info.Flags&unix.O_PATH == 0 && info.Flags&unix.O_ACCMODE != mode {
@@ -133,7 +131,7 @@ func hasOtherEnd(fifo [3]uint64, mode int) bool {
 
 // waitsFor reports whether the descriptor in an argument is blocking and not ready for event.
 func (c call) waitsFor(arg int, event int16) bool {
-	if kindOf(ofDescriptor(c.tid, c.fd(arg))) == unix.S_IFREG {
+	if kindOf(procfs.FDPath(c.tid, c.fd(arg))) == unix.S_IFREG {
 		return false
 	}
 	fd, err := c.duplicate(c.fd(arg))
@@ -160,12 +158,7 @@ func (c call) duplicate(fd int) (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	pidfd, err := c.sys.PidfdOpen(st.Tgid)
-	if err != nil {
-		return -1, err
-	}
-	defer func() { _ = unix.Close(pidfd) }() // nothing is behind it
-	return c.sys.PidfdGetfd(pidfd, st.Tgid, fd)
+	return c.sys.DupFrom(st.Tgid, fd)
 }
 
 // socketOption returns an option of a socket; 0 if it cannot.

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -76,7 +77,7 @@ func (r *request) onFile(c journal.Change) {
 		return
 	}
 	if r.NR == unix.SYS_FCNTL && isSeen(r.arg(0)) { // its writes would be counted as appended
-		r.files.NoteOutside(r.linkOf(unix.AT_FDCWD, ofSelf(fd)), journal.OutsideWrite)
+		r.files.NoteOutside(r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd)), journal.OutsideWrite)
 	}
 	r.noteFile(fd, c)
 }
@@ -228,6 +229,6 @@ func (r *request) noteFile(fd int, c journal.Change) {
 		return // the journal has the file, and noted its attributes when its last name went
 	}
 	if err != nil && !errors.Is(err, journal.ErrOutside) {
-		r.say(fmt.Errorf("%s may not go back: %w", r.linkOf(unix.AT_FDCWD, ofSelf(fd)), err))
+		r.say(fmt.Errorf("%s may not go back: %w", r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd)), err))
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -37,9 +37,9 @@ func (r *request) follow(at journal.At) (end, error) {
 			return end{}, errKernel
 		}
 		r.opened = append(r.opened, parent)
-		e := end{dir: parent, path: r.linkOf(unix.AT_FDCWD, ofSelf(parent)), name: base}
+		e := end{dir: parent, path: r.linkOf(unix.AT_FDCWD, procfs.OwnFD(parent)), name: base}
 		if rest, ok := strings.CutPrefix(e.path, "/proc/1/"); ok {
-			e.path = ofThread(int(r.TID), rest)
+			e.path = procfs.Path(int(r.TID), rest)
 		}
 		if strings.HasPrefix(e.path, "/proc/") {
 			return e, nil
@@ -106,7 +106,7 @@ func (r *request) descriptor(e end) int {
 		return err
 	}
 	look := r.rights.asInit
-	if !strings.HasPrefix(e.path, ofThread(int(r.TID), "")) { // the caller may have no access to another process
+	if !strings.HasPrefix(e.path, procfs.Path(int(r.TID), "")) { // the caller may have no access to another process
 		look = func(open func() error) error { return open() }
 	}
 	if look(open) != nil {
@@ -115,8 +115,6 @@ func (r *request) descriptor(e end) int {
 	r.opened = append(r.opened, fd)
 	return fd
 }
-
-func ofSelf(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // linkOf returns where a link leads to, "" when it is none.
 func (r *request) linkOf(dir int, name string) string {

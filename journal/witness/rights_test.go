@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // What decides who may act for whom is read as the kernel tells it.
@@ -15,7 +17,7 @@ func TestPerson(t *testing.T) {
 	defer unix.Umask(old)
 	read := func() person {
 		t.Helper()
-		b, err := os.ReadFile(ofThread(unix.Gettid(), "status"))
+		b, err := os.ReadFile(procfs.Path(unix.Gettid(), "status"))
 		if err != nil {
 			t.Fatal(err)
 		}

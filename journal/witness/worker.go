@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/sigtrace"
 	"github.com/lampause/lampause/journal"
 )
@@ -51,7 +52,7 @@ func (w *worker) prepare() error {
 }
 
 func (w *worker) person(tid int) (p person, err error) {
-	fd, err := unix.Open(ofThread(tid, "status"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(procfs.Path(tid, "status"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return p, err
 	}
@@ -65,13 +66,11 @@ func (w *worker) person(tid int) (p person, err error) {
 
 func viewOf(tid int) (v view, err error) {
 	var space, root unix.Stat_t
-	if err = unix.Stat(ofThread(tid, "ns/mnt"), &space); err == nil {
-		err = unix.Stat(ofThread(tid, "root"), &root)
+	if err = unix.Stat(procfs.Path(tid, "ns/mnt"), &space); err == nil {
+		err = unix.Stat(procfs.Path(tid, "root"), &root)
 	}
 	return view{space: space.Ino, dev: root.Dev, root: root.Ino}, err
 }
-
-func ofThread(tid int, what string) string { return "/proc/" + strconv.Itoa(tid) + "/" + what }
 
 // request is a call that is being answered.
 type request struct {
@@ -173,7 +172,7 @@ func (r *request) own(name string) string {
 	}
 	for _, self := range [][2]string{{"/proc/self/", ""}, {"/proc/thread-self/", ""}, {"/dev/fd/", "fd/"}} {
 		if rest, ok := strings.CutPrefix(name, self[0]); ok {
-			return ofThread(int(r.TID), self[1]+rest)
+			return procfs.Path(int(r.TID), self[1]+rest)
 		}
 	}
 	return name
@@ -193,7 +192,7 @@ func (r *request) behind(what string) int {
 // of returns a descriptor (O_PATH) of what a link in /proc of a thread leads to.
 func (r *request) of(tid int, what string) (fd int, err error) {
 	err = r.rights.asInit(func() (err error) {
-		fd, err = unix.Open(ofThread(tid, what), unix.O_PATH|unix.O_CLOEXEC, 0)
+		fd, err = unix.Open(procfs.Path(tid, what), unix.O_PATH|unix.O_CLOEXEC, 0)
 		return err
 	})
 	if errors.Is(err, unix.ENOENT) {

@@ -118,7 +118,7 @@ func (r *request) onOpen(pid, number int, note func(fd int) error) {
 		err = note(fd)
 	}
 	if err != nil && !errors.Is(err, journal.ErrOutside) {
-		r.say(fmt.Errorf("%s may not go back: %w", r.linkOf(unix.AT_FDCWD, ofThread(pid, "fd/"+strconv.Itoa(number))), err))
+		r.say(fmt.Errorf("%s may not go back: %w", r.linkOf(unix.AT_FDCWD, procfs.FDPath(pid, number)), err))
 	}
 }
 
@@ -293,7 +293,7 @@ func suits(flags int) bool {
 func (r *request) giveSeen(fd int, cloexec bool) int {
 	free := func(n int) bool {
 		var st unix.Stat_t
-		err := r.rights.asInit(func() error { return unix.Lstat(ofThread(int(r.TID), "fd/"+strconv.Itoa(n)), &st) })
+		err := r.rights.asInit(func() error { return unix.Lstat(procfs.FDPath(int(r.TID), n), &st) })
 		return errors.Is(err, unix.ENOENT)
 	}
 	// Standard streams rely on the lowest number. With few numbers left, another thread may get ours.
@@ -324,7 +324,7 @@ func (r *request) crowded() bool {
 func (r *request) descriptors() (int64, error) {
 	var table unix.Stat_t
 	err := r.rights.asInit(func() error {
-		if err := unix.Stat(ofThread(int(r.TID), "fd"), &table); err != nil || table.Size > 0 {
+		if err := unix.Stat(procfs.Path(int(r.TID), "fd"), &table); err != nil || table.Size > 0 {
 			return err
 		}
 		all, err := procfs.FDs(int(r.TID)) // before Linux 6.2 the size does not tell

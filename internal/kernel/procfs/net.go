@@ -1,13 +1,19 @@
 package procfs
 
 import (
+	"encoding/hex"
+	"fmt"
+	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
-// TCPSocket is a line of /proc/net/tcp. Source: proc_pid_net(5).
-type TCPSocket struct {
+// Socket is a line of /proc/net/tcp, or of a table like it. Source: proc_pid_net(5).
+type Socket struct {
 	Local, Remote string // "0201800A:1F90" for 10.128.1.2:8080
 	State         uint64 // as unix.BPF_TCP_*
 	Unread        uint64 // bytes; of a listener, connections
@@ -15,17 +21,17 @@ type TCPSocket struct {
 }
 
 // TCPSockets lists the IPv4 sockets of the caller's network namespace.
-func TCPSockets() ([]TCPSocket, error) {
+func TCPSockets() ([]Socket, error) {
 	text, err := Read(Self, "net/tcp")
-	return ParseTCPSockets(string(text)), err
+	return ParseSockets(string(text)), err
 }
 
-// ParseTCPSockets parses the text of /proc/net/tcp.
-func ParseTCPSockets(text string) (all []TCPSocket) {
+// ParseSockets parses the text of /proc/net/tcp, or of a table like it.
+func ParseSockets(text string) (all []Socket) {
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) >= 10 && f[0] != "sl" {
 			_, unread, _ := strings.Cut(f[4], ":")
-			all = append(all, TCPSocket{f[1], f[2], number(f[3], 16), number(unread, 16), f[9]})
+			all = append(all, Socket{f[1], f[2], number(f[3], 16), number(unread, 16), f[9]})
 		}
 	}
 	return all
@@ -42,4 +48,37 @@ func SNMPCounter(snmp, protocol, name string) (n uint64) {
 		n, _ = strconv.ParseUint(values[i], 10, 64) // the kernel writes numbers
 	}
 	return n
+}
+
+// RawPeer returns the address that the raw socket with the inode ino is connected to, the zero
+// value for none. getpeername(2) does not report it unless connect(2) was given a port.
+//
+// Expected errors: ENOENT (it is of another network namespace). Source: proc_net(5).
+func RawPeer(family int, ino uint64) (netip.Addr, error) {
+	path := "/proc/thread-self/net/raw"
+	if family == unix.AF_INET6 {
+		path += "6"
+	}
+	table, err := os.ReadFile(path)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	for _, s := range ParseSockets(string(table)) {
+		if s.Inode != strconv.FormatUint(ino, 10) {
+			continue
+		}
+		if s.State != unix.BPF_TCP_ESTABLISHED {
+			return netip.Addr{}, nil
+		}
+		text, _, _ := strings.Cut(s.Remote, ":")
+		b, err := hex.DecodeString(text)
+		for word := range slices.Chunk(b, 4) {
+			slices.Reverse(word)
+		}
+		if a, ok := netip.AddrFromSlice(b); ok && err == nil {
+			return a, nil
+		}
+		return netip.Addr{}, fmt.Errorf("%s: address %q", path, text)
+	}
+	return netip.Addr{}, fmt.Errorf("%s: socket %d: %w", path, ino, unix.ENOENT)
 }

@@ -34,6 +34,9 @@ func Path(pid int, name string) string { return "/proc/" + dirName(pid) + "/" + 
 // FDPath returns the link to the file behind a descriptor of process pid.
 func FDPath(pid, fd int) string { return Path(pid, "fd/"+strconv.Itoa(fd)) }
 
+// OwnFD is FDPath for a descriptor of the caller.
+func OwnFD(fd int) string { return FDPath(Self, fd) }
+
 func dirName(pid int) string {
 	switch pid {
 	case Self:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -64,7 +65,7 @@ func describeIP(sys *kernel.Sys, fd int, ino uint64, r *image.RawEnd) (why strin
 		return "", err
 	}
 	r.Local = own.Addr()
-	peer, err := kernel.RawPeer(r.Family, ino)
+	peer, err := procfs.RawPeer(r.Family, ino)
 	if err != nil {
 		return "", err
 	}

@@ -56,7 +56,7 @@ func openFiles(rank int) []string {
 
 // unreadSockets returns the inodes of the connections with unread bytes:
 // established, or closed by the peer.
-func unreadSockets(all []procfs.TCPSocket) map[string]bool {
+func unreadSockets(all []procfs.Socket) map[string]bool {
 	out := map[string]bool{}
 	for _, s := range all {
 		if s.Unread > 0 && (s.State == unix.BPF_TCP_ESTABLISHED || s.State == unix.BPF_TCP_CLOSE_WAIT) {

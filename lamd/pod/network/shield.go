@@ -295,7 +295,7 @@ func (s *Shield) look(closed bool) shieldView {
 // closingSockets counts the sockets in states FIN_WAIT1, LAST_ACK and CLOSING of /proc/net/tcp
 // (proc_pid_net(5)), except those with an end outside of the job. half means that the peer of some
 // socket has closed (CLOSE_WAIT).
-func closingSockets(all []procfs.TCPSocket) (n int, half bool) {
+func closingSockets(all []procfs.Socket) (n int, half bool) {
 	for _, s := range all {
 		closing := s.State == unix.BPF_TCP_FIN_WAIT1 || s.State == unix.BPF_TCP_LAST_ACK || s.State == unix.BPF_TCP_CLOSING
 		if closing && network(s.Local) == network(s.Remote) {

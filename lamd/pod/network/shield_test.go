@@ -212,10 +212,10 @@ func TestClosingSockets(t *testing.T) {
    2: 0A08090A:8AE9 0B08090A:9002 04 00000001:00000000 01:00000014 00000000     0        0 0 1 0 20 4 0 10 -1
    3: 0A08090A:8AEB 0A0200C0:9002 04 00000001:00000000 01:00000014 00000000     0        0 0 1 0 20 4 0 10 -1
 `
-	if n, half := closingSockets(procfs.ParseTCPSockets(text)); n != 1 || half {
+	if n, half := closingSockets(procfs.ParseSockets(text)); n != 1 || half {
 		t.Errorf("%d closing; half closed: %v", n, half)
 	}
-	if n, half := closingSockets(procfs.ParseTCPSockets(strings.ReplaceAll(text, " 04 ", " 08 "))); n != 0 || !half {
+	if n, half := closingSockets(procfs.ParseSockets(strings.ReplaceAll(text, " 04 ", " 08 "))); n != 0 || !half {
 		t.Errorf("%d closing; half closed: %v", n, half)
 	}
 }

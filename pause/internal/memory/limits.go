@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // ForImages is pause.Memory.
@@ -36,8 +38,8 @@ func tightest(root fs.FS, pids []int, hard bool) (memoryLimit, error) {
 	if err != nil {
 		return memoryLimit{}, err
 	}
-	free, ok := counted(text, "MemAvailable:")
-	size, known := counted(text, "MemTotal:")
+	free, ok := procfs.Counter(text, "MemAvailable:")
+	size, known := procfs.Counter(text, "MemTotal:")
 	if !ok || !known {
 		return memoryLimit{}, errors.New("/proc/meminfo does not tell what is available")
 	}
@@ -63,7 +65,7 @@ func tightest(root fs.FS, pids []int, hard bool) (memoryLimit, error) {
 			continue
 		}
 		seen[string(groups)] = true
-		for _, g := range memoryGroups(string(mounts), string(groups)) {
+		for _, g := range memoryGroups(procfs.ParseMounts(mounts), string(groups)) {
 			for dir := g.dir; !seen[dir]; dir = path.Dir(dir) {
 				seen[dir] = true
 				room, limit, err := g.room(root, dir, hard)
@@ -79,7 +81,7 @@ func tightest(root fs.FS, pids []int, hard bool) (memoryLimit, error) {
 			}
 		}
 	}
-	if swap, _ := counted(text, "SwapFree:"); hard {
+	if swap, _ := procfs.Counter(text, "SwapFree:"); hard {
 		least.left += swap << 10
 	}
 	return least, nil
@@ -93,25 +95,19 @@ type memoryGroup struct {
 
 // memoryGroups finds the groups of a process: groups is its /proc/PID/cgroup,
 // mounts our mountinfo. Groups that are mounted nowhere cannot be asked.
-func memoryGroups(mounts, groups string) []memoryGroup {
+func memoryGroups(mounts []procfs.Mount, groups string) []memoryGroup {
 	var out []memoryGroup
-	for line := range strings.Lines(mounts) {
-		left, right, _ := strings.Cut(strings.TrimSpace(line), " - ")
-		at, kind := strings.Fields(left), strings.Fields(right)
-		if len(at) < 5 || len(kind) < 3 {
+	for _, m := range mounts {
+		unified := m.Type == "cgroup2"
+		if !unified && (m.Type != "cgroup" || !hasWord(m.SuperOptions, "memory")) {
 			continue
 		}
-		unified := kind[0] == "cgroup2"
-		if !unified && (kind[0] != "cgroup" || !hasWord(kind[2], "memory")) {
-			continue
-		}
-		for g := range strings.Lines(groups) {
-			f := strings.SplitN(strings.TrimSpace(g), ":", 3)
-			if len(f) < 3 || unified != (f[0] == "0") || !unified && !hasWord(f[1], "memory") {
+		for _, g := range procfs.ParseCgroups(groups) {
+			if unified != (g.Controllers == "") || !unified && !hasWord(g.Controllers, "memory") {
 				continue
 			}
-			top := strings.TrimPrefix(at[4], "/")
-			out = append(out, memoryGroup{dir: path.Join(top, below(f[2], at[3])), top: path.Clean(top), unified: unified})
+			top := strings.TrimPrefix(m.Point, "/")
+			out = append(out, memoryGroup{dir: path.Join(top, below(g.Path, m.Root)), top: path.Clean(top), unified: unified})
 		}
 	}
 	return out
@@ -164,11 +160,11 @@ func (g *memoryGroup) room(root fs.FS, dir string, hard bool) (left, limit int64
 		return 0, 0, err
 	}
 	for _, key := range []string{"active_file", "inactive_file"} {
-		n, _ := counted(stat, files+key) // what is not reported counts as used
+		n, _ := procfs.Counter(stat, files+key) // what is not reported counts as used
 		used -= n
 	}
 	for _, key := range unwritten {
-		n, _ := counted(stat, key)
+		n, _ := procfs.Counter(stat, key)
 		used += n
 	}
 	return limit - max(0, used), limit, nil
@@ -196,15 +192,4 @@ func readCount(root fs.FS, name string) (int64, error) {
 		return 0, fmt.Errorf("%s: %w", name, err)
 	}
 	return min(n, noLimit), nil
-}
-
-// counted returns the number after key in a file of lines "key number".
-func counted(text []byte, key string) (int64, bool) {
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) >= 2 && f[0] == key {
-			n, err := strconv.ParseInt(f[1], 10, 64)
-			return n, err == nil
-		}
-	}
-	return 0, false
 }

@@ -13,19 +13,17 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/proc"
 )
 
 const (
-	pageSize = 4096
+	pageSize = arch.PageSize
 	hugeSize = 2 << 20
 
 	// unitSize is how much one worker copies at a time: a few requests at the kernel's limit of 1024
 	// ranges, and small enough to balance four workers.
 	unitSize = 4 << 20
-
-	// userEnd is the end of the addresses that a process can map.
-	userEnd = 1<<47 - pageSize
 )
 
 // pages is the memory of one process at an epoch: in RAM, or in a page file.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
@@ -146,7 +147,7 @@ func (q *space) pagemap() (*os.File, error) {
 func (q *space) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
 	const not = kernel.PageIsFile | kernel.PageIsPFNZero
 	scan := kernel.Scan{
-		End: userEnd, Mask: not, Inverted: not, AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped,
+		End: arch.UserEnd, Mask: not, Inverted: not, AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped,
 		Return: kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed | kernel.PageIsGuard,
 	}
 	found, err := q.Tracer.Sys().PagemapScan(pm, q.PID, scan)
@@ -225,7 +226,7 @@ func (q *space) mark(pm *os.File, s *scanned) error {
 	}
 	const pages = kernel.PageIsWritten | kernel.PageIsWPAllowed | kernel.PageIsPresent
 	_, err := q.Tracer.Sys().PagemapScan(pm, q.PID, kernel.Scan{
-		End: userEnd, Flags: kernel.ScanWPMatching, Mask: pages, Return: kernel.PageIsWritten,
+		End: arch.UserEnd, Flags: kernel.ScanWPMatching, Mask: pages, Return: kernel.PageIsWritten,
 	})
 	t.armed = err == nil
 	return err

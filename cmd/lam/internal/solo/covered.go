@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -53,11 +53,11 @@ func coveredAround(pid int) (c covered, init int, err error) {
 	if init, err = initOf(pid); init == 0 || err != nil {
 		return c, 0, nil //nolint:nilerr // the code that inspects the process reports it
 	}
-	env, err := os.ReadFile("/proc/" + strconv.Itoa(init) + "/environ")
+	env, err := procfs.Environ(init)
 	if errors.Is(err, fs.ErrPermission) {
 		c.Why = fmt.Sprintf("whether files go back with the program is not known: %v", err)
 	}
-	for v := range strings.SplitSeq(string(env), "\x00") {
+	for _, v := range env {
 		if text, ok := strings.CutPrefix(v, filesEnv+"="); ok {
 			if c, err = coveredBy([]byte(text)); err != nil {
 				return c, init, err

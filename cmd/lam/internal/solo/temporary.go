@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -15,17 +13,18 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/nsinit"
 )
 
 // temporary lists the directories that are local to each machine, as process pid sees them.
 func temporary(pid int) ([]string, error) {
 	dirs := []string{"/tmp", "/var/tmp", "/dev/shm"}
-	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	env, err := procfs.Environ(pid)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.ESRCH) {
 		err = nil // the code that inspects the process reports it
 	}
-	for v := range strings.SplitSeq(string(env), "\x00") {
+	for _, v := range env {
 		if dir, ok := strings.CutPrefix(v, "TMPDIR="); ok && filepath.IsAbs(dir) && filepath.Clean(dir) != "/" {
 			dirs = append(dirs, filepath.Clean(dir))
 		}
