@@ -19,7 +19,7 @@ func TestOtherKernel(t *testing.T) {
 	n := namespace(t)
 	p := spawn(t, n, out, progtest.Build(t, filepath.Join("..", "internal", "proc", "testdata", "waits.c")), "1500")
 	until(t, out, "ready")
-	pid := p.PID
+	pid := p.Outer
 	for range 2 {
 		dir := filepath.Join(t.TempDir(), "image")
 		capture(t.Context(), t, pid, dir)

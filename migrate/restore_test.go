@@ -18,8 +18,9 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
@@ -29,7 +30,7 @@ const initWord = "serve-as-init"
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == initWord {
-		if err := nsinit.Serve(context.Background()); err != nil {
+		if err := sandbox.Serve(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -45,13 +46,13 @@ func worker(t testing.TB) string {
 	return progtest.Build(t, filepath.Join("../cmd/lam/internal/cli/proctool/testdata", "worker.c"), "-DNO_GATE")
 }
 
-func namespace(t testing.TB) *nsinit.Namespace {
+func namespace(t testing.TB) *sandbox.Sandbox {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := nsinit.Start(t.Context(), []string{exe, initWord}, os.Environ())
+	n, err := sandbox.Launch(t.Context(), sandbox.Config{Cmd: sandbox.Command(t.Context(), exe, initWord)})
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOSPC) {
 		t.Skipf("no user namespaces here: %v", err)
 	}
@@ -107,22 +108,22 @@ func newStdio(t testing.TB, out *os.File) stdio {
 }
 
 // seedWithEnd starts a seed and returns what ends it.
-func seedWithEnd(t testing.TB, n *nsinit.Namespace) (pid int, end func()) {
+func seedWithEnd(t testing.TB, n *sandbox.Sandbox) (pid int, end func()) {
 	t.Helper()
 	prog, err := migrate.SeedFile()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := n.Spawn(t.Context(), nsinit.Spec{Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Seed: true}, prog)
+	p, err := n.Start(t.Context(), pid1.Spec{Umask: -1, Path: migrate.SeedPath, Argv: []string{"lam-seed"}, Dir: "/", Seed: true}, prog)
 	if err = errors.Join(err, prog.Close()); err != nil {
 		t.Fatal(err)
 	}
 	_ = p.Pidfd.Close()
-	return p.PID, func() { _ = unix.Kill(p.PID, unix.SIGKILL) }
+	return p.Outer, func() { _ = unix.Kill(p.Outer, unix.SIGKILL) }
 }
 
 // restore rebuilds image dir in a new namespace.
-func restore(t *testing.T, dir string, out *os.File) (*nsinit.Namespace, *migrate.Restored) {
+func restore(t *testing.T, dir string, out *os.File) (*sandbox.Sandbox, *migrate.Restored) {
 	t.Helper()
 	n := namespace(t)
 	r, err := tryRestore(t, n, nil, dir, out)
@@ -134,12 +135,12 @@ func restore(t *testing.T, dir string, out *os.File) (*nsinit.Namespace, *migrat
 	return n, r
 }
 
-func tryRestore(t testing.TB, n *nsinit.Namespace, hook kernel.Hook, dir string, out *os.File) (*migrate.Restored, error) {
+func tryRestore(t testing.TB, n *sandbox.Sandbox, hook kernel.Hook, dir string, out *os.File) (*migrate.Restored, error) {
 	t.Helper()
 	return tryRestoreWith(t, n, migrate.Config{Sys: kernel.New(hook)}, dir, out)
 }
 
-func tryRestoreWith(t testing.TB, n *nsinit.Namespace, cfg migrate.Config, dir string, out *os.File) (*migrate.Restored, error) {
+func tryRestoreWith(t testing.TB, n *sandbox.Sandbox, cfg migrate.Config, dir string, out *os.File) (*migrate.Restored, error) {
 	t.Helper()
 	r, err := image.OpenAt(dir)
 	if err != nil {
@@ -164,10 +165,10 @@ func run(t *testing.T, argv ...string) string {
 	return contents(t, out)
 }
 
-func spawn(t testing.TB, n *nsinit.Namespace, out *os.File, argv ...string) *nsinit.Program {
+func spawn(t testing.TB, n *sandbox.Sandbox, out *os.File, argv ...string) pid1.Process {
 	t.Helper()
 	s := newStdio(t, out)
-	p, err := n.Spawn(t.Context(), nsinit.Spec{PID: 2000, Path: argv[0], Argv: argv, Env: os.Environ(), Dir: t.TempDir()}, s.null, out, out)
+	p, err := n.Start(t.Context(), pid1.Spec{Umask: -1, PID: 2000, Path: argv[0], Argv: argv, Env: os.Environ(), Dir: t.TempDir()}, s.null, out, out)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +176,7 @@ func spawn(t testing.TB, n *nsinit.Namespace, out *os.File, argv ...string) *nsi
 	return p
 }
 
-func wantExit(t *testing.T, n *nsinit.Namespace, inner int) {
+func wantExit(t *testing.T, n *sandbox.Sandbox, inner int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
@@ -208,7 +209,7 @@ func TestRestart(t *testing.T) {
 			out := output(t)
 			n := namespace(t)
 			p := spawn(t, n, out, args...)
-			pid := p.PID
+			pid := p.Outer
 			for i, at := range []string{"step 1 ", "step 4 ", "step 8 "} {
 				until(t, out, at)
 				dir := filepath.Join(t.TempDir(), fmt.Sprint("image", i))
@@ -240,7 +241,7 @@ func TestRestartOfWaits(t *testing.T) {
 	until(t, out, "ready")
 	time.Sleep(wait * 3 / 4)
 	dir := filepath.Join(t.TempDir(), "image")
-	capture(t.Context(), t, p.PID, dir)
+	capture(t.Context(), t, p.Outer, dir)
 	n, r := restore(t, dir, out)
 	anew := time.After(wait)
 	if err := r.Release(t.Context()); err != nil {
@@ -264,13 +265,13 @@ func captured(t testing.TB, out *os.File, at string, args ...string) string {
 	p := spawn(t, n, out, args...)
 	until(t, out, at)
 	dir := filepath.Join(t.TempDir(), "image")
-	capture(t.Context(), t, p.PID, dir)
+	capture(t.Context(), t, p.Outer, dir)
 	return dir
 }
 
 // wantNobody wants that init has no children, at the latest when it has reaped
 // what was killed.
-func wantNobody(t *testing.T, n *nsinit.Namespace, after string) {
+func wantNobody(t *testing.T, n *sandbox.Sandbox, after string) {
 	t.Helper()
 	var kids []int
 	for range 2000 {

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// withholdCapabilities keeps the children of this thread from inheriting a capability, until undo. An
+// WithholdCapabilities keeps the children of this thread from inheriting a capability, until undo. An
 // empty inheritable set implies an empty ambient one. Source: capabilities(7).
-func withholdCapabilities() (undo func(), err error) {
+func WithholdCapabilities() (undo func(), err error) {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var own [2]unix.CapUserData
 	if err := unix.Capget(&header, &own[0]); err != nil {

@@ -1,5 +1,5 @@
-// Package pid1 is the code that the inits of this project share: pod-init (lamd/pod) and the init
-// of `lam proc` (internal/nsinit). Each is pid 1 of a pid namespace, starts processes with chosen
+// Package pid1 is the main loop of an init, and its protocol. An init is pid 1 of a pid
+// namespace (see internal/engine/sandbox), starts processes with chosen
 // pids on request, reaps, and reports exits. It ends with the process that started it, and the
 // kernel then kills all that is left in the namespace (pid_namespaces(7)).
 //
@@ -11,7 +11,7 @@
 // that may be large (arguments, environment) travels in a memory file. Both ends are the same
 // program, so the protocol has no version.
 //
-// Launch starts an init; its callers choose the namespaces and set them up. A Client is safe for
-// concurrent use. Serve runs as one goroutine on one locked thread, because tracing and the choice
+// A Client is safe for concurrent use.
+// Serve runs as one goroutine on one locked thread, because tracing and the choice
 // of pid are per thread; further goroutines read the socket and the alarm.
 package pid1

@@ -60,7 +60,7 @@ func start(fds []int) (pid, pidfd int, err error) {
 		return 0, -1, fmt.Errorf("working directory %s: %w", s.Dir, unix.ENOTDIR)
 	}
 	if !s.Seed {
-		undo, err := withholdCapabilities()
+		undo, err := WithholdCapabilities()
 		if err != nil {
 			return 0, -1, err
 		}

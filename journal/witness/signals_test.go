@@ -60,7 +60,7 @@ func TestSignalsAcrossFreezes(t *testing.T) {
 		for before := size(); size() == before; time.Sleep(time.Millisecond) {
 			check(ctx.Err())
 		}
-		f, err := tracer.Freeze(ctx, x.PID)
+		f, err := tracer.Freeze(ctx, x.Outer)
 		check(err)
 		f.LeaveStopped = i%4 == 0
 		check(f.Thaw(ctx))
@@ -68,16 +68,16 @@ func TestSignalsAcrossFreezes(t *testing.T) {
 			continue
 		}
 		for range 2 {
-			f, err = tracer.Freeze(ctx, x.PID)
+			f, err = tracer.Freeze(ctx, x.Outer)
 			check(err)
 			if f.GroupStop != unix.SIGSTOP {
 				t.Errorf("round %d: it was left stopped, and runs", i)
 			}
 			check(f.Thaw(ctx))
 		}
-		check(unix.Kill(x.PID, unix.SIGCONT))
+		check(unix.Kill(x.Outer, unix.SIGCONT))
 	}
-	check(unix.Kill(-x.PID, unix.SIGUSR1))
+	check(unix.Kill(-x.Outer, unix.SIGUSR1))
 	if ws, err := p.Wait(ctx, x.Inner); err != nil || ws != 0 || p.said() != "" {
 		t.Errorf("ended with %#x (%v): %s", uint32(ws), err, p.said())
 	}
@@ -97,7 +97,7 @@ func TestFreezeThatTimesOut(t *testing.T) {
 	defer func() { _ = tracer.Close() }()
 	brief, stop := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer stop()
-	if _, err := tracer.Freeze(brief, x.PID); !errors.Is(err, kernel.ErrTimeout) && !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := tracer.Freeze(brief, x.Outer); !errors.Is(err, kernel.ErrTimeout) && !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("freeze: %v, want a timeout", err)
 	}
 	if err := os.Remove(stuck); err != nil {

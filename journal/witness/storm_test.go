@@ -17,7 +17,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -44,7 +44,7 @@ func TestStorm(t *testing.T) {
 	for seed := range 6 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			p := newPod(t, t.TempDir(), true)
-			var all []*nsinit.Program
+			var all []pid1.Process
 			if seed%3 == 2 {
 				all = append(all, p.start(prog, strconv.Itoa(seed), "1000000", "alone"))
 			}
@@ -61,7 +61,7 @@ func TestStorm(t *testing.T) {
 			p.order(witness.Order{Op: witness.Begin, Epoch: 2, Writers: p.writers(all)})
 			want := tree(t, p.dir)
 			for _, x := range all {
-				if err := unix.Kill(x.PID, unix.SIGCONT); err != nil {
+				if err := unix.Kill(x.Outer, unix.SIGCONT); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -84,11 +84,11 @@ func TestStorm(t *testing.T) {
 func TestOpenUnderARemovedName(t *testing.T) {
 	p := newPod(t, t.TempDir(), true)
 	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
-	all := []*nsinit.Program{p.start(progtest.Build(t, "testdata/relinked.c"))}
+	all := []pid1.Process{p.start(progtest.Build(t, "testdata/relinked.c"))}
 	p.awaitStop(all)
 	p.order(witness.Order{Op: witness.Begin, Epoch: 2, Writers: p.writers(all)})
 	want := tree(t, p.dir)
-	if err := unix.Kill(all[0].PID, unix.SIGCONT); err != nil {
+	if err := unix.Kill(all[0].Outer, unix.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	if status, err := p.Wait(t.Context(), all[0].Inner); err != nil || status != 0 {
@@ -105,21 +105,21 @@ func TestOpenUnderARemovedName(t *testing.T) {
 func ofOthers(note string) bool { return !strings.Contains(note, "/"+journal.PlacePrefix) }
 
 // stop makes programs stand still, and waits until they do.
-func (p *pod) stop(all []*nsinit.Program) {
+func (p *pod) stop(all []pid1.Process) {
 	p.t.Helper()
 	for _, x := range all {
-		if err := unix.Kill(x.PID, unix.SIGSTOP); err != nil {
+		if err := unix.Kill(x.Outer, unix.SIGSTOP); err != nil {
 			p.t.Fatal(err)
 		}
 	}
 	p.awaitStop(all)
 }
 
-func (p *pod) awaitStop(all []*nsinit.Program) {
+func (p *pod) awaitStop(all []pid1.Process) {
 	p.t.Helper()
 	for _, x := range all {
 		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-			st, err := procfs.ReadStat(x.PID)
+			st, err := procfs.ReadStat(x.Outer)
 			if err != nil || st.State == 'Z' || time.Now().After(deadline) {
 				p.t.Fatalf("%+v does not stop: %+v %v", x, st, err)
 			}
@@ -131,11 +131,11 @@ func (p *pod) awaitStop(all []*nsinit.Program) {
 }
 
 // writers lists what programs have open for writing.
-func (p *pod) writers(all []*nsinit.Program) (out []witness.Writer) {
+func (p *pod) writers(all []pid1.Process) (out []witness.Writer) {
 	p.t.Helper()
 	for _, x := range all {
 		for fd := 3; fd < 1024; fd++ { // files that are open for update have high numbers
-			info, err := procfs.ReadFDInfo(x.PID, fd)
+			info, err := procfs.ReadFDInfo(x.Outer, fd)
 			if err != nil || info.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 				continue
 			}

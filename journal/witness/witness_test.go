@@ -14,7 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -24,7 +25,7 @@ const initWord = "serve-as-init"
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == initWord {
-		if err := nsinit.Serve(context.Background()); err != nil {
+		if err := sandbox.Serve(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 
 // pod is a pid namespace with a witness of dir.
 type pod struct {
-	*nsinit.Namespace
+	*sandbox.Sandbox
 	t   testing.TB
 	dir string
 	out string // file that takes what the programs say
@@ -48,7 +49,7 @@ func newPod(t testing.TB, dir string, seen bool) *pod {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := nsinit.Start(t.Context(), []string{exe, initWord}, os.Environ())
+	n, err := sandbox.Launch(t.Context(), sandbox.Config{Cmd: sandbox.Command(t.Context(), exe, initWord)})
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOSPC) {
 		t.Skipf("no user namespaces here: %v", err)
 	}
@@ -60,7 +61,7 @@ func newPod(t testing.TB, dir string, seen bool) *pod {
 			t.Error(err)
 		}
 	})
-	p := &pod{Namespace: n, t: t, dir: dir, out: filepath.Join(t.TempDir(), "out")}
+	p := &pod{Sandbox: n, t: t, dir: dir, out: filepath.Join(t.TempDir(), "out")}
 	if seen {
 		p.order(witness.Order{Op: witness.Open, Dirs: []string{dir}, Key: "test"})
 	}
@@ -77,7 +78,7 @@ func (p *pod) order(o witness.Order) witness.Answer {
 }
 
 // start starts a program in the directory.
-func (p *pod) start(argv ...string) *nsinit.Program {
+func (p *pod) start(argv ...string) pid1.Process {
 	p.t.Helper()
 	out, err := os.OpenFile(p.out, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
 	if err != nil {
@@ -89,7 +90,7 @@ func (p *pod) start(argv ...string) *nsinit.Program {
 		p.t.Fatal(err)
 	}
 	defer null.Close()
-	x, err := p.Spawn(p.t.Context(), nsinit.Spec{Path: argv[0], Argv: argv, Env: os.Environ(), Dir: p.dir}, null, out, out)
+	x, err := p.Start(p.t.Context(), pid1.Spec{Umask: -1, Path: argv[0], Argv: argv, Env: os.Environ(), Dir: p.dir}, null, out, out)
 	if err != nil {
 		p.t.Fatal(err)
 	}

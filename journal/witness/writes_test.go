@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -77,16 +77,16 @@ func TestWaysToWrite(t *testing.T) {
 }
 
 // stopped starts a program that stops itself, and waits for that.
-func (p *pod) stopped(argv ...string) *nsinit.Program {
+func (p *pod) stopped(argv ...string) pid1.Process {
 	p.t.Helper()
 	x := p.start(argv...)
 	for begin := time.Now(); time.Since(begin) < time.Minute; time.Sleep(time.Millisecond) {
-		if st, err := procfs.ReadStat(x.PID); err != nil || st.State == 'T' {
+		if st, err := procfs.ReadStat(x.Outer); err != nil || st.State == 'T' {
 			return x
 		}
 	}
 	p.t.Fatalf("%v does not stop: %s", argv, p.said())
-	return nil
+	return x
 }
 
 // TestPassedOn is a descriptor that got another number on its way through a socket, unannounced.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/trust"
@@ -287,7 +288,7 @@ func (h *host) setUp() (*json.Decoder, error) {
 	if err := h.spareFromCleaning(); err != nil {
 		return nil, err
 	}
-	return orders, ownProc()
+	return orders, sandbox.OwnProc()
 }
 
 // spareFromCleaning locks the node's directories. Where they are beneath /tmp or /var/tmp,

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
@@ -16,7 +16,7 @@ import (
 //
 // warn is called for mounts that failed and that most programs do not need.
 func privateMounts(warn func(string, error)) error {
-	if err := ownProc(); err != nil {
+	if err := sandbox.OwnProc(); err != nil {
 		return err
 	}
 	if err := filesys.MountSysfs(); err != nil {
@@ -24,19 +24,6 @@ func privateMounts(warn func(string, error)) error {
 	}
 	if err := unix.Mount("shm", "/dev/shm", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {
 		warn("private /dev/shm", err)
-	}
-	return nil
-}
-
-const mountFlags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
-
-// ownProc gives the mount namespace of this process the /proc of its pid namespace.
-func ownProc() error {
-	if err := kernel.FollowMounts(); err != nil {
-		return err
-	}
-	if err := unix.Mount("proc", "/proc", "proc", mountFlags, ""); err != nil {
-		return fmt.Errorf("mount /proc: %w", err)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func dispatch(ctx context.Context, args []string, log zerolog.Logger) error {
 	case len(args) == 1 && args[0] == gate.Command:
 		return gate.Main(ctx, log)
 	case len(args) > 0 && args[0] == trial.Command:
-		return trial.Main(ctx, args[1:], launch.LimitCapabilities)
+		return trial.Main(ctx, args[1:])
 	case len(args) == 2 && args[0] == "pod":
 		return launchSupervisor(ctx, args[1])
 	case len(args) == 5 && args[0] == "pod" && args[1] == insideArg:

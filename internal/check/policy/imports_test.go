@@ -90,7 +90,7 @@ func layers() []struct {
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"cmd/lam/internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
-			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/nsinit", "internal/pid1", "internal/host/statefile", "internal/stream",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
 			"internal/kernel/filesys", "cmd/lam/internal/batch", "job", "image", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
@@ -99,7 +99,7 @@ func layers() []struct {
 		{"cmd/lam/internal/solo", []string{
 			"internal/cpus", "internal/engine",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/batch", "internal/kernel",
-			"internal/nsinit", "internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/host/statefile", "internal/stream", "internal/syspath",
+			"internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/host/statefile", "internal/stream", "internal/syspath",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/check/browsertest", nil, "a browser for tests"},
 		{"internal/check/testreport", nil, "a leaf"},
@@ -108,7 +108,6 @@ func layers() []struct {
 		{"internal/check/progtest", []string{"internal/mpilib/mpich"}, "programs for tests"},
 		{"internal/check/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
-		{"internal/nsinit", []string{"journal", "internal/kernel", "internal/pid1"}, "the init of one program"},
 		{"internal/host/doctor", []string{"job", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/host/doctor", "internal/engine",
@@ -133,7 +132,7 @@ func TestImportDirections(t *testing.T) {
 			if !ours {
 				continue
 			}
-			if f.test && (strings.HasSuffix(to, "test") || under(to, "internal/check") || to == "internal/nsinit") {
+			if f.test && (strings.HasSuffix(to, "test") || under(to, "internal/check") || to == "internal/engine/sandbox") {
 				continue // helpers made for tests; private namespaces to test in
 			}
 			if why := forbidden(f.pkg, to); why != "" && !ex.has(f.pkg+" -> "+to) {

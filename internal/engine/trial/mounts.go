@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 )
 
 // stage is where the private file tree is mounted until it becomes the root.
@@ -21,16 +22,16 @@ const possibleCPUs = "/sys/devices/system/cpu/possible"
 // mountTree mounts an empty file tree at stage. Only devices without state are shared with the machine.
 func mountTree(m *image.Manifest) error {
 	cpus, _ := os.ReadFile(possibleCPUs) // a restore that needs it reports that it is empty
-	const plain = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+	if err := sandbox.OwnProc(); err != nil {
+		return err
+	}
 	for _, x := range []struct {
 		kind, at string
 		flags    uintptr
 		options  string
 	}{
-		{"", "/", unix.MS_REC | unix.MS_SLAVE, ""},
-		{"proc", "/proc", plain, ""},
 		{"tmpfs", stage, unix.MS_NOSUID, "mode=755"},
-		{"proc", stage + "/proc", plain, ""},
+		{"proc", stage + "/proc", unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC, ""},
 		{"devpts", stage + "/dev/pts", unix.MS_NOSUID | unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620"},
 	} {
 		if x.at != stage {

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"runtime"
 	"slices"
 
 	"github.com/rs/zerolog"
@@ -15,8 +13,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -26,16 +24,18 @@ import (
 const initArg = "init"
 
 // Main is the body of the processes that Run starts; args are those after Request.Command. The caller
-// exits afterwards, which releases all that the trial holds. confine, unless nil, gives the thread that starts
-// processes the restrictions that it has in the job's own init.
+// exits afterwards, which releases all that the trial holds.
 //
 // Expected errors: why the trial could not be carried out.
-func Main(ctx context.Context, args []string, confine func() error) error {
+func Main(ctx context.Context, args []string) error {
 	if os.Getpid() != 1 {
 		return errors.New("this command is internal: --preflight starts it")
 	}
 	if slices.Equal(args, []string{initArg}) {
-		return serveInit(ctx, confine)
+		if err := enterTree(); err != nil {
+			return err
+		}
+		return sandbox.Serve(ctx)
 	}
 	var o order
 	if err := json.NewDecoder(os.Stdin).Decode(&o); err != nil {
@@ -61,21 +61,9 @@ func Main(ctx context.Context, args []string, confine func() error) error {
 	return json.NewEncoder(os.Stdout).Encode(v)
 }
 
-func serveInit(ctx context.Context, confine func() error) error {
-	runtime.LockOSThread() // until the process ends
-	err := enterTree()
-	if err == nil && confine != nil {
-		err = confine()
-	}
-	if err != nil {
-		return err
-	}
-	return nsinit.Serve(ctx)
-}
-
 // isolate completes the namespaces of the trial, starts init, and leaves the machine's file tree for good.
 // It adapts m to the placeholders.
-func (o *order) isolate(ctx context.Context, m *image.Manifest) (*pid1.Init, error) {
+func (o *order) isolate(ctx context.Context, m *image.Manifest) (*sandbox.Sandbox, error) {
 	if err := o.Network.create(); err != nil {
 		return nil, fmt.Errorf("private network: %w", err)
 	}
@@ -84,9 +72,9 @@ func (o *order) isolate(ctx context.Context, m *image.Manifest) (*pid1.Init, err
 		return nil, fmt.Errorf("private file tree: %w", err)
 	}
 	// Init starts while our shared libraries can still be found.
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", append(slices.Clone(o.Command), initArg)...)
-	cmd.Stderr, cmd.SysProcAttr = os.Stderr, namespaces(o.Pod)
-	init, err := pid1.Launch(ctx, pid1.Config{Cmd: cmd, Exited: func(int, unix.WaitStatus) {}, Gone: func() {}, KillLimit: timeLimit})
+	cmd := sandbox.Command(ctx, "/proc/self/exe", append(slices.Clone(o.Command), initArg)...)
+	cmd.SysProcAttr.AmbientCaps = []uintptr{unix.CAP_SYS_CHROOT}
+	init, err := sandbox.Launch(ctx, sandbox.Config{Spec: sandbox.Spec{Confine: o.Pod != nil}, Cmd: cmd, Owner: o.Pod})
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +88,7 @@ func (o *order) isolate(ctx context.Context, m *image.Manifest) (*pid1.Init, err
 }
 
 // restore rebuilds the processes, and kills them.
-func (o *order) restore(ctx context.Context, init *pid1.Init, img *image.Reader) error {
+func (o *order) restore(ctx context.Context, init *sandbox.Sandbox, img *image.Reader) error {
 	sys, log := kernel.New(nil), zerolog.Nop()
 	streams := stream.NewTree(sys, log)
 	if o.Pod != nil {
@@ -109,20 +97,11 @@ func (o *order) restore(ctx context.Context, init *pid1.Init, img *image.Reader)
 	var pod restart.Pod
 	err := pod.Connect(ctx, streams, img.Manifest(), img.Manifest().Incarnation+1)
 	if err == nil {
-		err = pod.Build(ctx, seeding{init}, img, migrate.Config{
+		err = pod.Build(ctx, init, img, migrate.Config{
 			Sys: sys, Log: log, Sources: deadEnds{}, Files: job.FilesTruncate, Fatal: true, Verified: true,
 		})
 	}
 	return errors.Join(err, pod.Close())
-}
-
-// seeding is an init as a restart.Init.
-type seeding struct{ *pid1.Init }
-
-// Start implements restart.Init.
-func (s seeding) Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error) {
-	spec.Nearby = true
-	return s.Init.Start(ctx, spec, files...)
 }
 
 // deadEnds replaces the standard streams, PMI and terminals by sockets that lead nowhere.

@@ -18,14 +18,13 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
@@ -42,11 +41,8 @@ type Request struct {
 	Image   string   `json:"-"` // the directory of one pod's image
 	Own     []string // as in pause.Config
 	// Pod is set by the supervisor of a pod, to the user and group that its ranks see.
-	Pod *Owner
+	Pod *sandbox.Owner
 }
-
-// Owner is a user and a group.
-type Owner struct{ UID, GID int }
 
 // order is the standard input of the restorer.
 type order struct {
@@ -122,32 +118,11 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 
 // attributes isolate the restorer. It is pid 1, so all that it has started ends with it.
 func (o *order) attributes() *syscall.SysProcAttr {
-	a := namespaces(nil)
+	a := &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL, AmbientCaps: []uintptr{unix.CAP_SYS_CHROOT, unix.CAP_NET_ADMIN}}
 	if o.Network != nil {
 		a.Cloneflags |= unix.CLONE_NEWNET
 	}
-	if len(a.AmbientCaps) > 0 {
-		a.AmbientCaps = append(a.AmbientCaps, unix.CAP_NET_ADMIN)
-	}
-	a.Setsid, a.Pdeathsig = true, unix.SIGKILL
-	return a
-}
-
-// namespaces asks for new namespaces in which the caller appears as owner, or as itself if that is nil.
-func namespaces(owner *Owner) *syscall.SysProcAttr {
-	a := &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWIPC}
-	self := Owner{os.Geteuid(), os.Getegid()}
-	if owner == nil {
-		if self.UID == 0 {
-			return a
-		}
-		owner = &self
-	}
-	a.Cloneflags |= unix.CLONE_NEWUSER
-	a.UidMappings = []syscall.SysProcIDMap{{ContainerID: owner.UID, HostID: self.UID, Size: 1}}
-	a.GidMappings = []syscall.SysProcIDMap{{ContainerID: owner.GID, HostID: self.GID, Size: 1}}
-	a.AmbientCaps = slices.Concat(pid1.Capabilities(), []uintptr{unix.CAP_SYS_CHROOT})
-	return a
+	return sandbox.Isolate(a, nil)
 }
 
 // memoryNeeded estimates what the rebuilt processes and the copies of their programs occupy, in bytes.

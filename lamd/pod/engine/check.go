@@ -7,6 +7,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/job"
 )
@@ -28,7 +29,7 @@ func (e *Engine) Check(ctx context.Context, epoch job.Epoch, accept func(extra [
 //
 // Expected errors: those of trial.Run.
 func Trial(ctx context.Context, dir string, uid, gid int) error {
-	return trial.Run(ctx, trial.Request{Command: []string{trial.Command}, Image: dir, Own: []string{private}, Pod: &trial.Owner{UID: uid, GID: gid}})
+	return trial.Run(ctx, trial.Request{Command: []string{trial.Command}, Image: dir, Own: []string{private}, Pod: &sandbox.Owner{UID: uid, GID: gid}})
 }
 
 // check asks for every descriptor that a restore would ask for.

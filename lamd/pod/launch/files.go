@@ -34,16 +34,13 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	f := p.cfg.Files
-	ask := func(ctx context.Context, o witness.Order) (witness.Answer, error) {
-		return witness.Ask(ctx, p.init.peer, o)
-	}
 	var watched []string
 	if f.Watched != nil {
 		watched = f.Watched(ctx)
 	}
-	err := undo.Open(ctx, ask, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
+	err := undo.Open(ctx, p.init.Files, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
 	if err == nil && f.Start {
-		if _, err = ask(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
+		if _, err = p.init.Files(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
 			return initFailure(err)
 		}
 	}
@@ -79,6 +76,6 @@ func (p *Processes) Files(ctx context.Context, o witness.Order) (witness.Answer,
 	if err != nil {
 		return witness.Answer{}, err
 	}
-	a, err := witness.Ask(ctx, init.peer, o)
+	a, err := init.Files(ctx, o)
 	return a, initFailure(err)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/remote"
@@ -52,12 +53,13 @@ type Processes struct {
 	calm     calm
 	known    atomic.Pointer[[]int] // the processes that Mourns saw last
 	launched chan struct{}         // closed when Launch has finished, successfully or not
+	exits    chan sandbox.Exit     // closed when pod-init is gone
 	starting sync.Mutex            // held by StartRanks, as a rank may end before it is known; taken before mu
 
 	mu     sync.Mutex // guards below
 	begun  bool       // Launch was called
 	err    error      // of Launch
-	init   *initClient
+	init   *sandbox.Sandbox
 	ending bool // Kill was called: the end of pod-init is expected
 	ranks  map[job.Rank]*rank
 	blind  error // why there is no witness of the files
@@ -83,7 +85,7 @@ type Rank struct {
 
 // New returns the processes of a pod that is not launched.
 func New(cfg Config) *Processes {
-	p := &Processes{cfg: cfg, launched: make(chan struct{}), ranks: map[job.Rank]*rank{}}
+	p := &Processes{cfg: cfg, launched: make(chan struct{}), exits: make(chan sandbox.Exit, 64), ranks: map[job.Rank]*rank{}}
 	p.Holds = &Holds{signal: p.signalAll, overdue: cfg.Overdue, asleep: true}
 	for r, pid := range pickPIDs(cfg.Local, cfg.Spec.Ranks, pidMax()) {
 		p.ranks[r] = &rank{proc: pid1.Process{Inner: pid}}
@@ -138,19 +140,8 @@ func (p *Processes) launch(ctx context.Context, prepare func() error, started fu
 	if err := prepare(); err != nil {
 		return err
 	}
-	logTo, err := os.OpenFile(p.cfg.LogPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = logTo.Close() }() // pod-init has its copy
 	// pod-init lives as long as the pod, not as long as a request.
-	conf := initConf{Hostname: p.cfg.Hostname, TmpDir: p.cfg.TmpDir, Hosts: p.cfg.Hosts}
-	if p.cfg.Spec.Launcher != "" {
-		if conf.Program, err = os.Executable(); err != nil {
-			return err
-		}
-	}
-	init, err := startInit(context.WithoutCancel(ctx), conf, p.cfg.Owner, logTo)
+	init, err := p.startInit(context.WithoutCancel(ctx))
 	if err != nil {
 		return err
 	}
@@ -158,7 +149,11 @@ func (p *Processes) launch(ctx context.Context, prepare func() error, started fu
 	p.init = init
 	p.mu.Unlock()
 	if p.cfg.Alarm != nil {
-		if err := init.stopAt(ctx, p.cfg.Alarm); err != nil {
+		timer, err := p.cfg.Alarm()
+		if err == nil {
+			err = initFailure(init.StopAt(ctx, timer))
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -288,7 +283,7 @@ func (e *StartError) Exit() int {
 // client returns the client of pod-init.
 //
 // Expected errors: ErrGone before there is one.
-func (p *Processes) client() (*initClient, error) {
+func (p *Processes) client() (*sandbox.Sandbox, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.init == nil {
@@ -306,7 +301,8 @@ func (p *Processes) Start(ctx context.Context, spec pid1.Spec, files ...*os.File
 	if err != nil {
 		return pid1.Process{}, err
 	}
-	return init.start(ctx, spec, files...)
+	started, err := init.Start(ctx, spec, files...)
+	return started, initFailure(err)
 }
 
 // SetClocks sets the clocks of what is started from now on (pid1.Client).
@@ -317,12 +313,12 @@ func (p *Processes) SetClocks(ctx context.Context, to pid1.Clocks) (note string,
 	if err != nil {
 		return "", err
 	}
-	note, err = init.peer.SetClocks(ctx, to)
+	note, err = init.SetClocks(ctx, to)
 	return note, initFailure(err)
 }
 
 // Kill ends every process of the pod; it may be repeated. letGo must detach from the traced
-// processes, see initClient.kill.
+// processes, see sandbox.Sandbox.Kill.
 //
 // Expected errors: those of letGo; one that says that pod-init does not end.
 func (p *Processes) Kill(letGo func() error) error {
@@ -334,5 +330,5 @@ func (p *Processes) Kill(letGo func() error) error {
 	if init == nil {
 		return nil
 	}
-	return init.peer.Kill(letGo)
+	return init.Kill(letGo)
 }

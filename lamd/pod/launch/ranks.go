@@ -19,7 +19,7 @@ func (p *Processes) InitPID() int {
 	if p.init == nil {
 		return 0
 	}
-	return p.init.peer.Process.Pid
+	return p.init.PID()
 }
 
 // Ranks lists the ranks of the pod, in the order of Config.Local.
@@ -127,5 +127,6 @@ func (p *Processes) signalAll(ctx context.Context, sig unix.Signal) error {
 	if init == nil {
 		return nil
 	}
-	return init.signal(ctx, sig)
+	_ = init.Process.Signal(unix.SIGCONT) // it may have been stopped; if it has ended, the call reports that
+	return initFailure(init.Signal(ctx, sig))
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/readers"
@@ -25,8 +26,7 @@ func (p *Processes) Watch(ctx context.Context, tell func(job.Exit)) error {
 	if err := p.Launched(ctx); err != nil { // earlier, a rank may not be known yet
 		return err
 	}
-	init, err := p.client()
-	if err != nil {
+	if _, err := p.client(); err != nil {
 		return nil //nolint:nilerr // Launch has said why
 	}
 	var waits sync.WaitGroup
@@ -37,7 +37,7 @@ func (p *Processes) Watch(ctx context.Context, tell func(job.Exit)) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case e, ok := <-init.exits:
+		case e, ok := <-p.exits:
 			if !ok {
 				p.mu.Lock()
 				defer p.mu.Unlock()
@@ -65,20 +65,20 @@ func (p *Processes) Watch(ctx context.Context, tell func(job.Exit)) error {
 }
 
 // ended records the end of a process of the pod if it is a rank, and returns its exit.
-func (p *Processes) ended(e ended) *job.Exit {
+func (p *Processes) ended(e sandbox.Exit) *job.Exit {
 	p.starting.Lock()
 	defer p.starting.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, r := range p.ranks {
-		if !r.runs() || r.proc.Inner != e.pid {
+		if !r.runs() || r.proc.Inner != e.PID {
 			continue
 		}
 		exit := job.Exit{Rank: id}
-		if e.status.Signaled() {
-			exit.Signal, exit.Core = int(e.status.Signal()), e.status.CoreDump()
+		if e.Status.Signaled() {
+			exit.Signal, exit.Core = int(e.Status.Signal()), e.Status.CoreDump()
 		} else {
-			exit.Code = e.status.ExitStatus()
+			exit.Code = e.Status.ExitStatus()
 		}
 		r.exit = &exit
 		_ = r.proc.Pidfd.Close() // the process is gone

@@ -17,9 +17,10 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
@@ -32,7 +33,7 @@ type Engine struct{}
 
 // carried is a program that runs under lam, with the pod that takes all its checkpoints.
 type carried struct {
-	ns         *nsinit.Namespace
+	ns         *sandbox.Sandbox
 	inner, pid int
 	pod        *pause.Pod
 	files      *undo.Driver
@@ -57,7 +58,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	n, err := StartNamespace(ctx)
+	n, err := StartNamespace(ctx, sandbox.Spec{})
 	if err != nil {
 		return nil, err
 	}
@@ -78,12 +79,11 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 			err = errors.Join(err, requests.Close())
 		}
 	}()
-	spec := nsinit.Spec{PID: ProgramPID(), Path: path, Argv: p.Argv, Env: programEnv(p.Env, heard), Dir: p.Dir, Stopped: true, Inherited: a.Inherited}
-	started, err := n.Spawn(ctx, spec, a.Stdio[:]...)
+	started, err := startProgram(ctx, n, pid1.Spec{Path: path, Argv: p.Argv, Env: programEnv(p.Env, heard), Dir: p.Dir}, a.Inherited, a.Stdio[:]...)
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
 	}
-	c, err := newCarried(n, files, started.Inner, started.PID, a)
+	c, err := newCarried(n, files, started.Inner, started.Outer, a)
 	if err = errors.Join(err, started.Pidfd.Close()); err == nil {
 		err = c.Signal(unix.SIGCONT)
 	}
@@ -153,7 +153,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 }
 
 // rollBackFiles starts the witness in n, and restores the files to their state at an epoch.
-func rollBackFiles(ctx context.Context, n *nsinit.Namespace, e job.Epoch, a batch.Around) (*undo.Driver, []job.Note, error) {
+func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch.Around) (*undo.Driver, []job.Note, error) {
 	files, _, err := watch(ctx, n, a.Files)
 	if err != nil {
 		return nil, nil, err
@@ -169,7 +169,7 @@ func rollBackFiles(ctx context.Context, n *nsinit.Namespace, e job.Epoch, a batc
 }
 
 // newCarried makes the pod of a program that does not run yet.
-func newCarried(n *nsinit.Namespace, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
+func newCarried(n *sandbox.Sandbox, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
 	if a.Moved.Old != "" {
 		files.Root = proc.Root(n.PID())

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -69,7 +69,7 @@ func coveredAround(pid int) (c covered, init int, err error) {
 
 // start makes namespaces for a program whose files are covered. It is not an error if their changes
 // cannot be witnessed; the result none then says why.
-func (c *covered) start(ctx context.Context, root int) (n *nsinit.Namespace, none, err error) {
+func (c *covered) start(ctx context.Context, root int) (n *sandbox.Sandbox, none, err error) {
 	if c.Log, c.log, err = newFindingsLog(); err != nil {
 		return nil, nil, err
 	}
@@ -82,7 +82,7 @@ func (c *covered) start(ctx context.Context, root int) (n *nsinit.Namespace, non
 	if err != nil {
 		return nil, nil, err
 	}
-	if n, err = StartNamespace(ctx, filesEnv+"="+string(text)); err != nil {
+	if n, err = StartNamespace(ctx, sandbox.Spec{}, filesEnv+"="+string(text)); err != nil {
 		return nil, nil, err
 	}
 	files, none, err := watch(ctx, n, c.Files)

@@ -1,5 +1,5 @@
 // Package solo checkpoints, rolls back and restarts one program with its descendants, without
-// a cluster. It wires pause, migrate, image, internal/engine and nsinit together, for two callers:
+// a cluster. It wires pause, migrate, image and internal/engine together, for two callers:
 //
 //   - `lam proc` has a process for each step: [Run], [TakeCheckpoint], [RollBack], [RunAgain]
 //     and [Check]. These find the program by its pid, and the journal of its files by the
@@ -8,7 +8,7 @@
 //     checkpoint to the next (carried.go), and asks its init for the files.
 //
 // Both take checkpoints by [Checkpoint.Take] and restart by [Rebuild]. Process ids are those that the
-// caller sees. The executable must call nsinit.Serve when its arguments are "proc init", and
+// caller sees. The executable must call sandbox.Serve when its arguments are "proc init", and
 // trial.Main when they begin with "proc trial". Errors that
 // call for an exit code are *apierror.Exit.
 //

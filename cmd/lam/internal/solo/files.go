@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -27,7 +27,9 @@ import (
 // without a witness; none then says why.
 //
 // Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
-func watch(ctx context.Context, n *nsinit.Namespace, files journal.Config, watched ...string) (d *undo.Driver, none, err error) {
+func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, watched ...string) (d *undo.Driver, none, err error) {
+	ctx, cancel := context.WithTimeout(ctx, filesLimit)
+	defer cancel()
 	d = &undo.Driver{Files: files, Witness: n.Files}
 	if err = undo.Open(ctx, n.Files, files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
 		d.Witness = undo.Absent(err)

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 )
 
 // TestMain makes the test binary the init of the namespaces that tests start.
@@ -14,7 +14,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) < 2 || os.Args[1] != "proc" {
 		os.Exit(m.Run())
 	}
-	if err := nsinit.Serve(context.Background()); err != nil {
+	if err := sandbox.Serve(context.Background()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -136,7 +136,7 @@ func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
 }
 
 // rebuildWith is Rebuild for processes whose files are restored first.
-func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
+func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
 	if way.Plays() { // a damaged image must not cost the files their newest state
 		if err := img.Verify(ctx, Workers); err != nil {
 			return nil, err
@@ -161,7 +161,7 @@ func rebuildWith(ctx context.Context, n *nsinit.Namespace, img *image.Reader, wa
 }
 
 // Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
-func Rebuild(ctx context.Context, sys *kernel.Sys, n *nsinit.Namespace, img *image.Reader, cfg migrate.Config, extra *Extras) (_ *Rebuilt, err error) {
+func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (_ *Rebuilt, err error) {
 	written := img.Written()
 	ctx, cancel := context.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+cfg.AwaitLocks)
 	defer cancel()
@@ -182,15 +182,12 @@ func Rebuild(ctx context.Context, sys *kernel.Sys, n *nsinit.Namespace, img *ima
 }
 
 // seeding is a namespace as a restart.Init.
-type seeding struct{ *nsinit.Namespace }
+type seeding struct{ *sandbox.Sandbox }
 
 // Start implements restart.Init. A program that lam did not start may have pids below FirstPID.
 func (n seeding) Start(ctx context.Context, s pid1.Spec, files ...*os.File) (pid1.Process, error) {
-	p, err := n.Spawn(ctx, nsinit.Spec{PID: max(FirstPID, s.PID), Path: s.Path, Argv: s.Argv, Dir: s.Dir, Seed: s.Seed}, files...)
-	if err != nil {
-		return pid1.Process{}, err
-	}
-	return pid1.Process{Outer: p.PID, Inner: p.Inner, Pidfd: p.Pidfd}, nil
+	s.PID = max(FirstPID, s.PID)
+	return n.Sandbox.Start(ctx, s, files...)
 }
 
 // outside gives our own standard streams to the processes, and the files that the user has named.

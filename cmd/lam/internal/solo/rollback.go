@@ -111,7 +111,7 @@ func release(ctx context.Context, pod *pause.Pod, pid int) (*participants, error
 	return part, nil
 }
 
-// filesLimit bounds a rollback that copies the contents of files.
+// filesLimit bounds the start of the witness, and a rollback that copies the contents of files.
 const filesLimit = 10 * opLimit
 
 // podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,9 +17,10 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/readers"
@@ -73,16 +76,25 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	if none != nil {
 		_, _ = fmt.Fprintln(os.Stderr, "lam:", c.unseen(none)) // nowhere to report it
 	}
-	p, err := n.Spawn(ctx, nsinit.Spec{PID: ProgramPID(), Path: path, Argv: argv, Env: programEnv(os.Environ(), ""), Dir: dir, Stopped: true, Inherited: meantFor(argv)}, os.Stdin, os.Stdout, os.Stderr)
+	p, err := startProgram(ctx, n, pid1.Spec{Path: path, Argv: argv, Env: programEnv(os.Environ(), ""), Dir: dir}, meantFor(argv), os.Stdin, os.Stdout, os.Stderr)
 	if err != nil {
 		return notFound(argv[0], err)
 	}
-	defer p.Pidfd.Close()     //nolint:errcheck // a pidfd
-	defer foreground(p.PID)() // before the program may read from the terminal
-	if err := errors.Join(signalAll([]int{p.PID}, unix.SIGCONT), writePID(pidFile, p.PID)); err != nil {
+	defer p.Pidfd.Close()       //nolint:errcheck // a pidfd
+	defer foreground(p.Outer)() // before the program may read from the terminal
+	if err := errors.Join(signalAll([]int{p.Outer}, unix.SIGCONT), writePID(pidFile, p.Outer)); err != nil {
 		return err
 	}
-	return c.ended(attend(ctx, n, p.Inner, p.PID, signals))
+	return c.ended(attend(ctx, n, p.Inner, p.Outer, signals))
+}
+
+// startProgram starts the program, stopped, with its standard streams and the descriptors above 2 in inherited.
+func startProgram(ctx context.Context, n *sandbox.Sandbox, spec pid1.Spec, inherited map[int]*os.File, files ...*os.File) (pid1.Process, error) {
+	spec.PID, spec.Umask, spec.Stopped, spec.Numbers = ProgramPID(), -1, true, slices.Sorted(maps.Keys(inherited))
+	for _, num := range spec.Numbers {
+		files = append(slices.Clip(files), inherited[num])
+	}
+	return n.Start(ctx, spec, files...)
 }
 
 func writePID(file string, pid int) error {
@@ -119,7 +131,7 @@ func notFound(name string, err error) error {
 
 // StartNamespace runs our own executable as init of new namespaces, with the variables in more added to
 // its environment.
-func StartNamespace(ctx context.Context, more ...string) (*nsinit.Namespace, error) {
+func StartNamespace(ctx context.Context, spec sandbox.Spec, more ...string) (*sandbox.Sandbox, error) {
 	if err := kernel.CanCheckpoint(); err != nil {
 		return nil, &apierror.Exit{Code: job.ExitConfig, Err: err}
 	}
@@ -127,7 +139,9 @@ func StartNamespace(ctx context.Context, more ...string) (*nsinit.Namespace, err
 	if err != nil {
 		return nil, err
 	}
-	n, err := nsinit.Start(ctx, []string{exe, "proc", "init"}, append(os.Environ(), more...))
+	cmd := sandbox.Command(ctx, exe, "proc", "init")
+	cmd.Env = append(os.Environ(), more...)
+	n, err := sandbox.Launch(ctx, sandbox.Config{Spec: spec, Cmd: cmd})
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.ENOSPC) {
 		return nil, &apierror.Exit{Code: job.ExitPermission, Err: fmt.Errorf("user namespaces are not permitted here (lam doctor tells more): %w", err)}
 	}
@@ -144,7 +158,7 @@ func TakeSignals() chan os.Signal {
 
 // attend forwards signals to process pid until the process with pid inner in the namespace has ended,
 // and returns its status.
-func attend(ctx context.Context, n *nsinit.Namespace, inner, pid int, signals <-chan os.Signal) (unix.WaitStatus, error) {
+func attend(ctx context.Context, n *sandbox.Sandbox, inner, pid int, signals <-chan os.Signal) (unix.WaitStatus, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})

@@ -12,9 +12,9 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/nsinit"
 )
 
 // temporary lists the directories that are local to each machine, as process pid sees them.
@@ -50,11 +50,11 @@ func localParents(root string, dirs []string) (local []string) {
 }
 
 // namespaceWith is StartNamespace for a program that has to find a moved directory at its old path.
-func namespaceWith(ctx context.Context, moved batch.MovedDir) (*nsinit.Namespace, error) {
+func namespaceWith(ctx context.Context, moved batch.MovedDir) (*sandbox.Sandbox, error) {
 	if moved.Old == "" {
-		return StartNamespace(ctx)
+		return StartNamespace(ctx, sandbox.Spec{})
 	}
-	n, err := StartNamespace(ctx, append(nsinit.BindEnv(moved.New, moved.Old), "TMPDIR="+moved.Old)...)
+	n, err := StartNamespace(ctx, sandbox.Spec{Bind: sandbox.Bind{Source: moved.New, Target: moved.Old}}, "TMPDIR="+moved.Old)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the program's temporary directory: %w", image.ErrMismatch, err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -42,7 +43,7 @@ func TestNotUndone(t *testing.T) {
 			files, file := noted(t)
 			d := &undo.Driver{Files: files, Witness: undo.Absent(witness.ErrNone)}
 			if seen {
-				n, err := StartNamespace(t.Context())
+				n, err := StartNamespace(t.Context(), sandbox.Spec{})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -24,7 +25,7 @@ func TestJournalVersion(t *testing.T) {
 	_, err = filesAgain(t.Context(), &image.Manifest{PMI: state}, &RestartOptions{FileOptions: FileOptions{Files: "undo"}})
 	formattest.Names(t, err, place)
 
-	n, err := StartNamespace(t.Context())
+	n, err := StartNamespace(t.Context(), sandbox.Spec{})
 	formattest.Must(t, err)
 	defer func() { _ = n.Close() }()
 	_, _, err = rollBackFiles(t.Context(), n, 2, batch.Around{Files: files})

@@ -9,8 +9,8 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/trial"
-	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 )
 
@@ -47,7 +47,7 @@ type (
 func newInit() *cobra.Command {
 	return &cobra.Command{
 		Use: "init", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return nsinit.Serve(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return sandbox.Serve(cmd.Context()) },
 	}
 }
 
@@ -55,7 +55,7 @@ func newInit() *cobra.Command {
 func newTrial() *cobra.Command {
 	return &cobra.Command{
 		Use: trial.Command, Hidden: true,
-		RunE: func(cmd *cobra.Command, args []string) error { return trial.Main(cmd.Context(), args, nil) },
+		RunE: func(cmd *cobra.Command, args []string) error { return trial.Main(cmd.Context(), args) },
 	}
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/nsinit"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
@@ -153,7 +153,7 @@ func TestRestartFaults(t *testing.T) {
 
 func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progtest.Sites) {
 	ctx := t.Context()
-	n, err := solo.StartNamespace(ctx)
+	n, err := solo.StartNamespace(ctx, sandbox.Spec{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 
 // runOn lets a program that was restarted run to its end, which has to be that of
 // an undisturbed run.
-func runOn(t *testing.T, w *world, n *nsinit.Namespace, built *solo.Rebuilt, root int, x fixture, want, hit string) {
+func runOn(t *testing.T, w *world, n *sandbox.Sandbox, built *solo.Rebuilt, root int, x fixture, want, hit string) {
 	if hit == "" {
 		progtest.WantSettled(t, job.Texts(built.Notes())...)
 	}

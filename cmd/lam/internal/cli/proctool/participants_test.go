@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
@@ -249,7 +250,7 @@ func TestNotReleased(t *testing.T) {
 	var c Checkpoint
 	w.lam(&c, "checkpoint", "--pid", pidArg(l), "--out", "ckpt", "--patience", "0", "--kill")
 	l.wantEnd(128 + int(unix.SIGKILL))
-	n, err := solo.StartNamespace(t.Context())
+	n, err := solo.StartNamespace(t.Context(), sandbox.Spec{})
 	if err != nil {
 		t.Fatal(err)
 	}

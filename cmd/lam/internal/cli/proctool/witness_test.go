@@ -10,9 +10,10 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/nsinit"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
 )
@@ -32,7 +33,7 @@ func TestFilesGoBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = null.Close() }()
-		p, err := n.Spawn(t.Context(), nsinit.Spec{PID: solo.ProgramPID(), Path: argv[0], Argv: argv, Env: os.Environ(), Dir: w.dir}, null, out, out)
+		p, err := n.Start(t.Context(), pid1.Spec{Umask: -1, PID: solo.ProgramPID(), Path: argv[0], Argv: argv, Env: os.Environ(), Dir: w.dir}, null, out, out)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,9 +56,9 @@ func TestFilesGoBack(t *testing.T) {
 }
 
 // witnessed starts private namespaces with a witness of the world's directory.
-func (w *world) witnessed() *nsinit.Namespace {
+func (w *world) witnessed() *sandbox.Sandbox {
 	w.t.Helper()
-	n, err := solo.StartNamespace(w.t.Context())
+	n, err := solo.StartNamespace(w.t.Context(), sandbox.Spec{})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -66,7 +67,7 @@ func (w *world) witnessed() *nsinit.Namespace {
 	return n
 }
 
-func (w *world) files(n *nsinit.Namespace, o witness.Order) {
+func (w *world) files(n *sandbox.Sandbox, o witness.Order) {
 	w.t.Helper()
 	if a, err := n.Files(w.t.Context(), o); err != nil || len(a.Notes) > 0 {
 		w.t.Fatalf("%s: %v %v", o.Op, a.Notes, err)
@@ -74,10 +75,10 @@ func (w *world) files(n *nsinit.Namespace, o witness.Order) {
 }
 
 // backAndForth takes a checkpoint and rolls back to it three times.
-func (w *world) backAndForth(n *nsinit.Namespace, p *nsinit.Program) *image.Reader {
+func (w *world) backAndForth(n *sandbox.Sandbox, p pid1.Process) *image.Reader {
 	t := w.t
 	t.Helper()
-	pod, err := solo.NewPod(kernel.New(nil), p.PID, "truncate", solo.Outsiders{})
+	pod, err := solo.NewPod(kernel.New(nil), p.Outer, "truncate", solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,9 +88,9 @@ func (w *world) backAndForth(n *nsinit.Namespace, p *nsinit.Program) *image.Read
 		t.Fatal(err)
 	}
 	defer func() { _ = d.Close() }()
-	c := &Checkpoint{PID: p.PID, Epoch: 1} // a later one where it was given up and taken again
+	c := &Checkpoint{PID: p.Outer, Epoch: 1} // a later one where it was given up and taken again
 	c.Standing = func() error {
-		_, err := n.Files(t.Context(), witness.Order{Op: witness.Begin, Epoch: c.Epoch, Writers: writersOf(t, p.PID)})
+		_, err := n.Files(t.Context(), witness.Order{Op: witness.Begin, Epoch: c.Epoch, Writers: writersOf(t, p.Outer)})
 		return err
 	}
 	for err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); solo.Passing(err); {

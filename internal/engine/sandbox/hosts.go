@@ -1,4 +1,4 @@
-package launch
+package sandbox
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ const etcHosts = "/etc/hosts"
 
 // nameHosts gives the pod what a launcher needs to reach the pods of its job, and an /etc/hosts with their
 // names before those of the node's file. node is the node's host name.
-func nameHosts(c initConf, node string) error {
+func nameHosts(c *Host, node string) error {
 	if err := remote.PlaceNames(c.Hosts); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package nsinit
+package sandbox
 
 import (
 	"errors"
@@ -13,29 +13,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const (
-	bindSource = "LAM_INIT_BIND_SOURCE"
-	bindTarget = "LAM_INIT_BIND_TARGET"
-)
+// Bind shows the directory Source, unless that is empty, at the path Target, too. The target need not exist,
+// nor must the user be able to create it.
+type Bind struct{ Source, Target string }
 
-// BindEnv returns the variables with which Start shows the directory source at the path target, too. The
-// target need not exist, nor must the user be able to create it.
-func BindEnv(source, target string) []string {
-	return []string{bindSource + "=" + source, bindTarget + "=" + target}
-}
-
-// bindFromEnv makes the mount that BindEnv has asked for, if any.
-func bindFromEnv() error {
-	source, target := os.Getenv(bindSource), os.Getenv(bindTarget)
-	if target == "" {
-		return nil
-	}
-	if os.MkdirAll(target, 0o700) != nil {
-		if err := makeMountPoint(target); err != nil {
-			return fmt.Errorf("make %s: %w", target, err)
+// mount makes the mount from source, which is the open Source.
+func (b Bind) mount(source *os.File) error {
+	if os.MkdirAll(b.Target, 0o700) != nil {
+		if err := makeMountPoint(b.Target, b.Source); err != nil {
+			return fmt.Errorf("make %s: %w", b.Target, err)
 		}
 	}
-	return bind(source, target)
+	return bind(fmt.Sprintf("/proc/self/fd/%d", source.Fd()), b.Target)
 }
 
 func bind(source, target string) error {
@@ -47,7 +36,7 @@ func bind(source, target string) error {
 
 // makeMountPoint creates target below a directory that we cannot write to. It covers that directory with a
 // read-only tmpfs, which has the same entries and the new one.
-func makeMountPoint(target string) error {
+func makeMountPoint(target, source string) error {
 	parent := filepath.Dir(target)
 	for parent != "/" && unix.Access(parent, unix.F_OK) != nil {
 		parent = filepath.Dir(parent)
@@ -60,7 +49,7 @@ func makeMountPoint(target string) error {
 		return err
 	}
 	defer unix.Close(covered)
-	names, err := entries(parent)
+	names, err := entries(parent, source)
 	if err != nil {
 		return err
 	}
@@ -81,8 +70,8 @@ func makeMountPoint(target string) error {
 }
 
 // entries lists a directory. Of one that must not be listed, it returns the user's name and the entries that
-// the environment and the working directory mention.
-func entries(dir string) (names []string, err error) {
+// the path source, the environment and the working directory mention.
+func entries(dir, source string) (names []string, err error) {
 	f, err := os.Open(dir)
 	if err == nil {
 		defer f.Close()
@@ -92,7 +81,7 @@ func entries(dir string) (names []string, err error) {
 		return nil, err
 	}
 	wd, _ := unix.Getwd() // a deleted one needs no entry
-	for _, text := range append(os.Environ(), wd, filepath.Join(dir, os.Getenv("USER"))) {
+	for _, text := range append(os.Environ(), source, wd, filepath.Join(dir, os.Getenv("USER"))) {
 		for _, rest := range strings.Split(text, dir+"/")[1:] {
 			if name := rest[:strings.IndexAny(rest+"/", "/:")]; strings.Trim(name, ".") != "" {
 				names = append(names, name)

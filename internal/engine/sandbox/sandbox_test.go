@@ -1,4 +1,4 @@
-package nsinit
+package sandbox
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/pid1"
 )
 
 const (
@@ -39,7 +41,7 @@ func TestPrograms(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	n, err := Start(ctx, []string{exe, initWord}, os.Environ())
+	n, err := Launch(ctx, Config{Cmd: Command(ctx, exe, initWord)})
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOSPC) {
 		t.Skipf("no user namespaces here: %v", err)
 	}
@@ -51,8 +53,8 @@ func TestPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer null.Close()
-	spawn := func(pid int, text string) (*Program, error) {
-		return n.Spawn(ctx, Spec{PID: pid, Path: "/bin/sh", Argv: []string{"sh", "-c", text}, Dir: "/"}, null, null, null)
+	spawn := func(pid int, text string) (pid1.Process, error) {
+		return n.Start(ctx, pid1.Spec{Umask: -1, PID: pid, Path: "/bin/sh", Argv: []string{"sh", "-c", text}, Dir: "/"}, null, null, null)
 	}
 	p, err := spawn(4321, `test $$ = 4321 && exit 7`)
 	if err != nil || p.Inner != 4321 {
@@ -61,7 +63,7 @@ func TestPrograms(t *testing.T) {
 	if ws, err := n.Wait(ctx, 4321); err != nil || ws.ExitStatus() != 7 {
 		t.Errorf("status %#x (%v)", uint32(ws), err)
 	}
-	p, err = n.Spawn(ctx, Spec{Path: exe, Argv: []string{exe, ringWord}, Dir: "/"}, null, null, null)
+	p, err = n.Start(ctx, pid1.Spec{Umask: -1, Path: exe, Argv: []string{exe, ringWord}, Dir: "/"}, null, null, null)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +76,7 @@ func TestPrograms(t *testing.T) {
 	if ws, err := n.Wait(ctx, p.Inner); err != nil || ws.Signal() != unix.SIGTERM {
 		t.Errorf("status %#x (%v)", uint32(ws), err)
 	}
-	if _, err := n.Spawn(ctx, Spec{Path: "/no/such/program", Argv: []string{"x"}, Dir: "/"}, null); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := n.Start(ctx, pid1.Spec{Umask: -1, Path: "/no/such/program", Argv: []string{"x"}, Dir: "/"}, null); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no such program: %v", err)
 	}
 	if p, err = spawn(0, "sleep 1000"); err != nil {
@@ -83,7 +85,7 @@ func TestPrograms(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Error(err)
 	}
-	if err := unix.Kill(p.PID, 0); !errors.Is(err, unix.ESRCH) {
+	if err := unix.Kill(p.Outer, 0); !errors.Is(err, unix.ESRCH) {
 		t.Errorf("a program outlived its namespace: %v", err)
 	}
 }

@@ -1,0 +1,69 @@
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+)
+
+// mount builds the file tree of the sandbox.
+func (s *Spec) mount() (err error) {
+	if err := OwnProc(); err != nil {
+		return err
+	}
+	var source *os.File // opened before /dev/shm covers it
+	if s.Bind.Source != "" {
+		if source, err = os.OpenFile(s.Bind.Source, unix.O_PATH|unix.O_DIRECTORY, 0); err != nil {
+			return fmt.Errorf("mount %s: %w", s.Bind.Target, err)
+		}
+		defer source.Close()
+	}
+	if s.Host != nil {
+		err = s.Host.mount()
+	}
+	if err == nil && source != nil {
+		err = s.Bind.mount(source)
+	}
+	if err != nil {
+		return err
+	}
+	return kernel.HoldQueues()
+}
+
+// OwnProc gives the new mount namespace of this process the /proc of its pid namespace.
+func OwnProc() error {
+	if err := kernel.FollowMounts(); err != nil {
+		return err
+	}
+	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
+		return fmt.Errorf("mount /proc (is the node's /proc partly covered?): %w", err)
+	}
+	return nil
+}
+
+func (h *Host) mount() error {
+	node, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	if err := unix.Sethostname([]byte(h.Name)); err != nil {
+		return fmt.Errorf("set hostname: %w", err)
+	}
+	if err := unix.Mount("shm", "/dev/shm", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {
+		return fmt.Errorf("mount /dev/shm: %w", err)
+	}
+	// With a private devpts, pseudo-terminals have the same numbers wherever the pod is rebuilt.
+	// Source: devpts, Documentation/filesystems in the kernel.
+	err = unix.Mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620")
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("mount /dev/pts: %w", err)
+	}
+	if err := nameHosts(h, node); err != nil {
+		return fmt.Errorf("hosts of the job: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,73 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/journal/witness"
+)
+
+// The descriptors that init inherits: its socket, and a memory file with its Spec.
+const socketFD, specFD = 3, 4
+
+// Spec says how init sets up its namespaces. With the zero value only /proc differs from the node's file tree.
+type Spec struct {
+	Host *Host // nil: the processes see the node
+	Bind Bind
+	// Confine keeps the programs from gaining capabilities, even as root.
+	Confine bool
+}
+
+// Host makes a sandbox a machine of its own, with a host name, /dev/shm, /dev/pts and /etc/hosts.
+type Host struct {
+	Name string
+	// Hosts are the pods of the job. A launcher of its own reaches them by Program
+	// (package remote), which is empty for other jobs.
+	Hosts   []remote.Host
+	Program string
+}
+
+// Serve is the body of init: pid 1 of the namespaces that Launch made. It returns when the caller is gone.
+//
+// Expected errors: when it is not run by Launch; those of mounting.
+func Serve(ctx context.Context) error {
+	var files witness.Witness
+	if err := pid1.Serve(ctx, socketFD, complete, files.Handle, files.Reap); err != nil {
+		return fmt.Errorf("init: %w", err)
+	}
+	return nil
+}
+
+// complete applies the Spec that init has inherited.
+func complete() error {
+	var s Spec
+	file := os.NewFile(specFD, "spec")
+	if err := errors.Join(pid1.ReadMemoryFile(file, &s), file.Close()); err != nil {
+		return fmt.Errorf("read configuration: %w", err)
+	}
+	_ = kernel.HideUnsavable() // if this is refused, a checkpoint reports the rings that it finds
+	// Programs must not inherit what our ancestors forgot to close.
+	if err := kernel.CloseOnExecFrom(socketFD); err != nil {
+		return fmt.Errorf("close on exec: %w", err)
+	}
+	if err := s.mount(); err != nil {
+		return err
+	}
+	if !s.Confine && os.Geteuid() == 0 {
+		return nil // real root: its programs keep their capabilities
+	}
+	if err := unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0); err != nil {
+		return fmt.Errorf("clear ambient capabilities: %w", err)
+	}
+	if s.Confine {
+		return limitCapabilities()
+	}
+	return nil
+}
