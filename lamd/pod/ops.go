@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -218,12 +219,7 @@ func (s *supervisor) writers() ([]witness.Writer, error) {
 	if !s.spec.Spec.Undoes() {
 		return nil, nil
 	}
-	list, err := s.engine.Writers()
-	out := make([]witness.Writer, len(list))
-	for i, w := range list {
-		out[i] = witness.Writer(w)
-	}
-	return out, err
+	return checkpoint.Writers(s.engine.Writers())
 }
 
 func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply, error) {

@@ -84,6 +84,15 @@ func (p *Pod) Notes() []job.Note {
 	return notes
 }
 
+// TimesMS returns the durations of the parts of a successful Build, in milliseconds.
+func (p *Pod) TimesMS() map[string]float64 {
+	times := map[string]float64{}
+	for name, d := range p.Processes.Times {
+		times[name] = float64(d.Microseconds()) / 1000
+	}
+	return times
+}
+
 // Release resumes the connections, then the processes; stopped leaves those stopped, as by SIGSTOP.
 func (p *Pod) Release(ctx context.Context, stopped bool) error {
 	if err := p.Sockets.Release(ctx); err != nil {

@@ -160,3 +160,13 @@ func (d *Detached) Play(ctx context.Context) ([]job.Note, error) {
 	}
 	return nil, d.journal.Finish()
 }
+
+// Begun reports whether there was a checkpoint.
+func Begun(files journal.Config) bool {
+	j, err := journal.Find(files)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	next, err := j.Next()
+	return errors.Join(err, j.Close()) != nil || next > 1
+}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/job"
@@ -16,7 +16,7 @@ import (
 //
 // Expected errors: *pause.Refusal, which may come with podapi.ErrRetry; ctx's.
 func (e *Engine) Check(ctx context.Context, epoch job.Epoch, accept func(extra []byte) error) error {
-	return markRetry(e.checker.Check(ctx, restart.Candidate{
+	return markRetry(e.checker.Check(ctx, checkpoint.Candidate{
 		Writer: e.pod, Images: e.images, Epoch: epoch, Pod: e.cfg.Pod.Placement.Pod,
 		Accept: func(r *image.Reader) error {
 			from := sources{ranks: *e.ranks.Load(), manifest: r.Manifest()}

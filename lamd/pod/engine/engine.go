@@ -17,13 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process"
@@ -70,7 +69,7 @@ type Engine struct {
 	pod     *pause.Pod
 	streams *stream.Streams
 	images  *image.JobDir
-	checker restart.Checker
+	checker checkpoint.Checker
 	room    chan struct{} // capacity 1: WantRoom was called
 	look    chan struct{} // capacity 1: lookNow was called
 
@@ -115,14 +114,13 @@ func New(cfg Config) (*Engine, error) {
 	}
 	return &Engine{
 		cfg: cfg, streams: streams, images: images, room: make(chan struct{}, 1), look: make(chan struct{}, 1),
-		pod: pause.New(pause.Config{
+		pod: checkpoint.NewPod(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
-			Temporary: []string{private}, Own: []string{private}, Whole: true, Servers: true, Lingered: cfg.Lingered,
-			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, Removed: journal.Removed, ImagesInMemory: images.InMemory(),
-			KeepInputs: true, Started: time.Now(),
+			Temporary: []string{private}, Own: []string{private}, Lingered: cfg.Lingered,
+			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
-		}),
+		}, true),
 	}, nil
 }
 
@@ -159,15 +157,8 @@ func outcome(r *pause.Report, err error) (podapi.PhaseReply, error) {
 
 // markRetry marks a refusal with podapi.ErrRetry if trying again may succeed.
 func markRetry(err error) error {
-	var no *pause.Refusal
-	var flow *stream.Refusal
-	switch {
-	case errors.As(err, &no):
-		if no.Retry {
-			err = errors.Join(err, podapi.ErrRetry)
-		}
-	case errors.As(err, &flow) && flow.Retry():
-		err = errors.Join(err, podapi.ErrRetry)
+	if checkpoint.Transient(err) {
+		return errors.Join(err, podapi.ErrRetry)
 	}
 	return err
 }
@@ -340,9 +331,7 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 	reply.TimesMS = map[string]float64{}
 	if procs := b.pod.Processes; procs != nil {
 		reply.Bytes, reply.Notes = procs.Bytes, b.pod.Notes()
-		for name, d := range procs.Times {
-			reply.TimesMS[name] = float64(d.Microseconds()) / 1000
-		}
+		reply.TimesMS = b.pod.TimesMS()
 	}
 	if q.OnConflict == job.ConflictLeave { // at a restart the user has decided
 		reply.Notes = append(reply.Notes, e.pod.EditedInputs(ctx, e.cfg.Pod.Spec.FilesExempt)...)

@@ -87,7 +87,7 @@ const (
 func (f *Files) Committed(ctx context.Context, oldest job.Epoch) {
 	ctx, cancel := context.WithTimeout(ctx, dropMax)
 	defer cancel()
-	_ = f.logged(witness.Drop, f.driver.Drop(ctx, oldest)) // the next commit drops these epochs too
+	_ = f.logged("drop", f.driver.Drop(ctx, oldest)) // the next commit drops these epochs too
 }
 
 // Final removes the journals. It may be called at any time, and repeatedly.
@@ -103,7 +103,7 @@ func (f *Files) Final(ctx context.Context) error {
 			defer close(f.removed)
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalMax)
 			defer cancel()
-			for errors.Is(f.logged(witness.End, f.driver.End(ctx)), journal.ErrPlaying) && ctx.Err() == nil {
+			for errors.Is(f.logged("end", f.driver.End(ctx)), journal.ErrPlaying) && ctx.Err() == nil {
 				time.Sleep(finalWait) // another pod is putting files back, for a leader that was lost
 			}
 		}()
@@ -118,9 +118,9 @@ func (f *Files) Final(ctx context.Context) error {
 }
 
 // logged logs the failure of an order that affects only disk space.
-func (f *Files) logged(op witness.Op, err error) error {
+func (f *Files) logged(op string, err error) error {
 	if err != nil && !errors.Is(err, witness.ErrNone) {
-		f.cfg.Log.Warn().Err(err).Str("op", string(op)).Msg("journals of files stay for a while")
+		f.cfg.Log.Warn().Err(err).Str("op", op).Msg("journals of files stay for a while")
 	}
 	return err
 }

@@ -120,7 +120,7 @@ const heldUp = time.Second
 func (f *Files) lookBack(ctx context.Context, why Halt, playing bool) error {
 	if playing {
 		_, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Stop})
-		_ = f.logged(witness.Stop, err) // the look waits for the playback's end
+		_ = f.logged("stop", err) // the look waits for the playback's end
 	}
 	inTime := false
 	if why == ByLease { // other pods may soon put back what was written here

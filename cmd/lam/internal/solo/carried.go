@@ -16,7 +16,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
@@ -42,7 +42,7 @@ type carried struct {
 	changed    []string  // as in job.StartDir
 	given      []pause.External
 	durable    []string // as in pause.Config
-	checker    restart.Checker
+	checker    checkpoint.Checker
 	preflight  bool      // as in batch.Around
 	tried      job.Epoch // the last one
 
@@ -303,7 +303,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 // beginFiles starts the journal of epoch e while the program is frozen, and lists what a restart from the
 // epoch will not restore.
 func (c *carried) beginFiles(ctx context.Context, e job.Epoch) ([]string, error) {
-	writers, err := writersOf(c.pod)
+	writers, err := checkpoint.Writers(c.pod.Writers())
 	if err != nil {
 		return nil, err
 	}

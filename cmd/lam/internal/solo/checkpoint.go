@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
@@ -44,7 +44,7 @@ type Checkpoint struct {
 	state   []byte // our own state, for the image
 	part    *participants
 	own     []string                   // as in pause.Config
-	checker *restart.Checker           // of earlier checkpoints; may be nil
+	checker *checkpoint.Checker        // of earlier checkpoints; may be nil
 	written func(w *job.Written) error // called before the image is committed; may be nil
 }
 
@@ -104,7 +104,7 @@ func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, 
 			return nil
 		}
 		err = explain(err)
-		if !Passing(err) || time.Since(begin) > passLimit {
+		if !checkpoint.Transient(err) || time.Since(begin) > passLimit {
 			return err
 		}
 		select {
@@ -144,12 +144,6 @@ const (
 	passLimit = 3 * time.Second
 	passSlice = 15 * time.Millisecond
 )
-
-// Passing reports whether err is a refusal that may be transient.
-func Passing(err error) bool {
-	var r *pause.Refusal
-	return errors.As(err, &r) && r.Retry
-}
 
 // store captures and writes the image. On an error the processes go on as before,
 // at the latest when the pod is closed.

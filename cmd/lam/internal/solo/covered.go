@@ -114,7 +114,7 @@ func (c *covered) ended(ws unix.WaitStatus, err error) error {
 // Nothing runs in the namespaces any more.
 func (c *covered) end() {
 	_ = c.log.Close() // only memory
-	if len(c.Files.Dirs) == 0 || !c.final && c.begun() {
+	if len(c.Files.Dirs) == 0 || !c.final && undo.Begun(c.Files) {
 		if c.ran {
 			warnUnrecorded(undo.RecordStop(c.Files))
 		}
@@ -123,14 +123,4 @@ func (c *covered) end() {
 	if err := journal.Remove(c.Files); err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, "lam: old journals of files stay:", err) // no reason for another exit code
 	}
-}
-
-// begun reports whether there was a checkpoint.
-func (c *covered) begun() bool {
-	j, err := journal.Find(c.Files)
-	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist)
-	}
-	next, err := j.Next()
-	return errors.Join(err, j.Close()) != nil || next > 1
 }

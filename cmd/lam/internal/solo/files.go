@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/pid1"
@@ -36,16 +37,6 @@ func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, watche
 		return d, err, nil
 	}
 	return d, nil, err
-}
-
-// writersOf lists the files that the frozen processes of pod have open for writing.
-func writersOf(pod *pause.Pod) ([]witness.Writer, error) {
-	open, err := pod.Writers()
-	writers := make([]witness.Writer, len(open))
-	for i, w := range open {
-		writers[i] = witness.Writer(w)
-	}
-	return writers, err
 }
 
 // warnUnrecorded reports a failure to record a stop. That is no reason for another exit status: a restart
@@ -125,7 +116,7 @@ func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own 
 	var stay job.Stay
 	if f.policy == job.FilesUndo && len(c.Files.Dirs) > 0 {
 		var writers []witness.Writer
-		if writers, err = writersOf(pod); err == nil {
+		if writers, err = checkpoint.Writers(pod.Writers()); err == nil {
 			c.Epoch, stay, err = f.BeginFor(ctx, path, writers)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/pause"
 )
 
@@ -32,14 +32,12 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	}
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
-		Whole: extra.unattended, Durable: extra.durable, Servers: extra.unattended,
-		NoTracking: !extra.unattended, // a single checkpoint gains nothing, and would clear the marks of a job
-		Streams:    stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, Removed: journal.Removed, KeepInputs: true, ReuseInputs: true,
+		Durable: extra.durable, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true,
 	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack
 	}
-	p := pause.New(cfg)
+	p := checkpoint.NewPod(cfg, extra.unattended)
 	if _, err := setRanks(p, pid, extra); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}

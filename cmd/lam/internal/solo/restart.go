@@ -91,10 +91,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		way.notes = append(way.notes, job.Note{Kind: job.NoteInfo, Text: c.unseen(none)})
 	}
 	defer func() { err = errors.Join(err, built.Close()) }()
-	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: map[string]float64{}}
-	for name, d := range built.Processes.Times {
-		r.TimesMS[name] = float64(d.Microseconds()) / 1000
-	}
+	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: built.TimesMS()}
 	back, resized := terminal(m)
 	defer back()
 	front := foregroundOf(m, built.PIDs(), root)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
@@ -21,10 +21,10 @@ import (
 // that the previous one is the newest again.
 func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.JobDir, w *job.Written, extra Outsiders) error {
 	if c.checker == nil {
-		c.checker = &restart.Checker{}
+		c.checker = &checkpoint.Checker{}
 	}
 	var notes []string
-	err := c.checker.Check(ctx, restart.Candidate{
+	err := c.checker.Check(ctx, checkpoint.Candidate{
 		Writer: pod, Images: d, Epoch: c.Epoch, Urgent: c.Kill && extra.unattended,
 		Accept: func(r *image.Reader) error {
 			notes = nodeBound(r.Manifest(), c.own, extra.durable)
@@ -67,5 +67,5 @@ func nodeBound(m *image.Manifest, own, durable []string) []string {
 // lasting reports whether the next checkpoint would fail like the one that returned err. It would not if a
 // process has merely ended meanwhile.
 func lasting(err error) bool {
-	return !Passing(err) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, os.ErrNotExist)
+	return !checkpoint.Transient(err) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, os.ErrNotExist)
 }

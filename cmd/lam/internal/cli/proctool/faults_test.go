@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -65,7 +66,7 @@ func TestCheckpointFaults(t *testing.T) {
 			if st, serr := procfs.ReadStatus(l.pid); serr != nil || st.TracerPid != 0 {
 				t.Fatalf("%s: %+v %v", hit, st, serr)
 			}
-			if solo.Passing(err) {
+			if checkpoint.Transient(err) {
 				hit = "refused for the moment"
 			} else if hit == "" && err != nil {
 				t.Fatalf("undisturbed checkpoint: %v", err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -93,7 +94,7 @@ func (w *world) backAndForth(n *sandbox.Sandbox, p pid1.Process) *image.Reader {
 		_, err := n.Files(t.Context(), witness.Order{Op: witness.Begin, Epoch: c.Epoch, Writers: writersOf(t, p.Outer)})
 		return err
 	}
-	for err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); solo.Passing(err); {
+	for err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); checkpoint.Transient(err); {
 		err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{})
 	}
 	if err != nil {

@@ -1,0 +1,46 @@
+package policy
+
+import (
+	"go/ast"
+	"go/types"
+	"testing"
+)
+
+// TestOneDriver: clusters and single programs reach the engine through the same packages, so they cannot
+// come to make different promises.
+func TestOneDriver(t *testing.T) {
+	homes := map[string]string{}
+	for home, names := range map[string][]string{
+		"internal/engine/checkpoint": {"pause.New"},
+		"internal/engine/restart":    {"migrate.Restore"},
+		"internal/engine/sandbox":    {"pid1.Serve", "pid1.NewClient", "witness.Ask"},
+		"internal/engine/undo": {
+			"journal.Find", "witness.Open", "witness.Begin", "witness.Flush", "witness.Back", "witness.Refresh", "witness.Drop", "witness.End",
+		},
+		"internal/state/restore": {"process.RestoreSemUndo"},
+	} {
+		for _, name := range names {
+			homes[name] = home
+		}
+	}
+	used := map[string]bool{}
+	for _, f := range source(t) {
+		if f.test || underAny(f.pkg, []string{"journal", "internal/check"}) {
+			continue
+		}
+		ast.Inspect(f.ast, func(n ast.Node) bool {
+			if sel, ok := n.(*ast.SelectorExpr); ok {
+				name := types.ExprString(sel)
+				if used[name] = true; homes[name] != "" && homes[name] != f.pkg {
+					t.Errorf("%s: %s belongs in %s only", f.at(sel.Pos()), name, homes[name])
+				}
+			}
+			return true
+		})
+	}
+	for name, home := range homes {
+		if !used[name] {
+			t.Errorf("%s does not use %s: was it renamed?", home, name)
+		}
+	}
+}
