@@ -132,7 +132,7 @@ func TestImportDirections(t *testing.T) {
 			if !ours {
 				continue
 			}
-			if f.test && (strings.HasSuffix(to, "test") || under(to, "internal/check") || to == "internal/engine/sandbox") {
+			if f.test && (strings.HasSuffix(to, "test") || under(to, "internal/check") || to == "internal/engine/sandbox" || to == "internal/pid1") {
 				continue // helpers made for tests; private namespaces to test in
 			}
 			if why := forbidden(f.pkg, to); why != "" && !ex.has(f.pkg+" -> "+to) {
