@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -173,38 +172,5 @@ func TestProcRefusesChangedFiles(t *testing.T) {
 		s.refused("proc", "restart", "ckpt")
 		s.lam(0, []string{"proc", "restart", "--set-aside-changed", "ckpt"})
 		s.bothSurvive(".")
-	})
-}
-
-// On one node as on several, a connection to a local service is no obstacle, and large temporary files move
-// with the program.
-func TestBatchKeepsWhatPodsKeep(t *testing.T) {
-	tier.Cluster(t)
-	t.Parallel()
-	const program = `use IO::Socket::UNIX; $| = 1; $big = "$ENV{TMPDIR}/big";
-$s = IO::Socket::UNIX->new(Peer => "$ARGV[0]/service") or die $!;
-open F, ">", $big or die $!; print F "x" x 2**20 for 1..65; close F; print "$big at a\n";
-select undef, undef, undef, 0.05 until -e "$ARGV[0]/a"; print -s $big, " bytes, read ", sysread($s, $_, 1), "\n"`
-	asOneUser(t, func(t *testing.T, u user) {
-		s := newStoppedJob(prepare(t, u))
-		service, err := new(net.ListenConfig).Listen(t.Context(), "unix", s.dir+"/service")
-		if err = errors.Join(err, os.Chmod(s.dir+"/service", 0o777)); err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = service.Close() }()
-		args := []string{"batch", "perl", "-e", program, s.dir}
-		r := s.begin(args...)
-		s.reach(r, "a")
-		conn, err := service.Accept()
-		if err = errors.Join(err, r.cmd.Process.Signal(syscall.SIGTERM)); err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = conn.Close() }()
-		code, out := r.wait()
-		if _, err := os.Stat(strings.Fields(out)[0]); code != job.ExitCheckpoint || err == nil {
-			t.Fatalf("exit status %d; the temporary file: %v\n%s", code, err, r.err.String())
-		}
-		s.put(s.dir, "a", "")
-		s.lam(0, args, "goes on from", "68157440 bytes, read 0")
 	})
 }

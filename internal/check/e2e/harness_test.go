@@ -120,7 +120,8 @@ type cluster struct {
 
 	sessions *sessions
 
-	quiet bool // the logs of a failure are kept elsewhere
+	quiet   bool   // the logs of a failure are kept elsewhere
+	differs string // the one finding of the second look that the test provokes
 
 	// Of a cluster of machines: where commands run, how to get there, and what the user
 	// calls to get to the others.
@@ -221,7 +222,7 @@ func (c *cluster) showLogs() {
 func (c *cluster) command(limit time.Duration, name string, args ...string) *exec.Cmd {
 	if name == "lam" && len(args) > 0 && args[0] == "halt" {
 		events, _ := c.command(3*time.Second, "lam", "events", "-o", "json").Output() // none without a majority
-		progtest.WantSettled(c.t, string(events))
+		c.wantSettled(string(events))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	context.AfterFunc(ctx, cancel)
@@ -240,6 +241,12 @@ func (c *cluster) command(limit time.Duration, name string, args ...string) *exe
 	return cmd
 }
 
+// wantSettled fails the test if text has a finding of the second look that it has not provoked.
+func (c *cluster) wantSettled(text string) {
+	c.t.Helper()
+	progtest.WantSettled(c.t, strings.ReplaceAll(text, c.differs, ""))
+}
+
 // must runs a command that has to succeed, and returns its output.
 func (c *cluster) must(name string, args ...string) string {
 	c.t.Helper()
@@ -250,7 +257,7 @@ func (c *cluster) must(name string, args ...string) string {
 	if err := cmd.Run(); err != nil {
 		c.t.Fatalf("%s %s: %v\n%s%s", name, strings.Join(args, " "), err, out.String(), errs.String())
 	}
-	progtest.WantSettled(c.t, errs.String())
+	c.wantSettled(errs.String())
 	return out.String()
 }
 
@@ -333,7 +340,7 @@ func (c *cluster) follow(cmd *exec.Cmd) *run {
 	c.t.Cleanup(func() {
 		_ = r.cmd.Process.Kill() // of a test that failed before its end
 		<-r.done
-		progtest.WantSettled(c.t, r.err.String())
+		c.wantSettled(r.err.String())
 	})
 	return r
 }

@@ -3,11 +3,9 @@ package e2e
 import (
 	"os"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/sitetest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 )
@@ -23,77 +21,27 @@ for $gate ("a", "b") {
 		[ "${mac#*:}" = "$mac" ] || grep -qx $mac /sys/class/net/${name%@*}/address || echo $name is not in /sys; done);
 }`
 
-// observed is an observer whose directory is mounted only after its start.
-type observed struct {
-	*cluster
-	export sitetest.Export
-	want   string // its output without lampause
-}
-
-func newObserved(t *testing.T, u user) *observed {
-	t.Helper()
+// A program sees the site's users, host names, control groups and late mounts, also after a restart. Its
+// connection to the name service times out before the checkpoint.
+func seesTheSite(t *testing.T, f *frontEnd) {
 	if !site.HasLogin() {
 		t.Skip("only root can make the hosts of a site")
 	}
-	o := &observed{cluster: prepare(t, u), export: site.NewExport(t)}
-	if err := os.Chown(o.export.Source, u.uid, u.uid); err != nil {
+	export := site.NewExport(t)
+	if err := os.Chown(export.Source, f.u.uid, f.u.uid); err != nil {
 		t.Fatal(err)
 	}
-	o.must("/bin/sh", "-c", "mkdir plain gates && touch plain/a plain/b")
-	o.want = o.must("/usr/bin/perl", "-e", observer, "plain", "plain")
-	return o
-}
-
-// begin runs the observer under a command of lampause up to gate b, and lets its connection to the name
-// service time out.
-func (o *observed) begin(command ...string) *run {
-	o.t.Helper()
-	r := o.under(command...)
-	r.awaitText("at a")
-	o.export.Mount(o.t, os.Getpid())
-	o.must("/bin/touch", "gates/a")
-	r.awaitText("at b")
+	f.must("/bin/sh", "-c", "mkdir plain && touch plain/a plain/b")
+	want := f.must("/usr/bin/perl", "-e", observer, "plain", "plain")
+	f.launch("perl", "-e", observer, f.dir, export.Path)
+	export.Mount(t, os.Getpid())
+	f.pass("a")
+	f.run.awaitText("at b")
 	site.CloseIdle()
-	return r
-}
-
-func (o *observed) under(command ...string) *run {
-	return o.startCommand(3*time.Minute, command[0], append(command[1:], "perl", "-e", observer, o.dir+"/gates", o.export.Path)...)
-}
-
-// A rank sees the site's users, host names, control groups and late mounts, also on the node that replaces its own.
-func TestRankSeesTheSite(t *testing.T) {
-	tier.Cluster(t)
-	asOneUser(t, func(t *testing.T, u user) {
-		o := newObserved(t, u)
-		o.bootAgain(2, 1)
-		r := o.begin("mpirun", "-n", "1", "--ckpt-interval", "1h")
-		id := o.awaitNewestJob()
-		o.must("lam", "checkpoint", id.String())
-		o.loseNode(id, 0)
-		o.must("/bin/touch", "gates/b")
-		if got := r.endsWith(0); got != o.want {
-			t.Errorf("got\n%swant\n%s%s", got, o.want, r.err.String())
-		}
-	})
-}
-
-// So does a program on one node, also in its next run.
-func TestBatchJobSeesTheSite(t *testing.T) {
-	tier.Cluster(t)
-	asUsers(t, func(t *testing.T, u user) {
-		o := newObserved(t, u)
-		r := o.begin("lam", "batch")
-		if err := r.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
-		r.endsWith(job.ExitCheckpoint)
-		o.must("/bin/touch", "gates/b")
-		r = o.under("lam", "batch") // it repeats the output of the first run
-		if got := r.endsWith(0); got != o.want || !strings.Contains(r.err.String(), "goes on from") {
-			t.Errorf("got\n%swant\n%s%s", got, o.want, r.err.String())
-		}
-	})
+	f.checkpoint()
+	if got := f.finish("b", 0); got != want {
+		t.Errorf("got\n%swant\n%s%s", got, want, f.run.err.String())
+	}
 }
 
 // Pods get their addresses from --pod-range. Jobs that have the same ones stay apart, and a job keeps its own in
