@@ -22,13 +22,13 @@ func TestRollbackFromImage(t *testing.T) {
 			second := adopting(t, first, dir, p)
 			time.Sleep(20 * time.Millisecond)
 			for gen := range uint64(3) {
-				r := rollback(t, second, 1, gen+1)
+				r := rollBack(t, second, 1, gen+1)
 				t.Logf("%d MB: %v", r.Bytes>>20, r.TimesMS)
 				time.Sleep(20 * time.Millisecond)
 			}
 			// The next checkpoint is one of its own.
 			checkpoint(t, second, dir, 2)
-			rollback(t, second, 2, 9)
+			rollBack(t, second, 2, 9)
 			p.wait()
 			got, err := os.ReadFile(out)
 			if err != nil {

@@ -43,7 +43,7 @@ func TestAIOEndsBeforeFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rollback(t, pod, 1, 1)
+		rollBack(t, pod, 1, 1)
 		p.wait()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
@@ -27,7 +28,7 @@ var (
 	ErrBudget = memory.ErrBudget
 	// ErrLost means that a rank could not be put back and must be restored from its image;
 	// Report.LostRanks names the ranks.
-	ErrLost = errors.New("rank lost")
+	ErrLost = rollback.ErrLost
 )
 
 // Config configures a Pod.

@@ -89,7 +89,7 @@ func BenchmarkCycle(b *testing.B) {
 			b.Fatal(err)
 		}
 		time.Sleep(20 * time.Millisecond)
-		r := rollback(b, pod, e, uint64(e))
+		r := rollBack(b, pod, e, uint64(e))
 		for _, k := range []string{"rollback", "pages", "layout", "finish", "scan"} {
 			sum[k] += r.TimesMS[k]
 		}

@@ -25,7 +25,7 @@ func (p *Pod) startBrake() (stand bool) {
 		return false
 	}
 	b := &brake{}
-	if b.stand, stand = snap.mem.Brake(); b.stand == nil {
+	if b.stand, stand = snap.Memory.Brake(); b.stand == nil {
 		return false
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -57,7 +57,7 @@ func (p *Pod) applyBrake(ctx context.Context, b *brake) {
 	case !stand:
 		err = p.endLinger(ctx)
 	case !p.lingers():
-		err = errors.Join(p.group.FreezeEach(ctx), p.linger())
+		err = errors.Join(p.tree.FreezeEach(ctx), p.linger())
 	}
 	if err != nil {
 		p.cfg.Log.Warn().Err(err).Msg("ranks not held, or not let go")

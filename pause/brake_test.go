@@ -35,7 +35,7 @@ func TestNoRoom(t *testing.T) {
 			t.Fatalf("epoch %d: %v are left, and %d bytes", e, left, pod.Copies())
 		}
 		back := rollbackCompared(t, pod, e)
-		if tracksWrites() && back.Bytes > pod.committed.procs[0].pages.Bytes()/2 {
+		if tracksWrites() && back.Bytes > pod.committed.Procs[0].Pages.Bytes()/2 {
 			t.Errorf("epoch %d: %d bytes were put back", e, back.Bytes)
 		}
 	}
@@ -104,7 +104,7 @@ func awaitLinger(t *testing.T, pod *Pod, want bool) {
 	t.Helper()
 	for ctx := testCtx(t); ; time.Sleep(time.Millisecond) {
 		pod.mu.Lock()
-		is := pod.lingers() && pod.group.Holds()
+		is := pod.lingers() && pod.tree.Holds()
 		pod.mu.Unlock()
 		if is == want {
 			return
@@ -155,7 +155,7 @@ func TestBrakeAfterAnEnd(t *testing.T) {
 	kill(t, first)
 	left.Store(0)
 	awaitLinger(t, pod, true)
-	if pod.group.Known(first.pid()) != nil {
+	if pod.tree.Known(first.pid()) != nil {
 		t.Fatal("the rank is not forgotten")
 	}
 	keepEpoch(t, pod, dir, 1)

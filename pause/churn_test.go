@@ -70,7 +70,7 @@ func (c *churn) play(script string) {
 			c.must(err)
 			c.must(c.pod.Abandon(testCtx(c.t), c.epoch))
 		case 'R':
-			rollback(c.t, c.pod, c.pod.committed.epoch, 1)
+			rollBack(c.t, c.pod, c.pod.committed.epoch, 1)
 			c.compare()
 		case 'O':
 			other, _ := newPodBacked(c.t, nil, BackingCopy, c.p)
@@ -98,7 +98,7 @@ func (c *churn) compare() {
 	_, err = mem.ReadAt(tags, churnBase-2*churnSlot)
 	c.must(err)
 	snap := c.pod.committed
-	pages := snap.procs[0].pages
+	pages := snap.Procs[0].Pages
 	slots := kernel.Range{Start: churnBase, End: churnBase + 8*churnSlot}
 	c.must(pages.Each(testCtx(c.t), 1, func(addr uint64, data []byte) error {
 		for ; len(data) > 0 && slots.Contains(addr); addr, data = addr+pageSize, data[pageSize:] {

@@ -41,7 +41,7 @@ func TestCrowdsCostLinearly(t *testing.T) {
 					return 0
 				}), startCrowd(t, kind, n))
 				checkpoint(t, pod, dir, 1)
-				rollback(t, pod, 1, 1)
+				rollBack(t, pod, 1, 1)
 				return calls.Load()
 			}
 			if few, more := cost(most/100), cost(most/25); more <= few || more > 6*few {
@@ -120,7 +120,7 @@ func BenchmarkCrowds(b *testing.B) {
 				began := processorTime(b)
 				checkpoint(b, pod, dir, 1)
 				taking = processorTime(b) - began
-				rollback(b, pod, 1, 1)
+				rollBack(b, pod, 1, 1)
 				return taking, processorTime(b) - began - taking
 			}
 			s := samples{}

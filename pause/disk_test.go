@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/snapshot"
 )
 
 // diskCase is a program whose memory is never copied, and why it is held.
@@ -137,19 +138,19 @@ func diskCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, c *d
 func frozenMemory(t *testing.T, pod *Pod) []map[kernel.Range][]byte {
 	t.Helper()
 	var out []map[kernel.Range][]byte
-	for _, c := range pod.tentative.procs {
+	for _, c := range pod.tentative.Procs {
 		mem := map[kernel.Range][]byte{}
-		for _, r := range c.pages.Ranges() {
+		for _, r := range c.Pages.Ranges() {
 			mem[r] = make([]byte, r.Len())
-			if err := pod.group.Known(c.pid).Frozen.ReadForce(r.Start, mem[r]); err != nil {
+			if err := pod.tree.Known(c.PID).Frozen.ReadForce(r.Start, mem[r]); err != nil {
 				t.Fatal(err)
 			}
 		}
 		out = append(out, mem)
 	}
-	for _, o := range pod.tentative.objects {
+	for _, o := range pod.tentative.Objects {
 		mem := map[kernel.Range][]byte{}
-		err := o.pages.Each(testCtx(t), 1, func(addr uint64, data []byte) error {
+		err := o.Pages.Each(testCtx(t), 1, func(addr uint64, data []byte) error {
 			mem[kernel.Range{Start: addr, End: addr + uint64(len(data))}] = bytes.Clone(data)
 			return nil
 		})
@@ -162,7 +163,7 @@ func frozenMemory(t *testing.T, pod *Pod) []map[kernel.Range][]byte {
 }
 
 // compareWritten compares an image with what frozenMemory returned.
-func compareWritten(t *testing.T, snap *snapshot, dir *image.JobDir, e job.Epoch, want []map[kernel.Range][]byte) {
+func compareWritten(t *testing.T, snap *keptEpoch, dir *image.JobDir, e job.Epoch, want []map[kernel.Range][]byte) {
 	t.Helper()
 	r, err := dir.Open(e, 0)
 	if err != nil {
@@ -174,10 +175,10 @@ func compareWritten(t *testing.T, snap *snapshot, dir *image.JobDir, e job.Epoch
 	}
 	for i, mem := range want {
 		var pr *image.PageReader
-		if i < len(snap.procs) {
-			pr, err = r.Process(snap.procs[i].image.PID)
+		if i < len(snap.Procs) {
+			pr, err = r.Process(snap.Procs[i].Image.PID)
 		} else {
-			pr, err = r.Object(i - len(snap.procs) + 1)
+			pr, err = r.Object(i - len(snap.Procs) + 1)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -189,8 +190,8 @@ func compareWritten(t *testing.T, snap *snapshot, dir *image.JobDir, e job.Epoch
 			if err := pr.ReadAt(at.Start, got); err != nil {
 				t.Fatal(err)
 			}
-			if i < len(snap.procs) {
-				clearRseq(snap.procs[i], at, got, data)
+			if i < len(snap.Procs) {
+				clearRseq(snap.Procs[i], at, got, data)
 			}
 			if !bytes.Equal(got, data) {
 				t.Errorf("epoch %d: %d of memory %x-%x differs", e, i, at.Start, at.End)
@@ -222,8 +223,8 @@ func TestDiskKilled(t *testing.T) {
 		}
 	}
 	pids := []int{p.pid()}
-	for _, c := range pod.committed.procs[1:] {
-		pids = append(pids, c.pid)
+	for _, c := range pod.committed.Procs[1:] {
+		pids = append(pids, c.PID)
 	}
 	for _, sig := range []unix.Signal{unix.SIGCONT, unix.SIGKILL} {
 		for _, pid := range pids {
@@ -282,9 +283,9 @@ func TestDiskGivenUp(t *testing.T) {
 func TestWriteWithoutMarks(t *testing.T) {
 	pod := New(Config{})
 	pod.state = State{Phase: Captured, Tentative: 1, Last: 1}
-	pod.tentative = newSnapshot(1)
+	pod.tentative = &keptEpoch{Snapshot: &snapshot.Snapshot{}, epoch: 1}
 	pod.tentative.whole = true
-	pod.tentative.record = stream.FromDescriptions([]image.Description{{Kind: image.FDTCP, TCP: &image.TCPEnd{Remote: "10.0.0.1:1"}}})
+	pod.tentative.Record = stream.FromDescriptions([]image.Description{{Kind: image.FDTCP, TCP: &image.TCPEnd{Remote: "10.0.0.1:1"}}})
 	if _, err := pod.Write(t.Context(), 1, nil, image.Options{}, Extra{}); !errors.Is(err, ErrOrder) {
 		t.Errorf("write: %v", err)
 	}

@@ -28,13 +28,7 @@
 // of the process, or the process itself, which is held until then. Afterwards a rollback reads the image.
 // [Pod.Relieve] frees copies when the ranks need the memory, and gives up an unwritten epoch if it must.
 //
-// # Order of a rollback
-//
-// A podRollback (recover.go) carries it out; the Pod only decides when, and keeps the sockets until Release.
-//
-// stop -> end threads created since the epoch -> flush signals -> brk and mappings -> pages ->
-// descriptors -> signal handlers and timers -> threads that ended since -> per-thread state -> pending
-// signals -> unmap the stub -> registers -> a second look at descriptors.
+// # Rollback
 //
 // Until the first change a failure leaves the rank as it was; from then on a failure makes it a lost
 // rank, named in Report.LostRanks, to be restored from its image. Ranks share descriptions: a failure

@@ -3,18 +3,14 @@ package pause
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/process"
 )
 
 func touch(t *testing.T, dir, name string) {
@@ -65,62 +61,6 @@ func TestWaitedSince(t *testing.T) {
 	}
 	touch(t, dir, "end")
 	p.wait()
-}
-
-// TestChildSignal: a child that is made anew, and forgotten when the rollback is
-// refused, leaves the signal of a child's end pending or not, as it was.
-func TestChildSignal(t *testing.T) {
-	const bit = 1 << (unix.SIGCHLD - 1)
-	for _, c := range []struct {
-		name, action string
-		pending      uint64
-		taken        bool // the process id, so that the child cannot be made
-	}{
-		{"pending", "catch 17", bit, false},
-		{"none", "catch 17", 0, false},
-		{"ignored", "ignore 17", 0, false},
-		{"pending and no child", "catch 17", bit, true},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			p := start(t, build(t, "script"), c.action, "wait")
-			pod, _ := newPod(t, nil, p)
-			free := exec.CommandContext(t.Context(), "true")
-			if err := free.Run(); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := pod.Stop(testCtx(t)); err != nil {
-				t.Fatal(err)
-			}
-			if c.pending != 0 {
-				if err := unix.Kill(p.pid(), unix.SIGCHLD); err != nil {
-					t.Fatal(err)
-				}
-			}
-			q, want := pod.group.Known(p.pid()), []image.Zombie{{PID: free.Process.Pid, Status: 7 << 8}}
-			if c.taken {
-				want[0].PID = p.pid()
-			}
-			forget, err := endAgain(testCtx(t), q, want)
-			if errors.Is(err, unix.EPERM) {
-				t.Skip("process ids cannot be chosen here")
-			}
-			if (err != nil) != c.taken {
-				t.Fatal(err)
-			}
-			if have, err := process.Zombies(p.pid()); !c.taken && !slices.Equal(have, want) {
-				t.Errorf("ended children %v, %v, want %v", have, err, want)
-			}
-			if err := forget(testCtx(t)); err != nil {
-				t.Fatal(err)
-			}
-			if have, err := process.Zombies(p.pid()); len(have) > 0 || err != nil {
-				t.Errorf("ended children %v, %v are left", have, err)
-			}
-			if st, err := proc.ReadStatus(p.pid()); err != nil || st.ShdPnd != c.pending {
-				t.Errorf("pending signals %x, %v, want %x", st.ShdPnd, err, c.pending)
-			}
-		})
-	}
 }
 
 // TestEndedSince: a process that ended since the epoch, and that its parent has

@@ -22,7 +22,7 @@ func TestShareAfterFork(t *testing.T) {
 				t.Fatal(err)
 			}
 			var pids []int
-			for _, q := range pod.group.List() {
+			for _, q := range pod.tree.List() {
 				pids = append(pids, q.PID)
 			}
 			if err := pod.Continue(testCtx(t)); err != nil {
@@ -36,7 +36,7 @@ func TestShareAfterFork(t *testing.T) {
 			if now := anonymous(t, pids); now > before+2<<10 {
 				t.Errorf("%d KiB together, %d after the checkpoint", before, now)
 			}
-			rollback(t, pod, 1, 1)
+			rollBack(t, pod, 1, 1)
 			if now := anonymous(t, pids); now > before+2<<10 {
 				t.Errorf("%d KiB together, %d after the rollback", before, now)
 			}

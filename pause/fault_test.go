@@ -69,10 +69,10 @@ func checkpointFaults(t *testing.T, exe string, b Backing) {
 		f.Arm(n)
 		_, err := capture(ctx, pod, e)
 		if err == nil {
-			err = pod.tentative.mem.Finish(ctx)
+			err = pod.tentative.Memory.Finish(ctx)
 		}
 		if b == BackingDisk && err == nil {
-			err = pod.tentative.procs[0].pages.Each(ctx, 1, func(uint64, []byte) error { return nil })
+			err = pod.tentative.Procs[0].Pages.Each(ctx, 1, func(uint64, []byte) error { return nil })
 		}
 		hit := f.Arm(0)
 		if aerr := pod.Abandon(ctx, e); aerr != nil {

@@ -74,7 +74,7 @@ func TestForkedCopies(t *testing.T) {
 		if _, err := pod.Write(ctx, e, dir, image.Options{}, Extra{}); err != nil {
 			t.Fatal(err)
 		}
-		err := pod.tentative.procs[0].pages.Each(ctx, 1, func(addr uint64, data []byte) error {
+		err := pod.tentative.Procs[0].Pages.Each(ctx, 1, func(addr uint64, data []byte) error {
 			for r, want := range frozen {
 				if lo, hi := max(r.Start, addr), min(r.End, addr+uint64(len(data))); lo < hi && !bytes.Equal(data[lo-addr:hi-addr], want[lo-r.Start:hi-r.Start]) {
 					return fmt.Errorf("epoch %d: the copy of %x-%x differs", e, lo, hi)
@@ -114,17 +114,17 @@ func captureFrozen(t *testing.T, pod *Pod, e job.Epoch) map[kernel.Range][]byte 
 	if r.Backing != "fork: configured" && !strings.HasPrefix(r.Backing, "disk: no copy") {
 		t.Fatalf("backing is %q", r.Backing)
 	}
-	c, out := pod.tentative.procs[0], map[kernel.Range][]byte{}
+	c, out := pod.tentative.Procs[0], map[kernel.Range][]byte{}
 	var kernels []kernel.Range // written by the kernel whenever a thread runs
-	for _, th := range c.image.Threads {
+	for _, th := range c.Image.Threads {
 		if th.RseqAddr != 0 {
 			page := th.RseqAddr &^ (pageSize - 1)
 			kernels = append(kernels, kernel.Range{Start: page, End: page + pageSize})
 		}
 	}
-	for _, x := range kernel.Subtract(c.pages.Ranges(), kernel.Joined(kernels)) {
+	for _, x := range kernel.Subtract(c.Pages.Ranges(), kernel.Joined(kernels)) {
 		out[x] = make([]byte, x.Len())
-		if err := pod.group.Known(c.pid).Frozen.ReadForce(x.Start, out[x]); err != nil {
+		if err := pod.tree.Known(c.PID).Frozen.ReadForce(x.Start, out[x]); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -138,7 +138,7 @@ func TestForkApart(t *testing.T) {
 	for e := job.Epoch(1); e <= 3; e++ {
 		checkpoint(t, pod, dir, e)
 		time.Sleep(5 * time.Millisecond)
-		rollback(t, pod, e, uint64(e))
+		rollBack(t, pod, e, uint64(e))
 	}
 	// Advice that changes between two looks at VmFlags: the copy is refused,
 	// and the next one is right.
@@ -159,7 +159,7 @@ func TestForkApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkpoint(t, pod, dir, 5)
-	rollback(t, pod, 5, 5)
+	rollBack(t, pod, 5, 5)
 	if err := unix.Kill(p.pid(), unix.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestForkRandom(t *testing.T) {
 			pause()
 			if rnd.IntN(2) == 0 { // the epoch before, while this one is being copied
 				gen++
-				rollback(t, pod, pod.State().Committed, gen)
+				rollBack(t, pod, pod.State().Committed, gen)
 				continue
 			}
 			if _, err := pod.Write(ctx, e, dir, image.Options{}, Extra{}); err != nil {
@@ -198,7 +198,7 @@ func TestForkRandom(t *testing.T) {
 			}
 			if rnd.IntN(2) == 0 { // committed, but not told
 				gen++
-				rollback(t, pod, e, gen)
+				rollBack(t, pod, e, gen)
 				continue
 			}
 			if err := pod.Commit(ctx, e); err != nil {

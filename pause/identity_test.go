@@ -194,7 +194,7 @@ func TestReplacedWhileWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkpoint(t, pod, images, 2)
-	rollback(t, pod, 2, 1)
+	rollBack(t, pod, 2, 1)
 }
 
 // adopting closes pod and returns one that has its epoch from the image, as a

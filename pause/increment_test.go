@@ -93,7 +93,7 @@ func sizeOf(w *job.Written) (n int64) {
 }
 
 // compareImage compares the memory in an image with the copy it was made of.
-func compareImage(t *testing.T, snap *snapshot, dir *image.JobDir, e job.Epoch) {
+func compareImage(t *testing.T, snap *keptEpoch, dir *image.JobDir, e job.Epoch) {
 	t.Helper()
 	r, err := dir.Open(e, 0)
 	if err != nil {
@@ -103,19 +103,19 @@ func compareImage(t *testing.T, snap *snapshot, dir *image.JobDir, e job.Epoch) 
 	if err := r.Verify(t.Context(), 2); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range snap.procs {
-		pr, err := r.Process(c.image.PID)
+	for _, c := range snap.Procs {
+		pr, err := r.Process(c.Image.PID)
 		if err != nil {
 			t.Fatal(err)
 		}
-		comparePages(t, c.pages, pr, e)
+		comparePages(t, c.Pages, pr, e)
 	}
-	for i, o := range snap.objects {
+	for i, o := range snap.Objects {
 		pr, err := r.Object(i + 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		comparePages(t, o.pages, pr, e)
+		comparePages(t, o.Pages, pr, e)
 	}
 }
 

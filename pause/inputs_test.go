@@ -54,10 +54,10 @@ func TestRollbackAfterRebuild(t *testing.T) {
 	if err := errors.Join(os.Remove(exe), os.WriteFile(exe, []byte("rebuilt"), 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	rollback(t, pod, 1, 1)
-	rollback(t, pod, 1, 2)
+	rollBack(t, pod, 1, 1)
+	rollBack(t, pod, 1, 2)
 	checkpoint(t, pod, images, 2)
 	checkpoint(t, pod, images, 3)
-	rollback(t, pod, 3, 3)
+	rollBack(t, pod, 3, 3)
 	wantFile(t, exe, "rebuilt")
 }

@@ -77,7 +77,7 @@ func TestNoLeak(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Millisecond)
-		rollback(t, pod, pod.State().Committed, uint64(e))
+		rollBack(t, pod, pod.State().Committed, uint64(e))
 		if e > 1 {
 			if err := dir.Remove(e - 1); err != nil && e%3 != 1 {
 				t.Logf("remove: %v", err)

@@ -45,7 +45,7 @@ func TestLeasesGiveWay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rollback(t, pod, 1, 1)
+		rollBack(t, pod, 1, 1)
 		p.wait()
 	}
 }
@@ -116,7 +116,7 @@ func TestWriterDuringRollback(t *testing.T) {
 				t.Cleanup(func() { _ = f.Close() }) // nothing was written
 				return err
 			}
-			r := rollback(t, withEpoch(t, cfg, p), 1, 1)
+			r := rollBack(t, withEpoch(t, cfg, p), 1, 1)
 			if notes := strings.Join(job.Texts(r.Notes), "\n"); !strings.Contains(notes, "broke the lease") {
 				t.Errorf("notes: %q", notes)
 			}
@@ -134,7 +134,7 @@ func TestOwnWriterIsNoBreak(t *testing.T) {
 	pod := withEpoch(t, Config{Job: 1, Node: "n1", Log: zerolog.Nop()}, p)
 	touch(t, dir, "write")
 	await(t, "the file is open", func() bool { _, err := os.Stat(filepath.Join(dir, "on")); return err == nil })
-	rollback(t, pod, 1, 1)
+	rollBack(t, pod, 1, 1)
 	p.wait()
 }
 

@@ -25,12 +25,12 @@ func TestStopAfterRefusedResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pod.tentative.record = &stream.Record{Ends: []stream.End{{TCP: &image.TCPEnd{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}}}}
+	pod.tentative.Record = &stream.Record{Ends: []stream.End{{TCP: &image.TCPEnd{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}}}}
 	if _, err := pod.Resume(ctx, 2, []stream.Mark{}); err == nil {
 		t.Fatal("resumed")
 	}
 	runsFree(t, p.pid(), "resume")
-	rollback(t, pod, 1, 1)
+	rollBack(t, pod, 1, 1)
 	runsFree(t, p.pid(), "release")
 	if left := copies(t, p); len(left) > 0 {
 		t.Errorf("left behind: %v", left)

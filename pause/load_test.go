@@ -24,8 +24,8 @@ func TestLoad(t *testing.T) {
 	if err := pod.Load(ctx, 1, noFile); !errors.Is(err, ErrOrder) {
 		t.Errorf("a load while the program runs: %v", err)
 	}
-	pod.group.Forget(pod.group.Known(p.pid())) // all counts as written
-	all := pod.committed.procs[0].pages.Bytes()
+	pod.tree.Forget(pod.tree.Known(p.pid())) // all counts as written
+	all := pod.committed.Procs[0].Pages.Bytes()
 	for i, c := range []struct {
 		load  job.Epoch
 		ahead bool

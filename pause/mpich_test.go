@@ -187,7 +187,7 @@ func TestMPICH(t *testing.T) {
 		t.Log(r.Backing)
 		for range 2 {
 			time.Sleep(time.Duration(rnd.IntN(100)) * time.Millisecond)
-			r := rollback(t, pod, e, gen)
+			r := rollBack(t, pod, e, gen)
 			t.Logf("rollback %d MB: %v", r.Bytes>>20, r.TimesMS)
 			gen++
 		}

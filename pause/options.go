@@ -1,10 +1,22 @@
 package pause
 
-import "github.com/lampause/lampause/pause/internal/memory"
+import (
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/rollback"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+)
 
 func (c *Config) memoryOptions() memory.Options {
 	return memory.Options{
 		Backing: string(c.Backing), Budget: c.Budget, ImagesInMemory: c.ImagesInMemory, NoTracking: c.NoTracking,
 		Workers: c.Workers, Log: c.Log, MayLinger: c.Lingered != nil,
 	}
+}
+
+func (c *Config) snapshotOptions(lean bool) snapshot.Options {
+	return snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Whole: c.Whole, Lean: lean}
+}
+
+func (c *Config) rollbackOptions() rollback.Options {
+	return rollback.Options{Files: c.Files, Own: c.Own, Undone: c.Undone, Permit: c.Permit, Guard: c.Guard, Undo: c.Undo, FilesFreed: c.undoesFirst()}
 }

@@ -143,13 +143,13 @@ func TestLargeOwnFiles(t *testing.T) {
 	pod, images := newPod(t, nil, p)
 	pod.cfg.Temporary, pod.cfg.Own = []string{own}, []string{own}
 	checkpoint(t, pod, images, 1)
-	if at := pod.committed.places[1]; at.Path != large || at.Object != 0 {
+	if at := pod.committed.Shared.Places[1]; at.Path != large || at.Object != 0 {
 		t.Errorf("without Whole: %+v", at)
 	}
 	pod.cfg.Whole = true
 	checkpoint(t, pod, images, 2)
 	p.again()
-	rollback(t, pod, 2, 1)
+	rollBack(t, pod, 2, 1)
 	if b, err := os.ReadFile(large); err != nil || string(b) != text {
 		t.Errorf("%d bytes, %v, want %d", len(b), err, len(text))
 	}
@@ -178,7 +178,7 @@ func TestOwnDirectoriesOfNobody(t *testing.T) {
 	pod, images := newPodBacked(t, nil, BackingAuto)
 	pod.cfg.Temporary, pod.cfg.Own = []string{t.TempDir()}, []string{t.TempDir()}
 	checkpoint(t, pod, images, 1)
-	if got := pod.committed.places; len(got) > 0 {
+	if got := pod.committed.Shared.Places; len(got) > 0 {
 		t.Errorf("the image has %v", got)
 	}
 }

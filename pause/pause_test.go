@@ -177,7 +177,7 @@ func newPodBacked(t testing.TB, sys *kernel.Sys, b Backing, ranks ...*program) (
 func capture(ctx context.Context, pod *Pod, e job.Epoch) (*Report, error) {
 	if r, err := pod.Freeze(ctx, e); err != nil {
 		return nil, err
-	} else if r.Bytes == 0 && len(pod.group.PIDs()) > 0 {
+	} else if r.Bytes == 0 && len(pod.tree.PIDs()) > 0 {
 		return nil, errors.New("the freeze does not say how much memory there is")
 	}
 	steps := []func(context.Context, job.Epoch) (*Report, error){
@@ -219,8 +219,8 @@ func keepEpoch(t testing.TB, pod *Pod, dir *image.JobDir, e job.Epoch) {
 	}
 }
 
-// rollback goes back to epoch e and on.
-func rollback(t testing.TB, pod *Pod, e job.Epoch, gen uint64) *Report {
+// rollBack goes back to epoch e and on.
+func rollBack(t testing.TB, pod *Pod, e job.Epoch, gen uint64) *Report {
 	t.Helper()
 	ctx := testCtx(t)
 	if _, err := pod.Stop(ctx); err != nil {
@@ -281,7 +281,7 @@ func disturb(t *testing.T, sys *kernel.Sys, backing Backing, p *program, rnd *ra
 		checkpoint(t, pod, dir, e)
 		for range 1 + rnd.IntN(3) {
 			pause(60)
-			r := rollback(t, pod, e, gen)
+			r := rollBack(t, pod, e, gen)
 			t.Logf("rollback: %d bytes, %v", r.Bytes, r.TimesMS)
 			gen++
 		}
@@ -295,5 +295,7 @@ func tracksWrites() bool { return kernel.PagemapScan.Available() || kernel.SoftD
 func newPool(pod *Pod, files fs.FS, available func(...int) int64) {
 	o := pod.cfg.memoryOptions()
 	o.FS, o.Available = files, available
-	pod.pool = memory.NewPool(pod.group, o)
+	pod.pool = memory.NewPool(pod.tree, o)
 }
+
+const pageSize = image.PageSize

@@ -21,8 +21,8 @@ import (
 // it the ranks with SetRanks, Close it when the ranks are gone.
 type Pod struct {
 	cfg    Config
-	open   func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error) // may hang with the disk: never called under mu
-	create createImage                                                         // likewise
+	open   func(*image.JobDir, job.Epoch, job.PodIndex) (*image.Reader, error)       // may hang with the disk: never called under mu
+	create func(*image.JobDir, image.Identity, image.Options) (*image.Writer, error) // likewise
 
 	pool  *memory.Pool
 	files *inputs.Cache
@@ -31,11 +31,10 @@ type Pod struct {
 
 	mu        sync.Mutex // held during a step; guards the fields below
 	state     State
-	group     *tree.Tree // the processes
+	tree      *tree.Tree // the processes
 	externals []External
-	tentative *snapshot             // of state.Tentative
-	committed *snapshot             // of state.Committed
-	loaded    loaded                // between Load and Rollback
+	tentative *keptEpoch            // of state.Tentative
+	committed *keptEpoch            // of state.Committed
 	inventory *inventory            // of the stall under way
 	lingering time.Time             // since when the ranks linger (stand.go); zero if they do not
 	back      *stream.Restored      // the sockets, between Rollback and Release
@@ -51,7 +50,7 @@ func New(cfg Config) *Pod {
 	return &Pod{
 		cfg: cfg, open: (*image.JobDir).Open, create: (*image.JobDir).Create, writeDue: 30 * time.Second, state: State{Phase: Running},
 		files: &inputs.Cache{Own: cfg.Own, KeepInputs: cfg.KeepInputs, ImagesInMemory: cfg.ImagesInMemory, Started: cfg.Started},
-		group: procs, pool: memory.NewPool(procs, cfg.memoryOptions()), reports: map[podapi.Op]*Report{},
+		tree:  procs, pool: memory.NewPool(procs, cfg.memoryOptions()), reports: map[podapi.Op]*Report{},
 	}
 }
 
@@ -64,7 +63,7 @@ func (p *Pod) SetRanks(ranks []Rank, externals []External) {
 	for i, r := range ranks {
 		roots[i] = tree.Rank(r)
 	}
-	p.group.SetRanks(roots)
+	p.tree.SetRanks(roots)
 	p.externals = slices.Clone(externals)
 }
 
@@ -86,7 +85,7 @@ func (p *Pod) Prepare(ctx context.Context) error {
 	if p.committed == nil {
 		return p.pool.Prepare(ctx, nil)
 	}
-	return p.pool.Prepare(ctx, p.committed.mem)
+	return p.pool.Prepare(ctx, p.committed.Memory)
 }
 
 // Copies returns how much memory the copies of the processes' memory take, in bytes.
@@ -198,7 +197,7 @@ func (p *Pod) Stop(ctx context.Context) (*Report, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return r, p.group.FreeFiles(ctx)
+	return r, p.tree.FreeFiles(ctx)
 }
 
 // Rollback puts every rank back to the epoch and leaves it frozen. generation numbers the recoveries of the
@@ -263,7 +262,7 @@ func (p *Pod) EditedInputs(ctx context.Context, exempt []string) (notes []job.No
 	var held []inputs.Held
 	p.mu.Lock()
 	if s := p.committed; s != nil && p.cfg.Files == job.FilesUndo { // else the job's own changes would count as edits
-		root, held = s.root(p.group), inputs.HeldBy(s.state())
+		root, held = s.Root(), inputs.HeldBy(s.Manifest())
 	}
 	p.mu.Unlock()
 	return inputs.Edited(ctx, root, held, exempt)

@@ -74,7 +74,7 @@ open("out", "w").write(" ".join(x.hexdigest() for x in h) + str(sum(len(v) for v
 					checkpoint(t, pod, dir, e)
 					pause(80 * time.Millisecond)
 					n++
-					r := rollback(t, pod, e, n)
+					r := rollBack(t, pod, e, n)
 					t.Logf("%d MB: %v", r.Bytes>>20, r.TimesMS)
 				}
 			})

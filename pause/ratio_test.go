@@ -108,7 +108,7 @@ func BenchmarkRollback(b *testing.B) {
 			memcpy := float64(mb<<20) / mem.time().Seconds()
 			generation++
 			begin := time.Now()
-			r := rollback(b, pod, 1, generation)
+			r := rollBack(b, pod, 1, generation)
 			rate := float64(r.Bytes) / time.Since(begin).Seconds()
 			s.add("GB/s", rate/1e9)
 			s.add("memcpy-GB/s", memcpy/1e9)

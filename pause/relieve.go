@@ -89,7 +89,7 @@ type opening struct {
 // openImages starts to open the images of the written epochs, and returns the attempts under way: one
 // for each epoch at most, however long the disk hangs. p.mu is held.
 func (p *Pod) openImages(dir *image.JobDir) (pending []*opening) {
-	for _, snap := range []*snapshot{p.committed, p.tentative} {
+	for _, snap := range []*keptEpoch{p.committed, p.tentative} {
 		if snap == nil || snap.reader != nil || snap == p.tentative && !p.state.Written {
 			continue
 		}
@@ -103,7 +103,7 @@ func (p *Pod) openImages(dir *image.JobDir) (pending []*opening) {
 }
 
 // openImage carries out the attempt o, and gives the image to snap if the pod still keeps that.
-func (p *Pod) openImage(snap *snapshot, dir *image.JobDir, o *opening) {
+func (p *Pod) openImage(snap *keptEpoch, dir *image.JobDir, o *opening) {
 	defer close(o.done)
 	r, err := p.open(dir, snap.epoch, p.cfg.Pod)
 	p.mu.Lock()
@@ -114,7 +114,7 @@ func (p *Pod) openImage(snap *snapshot, dir *image.JobDir, o *opening) {
 }
 
 // giveImage makes r the image of snap. It returns r if snap is dropped or has one already. p.mu is held.
-func (p *Pod) giveImage(snap *snapshot, r *image.Reader) (unused *image.Reader) {
+func (p *Pod) giveImage(snap *keptEpoch, r *image.Reader) (unused *image.Reader) {
 	if snap.reader != nil || snap != p.committed && snap != p.tentative {
 		return r
 	}
@@ -148,18 +148,18 @@ func (p *Pod) due() int64 {
 		return 0
 	}
 	var then int64
-	for _, c := range snap.procs {
-		then += c.pages.Bytes()
+	for _, c := range snap.Procs {
+		then += c.Pages.Bytes()
 	}
 	return then
 }
 
 // toImage frees the copy of an epoch whose image is open, unless a Write reads it. snap may be nil.
-func (p *Pod) toImage(snap *snapshot) error {
+func (p *Pod) toImage(snap *keptEpoch) error {
 	if snap == nil || snap.reader == nil || snap.used() {
 		return nil
 	}
-	return snap.settle(true)
+	return snap.Settle(snap.reader, true)
 }
 
 // giveWay gives up the tentative epoch, which is not written yet, and frees its copy at once, even if
@@ -172,7 +172,7 @@ func (p *Pod) giveWay() {
 			cancel(gaveWay())
 		}
 	}
-	if snap == nil || !snap.mem.Wipe(cancelWrites) {
+	if snap == nil || !snap.Memory.Wipe(cancelWrites) {
 		return
 	}
 	snap.release()

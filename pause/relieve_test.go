@@ -67,7 +67,7 @@ func TestGiveWay(t *testing.T) {
 			done := snap.use() // keeps the copy mapped, wherever the Write is
 			short(t, pod, dir, left)
 			n := 0
-			err := snap.procs[0].pages.Each(testCtx(t), 1, func(_ uint64, data []byte) error {
+			err := snap.Procs[0].Pages.Each(testCtx(t), 1, func(_ uint64, data []byte) error {
 				n += len(data) - bytes.Count(data, []byte{0})
 				return nil
 			})
@@ -247,7 +247,7 @@ func TestLean(t *testing.T) {
 	}
 	awaitLinger(t, pod, true)
 	keepEpoch(t, pod, dir, 1)
-	runsFree(t, pod.group.PIDs()[0], "after the write")
+	runsFree(t, pod.tree.PIDs()[0], "after the write")
 }
 
 // TestRoomForRollback: a program was larger at the epoch, and the memory that it has freed since is
@@ -262,9 +262,9 @@ func TestRoomForRollback(t *testing.T) {
 	if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() == 0 {
 		t.Fatalf("%v; the copy of a program that has kept its size takes %d bytes", err, pod.Copies())
 	}
-	for _, r := range pod.committed.procs[0].pages.Ranges() {
+	for _, r := range pod.committed.Procs[0].Pages.Ranges() {
 		if r.Len() > 32<<20 {
-			f := pod.group.List()[0].Frozen
+			f := pod.tree.List()[0].Frozen
 			b := f.Batch(f.Leader())
 			b.Call(unix.SYS_MADVISE, r.Start, r.Len(), unix.MADV_DONTNEED)
 			if err := b.Run(testCtx(t)); err != nil {

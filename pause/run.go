@@ -28,7 +28,7 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at := p.state
-	if e.Op == podapi.OpStop && at.Phase != Stopped && !p.group.Holds() {
+	if e.Op == podapi.OpStop && at.Phase != Stopped && !p.tree.Holds() {
 		at.Phase = Running // a step that let the ranks go failed afterwards: they run
 	}
 	next, acts, err := step(at, e)
@@ -74,12 +74,12 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	case ActFreeze:
 		err := p.freeze(ctx, e, r)
 		if err == nil && a.held {
-			p.tentative.mem.Hold("asked for")
+			p.tentative.Memory.Hold("asked for")
 		}
 		return err
 	case ActThaw:
-		p.group.LeaveStopped = a.stopped
-		defer func() { p.group.LeaveStopped = false }()
+		p.tree.LeaveStopped = a.stopped
+		defer func() { p.tree.LeaveStopped = false }()
 		return p.thaw(ctx, e, a, r)
 	case ActCaptureSend:
 		return p.captureSend(ctx, r)
@@ -88,8 +88,8 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	case ActRollback:
 		return p.rollback(ctx, a, r)
 	case ActRelease:
-		p.group.LeaveStopped = a.stopped
-		defer func() { p.group.LeaveStopped = false }()
+		p.tree.LeaveStopped = a.stopped
+		defer func() { p.tree.LeaveStopped = false }()
 		return p.release(ctx, r)
 	case ActAdopt:
 		return p.adopt(a)
@@ -102,3 +102,8 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	}
 	return nil
 }
+
+const (
+	opFreezeCheckpoint = podapi.OpFreeze
+	opResume           = podapi.OpResume
+)

@@ -63,7 +63,7 @@ func TestEvicted(t *testing.T) {
 				if said := p.again(); said != "old\n\n" {
 					t.Errorf("after %d rollbacks the program has %q", gen, said)
 				}
-				rollback(t, pod, 1, gen+1)
+				rollBack(t, pod, 1, gen+1)
 			}
 		})
 	}
@@ -83,11 +83,11 @@ func TestClosedSharedFile(t *testing.T) {
 			p := start(t, build(t, "script"), "open 5 "+shm, "map 5", "close 5", "wait", "open 5 "+shm, "cut 5 70", "write 5 new", "close 5", "wait done")
 			pod, images := newPod(t, nil, p)
 			checkpoint(t, pod, images, 1)
-			if o := pod.committed.objects[0]; o.Size != int64(size) {
+			if o := pod.committed.Objects[0]; o.Size != int64(size) {
 				t.Errorf("the image has %d bytes of %d", o.Size, size)
 			}
 			p.again()
-			rollback(t, pod, 1, 1)
+			rollBack(t, pod, 1, 1)
 			wantFile(t, shm, want)
 		})
 	}

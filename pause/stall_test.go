@@ -42,8 +42,8 @@ func BenchmarkStallRanks(b *testing.B) {
 				s.add(string(k)+"-ms/GB", parts["stall"]*1e9/float64(bytes))
 				s.add(string(k)+"-of-memcpy", float64(bytes)*1e3/parts["stall"]/memcpy)
 			}
-			for _, q := range pods[k].group.List() { // the other pod tracks writes too
-				pods[k].group.Forget(q)
+			for _, q := range pods[k].tree.List() { // the other pod tracks writes too
+				pods[k].tree.Forget(q)
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func stallOnce(b *testing.B, pod *Pod, e job.Epoch, keep func(string, float64)) 
 	}
 	keep("stall", timing.MS(time.Since(begin)))
 	begin = time.Now()
-	if err := pod.tentative.mem.Finish(ctx); err != nil {
+	if err := pod.tentative.Memory.Finish(ctx); err != nil {
 		b.Fatal(err)
 	}
 	keep("later", timing.MS(time.Since(begin)))

@@ -2,13 +2,10 @@ package pause
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/timing"
 )
 
@@ -20,7 +17,7 @@ import (
 
 // mustStand reports whether the tentative epoch is nowhere but in the frozen processes.
 func (p *Pod) mustStand() bool {
-	return p.tentative != nil && p.tentative.mem.Held() != "" && !p.state.Written
+	return p.tentative != nil && p.tentative.Memory.Held() != "" && !p.state.Written
 }
 
 func (p *Pod) lingers() bool { return !p.lingering.IsZero() }
@@ -43,14 +40,14 @@ func (p *Pod) endLinger(ctx context.Context) error {
 
 // stopWaiting lets the ranks go on for good if no image of snap is coming: its Write has failed or was
 // cancelled, or none has begun. The Abandon that should follow may be lost, or wait for the disk.
-func (p *Pod) stopWaiting(snap *snapshot, failed bool) {
+func (p *Pod) stopWaiting(snap *keptEpoch, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.tentative != snap || p.state.Written || !failed && len(snap.writes) > 0 || snap.brake == nil && !p.lingers() {
 		return
 	}
 	snap.brake.release()
-	snap.mem.LetGo(true)
+	snap.Memory.LetGo(true)
 	if err := p.endLinger(context.Background()); err != nil {
 		p.cfg.Log.Warn().Err(err).Msg("ranks not let go")
 	}
@@ -64,24 +61,10 @@ func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 		return acts
 	case e.Op == podapi.OpStop:
 		p.lingering = time.Time{}
-		p.tentative.mem.LetGo(false)
+		p.tentative.Memory.LetGo(false)
 		return acts
 	}
 	return slices.Insert(acts, slices.Index(acts, ActDropTentative)+1, ActThaw)
-}
-
-// undisturbed checks that no process has ended while memory was read in place: the kernel marks the
-// robust mutexes of a process that ends, also in memory that it shares.
-func (s *snapshot) undisturbed() error {
-	if s.mem.Held() == "" {
-		return nil
-	}
-	for _, c := range s.procs {
-		if proc.Ending(c.pid) {
-			return fmt.Errorf("a process of rank %d ended while it waited for its image: %w", c.rank, kernel.ErrGone)
-		}
-	}
-	return nil
 }
 
 // lingered is called when the ranks are thawed.

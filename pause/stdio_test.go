@@ -36,7 +36,7 @@ func TestInputEnded(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rollback(t, pod, 1, 1)
+			rollBack(t, pod, 1, 1)
 			if now, err := os.Readlink(link); now != before {
 				t.Errorf("standard input is %s, %v, want %s", now, err, before)
 			}

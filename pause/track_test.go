@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/snapshot"
 )
 
 // TestTrackedCopies compares every copy byte for byte with the memory of the
@@ -105,11 +106,11 @@ func compareCopy(t *testing.T, pod *Pod) {
 	compareMemory(t, pod, pod.tentative)
 }
 
-func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
+func compareMemory(t *testing.T, pod *Pod, snap *keptEpoch) {
 	t.Helper()
-	for _, c := range snap.procs {
-		f := pod.group.Known(c.pid).Frozen
-		err := c.pages.Each(testCtx(t), 1, func(addr uint64, data []byte) error {
+	for _, c := range snap.Procs {
+		f := pod.tree.Known(c.PID).Frozen
+		err := c.Pages.Each(testCtx(t), 1, func(addr uint64, data []byte) error {
 			r, want := kernel.Range{Start: addr, End: addr + uint64(len(data))}, bytes.Clone(data)
 			have := make([]byte, len(data))
 			if err := f.ReadForce(addr, have); err != nil {
@@ -124,7 +125,7 @@ func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 						k++
 					}
 					t.Errorf("epoch %d: byte %x differs", snap.epoch, addr+uint64(k))
-					for _, th := range c.image.Threads {
+					for _, th := range c.Image.Threads {
 						t.Logf("thread %d: rseq %x+%d, tid at %x", th.TID, th.RseqAddr, th.RseqLen, th.ClearTID)
 					}
 				}
@@ -139,8 +140,8 @@ func compareMemory(t *testing.T, pod *Pod, snap *snapshot) {
 
 // expectNewIDs updates want, the checkpoint's copy of range r, for threads that a rollback has created
 // with another id, as it must without privilege: the C library's copy of the id has to be the new one.
-func expectNewIDs(c *captured, f *proc.Frozen, r kernel.Range, want []byte) {
-	for _, was := range c.image.Threads {
+func expectNewIDs(c *snapshot.Process, f *proc.Frozen, r kernel.Range, want []byte) {
+	for _, was := range c.Image.Threads {
 		if !r.Contains(was.ClearTID) || f.Thread(was.TID) != nil {
 			continue
 		}
@@ -176,8 +177,8 @@ func TestThreadWithNewID(t *testing.T) {
 // clearRseq clears, in copies of range r, what the kernel writes whenever a thread
 // runs, be it for an injected call: the number of the core. It also resets the
 // area of a thread, in its control block, that had not registered it yet.
-func clearRseq(c *captured, r kernel.Range, copies ...[]byte) {
-	for _, th := range c.image.Threads {
+func clearRseq(c *snapshot.Process, r kernel.Range, copies ...[]byte) {
+	for _, th := range c.Image.Threads {
 		area := kernel.Range{Start: th.RseqAddr, End: th.RseqAddr + uint64(th.RseqLen)}
 		if th.RseqAddr == 0 {
 			regs := kernel.FromWords(&th.Regs)

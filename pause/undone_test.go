@@ -67,7 +67,7 @@ while [ ! -e go ]; do :; done; exec 6>>later; echo changed >&6; : >on; while [ !
 		if err := os.Remove(filepath.Join(dir, "go")); err != nil {
 			t.Fatal(err)
 		}
-		notes := rollback(t, pod, 1, 1).Notes
+		notes := rollBack(t, pod, 1, 1).Notes
 		if got := strings.Join(job.Texts(notes), "\n"); undone != (got == "") || !undone && (!strings.Contains(got, "data: it was overwritten") || !strings.Contains(got, "later was opened")) {
 			t.Errorf("undone %t: %q", undone, got)
 		}
@@ -144,7 +144,7 @@ while [ ! -e "$0/go" ]; do :; done; echo 1 >&3; echo 2 >/proc/self/fd/4/here; pw
 		if err := errors.Join(os.RemoveAll(d), os.Remove(lock), os.Mkdir(d, 0o700), os.WriteFile(lock, nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		if notes := rollback(t, pod, 1, uint64(n+1)).Notes; len(notes) > 0 {
+		if notes := rollBack(t, pod, 1, uint64(n+1)).Notes; len(notes) > 0 {
 			t.Errorf("%q", notes)
 		}
 	}

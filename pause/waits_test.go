@@ -28,8 +28,8 @@ func TestWaitsAfterRollback(t *testing.T) {
 	checkpoint(t, pod, dir, 1)
 	time.Sleep(wait / 2)
 	checkpoint(t, pod, dir, 2)
-	rollback(t, pod, 2, 1)
-	rollback(t, pod, 2, 2) // out of calls that were given what is left
+	rollBack(t, pod, 2, 1)
+	rollBack(t, pod, 2, 2) // out of calls that were given what is left
 	anew := time.After(wait)
 	p.wait()
 	select {
@@ -130,7 +130,7 @@ func TestSignalOfAnEpoch(t *testing.T) {
 			t.Fatal(err)
 		}
 		fine("after the checkpoint")
-		rollback(t, pod, 1, 1)
+		rollBack(t, pod, 1, 1)
 		fine("after the rollback")
 	}
 }

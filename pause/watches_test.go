@@ -28,8 +28,8 @@ func TestWatchedDirectoryMoves(t *testing.T) {
 	p := start(t, build(t, "watch"), at("a"))
 	pod, images := newPod(t, nil, p)
 	where := func() string {
-		i := slices.IndexFunc(pod.committed.descs, func(d image.Description) bool { return d.Kind == image.FDInotify })
-		return pod.committed.descs[i].Watches[0].Path
+		i := slices.IndexFunc(pod.committed.Shared.Descriptions, func(d image.Description) bool { return d.Kind == image.FDInotify })
+		return pod.committed.Shared.Descriptions[i].Watches[0].Path
 	}
 	checkpoint(t, pod, images, 1)
 	checkpoint(t, pod, images, 2)
@@ -51,7 +51,7 @@ func TestWatchedDirectoryMoves(t *testing.T) {
 		t.Errorf("without its directory: %v", err)
 	}
 	move("c", "b")
-	rollback(t, pod, 3, 2)
+	rollBack(t, pod, 3, 2)
 	if err := os.WriteFile(at("b/new"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

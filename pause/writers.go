@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/pause/internal/snapshot"
 )
 
 // Writer is a regular file that the ranks have open for writing.
@@ -63,13 +64,10 @@ func (p *Pod) Writers() ([]Writer, error) {
 	return append(out, mapped...), err
 }
 
-// mayWrite reports whether a mapping is writable, or mprotect(2) can make it so.
-func mayWrite(m *proc.Map) bool { return m.Prot&unix.PROT_WRITE != 0 || m.HasFlag("mw") }
-
 // mappedWriters lists the files that can be written through a mapping, each once.
 func (p *Pod) mappedWriters() (out []Writer, err error) {
 	writable := map[string]bool{}
-	for _, q := range p.group.List() {
+	for _, q := range p.tree.List() {
 		if q.Frozen == nil {
 			continue
 		}
@@ -78,7 +76,7 @@ func (p *Pod) mappedWriters() (out []Writer, err error) {
 			return nil, err
 		}
 		for i := range list {
-			if m := &list[i]; m.Shared && !m.Gone && mayWrite(m) && strings.HasPrefix(m.Path, "/") && !strings.HasPrefix(m.Path, "/dev/") {
+			if m := &list[i]; m.Shared && !m.Gone && snapshot.MayWrite(m) && strings.HasPrefix(m.Path, "/") && !strings.HasPrefix(m.Path, "/dev/") {
 				writable[m.Path] = writable[m.Path] || m.Prot&unix.PROT_WRITE != 0
 			}
 		}

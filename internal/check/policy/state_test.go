@@ -30,7 +30,7 @@ func TestOneWayBack(t *testing.T) {
 		"process/leases.go SYS_FCNTL":              "another kind of state by the same call: leases",
 		"process/aioring.go SYS_SCHED_SETAFFINITY": "visits a processor for a moment, and is undone; puts nothing back",
 		"process/terminals.go SYS_FCNTL":           "only reads close-on-exec",
-		"pause/ended.go SYS_RT_SIGACTION":          "keeps ended children for a moment, and is undone; puts nothing back",
+		"pause/internal/rollback/children.go SYS_RT_SIGACTION":          "keeps ended children for a moment, and is undone; puts nothing back",
 	})
 	defer ex.check(t)
 	found := map[string]string{} // by call, its file

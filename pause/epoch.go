@@ -1,0 +1,118 @@
+package pause
+
+import (
+	"context"
+	"sync"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/rollback"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+)
+
+// keptEpoch is the tentative or the committed epoch of a Pod, whose mutex guards the first fields.
+type keptEpoch struct {
+	*snapshot.Snapshot
+	epoch   job.Epoch
+	whole   bool                      // everything was captured, and is kept
+	damaged bool                      // see Pod.DistrustImage
+	reader  *image.Reader             // of the image, when memory is kept there
+	opening *opening                  // of reader, while it is under way
+	brake   *brake                    // while an image is written from a fork, or is lean; nil for none
+	writes  []context.CancelCauseFunc // end the Writes
+	loaded  rollback.Loaded           // between Load and Rollback
+
+	mu      sync.Mutex // guards the fields below
+	users   int        // Writes under way
+	dropped func()     // frees the memory when the last user ends
+}
+
+// release gives the buffers to the next snapshot, at once or when a Write that
+// still reads them ends.
+func (s *keptEpoch) release() {
+	s.brake.release()
+	buffers := s.Memory.Release()
+	free := func() {
+		buffers()
+		closeImage(s.reader)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.users > 0 {
+		s.dropped = free
+		return
+	}
+	free()
+}
+
+// use keeps the memory until the returned function is called.
+func (s *keptEpoch) use() func() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.users--
+		if s.users == 0 && s.dropped != nil {
+			s.dropped()
+			s.dropped = nil
+		}
+	}
+}
+
+// used reports whether a Write is reading the memory or comparing its own snapshot with it.
+func (s *keptEpoch) used() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.users > 0
+}
+
+// dropTentative forgets the tentative epoch.
+func (p *Pod) dropTentative() {
+	if p.tentative != nil {
+		p.tentative.release()
+		p.tentative = nil
+	}
+	p.state.Tentative, p.state.Written = 0, false
+}
+
+// commit makes the tentative epoch the committed epoch.
+func (p *Pod) commit() {
+	if p.tentative == nil {
+		return
+	}
+	if p.committed != nil {
+		p.committed.release()
+	}
+	p.thrift.committed()
+	p.committed, p.tentative = p.tentative, nil
+	p.state.Committed, p.state.Tentative, p.state.Written = p.committed.epoch, 0, false
+}
+
+// adopt takes over a pod that was rebuilt from an image.
+func (p *Pod) adopt(a args) error {
+	rec := a.record
+	if rec == nil && p.cfg.Streams != nil {
+		rec = stream.FromDescriptions(a.reader.Manifest().Descriptions)
+	}
+	snap, err := snapshot.Adopt(p.tree, a.reader, rec, a.record != nil)
+	if err != nil {
+		return err
+	}
+	if p.committed != nil {
+		p.committed.release()
+	}
+	p.committed = &keptEpoch{Snapshot: snap, epoch: a.reader.Manifest().Epoch, whole: true, reader: a.reader}
+	return nil
+}
+
+// DistrustImage makes the next image share no memory with that of the committed epoch, which may be damaged.
+func (p *Pod) DistrustImage() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.committed != nil {
+		p.committed.damaged = true
+	}
+}

@@ -1,0 +1,94 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/process"
+)
+
+// RollBack puts the contents back to what they were.
+func (o *Object) RollBack(ctx context.Context, a *Access, x *process.Descriptions, workers int) error {
+	if a.fd >= 0 {
+		return o.RollBackFile(ctx, a.fd, x)
+	}
+	kept := kernel.Joined(o.Pages.Ranges())
+	now, err := a.data(ctx, o.Size)
+	if err != nil {
+		return err
+	}
+	for _, r := range kernel.Subtract(kernel.Joined(now), kept) {
+		err := a.walk(r, func(s *segment, addr uint64, _, n int) error { return s.zero(ctx, addr, n) }, true)
+		if err != nil {
+			return fmt.Errorf("remove pages: %w", err)
+		}
+	}
+	return o.Pages.Each(ctx, workers, func(off uint64, data []byte) error {
+		r := kernel.Range{Start: off, End: off + uint64(len(data))}
+		err := a.walk(r, func(s *segment, addr uint64, at, n int) error {
+			return s.f.WriteMem(addr, data[at:at+n])
+		}, true)
+		if err != nil { // not writable, so it should be unchanged
+			return a.compare(r, data, err)
+		}
+		return nil
+	})
+}
+
+// compare returns the error why unless the contents already equal data.
+func (a *Access) compare(r kernel.Range, data []byte, why error) error {
+	have := make([]byte, len(data))
+	if err := a.read(r, have); err != nil || string(have) != string(data) {
+		return errors.Join(why, err)
+	}
+	return nil
+}
+
+// RollBackFile puts length, holes and data of a file back. A file that cannot be written must be unchanged,
+// which is checked by comparing it.
+func (o *Object) RollBackFile(ctx context.Context, fd int, x *process.Descriptions) error {
+	kept := kernel.Joined(o.Pages.Ranges())
+	each := func(fn func(uint64, []byte) error) error { return o.Pages.Each(ctx, 1, fn) }
+	if err := x.RestoreObject(fd, &o.Object, kept, each); err != nil {
+		if err := o.compareFile(ctx, fd, kept, err); err != nil {
+			return err
+		}
+	}
+	return process.SetOwner(fd, &o.Object)
+}
+
+// within cuts a page at the end of the file.
+func (o *Object) within(off uint64, data []byte) []byte {
+	return data[:min(uint64(len(data)), uint64(o.Size)-min(off, uint64(o.Size)))]
+}
+
+// compareFile returns the error why unless the file is unchanged.
+func (o *Object) compareFile(ctx context.Context, fd int, kept []kernel.Range, why error) error {
+	a := &Access{}
+	var err error
+	if a.fd, err = unix.Open(kernel.FDPath(fd), unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil { // looking for data moves the offset
+		return errors.Join(why, err)
+	}
+	defer a.Close()
+	var st unix.Stat_t
+	if err := unix.Fstat(a.fd, &st); err != nil || st.Size != o.Size {
+		return errors.Join(why, err)
+	}
+	now, err := a.data(ctx, o.Size)
+	if err != nil {
+		return errors.Join(why, err)
+	}
+	for _, r := range kernel.Subtract(kernel.Joined(now), kept) {
+		if err := a.compare(r, make([]byte, r.Len()), why); err != nil {
+			return err
+		}
+	}
+	return o.Pages.Each(ctx, 1, func(off uint64, data []byte) error {
+		data = o.within(off, data)
+		return a.compare(kernel.Range{Start: off, End: off + uint64(len(data))}, data, why)
+	})
+}

@@ -1,0 +1,117 @@
+package rollback
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/pause/internal/fdtable"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
+)
+
+// checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
+// them to lost. Every error is a *tree.Refusal, because the processes are untouched.
+func (rb *Rollback) checkBack(ctx context.Context) error {
+	err := fdtable.Check(rb.epoch(), rb.group.PIDs())
+	if no := new(tree.Refusal); err != nil && !errors.As(err, &no) {
+		return errors.Join(err, &tree.Refusal{Obstacles: []string{err.Error()}})
+	}
+	if err != nil {
+		return err
+	}
+	if rb.checkProcesses(ctx); len(rb.lost.ranks) == 0 {
+		checkMapped(rb.snap, rb.lost)
+		checkUnmapped(rb.snap, rb.lost)
+		rb.epoch().CheckPidfds(rb.lost.add)
+	}
+	if len(rb.lost.ranks) == 0 {
+		err = rb.endAllAgain(ctx)
+	}
+	if len(rb.lost.ranks) == 0 {
+		return nil
+	}
+	no := &tree.Refusal{}
+	for _, why := range rb.lost.errs {
+		no.Obstacles = append(no.Obstacles, why.Error())
+	}
+	return errors.Join(rb.lost.err(), no, err)
+}
+
+// checkProcesses finds the processes of the epoch that have ended, lost their terminal, or made another
+// irreversible change since then.
+func (rb *Rollback) checkProcesses(ctx context.Context) {
+	var wg sync.WaitGroup
+	for _, c := range rb.snap.Procs {
+		q := rb.group.Known(c.PID)
+		if q == nil || q.Frozen == nil {
+			rb.lost.add(c.Rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.PID, kernel.ErrGone))
+			continue
+		}
+		wg.Go(func() {
+			err := process.CheckBack(ctx, q.Frozen, &c.Image)
+			if err == nil {
+				err = fdtable.KeepsTerminal(c.PID, &c.Image)
+			}
+			if err != nil {
+				rb.lost.add(c.Rank, fmt.Errorf("process %d: %w", c.PID, err))
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// checkMapped finds nameless files that were open and mapped at the epoch and that no process has open
+// any more: a recreated file would not be the mapped one.
+func checkMapped(snap *snapshot.Snapshot, lost *losses) {
+	var open map[fdkind.FileKey]bool // looked up when it is needed
+	for _, c := range snap.Procs {
+		for _, fd := range c.Image.FDs {
+			id := snap.Shared.Descriptions[fd.Desc-1].Object
+			if id == 0 {
+				continue
+			}
+			o := snap.Objects[id-1]
+			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted {
+				continue
+			}
+			if now, err := fdtable.LeadsTo(c.PID, fd.Num); err == nil && now == o.Key || !isMapped(snap, id) { // openNow reports the error
+				continue
+			}
+			if open == nil {
+				var err error
+				if open, err = openNow(snap); err != nil {
+					lost.add(c.Rank, err)
+					return
+				}
+			}
+			if !open[o.Key] {
+				lost.add(c.Rank, fmt.Errorf("process %d has closed %s since the checkpoint, which has no name and is mapped", c.PID, o.Label()))
+				return
+			}
+		}
+	}
+}
+
+// openNow returns the files that the processes of an epoch have open now.
+func openNow(s *snapshot.Snapshot) (map[fdkind.FileKey]bool, error) {
+	open := map[fdkind.FileKey]bool{}
+	for _, c := range s.Procs {
+		fds, err := proc.FDs(c.PID)
+		for i := 0; err == nil && i < len(fds); i++ {
+			var file fdkind.FileKey
+			file, err = fdtable.LeadsTo(c.PID, fds[i])
+			open[file] = true
+		}
+		if err != nil {
+			return nil, fmt.Errorf("process %d: its descriptors cannot be read: %w", c.PID, err)
+		}
+	}
+	return open, nil
+}

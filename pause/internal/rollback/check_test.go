@@ -1,0 +1,27 @@
+package rollback
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/pause/internal/object"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+)
+
+// TestMappedAndNotListed: when the descriptors of a process cannot be listed, that is the reason
+// of the refusal, and not that it has closed a file.
+func TestMappedAndNotListed(t *testing.T) {
+	const nobody = 1 << 23 // above every limit of pids
+	snap := &snapshot.Snapshot{
+		Shared:  image.Manifest{Descriptions: []image.Description{{Kind: image.FDMemfd, Object: 1}}},
+		Objects: []*object.Object{{Object: image.Object{Kind: image.ObjectMemfd}, Key: fdkind.FileKey{Dev: 1, Ino: 1}}},
+		Procs:   []*snapshot.Process{{PID: nobody, Image: image.Process{FDs: []image.FD{{Num: 3, Desc: 1}}, Maps: []image.Mapping{{Object: 1}}}}},
+	}
+	lost := &losses{}
+	checkMapped(snap, lost)
+	if err := lost.err(); err == nil || strings.Contains(err.Error(), "has closed") || !strings.Contains(err.Error(), "descriptors cannot be read") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,81 @@
+package rollback
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/process"
+)
+
+// groups puts the processes back into their process groups, group leaders first.
+func (rb *Rollback) groups(ctx context.Context) {
+	pass := func(fn func(j *processRollback, st *proc.Status) error) {
+		for _, j := range rb.jobs {
+			if rb.lost.has(j.c.Rank) {
+				continue
+			}
+			st, err := proc.ReadStatus(j.p.PID)
+			if err == nil {
+				err = fn(j, st)
+			}
+			if err != nil {
+				rb.lost.add(j.c.Rank, fmt.Errorf("process group: %w", err))
+			}
+		}
+	}
+	pass(func(j *processRollback, st *proc.Status) error {
+		im := &j.c.Image
+		if im.PGID == im.PID && st.InnerGroup() != im.PGID {
+			return setGroup(ctx, j, 0)
+		}
+		return nil
+	})
+	pass(func(j *processRollback, st *proc.Status) error {
+		if st.InnerGroup() == j.c.Image.PGID || j.c.Image.PGID == 0 {
+			return nil
+		}
+		return setGroup(ctx, j, j.c.Image.PGID)
+	})
+}
+
+// setGroup has a process change its group; 0 creates a new group that it leads.
+func setGroup(ctx context.Context, j *processRollback, group int) error {
+	b := j.p.Frozen.Batch(j.p.Frozen.Leader())
+	b.Call(unix.SYS_SETPGID, 0, uint64(group))
+	return b.Run(ctx)
+}
+
+// foreground restores the foreground process group of each session's terminal. The groups are already restored.
+func foreground(ctx context.Context, snap *snapshot.Snapshot, jobs []*processRollback, lost *losses) {
+	for _, j := range jobs {
+		if im := &j.c.Image; im.Terminal == 0 || im.SID != im.PID || lost.has(j.c.Rank) {
+			continue
+		}
+		if err := foregroundOf(ctx, image.Front(snap.Shared.Descriptions, j.c.Image.Terminal), j, jobs); err != nil {
+			lost.add(j.c.Rank, fmt.Errorf("process %d: foreground of its terminal: %w", j.c.Image.PID, err))
+		}
+	}
+}
+
+// foregroundOf makes group the foreground group of the terminal of lead's session.
+func foregroundOf(ctx context.Context, group int, lead *processRollback, jobs []*processRollback) error {
+	stat, err := proc.ReadStat(lead.p.PID)
+	if err != nil {
+		return err
+	}
+	now := 0
+	for _, j := range jobs {
+		if st, err := proc.ReadStat(j.p.PID); err == nil && st.PGrp == stat.TTYGroup {
+			now = j.c.Image.PGID
+		}
+	}
+	if now == group {
+		return nil
+	}
+	return process.SetForeground(ctx, lead.p.Frozen, group)
+}

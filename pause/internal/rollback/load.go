@@ -1,0 +1,59 @@
+package rollback
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/process"
+)
+
+// Loaded is the memory that Load has restored, by pid.
+type Loaded map[int][]kernel.Range
+
+// Load restores threads, mappings and anonymous pages ahead of Run, except in processes that share a mapping of
+// a covered file. The result is valid after an error too.
+func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (Loaded, error) {
+	snap, loaded := rb.snap, Loaded{}
+	// A process forked after the epoch may share memory with its parent and write to it when it ends.
+	if len(rb.group.List()) != len(snap.Procs) {
+		return loaded, nil
+	}
+	if rb.checkProcesses(ctx); len(rb.lost.ranks) > 0 {
+		return loaded, rb.lost.err()
+	}
+	for _, c := range snap.Procs {
+		// Shared memory that one process must map again may survive only in a mapping that another must drop.
+		list, err := process.Unmapped(c.PID, &c.Image)
+		if err != nil || slices.ContainsFunc(list, func(m image.Mapping) bool { return m.Object != 0 }) {
+			return loaded, err
+		}
+	}
+	rb.plan(nil)
+	rb.each(func(j *processRollback) error {
+		if j.c.Image.SharesFile(covered) {
+			return nil
+		}
+		return errors.Join(j.layout(ctx), j.waitPages())
+	})
+	for _, j := range rb.jobs {
+		if !rb.lost.has(j.c.Rank) {
+			loaded[j.c.PID] = j.written
+		}
+	}
+	return loaded, rb.lost.err()
+}
+
+// withoutFile lists the private mappings of p that have no file. Pages of file mappings may lie beyond
+// the current end of the file, or be dropped when the file is truncated.
+func withoutFile(p *image.Process) []kernel.Range {
+	var out []kernel.Range
+	for i := range p.Maps {
+		if m := &p.Maps[i]; process.IsPrivate(m) && m.File == nil && m.Gone == nil && m.Object == 0 {
+			out = append(out, kernel.Range{Start: m.Start, End: m.End})
+		}
+	}
+	return out
+}

@@ -1,0 +1,50 @@
+package rollback
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+)
+
+// losses collects the ranks that could not be put back.
+type losses struct {
+	mu    sync.Mutex
+	ranks []job.Rank
+	errs  []error
+}
+
+func (l *losses) add(rank job.Rank, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Contains(l.ranks, rank) {
+		l.ranks = append(l.ranks, rank)
+		slices.Sort(l.ranks)
+	}
+	l.errs = append(l.errs, fmt.Errorf("rank %d: %w", rank, err))
+}
+
+// all marks every rank of snap as lost, unless it already is.
+func (l *losses) all(snap *snapshot.Snapshot, err error) {
+	for _, c := range snap.Procs {
+		if !l.has(c.Rank) {
+			l.add(c.Rank, err)
+		}
+	}
+}
+
+func (l *losses) has(rank job.Rank) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Contains(l.ranks, rank)
+}
+
+func (l *losses) err() error {
+	if len(l.ranks) == 0 {
+		return nil
+	}
+	return errors.Join(append([]error{ErrLost}, l.errs...)...)
+}

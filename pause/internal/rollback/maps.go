@@ -1,0 +1,85 @@
+package rollback
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/pause/internal/object"
+	"github.com/lampause/lampause/process"
+)
+
+// backing gives access to the files and objects that the process had mapped at the epoch.
+func (u *processRollback) backing() process.Backing {
+	return process.Backing{File: u.sameFile, Object: u.object}
+}
+
+// sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
+func (u *processRollback) sameFile(f *image.MappedFile) error {
+	path := proc.Root(u.p.PID) + f.Path
+	var st unix.Stat_t
+	err := unix.Stat(path, &st)
+	birth := ""
+	if err == nil && f.Birth != "" {
+		birth, err = image.Birth(path)
+	}
+	if err != nil {
+		return err
+	}
+	if st.Ino != f.Ino || birth != f.Birth { // mappings report other devices than stat(2) on some file systems
+		return process.ErrReplaced
+	}
+	return nil
+}
+
+// object finds shared memory of the epoch that the process has unmapped since: by a
+// descriptor or a mapping that a process of the pod still has.
+func (u *processRollback) object(id int) (fd int, segment *int, err error) {
+	o := u.rb.snap.Objects[id-1]
+	if o.Kind == image.ObjectSysV {
+		n := int(o.Key.Ino)
+		return -1, &n, nil
+	}
+	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectShm {
+		fd, err := u.openNamed(id, o)
+		return u.holdObject(fd, err)
+	}
+	for _, d := range u.rb.live.Descs {
+		if h := d.Holders[0]; h.Key() != o.Key {
+			continue
+		}
+		err := d.WithDup(func(own int) (err error) {
+			fd, err = u.rb.live.Sys.Reopen(own, unix.O_RDWR)
+			return err
+		})
+		return u.holdObject(fd, err)
+	}
+	pids := make([]int, len(u.rb.live.Procs))
+	for i, q := range u.rb.live.Procs {
+		pids[i] = q.PID
+	}
+	return u.holdObject(openMapped(pids, o.Key))
+}
+
+// openNamed opens the file of an object that has a name.
+func (u *processRollback) openNamed(id int, o *object.Object) (int, error) {
+	for i := range u.c.Image.Maps {
+		if v := &u.c.Image.Maps[i]; v.Object == id {
+			if err := u.sameFile(v.File); err != nil {
+				return -1, err
+			}
+		}
+	}
+	return image.OpenPath(proc.Root(u.p.PID), o.Name, unix.O_RDWR, 0)
+}
+
+// holdObject keeps fd until the mappings are made.
+func (u *processRollback) holdObject(fd int, err error) (int, *int, error) {
+	if err != nil {
+		return -1, nil, fmt.Errorf("shared memory was unmapped since the epoch: %w", err)
+	}
+	u.held = append(u.held, fd)
+	return fd, nil, nil
+}

@@ -1,0 +1,163 @@
+// Package rollback returns frozen, live processes to a snapshot, and leaves them frozen.
+//
+// [Rollback.Clear] makes all checks, and then removes the processes and names that the epoch did not have. The
+// caller scans the descriptors that are left. [Rollback.Run] ends newer threads, restores mappings and pages, and
+// hands over to package restore, whose order it shares with a restart.
+package rollback
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
+	"github.com/lampause/lampause/pause/internal/inputs"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/timing"
+	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
+)
+
+// ErrLost means that a rank could not be put back and must be restored from its image.
+var ErrLost = errors.New("rank lost")
+
+// Options say what happens to files. pause.Config explains the fields.
+type Options struct {
+	Files  job.FilePolicy
+	Own    snapshot.Dirs
+	Undone func(path string) bool
+	Permit process.Permit
+	Guard  func() process.Guard
+	Undo   func(ctx context.Context) error
+
+	FilesFreed bool // the caller has called Tree.FreeFiles
+}
+
+// Result is the outcome of Run.
+type Result struct {
+	Bytes int64      // of memory that was put back
+	Notes []job.Note // what is not as it was
+	Lost  []job.Rank
+}
+
+// Rollback is one return of a pod's processes to an epoch. It lives for one step, and knows nothing
+// of the phases or the other epochs of the Pod.
+type Rollback struct {
+	cfg    Options
+	group  *tree.Tree
+	pool   *memory.Pool
+	mapped *inputs.Cache
+	snap   *snapshot.Snapshot
+	lost   *losses
+	jobs   []*processRollback // one for each process, since plan
+	live   *fdtable.Table     // what the processes have open now; nil for Load
+}
+
+// New returns a rollback to snap.
+func New(snap *snapshot.Snapshot, pool *memory.Pool, mapped *inputs.Cache, o Options) *Rollback {
+	return &Rollback{cfg: o, group: snap.Tree, pool: pool, mapped: mapped, snap: snap, lost: &losses{}}
+}
+
+// Clear checks that the way back is open, and then removes what the epoch did not have: changes to
+// files, processes, and names in the program's own directories.
+//
+// Expected errors: *tree.Refusal, when nothing was touched; ErrLost.
+func (rb *Rollback) Clear(ctx context.Context) (lost []job.Rank, _ error) {
+	if err := rb.checkBack(ctx); err != nil {
+		return rb.lost.ranks, err
+	}
+	if !rb.cfg.FilesFreed {
+		if err := rb.group.FreeFiles(ctx); err != nil {
+			return rb.lost.ranks, err
+		}
+	}
+	if rb.cfg.Undo != nil {
+		if err := rb.cfg.Undo(ctx); err != nil {
+			return rb.lost.ranks, err
+		}
+	}
+	if err := errors.Join(rb.endStrangers(ctx), rb.forgetEnded(ctx)); err != nil {
+		return rb.lost.ranks, err
+	}
+	if err := rollBackNames(rb.cfg.Own, rb.snap.Root(), rb.snap); err != nil {
+		rb.lost.all(rb.snap, err)
+	}
+	rb.followNames()
+	return rb.lost.ranks, rb.lost.err()
+}
+
+// plan matches the processes of the snapshot with the live ones.
+func (rb *Rollback) plan(live *fdtable.Table) {
+	rb.live = live
+	for _, c := range rb.snap.Procs {
+		rb.jobs = append(rb.jobs, &processRollback{rb: rb, p: rb.group.Known(c.PID), c: c, times: timing.Parts{}})
+	}
+}
+
+// Run restores the processes, whose descriptors are live, after Clear. connections is called while the mappings
+// are put back; it returns nil without TCP.
+//
+// Expected errors: ErrLost; the ranks that are not in Result.Lost are rolled back then.
+func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, connections func() (*stream.Restored, error), times timing.Parts) (r Result, err error) {
+	if err := live.EndLeases(); err != nil {
+		return r, err
+	}
+	rb.plan(live)
+	var wg sync.WaitGroup
+	var back *stream.Restored
+	begin := time.Now()
+	wg.Go(func() { back, err = connections() })
+	rb.each(func(j *processRollback) error {
+		j.loaded = ahead[j.c.PID]
+		return j.layout(ctx)
+	})
+	wg.Wait()
+	times["layout"] = timing.MS(time.Since(begin))
+	if err == nil {
+		r.Notes, err = rb.settle(ctx, back, times)
+	}
+	// Wait in any case, because the copy is about to be freed. These errors concern only lost ranks.
+	if werr := waitAll(rb.jobs); err != nil {
+		return r, errors.Join(err, werr)
+	}
+	if back != nil {
+		rb.snap.Follow(back.Record())
+	}
+	for _, j := range rb.jobs {
+		r.Bytes += j.bytes
+		r.Notes = append(r.Notes, j.notes...)
+		times.Merge(j.times)
+	}
+	r.Lost = rb.lost.ranks
+	return r, rb.lost.err()
+}
+
+// each runs fn for all jobs of ranks that are not lost, at the same time.
+func (rb *Rollback) each(fn func(j *processRollback) error) {
+	var wg sync.WaitGroup
+	for _, j := range rb.jobs {
+		if rb.lost.has(j.c.Rank) {
+			continue
+		}
+		wg.Go(func() {
+			if err := fn(j); err != nil {
+				rb.lost.add(j.c.Rank, err)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// waitAll waits for memory that is still being written, before an error is
+// returned.
+func waitAll(jobs []*processRollback) error {
+	var errs []error
+	for _, j := range jobs {
+		errs = append(errs, j.waitPages())
+	}
+	return errors.Join(errs...)
+}

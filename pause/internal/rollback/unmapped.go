@@ -1,0 +1,71 @@
+package rollback
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/process"
+)
+
+// checkUnmapped finds shared memory without a name that a process has to map again, and that
+// no descriptor and no mapping of the processes leads to any more.
+func checkUnmapped(snap *snapshot.Snapshot, lost *losses) {
+	nameless := func(v image.Mapping) bool {
+		return v.Object != 0 && !slices.Contains([]image.ObjectKind{image.ObjectSysV, image.ObjectMapped, image.ObjectShm}, snap.Objects[v.Object-1].Kind)
+	}
+	for _, c := range snap.Procs {
+		if !slices.ContainsFunc(c.Image.Maps, nameless) {
+			continue
+		}
+		list, err := process.Unmapped(c.PID, &c.Image)
+		for _, v := range list {
+			if err == nil && nameless(v) {
+				err = reaches(snap, v)
+			}
+		}
+		if err != nil {
+			lost.add(c.Rank, fmt.Errorf("process %d: %w", c.PID, err))
+		}
+	}
+}
+
+// reaches returns an error if the memory of v cannot be opened.
+func reaches(s *snapshot.Snapshot, v image.Mapping) error {
+	key := s.Objects[v.Object-1].Key
+	if open, err := openNow(s); err != nil || open[key] {
+		return err
+	}
+	pids := make([]int, len(s.Procs))
+	for i, c := range s.Procs {
+		pids[i] = c.PID
+	}
+	fd, err := openMapped(pids, key)
+	if err != nil {
+		return fmt.Errorf("it has unmapped the shared memory at %x since the checkpoint: %w", v.Start, err)
+	}
+	return unix.Close(fd)
+}
+
+// openMapped opens shared memory by a mapping that one of the processes has of it.
+// Source: proc_pid_map_files(5).
+func openMapped(pids []int, key fdkind.FileKey) (int, error) {
+	for _, pid := range pids {
+		maps, err := proc.Maps(pid)
+		if err != nil {
+			return -1, err
+		}
+		for _, m := range maps {
+			if (fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}) == key && m.Shared {
+				return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
+			}
+		}
+	}
+	return -1, errors.New("no process has it any more")
+}

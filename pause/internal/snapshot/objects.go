@@ -1,0 +1,103 @@
+package snapshot
+
+import (
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
+	"github.com/lampause/lampause/pause/internal/object"
+	"github.com/lampause/lampause/process"
+)
+
+// objectsOfDescriptions makes objects of the open files that have no name, or that live in memory only.
+func objectsOfDescriptions(t *fdtable.Table, add func(fdkind.FileKey, image.Object) int) {
+	for _, d := range t.Descs {
+		o, objectOf := d.Holders[0], fdkind.Of(&d.Description).Object
+		if objectOf == nil {
+			continue
+		}
+		if kind, name := objectOf(d, o); kind != "" {
+			d.Object = add(o.Key(), image.Object{Kind: kind, Name: name, Size: o.Stat.Size, Mode: o.Stat.Mode & 0o7777})
+		}
+	}
+}
+
+func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
+	switch {
+	case shm:
+		return image.ObjectShm
+	case strings.HasPrefix(v.File.Path, "/memfd:"):
+		return image.ObjectMemfd
+	case process.IsSegment(v.File.Path):
+		return image.ObjectSysV
+	case v.File.Path == "/dev/zero" || strings.HasPrefix(v.File.Path, "["):
+		return image.ObjectAnon
+	}
+	return image.ObjectDeleted
+}
+
+// openObject gets access to the contents of object id, to copy them. It opens nothing for writing,
+// because a watcher of the file would get a write event.
+func openObject(snap *Snapshot, t *fdtable.Table, id int) (*object.Access, error) {
+	o := snap.Objects[id-1]
+	for _, d := range t.Descs {
+		h := d.Holders[0]
+		if d.File == nil || h.Key() != o.Key {
+			continue
+		}
+		return o.Reopen(t.Sys, d)
+	}
+	return snap.OpenClosed(id, nil)
+}
+
+// OpenClosed gets access to an object that no process has open. It uses the name, which alone gives access to
+// the whole file, or else the mappings of ranks that are not lost. If lost is nil, the access is for reading.
+func (s *Snapshot) OpenClosed(id int, lost func(job.Rank) bool) (*object.Access, error) {
+	o := s.Objects[id-1]
+	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectSpare || o.Kind == image.ObjectShm {
+		mode := unix.O_RDWR
+		if lost == nil { // to copy them
+			mode = unix.O_RDONLY
+		}
+		file, err := object.OpenFile(s.Root(), o, mode)
+		if err == nil || lost == nil || o.Kind != image.ObjectShm {
+			return file, err
+		}
+	}
+	var mapped []object.Mapping
+	for _, c := range s.Procs {
+		if c.Image.ExeObject == id {
+			fd, err := unix.Open(executed(c.PID), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+			return object.FromFD(fd), err
+		}
+		q := s.Tree.Known(c.PID)
+		if q == nil || q.Frozen == nil || lost != nil && lost(c.Rank) {
+			continue
+		}
+		for i := range c.Image.Maps {
+			if v := &c.Image.Maps[i]; v.Object == id && v.Shared {
+				mapped = append(mapped, object.Mapping{Mapping: v, In: q.Frozen})
+			}
+		}
+	}
+	return o.OpenMapped(s.Tree, s.Root(), mapped)
+}
+
+// A private mapping of a deleted file usually comes back as anonymous memory. That is wrong while the
+// program can still write to the file, because pages not written through the mapping show the file's
+// current contents. Such a mapping is recorded as a mapping of the file's object.
+
+// viewObjects links the private mappings of deleted files that are writable or executed to their objects.
+func viewObjects(snap *Snapshot, byKey map[fdkind.FileKey]int) {
+	for _, c := range snap.Procs {
+		for i := range c.Image.Maps {
+			if v := &c.Image.Maps[i]; v.Kind == image.MapPrivate && v.Gone != nil {
+				v.Object, v.File, v.Gone = byKey[fdkind.FileKey{Dev: v.Gone.Dev, Ino: v.Gone.Ino}], v.Gone, nil
+			}
+		}
+	}
+}

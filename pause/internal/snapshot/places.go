@@ -1,0 +1,109 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
+)
+
+// capturePlaces notes what the processes use in temporary directories: files,
+// FIFOs, and all directories above them and above sockets.
+func (pc *podCapture) capturePlaces() error {
+	root := pc.snap.Root()
+	if root == "" {
+		return nil // all processes have ended: no file will be opened
+	}
+	places := map[string]bool{}
+	use := func(path string) {
+		for ; pc.cfg.Temporary.Contain(path); path = filepath.Dir(path) {
+			places[path] = true
+		}
+	}
+	for _, d := range pc.files.Descs {
+		switch {
+		case d.Kind == image.FDFile && !d.File.Deleted, d.Kind == image.FDFifo:
+			use(d.Path)
+		case d.Unix != nil && len(d.Unix.Name) > 0 && d.Unix.Name[0] != 0:
+			name := string(d.Unix.Name)
+			if !filepath.IsAbs(name) {
+				name = filepath.Join(d.Unix.NameDir, name)
+			}
+			use(filepath.Dir(name))
+		}
+		for _, w := range d.Watches {
+			use(w.Path)
+		}
+	}
+	for _, c := range pc.snap.Procs {
+		use(c.Image.Cwd)
+		use(c.Image.Root)
+		for i := range c.Image.Maps {
+			if v := &c.Image.Maps[i]; v.File != nil && v.Shared && strings.HasPrefix(v.File.Path, "/") {
+				use(v.File.Path)
+			}
+		}
+	}
+	for i := range pc.snap.Shared.Deleted {
+		use(filepath.Dir(pc.snap.Shared.Deleted[i].Path))
+	}
+	for _, dir := range pc.cfg.Own {
+		use(dir)
+	}
+	// A program that closed a file of its own directories opens it again by its name.
+	if err := pc.cfg.Own.Walk(root, func(path string, _ *unix.Stat_t) { places[path] = true }); err != nil {
+		return err
+	}
+	return pc.notePlaces(root, places)
+}
+
+// notePlaces describes the given paths, directories first. Files with an exclusive lease get no spare copy.
+func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
+	leased := pc.files.ExclusiveFiles()
+	left := int64(image.SpareLimit)
+	for _, path := range slices.Sorted(maps.Keys(places)) {
+		var st unix.Stat_t
+		err := unix.Lstat(root+path, &st)
+		if errors.Is(err, unix.ENOENT) {
+			continue // deleted: an object
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		at := image.Place{Path: path, Mode: st.Mode, UID: st.Uid, GID: st.Gid}
+		switch st.Mode & unix.S_IFMT {
+		case unix.S_IFDIR, unix.S_IFIFO, unix.S_IFSOCK:
+		case unix.S_IFREG:
+			key := fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
+			at.Object = pc.byKey[key]
+			whole := pc.cfg.Whole && (pc.cfg.Own.Contain(path) || pc.isScratch(path))
+			if size := st.Blocks * 512; at.Object == 0 && !leased[key] && (whole || size <= left) {
+				if !whole {
+					left -= size
+				}
+				at.Object = pc.add(key, image.Object{Kind: image.ObjectSpare, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
+			}
+		case unix.S_IFLNK:
+			if at.Link, err = os.Readlink(root + path); err != nil {
+				return err
+			}
+		default:
+			continue
+		}
+		pc.snap.Shared.Places = append(pc.snap.Shared.Places, at)
+	}
+	return nil
+}
+
+// isScratch reports whether the processes are writing to a temporary file that another machine would lack.
+func (pc *podCapture) isScratch(path string) bool {
+	return !pc.cfg.Durable.Contain(path) && slices.ContainsFunc(pc.files.Descs, func(d *fdkind.Description) bool { return d.Path == path && d.Writable() })
+}

@@ -1,0 +1,128 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/object"
+	"github.com/lampause/lampause/pause/internal/timing"
+	"github.com/lampause/lampause/pause/internal/tree"
+)
+
+// podCapture is the part of one checkpoint that belongs to no single process: shared memory, files
+// whose contents are kept, System V objects, queues, and names in temporary directories.
+type podCapture struct {
+	cfg   Options
+	snap  *Snapshot
+	files *fdtable.Table
+	byKey map[fdkind.FileKey]int // numbers of the objects found so far
+}
+
+// run completes the snapshot, whose processes are captured.
+func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timing.Parts) (err error) {
+	begin := time.Now()
+	if err := pc.findObjects(ctx); err != nil {
+		return err
+	}
+	if err := pc.keepObjects(ctx); err != nil {
+		return err
+	}
+	times["objects"] = timing.MS(time.Since(begin))
+	if pc.snap.Shared.Clock, err = readClock(ctx, procs); err != nil {
+		return err
+	}
+	pc.snap.describe(pc.files)
+	pc.snap.identifyDirs()
+	return pc.checkRoots()
+}
+
+// add returns the number of the object of a file, which is o if the file is new.
+func (pc *podCapture) add(key fdkind.FileKey, o image.Object) int {
+	id, ok := pc.byKey[key]
+	if !ok {
+		pc.snap.Objects = append(pc.snap.Objects, &object.Object{Object: o, Key: key})
+		id = len(pc.snap.Objects)
+		pc.byKey[key] = id
+	}
+	x := pc.snap.Objects[id-1]
+	x.Size = max(x.Size, o.Size)
+	return id
+}
+
+// findObjects finds the objects of the pod and numbers them. The first use of a file decides its kind.
+func (pc *podCapture) findObjects(ctx context.Context) (err error) {
+	objectsOfDescriptions(pc.files, pc.add)
+	if pc.cfg.Files == job.FilesSave {
+		if err := keepFiles(pc.files, pc.snap.Root(), pc.add); err != nil {
+			return err
+		}
+	}
+	for _, c := range pc.snap.Procs {
+		for i := range c.Image.Maps {
+			pc.addMapped(&c.Image.Maps[i])
+		}
+	}
+	if err := captureExecuted(pc.snap, pc.add); err != nil {
+		return err
+	}
+	viewObjects(pc.snap, pc.byKey)
+	if err := pc.captureSysV(ctx); err != nil {
+		return err
+	}
+	if pc.snap.Shared.Queues, pc.snap.Shared.Deleted, err = pc.files.CaptureShared(pc.snap.images()); err != nil {
+		return err
+	}
+	return pc.capturePlaces()
+}
+
+// addMapped gives a mapping its object, if its contents are shared and have to be kept.
+func (pc *podCapture) addMapped(v *image.Mapping) {
+	shm := v.Kind == image.MapSharedFile && fdkind.InShm(v.File.Path)
+	writes := v.Prot&unix.PROT_WRITE != 0 || !v.ReadOnly && pc.cfg.Files == job.FilesSave
+	file := v.Kind == image.MapSharedFile && !shm && writes && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify
+	// nscd passes its clients a descriptor of a cache that they may not open. They get a copy back.
+	cache := v.Kind == image.MapSharedFile && syspath.OfNameService(v.File.Path) && unix.Access(v.File.Path, unix.R_OK) != nil
+	if v.Kind != image.MapObject && !shm && !file && !cache {
+		return
+	}
+	obj := image.Object{Kind: mapObjectKind(v, shm), Name: v.File.Path, Mode: 0o600, Size: int64(v.Offset + v.End - v.Start)}
+	if file {
+		obj.Kind, obj.Size = image.ObjectMapped, 0 // the size comes from the file
+	}
+	if obj.Kind == image.ObjectMemfd {
+		obj.Name = strings.TrimPrefix(obj.Name, "/memfd:")
+	}
+	v.Kind, v.Object = image.MapObject, pc.add(fdkind.FileKey{Dev: v.File.Dev, Ino: v.File.Ino}, obj)
+}
+
+// keepObjects keeps the contents of all objects.
+func (pc *podCapture) keepObjects(ctx context.Context) error {
+	for i, o := range pc.snap.Objects {
+		if o.Kind == image.ObjectAbsent {
+			o.Pages = memory.FromImage(nil)
+			continue
+		}
+		a, err := openObject(pc.snap, pc.files, i+1)
+		if err == nil {
+			err = o.Keep(ctx, pc.snap.Memory, a, pc.snap.Executable(i+1) != nil)
+		}
+		if errors.As(err, new(*tree.Refusal)) {
+			return err
+		}
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/inputs"
+)
+
+// Store writes the page files of all processes in parallel, then the manifest. open may add to the
+// manifest; it returns the writer, and a function to call when the writer is done.
+func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment, open func(*image.Manifest) (*image.Writer, func() error, error)) (_ job.Written, err error) {
+	m, err := s.identify(files)
+	if err != nil {
+		return job.Written{}, err
+	}
+	w, release, err := open(m)
+	if err != nil {
+		return job.Written{}, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, w.Abort())
+		}
+		err = errors.Join(err, release())
+	}()
+	if err := w.Reserve(inc.bytes(s)); err != nil {
+		return job.Written{}, err
+	}
+	eg, ectx := errgroup.WithContext(ctx)
+	eg.SetLimit(2) // the ranks need the cores
+	eg.Go(func() error { return files.Record(ectx, s.liveRoot(), m, w) })
+	for _, c := range s.Procs {
+		eg.Go(func() error {
+			return c.Pages.Store(ectx, inc.same[c.PID], func() (*image.PageWriter, error) { return w.Process(c.Image.PID) })
+		})
+	}
+	for i, o := range s.Objects {
+		same := inc.objects[i+1]
+		if exe := s.Executable(i + 1); exe != nil && w.BaseExecutes(i+1, exe) {
+			same = o.Pages.Ranges()
+		}
+		eg.Go(func() error {
+			return o.Pages.Store(ectx, same, func() (*image.PageWriter, error) { return w.Object(i + 1) })
+		})
+	}
+	if err := cmp.Or(eg.Wait(), s.undisturbed()); err != nil {
+		return job.Written{}, err
+	}
+	s.mu.Lock()
+	s.inputs = m.Inputs
+	s.mu.Unlock()
+	return w.Commit(ctx, m) // it fails if ctx has ended, so a copy that was wiped never becomes an image
+}
+
+// identify returns the image's manifest, without inputs and what Writer.Commit sets.
+func (s *Snapshot) identify(files *inputs.Cache) (_ *image.Manifest, err error) {
+	m := s.Manifest()
+	m.Ranks, m.Descriptions, m.Inputs = map[job.Rank]int{}, slices.Clone(m.Descriptions), nil
+	for i, c := range s.Procs {
+		im := &m.Processes[i]
+		if im.Exe, im.Maps, err = files.Identify(c.PID, im); err != nil {
+			return nil, fmt.Errorf("rank %d: %w", c.Rank, err)
+		}
+		if im.PPID == 0 {
+			m.Ranks[c.Rank] = im.PID
+		}
+	}
+	m.Host, err = image.LocalHost()
+	return m, err
+}
+
+// liveRoot returns the file tree of the snapshot's processes, which may be running; ours if all have ended.
+func (s *Snapshot) liveRoot() string {
+	for _, c := range s.Procs {
+		if root := proc.Root(c.PID); unix.Access(root, unix.F_OK) == nil {
+			return root
+		}
+	}
+	return ""
+}
+
+// undisturbed checks that no process has ended while memory was read in place: the kernel marks the
+// robust mutexes of a process that ends, also in memory that it shares.
+func (s *Snapshot) undisturbed() error {
+	if s.Memory.Held() == "" {
+		return nil
+	}
+	for _, c := range s.Procs {
+		if proc.Ending(c.PID) {
+			return fmt.Errorf("a process of rank %d ended while it waited for its image: %w", c.Rank, kernel.ErrGone)
+		}
+	}
+	return nil
+}
+
+// Settle releases memory that the image r now holds: all of it, or only what was never copied. From then
+// on a rollback reads it from the image.
+func (s *Snapshot) Settle(r *image.Reader, all bool) error {
+	for _, c := range s.Procs {
+		pr, err := r.Process(c.Image.PID)
+		if err != nil {
+			return err
+		}
+		c.Pages.Settle(pr, all)
+	}
+	for i, o := range s.Objects {
+		pr, err := r.Object(i + 1)
+		if err != nil {
+			return err
+		}
+		o.Pages.Settle(pr, all)
+	}
+	return nil
+}
