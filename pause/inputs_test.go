@@ -21,7 +21,7 @@ func TestInputsAreKeptOnce(t *testing.T) {
 	}
 	exe := build(t, "script")
 	pod, images := newPod(t, nil, start(t, exe, "open 5 "+path, "wait", "wait done"))
-	pod.cfg.KeepInputs, pod.cfg.Started = true, time.Now()
+	pod.cfg.KeepInputs, pod.files.KeepInputs, pod.files.Started = true, true, time.Now()
 	for e := job.Epoch(1); e <= 3; e++ {
 		checkpoint(t, pod, images, e)
 		if err := os.Chtimes(path, time.Time{}, time.Now()); err != nil { // a touch does not cost the copy

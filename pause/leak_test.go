@@ -60,7 +60,7 @@ func TestNoLeak(t *testing.T) {
 	var before footprint
 	for e := job.Epoch(1); e <= job.Epoch(cycles); e++ {
 		ctx := testCtx(t)
-		pod.cfg.Backing = []Backing{BackingFork, BackingCopy}[e/2%2]
+		pod.pool.Options.Backing = string([]Backing{BackingFork, BackingCopy}[e/2%2])
 		if _, err := capture(ctx, pod, e); err != nil {
 			t.Fatal(err)
 		}

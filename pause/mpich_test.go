@@ -182,7 +182,7 @@ func TestMPICH(t *testing.T) {
 		if err := pod.Prepare(testCtx(t)); err != nil {
 			t.Fatal(err)
 		}
-		pod.cfg.Backing = []Backing{BackingCopy, BackingFork}[e%2]
+		pod.pool.Options.Backing = string([]Backing{BackingCopy, BackingFork}[e%2])
 		r := checkpointMPI(t, pod, dir, e)
 		t.Log(r.Backing)
 		for range 2 {

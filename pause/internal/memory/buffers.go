@@ -108,8 +108,8 @@ func (g *Pool) makeSpare(ctx context.Context, size int, pids []int) (*buffer, er
 
 // allowed is how much memory copies may take from now on. g.mu is held.
 func (g *Pool) allowed() int64 {
-	if g.cfg.Budget > 0 {
-		return g.cfg.Budget
+	if g.Options.Budget > 0 {
+		return g.Options.Budget
 	}
 	return g.inUse + g.available()/2
 }
@@ -175,7 +175,7 @@ func (g *Pool) give(b *buffer) {
 		b.release()
 		return
 	}
-	if g.closed || g.cfg.Backing == backingDisk { // nothing is kept for a next copy
+	if g.closed || g.Options.Backing == backingDisk { // nothing is kept for a next copy
 		g.inUse -= int64(len(b.mem))
 		b.release()
 		return

@@ -74,7 +74,7 @@ func (c *Copy) classify(im *image.Process) {
 
 // retain keeps the memory that a scan found: in a copy, or in place if there is no room for a copy.
 func (s *Epoch) retain(ctx context.Context, q *space, c *Copy, found *scanned, obs *tree.Obstacles) error {
-	if s.pool.cfg.Backing == backingDisk {
+	if s.pool.Options.Backing == backingDisk {
 		s.leave(ctx, q, c, found, obs)
 		return nil
 	}
@@ -103,13 +103,13 @@ func (s *Epoch) keep(ctx context.Context, q *space, c *Copy, m *ramCopy, wanted 
 	changed, present := kernel.Total(wanted), kernel.Total(m.runs)
 	c.copied = changed
 	room := int64(0)
-	if s.pool.cfg.Backing != backingCopy {
+	if s.pool.Options.Backing != backingCopy {
 		room = s.pool.room() / int64(len(s.procs))
 	}
 	if cost := q.afterFork.Swap(0); cost > 0 {
 		q.habits.after = time.Duration(cost)
 	}
-	c.choice = decide(s.pool.cfg.Backing, q.habits.outlook(changed, present, room, q.reaper))
+	c.choice = decide(s.pool.Options.Backing, q.habits.outlook(changed, present, room, q.reaper))
 	now := wanted
 	if c.choice.fork {
 		begin := time.Now()
@@ -183,7 +183,7 @@ func (s *Epoch) Object(ctx context.Context, w Writers, runs []kernel.Range, read
 		c.pages = &source{runs: runs, held: w != Immutable, read: read, end: done}
 		return c, nil
 	}
-	mayStand := g.cfg.mayStand() && (!g.cfg.MayLinger || w == PodOnly)
+	mayStand := g.Options.mayStand() && (!g.Options.MayLinger || w == PodOnly)
 	if w == Immutable || mayStand && s.Held() != "" {
 		return lend()
 	}

@@ -46,11 +46,11 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	if done, err = g.reserve(s); err != nil {
 		return nil, err
 	}
-	s.lean = g.cfg.Backing != backingDisk && (lean || !g.copiesFit())
-	if s.lean && g.cfg.ImagesInMemory {
+	s.lean = g.Options.Backing != backingDisk && (lean || !g.copiesFit())
+	if s.lean && g.Options.ImagesInMemory {
 		g.DropSpares()
 	}
-	if g.cfg.Backing != backingCopy || s.lean {
+	if g.Options.Backing != backingCopy || s.lean {
 		begin := time.Now()
 		if err := g.askReapers(ctx); err != nil {
 			done()
@@ -66,7 +66,7 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	s.copies, s.copyCtx = errgroup.WithContext(ctx)
 	g.fixLimit(true)
 	s.room = noLimit // the brake enforces the limit
-	if !g.cfg.MayLinger {
+	if !g.Options.MayLinger {
 		s.room = g.room()
 	}
 	return done, nil
@@ -146,7 +146,7 @@ func (s *Epoch) LetGo(all bool) {
 // have to before a brake ends.
 func (s *Epoch) EndWrite() (needsImage bool) {
 	s.claim.release()
-	return s.pool.cfg.Backing == backingDisk || s.lean || len(s.sources()) > 0
+	return s.pool.Options.Backing == backingDisk || s.lean || len(s.sources()) > 0
 }
 
 // Wipe frees the copies at once, after cancelling their readers, who find zeroes. It does nothing and returns

@@ -34,7 +34,8 @@ type Options struct {
 
 // Pool holds the write trackers of a pod's processes and the buffers for their copies.
 type Pool struct {
-	cfg       Options
+	Options Options // Backing may change between epochs
+
 	tree      *tree.Tree
 	available func(pids ...int) int64
 	gauge     *gauge
@@ -50,7 +51,7 @@ type Pool struct {
 
 // NewPool returns an empty pool for the processes of t.
 func NewPool(t *tree.Tree, o Options) *Pool {
-	g := &Pool{cfg: o, tree: t, available: o.Available, gauge: &gauge{FS: o.FS}, spaces: map[*tree.Process]*space{}}
+	g := &Pool{Options: o, tree: t, available: o.Available, gauge: &gauge{FS: o.FS}, spaces: map[*tree.Process]*space{}}
 	if o.FS == nil {
 		g.gauge.FS = os.DirFS("/")
 	}
@@ -77,8 +78,8 @@ func (g *Pool) Close() {
 
 // Workers is how many goroutines copy the memory of one of n processes.
 func (g *Pool) Workers(n int) int {
-	if g.cfg.Workers > 0 {
-		return g.cfg.Workers
+	if g.Options.Workers > 0 {
+		return g.Options.Workers
 	}
 	return max(1, 4/max(1, n))
 }
@@ -90,7 +91,7 @@ func (c *Options) mayStand() bool { return c.Backing == backingDisk || c.MayLing
 //
 // Expected errors: ErrBudget.
 func (g *Pool) Prepare(ctx context.Context, committed *Epoch) error {
-	if g.cfg.Backing == backingDisk {
+	if g.Options.Backing == backingDisk {
 		return nil
 	}
 	if err := g.prepare(ctx); err != nil || committed == nil {

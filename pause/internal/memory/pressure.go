@@ -53,7 +53,7 @@ func (g *Pool) copiesFit() bool {
 	more := g.copyMemory(resident)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	available := g.available(pids...) - g.cfg.imageMemory(resident)
+	available := g.available(pids...) - g.Options.imageMemory(resident)
 	crowds, _ := pressure(g.inUse+more, available-more, 1)
 	return more <= available/2 && !crowds
 }

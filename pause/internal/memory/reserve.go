@@ -13,9 +13,9 @@ import (
 // claimMemory claims the most that a checkpoint of resident bytes can take. It returns nil if the
 // limits cannot be read or locked.
 func (g *Pool) claimMemory(resident int64) *claim {
-	g.gauge.forget()                               // a checkpoint goes by the limits of this moment
-	need := resident + g.cfg.imageMemory(resident) // a fork may double every page
-	if g.cfg.Backing != backingDisk {
+	g.gauge.forget()                                   // a checkpoint goes by the limits of this moment
+	need := resident + g.Options.imageMemory(resident) // a fork may double every page
+	if g.Options.Backing != backingDisk {
 		need += g.copyMemory(resident)
 	}
 	var c *claim
@@ -24,7 +24,7 @@ func (g *Pool) claimMemory(resident int64) *claim {
 		c, err = newClaim("/"+limit.dir, need)
 	}
 	if err != nil {
-		g.cfg.Log.Warn().Err(err).Msg("other checkpoints on this machine cannot see what memory this one takes")
+		g.Options.Log.Warn().Err(err).Msg("other checkpoints on this machine cannot see what memory this one takes")
 	}
 	return c
 }
@@ -96,9 +96,9 @@ func (g *Pool) room() int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case g.cfg.Budget > 0:
-		return g.cfg.Budget - g.inUse
-	case g.cfg.Backing == backingDisk: // no copy needs memory as well
+	case g.Options.Budget > 0:
+		return g.Options.Budget - g.inUse
+	case g.Options.Backing == backingDisk: // no copy needs memory as well
 		return g.available(pids...) / 4 * 3
 	}
 	return g.available(pids...) / 2

@@ -203,7 +203,7 @@ func (s *Epoch) leave(ctx context.Context, q *space, c *Copy, found *scanned, ob
 	}
 	src := sourceOf(q, found)
 	c.pages = src
-	if !s.pool.cfg.mayStand() {
+	if !s.pool.Options.mayStand() {
 		obs.Add(q.Process, "there is no room for a copy of its %d MB: %s", kernel.Total(found.present)>>20, c.choice.reason)
 		return
 	}

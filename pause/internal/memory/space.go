@@ -34,7 +34,7 @@ func (g *Pool) space(q *tree.Process) *space {
 	if q == nil || g.spaces[q] != nil {
 		return g.spaces[q]
 	}
-	s := &space{Process: q, tracker: tracker{fd: -1, off: g.cfg.NoTracking}}
+	s := &space{Process: q, tracker: tracker{fd: -1, off: g.Options.NoTracking}}
 	g.spaces[q] = s
 	q.OnForget(func() {
 		s.closeTracker()
