@@ -90,7 +90,7 @@ func layers() []struct {
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"cmd/lam/internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
-			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/stream",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
 			"internal/kernel/filesys", "cmd/lam/internal/batch", "job", "image", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",

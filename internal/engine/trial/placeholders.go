@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
@@ -130,18 +131,10 @@ func (t *placeholders) addProcess(p *image.Process) {
 }
 
 func (t *placeholders) addDescription(d *image.Description) {
-	switch d.Kind {
-	case image.FDFile:
-		d.Flags &^= unix.O_DIRECT // tmpfs refuses it before Linux 6.6
-		if d.Object == 0 {
-			t.addFile(&d.File.MappedFile, d.File.Mode&unix.S_IFMT)
+	if adapt := fdkind.Of(d).Placeholder; adapt != nil {
+		if f, format := adapt(d); f != nil {
+			t.addFile(f, format)
 		}
-	case image.FDFifo:
-		if !d.Pipe.Deleted {
-			t.add(d.Path, unix.S_IFIFO)
-		}
-	case image.FDDevice:
-		d.Locks = nil
 	}
 }
 

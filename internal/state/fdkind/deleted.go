@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -54,7 +53,7 @@ func (t *Inventory) CaptureDeleted(images map[int]*image.Process) (list []image.
 	}
 	for _, q := range t.Procs {
 		if im := images[q.PID]; strings.HasSuffix(im.Cwd, DeletedSuffix) {
-			im.CwdEntry = add(q, "working directory "+im.Cwd, "/proc/"+strconv.Itoa(q.PID)+"/cwd")
+			im.CwdEntry = add(q, "working directory "+im.Cwd, procfs.Path(q.PID, "cwd"))
 		}
 	}
 	return list
@@ -137,7 +136,7 @@ func checkAbove(root string, e *image.DeletedEntry) error {
 // checkMaker checks that we have the rights to recreate e: to give it its owner, and to make a device node.
 func checkMaker(e *image.DeletedEntry) error {
 	ids, err := procfs.UIDMap(procfs.Self)
-	st, serr := proc.ReadStatus(os.Getpid())
+	st, serr := procfs.ReadStatus(os.Getpid())
 	groups, gerr := os.Getgroups()
 	if err := errors.Join(err, serr, gerr); err != nil {
 		return err
@@ -210,14 +209,13 @@ func setDeleted(fd int, e *image.DeletedEntry) error {
 // findDeleted looks for the entries among the descriptors and working directories of live.
 func findDeleted(x *Restorer, want []image.DeletedEntry, live []int) error {
 	for _, pid := range live {
-		fds, err := proc.FDs(pid)
+		fds, err := procfs.FDs(pid)
 		if err != nil {
 			return err
 		}
-		dir := "/proc/" + strconv.Itoa(pid)
-		err = takeDeleted(x, want, dir+"/cwd")
+		err = takeDeleted(x, want, procfs.Path(pid, "cwd"))
 		for _, fd := range fds {
-			err = errors.Join(err, takeDeleted(x, want, dir+"/fd/"+strconv.Itoa(fd)))
+			err = errors.Join(err, takeDeleted(x, want, procfs.FDPath(pid, fd)))
 		}
 		if err != nil {
 			return err

@@ -15,6 +15,10 @@ var deviceKind = Kind{
 	Name: image.FDDevice, Format: unix.S_IFCHR,
 	Match:   func(_ *Inventory, o *Descriptor) (bool, error) { return isStateless(o), nil },
 	Capture: captureDevice, Reusable: sameDevice, Create: openDevice,
+	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
+		d.Locks = nil // devices are the machine's
+		return nil, 0
+	},
 }
 
 // ttyKind is /dev/tty: whatever terminal the session has.

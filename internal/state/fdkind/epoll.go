@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -135,11 +136,11 @@ func (x *Restorer) Register(b *proc.Batch, pid int, p *image.Process, who map[in
 			continue
 		}
 		done[fd.Desc] = true
-		info, err := proc.ReadFDInfo(pid, fd.Num)
+		info, err := procfs.ReadFDInfo(pid, fd.Num)
 		if err != nil {
 			return err
 		}
-		have := map[int]proc.EpollTarget{}
+		have := map[int]procfs.EpollTarget{}
 		for _, e := range info.Epoll {
 			have[e.FD] = e
 		}
@@ -208,22 +209,22 @@ func isClosed(at map[int]int, e image.EpollItem) bool { return e.Desc != 0 && at
 
 // sameEntries compares the entries of an epoll set. Their files are identified by inode: kcmp(2)
 // would walk the set for each.
-func sameEntries(have []*proc.FDInfo, now []proc.EpollTarget, want []image.EpollItem) bool {
+func sameEntries(have []*procfs.FDInfo, now []procfs.EpollTarget, want []image.EpollItem) bool {
 	const always = unix.EPOLLERR | unix.EPOLLHUP // added to every entry, also to a one-shot that had fired
-	is, was := map[proc.EpollTarget]int{}, map[proc.EpollTarget]int{}
+	is, was := map[procfs.EpollTarget]int{}, map[procfs.EpollTarget]int{}
 	known := true
 	for _, e := range want {
 		known = known && e.Desc < len(have) && have[e.Desc] != nil && have[e.Desc].Ino != 0 // reported since Linux 5.14
 	}
 	for _, e := range want {
-		t := proc.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}
+		t := procfs.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}
 		if known {
 			t.Ino = have[e.Desc].Ino
 		}
 		was[t]++
 	}
 	for _, e := range now {
-		t := proc.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}
+		t := procfs.EpollTarget{FD: e.FD, Events: e.Events | always, Data: e.Data}
 		if known {
 			t.Ino = e.Ino
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -80,7 +80,10 @@ func fromOutside(t *Inventory, o *Descriptor) (bool, error) {
 		major := unix.Major(o.Stat.Rdev)
 		return major == 4 || major == 5 || major >= 136 && major <= 143, nil
 	case unix.S_IFIFO:
-		if other, err := hasOtherEnd(t, o); err != nil || !other {
+		if hasOtherEnd(t, o) {
+			break
+		}
+		if closed, err := isHungUp(o); err != nil || !closed {
 			return true, err
 		}
 	case unix.S_IFSOCK:
@@ -102,22 +105,6 @@ func fromOutside(t *Inventory, o *Descriptor) (bool, error) {
 	return givenBy(t.Files[0].P.PID, o)
 }
 
-// hasOtherEnd reports whether the processes have the other end of a pipe, or
-// nobody has it any more.
-func hasOtherEnd(t *Inventory, o *Descriptor) (bool, error) {
-	mode := o.Info.Flags & unix.O_ACCMODE
-	for _, x := range t.Files {
-		if x.Stat.Ino == o.Stat.Ino && x.Stat.Dev == o.Stat.Dev && x.Info.Flags&unix.O_ACCMODE != mode {
-			return true, nil
-		}
-	}
-	fd, err := o.Dup()
-	if err != nil {
-		return false, err
-	}
-	return mode == unix.O_RDWR || hungUp(fd), unix.Close(fd)
-}
-
 // hasEnded reports whether o is the pipe or socket of that link, and its other end is closed. In that
 // state only the link shows that it came from outside.
 func hasEnded(o *Descriptor, link string) bool {
@@ -125,12 +112,8 @@ func hasEnded(o *Descriptor, link string) bool {
 	if !slices.Contains(kinds, o.ID.kind) || o.Link != link {
 		return false
 	}
-	fd, err := o.Dup()
-	if err != nil {
-		return false // making it anew reports the error
-	}
-	defer func() { _ = unix.Close(fd) }() // a duplicate
-	return hungUp(fd)
+	closed, err := isHungUp(o)
+	return closed && err == nil // making it anew reports the error
 }
 
 func hasInode(t *Inventory, ino uint64) bool {
@@ -141,19 +124,19 @@ func hasInode(t *Inventory, ino uint64) bool {
 // it, whichever process has the other end now. The search ends at a process that we may not inspect.
 func givenBy(pid int, o *Descriptor) (bool, error) {
 	for {
-		st, err := proc.ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err != nil {
 			return false, err
 		}
 		if pid = st.PPid; pid == 0 {
 			return false, nil
 		}
-		nums, err := proc.FDs(pid)
+		nums, err := procfs.FDs(pid)
 		if err != nil {
 			return false, nil //nolint:nilerr // see above
 		}
 		for _, num := range nums {
-			link, err := os.Readlink(fdPath(pid, num))
+			link, err := os.Readlink(procfs.FDPath(pid, num))
 			if err == nil && link == o.Link {
 				return true, nil
 			}

@@ -20,6 +20,13 @@ var fileKind = Kind{
 	Capture: captureNamed, Object: fileObject, CheckRollback: checkFiles, Reusable: sameFile,
 	Named: func(d *image.Description) bool { return !d.File.Deleted },
 	Late:  ofProcess, Create: openFile, Reset: resetFile, Verify: verifyOffset,
+	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
+		d.Flags &^= unix.O_DIRECT // tmpfs refuses it before Linux 6.6
+		if d.Object != 0 {
+			return nil, 0
+		}
+		return &d.File.MappedFile, d.File.Mode & unix.S_IFMT
+	},
 }
 
 func isFile(o *Descriptor) bool {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -14,12 +13,11 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 )
 
 // findWatched finds the files of all watches.
 func findWatched(t *Inventory) error {
-	x := &watchFinder{sys: t.Sys, root: t.Tree(t.Procs[0].PID), left: map[proc.WatchedFile]bool{}, found: map[proc.WatchedFile]watchedAt{}}
+	x := &watchFinder{sys: t.Sys, root: t.Tree(t.Procs[0].PID), left: map[procfs.WatchedFile]bool{}, found: map[procfs.WatchedFile]watchedAt{}}
 	for i := range t.Committed {
 		for _, w := range t.Committed[i].Watches {
 			x.names = append(x.names, w.Path)
@@ -63,13 +61,13 @@ func findWatched(t *Inventory) error {
 // sought caches the result of the last search for watched files, even from a refused checkpoint, so
 // that the same search does not delay a job every time.
 type sought struct {
-	at     map[proc.WatchedFile]watchedAt
-	missed map[proc.WatchedFile]bool
+	at     map[procfs.WatchedFile]watchedAt
+	missed map[procfs.WatchedFile]bool
 }
 
 // again returns the previous location of a watched file if it is still there. The file has existed all
 // along, so no other file can have had its device and inode numbers.
-func (s *sought) again(file proc.WatchedFile, root string) (watchedAt, bool) {
+func (s *sought) again(file procfs.WatchedFile, root string) (watchedAt, bool) {
 	was, ok := s.at[file]
 	if !ok || was.desc != 0 {
 		return was, false
@@ -87,8 +85,8 @@ type watchFinder struct {
 	sys   *kernel.Sys
 	root  string   // the tree of the processes, as we see it
 	names []string // paths in it that are related to the processes
-	left  map[proc.WatchedFile]bool
-	found map[proc.WatchedFile]watchedAt
+	left  map[procfs.WatchedFile]bool
+	found map[procfs.WatchedFile]watchedAt
 	fresh []string // paths of what was found since they were searched
 }
 
@@ -114,7 +112,7 @@ func (at *watchedAt) look() error {
 
 // find tries the cheapest methods first. open lists the files that the processes have open, missed the
 // files that an earlier search did not find.
-func (x *watchFinder) find(open []watchedAt, procs []*Process, missed map[proc.WatchedFile]bool) error {
+func (x *watchFinder) find(open []watchedAt, procs []*Process, missed map[procfs.WatchedFile]bool) error {
 	if err := errors.Join(x.try(open), x.tryPaths(x.names)); err != nil || len(x.left) == 0 {
 		return err
 	}
@@ -147,27 +145,26 @@ func (x *watchFinder) find(open []watchedAt, procs []*Process, missed map[proc.W
 // namesOf adds the paths related to a process: its working directory, the paths in its arguments, and
 // its shared mappings (which excludes programs and libraries).
 func (x *watchFinder) namesOf(pid int) {
-	dir := "/proc/" + strconv.Itoa(pid)
-	cwd, err := os.Readlink(dir + "/cwd")
+	cwd, err := os.Readlink(procfs.Path(pid, "cwd"))
 	if err != nil {
 		return // what is not found is refused
 	}
 	x.names = append(x.names, cwd)
-	if args, err := os.ReadFile(dir + "/cmdline"); err == nil {
+	if args, err := os.ReadFile(procfs.Path(pid, "cmdline")); err == nil {
 		for _, arg := range strings.Split(string(args), "\x00") {
 			if _, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(arg, "-") {
 				arg = value
 			}
 			at := x.root + arg
 			if !filepath.IsAbs(arg) {
-				at = dir + "/cwd/" + arg
+				at = procfs.Path(pid, "cwd/") + arg
 			}
 			if path, ok := x.real(at); ok && arg != "" {
 				x.names = append(x.names, path)
 			}
 		}
 	}
-	if maps, err := proc.Maps(pid); err == nil {
+	if maps, err := procfs.Maps(pid); err == nil {
 		for i := range maps {
 			if path := maps[i].Path; maps[i].Shared && filepath.IsAbs(path) && (i == 0 || path != maps[i-1].Path) {
 				x.names = append(x.names, path)
@@ -244,7 +241,7 @@ func (x *watchFinder) byHandle(pid int) []string {
 	}
 	var out []string
 	for _, m := range mounts {
-		var files []proc.WatchedFile
+		var files []procfs.WatchedFile
 		for file := range x.left {
 			if file.Dev == m.Major<<20|m.Minor && file.Handle != "" {
 				files = append(files, file)

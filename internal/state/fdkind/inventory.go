@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -39,9 +39,9 @@ type Descriptor struct {
 	P     *Process
 	Num   int
 	Link  string
-	Info  *proc.FDInfo
+	Info  *procfs.FDInfo
 	Stat  unix.Stat_t
-	Locks []proc.Lock
+	Locks []procfs.Lock
 	ID    Identity
 	Desc  int // 1-based, into Inventory.Descs
 	// Dup returns a duplicate of the descriptor in our process; the caller closes it.
@@ -55,9 +55,7 @@ type Descriptor struct {
 }
 
 // Path is its link in /proc.
-func (o *Descriptor) Path() string { return fdPath(o.P.PID, o.Num) }
-
-func fdPath(pid, num int) string { return "/proc/" + strconv.Itoa(pid) + "/fd/" + strconv.Itoa(num) }
+func (o *Descriptor) Path() string { return procfs.FDPath(o.P.PID, o.Num) }
 
 // Key identifies its file.
 func (o *Descriptor) Key() FileKey { return FileKey{o.Stat.Dev, o.Stat.Ino} }
@@ -138,12 +136,12 @@ type Inventory struct {
 	// AddInFlight adds a descriptor of ours that was found in a socket of a rank.
 	AddInFlight func(rank job.Rank, fd int) (*Descriptor, error)
 
-	watched  map[proc.WatchedFile]watchedAt // nil: not looked for yet
-	ptys     map[FileKey]*ownPty            // terminals of which the processes have the master
-	outer    map[int]uint64                 // by pid, if there are ptys: the device of any other controlling terminal
-	groups   map[int]int                    // by pid, if there are ptys: the process group, as we see it
-	pipes    map[uint64]bool                // whose contents are captured
-	waiting  map[uint64]bool                // unix sockets that wait to be accepted
+	watched  map[procfs.WatchedFile]watchedAt // nil: not looked for yet
+	ptys     map[FileKey]*ownPty              // terminals of which the processes have the master
+	outer    map[int]uint64                   // by pid, if there are ptys: the device of any other controlling terminal
+	groups   map[int]int                      // by pid, if there are ptys: the process group, as we see it
+	pipes    map[uint64]bool                  // whose contents are captured
+	waiting  map[uint64]bool                  // unix sockets that wait to be accepted
 	queues   queueDir
 	netlinks []uint64 // inodes of netlink sockets that are obstacles
 }
@@ -176,7 +174,7 @@ func (t *Inventory) AddDescription(o *Descriptor) (*Description, error) {
 }
 
 // Tree returns the root of the file tree that a restart of process pid will see.
-func (t *Inventory) Tree(pid int) string { return cmp.Or(t.Root, proc.Root(pid)) }
+func (t *Inventory) Tree(pid int) string { return cmp.Or(t.Root, procfs.Root(pid)) }
 
 // Obstacle is a reason to refuse a checkpoint.
 type Obstacle struct {
@@ -201,13 +199,13 @@ func (t *Inventory) refuseProcess(p *Process, format string, a ...any) {
 }
 
 // HeldLocks returns the locks that go with a descriptor, without leases.
-func HeldLocks(info *proc.FDInfo) (locks []proc.Lock, _ error) {
+func HeldLocks(info *procfs.FDInfo) (locks []procfs.Lock, _ error) {
 	for _, line := range info.Locks {
-		l, err := proc.ParseLock(line)
+		l, err := procfs.ParseLock(line)
 		if err != nil {
 			return nil, fmt.Errorf("file lock %q is not understood: %w", line, err)
 		}
-		if !l.Blocked && l.Kind != proc.LockLease {
+		if !l.Blocked && l.Kind != procfs.LockLease {
 			locks = append(locks, l)
 		}
 	}

@@ -47,6 +47,8 @@ type Kind struct {
 
 	// Named reports whether d is recreated by opening d.Path, one of the job's files.
 	Named func(d *image.Description) bool
+	// Placeholder adapts d to a trial restore in an empty file tree, and returns the file that has to be there, if any.
+	Placeholder func(d *image.Description) (f *image.MappedFile, format uint32)
 	// Late reports whether a restart can only create d once there are processes.
 	Late func(d *image.Description) bool
 	// Create makes one description, CreateGroup one together with its other ends, and CreateAll all

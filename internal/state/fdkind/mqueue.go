@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -49,11 +50,11 @@ func findQueues(procs []*Process) (q queueDir, err error) {
 		return q, err
 	}
 	// If only part of a program is captured, it shares the queues with the rest, which is not frozen.
-	first, err := proc.ReadStatus(procs[0].PID)
+	first, err := procfs.ReadStatus(procs[0].PID)
 	if err != nil {
 		return queueDir{}, err
 	}
-	if parent, err := proc.ReadStatus(first.PPid); err != nil || parent.Inner() != 1 {
+	if parent, err := procfs.ReadStatus(first.PPid); err != nil || parent.Inner() != 1 {
 		return queueDir{}, err
 	}
 	var st unix.Stat_t
@@ -111,7 +112,7 @@ var ErrNotifies = errors.New("a notification (mq_notify) is not supported")
 //
 // Expected errors: those of reading /proc.
 func QueueDir(pid int) (string, error) {
-	first := proc.Root(pid) + "/proc/1"
+	first := procfs.Root(pid) + "/proc/1"
 	var spaces [3]string
 	for i, who := range []string{"/proc/self", "/proc/" + strconv.Itoa(pid), first} {
 		var err error

@@ -3,13 +3,12 @@ package fdkind
 import (
 	"errors"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 var namespaceKind = Kind{
@@ -34,8 +33,7 @@ func ownNamespace(o *Descriptor) string {
 	if !ok || strings.Contains(kind, "/") || kind == "time" {
 		return ""
 	}
-	dir := "/proc/" + strconv.Itoa(o.P.PID)
-	for _, in := range []string{dir + "/ns", proc.Root(o.P.PID) + InitNamespaces} {
+	for _, in := range []string{procfs.Path(o.P.PID, "ns"), procfs.Root(o.P.PID) + InitNamespaces} {
 		if link, err := os.Readlink(in + "/" + kind); err != nil || link != o.Link {
 			return "" // it is refused as a file that a restart would not find
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/filesys"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -55,7 +55,7 @@ func forbidden(o *Descriptor) string {
 // checkDirs finds working directories that a restart could not enter.
 func checkDirs(t *Inventory) error {
 	for _, q := range t.Procs {
-		link := "/proc/" + strconv.Itoa(q.PID) + "/cwd"
+		link := procfs.Path(q.PID, "cwd")
 		dir, err := os.Readlink(link)
 		if err != nil {
 			return err
@@ -88,7 +88,7 @@ func checkProcFiles(t *Inventory) error {
 		if inner == nil {
 			inner = map[string]bool{}
 			for _, q := range t.Procs {
-				st, err := proc.ReadStatus(q.PID)
+				st, err := procfs.ReadStatus(q.PID)
 				if err != nil {
 					return err
 				}
@@ -214,12 +214,12 @@ func checkCopy(fd int, f *image.FileState) error {
 //
 // Expected errors: those that IsGone knows, others of open(2).
 func WhereIs(pid, num int, f *image.FileState) (at string, done func(), err error) {
-	at = fdPath(pid, num)
+	at = procfs.FDPath(pid, num)
 	same, err := f.IsAt(at)
 	if same || err != nil && !errors.Is(err, unix.ENOENT) {
 		return at, func() {}, err
 	}
-	fd, err := OpenSame(proc.Root(pid), f, unix.O_PATH)
+	fd, err := OpenSame(procfs.Root(pid), f, unix.O_PATH)
 	if err != nil {
 		return "", nil, err
 	}

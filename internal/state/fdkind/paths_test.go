@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestMissing: a file is found through the root of a process, and so is that
@@ -46,7 +46,7 @@ func TestForbidden(t *testing.T) {
 		t.Fatal(err)
 	}
 	for flags, want := range map[int]bool{unix.O_RDONLY: false, unix.O_WRONLY: os.Geteuid() != 0} {
-		o.Info = &proc.FDInfo{Flags: flags}
+		o.Info = &procfs.FDInfo{Flags: flags}
 		if why := forbidden(o); (why != "") != want {
 			t.Errorf("flags %#o: %q", flags, why)
 		}

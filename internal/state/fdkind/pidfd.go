@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -26,7 +26,7 @@ func capturePidfd(t *Inventory, d *Description, o *Descriptor) error {
 		return nil
 	}
 	if pid > 0 {
-		st, err := proc.ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,7 @@ func samePidfd(_ *Inventory, want *image.Description, o *Descriptor) bool {
 	if o.Info.PID <= 0 {
 		return want.PID == 0 && o.Info.PID < 0
 	}
-	st, err := proc.ReadStatus(o.Info.PID)
+	st, err := procfs.ReadStatus(o.Info.PID)
 	return err == nil && st.Inner() == want.PID // else it is opened anew, which reports the error
 }
 
@@ -62,7 +62,7 @@ func (e *Epoch) CheckPidfds(lose func(job.Rank, error)) {
 		for _, c := range e.Procs {
 			for _, fd := range c.Image.FDs {
 				if fd.Desc == id {
-					info, err := proc.ReadFDInfo(c.PID, fd.Num)
+					info, err := procfs.ReadFDInfo(c.PID, fd.Num)
 					closed, open = c, open || err == nil && info.PID < 0
 				}
 			}
@@ -83,7 +83,7 @@ func (e *Epoch) PIDOf(w *image.Description) (int, error) {
 	for i, c := range e.Procs {
 		pids[i] = c.PID
 	}
-	return proc.Find(pids, w.PID)
+	return procfs.Find(pids, w.PID)
 }
 
 func openPidfd(x *Restorer, d *image.Description) (int, error) {

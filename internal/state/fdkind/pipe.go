@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -33,6 +34,12 @@ var fifoKind = Kind{
 	},
 	Named:   func(d *image.Description) bool { return !d.Pipe.Deleted && !strings.HasSuffix(d.Path, DeletedSuffix) },
 	Capture: capturePipe, CreateGroup: openFifo, Reset: resetPipe,
+	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
+		if d.Pipe.Deleted {
+			return nil, 0
+		}
+		return &image.MappedFile{Path: d.Path}, unix.S_IFIFO
+	},
 }
 
 // capturePipe reads the contents without consuming them: tee(2) copies them into a pipe of ours.
@@ -55,7 +62,7 @@ func capturePipe(t *Inventory, d *Description, o *Descriptor) error {
 		if d.Pipe.Alone, err = neverWritten(d, fd); err != nil || d.Pipe.Alone {
 			return err
 		}
-		if !wholePipe(t, d, fd) {
+		if !hasOtherEnd(t, o) && !hungUp(fd) {
 			t.Refuse(o, "the other end of the pipe is in no captured process")
 			return nil
 		}
@@ -83,15 +90,12 @@ func neverWritten(d *Description, fd int) (_ bool, err error) {
 	return n == 0, err
 }
 
-// wholePipe reports whether no process outside of the table holds the other
-// end of the pipe: either it is in the table or nobody has it.
-func wholePipe(t *Inventory, d *Description, fd int) bool {
-	for _, x := range t.Descs {
-		if x != d && x.id.FileKey == d.id.FileKey && x.id.mode != d.id.mode {
-			return true
-		}
-	}
-	return d.id.mode == unix.O_RDWR || hungUp(fd)
+// hasOtherEnd reports whether the processes have the other end of a pipe.
+func hasOtherEnd(t *Inventory, o *Descriptor) bool {
+	mode := o.Info.Flags & unix.O_ACCMODE
+	return mode == unix.O_RDWR || slices.ContainsFunc(t.Files, func(x *Descriptor) bool {
+		return x.Key() == o.Key() && x.Info.Flags&unix.O_ACCMODE != mode
+	})
 }
 
 // peekPipe copies the unread bytes of a pipe. fd is one of its ends; when that
@@ -141,6 +145,15 @@ func hungUp(fd int) bool {
 	poll := []unix.PollFd{{Fd: int32(fd)}}
 	n, err := unix.Poll(poll, 0)
 	return err == nil && n == 1 && poll[0].Revents&(unix.POLLHUP|unix.POLLERR) != 0
+}
+
+// isHungUp is hungUp for a descriptor of the processes.
+func isHungUp(o *Descriptor) (bool, error) {
+	fd, err := o.Dup()
+	if err != nil {
+		return false, err
+	}
+	return hungUp(fd), unix.Close(fd)
 }
 
 // splitPipes marks for recreation the pipes whose live ends do not belong together.

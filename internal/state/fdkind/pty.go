@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/pty"
 	"github.com/lampause/lampause/job"
 )
@@ -96,7 +96,7 @@ func findControlled(t *Inventory) error {
 		inside[q.PID] = true
 	}
 	for _, q := range t.Procs {
-		stat, err := proc.ReadStat(q.PID)
+		stat, err := procfs.ReadStat(q.PID)
 		if err != nil {
 			return err
 		}

@@ -4,13 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
@@ -100,15 +99,15 @@ func (x *Restorer) keep(id, fd int, err error) error {
 }
 
 // self is the link to the file behind a descriptor of ours.
-func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
+func self(fd int) string { return procfs.FDPath(procfs.Self, fd) }
 
 // Comparison compares a restored description with the image.
 type Comparison struct {
 	Sys  *kernel.Sys
 	Want *image.Description
 	FD   int // ours
-	Now  *proc.FDInfo
-	All  []*proc.FDInfo // of every description that we have, by id
+	Now  *procfs.FDInfo
+	All  []*procfs.FDInfo // of every description that we have, by id
 
 	// Report names a difference. shared says that outside processes may have caused it.
 	Report func(what string, shared bool)

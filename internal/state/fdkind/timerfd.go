@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 var timerfdKind = Kind{
@@ -30,7 +30,7 @@ var timerfdKind = Kind{
 func captureTimerfd(_ *Inventory, d *Description, o *Descriptor) (err error) {
 	i := o.Info
 	if i.TimerValueNS == 0 && i.TimerTicks == 0 {
-		if i, err = proc.ReadFDInfo(o.P.PID, o.Num); err != nil {
+		if i, err = procfs.ReadFDInfo(o.P.PID, o.Num); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/internal/syspath"
 )
@@ -44,12 +44,12 @@ func matchUnix(t *Inventory, o *Descriptor, s Socket) (bool, error) {
 
 // captureUnix describes one unix socket and copies what it has not read.
 func captureUnix(t *Inventory, d *Description, o *Descriptor) error {
-	cwd, err := os.Readlink("/proc/" + strconv.Itoa(o.P.PID) + "/cwd")
+	cwd, err := os.Readlink(procfs.Path(o.P.PID, "cwd"))
 	if err != nil {
 		return err
 	}
 	return d.WithDup(func(fd int) error {
-		u, why, err := message.DescribeUnix(t.Sys, fd, d.unix, proc.Root(o.P.PID), cwd)
+		u, why, err := message.DescribeUnix(t.Sys, fd, d.unix, procfs.Root(o.P.PID), cwd)
 		if err != nil {
 			return err
 		}

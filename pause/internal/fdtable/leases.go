@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -65,11 +65,11 @@ func (t *Table) needsOpening(d *fdkind.Description) (bool, error) {
 		return true, nil
 	}
 	for _, q := range t.Procs {
-		maps, err := proc.Maps(q.PID)
+		maps, err := procfs.Maps(q.PID)
 		if err != nil {
 			return false, err
 		}
-		if slices.ContainsFunc(maps, func(m proc.Map) bool { return m.Ino == st.Ino && (m.Dev == st.Dev || m.Path == d.Holders[0].Link) }) {
+		if slices.ContainsFunc(maps, func(m procfs.Map) bool { return m.Ino == st.Ino && (m.Dev == st.Dev || m.Path == d.Holders[0].Link) }) {
 			return true, nil
 		}
 	}
@@ -107,7 +107,7 @@ func checkLeases(e *fdkind.Epoch) error {
 
 // leaseWanted reports whether a lease of the epoch is being broken anew, or somebody waits for it.
 func leaseWanted(pid int, then *image.Lease) (bool, error) {
-	info, err := proc.ReadFDInfo(pid, then.FD)
+	info, err := procfs.ReadFDInfo(pid, then.FD)
 	if err != nil {
 		return false, err
 	}
@@ -149,7 +149,7 @@ func (t *Table) EndLeases() error {
 // file that the server has lost.
 func LeadsTo(pid, fd int) (fdkind.FileKey, error) {
 	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, fmt.Sprintf("/proc/%d/fd/%d", pid, fd), unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
+	if err := unix.Statx(unix.AT_FDCWD, procfs.FDPath(pid, fd), unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
 		return fdkind.FileKey{}, fmt.Errorf("descriptor %d: %w", fd, err)
 	}
 	return fdkind.FileKey{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino}, nil

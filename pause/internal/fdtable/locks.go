@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -66,7 +67,7 @@ func checkLocks(e *fdkind.Epoch, pids []int) error {
 	return obs.Err()
 }
 
-func span(l *proc.Lock) string {
+func span(l *procfs.Lock) string {
 	if l.Len() == 0 {
 		return fmt.Sprintf("%d to the end", l.Start)
 	}
@@ -75,7 +76,7 @@ func span(l *proc.Lock) string {
 
 // lockedBy returns the holder of the lock. It asks through the file that the process has open now, or
 // else the file at its path.
-func lockedBy(pid, num int, d *image.Description, l proc.Lock, live []proc.Lock) (string, error) {
+func lockedBy(pid, num int, d *image.Description, l procfs.Lock, live []procfs.Lock) (string, error) {
 	at, done, err := fdkind.WhereIs(pid, num, d.File)
 	if fdkind.IsGone(err) {
 		return "", nil // checkFiles reports it
@@ -92,31 +93,31 @@ func lockedBy(pid, num int, d *image.Description, l proc.Lock, live []proc.Lock)
 		return "", err
 	}
 	l.Ino = d.File.Ino
-	who, err := proc.LockHolder(fd, l, func(x *proc.Lock) bool {
-		return slices.ContainsFunc(live, func(o proc.Lock) bool {
+	who, err := proc.LockHolder(fd, l, func(x *procfs.Lock) bool {
+		return slices.ContainsFunc(live, func(o procfs.Lock) bool {
 			same := o.Kind == x.Kind && o.Overlaps(x)
-			return same && (x.Kind == proc.LockFlock && o.Ino == l.Ino || o.Start == x.Start && o.End == x.End && o.PID == x.PID)
+			return same && (x.Kind == procfs.LockFlock && o.Ino == l.Ino || o.Start == x.Start && o.End == x.End && o.PID == x.PID)
 		})
 	})
 	return who, errors.Join(err, unix.Close(fd))
 }
 
 // liveLocks lists the locks of frozen processes, with the pids that we see.
-func liveLocks(pids []int) ([]proc.Lock, error) {
-	var out []proc.Lock
+func liveLocks(pids []int) ([]procfs.Lock, error) {
+	var out []procfs.Lock
 	for _, pid := range pids {
-		nums, err := proc.FDs(pid)
+		nums, err := procfs.FDs(pid)
 		if err != nil {
 			return nil, err
 		}
 		for _, num := range nums {
-			info, err := proc.ReadFDInfo(pid, num)
+			info, err := procfs.ReadFDInfo(pid, num)
 			if err != nil {
 				return nil, err
 			}
 			locks, _ := fdkind.HeldLocks(info) // one that is not understood counts as another's
 			for _, l := range locks {
-				if l.Kind == proc.LockPOSIX {
+				if l.Kind == procfs.LockPOSIX {
 					l.PID = pid
 				}
 				out = append(out, l)

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -92,7 +92,7 @@ func (pl *Plan) madeAnew(want *image.Description, o *fdkind.Descriptor) bool {
 		return false
 	}
 	var now unix.Stat_t
-	at := proc.Root(o.P.PID) + want.Path
+	at := procfs.Root(o.P.PID) + want.Path
 	return unix.Lstat(at, &now) == nil && (now.Ino != o.Stat.Ino || now.Dev != o.Stat.Dev) && fdkind.Recreated(want, at)
 }
 
@@ -166,7 +166,7 @@ func KeepsTerminal(pid int, im *image.Process) error {
 	if im.Terminal == 0 || im.SID == im.PID {
 		return nil
 	}
-	stat, err := proc.ReadStat(pid)
+	stat, err := procfs.ReadStat(pid)
 	if err == nil && stat.TTY == 0 {
 		err = errLostTerminal
 	}
@@ -189,7 +189,7 @@ func (pl *Plan) controlOne(ctx context.Context, q *fdkind.Process) error {
 	if want == 0 && now == (fdkind.FileKey{}) {
 		return nil
 	}
-	stat, err := proc.ReadStat(q.PID) // it may have lost it when descriptors were closed
+	stat, err := procfs.ReadStat(q.PID) // it may have lost it when descriptors were closed
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -38,7 +38,7 @@ type Table struct {
 	byNum    map[[2]int]*fdkind.Descriptor             // by pid and number
 	byID     map[fdkind.Identity][]*fdkind.Description // in the order of kcmp(2)
 	pidfds   map[int]int
-	links    proc.Links              // of the process looked at last
+	links    procfs.Links            // of the process looked at last
 	nameless map[fdkind.FileKey]bool // deleted files that are open for writing
 }
 
@@ -101,7 +101,7 @@ func (t *Table) list(ctx context.Context, p *fdkind.Process) error {
 	if err := t.openPidfd(p.PID); err != nil {
 		return err
 	}
-	nums, err := proc.FDs(p.PID)
+	nums, err := procfs.FDs(p.PID)
 	for _, num := range nums {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -153,7 +153,7 @@ func (t *Table) look(o *fdkind.Descriptor) (err error) {
 	}
 	if path, gone := strings.CutSuffix(o.Link, fdkind.DeletedSuffix); gone && o.Stat.Nlink > 0 && o.Format() == unix.S_IFREG {
 		if root := t.Tree(o.P.PID); t.links.Root != root {
-			t.links = proc.Links{Root: root}
+			t.links = procfs.Links{Root: root}
 		}
 		if other, ok := t.links.Find(path, o.Stat.Dev, o.Stat.Ino); ok {
 			o.Link = other
@@ -164,7 +164,7 @@ func (t *Table) look(o *fdkind.Descriptor) (err error) {
 			o.Link, o.Stat.Nlink = was+fdkind.DeletedSuffix, 0
 		}
 	}
-	if o.Info, err = proc.ReadFDInfo(o.P.PID, o.Num); err != nil {
+	if o.Info, err = procfs.ReadFDInfo(o.P.PID, o.Num); err != nil {
 		return err
 	}
 	o.Dup = func() (int, error) { return t.Sys.PidfdGetfd(t.pidfds[o.P.PID], o.P.PID, o.Num) }
@@ -280,8 +280,8 @@ func (t *Table) noteNameless() {
 
 // Writes reports whether the program can write what the private mapping m shows: through a descriptor,
 // or through a shared mapping in maps that covers it.
-func (t *Table) Writes(m *proc.Map, maps []proc.Map) bool {
-	return t.nameless[fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}] || slices.ContainsFunc(maps, func(s proc.Map) bool {
+func (t *Table) Writes(m *procfs.Map, maps []procfs.Map) bool {
+	return t.nameless[fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}] || slices.ContainsFunc(maps, func(s procfs.Map) bool {
 		return s.Shared && s.Dev == m.Dev && s.Ino == m.Ino && s.Prot&unix.PROT_WRITE != 0 &&
 			s.Offset <= m.Offset && m.Offset+m.Len() <= s.Offset+s.Len()
 	})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
@@ -42,7 +43,7 @@ func frozenWith(t *testing.T, files ...*os.File) *tree.Process {
 	must(t, errors.Join(err, err2, err3))
 	t.Cleanup(func() { _ = f.Kill() })
 	p := &tree.Process{PID: f.PID, Frozen: f}
-	fds, err := proc.FDs(p.PID)
+	fds, err := procfs.FDs(p.PID)
 	must(t, err)
 	for _, fd := range slices.Delete(fds, 3, 3+len(files)) {
 		call(t, p, unix.SYS_CLOSE, uint64(fd))
