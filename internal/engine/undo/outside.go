@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -33,7 +34,7 @@ const (
 func (d *Driver) sampleOutside(ctx context.Context, written map[string]bool) {
 	paths := slices.AppendSeq(slices.Clone(d.candidates), maps.Keys(written))
 	slices.Sort(paths)
-	paths = slices.Compact(paths)
+	paths = interleave(slices.Compact(paths), 0)
 	paths = paths[:min(len(paths), mostCandidates)]
 	var files []OutsideFile
 	var left []string
@@ -50,6 +51,34 @@ func (d *Driver) sampleOutside(ctx context.Context, written map[string]bool) {
 	case <-ctx.Done():
 		d.candidates = paths
 	}
+}
+
+// interleave reorders sorted paths, whose first shared bytes are equal, so that the branches of the file tree take
+// turns. Many files on one file system then do not crowd out the few on another.
+func interleave(paths []string, shared int) (out []string) {
+	var branches [][]string
+	var files []string
+	for len(paths) > 0 {
+		n := 1
+		if name, _, isDir := strings.Cut(paths[0][shared:], "/"); isDir {
+			dir := paths[0][:shared+len(name)+1]
+			for n < len(paths) && strings.HasPrefix(paths[n], dir) {
+				n++
+			}
+			branches = append(branches, interleave(paths[:n], len(dir)))
+		} else {
+			files = append(files, paths[0])
+		}
+		paths = paths[n:]
+	}
+	branches = append(branches, files)
+	for turn := 0; len(branches) > 0; turn++ {
+		branches = slices.DeleteFunc(branches, func(b []string) bool { return len(b) == turn })
+		for _, b := range branches {
+			out = append(out, b[turn])
+		}
+	}
+	return out
 }
 
 // sample describes some of the files that are not open. left is paths without those that it found removed.
