@@ -12,13 +12,24 @@ advance() {
 		sleep 0.05
 	done
 }
+# Linux does not count a thread as frozen while it waits for the answer of the journal, which is.
+stopped() {
+	grep -qx 'frozen 1' $groups/run1/cgroup.events && return
+	grep -q seccomp "/proc/$(pidof churn)/wchan" || return
+	for thread in $(cat $groups/run1/cgroup.threads); do
+		grep -qE 'seccomp|freez|get_signal' "/proc/$thread/wchan" || return
+	done
+}
 mkdir job && cd job
 start run1
 for _ in 1 2 3; do
 	advance
 	echo 1 >$groups/run1/cgroup.freeze
-	sleep 0.2 # a call that waits for the frozen journal keeps the group from reporting "frozen 1"
-	grep frozen $groups/run1/cgroup.events
+	until stopped; do sleep 0.05; done
+	before=$(lines)
+	sleep 0.5
+	stopped
+	[ "$(lines)" = "$before" ]
 	echo 0 >$groups/run1/cgroup.freeze
 done
 advance
