@@ -11,7 +11,7 @@ import (
 // Formats of Write.
 const (
 	Table    = "table" // for people at a terminal
-	Markdown = "md"    // for docs/measurements.md
+	Markdown = "md"    // for documents
 	JSON     = "json"  // the Result, with its rows
 )
 
@@ -57,7 +57,7 @@ func writeTable(w io.Writer, r Result) error {
 	return t.Flush()
 }
 
-// writeMarkdown prints the table of docs/measurements.md. Parts are indented by
+// writeMarkdown prints the table in Markdown. Parts are indented by
 // a dash.
 func writeMarkdown(w io.Writer, r Result) error {
 	var b strings.Builder

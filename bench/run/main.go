@@ -1,5 +1,5 @@
 // Command run measures lampause on this machine: ./run bench. It prints a table
-// (-o md: that of docs/measurements.md; -o json: everything) and with -json FILE
+// (-o md: as Markdown; -o json: everything) and with -json FILE
 // writes the figures there. It needs bin/lam and bin/lamd (./run build), MPICH,
 // Open MPI and a quiet machine; it refuses to run more ranks than there are cores.
 package main

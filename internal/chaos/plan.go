@@ -1,6 +1,6 @@
 // Package chaos holds the logic of the chaos run (./run chaos): the plan of a round, the verdict on its
 // outcome, and the summary of many rounds. It has no side effects; internal/e2e executes the plans.
-// docs/soak.md describes each fault.
+// docs/benchmarks.md describes each fault.
 //
 // # The promise
 //

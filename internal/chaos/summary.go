@@ -77,7 +77,7 @@ type Round struct {
 	Recoveries int
 }
 
-// Summary returns the tables of docs/soak.md, and how to replay what failed.
+// Summary returns the tables of verdicts and faults, and how to replay what failed.
 func Summary(rounds []Round, took time.Duration) string {
 	verdicts, programs, faults := map[Verdict]int{}, map[string]int{}, map[string]int{}
 	var dealt, recoveries int

@@ -46,8 +46,8 @@
 //
 // # What it costs
 //
-// A message takes some 30 us more than between the hosts when ranks poll on every core, and a GB
-// costs 1.2 s of processor time (docs/measurements.md). So a frame is as large as it can be,
+// When ranks poll on every core, each frame takes a core away from one of them, and adds to the
+// latency of its message (docs/performance.md). So a frame is as large as it can be,
 // nothing is allocated for it, each direction has a thread, and Go's scheduler is notified only of
 // system calls that may block: notifying it of all calls cost another 8 us.
 package frames
