@@ -20,7 +20,7 @@ type softDirty struct {
 	tokenAt uint64
 	token   []byte // nil: the bits are not valid
 	seed    maphash.Seed
-	layout  []sampledMap // at the last numbered scan
+	layout  fingerprints // at the last numbered scan
 }
 
 // chooseTracking selects soft-dirty bits where userfaultfd cannot track writes. It may add a mapping, so
@@ -52,20 +52,19 @@ func (q *tracee) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	if err != nil {
 		return err
 	}
-	layout, err := sampleMaps(q.frozen, t.soft.seed, maps, s.present, clean)
+	layout, err := takeFingerprints(q.frozen.ReadForce, t.soft.seed, s.present)
 	if err != nil {
 		return err
 	}
 	if !t.soft.valid(q.frozen, pm) {
 		t.soft.token, clean = nil, nil
 	}
-	t.untracked = append(t.untracked, maybeMoved(t.soft.layout, layout)...)
 	for i := range maps {
 		if maps[i].HasFlag("mg") { // the merging of equal pages (KSM) loses the bit
 			t.untracked = append(t.untracked, maps[i].Range)
 		}
 	}
-	s.written = subtract(s.present, subtract(clean, kernel.Joined(t.untracked)))
+	s.written = subtract(s.present, unmoved(subtract(clean, kernel.Joined(t.untracked)), t.soft.layout, layout))
 	if mark {
 		t.record(s.written)
 		t.soft.layout = layout
