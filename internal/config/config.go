@@ -37,8 +37,11 @@ const prefix = "LAM_"
 // Keys lists what files may say, in the order of their names.
 func Keys() []string {
 	return []string{
-		"backing", "batch_dir", "batch_grace", "batch_interval", "batch_margin", "batch_ports", "batch_requeue", "batch_signal", "batch_time_left", "ckpt_interval", "ckpt_signal", "class", "crash_retries", "files", "lamd", "launcher", "metrics", "no_quorum", "no_spare", "on_failure", "output", "replicas",
-		"runtime_dir", "spares", "state_dir", "urgent_group",
+		"backing", "batch_dir", "batch_files_aside_limit", "batch_files_dir", "batch_files_exempt", "batch_grace",
+		"batch_interval", "batch_margin", "batch_ports", "batch_preflight", "batch_quiet", "batch_requeue",
+		"batch_signal", "batch_spares", "batch_time_left", "ckpt_interval", "ckpt_signal", "class", "crash_retries",
+		"files", "lamd", "launcher", "metrics", "no_quorum", "no_spare", "on_failure", "output", "pod_range",
+		"replicas", "runtime_dir", "spares", "state_dir", "urgent_group",
 	}
 }
 
@@ -155,6 +158,8 @@ func word(v any) (string, bool) {
 	switch v := v.(type) {
 	case string:
 		return v, true
+	case bool:
+		return strconv.FormatBool(v), true
 	case int64:
 		return strconv.FormatInt(v, 10), true
 	case float64:

@@ -1,0 +1,49 @@
+package policy
+
+import (
+	"go/ast"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/internal/config"
+)
+
+// TestVariablesAreSettings: each LAM_ variable in the source has a key in configuration files, or a
+// reason to have none, and docs/cli.md lists all keys.
+func TestVariablesAreSettings(t *testing.T) {
+	ex := except(map[string]string{
+		"LAM_BATCH_JOB":        "names one job",
+		"LAM_BIN":              "for tests and benchmarks",
+		"LAM_HOSTFILE":         "set for the ranks",
+		"LAM_INIT_BIND_SOURCE": "passed to a child process",
+		"LAM_INIT_BIND_TARGET": "passed to a child process",
+		"LAM_KERNEL_WITHOUT":   "for tests",
+		"LAM_LOG_LEVEL":        "for debugging",
+	})
+	defer ex.check(t)
+	variable := regexp.MustCompile(`^"(LAM_([A-Z0-9_]*[A-Z0-9]))"$`)
+	for _, f := range source(t) {
+		if f.test {
+			continue
+		}
+		for n := range ast.Preorder(f.ast) {
+			e, _ := n.(ast.Expr)
+			m := variable.FindStringSubmatch(literal(e))
+			if m != nil && !strings.HasPrefix(m[2], "TEST_") && !slices.Contains(config.Keys(), strings.ToLower(m[2])) && !ex.has(m[1]) {
+				t.Errorf("%s: %s has no key in config.Keys", f.at(n.Pos()), m[1])
+			}
+		}
+	}
+	page, err := os.ReadFile("../../docs/cli.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range config.Keys() {
+		if !strings.Contains(string(page), "`"+key+"`") {
+			t.Errorf("docs/cli.md does not list the key %s", key)
+		}
+	}
+}
