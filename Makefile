@@ -1,5 +1,5 @@
 # Short names for the tasks of ./run, which works without make.
-.PHONY: build release test check lint fuzz demo bench bench-engine bench-detect deps clean
+.PHONY: build docs release test check lint fuzz demo bench bench-engine bench-detect deps clean
 
-build release test check lint fuzz demo bench bench-engine bench-detect deps clean:
+build docs release test check lint fuzz demo bench bench-engine bench-detect deps clean:
 	./run $@

@@ -116,7 +116,7 @@ func hostOptions() []option {
 
 func launchOptions() []option {
 	return []option{
-		{names: []string{"n", "np", "c"}, each: true, values: []string{"N"}, help: "number of ranks (default 1)", set: one(func(o *options, v string) (err error) {
+		{names: []string{"n", "np", "c"}, each: true, values: []string{"N"}, help: "number of ranks (default: what -ppn or the slots of -H and -f ask for, else 1)", set: one(func(o *options, v string) (err error) {
 			o.ranks, err = number(v, "ranks", 1, job.MaxRanks)
 			return err
 		})},
@@ -128,7 +128,7 @@ func launchOptions() []option {
 			return ownExport(o, strings.Join(v, "="))
 		}},
 		{names: []string{"genvall", "envall"}, each: true, help: "pass the whole environment on (the default)", set: flag(func(o *options) { o.envNone, o.envList = false, nil })},
-		{names: []string{"genvnone", "envnone"}, each: true, help: "pass nothing of the environment on but -x and -genv", set: flag(func(o *options) { o.envNone = true })},
+		{names: []string{"genvnone", "envnone"}, each: true, help: "pass on only the variables of -x and -genv", set: flag(func(o *options) { o.envNone = true })},
 		{names: []string{"genvlist", "envlist"}, each: true, values: []string{"VAR,..."}, help: "pass only these on", set: one(func(o *options, v string) error {
 			o.envList = strings.Split(v, ",")
 			return nil
@@ -141,12 +141,12 @@ func launchOptions() []option {
 			o.configFile = v
 			return nil
 		})},
-		{names: []string{"timeout"}, values: []string{"SECONDS"}, help: "end the job, and with 110, after so long [MPIEXEC_TIMEOUT]", set: one(func(o *options, v string) (err error) {
+		{names: []string{"timeout"}, values: []string{"SECONDS"}, help: "end the job with 110 after this time; counts only while mpirun runs [MPIEXEC_TIMEOUT]", set: one(func(o *options, v string) (err error) {
 			o.timeout, err = timeLimit(v)
 			return err
 		})},
-		{names: []string{"q", "quiet"}, help: "no lines about recoveries", set: flag(func(o *options) { o.quiet = true })},
-		{names: []string{"v", "verbose"}, help: "tell the number of the job", set: flag(func(o *options) { o.verbose = true })},
+		{names: []string{"q", "quiet"}, help: "do not report recoveries", set: flag(func(o *options) { o.quiet = true })},
+		{names: []string{"v", "verbose"}, help: "print the job's number", set: flag(func(o *options) { o.verbose = true })},
 		{names: []string{"h", "help"}, help: "print this", set: flag(func(o *options) { o.help = true })},
 		{names: []string{"V", "version"}, help: "print the version", set: flag(func(o *options) { o.version = true })},
 	}
@@ -154,7 +154,7 @@ func launchOptions() []option {
 
 func lamOptions() []option {
 	return []option{
-		{names: []string{"spares"}, values: []string{"N"}, env: "LAM_SPARES", help: "spare nodes that must be there at the start (default 0: take what there is)", set: one(func(o *options, v string) (err error) {
+		{names: []string{"spares"}, values: []string{"N"}, env: "LAM_SPARES", help: "spare nodes required at the start (default 0: use those available)", set: one(func(o *options, v string) (err error) {
 			o.spares, err = number(v, "spares", 0, job.MaxRanks)
 			return err
 		})},
@@ -166,29 +166,29 @@ func lamOptions() []option {
 			o.onFailureSet = true
 			return word(&o.onFailure, v, job.OnFailurePause, job.OnFailureRestart, job.OnFailureAbort)
 		})},
-		{names: []string{"no-spare"}, values: []string{"wait|share|abort"}, env: "LAM_NO_SPARE", help: "when there is no spare left: wait for one, go on with more ranks on the other nodes, or end with a usable checkpoint (default wait)", set: one(func(o *options, v string) error {
+		{names: []string{"no-spare"}, values: []string{"wait|share|abort"}, env: "LAM_NO_SPARE", help: "when no spare is left: wait for one, run more slowly on the remaining nodes until one is free, or end with a usable checkpoint (default wait). With vxlan, share needs Linux 6.5", set: one(func(o *options, v string) error {
 			return word(&o.noSpare, v, job.NoSpareWait, job.NoSpareShare, job.NoSpareAbort)
 		})},
-		{names: []string{"class"}, values: []string{"low|normal|urgent"}, env: "LAM_CLASS", help: "where an urgent job finds no free slots, low ones stand still until it has ended (default normal)", set: one(func(o *options, v string) error {
+		{names: []string{"class"}, values: []string{"low|normal|urgent"}, env: "LAM_CLASS", help: "an urgent job that lacks slots pauses low jobs, newest first, until it ends; they keep their memory. Only the cluster's owner and urgent_group may start urgent jobs (default normal)", set: one(func(o *options, v string) error {
 			return word(&o.class, v, job.ClassLow, job.ClassNormal, job.ClassUrgent)
 		})},
-		{names: []string{"no-quorum"}, values: []string{"wait|abort[:TIME]"}, env: "LAM_NO_QUORUM", help: "while most of the cluster is out of reach: wait for it, or end after TIME, with a usable checkpoint (default wait; TIME 10m)", set: one(patience)},
-		{names: []string{"replicas"}, values: []string{"K"}, env: "LAM_REPLICAS", help: "nodes that hold each image (default 2)", set: one(func(o *options, v string) (err error) {
+		{names: []string{"no-quorum"}, values: []string{"wait|abort[:TIME]"}, env: "LAM_NO_QUORUM", help: "while the cluster has no quorum: wait, or end with a usable checkpoint after TIME, 10m unless given. With abort, losing contact with mpirun for that long also ends the job (default wait)", set: one(patience)},
+		{names: []string{"replicas"}, values: []string{"K"}, env: "LAM_REPLICAS", help: "nodes that hold each image; K-1 may be lost at once (default 2)", set: one(func(o *options, v string) (err error) {
 			o.replicas, err = number(v, "replicas", 1, 8)
 			return err
 		})},
-		{names: []string{"files"}, values: []string{"undo|truncate|seek|verify|save"}, env: "LAM_FILES", help: "what a recovery does to the program's files: all as at the checkpoint, or less (default undo)", set: one(func(o *options, v string) error {
+		{names: []string{"files"}, values: []string{"undo|truncate|seek|verify|save"}, env: "LAM_FILES", help: "what a recovery does to the program's files; see below (default undo)", set: one(func(o *options, v string) error {
 			return word(&o.files, v, job.FilePolicies()...)
 		})},
-		{names: []string{"files-dir"}, values: []string{"DIR"}, help: "with --files undo, also what is below DIR, not only below the working directory; several are allowed", set: one(func(o *options, v string) error {
+		{names: []string{"files-dir"}, values: []string{"DIR"}, help: "also roll back the files below DIR (repeatable)", set: one(func(o *options, v string) error {
 			o.filesDirs = append(o.filesDirs, v)
 			return nil
 		})},
-		{names: []string{"files-exempt"}, values: []string{"PATTERN"}, help: "never roll back or report the files that match PATTERN, or are below a directory that does; several are allowed", set: one(func(o *options, v string) error {
+		{names: []string{"files-exempt"}, values: []string{"PATTERN"}, help: "never roll back or report matching files and directories; a PATTERN with a slash matches paths, others match names (repeatable)", set: one(func(o *options, v string) error {
 			o.filesExempt = append(o.filesExempt, v)
 			return nil
 		})},
-		{names: []string{"files-aside-limit"}, values: []string{"SIZE"}, help: "keep up to SIZE of the data that rollbacks discard and that may not be the job's (default 1GiB)", set: one(func(o *options, v string) (err error) {
+		{names: []string{"files-aside-limit"}, values: []string{"SIZE"}, help: "limit for data that rollbacks set aside (default 1GiB)", set: one(func(o *options, v string) (err error) {
 			o.asideLimit, err = job.ParseSize(v)
 			return err
 		})},
@@ -203,8 +203,8 @@ func lamOptions() []option {
 			return err
 		})},
 		{names: []string{"preflight"}, help: "take a first checkpoint at once and rebuild it on trial; end if either fails", set: flag(func(o *options) { o.preflight = true })},
-		{names: []string{"promote"}, help: "on hosts without root: move connections between nodes to the hosts' own TCP once there is a checkpoint", set: flag(func(o *options) { o.promote = true })},
-		{names: []string{launcherOption}, values: []string{"auto|pmi|openmpi|hydra|none"}, env: "LAM_LAUNCHER", help: "who starts the ranks: lampause, for MPICH, or the launcher of their own MPI inside the job (default auto: as the program was built); none: the program itself, with ssh between the nodes", set: one(func(o *options, v string) error {
+		{names: []string{"promote"}, help: "on a tap network, move connections between nodes to the hosts' own TCP; see below", set: flag(func(o *options) { o.promote = true })},
+		{names: []string{launcherOption}, values: []string{"auto|pmi|openmpi|hydra|none"}, env: "LAM_LAUNCHER", help: "what starts the ranks; see below (default auto: detected from the program)", set: one(func(o *options, v string) error {
 			if slices.Contains(strings.Fields(hydraLaunchers), v) {
 				o.unused(launcherOption+" "+v, daemonsStart)
 				return nil

@@ -30,6 +30,7 @@ contents:
   - {src: "${TREE}/bin", dst: /usr/lib/lampause/bin, type: tree, expand: true}
   - {src: "${TREE}/include", dst: /usr/lib/lampause/include, type: tree, expand: true}
   - {src: "${TREE}/share/modulefiles", dst: /usr/lib/lampause/share/modulefiles, type: tree, expand: true}
+  - {src: "${TREE}/share/man", dst: /usr/lib/lampause/share/man, type: tree, expand: true}
   - {src: "${TREE}/share/apparmor", dst: /usr/lib/lampause/share/apparmor, type: tree, expand: true}
   - {src: "${TREE}/share/doc/lampause", dst: /usr/share/doc/lampause, type: tree, expand: true}
   - {src: "${TREE}/share/bash-completion/completions/lam", dst: /usr/share/bash-completion/completions/lam, expand: true}
@@ -37,6 +38,7 @@ contents:
   - {src: "${TREE}/share/zsh/site-functions/_lam", dst: /usr/share/zsh/vendor-completions/_lam, expand: true, packager: deb}
   - {src: "${TREE}/share/zsh/site-functions/_lam", dst: /usr/share/zsh/site-functions/_lam, expand: true, packager: rpm}
   # Never mpirun: it belongs to MPICH and Open MPI, or to Debian's alternatives.
+  - {src: "${TREE}/share/man/man1/lam*", dst: /usr/share/man/man1/, expand: true}
   - {src: ../lib/lampause/bin/lam, dst: /usr/bin/lam, type: symlink}
   - {src: ../lib/lampause/bin/lamd, dst: /usr/bin/lamd, type: symlink}
   - {src: ../lib/lampause/include/lampause.h, dst: /usr/include/lampause.h, type: symlink}

@@ -4,7 +4,8 @@
 //
 // To add a command, write newX(a *App) *cobra.Command in a file of its own and
 // add it to the list in newRoot. A command returns its error; Run prints it as
-// one line, "lam: ...", and chooses the exit code.
+// one line, "lam: ...", and chooses the exit code. Its help text is also its page in
+// docs/commands and its man page: after a change, run `./run docs`.
 package cli
 
 import (

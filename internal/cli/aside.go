@@ -18,12 +18,12 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-const asideLong = `Before a rollback discards data that somebody other than the job may have written,
-it sets a copy aside. The copy stays until you restore or remove it.
+const asideLong = `Before a rollback discards data that somebody other than the job may have written, it
+keeps a copy in a .lampause.aside-* directory, until you restore or remove it.
 
-JOB is the number of a job of the cluster. DIR, a job's working directory, needs no
-cluster and also serves lam batch, lam srun and lam proc; the default is the current
-directory. An ITEM is an ID from the list, or the file that the data came from.`
+JOB is a job's number. DIR needs no cluster, and selects your data that came from below
+it or is stored there; the default is the current directory. Write ./3 for a directory
+named 3. An ITEM is an ID from the list, or the file that the data came from.`
 
 // asides is the command `lam aside`.
 type asides struct {
@@ -46,7 +46,7 @@ func newAside(a *App) *cobra.Command {
 		Use: "aside [JOB | DIR]", Short: "List, restore or remove data that rollbacks have set aside", Long: asideLong, Args: atMostOne, RunE: s.list,
 	}
 	restore := &cobra.Command{
-		Use: "restore JOB|DIR [ITEM]...", Short: "Get data back that was set aside", Args: atLeastOne, RunE: s.restore,
+		Use: "restore JOB|DIR [ITEM]...", Short: "Restore data that was set aside", Args: atLeastOne, RunE: s.restore,
 		Long: `Get the named items back, or all. Nothing is overwritten: a whole file gets its old
 name if that is free, and anything else becomes FILE.aside-ID.`,
 	}

@@ -24,17 +24,15 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-const batchLong = `Run a program that outlives the time limit of its batch job. It is checkpointed
-in the background and before the run is over, the job is run again, and the same
-script goes on where the program was, on whatever node it gets.
+const batchLong = `Run a program on one node so that it survives the time limit of its batch job. It is
+checkpointed periodically and before the limit, and resumes in the job's next run.
 
-  lam batch ./simulate input.dat
+Slurm needs no settings; see also "lam srun". Describe other batch systems with --signal,
+--grace, --requeue and --time-left. Their jobs are identified by PBS_JOBID, LSB_JOBID,
+JOB_ID or OAR_JOB_ID, unless LAM_BATCH_JOB is set.
 
-In a job of Slurm everything is known; "lam srun" says how it is used there. Other
-batch systems are described by three settings: the signal that they send before
-they end a run, the command that has the job run again, and how long a run lasts.
-Outside of any job the program goes on from its last checkpoint when the same
-command is given again.`
+Outside a batch job, SIGTERM checkpoints the program and ends the command with 75. Run
+the same command again to resume.`
 
 // batchOptions are the flags of batch and srun.
 type batchOptions struct {
@@ -59,8 +57,8 @@ const afreshHelp = "discard the checkpoint, and start from the beginning"
 // common adds the flags that both commands have.
 func (o *batchOptions) common(f *pflag.FlagSet) {
 	f.StringVar(&o.dir, "lam-dir", "", "`DIR` for checkpoints, on storage that outlives the node (default .lam where the job was submitted)")
-	f.StringVar(&o.name, "lam-name", "", "what this call is known by in the next run, for equal commands side by side")
-	f.DurationVar(&o.interval, "lam-interval", 10*time.Minute, "time between two checkpoints")
+	f.StringVar(&o.name, "lam-name", "", "`NAME` that identifies this call in the next run, for identical commands that run side by side")
+	f.DurationVar(&o.interval, "lam-interval", 10*time.Minute, "time between checkpoints; extended if writing one takes over a twentieth of it")
 	f.DurationVar(&o.margin, "lam-margin", 0, "the last checkpoint begins that long before the time limit (default: as measured)")
 	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
 	f.BoolVar(&o.preflight, "preflight", false, "take an early checkpoint and rebuild it on trial; end with 64 if either fails")
@@ -76,7 +74,7 @@ func newBatch(a *App) *cobra.Command {
 	var o batchOptions
 	var settings []string
 	cmd := &cobra.Command{
-		Use:   "batch PROGRAM [ARG]...",
+		Use:   "batch [flags] PROGRAM [ARG]...",
 		Short: "Run a program that outlives the time limit of its job",
 		Long:  batchLong,
 		Args:  programArg,
@@ -95,8 +93,8 @@ func newBatch(a *App) *cobra.Command {
 	f.SetInterspersed(false)
 	o.common(f)
 	f.StringSliceVar(&o.signals, "signal", []string{"TERM", "USR1", "USR2", "XCPU"}, "signals that the batch system sends before it ends a run")
-	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that has the job run again, such as 'qrerun $PBS_JOBID'")
-	f.StringVar(&o.system.TimeLeft, "time-left", "", "how long a run lasts ([[H:]M:]S), or a shell `COMMAND` that prints how long it still does")
+	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that requeues the job, such as 'qrerun $PBS_JOBID'")
+	f.StringVar(&o.system.TimeLeft, "time-left", "", "the time limit as [[H:]M:]S, or a shell `COMMAND` that prints the time left")
 	f.DurationVar(&o.system.Grace, "grace", 10*time.Second, "time from the signal to the end")
 	f.StringArrayVar(&settings, scriptFlag, nil, "`NAME=VALUE` of the batch script, for lam itself")
 	_ = f.MarkHidden(scriptFlag) //nolint:errcheck // the flag exists

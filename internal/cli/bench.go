@@ -22,17 +22,21 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
-const benchLong = `Measure NAS programs in turns: under the own launcher of their MPI, under lampause,
-with exactly one checkpoint, and with the loss of a node and a restart of the whole
-job. Every run has to verify its result. The figures go to result.json, report.html
-and report.md. More ranks than cores are refused, since MPI polls.
+const benchLong = `Measure NAS programs under their MPI's own launcher, under lampause, with one checkpoint,
+and with a node loss and a restart. The results go to result.json, report.html and
+report.md; docs/benchmarks.md has the method. It needs a core for each rank, and no
+other jobs.
 
-It boots a cluster inside this machine, or with --booted takes yours. The programs
-are bt cg ep ft is lu mg sp, with a class (cg.B); lam builds its own. For NASA's:
+PROGRAM is bt, cg, ep, ft, is, lu, mg or sp, with a class, as in cg.B; the default is all
+eight. lam builds its own versions with mpicc. To use NASA's:
 
   curl -L https://www.nas.nasa.gov/assets/npb/NPB3.4.4.tar.gz | tar xz
   cd NPB3.4.4/NPB3.4-MPI && cp config/make.def.template config/make.def
-  for p in bt cg ep ft is lu mg sp; do make $p CLASS=B; done; lam bench --npb-bin bin`
+  for p in bt cg ep ft is lu mg sp; do make $p CLASS=B; done; lam bench --npb-bin bin
+
+It boots a cluster inside this machine, unless you give --booted. On your own hosts,
+losses and restarts are measured only with --fail-with, --revive-with and --reboot-with.
+These shell commands run without a terminal, for up to 20 minutes, even after Ctrl-C.`
 
 // resultFile is the file of an evaluation in the directory of its report.
 const resultFile = "result.json"
@@ -70,7 +74,7 @@ func newBench(a *App) *cobra.Command {
 		SuggestionsMinimumDistance: 2,
 	}
 	f := cmd.Flags()
-	f.BoolVar(&e.quick, "quick", false, "five programs of small classes, three rounds: six minutes on two cores")
+	f.BoolVar(&e.quick, "quick", false, "five programs of small classes, in three rounds")
 	f.StringSliceVar(&e.classes, "class", nil, "classes of the programs that are named without one, of S W A B C")
 	f.IntSliceVar(&e.plan.Nodes, "nodes", nil, "numbers of nodes (default: 2, 4, 8 and 16, as far as there is room)")
 	f.IntVar(&e.plan.PerNode, "ppn", 1, "ranks on each host")
@@ -79,9 +83,9 @@ func newBench(a *App) *cobra.Command {
 	f.StringVar(&e.mpi, "mpi", "", "what lam's own programs are built with: mpich (default) or openmpi")
 	f.StringVar(&e.out, "out", "lam-bench", "directory for the report, which all nodes have to see")
 	f.BoolVar(&e.booted, "booted", false, "measure on the cluster that is up")
-	f.StringVar(&e.with.Fail, "fail-with", "", "command that takes the power of host $NODE away")
-	f.StringVar(&e.with.Revive, "revive-with", "", "command that ends when host $NODE is in the cluster again")
-	f.StringVar(&e.with.Reboot, "reboot-with", "", "command that halts the cluster and boots it again")
+	f.StringVar(&e.with.Fail, "fail-with", "", "`COMMAND` that powers off host $NODE")
+	f.StringVar(&e.with.Revive, "revive-with", "", "`COMMAND` that returns when host $NODE has rejoined")
+	f.StringVar(&e.with.Reboot, "reboot-with", "", "`COMMAND` that halts the cluster and boots it again")
 	cmd.AddCommand(newBenchCompare(a), newBenchReport(a), newBenchStory(a), newBenchScale(a))
 	return cmd
 }

@@ -44,17 +44,28 @@ const scaleFormat statefile.Format = 1
 // maxSimulated bounds a simulation by its memory.
 const maxSimulated = 16384
 
+const benchScaleLong = `Measure small clusters on this machine, fit a model to them, and SIMULATE larger ones by
+running the daemons' decision logic in virtual time. The program sleeps, so the figures
+are the cost of coordination alone.
+
+Columns:
+  HOPS      from the leader to the farthest node
+  BARRIER   an empty call to all pods
+  STALL     ranks are frozen for a checkpoint
+  COMMIT    from the request until the checkpoint is in the log
+  SEALED    until all nodes know of it
+  DETECT    from a loss until it is in the log, without gossip
+  RECOVERY  from then until all ranks run, without the wait for fencing
+  LEADER    its messages and bytes, without leases
+  TOO LATE  requests that timed out`
+
 func newBenchScale(a *App) *cobra.Command {
 	b := &benchScale{app: a}
 	cmd := &cobra.Command{
 		Use:   "scale",
 		Short: "Simulate checkpoints and a recovery on thousands of nodes",
-		Long: `Measure checkpoints and recoveries in small clusters on this machine, fit a model
-to them, and SIMULATE larger ones: the code that decides in the daemons runs in
-virtual time, and the model says what network and pods take. The program sleeps,
-so the figures are those of the coordination alone. Takes about two minutes.
-Nothing is left behind.`,
-		Args: exactly(),
+		Long:  benchScaleLong,
+		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := b.run(cmd.Context())
 			if err != nil && cmd.Context().Err() != nil {

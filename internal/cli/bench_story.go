@@ -18,14 +18,13 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-const benchStoryLong = `Run one program through two time limits, a preemption and the loss of a node,
-on a cluster inside this machine: under lampause, and with plain requeue. Measure
-what protection costs, compare the results byte by byte, and draw all that as
-story.svg. The command plays the batch system itself. It takes about ten times as
-long as the program, and wants a quiet machine.
+const benchStoryLong = `Run a program through two time limits, a preemption and a node loss, under lampause and
+with plain requeue, and draw both as story.svg. The command simulates the batch system
+on this machine, takes about ten times as long as the program, and ends with 70 if the
+results differ.
 
-The program is a NAS kernel, or any of MPICH or Open MPI after --. That one runs
-in empty directories, so name its input by absolute paths.`
+PROGRAM must be deterministic, and should run for half a minute or more. It runs in empty
+directories, so name its input by absolute paths.`
 
 func newBenchStory(a *App) *cobra.Command {
 	var o story.Options
@@ -50,7 +49,7 @@ func newBenchStory(a *App) *cobra.Command {
 	f.StringVar(&o.Result, "result", "", "the `file` that PROGRAM writes in its working directory")
 	f.StringVar(&o.Title, "title", "", "what the figure calls the program (default: its name)")
 	f.IntVar(&o.Ranks, "ranks", 0, "number of ranks, each on a node (default: a power of two up to the cores, at most 4)")
-	f.IntVar(&o.Pairs, "runs", 3, "undisturbed runs of each kind from which the price is taken")
+	f.IntVar(&o.Pairs, "runs", 3, "undisturbed runs of each kind, to measure the overhead")
 	f.DurationVar(&o.Interval, "ckpt-interval", 0, "time between checkpoints (default: a tenth of the undisturbed run)")
 	f.StringVar(&o.Out, "out", "story", "`directory` for the figure, its data and the results")
 	f.StringVar(&from, "from", "", "run nothing: draw this story.json `file` again, beside it or in --out")

@@ -13,28 +13,40 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
+const bootLong = `Start a cluster, and return when all nodes are alive. It runs until "lam halt". A job
+survives the loss of a node only in a cluster of three or more, spares included.
+
+Hosts:
+Run lam boot and mpirun on one of the hosts. Each must accept ssh without a password,
+and have your user id, program, MPI and working directory. It also needs this version
+of lampause at the same path, unless you give --ship. All hosts and the network are
+checked first; if a check fails, nothing is left on any host. A host can be in one
+booted cluster at a time, and a cluster that root boots serves all users.
+
+Firewalls must pass ports 7946 (TCP and UDP), 7947 and 7948 (TCP), and 7949 (UDP with
+vxlan, TCP with tap). Where logind kills processes at logout, first run
+"loginctl enable-linger" on each host.
+
+This machine:
+--local starts up to 64 nodes, n1, n2 and so on, with the spares last. Each is a set
+of namespaces with its own address and lamd. Clusters with different LAM_RUNTIME_DIR
+run side by side.
+
+Networks:
+  vxlan    default for root on hosts; works across routers and in clouds
+  tap      default for other users; slower, as a process relays the frames
+  macvlan  default with --local, and the fastest; hosts need one switch that accepts
+           additional MAC addresses`
+
 func newBoot(a *App) *cobra.Command {
 	var nodes, spares, slots, mtu int
 	var subnet, daemon, network, fence, metrics, pods string
 	var wait, orphan time.Duration
 	var on hostFlags
 	cmd := &cobra.Command{
-		Use:   "boot {--hostfile FILE | -H HOST,... | --local N} [--spares S]",
-		Short: "Start a cluster",
-		Long: `Start a cluster, and return when all nodes are alive. It lives until "lam halt".
-
-With --hostfile or -H its nodes are these hosts, which are reached by ssh, or by the
-command that --launcher names. lampause has to be there, at the same place, or --ship
-copies it. A line of the file is a host as mpirun takes it: "h1", "h2 slots=8",
-"n[01-16]:4", and "h3 spare" for one that runs no ranks until another is lost. The
-hosts are looked at first, and the network between them is tried; when something is
-missing, nothing is left on any of them.
-
-With --local the nodes are on this machine: each a set of namespaces with an
-address of its own and a real lamd. That needs no privilege where the kernel allows
-user namespaces; lam doctor tells. Clusters with different LAM_RUNTIME_DIR can run
-side by side. Images are kept in LAM_STATE_DIR; unless it is set, each runtime
-directory gets a state directory of its own.`,
+		Use:     "boot {--hostfile FILE | -H HOST,... | --local N} [--spares S]",
+		Short:   "Start a cluster",
+		Long:    bootLong,
 		Example: "  lam boot -H h1,h2,h3,h4 --spares 1\n  lam boot --local 4 --spares 1",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -75,17 +87,17 @@ directory gets a state directory of its own.`,
 	}
 	f := cmd.Flags()
 	f.IntVar(&nodes, "local", 0, "number of compute nodes to start on this machine")
-	f.IntVar(&spares, "spares", 0, "number of spare nodes: in addition to those of --local, the last ones of other hosts")
+	f.IntVar(&spares, "spares", 0, "number of spare nodes: the last hosts, or extra nodes with --local")
 	f.IntVar(&slots, "slots", 0, "ranks that fit on a node (default: the number of cores)")
 	on.add(f)
 	f.DurationVar(&wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
 	f.StringVar(&subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
-	f.StringVar(&pods, "pod-range", "", "addresses for pods, a /16 for each job; ranks cannot reach servers in there (default "+job.DefaultPodRange+")")
-	f.StringVar(&network, "network", "", "how pods of different nodes are linked: between hosts vxlan (default for root; UDP port 7949) or tap (default for others; TCP port 7949); macvlan (default with --local)")
-	f.IntVar(&mtu, "mtu", 0, "MTU of the links, in bytes (default 65520)")
-	f.StringVar(&fence, "fence-with", "", "command on the hosts that gets the name of a dead one as its last argument, and ends with 0 once that is certainly off, as by IPMI: ranks come back sooner")
-	f.DurationVar(&orphan, "orphan", 0, "how long ranks stand still on a host that has lost the cluster, before they end (default 10m)")
-	f.StringVar(&metrics, "metrics", "", "where a Prometheus server gets the metrics of each host: PORT on its loopback, or IP:PORT, as 0.0.0.0:7945, for everybody who reaches that")
+	f.StringVar(&pods, "pod-range", "", "`NET` for the ranks' addresses, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")
+	f.StringVar(&network, "network", "", "`KIND` of network between ranks: vxlan, tap or macvlan")
+	f.IntVar(&mtu, "mtu", 0, "MTU with --local, in bytes (default 65520)")
+	f.StringVar(&fence, "fence-with", "", "`COMMAND` that speeds up recovery by fencing: the leader appends a dead host's name, and exit status 0 means that it is off")
+	f.DurationVar(&orphan, "orphan", 0, "how long ranks stay paused on a host that has lost the cluster, before they end (default 10m)")
+	f.StringVar(&metrics, "metrics", "", "serve Prometheus metrics on each host at `[IP:]PORT`, without authentication; the default IP is loopback")
 	f.StringVar(&daemon, "daemon", "", "command to run on the nodes instead of lamd run")
 	_ = f.MarkHidden("daemon")
 	return cmd
@@ -110,17 +122,21 @@ func (a *App) bootLocal(cmd *cobra.Command, o local.Options) error {
 	return a.showNodes(b.Nodes)
 }
 
+const haltLong = `End the cluster in LAM_RUNTIME_DIR with all its jobs, and remove its runtime files,
+even if it has died. Checkpoints of unfinished jobs are kept for "lam restart".
+
+A cluster of hosts can be halted from any of them. Hosts that could not be reached
+are listed. -H and --hostfile halt hosts through ssh, from any machine, whether or
+not their daemons are alive.`
+
 func newHalt(a *App) *cobra.Command {
 	var purge bool
 	var on hostFlags
 	cmd := &cobra.Command{
 		Use:   "halt",
 		Short: "End the cluster and everything that runs on it",
-		Long: `End the cluster in LAM_RUNTIME_DIR, with all jobs, and remove its runtime files; also
-those of a cluster that died. A cluster of hosts can be ended from any of them: its
-daemons tell each other. With --hostfile or -H it is ended through ssh, wherever one
-is and whatever state it is in. Images of jobs are kept unless --purge is given.`,
-		Args: exactly(),
+		Long:  haltLong,
+		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if on.given() {
 				o, err := a.hostOptions(on)
@@ -147,18 +163,20 @@ is and whatever state it is in. Images of jobs are kept unless --purge is given.
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&purge, "purge", false, "remove the images of jobs, too")
+	cmd.Flags().BoolVar(&purge, "purge", false, "also remove the jobs' checkpoints, and the file journals that nothing else needs")
 	on.add(cmd.Flags())
 	return cmd
 }
 
+const failLong = `Simulate a power failure: the node's link goes down, then all its processes are killed.
+The other nodes detect the loss themselves. "lam revive" boots the node again.`
+
 func newFail(a *App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "fail NODE",
-		Short: "Take the power of a local cluster's node away",
-		Long: `Take the power of a node away: its link goes down first, then every process on
-it is killed. Returns when they are dead. "lam revive NODE" boots it again.`,
-		Args: exactly("NODE"),
+		Short: "Power off a node of a local cluster",
+		Long:  failLong,
+		Args:  exactly("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := a.Dirs()
 			if err != nil {

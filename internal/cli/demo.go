@@ -26,18 +26,18 @@ const demoLimit = 10 * time.Minute
 // maxDemoRanks is how many ranks the demonstration uses at most.
 const maxDemoRanks = 4
 
+const demoLong = `Build a NAS kernel, boot a cluster on this machine, and run the kernel three times:
+undisturbed, with a node powered off midway, and restarted from its images. The command
+ends with 0 only if the results are bit-for-bit identical. It prints the address of a
+live page, and leaves nothing behind.`
+
 func newDemo(a *App) *cobra.Command {
 	d := &demo{app: a}
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Show a job that survives the loss of a node",
-		Long: `Build a NAS kernel, boot a cluster with a spare node on this machine, and run
-the kernel three times: undisturbed; with a node powered off in the middle, where
-the job pauses, is repaired and goes on; and restarted as a whole from its
-images, for comparison. Ends with exit code 0 only if the digits of the kernel
-are the same in all bits. Takes about 90 seconds on two cores. Nothing is left
-behind.`,
-		Args: exactly(),
+		Long:  demoLong,
+		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), demoLimit)
 			defer cancel()

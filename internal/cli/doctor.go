@@ -24,26 +24,40 @@ const exitUnhealthy = 1
 // stageSelfTest is the stage that runs the test jobs.
 const stageSelfTest = "selftest"
 
+const doctorLong = `Check this machine, then take a small MPI program through checkpoint, rollback and
+restart. Run it as an ordinary user on a compute node, in your working directory, with
+your MPI's mpicc in PATH or $MPICC. It is safe inside a batch job or beside a cluster,
+and leaves nothing behind. It ends with 1 if something is missing, and says how to fix it.
+
+For a bug report, attach the output of -o json. It lists objects with check, status (OK,
+warn or missing) and detail, and where they apply cure, verdict, output and facts. It has
+paths and host names, but no credentials.
+
+Verdicts:
+  one node       a rollback with "lam proc", and two restarts with "lam batch"
+  several nodes  a job loses a node of a cluster inside this machine
+  files          appended and overwritten files are as in an undisturbed run
+  incremental    a later checkpoint leaves out unchanged memory
+
+Hosts:
+With -H or --hostfile, no jobs are run. It checks each host, compares clocks and CPUs, and
+measures the networks between them on the daemons' ports, which must be free.
+
+File systems:
+--files tests, for up to a minute, whether all hosts see rolled-back files correctly. Run
+it from two or more hosts for each shared file system, and again when its server or mount
+options change. A pass leaves DIR/.lampause.tried, which ends the warning about an
+untested file system for jobs below DIR.`
+
 func newDoctor(a *App) *cobra.Command {
 	var stage, network, files string
 	var on hostFlags
 	var quick bool
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:   "doctor [--quick] [--hostfile FILE | -H HOST,...] [--files DIR]",
-		Short: "Test whether jobs can be protected here, and name what is missing",
-		Long: `Check this machine, then take a small program of the loaded MPI through checkpoint,
-rollback and restart. There are four verdicts, each with its cure: one node, several
-nodes, files, incremental. It takes less than a minute and leaves nothing behind; your
-batch job and your cluster are not touched. -o json adds what a bug report needs.
-
-With --hostfile or -H every one of these hosts is asked, as lam boot would, and the
-networks between them are tried. Nothing is started there, and nothing is left.
-
-With --files it tries something else, for half a minute: whether files go back with a
-job on the file system of DIR, when all these hosts change them.
-
-Exit status: 0 when nothing is missing (warnings do not count), else 1.`,
+		Use:     "doctor [--quick] [--hostfile FILE | -H HOST,...] [--files DIR]",
+		Short:   "Test whether jobs can be protected here, and name what is missing",
+		Long:    doctorLong,
 		Args:    exactly(),
 		Example: "  lam doctor\n  lam doctor -H h1,h2,h3\n  lam doctor -H h1,h2 --files /scratch",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -80,8 +94,8 @@ Exit status: 0 when nothing is missing (warnings do not count), else 1.`,
 	on.add(cmd.Flags())
 	cmd.Flags().BoolVar(&quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
 	cmd.Flags().DurationVar(&wait, "wait", selftest.DefaultLimit, "how long the test jobs may take")
-	cmd.Flags().StringVar(&network, "network", "", "how pods of different hosts would be linked, as for lam boot")
-	cmd.Flags().StringVar(&files, "files", "", "try whether files go back with a job on the file system of this directory")
+	cmd.Flags().StringVar(&network, "network", "", "`KIND` of network, as for lam boot")
+	cmd.Flags().StringVar(&files, "files", "", "only test file rollback on the file system of `DIR`")
 	cmd.Flags().StringVar(&stage, "stage", "", "used by the command itself")
 	_ = cmd.Flags().MarkHidden("stage")
 	return cmd

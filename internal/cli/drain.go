@@ -12,20 +12,25 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const drainLong = `Move all ranks off the nodes, and place no more ranks or images there, even after a
+reboot. Each affected job is checkpointed, and its ranks restart on a spare or another
+node with room. The command returns when they run there. Only the user who booted the
+cluster may drain nodes.
+
+With --by it returns at once, and each job leaves after its next regular checkpoint.
+Ten minutes before TIME, or earlier if checkpoints are slow, one is forced, even under
+--ckpt-interval off. TIME is read from the hosts' clocks.
+
+If a job cannot leave, the command says why and ends with 69. The ranks move as soon as
+there is room: add a spare, or stop the job with "lam vacate".`
+
 func newDrain(a *App) *cobra.Command {
 	var off bool
 	var by string
 	cmd := &cobra.Command{
-		Use:   "drain [--by TIME | --off] NODE...",
-		Short: "Free nodes of ranks, for maintenance",
-		Long: `Keep nodes free: no rank and no image goes there any more. Ranks that are there go to
-spares, or to other nodes with room for them, from a checkpoint that is taken now; all
-others of their jobs go back to it in place. Returns when they run there, and says what
-could not be moved, and why. The nodes stay members of the cluster, also over a reboot,
-until "lam drain --off" takes them back.
-
-With --by it returns at once, and ranks have time to leave: each job does so after its next
-checkpoint, once there is a place, and 10 minutes before TIME at the latest.`,
+		Use:     "drain [--by TIME | --off] NODE...",
+		Short:   "Free nodes of ranks, for maintenance",
+		Long:    drainLong,
 		Example: "  lam drain n3\n  lam drain --by 18:00 n3\n  lam drain --off n3",
 		Args:    atLeastOne("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {

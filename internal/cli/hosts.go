@@ -25,10 +25,10 @@ type hostFlags struct {
 }
 
 func (h *hostFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&h.file, "hostfile", "", "file with the hosts of the cluster")
-	f.StringVarP(&h.list, "host", "H", "", "the hosts of the cluster, separated by commas")
-	f.StringVar(&h.launcher, "launcher", strings.Join(hosts.DefaultLauncher(), " "), "command that runs another one on a host: its name and the command follow")
-	f.BoolVar(&h.ship, "ship", false, "copy lampause to the hosts, which do not have it, for as long as it is needed")
+	f.StringVar(&h.file, "hostfile", "", "read the hosts from `FILE`")
+	f.StringVarP(&h.list, "host", "H", "", "comma-separated `LIST` of hosts")
+	f.StringVar(&h.launcher, "launcher", strings.Join(hosts.DefaultLauncher(), " "), "remote shell `COMMAND`")
+	f.BoolVar(&h.ship, "ship", false, "copy lamd to the hosts temporarily")
 	f.StringVar(&h.net, "net", "", "network between the hosts, such as 10.1.0.0/16 (default: the fastest that all of them share)")
 }
 
@@ -108,20 +108,23 @@ func (a *App) bootHosts(cmd *cobra.Command, o hosts.Options, metrics string) err
 	return a.showNodes(nodes)
 }
 
+const growLong = `Add hosts to a running cluster, or bring back hosts that were rebooted or lost their
+daemon. A returning host keeps its role, and stays drained if it was. Jobs keep running,
+and those that wait for a spare get one.
+
+Run it where "lam boot" ran: only that machine can admit hosts. Repeat --ship if the
+cluster was booted with it. If the cluster has lost its quorum, name all missing
+hosts in one command.`
+
 func newGrow(a *App) *cobra.Command {
 	var spare bool
 	var slots int
 	var wait time.Duration
 	var on hostFlags
 	cmd := &cobra.Command{
-		Use:   "grow [--spare] HOST...",
-		Short: "Add hosts to the cluster, or bring them back",
-		Long: `Add hosts to a cluster of hosts that runs, or bring back those of it that were rebooted
-or whose daemon is gone. Returns when they are alive; when something is missing, nothing
-is left on them. It works where "lam boot" did: only that machine can admit hosts.
-
-A host that comes back is what it was, a spare or not, drained or not. Its former life
-is over: what it ran has gone on elsewhere by then, or does so now.`,
+		Use:     "grow [--spare] HOST...",
+		Short:   "Add hosts to the cluster, or bring them back",
+		Long:    growLong,
 		Example: "  lam grow h3\n  lam grow --spare h5,h6",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {

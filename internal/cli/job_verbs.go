@@ -17,15 +17,31 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
+const checkpointLong = `Take a checkpoint, and return when it is committed: every image is durable on as many
+nodes as the job asks for. If it fails, the command gives the reason and ends with 70,
+and the job runs on.
+
+Shared directories:
+Images are normally on the nodes' own disks. --to also stores them in a directory that
+all nodes see, from which "lam restart DIR" starts the job on any cluster. A job has one
+DIR, which holds nothing else. Only changes are written. DIR keeps two checkpoints, and
+needs room for a third.
+
+The journal of the job's files grows until the next checkpoint is stored in DIR. It is
+discarded when less than a tenth of its disk is free; a restart from DIR then cannot
+roll files back.
+
+So that the job never runs on two clusters, its ranks are paused once DIR has been
+unwritable or unmounted for 45 seconds. You may remove DIR at any time. If the job never
+finished, also remove the .lampause-* directory beside its files.`
+
 func newCheckpoint(a *App) *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
 		Use:   "checkpoint JOB",
 		Short: "Take a checkpoint of a job now",
-		Long: `Take a checkpoint now, whatever the job's interval. Returns once the epoch is committed.
-With --to it is also stored in a directory that all nodes see, such as one of NFS or
-Lustre, from which "lam restart DIR" starts the job on any cluster.`,
-		Args: exactly("JOB"),
+		Long:  checkpointLong,
+		Args:  exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withJob(args[0], func(c *control.Client, id job.ID) error {
 				if to != "" {
@@ -42,7 +58,7 @@ Lustre, from which "lam restart DIR" starts the job on any cluster.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "directory that all nodes see, for the checkpoints of this job alone")
+	cmd.Flags().StringVar(&to, "to", "", "also store the checkpoint in `DIR`, which all nodes must see")
 	return cmd
 }
 
@@ -63,18 +79,28 @@ func (a *App) store(cmd *cobra.Command, id job.ID, dir string, do func(context.C
 		id, done.Epoch, done.Dir, job.SizeText(done.Bytes), job.SizeText(done.Stored), done.StallMS)
 }
 
+const restartLong = `Resume a stopped job from its newest checkpoint, or from EPOCH. This also works after a
+new "lam boot", if the nodes still hold the images. They are verified first; if one is
+damaged on all its nodes, the previous checkpoint is used.
+
+DIR is a directory written by "lam checkpoint --to" or "lam vacate --to". The job then
+gets a new number. Only its owner can restart it, and only if it runs nowhere else: the
+command waits up to 15 seconds after "lam halt", and a minute after the loss of a
+cluster, whose nodes must be off. Once a job has run under another number or in another
+cluster, restart it by DIR.
+
+If somebody has changed the job's files since it stopped, the command lists them and
+ends with 65. The checkpoint stays usable: repeat the command with --keep-changed or
+--set-aside-changed.`
+
 func newRestart(a *App) *cobra.Command {
 	var attach bool
 	var noSpare string
 	var on job.OnConflict
 	cmd := &cobra.Command{
-		Use:   "restart JOB[@EPOCH] | DIR[@EPOCH]",
-		Short: "Start an ended or vacated job again from its images",
-		Long: `Start a job that has ended again from the images of its newest committed epoch,
-or of EPOCH, on any nodes that there are; also on a cluster that has never seen
-the job, as long as its nodes hold the images. With DIR the images come from where
-"lam checkpoint JOB --to DIR" has stored them, and the job gets a new number.
-"lam attach JOB" shows what it prints from there on.`,
+		Use:     "restart JOB[@EPOCH] | DIR[@EPOCH]",
+		Short:   "Start an ended or vacated job again from its images",
+		Long:    restartLong,
 		Example: "  lam restart 3\n  lam restart 3@12\n  lam restart /scratch/me/run7",
 		Args:    exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -112,7 +138,7 @@ the job, as long as its nodes hold the images. With DIR the images come from whe
 		},
 	}
 	cmd.Flags().BoolVar(&attach, "attach", false, "show the job's output and end with its exit code, as mpirun does")
-	cmd.Flags().StringVar(&noSpare, "no-spare", "", "as of mpirun, from now on: `wait`, share or abort; with share, fewer nodes than before are enough")
+	cmd.Flags().StringVar(&noSpare, "no-spare", "", "new `POLICY`, as for mpirun: wait, share or abort; share allows fewer nodes than before")
 	fileflags.Choice(cmd.Flags(), &on)
 	return cmd
 }
@@ -223,12 +249,12 @@ func epochArg(text string) (job.ID, job.Epoch, error) {
 
 func newSuspend(a *App) *cobra.Command {
 	return a.verb(control.Suspend, "Stop the ranks of a job where they are",
-		`Stop the ranks of a job where they are, without an image. They keep their memory;
-"lam resume" lets them go on.`)
+		`Pause the ranks of a job until "lam resume". They keep their memory and their nodes;
+no checkpoint is taken.`)
 }
 
 func newResume(a *App) *cobra.Command {
-	cmd := a.verb(control.Resume, "Let a suspended job go on", `Let the ranks of a suspended job go on.`)
+	cmd := a.verb(control.Resume, "Resume a suspended job", `Resume a suspended job. A preempted job stays paused until the urgent job has ended.`)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return a.withJob(args[0], func(c *control.Client, id job.ID) error {
 			if err := c.Do(cmd.Context(), id, control.Resume); err != nil {
@@ -246,10 +272,10 @@ func newResume(a *App) *cobra.Command {
 func newVacate(a *App) *cobra.Command {
 	var to string
 	cmd := a.verb(control.Vacate, "Checkpoint a job and free its nodes",
-		`Take a checkpoint, end the ranks and free the nodes. The images stay; "lam restart"
-starts the job again. The job's mpirun ends with exit code 75. With --to the images are
-also in a directory that all nodes see before the job ends; if that fails, it runs on.`)
-	cmd.Flags().StringVar(&to, "to", "", "directory that all nodes see, for the checkpoints of this job alone")
+		`Take a checkpoint, end the ranks and free the nodes. The job's mpirun ends with 75, and
+"lam restart" resumes the job. --to works as for "lam checkpoint"; if storing fails, the
+job runs on.`)
+	cmd.Flags().StringVar(&to, "to", "", "also store the checkpoint in `DIR`, which all nodes must see")
 	plain := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if to == "" {

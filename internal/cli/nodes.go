@@ -11,10 +11,23 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const nodesLong = `List the nodes of the cluster.
+
+Columns:
+  STATE           alive, suspect, dead or left
+  ROLE            compute, spare or drained
+  SLOTS           ranks that fit on the node
+  RANKS           ranks that run there, as JOB:RANK
+  BOOT            increases with each boot of the node
+  RAFT            leader, voter or nonvoter; a quorum is a majority of those that vote
+  CANNOT REPLACE  nodes whose ranks this spare cannot run, and why
+  FREE BY         the deadline of "lam drain --by"`
+
 func newNodes(a *App) *cobra.Command {
 	return listing(a, &cobra.Command{
 		Use:   "nodes",
 		Short: "List the nodes of the cluster",
+		Long:  nodesLong,
 	}, (*control.Client).Nodes, (*App).showNodes)
 }
 

@@ -12,10 +12,9 @@ import (
 	"github.com/lampause/lampause/internal/nearest"
 )
 
-const rootLong = `lam runs MPI programs that outlive the nodes they run on.
-
-When a node dies, the ranks that live are rolled back in place to the last
-checkpoint, the lost ones are restarted on spare nodes, and the job goes on.
+const rootLong = `lam runs MPI programs that survive node failures and time limits. When a node dies,
+the surviving ranks are rolled back in place to the last checkpoint, and the lost
+ranks restart on spare nodes.
 
 A first cluster, four nodes and a spare on this machine:
 
@@ -24,8 +23,7 @@ A first cluster, four nodes and a spare on this machine:
   lam nodes
   lam halt
 
-Environment: LAM_RUNTIME_DIR (sockets and logs; one per cluster),
-LAM_STATE_DIR (images), NO_COLOR; ~/.config/lam/config.toml may say the same.`
+Exit codes, variables, configuration files and host files: docs/cli.md.`
 
 // newRoot builds the command tree.
 func newRoot(a *App) *cobra.Command {
@@ -46,6 +44,7 @@ func newRoot(a *App) *cobra.Command {
 	root.SetIn(a.Stdin)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 100 "))
 	root.SetFlagErrorFunc(flagError)
 	root.SuggestionsMinimumDistance = 2
 	root.PersistentFlags().VarP((*formatFlag)(&a.Format), "output", "o", "how to print: table, wide (nothing shortened) or json")

@@ -45,15 +45,16 @@ func newRun(a *App) *cobra.Command {
 	}
 }
 
+const attachLong = `Continue where the job's mpirun stopped: print the unread output, forward signals, and
+end with the job's exit code. Standard input is not forwarded.`
+
 func newAttach(a *App) *cobra.Command {
 	var o mpirun.AttachOptions
 	cmd := &cobra.Command{
 		Use:   "attach JOB",
 		Short: "Take over the output and the signals of a running job",
-		Long: `Go on where the mpirun of a job stopped: print its output from there, pass
-signals to it, and end with its exit code. The job's standard input is not taken
-over.`,
-		Args: exactly("JOB"),
+		Long:  attachLong,
+		Args:  exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := jobArg(args[0])
 			if err != nil {
@@ -65,7 +66,7 @@ over.`,
 	f := cmd.Flags()
 	f.BoolVarP(&o.Label, "label", "l", false, `begin every line with "[RANK] "`)
 	f.StringVar(&o.OutputFile, "output-filename", "", "write the output to NAME.RANK.out and NAME.RANK.err")
-	f.BoolVar(&o.FromStart, "from-start", false, "print all the output, not only what nobody has read")
+	f.BoolVar(&o.FromStart, "from-start", false, "also print output that was already read; the last 16 MiB of each stream are kept")
 	return cmd
 }
 

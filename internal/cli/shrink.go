@@ -12,13 +12,18 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
+const shrinkLong = `Take hosts out of a running cluster. Their ranks move first, as with "lam drain", and
+then their daemons end. Run it on another host, as the user who booted the cluster.
+
+A host stays, drained, if its ranks cannot move, if it has the only image of some
+ranks, or if its vote is needed for a quorum. Images remain on a removed host until
+"lam halt --purge -H HOST".`
+
 func newShrink(a *App) *cobra.Command {
 	return &cobra.Command{
-		Use:   "shrink HOST...",
-		Short: "Take hosts out of the cluster",
-		Long: `Take hosts out of a cluster of hosts that runs. Their ranks go elsewhere first, as with
-"lam drain"; then their daemons end. A host stays when its ranks have no other place, when
-it has the only image of some ranks, or when the other voters cannot do without it.`,
+		Use:     "shrink HOST...",
+		Short:   "Take hosts out of the cluster",
+		Long:    shrinkLong,
 		Example: "  lam shrink h3",
 		Args:    atLeastOne("HOST"),
 		RunE: func(cmd *cobra.Command, args []string) error {

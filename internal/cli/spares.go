@@ -10,13 +10,22 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const sparesLong = `List the spares with the nodes that each would replace, and then what happens to your
+jobs if a given node is lost next. The forecast holds for a single loss.
+
+Outcomes, by their names in JSON:
+  goes-on       the lost ranks restart on another node
+  shares        they share processors with other ranks, under --no-spare share
+  waits         the job is paused until there is a spare
+  yields        the job is preempted by an urgent one
+  ends          the job ends
+  stands-still  the cluster has no quorum until the node is back`
+
 func newSpares(a *App) *cobra.Command {
 	return listing(a, &cobra.Command{
 		Use:   "spares",
-		Short: "Tell what the next loss of a node would mean",
-		Long: `List the spares that all jobs share, with the nodes whose ranks each would take. Then
-tell for each node with ranks of your jobs what happens to these when it is the next one
-to be lost.`,
+		Short: "Show what the next loss of a node would mean",
+		Long:  sparesLong,
 	}, (*control.Client).Spares, (*App).showSpares)
 }
 

@@ -20,31 +20,38 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-const srunLong = `Run a program of a batch script so that it outlives the time limit of its job, and
-preemption. Write "lam srun" where the script says "srun", or before the program
-where it says nothing:
+const srunLong = `Run a program of a Slurm job so that it survives time limits and preemption. Write
+lam srun in place of srun, or before the program:
 
   #!/bin/bash
   #SBATCH --time=24:00:00
   lam srun ./simulate input.dat
 
-The program is checkpointed in the background and before the run is over, the job is
-requeued, and the same script goes on where the program was, on whatever node it
-gets. Options of srun stay what they are; those of lam are listed below.
+The program is checkpointed periodically and before the time limit. The job is then
+requeued, and the program resumes when the script reaches this line again. On several
+nodes it also survives the loss of a node. See docs/slurm.md.
 
-In a job with several nodes the program outlives the loss of nodes, too.
-"lam srun --lam-spares 1" keeps a node free for that:`
+Options of srun:
+On one node they keep their meaning, but --multi-prog, -o, -e, -i, -l, --pty and those
+that choose nodes are refused. On several nodes -n, -N, -c and --ntasks-per-node apply;
+--chdir, --export and --overcommit are refused, and others are reported as having no
+effect.
+
+Changed files:
+If somebody changed the program's files between two runs, the command lists them and
+ends with 65, without a requeue. Submit the script again with the LAM_BATCH_JOB that the
+message names, and --keep-changed, --set-aside-changed or --start-afresh.`
 
 func newSrun(a *App) *cobra.Command {
 	var o batchOptions
 	own := pflag.NewFlagSet("lam srun", pflag.ContinueOnError)
 	o.common(own)
-	own.IntVar(&o.spares, "lam-spares", 0, "in a job with several nodes, how many of them to keep free for the ranks of lost ones")
-	own.StringVar(&o.ports, "lam-ports", sharedPorts, "in a job with several nodes, the `FIRST-LAST` of the TCP and UDP ports from which each program takes four that are free")
-	return &cobra.Command{
+	own.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
+	own.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
+	cmd := &cobra.Command{
 		Use:                "srun [OPTIONS] PROGRAM [ARG]...",
 		Short:              "Run a program that outlives the time limit of its Slurm job",
-		Long:               srunLong + "\n\n" + strings.TrimRight(own.FlagUsages(), "\n"),
+		Long:               srunLong,
 		DisableFlagParsing: true, // most of them are srun's
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || args[0] == "-h" || args[0] == "--help" {
@@ -69,6 +76,9 @@ func newSrun(a *App) *cobra.Command {
 			return a.srun(context.WithoutCancel(cmd.Context()), &o, c)
 		},
 	}
+	cmd.Flags().AddFlagSet(own) // for the help text
+	cmd.DisableFlagsInUseLine = true
+	return cmd
 }
 
 // srun runs a program as a step of the job that the script belongs to. A step has

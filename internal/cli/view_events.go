@@ -46,7 +46,7 @@ docs/events.md describes them.`,
 			return err
 		},
 	}
-	cmd.Flags().BoolVarP(&f.Follow, "follow", "f", false, "go on printing events as they happen")
+	cmd.Flags().BoolVarP(&f.Follow, "follow", "f", false, "keep printing events as they happen")
 	cmd.Flags().StringVar(&of, "job", "", "only events of this job")
 	cmd.Flags().Uint64Var(&f.After, "after", 0, "only events after this number (seq)")
 	return cmd

@@ -18,14 +18,21 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const jobLong = `Show a job's placement, checkpoints and recoveries, why it is unprotected or has failed,
+and what rollbacks set aside or could not restore.
+
+For each checkpoint, NEW is the part not shared with earlier ones, STALL the time for
+which ranks were frozen, and COPIES the memory taken by copies of the ranks. The phases
+of a recovery overlap, so their times do not add up to the total.
+
+Without JOB, list the programs that "lam srun" and "lam batch" have stored.`
+
 func newJob(a *App) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "job [JOB]",
 		Short: "Describe a job: placement, epochs, recoveries and what they cost",
-		Long: `Describe a job of the cluster: placement, epochs, recoveries and what they cost.
-Without JOB, list the programs of batch jobs that are stored in --lam-dir (see
-"lam batch").`,
+		Long:  jobLong,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil

@@ -14,10 +14,22 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const jobsLong = `List the running and ended jobs of the cluster.
+
+Columns:
+  STATE      STARTING, RUNNING, CHECKPOINTING, RECOVERING, SUSPENDED, DONE or FAILED;
+             STOPPED (in JSON FAILED, with exit code 75) if "lam restart" can resume it
+  EPOCH      number of the newest committed checkpoint
+  PROTECTED  YES, NO, or AT_RISK: images have too few copies, or ranks cannot reach
+             each other
+  RECOV      number of recoveries
+  OBSTACLE   why checkpoints fail, or the job is blocked`
+
 func newJobs(a *App) *cobra.Command {
 	return listing(a, &cobra.Command{
 		Use:   "jobs",
 		Short: "List the jobs of the cluster",
+		Long:  jobsLong,
 	}, (*control.Client).Jobs, (*App).showJobs)
 }
 

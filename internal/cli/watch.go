@@ -20,7 +20,7 @@ const (
 )
 
 // watchHelp describes --watch.
-const watchHelp = "go on: print the list again whenever it changes (Ctrl-C ends it)"
+const watchHelp = "print the list again whenever it changes, until Ctrl-C"
 
 // listing completes a command that shows what a lamd reports, and has no arguments.
 func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, context.Context) (T, error), show func(*App, T) error) *cobra.Command {

@@ -12,17 +12,21 @@ import (
 	"github.com/lampause/lampause/web"
 )
 
+const webLong = `Serve a live, read-only page with the nodes, checkpoints, recoveries and output of your
+jobs, until Ctrl-C. In its timeline, the arrow keys move between events.
+
+The page is served on the loopback interface only. The printed address contains a key:
+anyone who has it sees what you see. From another machine, forward the port:
+
+  ssh -N -L 41234:127.0.0.1:41234 login.example.org`
+
 func newWeb(a *App) *cobra.Command {
 	var port int
 	cmd := &cobra.Command{
 		Use:   "web",
 		Short: "Show the cluster and its jobs in a browser",
-		Long: `Serve a page that shows live what lam nodes, lam job, lam events and lam attach
-tell, and print its address. Ctrl-C ends it; jobs do not notice.
-
-The page can only read. Its address holds a key: whoever has it sees what you may
-see. It is served on this machine alone; from elsewhere, ssh leads to it.`,
-		Args: exactly(),
+		Long:  webLong,
+		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if port < 0 || port > 65535 {
 				return usage("--port %d: not a port", port)

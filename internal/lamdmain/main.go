@@ -25,24 +25,35 @@ import (
 	"github.com/lampause/lampause/lamd/pod"
 )
 
-const usage = `usage: lamd COMMAND
+const usage = `Usage: lamd COMMAND
 
+The daemon of a node, and its helper processes.
+
+"lam boot" starts them; start one yourself only for debugging. The daemon keeps the node's
+membership, its replica of the scheduler and its images. It can be killed and restarted
+while jobs run. A pod is the set of a job's ranks on one node.
+
+Commands:
   run      the daemon of a node
   node     pid 1 of a node of a local cluster
   local    pid 1 of a local cluster
-  agent    what lam boot has on each host while it works
+  agent    checks and prepares a host for lam boot
   host     pid 1 of a node that is a real host
-  pod      supervisor of a job's ranks on a node
+  pod      supervisor of a pod
   podinit  pid 1 of a pod
   trial    rebuilds the first checkpoint of a pod for --preflight
-  switch   carries the frames of a pod to other hosts
-  gate     carries what pods say to the outside
+  switch   relays a pod's frames to other hosts
+  gate     relays a pod's connections to outside servers
   images   reads and writes checkpoints on shared storage, as the owner of a job
   keeper   runs commands in a pod for the job's own launcher
-  forget   removes journals of a job's files with the rights of its owner
+  forget   removes the file journals of a job, as its owner
   version  print the version
 
-lam boot starts the daemons; see lam --help.
+Ports:
+  7946  gossip, UDP and TCP
+  7947  raft
+  7948  node API
+  7949  traffic between ranks; unlike the others, not encrypted between hosts
 `
 
 // daemonSlack keeps a daemon from taking the core from a rank more often than it must. Each time

@@ -17,7 +17,7 @@ import (
 
 // Scope adds the flags that set Exempt and AsideLimit of c.
 func Scope(f *pflag.FlagSet, c *journal.Config) {
-	f.Func("files-exempt", "never roll back or report the files that match `PATTERN`, or are below a directory that does (repeatable)", func(v string) error {
+	f.Func("files-exempt", "never roll back or report files and directories that match `PATTERN` (repeatable)", func(v string) error {
 		wd, err := os.Getwd()
 		if err == nil {
 			v, err = job.ExemptPattern(wd, v)
@@ -25,7 +25,7 @@ func Scope(f *pflag.FlagSet, c *journal.Config) {
 		c.Exempt = append(c.Exempt, v)
 		return err
 	})
-	f.Func("files-aside-limit", "keep up to `SIZE` of the data that rollbacks discard and that may not be the program's (default 1GiB)", func(v string) (err error) {
+	f.Func("files-aside-limit", "`SIZE` limit for data that rollbacks set aside (default 1GiB)", func(v string) (err error) {
 		c.AsideLimit, err = job.ParseSize(v)
 		return err
 	})
@@ -33,7 +33,7 @@ func Scope(f *pflag.FlagSet, c *journal.Config) {
 
 // Dirs adds the flag that sets Dirs of c, for commands that start a program.
 func Dirs(f *pflag.FlagSet, c *journal.Config) {
-	f.Func("files-dir", "also roll back the files below `DIR`, not only those below the working directory (repeatable)", func(v string) error {
+	f.Func("files-dir", "also roll back the files below `DIR` (repeatable)", func(v string) error {
 		if fi, err := os.Stat(v); err != nil || !fi.IsDir() {
 			return errors.New("not a directory")
 		}

@@ -15,6 +15,10 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
+const checkpointLong = `Store a process and its descendants as the next image in DIR. They are frozen briefly, and
+run on while the image is written, if memory allows. Transient obstacles are waited for up
+to 3 seconds. Anything that cannot be stored is reported, and nothing is changed.`
+
 func newCheckpoint() *cobra.Command {
 	var pid int
 	var out, compress string
@@ -24,12 +28,9 @@ func newCheckpoint() *cobra.Command {
 	var extra, own []string
 	var patience time.Duration
 	cmd := &cobra.Command{
-		Use:   "checkpoint --pid P --out DIR",
-		Short: "Store the state of a process and its descendants",
-		Long: `Store the state of a process and its descendants as the next image in DIR. They
-are stopped for a moment, and go on as if nothing had happened while the image
-is written. Where memory for that is lacking, they wait until it is written.
-What cannot be stored is named, and nothing is changed then.`,
+		Use:     "checkpoint --pid P --out DIR",
+		Short:   "Store the state of a process and its descendants",
+		Long:    checkpointLong,
 		Example: "  lam proc checkpoint --pid 4242 --out ckpt",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,15 +79,15 @@ What cannot be stored is named, and nothing is changed then.`,
 	f.IntVar(&pid, "pid", 0, "the process")
 	f.StringVar(&out, "out", "", "directory of images, made if needed")
 	f.BoolVar(&kill, "kill", false, "kill the processes when the image is durable; they do not run on")
-	f.BoolVar(&stop, "stop", false, "leave them stopped (SIGCONT lets them go on)")
-	f.BoolVar(&goOn, "continue", false, "let them go on (default)")
+	f.BoolVar(&stop, "stop", false, "leave the processes stopped until SIGCONT")
+	f.BoolVar(&goOn, "continue", false, "let the processes continue (default)")
 	f.BoolVar(&preflight, "preflight", false, "rebuild the image on trial, and refuse the checkpoint if that fails")
 	f.StringVar(&compress, "compress", "none", "none, s2 or zstd")
 	fileflags.Scope(f, &files.Scope)
-	f.StringVar(&files.Files, "files", "undo", "undo: all files in the program's directory can go back to this moment; save keeps the contents of those open for writing in the image; else truncate, seek, verify")
+	f.StringVar(&files.Files, "files", "undo", "`POLICY` for files: undo, truncate, seek, verify or save")
 	f.StringArrayVar(&extra, "extra-file", nil, "`FD` comes from outside: restart is told what replaces it (repeatable)")
-	f.StringArrayVar(&own, "own", nil, "`DIR` is used by the processes alone, as their $TMPDIR may be: all that is in it belongs to the image (repeatable)")
-	f.DurationVar(&patience, "patience", wishes.Patience, "how long to wait for callbacks and critical sections of programs that have some (docs/extend.md); 0: take the checkpoint without asking them")
+	f.StringArrayVar(&own, "own", nil, "store all of `DIR` in the image, such as a private $TMPDIR (repeatable)")
+	f.DurationVar(&patience, "patience", wishes.Patience, "time limit for the program's callbacks and critical sections; 0 skips them")
 	f.BoolVar(&o.Direct, "direct", true, "write past the page cache where possible")
 	return cmd
 }
@@ -109,9 +110,10 @@ func newCheck() *cobra.Command {
 	var extra []string
 	cmd := &cobra.Command{
 		Use:   "check --pid P",
-		Short: "Name every obstacle to a checkpoint",
-		Long: `Name everything about a process and its descendants that keeps them from being
-checkpointed. Exit code 0 when there is nothing, 1 otherwise.`,
+		Short: "List the obstacles to a checkpoint",
+		Long: `List everything that keeps a process and its descendants from being checkpointed, and end
+with 1 if there is anything. The program's callbacks are not run, so resources that they
+would release are listed, too.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if pid <= 1 {

@@ -14,6 +14,28 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const procLong = `Checkpoint, roll back and restart any program with its descendants, without a cluster or
+privileges.
+
+  lam proc run ./simulate &
+  lam proc checkpoint --pid $! --out ckpt
+  lam proc rollback --pid $! ckpt
+  lam proc checkpoint --pid $! --out ckpt --kill
+  lam proc restart ckpt
+
+DIR@EPOCH selects an older image. An image is executable code, so it must belong to you
+or to root.
+
+Files:
+The policies of --files are those of "mpirun". undo needs a program that was started by
+lam proc run, and its journal, .lampause-* beside the working directory; otherwise
+truncate applies. The journal is removed when the program finishes. Delete it yourself
+if a killed program will not be restarted. A restart while the program still runs leaves
+its files alone.
+
+From temporary directories, an image holds what is mapped, and up to 64 MiB of open files
+and of the directories named by --own.`
+
 // Command returns the command `proc` with its subcommands. It prints JSON when
 // the flag "output" of the command tree says "json". Errors that ask for an
 // exit code have a method ExitCode() int.
@@ -21,15 +43,7 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "proc",
 		Short: "Checkpoint, roll back and restart a single program",
-		Long: `Checkpoint, roll back and restart the processes of any program, without a
-cluster and without privilege. The program is neither recompiled nor preloaded.
-
-  lam proc run ./simulate &
-  lam proc checkpoint --pid $! --out ckpt
-  lam proc rollback --pid $! ckpt
-  lam proc restart ckpt
-
-A program that shall be restarted with its pids is started by "lam proc run".`,
+		Long:  procLong,
 	}
 	cmd.AddCommand(newRun(), newCheckpoint(), newRollback(), newRestart(), newInspect(), newCheck(), newInit(), newTrial())
 	return cmd

@@ -28,7 +28,11 @@ func newRestart() *cobra.Command {
 		Long: `Rebuild the processes of an image with their old pids, in private pid
 namespaces, and let them go on. lam stays as their parent: it forwards signals
 and ends with the program's exit code. Standard input, output and error are
-lam's own unless they were files, or pipes that the program made itself.`,
+lam's own unless they were files, or pipes that the program made itself.
+
+Privileges that the program dropped stay dropped. Files are reopened by their old paths,
+without following new symbolic links. If they are copies, as on another machine, a
+rollback is refused until the next checkpoint.`,
 		Args: oneArg("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := filesWord(o.Files); err != nil {

@@ -13,17 +13,19 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
+const rollbackLong = `Roll running processes back to one of their images, in place. The image is verified first.
+The rollback is refused if one of the processes has ended, or another holds their file
+locks. If a file could not be restored, the command ends with 70 while the program runs on.`
+
 func newRollback() *cobra.Command {
 	var pid int
 	var files solo.FileOptions
 	var extra []string
 	cmd := &cobra.Command{
 		Use:   "rollback --pid P DIR[@EPOCH]",
-		Short: "Put live processes back to an image of theirs",
-		Long: `Put a process and its descendants back to an image that was made of them: the
-same processes, still running, with memory, threads, descriptors and files as
-they were. The image is verified before anything is touched.`,
-		Args: oneArg("DIR"),
+		Short: "Roll running processes back to a checkpoint",
+		Long:  rollbackLong,
+		Args:  oneArg("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if pid <= 1 {
 				return usage("--pid is needed")
@@ -56,7 +58,7 @@ they were. The image is verified before anything is touched.`,
 }
 
 // filesHelp says what the values of --files mean for a program that is rolled back.
-const filesHelp = "undo: all files in its directory as at the checkpoint; of open files only: truncate (offset and length back), seek, verify, save (contents back)"
+const filesHelp = "`POLICY` for files: undo, truncate, seek, verify or save"
 
 // filesWord checks the value of --files.
 func filesWord(word string) error {

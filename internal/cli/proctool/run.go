@@ -11,15 +11,21 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
+const runLong = `Run a program in private pid and IPC namespaces, so that a restart can restore its pids.
+Signals are forwarded, and the exit code is the program's. Of descriptors above 2, it
+inherits those that its arguments name, and unlocked files that are read-only or empty.
+
+Processes that the program leaves behind end with it. Those still reading its output may
+finish, unless they are idle for 3 s, read nothing for a minute (10 minutes while
+computing), or their pipe still has a writer after 10 s.`
+
 func newRun() *cobra.Command {
 	var pidFile string
 	var scope journal.Config
 	cmd := &cobra.Command{
-		Use:   "run CMD [ARG]...",
+		Use:   "run [flags] CMD [ARG]...",
 		Short: "Run a program so that it can be restarted",
-		Long: `Run a program in private pid namespaces, so that "lam proc restart" can give it
-its pids again. Signals are forwarded; the exit code is the program's, 128 + n
-when signal n ended it.`,
+		Long:  runLong,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return usage("missing CMD: %s CMD [ARG]...", cmd.CommandPath())

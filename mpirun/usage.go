@@ -1,0 +1,102 @@
+package mpirun
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// helpLine matches as many words as fit on a line.
+var helpLine = regexp.MustCompile(`(.{1,80})(?: |$)`)
+
+// Usage returns the help text of a command called name.
+func Usage(name string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Usage: %s [OPTIONS] PROGRAM [ARGUMENTS] [: [OPTIONS] PROGRAM [ARGUMENTS]]...\n\n%s", name, usageStart)
+	section := func(title string, flags []option) {
+		fmt.Fprintf(&b, "\n%s\n", title)
+		for _, f := range flags {
+			if f.help == "" {
+				continue
+			}
+			names := make([]string, len(f.names))
+			for i, n := range f.names {
+				names[i] = dashed(n)
+			}
+			left := strings.Join(append([]string{strings.Join(names, ", ")}, f.values...), " ")
+			text := f.help
+			if f.env != "" {
+				text += " [" + f.env + "]"
+			}
+			fmt.Fprintf(&b, "  %s\n%s", left, helpLine.ReplaceAllString(text, "        $1\n"))
+		}
+	}
+	section("Launch:", append(launchOptions(), hostOptions()...))
+	section("Nodes and processors:", placeOptions())
+	section("Output and input:", outputOptions())
+	section("Surviving failures:", lamOptions())
+	b.WriteString(usageEnd)
+	return b.String()
+}
+
+const usageStart = `Run an MPI program that survives the loss of nodes.
+
+The job runs on the booted cluster. If there is none, it gets a private one, on the hosts
+of -H or --hostfile or on this machine, which is halted when mpirun ends. In a Slurm job
+with several nodes and no cluster, mpirun acts as "lam srun".
+
+Programs separated by ":" share one MPI_COMM_WORLD. Each has its own -n, -wdir and
+environment; all other options go before the first program. Options of other launchers
+that do not apply are reported as having no effect, or refused with an alternative.
+`
+
+const usageEnd = `
+File policies:
+  undo      roll back everything below the working directory and --files-dir
+  truncate  restore the offset and length of files that are open for writing
+  seek      restore only their offset
+  verify    refuse to recover if one of them has changed
+  save      restore their contents, which every checkpoint copies while ranks are frozen
+
+Launchers:
+  pmi      lampause itself, for MPICH, Intel MPI and MVAPICH
+  openmpi  Open MPI's own launcher; choose it if a script starts an Open MPI program
+  hydra    mpiexec.hydra, for MPI_Comm_spawn or hydra's own options
+  none     the program runs once, and reaches the hosts in $LAM_HOSTFILE with ssh
+
+A launcher runs inside the job and is protected like the ranks. It handles all options
+except -H, --hostfile and those under "Surviving failures", and sets the exit code.
+
+Promoted connections:
+--promote bypasses the relay process of a tap network, from the second checkpoint on and
+again after each recovery. It skips connections that are IPv6, half closed, O_ASYNC, bound
+to an interface, or have buffer sizes set by the program. Its side effects:
+
+  addresses    getsockname and getpeername return the hosts' addresses
+  buffers      fixed at 512 KB to send and 1 MB to receive, or less under a small
+               net.core.wmem_max, which slows long messages
+  close        takes effect up to half a second late
+  outages      ranks may wait as long again as a network outage lasted
+  killed pods  their peers may abort, and are then restarted from images
+  failures     a failed handover, or a lack of descriptors, costs a recovery; after two,
+               promotion stops
+
+Signals:
+Ctrl-C sends the ranks SIGTERM, and kills them after 5 s or at a second Ctrl-C. Ctrl-Z
+suspends the job, and fg resumes it. USR1 and USR2 are forwarded. If mpirun dies or hangs
+up, the job runs on; reconnect with "lam attach". On a private cluster it is checkpointed
+and stopped instead.
+
+Exit codes:
+  0      all ranks ended with 0, after any number of recoveries
+  64     wrong usage, an unknown program, or a failed --preflight
+  65     somebody else changed the job's files; the checkpoint is kept
+  69     no nodes or slots, or a lost node was not replaced
+  70     the program ended with 0, but its output or files may differ from those of an
+         undisturbed run; or an internal error
+  75     stopped with a usable checkpoint
+  77     not permitted, or not executable
+  78     an error in a host, app or configuration file; see docs/cli.md
+  110    --timeout expired
+  other  that of the first rank that failed, or 128+n for signal n
+`
