@@ -5,7 +5,7 @@
 // compares the runtime with its performance targets (./run bench); the packages below are
 // lam bench.
 //
-// Everything runs through the same commands that users type; only a power-off
-// calls lamd/local directly. The package refuses to measure with more ranks
+// Everything runs through the same commands that users type; only power-offs and
+// the CPU time of daemons use lamd/local. It refuses to measure with more ranks
 // than cores, where busy polling makes every figure meaningless.
 package bench

@@ -112,7 +112,7 @@ func layers() []struct {
 	}
 }
 
-// TestImportDirections holds the drawing in docs/ARCHITECTURE.md.
+// TestImportDirections holds the map in docs/ARCHITECTURE.md.
 func TestImportDirections(t *testing.T) {
 	ex := except(map[string]string{
 		"image -> internal/kernel": "the table of features, and one type: a rank's memory that cannot be read is not a failing disk",
