@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -86,7 +87,7 @@ func (f *formatFlag) Type() string { return "format" }
 // unknownCommand names the nearest command there is.
 func unknownCommand(cmd *cobra.Command, word string) error {
 	if s := cmd.SuggestionsFor(word); len(s) > 0 {
-		return usage("unknown command %q; did you mean %q? (%s --help lists all)", word, s[0], cmd.CommandPath())
+		return usage("unknown command %q; did you mean %q? (%s --help lists all)", word, cmp.Or(nearest.Word(word, s), s[0]), cmd.CommandPath())
 	}
 	return usage("unknown command %q (%s --help lists all)", word, cmd.CommandPath())
 }
