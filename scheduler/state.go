@@ -93,6 +93,7 @@ type Job struct {
 
 	Recovery   *Recovery `json:"recovery,omitempty"`  // set exactly while State is RECOVERING
 	Recoveries int       `json:"recoveries"`          // completed ones
+	Restarts   int       `json:"restarts,omitempty"`  // those of them that resumed the job after it had ended
 	Bills      []Bill    `json:"bills"`               // of the newest maxBills recoveries
 	Kills      int       `json:"kills"`               // recoveries since the newest commit that one pod alone caused
 	Crashes    int       `json:"crashes"`             // crash retries used
@@ -408,3 +409,9 @@ func (s *State) IsAlive(r NodeRef) bool {
 
 // JobIDs returns the ids of all known jobs, ascending.
 func (s *State) JobIDs() []job.ID { return slices.Sorted(maps.Keys(s.Jobs)) }
+
+// causeRestart is the cause of a recovery that resumes an ended job.
+const causeRestart = "restart"
+
+// IsRestart reports whether the job was resumed after it had ended, and not after a failure.
+func (b Bill) IsRestart() bool { return b.Cause == causeRestart }

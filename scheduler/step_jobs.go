@@ -245,7 +245,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 	if j.Spec.Validate() != nil {
 		return refuse(apierror.Malformed, job.ExitUsage, "%v", j.Spec.Validate())
 	}
-	rec := &Recovery{Incarnation: j.Incarnation + 1, Epoch: e.Epoch, Cause: "restart", Tries: 1, OnConflict: c.OnConflict}
+	rec := &Recovery{Incarnation: j.Incarnation + 1, Epoch: e.Epoch, Cause: causeRestart, Tries: 1, OnConflict: c.OnConflict}
 	for i := range j.Pods {
 		if len(e.Images[i].Holders) == 0 {
 			return refuse(apierror.NoSuch, job.ExitNoNodes, "no intact image of %s at epoch %d was found", ranksText(j, []job.PodIndex{job.PodIndex(i)}), e.Epoch)
@@ -301,7 +301,7 @@ func (t *txn) adopt(from *Job) (*Job, *apierror.Error) {
 	code := job.ExitCheckpoint
 	j := &Job{
 		ID: from.ID, Born: from.Born, Key: from.Key, Spec: from.Spec, State: job.Failed, ExitCode: &code, Incarnation: from.Incarnation,
-		LastEpoch: from.LastEpoch, Shared: from.Shared, Recoveries: from.Recoveries, Retired: true, KeepImages: true,
+		LastEpoch: from.LastEpoch, Shared: from.Shared, Recoveries: from.Recoveries, Restarts: from.Restarts, Retired: true, KeepImages: true,
 		SubmittedMS: from.SubmittedMS, Notes: WorstNotes(from.Notes),
 	}
 	for i, p := range from.Pods { // pods keep their old names, which the ranks know

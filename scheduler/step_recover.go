@@ -329,7 +329,7 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 		return refuse(apierror.Busy, job.ExitInternal, "job %v waits for a spare", c.Job)
 	}
 	rec := j.Recovery
-	if _, known := c.MS["lost_work"]; !known && rec.Cause != "restart" {
+	if _, known := c.MS["lost_work"]; !known && rec.Cause != causeRestart {
 		c.MS = t.withLostWork(c.MS, j.recoveryEpoch(rec.Epoch))
 	}
 	bill := Bill{Incarnation: rec.Incarnation, Epoch: rec.Epoch, Pods: rec.LostPods(), MS: c.MS, Skipped: rec.Skipped, Cause: rec.Cause, AtMS: t.at}
@@ -342,6 +342,9 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 		j.Bills = j.Bills[len(j.Bills)-maxBills:]
 	}
 	j.Recoveries++
+	if bill.IsRestart() {
+		j.Restarts++
+	}
 	j.State, j.Recovery = job.Running, nil
 	data := map[string]any{"incarnation": rec.Incarnation, "pods": bill.Pods, "lost": bill.Lost, "spares": bill.Spares}
 	for k, v := range c.MS {

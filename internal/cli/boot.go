@@ -149,7 +149,9 @@ func newHalt(a *App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			a.release(cmd.Context())
+			if a.release(cmd.Context()) && !purge {
+				a.sweep(cmd.Context())
+			}
 			if c, err := local.Read(d); err == nil && len(c.Hosts) > 0 {
 				return a.haltHosts(cmd, c, purge)
 			}
@@ -215,13 +217,22 @@ list each other as alive.`,
 }
 
 // release lets other clusters restart, without delay, the jobs that this cluster has stored for them. If the
-// release fails, they find out by themselves after a minute.
-func (a *App) release(ctx context.Context) {
+// release fails, they find out by themselves after a minute. It reports whether it succeeded.
+func (a *App) release(ctx context.Context) bool {
 	c, err := a.Client()
 	if err != nil {
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = c.Release(ctx)
+	return c.Release(ctx) == nil
+}
+
+// sweep has the images of finished jobs deleted before a halt.
+func (a *App) sweep(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	if c, err := a.Client(); err == nil {
+		_ = c.Sweep(ctx) // the halt reports the images that are left
+	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/usertext"
@@ -45,6 +46,9 @@ func newJob(a *App) *cobra.Command {
 			}
 			return a.withJob(args[0], func(c *control.Client, id job.ID) error {
 				d, err := c.Job(cmd.Context(), id)
+				if apierror.CodeOf(err) == apierror.NoSuch && slices.ContainsFunc(a.storedJobs(cmd.Context(), c), func(j control.Job) bool { return j.Job == id }) {
+					return usage("job %[1]v was stopped before this cluster was booted; `lam restart %[1]v` resumes it", id)
+				}
 				if err != nil {
 					return err
 				}
@@ -108,6 +112,10 @@ func jobFacts(d control.JobDetail) [][2]string {
 	if d.ExitCode != nil {
 		state += fmt.Sprintf(", exit code %d", *d.ExitCode)
 	}
+	lives := fmt.Sprintf("incarnation %d, %s", d.Incarnation, usertext.Count(d.Recoveries-d.Restarts, "recovery", "recoveries"))
+	if d.Restarts > 0 {
+		lives += ", " + usertext.Count(d.Restarts, "restart", "restarts")
+	}
 	facts := [][2]string{
 		{"state", state},
 		{"program", programText(d.Spec)},
@@ -116,7 +124,7 @@ func jobFacts(d control.JobDetail) [][2]string {
 		{"protected", d.Protected},
 		{"policy", policyText(d)},
 		{"files", filesText(d)},
-		{"lives", fmt.Sprintf("incarnation %d, %s", d.Incarnation, counted(d.Recoveries, "recovery", "recoveries"))},
+		{"lives", lives},
 	}
 	if class := d.Spec.Class; class != "" {
 		if d.YieldsTo != 0 {
@@ -134,13 +142,6 @@ func jobFacts(d control.JobDetail) [][2]string {
 		facts = append(facts, [2]string{"shared", foldNodes(d.SharedNodes) + ", as there was no spare: ranks run slower there"})
 	}
 	return facts
-}
-
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return strconv.Itoa(n) + " " + many
 }
 
 // programText is the command line of a job, as mpirun takes it when the job

@@ -2,19 +2,23 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
 
-const jobsLong = `List the running and ended jobs of the cluster.
+const jobsLong = `List the running and ended jobs of the cluster, and jobs of earlier clusters whose
+checkpoints are still on its nodes.
 
 Columns:
   STATE      STARTING, RUNNING, CHECKPOINTING, RECOVERING, SUSPENDED, DONE or FAILED;
@@ -22,7 +26,7 @@ Columns:
   EPOCH      number of the newest committed checkpoint
   PROTECTED  YES, NO, or AT_RISK: images have too few copies, or ranks cannot reach
              each other
-  RECOV      number of recoveries
+  RECOV      number of recoveries; only JSON counts restarts and requeues, too
   OBSTACLE   why checkpoints fail, or the job is blocked`
 
 func newJobs(a *App) *cobra.Command {
@@ -30,7 +34,26 @@ func newJobs(a *App) *cobra.Command {
 		Use:   "jobs",
 		Short: "List the jobs of the cluster",
 		Long:  jobsLong,
-	}, (*control.Client).Jobs, (*App).showJobs)
+	}, func(c *control.Client, ctx context.Context) ([]control.Job, error) {
+		jobs, err := c.Jobs(ctx)
+		if err != nil || len(jobs) > 0 && jobs[0].Old {
+			return jobs, err
+		}
+		jobs = append(jobs, a.storedJobs(ctx, c)...)
+		slices.SortFunc(jobs, func(x, y control.Job) int { return cmp.Compare(x.Job, y.Job) })
+		return jobs, nil
+	}, (*App).showJobs)
+}
+
+// storedJobs returns the jobs of earlier clusters. A failure is only noted, as the others can still be shown.
+func (a *App) storedJobs(ctx context.Context, c *control.Client) []control.Job {
+	limited, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	jobs, err := c.StoredJobs(limited)
+	if err != nil && ctx.Err() == nil && apierror.CodeOf(err) != apierror.NoSuch {
+		a.note("cannot list the jobs of earlier clusters: %v", err)
+	}
+	return jobs
 }
 
 // showJobs prints a list of jobs.
@@ -50,7 +73,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 	for _, j := range jobs {
 		row := []string{
 			j.Job.String(), j.Name, stateText(j), strconv.Itoa(j.Ranks), strconv.Itoa(len(j.Nodes)),
-			epochText(j.Epoch), j.Protected, strconv.Itoa(j.Recoveries), exitText(j.ExitCode), foldNodes(j.Nodes),
+			epochText(j.Epoch), j.Protected, strconv.Itoa(j.Recoveries - j.Restarts), exitText(j.ExitCode), foldNodes(j.Nodes),
 		}
 		if a.Format == formatWide {
 			row = append(row, placementText(j.Placement))

@@ -39,6 +39,21 @@ func (c *Client) Jobs(ctx context.Context) ([]Job, error) {
 	return jobs, err
 }
 
+// StoredJobs lists the jobs of earlier clusters whose checkpoints are on the nodes.
+//
+// Expected errors: *apierror.Error; apierror.NoSuch from an older lamd.
+func (c *Client) StoredJobs(ctx context.Context) (jobs []Job, err error) {
+	err = c.call(ctx, request{method: http.MethodGet, path: "/v1/stored"}, &jobs)
+	return jobs, err
+}
+
+// Sweep deletes the images of the jobs that have ended for good.
+//
+// Expected errors: *apierror.Error.
+func (c *Client) Sweep(ctx context.Context) error {
+	return c.call(ctx, request{method: http.MethodPost, path: "/v1/sweep"}, nil)
+}
+
 // Job describes one job.
 //
 // Expected errors: apierror.NoSuch for an unknown job.

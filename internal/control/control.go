@@ -64,8 +64,9 @@ type Job struct {
 	State      job.State          `json:"state"`
 	Ranks      int                `json:"ranks"`
 	Nodes      []job.NodeID       `json:"nodes"`
-	Epoch      job.Epoch          `json:"epoch"` // newest committed, 0 = none
-	Recoveries int                `json:"recoveries"`
+	Epoch      job.Epoch          `json:"epoch"`              // newest committed, 0 = none
+	Recoveries int                `json:"recoveries"`         // restarts included
+	Restarts   int                `json:"restarts,omitempty"` // after it was stopped, as for a requeue
 	Placement  []job.PodPlacement `json:"placement"`
 	ExitCode   *int               `json:"exit_code"`         // nil until the job ended
 	Protected  string             `json:"protected"`         // YES, NO, AT_RISK

@@ -64,6 +64,10 @@ type Config struct {
 	// Acked returns how much output had been read at the newest epoch of a job, whose images are in the
 	// shared directory dir unless that is "". If it is nil, all output counts as read.
 	Acked func(ctx context.Context, j *scheduler.Job, dir string) control.Cursor
+	// Earlier finds the jobs of earlier clusters in the nodes' stores, and DropEnded deletes the images of
+	// ended jobs there. Both may be nil.
+	Earlier   func(context.Context, *scheduler.State) []scheduler.Job
+	DropEnded func(context.Context, *scheduler.State) error
 }
 
 // API answers requests of lam and mpirun from the replicated state. Requests carry
@@ -82,6 +86,7 @@ func (a *API) Handler() http.Handler {
 	get(mux, "GET /v1/nodes", a.nodes)
 	get(mux, "GET /v1/spares", a.spares)
 	get(mux, "GET /v1/jobs", a.jobs)
+	get(mux, "GET /v1/stored", a.storedJobs)
 	get(mux, "GET /v1/jobs/{job}", a.job)
 	get(mux, "GET /v1/jobs/{job}/protection", a.protection)
 	get(mux, "POST /v1/jobs", a.submit)
@@ -92,6 +97,7 @@ func (a *API) Handler() http.Handler {
 	get(mux, "POST /v1/jobs/{job}/vacate", a.vacate)
 	get(mux, "POST /v1/restart", a.restartFrom)
 	get(mux, "POST /v1/release", a.release)
+	get(mux, "POST /v1/sweep", a.sweep)
 	get(mux, "POST /v1/jobs/{job}/kill", a.verb(conduct.Verb{Kind: conduct.VerbKill, Code: 128 + 9, Reason: "killed by its user"}))
 	get(mux, "POST /v1/jobs/{job}/preflight", a.preflight)
 	get(mux, "POST /v1/jobs/{job}/signal", a.signal)

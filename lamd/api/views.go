@@ -58,7 +58,7 @@ func addRanks(v *control.Node, j *scheduler.Job, n scheduler.Node) {
 func jobView(st *scheduler.State, j *scheduler.Job) control.Job {
 	v := control.Job{
 		Job: j.ID, Name: j.Spec.Name, State: j.Shown(), Ranks: j.Spec.Processes(), Nodes: []job.NodeID{},
-		Recoveries: j.Recoveries, Placement: j.Placement(), ExitCode: j.ExitCode, Protected: st.Protected(j),
+		Recoveries: j.Recoveries, Restarts: j.Restarts, Placement: j.Placement(), ExitCode: j.ExitCode, Protected: st.Protected(j),
 		Exposed: j.Exposed(), Blocked: j.Blocked(),
 	}
 	if e := j.Newest(); e != nil {
@@ -157,7 +157,9 @@ func summary(j *scheduler.Job) string {
 	var pause, lost float64
 	var nodes, skipped []string
 	for _, b := range j.Bills {
-		pause += b.MS["detect"] + b.MS["total"]
+		if !b.IsRestart() {
+			pause += b.MS["detect"] + b.MS["total"]
+		}
 		lost += b.MS["lost_work"]
 		if b.Skipped != 0 {
 			skipped = append(skipped, fmt.Sprintf("no intact image of epoch %d was left: went on from epoch %d", b.Skipped, b.Epoch))
@@ -172,15 +174,16 @@ func summary(j *scheduler.Job) string {
 			nodes = append(nodes, string(n))
 		}
 	}
-	s := fmt.Sprintf("job %d (%s): %d recover", j.ID, usertext.Printable(j.Spec.Name), j.Recoveries)
-	if j.Recoveries == 1 {
-		s += "y"
-	} else {
-		s += "ies"
+	var parts []string
+	if n := j.Recoveries - j.Restarts; n > 0 {
+		s := usertext.Count(n, "recovery", "recoveries")
+		if len(nodes) > 0 {
+			s += " after the loss of " + strings.Join(nodes, ", ")
+		}
+		parts = append(parts, s, fmt.Sprintf("paused %.0f ms, repeated %.0f ms of work", pause, lost))
 	}
-	if len(nodes) > 0 {
-		s += " after the loss of " + strings.Join(nodes, ", ")
+	if j.Restarts > 0 {
+		parts = append(parts, usertext.Count(j.Restarts, "restart", "restarts"))
 	}
-	s += fmt.Sprintf("; paused %.0f ms, repeated %.0f ms of work", pause, lost)
-	return strings.Join(append([]string{s}, skipped...), "; ")
+	return fmt.Sprintf("job %d (%s): %s", j.ID, usertext.Printable(j.Spec.Name), strings.Join(append(parts, skipped...), "; "))
 }

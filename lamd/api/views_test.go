@@ -182,6 +182,12 @@ func TestEndedView(t *testing.T) {
 			}},
 			control.Ended{Summary: "job 7 (cg): 2 recoveries; paused 150 ms, repeated 1 ms of work"},
 		},
+		"requeued and recovered": {
+			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Recoveries: 3, Restarts: 2, Bills: []scheduler.Bill{
+				{Cause: "restart", MS: map[string]float64{"total": 100}}, {MS: map[string]float64{"total": 50, "lost_work": 1}},
+			}},
+			control.Ended{Summary: "job 7 (cg): 1 recovery; paused 50 ms, repeated 1 ms of work; 2 restarts"},
+		},
 		"directory not put back": {
 			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Notes: job.Notes(job.NoteDirectory, "the files of /run did not go back with the job (n1: lost)")},
 			control.Ended{Notes: []string{

@@ -53,6 +53,7 @@ type Keeper struct {
 
 	copying  keylock.Locks[imageKey] // a repeated copy waits for the first one
 	beating  keylock.Locks[job.ID]   // a hung file server blocks one process per job, not one per beat
+	removing keylock.Locks[job.ID]   // a repeated drop of a whole job waits for the first one
 	dropping sync.Mutex              // held while images are deleted
 }
 
@@ -88,6 +89,7 @@ func (k *Keeper) Routes(mux *http.ServeMux) {
 	nodeapi.Handle(mux, "POST /v1/node/drop", k.Drop)
 	nodeapi.Answer(mux, "POST /v1/node/shared", k.Shared)
 	mux.HandleFunc("GET /v1/images/{job}/{epoch}/{pod}/{file}", k.serveImage)
+	mux.HandleFunc("GET /v1/node/images", k.serveInventory)
 	mux.HandleFunc("GET /v1/node/images/{job}", k.held)
 }
 

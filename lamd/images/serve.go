@@ -30,8 +30,15 @@ func (k *Keeper) Seal(_ context.Context, r nodeapi.SealRequest) error {
 // Drop deletes an epoch of a job, or the whole job together with the journals of its files.
 // The job's directory stays until the journals are gone, for another try.
 func (k *Keeper) Drop(ctx context.Context, r nodeapi.DropRequest) error {
-	err := k.dropImages(r)
-	if err != nil || r.Epoch != 0 {
+	if r.Epoch != 0 {
+		return k.dropImages(r)
+	}
+	unlock, err := k.removing.Lock(ctx, r.Job)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := k.dropImages(r); err != nil {
 		return err
 	}
 	if err := leftover.Remove(ctx, k.Dir(r.Job), r.Finished); err != nil {

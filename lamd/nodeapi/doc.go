@@ -10,6 +10,7 @@
 //	POST /v1/node/seal             SealRequest
 //	POST /v1/node/drop             DropRequest
 //	POST /v1/node/shared           SharedRequest -> SharedReply
+//	GET  /v1/node/images           []job.ID
 //	GET  /v1/node/images/JOB       []HeldEpoch
 //	GET  /v1/images/JOB/EPOCH/POD/FILE
 //	*    /v1/pods/JOB.POD/PATH     PATH of the supervisor (podapi)

@@ -28,12 +28,15 @@ const newestOf = (job, course) => course.epochs.find((e) => e.epoch === job.epoc
 
 export const over = (job) => job.state === 'DONE' || job.state === 'FAILED';
 
+// The API counts the restarts of a stopped job among its recoveries.
+const recovered = (job) => job.recoveries - (job.restarts ?? 0);
+
 function stateOf(job, course, now) {
   const name = 'Job';
   const begun = job.submitted ? Date.parse(job.submitted) : course.begun;
   if (over(job)) return { name, ...endOf(job, begun, course.until, now) };
   const since = `for ${long(now - begun)}`;
-  const survived = job.recoveries ? `, ${count(job.recoveries, 'recovery', 'recoveries')}` : '';
+  const survived = recovered(job) ? `, ${count(recovered(job), 'recovery', 'recoveries')}` : '';
   const open = course.recoveries.at(-1);
   switch (job.state) {
     case 'STARTING':
@@ -67,9 +70,9 @@ function failedRanks(exits) {
 
 // recoveriesOf and epochsOf say of an ended job what it went through.
 function recoveriesOf(job, course) {
-  const sum = (part) => course.recoveries.reduce((ms, r) => ms + part(r), 0);
+  const sum = (part) => course.recoveries.filter((r) => r.cause !== 'restart').reduce((ms, r) => ms + part(r), 0);
   const cost = `${span(sum((r) => r.end - r.lostAt))} of standing still, ${span(sum((r) => r.ms.lost_work ?? 0))} of work repeated`;
-  return { name: 'Recoveries', value: job.recoveries ? String(job.recoveries) : 'None', detail: job.recoveries ? cost : '', level: '' };
+  return { name: 'Recoveries', value: recovered(job) ? String(recovered(job)) : 'None', detail: recovered(job) ? cost : '', level: '' };
 }
 
 function epochsOf(job, course, now) {
