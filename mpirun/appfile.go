@@ -13,13 +13,17 @@ const maxAppFile = 16 * usertext.MiB
 
 // readPrograms returns the command line that the file of -configfile stands for.
 //
-// Expected errors: *apierror.Error with job.ExitConfig.
+// Expected errors: *apierror.Error with job.ExitConfig; with job.ExitUsage if it names no program.
 func readPrograms(path string) ([]string, error) {
 	text, err := usertext.ReadFile(path, maxAppFile)
 	if err != nil {
 		return nil, fail(job.ExitConfig, "-configfile: %w", err)
 	}
-	return programsIn(text), nil
+	args := programsIn(text)
+	if len(args) == 0 {
+		return nil, fail(job.ExitUsage, "-configfile: %s names no program; write one on each line, as in \"-n 4 ./a.out\"", path)
+	}
+	return args, nil
 }
 
 // programsIn joins lines, each a program with its options in front. A word that begins

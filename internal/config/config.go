@@ -129,6 +129,9 @@ func (s *Settings) add(file string, b []byte) error {
 		var at *toml.DecodeError
 		if errors.As(err, &at) {
 			line, _ := at.Position()
+			if toml.Unmarshal(bytes.ReplaceAll(b, []byte("\u00a0"), []byte(" ")), new(map[string]any)) == nil {
+				return fmt.Errorf("%s:%d: TOML does not allow a no-break space here; replace it with a plain space", file, line)
+			}
 			return fmt.Errorf("%s:%d: %s", file, line, strings.TrimPrefix(at.Error(), "toml: "))
 		}
 		return fmt.Errorf("%s: %w", file, err)

@@ -64,6 +64,7 @@ func TestBrokenFiles(t *testing.T) {
 		want []string
 	}{
 		{"spares = 1\n\nreplica = 2\n", []string{":3: ", `unknown key "replica"`, "did you mean replicas?"}},
+		{"\nspares =\u00a01\n", []string{":2: ", "no-break space"}},
 		{"zzz = 2\n", []string{":1: ", "known are backing, batch_dir, "}},
 		{"spares = \n", []string{":1: "}},
 		{"spares = 1\nspares = 2\n", []string{":2: "}},
