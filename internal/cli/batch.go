@@ -93,7 +93,7 @@ func newBatch(a *App) *cobra.Command {
 	f.SetInterspersed(false)
 	o.common(f)
 	f.StringSliceVar(&o.signals, "signal", []string{"TERM", "USR1", "USR2", "XCPU"}, "signals that the batch system sends before it ends a run")
-	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that requeues the job, such as 'qrerun $PBS_JOBID'")
+	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that requeues the job; docs/slurm.md has an example")
 	f.StringVar(&o.system.TimeLeft, "time-left", "", "the time limit as [[H:]M:]S, or a shell `COMMAND` that prints the time left")
 	f.DurationVar(&o.system.Grace, "grace", 10*time.Second, "time from the signal to the end")
 	f.StringArrayVar(&settings, scriptFlag, nil, "`NAME=VALUE` of the batch script, for lam itself")

@@ -26,8 +26,8 @@ const demoLimit = 10 * time.Minute
 // maxDemoRanks is how many ranks the demonstration uses at most.
 const maxDemoRanks = 4
 
-const demoLong = `Build a NAS kernel, boot a cluster on this machine, and run the kernel three times:
-undisturbed, with a node powered off midway, and restarted from its images. The command
+const demoLong = `Build a NAS kernel, boot a cluster on this machine, and run the kernel three
+times: undisturbed, with a node powered off midway, and restarted from its images. It
 ends with 0 only if the results are bit-for-bit identical. It prints the address of a
 live page, and leaves nothing behind.`
 
