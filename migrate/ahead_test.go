@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/migrate"
 )
 
@@ -33,7 +33,7 @@ func TestAhead(t *testing.T) {
 		return tryRestoreWith(t, n, migrate.Config{Ahead: &migrate.Ahead{
 			Private: "/dev/shm", Covered: func(path string) bool { return covered && path == exe },
 			Await: func(context.Context) error {
-				if kids, err := proc.Children(n.PID()); len(kids) != 2 {
+				if kids, err := procfs.Children(n.PID()); len(kids) != 2 {
 					t.Errorf("seed and program should be there: %v, %v", kids, err)
 				}
 				return meanwhile()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -72,11 +73,11 @@ func capturing(ctx context.Context, f *proc.Frozen, dir string) (err error) {
 }
 
 func captureStatus(f *proc.Frozen, p *image.Process) error {
-	st, err := proc.ReadStatus(f.PID)
+	st, err := procfs.ReadStatus(f.PID)
 	if err != nil {
 		return err
 	}
-	s, err := proc.ReadStat(f.PID)
+	s, err := procfs.ReadStat(f.PID)
 	if err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func captureStatus(f *proc.Frozen, p *image.Process) error {
 }
 
 func captureThread(ctx context.Context, f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
-	st, err := proc.ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return t, err
 	}
@@ -162,7 +163,7 @@ func captureAsked(ctx context.Context, f *proc.Frozen, p *image.Process) error {
 }
 
 func captureFDs(f *proc.Frozen, m *image.Manifest, p *image.Process) error {
-	nums, err := proc.FDs(f.PID)
+	nums, err := procfs.FDs(f.PID)
 	if err != nil {
 		return err
 	}
@@ -177,7 +178,7 @@ func captureFDs(f *proc.Frozen, m *image.Manifest, p *image.Process) error {
 			return fmt.Errorf("descriptor %d: %w", n, err)
 		}
 		m.Descriptions = append(m.Descriptions, d)
-		info, err := proc.ReadFDInfo(f.PID, n)
+		info, err := procfs.ReadFDInfo(f.PID, n)
 		if err != nil {
 			return err
 		}
@@ -187,7 +188,7 @@ func captureFDs(f *proc.Frozen, m *image.Manifest, p *image.Process) error {
 }
 
 func captureFD(f *proc.Frozen, pidfd, n int) (d image.Description, err error) {
-	info, err := proc.ReadFDInfo(f.PID, n)
+	info, err := procfs.ReadFDInfo(f.PID, n)
 	if err != nil {
 		return d, err
 	}

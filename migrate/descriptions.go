@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
@@ -121,5 +122,5 @@ func (b *builder) pidOf(d *image.Description) (int, error) {
 	if inner == 0 {
 		inner = b.freePID()
 	}
-	return proc.Find(pids, inner)
+	return procfs.Find(pids, inner)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
 )
@@ -48,7 +49,7 @@ func (b *builder) checkLocks() error {
 	return nil
 }
 
-func checkLock(path string, l proc.Lock) error {
+func checkLock(path string, l procfs.Lock) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK|unix.O_NOCTTY, 0)
 	if err != nil {
 		return nil //nolint:nilerr // opening the file later reports it

@@ -11,17 +11,16 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/rs/zerolog"
+	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
@@ -276,7 +275,7 @@ func wantNobody(t *testing.T, n *sandbox.Sandbox, after string) {
 	var kids []int
 	for range 2000 {
 		var err error
-		if kids, err = proc.Children(n.PID()); err != nil {
+		if kids, err = procfs.Children(n.PID()); err != nil {
 			t.Fatal(err)
 		}
 		if len(kids) == 0 {
@@ -285,7 +284,7 @@ func wantNobody(t *testing.T, n *sandbox.Sandbox, after string) {
 		time.Sleep(time.Millisecond)
 	}
 	for _, k := range kids {
-		st, err := proc.ReadStatus(k)
+		st, err := procfs.ReadStatus(k)
 		t.Errorf("after %s: process %d is left: %+v %v", after, k, st, err)
 	}
 	t.FailNow()

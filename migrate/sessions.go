@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -175,7 +176,7 @@ func (k *family) endHelpers() error {
 // endHelper ends a child of parent and has parent reap it.
 func endHelper(ctx context.Context, parent, h *proc.Frozen) error {
 	pid := h.PID
-	st, err := proc.ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	if err != nil {
 		return errors.Join(err, h.Kill())
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -23,7 +23,7 @@ func TestAIOEndsBeforeFiles(t *testing.T) {
 		dir, ctx := t.TempDir(), testCtx(t)
 		p := start(t, exe, dir)
 		putBack := func(context.Context) error {
-			kids, err := proc.Children(p.pid())
+			kids, err := procfs.Children(p.pid())
 			if len(kids) != 1 {
 				return errors.Join(err, fmt.Errorf("children: %v", kids))
 			}
@@ -49,8 +49,8 @@ func TestAIOEndsBeforeFiles(t *testing.T) {
 }
 
 func noContext(pid int) error {
-	maps, err := proc.Maps(pid)
-	if slices.ContainsFunc(maps, func(m proc.Map) bool { return m.Path == proc.AIOPath }) {
+	maps, err := procfs.Maps(pid)
+	if slices.ContainsFunc(maps, func(m procfs.Map) bool { return m.Path == procfs.AIOPath }) {
 		return fmt.Errorf("process %d still has a context of io_setup", pid)
 	}
 	return err

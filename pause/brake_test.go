@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -133,7 +134,7 @@ func TestBrake(t *testing.T) {
 		e := job.Epoch(i + 1)
 		left.Store(100 << 20)
 		mustCapture(t, pod, e, "disk")
-		if st, err := proc.ReadStatus(p.pid()); err != nil || st.TracerPid == 0 {
+		if st, err := procfs.ReadStatus(p.pid()); err != nil || st.TracerPid == 0 {
 			t.Fatalf("epoch %d: the program runs without room (%v)", e, err)
 		}
 		left.Store(1 << 30)

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -71,7 +72,7 @@ func TestEndedSince(t *testing.T) {
 	p := start(t, build(t, "kids"), "alive", dir)
 	pod, images := newPod(t, nil, p)
 	checkpoint(t, pod, images, 1)
-	kids, err := proc.Children(p.pid())
+	kids, err := procfs.Children(p.pid())
 	if err != nil || len(kids) != 1 {
 		t.Fatalf("children %v, %v", kids, err)
 	}
@@ -97,12 +98,12 @@ func TestEndedSince(t *testing.T) {
 func TestFirstThreadEnded(t *testing.T) {
 	dir := t.TempDir()
 	p := start(t, build(t, "kids"), "leader", dir)
-	kids, err := proc.Children(p.pid())
+	kids, err := procfs.Children(p.pid())
 	if err != nil || len(kids) != 1 {
 		t.Fatalf("children %v, %v", kids, err)
 	}
 	await(t, "the first thread ends", func() bool {
-		st, err := proc.ReadStat(kids[0])
+		st, err := procfs.ReadStat(kids[0])
 		return err != nil || st.State == 'Z'
 	})
 	pod, _ := newPod(t, nil, p)
@@ -119,7 +120,7 @@ func TestVfork(t *testing.T) {
 	dir := t.TempDir()
 	p := start(t, build(t, "kids"), "vfork", dir)
 	await(t, "the parent is held", func() bool {
-		st, err := proc.ReadStat(p.pid())
+		st, err := procfs.ReadStat(p.pid())
 		return err == nil && st.State == 'D'
 	})
 	other := start(t, build(t, "big"), "1", "0")
@@ -140,7 +141,7 @@ func TestVfork(t *testing.T) {
 	pod, _ = newPod(t, nil, p)
 	touch(t, dir, "go")
 	await(t, "the parent goes on", func() bool {
-		st, err := proc.ReadStat(p.pid())
+		st, err := procfs.ReadStat(p.pid())
 		return err == nil && st.State != 'D'
 	})
 	if _, err := pod.Freeze(testCtx(t), 2); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -22,7 +22,7 @@ import (
 // stopped.
 func runsFree(t *testing.T, pid int, what string) {
 	t.Helper()
-	st, err := proc.ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	if err != nil || st.TracerPid != 0 || strings.ContainsRune("tTZX", rune(st.State)) {
 		t.Fatalf("%s: program in state %+v, %v", what, st, err)
 	}
@@ -155,7 +155,7 @@ func TestSignalFaults(t *testing.T) {
 				t.Fatalf("call %d (%s): abandon: %v", n, hit, err)
 			}
 			time.Sleep(time.Millisecond)
-			if st, serr := proc.ReadStatus(p.pid()); serr != nil || st.State == 'Z' {
+			if st, serr := procfs.ReadStatus(p.pid()); serr != nil || st.State == 'Z' {
 				b, _ := os.ReadFile(p.cmd.Stderr.(*os.File).Name())
 				t.Fatalf("call %d (%s), %v: %s", n, hit, err, b)
 			}
@@ -239,7 +239,7 @@ func wantLost(t *testing.T, p *program, n int, hit string, r *Report, err error)
 	if errors.Is(err, ErrLost) != (r != nil && len(r.LostRanks) == 1) {
 		t.Fatalf("call %d (%s): %v but lost ranks %v", n, hit, err, r)
 	}
-	st, serr := proc.ReadStatus(p.pid())
+	st, serr := procfs.ReadStatus(p.pid())
 	if serr != nil || st.State != 't' {
 		t.Fatalf("call %d (%s): a rank that was not put back runs: %+v, %v", n, hit, st, serr)
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -25,7 +25,7 @@ import (
 // It takes the status of those that ended.
 func copies(t *testing.T, p *program) []int {
 	t.Helper()
-	kids, err := proc.Children(os.Getpid())
+	kids, err := procfs.Children(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func copies(t *testing.T, p *program) []int {
 	}
 	var out []int
 	for _, k := range kids {
-		st, err := proc.ReadStat(k)
+		st, err := procfs.ReadStat(k)
 		if err != nil || k == p.pid() || st.Session == own {
 			continue // programs are in our session, copies of them are not
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -25,23 +25,23 @@ func measure(t *testing.T, pid int) footprint {
 	var f footprint
 	var errs [5]error
 	var fds, tasks []int
-	fds, errs[0] = proc.FDs(os.Getpid())
+	fds, errs[0] = procfs.FDs(os.Getpid())
 	f.fds = len(fds)
-	tasks, errs[1] = proc.Tasks(os.Getpid())
+	tasks, errs[1] = procfs.Tasks(os.Getpid())
 	f.threads = len(tasks)
-	fds, errs[2] = proc.FDs(pid)
+	fds, errs[2] = procfs.FDs(pid)
 	f.progFDs = len(fds)
-	tasks, errs[3] = proc.Tasks(pid)
+	tasks, errs[3] = procfs.Tasks(pid)
 	f.progThreads = len(tasks)
-	var maps []proc.Map
-	maps, errs[4] = proc.Maps(pid)
+	var maps []procfs.Map
+	maps, errs[4] = procfs.Maps(pid)
 	f.progMaps = len(maps)
 	for _, err := range errs {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if st, err := proc.ReadStatus(os.Getpid()); err == nil {
+	if st, err := procfs.ReadStatus(os.Getpid()); err == nil {
 		f.rss = st.RSSAnon
 	}
 	return f
@@ -99,7 +99,7 @@ func TestNoLeak(t *testing.T) {
 	if left := copies(t, p); len(left) > 0 {
 		t.Errorf("copies are left: %v", left)
 	}
-	kids, err := proc.Children(p.pid())
+	kids, err := procfs.Children(p.pid())
 	if err != nil || len(kids) != 0 {
 		t.Errorf("children %v, %v", kids, err)
 	}

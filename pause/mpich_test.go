@@ -19,7 +19,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -71,12 +71,12 @@ func startMPI(t *testing.T, mpiexec, exe string, ranks int, args ...string) *mpi
 
 // find collects the ranks below pid and what the launcher gave them.
 func (j *mpiJob) find(pid int, comm string) {
-	kids, err := proc.Children(pid)
+	kids, err := procfs.Children(pid)
 	if err != nil {
 		j.t.Fatal(err)
 	}
 	for _, k := range kids {
-		st, err := proc.ReadStat(k)
+		st, err := procfs.ReadStat(k)
 		if err != nil {
 			j.t.Fatal(err)
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -132,7 +132,7 @@ func (p *program) wait() {
 			p.t.Fatalf("program: %v: %s", err, b)
 		}
 	case <-time.After(60 * time.Second):
-		st, _ := proc.ReadStatus(p.pid())
+		st, _ := procfs.ReadStatus(p.pid())
 		p.t.Fatalf("program did not end: %+v", st)
 	}
 }

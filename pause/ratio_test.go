@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/timing"
 )
@@ -233,7 +233,7 @@ func BenchmarkBetween(b *testing.B) {
 			if !tracksWrites() {
 				b.Skip("this kernel does not track writes")
 			}
-			if maps, _ := proc.SMaps(programs["untracked"].pid()); slices.ContainsFunc(maps, func(m proc.Map) bool { return m.HasFlag("uw") }) {
+			if maps, _ := procfs.SMaps(programs["untracked"].pid()); slices.ContainsFunc(maps, func(m procfs.Map) bool { return m.HasFlag("uw") }) {
 				b.Fatal("both programs are tracked")
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestDiskLimited has a program in a control group with a limit: where both versions
@@ -31,7 +31,7 @@ func TestFreezeCountsSharedMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	st, err := proc.ReadStatus(p.pid())
+	st, err := procfs.ReadStatus(p.pid())
 	if err != nil {
 		t.Fatal(err)
 	}

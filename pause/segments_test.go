@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // again lets a script go on from its "wait" to the one that says "done", and returns
@@ -46,7 +46,7 @@ func TestEvicted(t *testing.T) {
 				args[i] = strings.ReplaceAll(args[i], "FILE", file)
 			}
 			p := start(t, build(t, "script"), args...)
-			maps, err := proc.SMaps(p.pid())
+			maps, err := procfs.SMaps(p.pid())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -20,7 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -123,7 +123,7 @@ func wantFine(t *testing.T, p *program, dir string) {
 	select {
 	case <-done:
 	case <-time.After(20 * time.Second):
-		st, _ := proc.ReadStatus(p.pid())
+		st, _ := procfs.ReadStatus(p.pid())
 		in, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", p.pid()))
 		t.Fatalf("the program does not end: %+v, in %s", st, in)
 	}

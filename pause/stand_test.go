@@ -14,7 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -64,7 +64,7 @@ func TestLinger(t *testing.T) {
 				}
 				want := frozenMemory(t, pod)
 				err = unix.Kill(p.pid(), unix.SIGCONT)
-				if st, serr := proc.ReadStatus(p.pid()); errors.Join(err, serr) != nil || st.TracerPid == 0 {
+				if st, serr := procfs.ReadStatus(p.pid()); errors.Join(err, serr) != nil || st.TracerPid == 0 {
 					t.Fatalf("epoch %d: not frozen after Resume: %v, %v", e, err, serr)
 				}
 				end(e, want)

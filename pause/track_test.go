@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -166,7 +167,7 @@ func TestThreadWithNewID(t *testing.T) {
 				t.Fatal(err)
 			}
 			await(t, "the thread ends", func() bool {
-				tids, err := proc.Tasks(p.pid())
+				tids, err := procfs.Tasks(p.pid())
 				return err == nil && len(tids) == 1
 			})
 			rollbackCompared(t, pod, 1)

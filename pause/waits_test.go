@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
 // TestWaitsAfterRollback takes a program back to a moment at which its calls
@@ -88,7 +89,7 @@ func TestSignalOfAnEpoch(t *testing.T) {
 		p := start(t, exe, "epoll", ms, "stay")
 		await(t, "the program waits", func() bool {
 			b, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", p.pid()))
-			return err == nil && strings.HasPrefix(string(b), fmt.Sprint(unix.SYS_EPOLL_WAIT, " "))
+			return err == nil && strings.HasPrefix(string(b), fmt.Sprint(arch.SysEpollWait, " "))
 		})
 		heard := make(chan string)
 		go func() {

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 )
@@ -52,7 +52,7 @@ func (p *Pod) Writers() ([]Writer, error) {
 				continue
 			}
 		} else {
-			st, err := proc.ReadStatus(o.P.PID)
+			st, err := procfs.ReadStatus(o.P.PID)
 			if err != nil {
 				return nil, err
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -20,7 +21,7 @@ const aioWait = time.Second
 func aioRings(f *proc.Frozen) (rings []*aioRing, err error) {
 	maps, err := f.Maps()
 	for _, m := range maps {
-		if m.Path == proc.AIOPath {
+		if m.Path == procfs.AIOPath {
 			rings = append(rings, &aioRing{f: f, Range: m.Range})
 		}
 	}

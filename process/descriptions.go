@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -183,9 +182,6 @@ func (x *Descriptions) Make(id int) error {
 	}
 	return err
 }
-
-// self is the link to the file behind a descriptor of ours.
-func self(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // FixedFlags are the flags that cannot change after a description is opened: a description in
 // which they differ cannot be reset.

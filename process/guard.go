@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -99,7 +100,7 @@ func (x *Descriptions) resetLength(f *image.FileState, flags, fd int, st *unix.S
 	if size == f.Size || x.Files == job.FilesSeek || stays {
 		return nil
 	}
-	return x.discard(aside.Change{Path: f.Path, File: self(fd), Ranges: []aside.Range{{At: f.Size, End: size}}, Do: func() error {
+	return x.discard(aside.Change{Path: f.Path, File: procfs.OwnFD(fd), Ranges: []aside.Range{{At: f.Size, End: size}}, Do: func() error {
 		if err := x.Permit.ask(f.Path); err != nil { // the copy has taken time
 			return err
 		}
@@ -150,7 +151,7 @@ func (x *Descriptions) RestoreObject(fd int, o *image.Object, kept []kernel.Rang
 	if x.Guard.leaves(o.Name) || x.indexesLog(o.Name) || hasContents(fd, o.Size, kept, each) {
 		return nil
 	}
-	return x.discard(aside.Change{Path: o.Name, File: self(fd), Do: write}, false)
+	return x.discard(aside.Change{Path: o.Name, File: procfs.OwnFD(fd), Do: write}, false)
 }
 
 // indexesLog reports whether a file is SQLite's index of a write-ahead log that is not rolled back. With an
@@ -164,7 +165,7 @@ var errDiffers = errors.New("the contents differ")
 
 // hasContents reports whether WriteObject would change nothing. In doubt it would.
 func hasContents(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) bool {
-	f, err := os.OpenFile(self(fd), os.O_RDONLY|unix.O_NONBLOCK, 0)
+	f, err := os.OpenFile(procfs.OwnFD(fd), os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return false
 	}
@@ -199,7 +200,7 @@ func overwritten(f *image.FileState, fd int) (why job.Note, err error) {
 	if f.Stamp == nil {
 		return why, nil
 	}
-	again, err := unix.Open(self(fd), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	again, err := unix.Open(procfs.OwnFD(fd), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return job.Notef(job.NoteDoubt, "whether it was overwritten since the epoch is not known: %v", err), nil
 	}
@@ -213,7 +214,7 @@ func overwritten(f *image.FileState, fd int) (why job.Note, err error) {
 //
 // Expected errors: those of posix_fadvise(2).
 func ForgetContents(fd int) error {
-	if !OnNFS(self(fd)) {
+	if !OnNFS(procfs.OwnFD(fd)) {
 		return nil
 	}
 	return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED)

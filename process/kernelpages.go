@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -19,7 +20,7 @@ import (
 // before and after, since old and new places may overlap. finish unmaps those that the program had
 // unmapped: injection needs the vdso until the program's code is there.
 // Source: vdso(7); arch/x86/entry/vdso/vma.c, vdso_mremap.
-func moveKernels(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *image.Process) (finish func() error, err error) {
+func moveKernels(ctx context.Context, f *proc.Frozen, maps []procfs.Map, want *image.Process) (finish func() error, err error) {
 	now, then := specials(maps), wantedSpecials(want)
 	park, err := parking(maps, want.Maps, now)
 	if err != nil {
@@ -69,8 +70,8 @@ func hasVDSO(p *image.Process) bool {
 }
 
 // specials returns the mappings of the kernel, [vvar]... and [vdso], by address.
-func specials(maps []proc.Map) []proc.Map {
-	var out []proc.Map
+func specials(maps []procfs.Map) []procfs.Map {
+	var out []procfs.Map
 	for _, m := range maps {
 		if m.Special() && m.Path != "[vsyscall]" {
 			out = append(out, m)
@@ -91,7 +92,7 @@ func wantedSpecials(p *image.Process) []image.Mapping {
 
 // parking returns temporary addresses for parts that overlap neither maps nor anything that the
 // image will map.
-func parking(maps []proc.Map, wanted []image.Mapping, parts []proc.Map) ([]uint64, error) {
+func parking(maps []procfs.Map, wanted []image.Mapping, parts []procfs.Map) ([]uint64, error) {
 	var used []kernel.Range
 	for _, m := range wanted {
 		used = append(used, kernel.Range{Start: m.Start, End: m.End})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -85,7 +86,7 @@ func lookAgain(f *proc.Frozen, want []image.Mapping) error {
 
 // checkKept refuses files that have taken over the path and inode number of mapped files: the
 // mappings alone do not show that.
-func checkKept(want *image.Process, live []proc.Map, from Backing) error {
+func checkKept(want *image.Process, live []procfs.Map, from Backing) error {
 	last := ""
 	for i := range want.Maps {
 		f := want.Maps[i].File
@@ -93,7 +94,7 @@ func checkKept(want *image.Process, live []proc.Map, from Backing) error {
 			continue
 		}
 		last = f.Path
-		if !slices.ContainsFunc(live, func(m proc.Map) bool { return m.Path == f.Path && m.Ino == f.Ino && !m.Gone }) {
+		if !slices.ContainsFunc(live, func(m procfs.Map) bool { return m.Path == f.Path && m.Ino == f.Ino && !m.Gone }) {
 			continue
 		}
 		if err := from.File(f); err != nil {
@@ -366,7 +367,7 @@ func (m *mapper) openObjects(ctx context.Context, steps []mapStep) error {
 // it maps it shared and that is permitted.
 func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
 	const atFDCWD = ^uint64(99)
-	root, err := proc.OwnRoot(m.f.PID)
+	root, err := procfs.OwnRoot(m.f.PID)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -29,7 +30,7 @@ func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.
 		err := takeLease(ctx, f, &l)
 		var now os.FileInfo
 		if err == nil || x.NowIs != nil && errors.Is(err, unix.EAGAIN) {
-			now, err = os.Stat(fmt.Sprintf("/proc/%d/fd/%d", f.PID, l.FD))
+			now, err = os.Stat(procfs.FDPath(f.PID, l.FD))
 		}
 		if err != nil {
 			return fmt.Errorf("lease of %s: %w", l.Path, err)
@@ -65,7 +66,7 @@ func takeLease(ctx context.Context, f *proc.Frozen, l *image.Lease) error {
 	if l.Yields == image.ToWriter {
 		mode = unix.O_WRONLY
 	}
-	ours, err := unix.Open(fmt.Sprintf("/proc/%d/fd/%d", f.PID, l.FD), mode|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	ours, err := unix.Open(procfs.FDPath(f.PID, l.FD), mode|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	switch {
 	case err == nil:
 		return errors.Join(errUnsettled, unix.Close(ours))
@@ -142,13 +143,13 @@ func breakSignal(o image.FileOwner) []byte {
 //
 // Expected errors: those of reading /proc, and of proc.Batch.Run.
 func EndLeases(ctx context.Context, f *proc.Frozen) error {
-	fds, err := proc.FDs(f.PID)
+	fds, err := procfs.FDs(f.PID)
 	if err != nil {
 		return err
 	}
 	var leased []int
 	for _, fd := range fds {
-		info, err := proc.ReadFDInfo(f.PID, fd)
+		info, err := procfs.ReadFDInfo(f.PID, fd)
 		if err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 )
@@ -71,11 +72,11 @@ const (
 
 // ImageLocks turns the locks of descriptor num into those of an image: of the
 // process, or of the description.
-func ImageLocks(locks []proc.Lock, num int, ofProcess bool) []image.FileLock {
+func ImageLocks(locks []procfs.Lock, num int, ofProcess bool) []image.FileLock {
 	var out []image.FileLock
 	for i := range locks {
 		l := &locks[i]
-		if ofProcess != (l.Kind == proc.LockPOSIX) {
+		if ofProcess != (l.Kind == procfs.LockPOSIX) {
 			continue
 		}
 		v := image.FileLock{Kind: string(l.Kind), Write: l.Write, Start: l.Start, Length: l.Len()}
@@ -89,19 +90,19 @@ func ImageLocks(locks []proc.Lock, num int, ofProcess bool) []image.FileLock {
 
 // LocksOf yields the locks that p had on named files, both its own and those of its descriptions,
 // each with its descriptor. Other processes may have taken them since then.
-func LocksOf(p *image.Process, descs []image.Description) iter.Seq2[image.FD, proc.Lock] {
+func LocksOf(p *image.Process, descs []image.Description) iter.Seq2[image.FD, procfs.Lock] {
 	own := map[int][]image.FileLock{}
 	for _, l := range p.Locks {
 		own[l.FD] = append(own[l.FD], l)
 	}
-	return func(yield func(image.FD, proc.Lock) bool) {
+	return func(yield func(image.FD, procfs.Lock) bool) {
 		for _, fd := range p.FDs {
 			d := &descs[fd.Desc-1]
 			if d.File == nil || d.File.Deleted {
 				continue
 			}
 			for _, l := range slices.Concat(own[fd.Num], d.Locks) {
-				if !yield(fd, proc.Lock{Kind: proc.LockKind(l.Kind), Write: l.Write, Start: l.Start, End: l.End()}) {
+				if !yield(fd, procfs.Lock{Kind: procfs.LockKind(l.Kind), Write: l.Write, Start: l.Start, End: l.End()}) {
 					return
 				}
 			}
@@ -244,9 +245,9 @@ func changes(want []image.FileLock, pass lockPass) iter.Seq2[int, unix.Flock_t] 
 	}
 }
 
-func isFlock(l image.FileLock) bool { return l.Kind == string(proc.LockFlock) }
+func isFlock(l image.FileLock) bool { return l.Kind == string(procfs.LockFlock) }
 
-func isOFD(l image.FileLock) bool { return l.Kind == string(proc.LockOFD) }
+func isOFD(l image.FileLock) bool { return l.Kind == string(procfs.LockOFD) }
 
 // only returns the locks of one kind.
 func only(locks []image.FileLock, kind func(image.FileLock) bool) []image.FileLock {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -74,11 +75,11 @@ func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error
 
 // readProcess reads the process-wide state from /proc.
 func readProcess(f *proc.Frozen, im *image.Process) error {
-	st, err := proc.ReadStatus(f.PID)
+	st, err := procfs.ReadStatus(f.PID)
 	if err != nil {
 		return err
 	}
-	stat, err := proc.ReadStat(f.PID)
+	stat, err := procfs.ReadStat(f.PID)
 	if err != nil {
 		return err
 	}
@@ -93,7 +94,7 @@ func readProcess(f *proc.Frozen, im *image.Process) error {
 	if im.Cwd, err = os.Readlink(dir + "/cwd"); err != nil {
 		return fmt.Errorf("cwd: %w", err)
 	}
-	if im.Root, err = proc.OwnRoot(f.PID); err != nil {
+	if im.Root, err = procfs.OwnRoot(f.PID); err != nil {
 		return fmt.Errorf("root directory: %w", err)
 	}
 	auxv, err := os.ReadFile(filepath.Join(dir, "auxv"))
@@ -118,21 +119,21 @@ func readProcess(f *proc.Frozen, im *image.Process) error {
 // Zombies lists the children of process pid that have ended and were not waited
 // for.
 func Zombies(pid int) ([]image.Zombie, error) {
-	kids, err := proc.Children(pid)
+	kids, err := procfs.Children(pid)
 	if err != nil {
 		return nil, err
 	}
 	var out []image.Zombie
 	for _, kid := range kids {
-		stat, err := proc.ReadStat(kid)
+		stat, err := procfs.ReadStat(kid)
 		if err != nil || stat.State != 'Z' {
 			continue // it lives, or its parent is not the one that is frozen
 		}
-		st, err := proc.ReadStatus(kid)
+		st, err := procfs.ReadStatus(kid)
 		if err != nil {
 			return nil, fmt.Errorf("ended child %d: %w", kid, err)
 		}
-		parent, err := proc.ReadStat(pid)
+		parent, err := procfs.ReadStat(pid)
 		if err != nil {
 			return nil, err
 		}
@@ -251,7 +252,7 @@ func askThread(b *proc.Batch) (at uint64) {
 // which may have moved the thread out of a restartable sequence.
 func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 	sys := f.Tracer().Sys()
-	stat, err := proc.ReadThreadStat(th.TID)
+	stat, err := procfs.ReadThreadStat(th.TID)
 	var errs [7]error
 	t.Policy, t.Priority, errs[0] = sys.SchedParam(th.TID)
 	t.Affinity, errs[1] = sys.Affinity(th.TID)

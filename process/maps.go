@@ -7,7 +7,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // isKept reports whether a flag of VmFlags is stored in Mapping.Advice.
@@ -32,7 +32,7 @@ func CheckKnown(want *image.Process) error {
 
 // Describe converts a mapping to its form in an image, or says why it cannot be restored. Shared
 // memory gets its object later.
-func Describe(m *proc.Map) (v image.Mapping, why string) {
+func Describe(m *procfs.Map) (v image.Mapping, why string) {
 	v = image.Mapping{Start: m.Start, End: m.End, Prot: m.Prot, Shared: m.Shared, Offset: m.Offset}
 	for _, f := range m.Flags {
 		if f == "gd" {
@@ -56,7 +56,7 @@ func Describe(m *proc.Map) (v image.Mapping, why string) {
 		return v, "device memory is not supported"
 	case m.HasFlag("um") || m.HasFlag("ui"):
 		return v, "memory under userfaultfd is not supported"
-	case m.Path == proc.AIOPath:
+	case m.Path == procfs.AIOPath:
 		v.Kind = image.MapAIO
 	case m.Shared && (strings.HasPrefix(m.Path, "[anon_shmem:") || m.Gone || IsSegment(m.Path)):
 		v.Kind, v.File = image.MapObject, file
@@ -120,7 +120,7 @@ func (s *mapStep) String() string { return fmt.Sprintf("%s %x-%x", s.op, s.Start
 // lists are in ascending order.
 //
 // Expected errors: one that names a mapping of the kernel's own that moved.
-func diffMaps(saved []image.Mapping, live []proc.Map) ([]mapStep, error) {
+func diffMaps(saved []image.Mapping, live []procfs.Map) ([]mapStep, error) {
 	var edges []uint64
 	for _, v := range saved {
 		edges = append(edges, v.Start, v.End)
@@ -141,7 +141,7 @@ func diffMaps(saved []image.Mapping, live []proc.Map) ([]mapStep, error) {
 			j++
 		}
 		var s *image.Mapping
-		var l *proc.Map
+		var l *procfs.Map
 		if i < len(saved) && saved[i].Start <= r.Start {
 			s = &saved[i]
 		}
@@ -162,7 +162,7 @@ func diffMaps(saved []image.Mapping, live []proc.Map) ([]mapStep, error) {
 //
 // Expected errors: those of reading /proc; a mapping of the kernel has moved.
 func Unmapped(pid int, want *image.Process) (list []image.Mapping, err error) {
-	live, err := proc.Maps(pid)
+	live, err := procfs.Maps(pid)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func joined(steps []mapStep) []mapStep {
 }
 
 // diffRange compares one range that no mapping begins or ends within.
-func diffRange(r kernel.Range, s *image.Mapping, l *proc.Map) ([]mapStep, error) {
+func diffRange(r kernel.Range, s *image.Mapping, l *procfs.Map) ([]mapStep, error) {
 	switch {
 	case l != nil && l.Special() || s != nil && isKernels(s):
 		if s == nil || l == nil || !l.Special() {
@@ -231,7 +231,7 @@ func lockOf(flags []string) string {
 
 // MappedName returns the name of a mapped file as /proc shows it, with the mark of a deleted one. Layout keeps
 // a mapping whose file has that path.
-func MappedName(l *proc.Map) string {
+func MappedName(l *procfs.Map) string {
 	if l.Gone {
 		return l.Path + " (deleted)"
 	}
@@ -239,7 +239,7 @@ func MappedName(l *proc.Map) string {
 }
 
 // sameMapping reports whether l maps what s did, protection aside.
-func sameMapping(s *image.Mapping, l *proc.Map) bool {
+func sameMapping(s *image.Mapping, l *procfs.Map) bool {
 	now, why := Describe(l)
 	if why != "" || s.Shared != l.Shared {
 		return false

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // TestDiffMaps applies the steps of a diff to a model of the mappings.
@@ -30,7 +30,7 @@ func TestDiffMaps(t *testing.T) {
 		}
 		want, have := draw("saved"), draw("live")
 		var saved []image.Mapping
-		var live []proc.Map
+		var live []procfs.Map
 		for i := uint64(0); i < pages; i++ {
 			r := kernel.Range{Start: i << 12, End: (i + 1) << 12}
 			if c := want[i]; c.kind != 0 {
@@ -41,7 +41,7 @@ func TestDiffMaps(t *testing.T) {
 				saved = append(saved, v)
 			}
 			if c := have[i]; c.kind != 0 {
-				m := proc.Map{Range: r, Prot: c.prot}
+				m := procfs.Map{Range: r, Prot: c.prot}
 				if c.kind == 2 {
 					m.Path, m.Ino, m.Offset = "/f", 5, i<<12
 				}

@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -101,7 +102,7 @@ func SetOwner(fd int, o *image.Object) error {
 	}
 	if err == nil {
 		at := unix.NsecToTimespec(m.MtimeNS)
-		err = unix.UtimesNanoAt(unix.AT_FDCWD, self(fd), []unix.Timespec{at, at}, 0)
+		err = unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(fd), []unix.Timespec{at, at}, 0)
 	}
 	if err != nil {
 		return fmt.Errorf("owner, mode and time: %w", err)

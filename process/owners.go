@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -30,7 +31,7 @@ type askedOwners struct {
 }
 
 func askOwners(b *proc.Batch, pid int) (*askedOwners, error) {
-	fds, err := proc.FDs(pid)
+	fds, err := procfs.FDs(pid)
 	if err != nil {
 		return nil, err
 	}

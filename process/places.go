@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // OpenPath opens a path of the processes, in which symbolic links are not followed.
@@ -31,7 +32,7 @@ func MakePlace(open OpenPath, dir int, name string, at *image.Place, first strin
 		if err != nil {
 			return err
 		}
-		return errors.Join(unix.Linkat(unix.AT_FDCWD, self(fd), dir, name, unix.AT_SYMLINK_FOLLOW), unix.Close(fd))
+		return errors.Join(unix.Linkat(unix.AT_FDCWD, procfs.OwnFD(fd), dir, name, unix.AT_SYMLINK_FOLLOW), unix.Close(fd))
 	}
 	return fmt.Errorf("%w: mode %o", image.ErrCorrupt, at.Mode)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -21,10 +22,10 @@ import (
 // executed program is unmapped, and the kernel's own pages are moved elsewhere. redirect returns
 // want with the mappings that should exist now; finish writes the contents of old. Source:
 // vdso(7).
-func redirect(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *image.Process, old []byte) (_ *image.Process, finish func() error, err error) {
+func redirect(ctx context.Context, f *proc.Frozen, maps []procfs.Map, want *image.Process, old []byte) (_ *image.Process, finish func() error, err error) {
 	k := slices.IndexFunc(want.Maps, func(m image.Mapping) bool { return m.Kind == image.MapVDSO })
 	now := specials(maps)
-	v := slices.IndexFunc(now, func(m proc.Map) bool { return m.Path == "[vdso]" })
+	v := slices.IndexFunc(now, func(m procfs.Map) bool { return m.Path == "[vdso]" })
 	if k < 0 || v < 0 {
 		return nil, nil, fmt.Errorf("%w: there is none", image.ErrMismatch)
 	}
@@ -57,7 +58,7 @@ func redirect(ctx context.Context, f *proc.Frozen, maps []proc.Map, want *image.
 
 // withKernels returns want with the kernel's pages where they are now, and anonymous
 // memory in place of the vdso that it had.
-func withKernels(want *image.Process, now []proc.Map, at []uint64) *image.Process {
+func withKernels(want *image.Process, now []procfs.Map, at []uint64) *image.Process {
 	p := *want
 	p.Maps = nil
 	for _, m := range want.Maps {
@@ -138,7 +139,7 @@ func functions(code []byte) (map[string]uint64, error) {
 }
 
 // VDSO returns the range of the vdso among the mappings of a process, empty if there is none.
-func VDSO(maps []proc.Map) kernel.Range {
+func VDSO(maps []procfs.Map) kernel.Range {
 	for _, m := range maps {
 		if m.Path == "[vdso]" {
 			return m.Range

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
@@ -29,8 +30,8 @@ type table struct {
 // description that the image has under its number.
 type descriptor struct {
 	image.FD
-	info  *proc.FDInfo
-	locks []proc.Lock
+	info  *procfs.FDInfo
+	locks []procfs.Lock
 }
 
 // tablePlan is what turns a live table into that of an image. A descriptor that it does
@@ -81,7 +82,7 @@ func planTable(have []descriptor, want *image.Process, descs []image.Description
 // look reads the table of t and plans its restoration. Each descriptor is compared with our
 // descriptor of the description that it should have, so one comparison shows what it shares.
 func (x *Descriptions) look(ctx context.Context, t *table) error {
-	nums, err := proc.FDs(t.f.PID)
+	nums, err := procfs.FDs(t.f.PID)
 	if err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, num, id int) 
 
 // readDescriptor reads the state of a descriptor from /proc.
 func readDescriptor(pid, num int) (d descriptor, err error) {
-	if d.info, err = proc.ReadFDInfo(pid, num); err != nil {
+	if d.info, err = procfs.ReadFDInfo(pid, num); err != nil {
 		return d, err
 	}
 	d.Num, d.CloExec = num, d.info.Flags&unix.O_CLOEXEC != 0

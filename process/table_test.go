@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // text is a plan in one line.
@@ -36,8 +36,10 @@ func TestPlanTable(t *testing.T) {
 	file := &image.FileState{MappedFile: image.MappedFile{Ino: 9}}
 	descs := []image.Description{{Kind: image.FDFile, File: file}, {Kind: image.FDFile, File: file}, {Kind: image.FDEpoll}}
 	fds := []image.FD{{Num: 3, Desc: 1}, {Num: 4, Desc: 2}, {Num: 5, Desc: 3, CloExec: true}}
-	other := func(num int) descriptor { return descriptor{FD: image.FD{Num: num}, info: &proc.FDInfo{}} }
-	held := func(start int64) []proc.Lock { return []proc.Lock{{Kind: proc.LockPOSIX, Start: start, End: start}} }
+	other := func(num int) descriptor { return descriptor{FD: image.FD{Num: num}, info: &procfs.FDInfo{}} }
+	held := func(start int64) []procfs.Lock {
+		return []procfs.Lock{{Kind: procfs.LockPOSIX, Start: start, End: start}}
+	}
 	lock := func(num int, start int64) image.FileLock {
 		return image.FileLock{Kind: "posix", FD: num, Start: start, Length: 1}
 	}
@@ -54,7 +56,7 @@ func TestPlanTable(t *testing.T) {
 		{what: "replaced since", have: func(d all) all { d[1] = other(4); return d }, plan: "install 4"},
 		{what: "close-on-exec", have: func(d all) all { d[0].CloExec, d[2].CloExec = true, false; return d }, plan: "flag 3, flag 5"},
 		{what: "opened and registered since", have: func(d all) all {
-			d[2].info.Epoll = []proc.EpollTarget{{FD: 3}, {FD: 6}, {FD: 7}}
+			d[2].info.Epoll = []procfs.EpollTarget{{FD: 3}, {FD: 6}, {FD: 7}}
 			return append(d, other(6))
 		}, plan: "take 6 out of 5, close 6"},
 		{what: "locked since", have: func(d all) all { d[1].locks = held(0); return d }, plan: "0 locks by 4"},
@@ -66,11 +68,11 @@ func TestPlanTable(t *testing.T) {
 			locks: []image.FileLock{lock(3, 0)}, plan: "close 6, 1 locks by 3",
 		},
 		{what: "a lock goes with its descriptor", have: func(d all) all { d[1].Desc, d[1].locks = 0, held(0); return d }, plan: "install 4"},
-		{what: "a lock of a description", have: func(d all) all { d[0].locks = []proc.Lock{{Kind: proc.LockOFD}}; return d }},
+		{what: "a lock of a description", have: func(d all) all { d[0].locks = []procfs.Lock{{Kind: procfs.LockOFD}}; return d }},
 	} {
 		var have all
 		for _, fd := range fds {
-			have = append(have, descriptor{FD: fd, info: &proc.FDInfo{}})
+			have = append(have, descriptor{FD: fd, info: &procfs.FDInfo{}})
 		}
 		p := planTable(c.have(have), &image.Process{FDs: fds, Locks: c.locks}, descs)
 		if got := p.text(); got != c.plan || (got == "") != (len(p.left()) == 0) {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -33,12 +34,8 @@ func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal
 			continue
 		}
 		err := withControl(ctx, f, d.OpenFlags(), func(theirs int) error {
-			pidfd, err := x.Sys.PidfdOpen(f.PID)
+			fd, err := x.Sys.DupFrom(f.PID, theirs)
 			if err != nil {
-				return err
-			}
-			fd, err := x.Sys.PidfdGetfd(pidfd, f.PID, theirs)
-			if err = errors.Join(err, unix.Close(pidfd)); err != nil {
 				return err
 			}
 			old := x.FD(id)
@@ -102,7 +99,7 @@ func SetForeground(ctx context.Context, f *proc.Frozen, group int, helper ...int
 	if err != nil {
 		return err
 	}
-	st, err := proc.ReadStatus(h.PID)
+	st, err := procfs.ReadStatus(h.PID)
 	if err != nil {
 		return errors.Join(err, h.Kill())
 	}

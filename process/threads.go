@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -18,7 +19,7 @@ import (
 func byInnerID(f *proc.Frozen) (map[int]*proc.Thread, error) {
 	out := map[int]*proc.Thread{}
 	for _, th := range f.Threads {
-		st, err := proc.ReadStatus(th.TID)
+		st, err := procfs.ReadStatus(th.TID)
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +100,7 @@ func makeThread(ctx context.Context, f *proc.Frozen, p *image.Process, t *image.
 	if th, err = f.CloneThread(ctx, proc.CloneArgs{}); err != nil {
 		return nil, err
 	}
-	st, err := proc.ReadStatus(th.TID)
+	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return nil, err
 	}

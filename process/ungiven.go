@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -27,7 +28,7 @@ type keyring struct {
 }
 
 // ask adds the queries for a thread to b.
-func (u *ungiven) ask(b *proc.Batch, st *proc.Status, leader bool) {
+func (u *ungiven) ask(b *proc.Batch, st *procfs.Status, leader bool) {
 	if u == nil {
 		return
 	}
@@ -83,7 +84,7 @@ func (u *ungiven) check(ctx context.Context, f *proc.Frozen, owners []image.File
 func checkNotify(pid int, owners []image.FileOwner) error {
 	for _, o := range owners {
 		var st unix.Stat_t
-		if err := unix.Stat(fmt.Sprintf("/proc/%d/fd/%d", pid, o.FD), &st); err != nil {
+		if err := unix.Stat(procfs.FDPath(pid, o.FD), &st); err != nil {
 			return fmt.Errorf("descriptor %d: %w", o.FD, err)
 		}
 		if st.Mode&unix.S_IFMT == unix.S_IFDIR && o.ID != 0 {
@@ -101,7 +102,7 @@ func CheckFree(ctx context.Context, f *proc.Frozen) error {
 	return f.Tracer().Do(func() error {
 		var u ungiven
 		for _, th := range f.Threads {
-			st, err := proc.ReadStatus(th.TID)
+			st, err := procfs.ReadStatus(th.TID)
 			if err != nil {
 				return err
 			}

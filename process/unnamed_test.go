@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Without O_TMPFILE, as on Lustre, a deleted file still comes back in its directory, not in memory.
@@ -23,7 +24,7 @@ func TestDeletedFileWithoutTmpfile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
-	if link, err := os.Readlink(self(fd)); err != nil || filepath.Dir(link) != dir {
+	if link, err := os.Readlink(procfs.OwnFD(fd)); err != nil || filepath.Dir(link) != dir {
 		t.Errorf("it is %s (%v), want a file in %s", link, err, dir)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {

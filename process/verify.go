@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
@@ -86,8 +86,8 @@ func (x *Descriptions) isOwn(id int) bool {
 
 // lookAtAll returns the state of a descriptor of every description that we have, by id: one that the last
 // look has found, or else ours.
-func (x *Descriptions) lookAtAll() (have []*proc.FDInfo, err error) {
-	have = make([]*proc.FDInfo, len(x.Want)+1)
+func (x *Descriptions) lookAtAll() (have []*procfs.FDInfo, err error) {
+	have = make([]*procfs.FDInfo, len(x.Want)+1)
 	for _, t := range x.tables {
 		for _, d := range t.have {
 			have[d.Desc] = d.info
@@ -98,7 +98,7 @@ func (x *Descriptions) lookAtAll() (have []*proc.FDInfo, err error) {
 		if have[id] != nil || x.FD(id) < 0 {
 			continue
 		}
-		if have[id], err = proc.ReadFDInfo(os.Getpid(), x.FD(id)); err != nil {
+		if have[id], err = procfs.ReadFDInfo(os.Getpid(), x.FD(id)); err != nil {
 			return nil, x.named(id, err)
 		}
 	}
@@ -106,7 +106,7 @@ func (x *Descriptions) lookAtAll() (have []*proc.FDInfo, err error) {
 }
 
 // compare returns how description id differs from the image.
-func (x *Descriptions) compare(have []*proc.FDInfo, id int) (list []Left, _ error) {
+func (x *Descriptions) compare(have []*procfs.FDInfo, id int) (list []Left, _ error) {
 	want, fd := &x.Want[id-1], x.FD(id)
 	if is, err := isOfKind(fd, want); err != nil || !is {
 		return []Left{{What: "its kind"}}, err
@@ -134,7 +134,7 @@ func isOfKind(fd int, want *image.Description) (bool, error) {
 	format := k.Format
 	switch {
 	case k.Link != "":
-		link, err := os.Readlink(self(fd))
+		link, err := os.Readlink(procfs.OwnFD(fd))
 		return link == k.Link, err
 	case want.File != nil:
 		format = want.File.Mode & unix.S_IFMT
@@ -152,7 +152,7 @@ func (o octal) String() string { return fmt.Sprintf("%#o", int(o)) }
 
 // twins finds descriptions that were two at the epoch and are one now. They are neighbours in the
 // order of kcmp(2).
-func (x *Descriptions) twins(have []*proc.FDInfo) (pairs [][2]int, err error) {
+func (x *Descriptions) twins(have []*procfs.FDInfo) (pairs [][2]int, err error) {
 	var ids []int
 	for id := 1; id < len(have); id++ {
 		if x.isOwn(id) {

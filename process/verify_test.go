@@ -102,7 +102,7 @@ func TestSecondLook(t *testing.T) {
 	}{
 		{"process 1: descriptor 0 is open", 0, plain(unix.SYS_DUP, aCounter)},
 		{"process 1: descriptor 6 is closed", 0, plain(unix.SYS_CLOSE, itsPeer)},
-		{"process 1: descriptor 2 is closed, or of another description", 0, plain(unix.SYS_DUP2, aFile, sameFile)},
+		{"process 1: descriptor 2 is closed, or of another description", 0, plain(unix.SYS_DUP3, aFile, sameFile)},
 		{"process 2: close-on-exec of descriptor 9", 1, plain(unix.SYS_FCNTL, 9, unix.F_SETFD, 0)},
 		{"offset 1, not 5", 1, plain(unix.SYS_LSEEK, 9, 1, unix.SEEK_SET)},
 		{"descriptor 3 (eventfd) of process 1: flags 02, not 04002", 0, plain(unix.SYS_FCNTL, aCounter, unix.F_SETFL, 0)},

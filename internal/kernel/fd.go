@@ -13,15 +13,7 @@ import (
 //
 // Expected errors: *Error with ESRCH. Source: pidfd_open(2).
 func (s *Sys) PidfdOpen(pid int) (int, error) {
-	var fd int
-	err := s.do("pidfd_open", pid, func() (err error) {
-		fd, err = unix.PidfdOpen(pid, 0)
-		return err
-	})
-	if err != nil {
-		return -1, err
-	}
-	return fd, nil
+	return s.getFD("pidfd_open", pid, func() (int, error) { return unix.PidfdOpen(pid, 0) })
 }
 
 // PidfdGetfd duplicates descriptor fd of the process behind pidfd into ours:
@@ -31,15 +23,7 @@ func (s *Sys) PidfdOpen(pid int) (int, error) {
 // Expected errors: *Error with EBADF (no such descriptor there), EPERM.
 // Source: pidfd_getfd(2), Linux 5.6.
 func (s *Sys) PidfdGetfd(pidfd, pid, fd int) (int, error) {
-	var n int
-	err := s.do("pidfd_getfd", pid, func() (err error) {
-		n, err = unix.PidfdGetfd(pidfd, fd, 0)
-		return err
-	})
-	if err != nil {
-		return -1, err
-	}
-	return n, nil
+	return s.getFD("pidfd_getfd", pid, func() (int, error) { return unix.PidfdGetfd(pidfd, fd, 0) })
 }
 
 // Terminal opens the terminal that belongs to the master of a pseudo-terminal.
@@ -72,12 +56,7 @@ func (s *Sys) Terminal(master, flags int) (int, error) {
 // Expected errors: *Error with EACCES, EPERM (sealed), EMFILE and others of
 // open(2).
 func (s *Sys) Reopen(fd, flags int) (int, error) {
-	n := -1
-	err := s.do("open", os.Getpid(), func() (err error) {
-		n, err = unix.Open("/proc/self/fd/"+strconv.Itoa(fd), flags|unix.O_CLOEXEC, 0)
-		return err
-	})
-	return n, err
+	return s.getFD("open", os.Getpid(), func() (int, error) { return unix.Open("/proc/self/fd/"+strconv.Itoa(fd), flags|unix.O_CLOEXEC, 0) })
 }
 
 // WriteForce stores buf at addr of process pid through /proc/PID/mem opened as

@@ -18,10 +18,7 @@ func (s *Sys) SetNextWatch(fd, wd int) error {
 // Expected errors: *Error with EPERM (needs CAP_DAC_READ_SEARCH), ESTALE (no such
 // file there). Source: open_by_handle_at(2).
 func (s *Sys) OpenHandle(mount int, kind int32, handle string) (int, error) {
-	fd := -1
-	err := s.do("open_by_handle_at", 0, func() (err error) {
-		fd, err = unix.OpenByHandleAt(mount, unix.NewFileHandle(kind, []byte(handle)), unix.O_PATH|unix.O_CLOEXEC)
-		return err
+	return s.getFD("open_by_handle_at", 0, func() (int, error) {
+		return unix.OpenByHandleAt(mount, unix.NewFileHandle(kind, []byte(handle)), unix.O_PATH|unix.O_CLOEXEC)
 	})
-	return fd, err
 }

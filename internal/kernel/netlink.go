@@ -10,12 +10,7 @@ import (
 //
 // Expected errors: *Error with EPROTONOSUPPORT.
 func (s *Sys) NetlinkSocket(typ, protocol int) (int, error) {
-	fd := -1
-	err := s.do("socket", 0, func() (err error) {
-		fd, err = unix.Socket(unix.AF_NETLINK, typ|unix.SOCK_CLOEXEC, protocol)
-		return err
-	})
-	return fd, err
+	return s.getFD("socket", 0, func() (int, error) { return unix.Socket(unix.AF_NETLINK, typ|unix.SOCK_CLOEXEC, protocol) })
 }
 
 // NetlinkGroups returns the multicast groups that a netlink socket has joined, ascending.

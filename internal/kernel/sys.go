@@ -45,3 +45,12 @@ func get[T any](s *Sys, op string, pid int, call func() (T, error)) (v T, err er
 	v, err = call()
 	return v, wrap(op, pid, err)
 }
+
+// getFD is get for a call that returns a descriptor, which is -1 after an error.
+func (s *Sys) getFD(op string, pid int, call func() (int, error)) (int, error) {
+	fd, err := get(s, op, pid, call)
+	if err != nil {
+		return -1, err
+	}
+	return fd, nil
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -183,7 +182,7 @@ func (f *Frozen) OpenMem() error {
 	if f.mem != nil {
 		return nil
 	}
-	m, err := os.OpenFile("/proc/"+strconv.Itoa(f.PID)+"/mem", os.O_RDWR, 0)
+	m, err := os.OpenFile(procfs.Path(f.PID, "mem"), os.O_RDWR, 0)
 	if err != nil {
 		return errorf(f.PID, "%w", err)
 	}

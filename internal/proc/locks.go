@@ -53,7 +53,7 @@ func LockHolder(fd int, want procfs.Lock, ours func(l *procfs.Lock) bool) (strin
 
 // tryFlock reopens the file of fd, locks it without waiting, and releases the lock.
 func tryFlock(fd, access, how int) error {
-	own, err := unix.Open("/proc/self/fd/"+strconv.Itoa(fd), access|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	own, err := unix.Open(procfs.OwnFD(fd), access|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return fmt.Errorf("open the locked file: %w", err)
 	}

@@ -108,7 +108,7 @@ func (set *Set) scanProcess(p Process, inodes map[string]*end) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, sys.Close(pidfd)) }()
-	dir := "/proc/" + strconv.Itoa(p.PID) + "/fd"
+	dir := procfs.Path(p.PID, "fd")
 	names, err := os.ReadDir(dir)
 	if err != nil {
 		return err

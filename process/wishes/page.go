@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"slices"
@@ -13,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Layout of the page, as in include/lampause.h. Numbers are little-endian 32-bit words unless
@@ -55,7 +54,7 @@ type page struct {
 }
 
 // isPage reports whether m may be a mapping of a page.
-func isPage(m *proc.Map) bool {
+func isPage(m *procfs.Map) bool {
 	return m.Path == mappedPath && m.Shared && m.Offset == 0 && m.Len() == pageSize
 }
 
@@ -68,7 +67,7 @@ func valid(head []byte, inner int) bool {
 // pagesOf opens the pages of process pid. Most processes have none; there are several when parts
 // of the program were built with their own headers. closed lists the pages that cannot be reached.
 func pagesOf(pid int) (out []*page, closed []Objection, err error) {
-	maps, err := proc.Maps(pid)
+	maps, err := procfs.Maps(pid)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -104,20 +103,20 @@ func pagesOf(pid int) (out []*page, closed []Objection, err error) {
 
 // still reports whether the process still has mapping m, after an operation on it failed with err.
 // The kernel removes a process' memory before its descriptors.
-func still(pid int, m *proc.Map, err error) (bool, error) {
+func still(pid int, m *procfs.Map, err error) (bool, error) {
 	if err == nil {
 		return true, nil
 	}
-	maps, err := proc.Maps(pid)
-	return slices.ContainsFunc(maps, func(now proc.Map) bool {
+	maps, err := procfs.Maps(pid)
+	return slices.ContainsFunc(maps, func(now procfs.Map) bool {
 		return isPage(&now) && now.Start == m.Start && now.Ino == m.Ino
 	}), err
 }
 
 // open returns the page that is mapped at m, or nil if it is the parent's or not ready yet. head
 // is a buffer for its head.
-func open(pid int, m *proc.Map, head []byte) (*page, error) {
-	st, err := proc.ReadStatus(pid)
+func open(pid int, m *procfs.Map, head []byte) (*page, error) {
+	st, err := procfs.ReadStatus(pid)
 	if err == nil {
 		err = kernel.New(nil).ReadMem(pid, m.Start, head)
 	}
@@ -130,12 +129,12 @@ func open(pid int, m *proc.Map, head []byte) (*page, error) {
 // reach maps the page with that inode number through the descriptor that the process has
 // of it.
 func reach(pid int, ino uint64) (*page, error) {
-	fds, err := proc.FDs(pid)
+	fds, err := procfs.FDs(pid)
 	if err != nil {
 		return nil, err
 	}
 	for _, fd := range fds {
-		path := fmt.Sprintf("/proc/%d/fd/%d", pid, fd)
+		path := procfs.FDPath(pid, fd)
 		if link, err := os.Readlink(path); err != nil || !strings.HasPrefix(link, mappedPath) {
 			continue
 		}
@@ -185,7 +184,7 @@ func (p *page) callback() string { return printable(p.mem.Copy(atName, nameSize)
 
 // nameOf is the name of a process, "" when it is gone.
 func nameOf(pid int) string {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) //nolint:errcheck // for people only
+	b, _ := os.ReadFile(procfs.Path(pid, "comm")) //nolint:errcheck // for people only
 	return printable(bytes.TrimSpace(b))
 }
 

@@ -2,12 +2,11 @@ package wishes
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"strings"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Reachable reports whether a process has the descriptor through which it is notified of
@@ -15,12 +14,12 @@ import (
 //
 // Expected errors: those of reading /proc, also when the process has ended.
 func Reachable(pid int) (bool, error) {
-	fds, err := proc.FDs(pid)
+	fds, err := procfs.FDs(pid)
 	if err != nil {
 		return false, err
 	}
 	for _, fd := range fds {
-		link, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, fd))
+		link, err := os.Readlink(procfs.FDPath(pid, fd))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
 		}

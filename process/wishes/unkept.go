@@ -6,7 +6,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Unkept returns the memory that the frozen process pid does not want saved, as whole pages in
@@ -14,14 +14,14 @@ import (
 // counts only if the callbacks were called before this checkpoint.
 //
 // Expected errors: those of read and of reading /proc.
-func Unkept(pid int, maps []proc.Map, read func(addr uint64, b []byte) error) ([]kernel.Range, error) {
+func Unkept(pid int, maps []procfs.Map, read func(addr uint64, b []byte) error) ([]kernel.Range, error) {
 	var out []kernel.Range
 	for i := range maps {
 		if !isPage(&maps[i]) {
 			continue
 		}
 		b := make([]byte, pageSize)
-		st, err := proc.ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err == nil {
 			err = read(maps[i].Start, b)
 		}

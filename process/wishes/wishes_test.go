@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -433,7 +434,7 @@ func TestNobody(t *testing.T) {
 		p.order("register", "enter", "leave")
 		p.say("ask")
 		p.want("0")
-		tasks, err := proc.Tasks(p.pid)
+		tasks, err := procfs.Tasks(p.pid)
 		if err != nil || len(tasks) != 1 || find(t, p.pid).Len() != 0 {
 			t.Errorf("%d threads, %v", len(tasks), err)
 		}
@@ -499,7 +500,7 @@ func TestRequests(t *testing.T) {
 // unkept returns the memory that a checkpoint would leave out now.
 func (p *part) unkept() []kernel.Range {
 	p.t.Helper()
-	maps, err := proc.Maps(p.pid)
+	maps, err := procfs.Maps(p.pid)
 	if err != nil {
 		p.t.Fatal(err)
 	}

@@ -58,12 +58,7 @@ func traceChild(ctx context.Context, sys *kernel.Sys) error {
 		return err
 	}
 	defer func() { _ = sys.Detach(pid, 0) }()
-	pidfd, err := sys.PidfdOpen(pid)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Close(pidfd) }()
-	fd, err := sys.PidfdGetfd(pidfd, pid, 0)
+	fd, err := sys.DupFrom(pid, 0)
 	if err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func addDeleted(list *[]image.DeletedEntry, root, path string) (int, error) {
 	}
 	if e.Mode&unix.S_IFMT == unix.S_IFDIR {
 		if err = unix.Faccessat2(fd, "", unix.R_OK|unix.X_OK, unix.AT_EACCESS|unix.AT_EMPTY_PATH); err == nil {
-			e.Parent, err = addDeleted(list, root, self(fd)+"/..")
+			e.Parent, err = addDeleted(list, root, procfs.OwnFD(fd)+"/..")
 		}
 	}
 	if err == nil && e.Parent == 0 {
@@ -94,7 +94,7 @@ func addDeleted(list *[]image.DeletedEntry, root, path string) (int, error) {
 // describeDeleted describes the file behind fd, except for its parent; nil if it is not a deleted entry.
 func describeDeleted(fd int) (*image.DeletedEntry, error) {
 	var st unix.Stat_t
-	link, err := os.Readlink(self(fd))
+	link, err := os.Readlink(procfs.OwnFD(fd))
 	if err := errors.Join(err, unix.Fstat(fd, &st)); err != nil || !isDeletedEntry(link, &st) {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func describeDeleted(fd int) (*image.DeletedEntry, error) {
 		}
 		e.Link = string(text[:n])
 	}
-	e.Birth, err = image.Birth(self(fd))
+	e.Birth, err = image.Birth(procfs.OwnFD(fd))
 	return e, err
 }
 
@@ -203,7 +203,7 @@ func setDeleted(fd int, e *image.DeletedEntry) error {
 		return err
 	}
 	at := unix.NsecToTimespec(e.MtimeNS)
-	return errors.Join(setRights(fd, e.UID, e.GID, e.Mode), unix.UtimesNanoAt(unix.AT_FDCWD, self(fd), []unix.Timespec{at, at}, 0))
+	return errors.Join(setRights(fd, e.UID, e.GID, e.Mode), unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(fd), []unix.Timespec{at, at}, 0))
 }
 
 // findDeleted looks for the entries among the descriptors and working directories of live.
@@ -307,7 +307,7 @@ func OpenAbove(root string, e *image.DeletedEntry) (int, error) {
 
 // openDeleted makes a description of a deleted entry.
 func openDeleted(x *Restorer, d *image.Description) (int, error) {
-	return unix.Open(self(x.entries[d.Entry-1]), d.OpenFlags()&^unix.O_NOFOLLOW, 0) // the path is a link
+	return unix.Open(procfs.OwnFD(x.entries[d.Entry-1]), d.OpenFlags()&^unix.O_NOFOLLOW, 0) // the path is a link
 }
 
 // EnterDeleted restores the working directory of process p if that directory is deleted; Restore

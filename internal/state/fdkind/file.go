@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -250,11 +251,11 @@ func openFile(x *Restorer, want *image.Description) (int, error) {
 	}
 	defer func() { _ = unix.Close(at) }() // O_PATH
 	var st unix.Stat_t
-	if unix.Fstat(at, &st) != nil || want.File == nil || want.File.Mode&0o600&^st.Mode != 0 || unix.Chmod(self(at), st.Mode&0o7777|0o600) != nil {
+	if unix.Fstat(at, &st) != nil || want.File == nil || want.File.Mode&0o600&^st.Mode != 0 || unix.Chmod(procfs.OwnFD(at), st.Mode&0o7777|0o600) != nil {
 		return -1, denied
 	}
 	fd, err = x.open(want, flags)
-	if back := unix.Chmod(self(at), st.Mode&0o7777); back != nil && err == nil {
+	if back := unix.Chmod(procfs.OwnFD(at), st.Mode&0o7777); back != nil && err == nil {
 		return -1, errors.Join(back, unix.Close(fd))
 	}
 	return fd, err

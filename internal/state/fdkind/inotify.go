@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -109,7 +110,7 @@ func watch(x *Restorer, instance int, w *image.Watch) (err error) {
 		defer func() { err = errors.Join(err, unix.Close(file)) }()
 	}
 	// Every watch has IN_UNMOUNT; without any event the kernel refuses it.
-	wd, err := unix.InotifyAddWatch(instance, self(file), w.Mask|unix.IN_UNMOUNT)
+	wd, err := unix.InotifyAddWatch(instance, procfs.OwnFD(file), w.Mask|unix.IN_UNMOUNT)
 	if err != nil {
 		return err
 	}
@@ -135,7 +136,7 @@ func tellChange(x *Restorer, file int, w *image.Watch) error {
 		if w.Mask&unix.IN_MODIFY != 0 {
 			// Setting the modification time to its current value raises exactly this event.
 			same := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, st.Mtim}
-			if err := unix.UtimesNanoAt(unix.AT_FDCWD, self(file), same, 0); err == nil {
+			if err := unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(file), same, 0); err == nil {
 				return nil
 			}
 		}
@@ -171,7 +172,7 @@ func count(x *Restorer, instance, next, wd int) (err error) {
 	}
 	defer func() { err = errors.Join(err, unix.Close(nobodys)) }()
 	for ; next < wd; next++ {
-		got, err := unix.InotifyAddWatch(instance, self(nobodys), unix.IN_UNMOUNT)
+		got, err := unix.InotifyAddWatch(instance, procfs.OwnFD(nobodys), unix.IN_UNMOUNT)
 		if err == nil {
 			_, err = unix.InotifyRmWatch(instance, uint32(got)) //nolint:gosec // not negative
 		}

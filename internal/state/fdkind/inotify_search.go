@@ -180,7 +180,7 @@ func (x *watchFinder) real(at string) (string, bool) {
 		return "", false
 	}
 	defer func() { _ = unix.Close(fd) }() // nothing is read through it
-	path, err := os.Readlink(self(fd))
+	path, err := os.Readlink(procfs.OwnFD(fd))
 	return path, err == nil
 }
 
@@ -262,7 +262,7 @@ func (x *watchFinder) byHandle(pid int) []string {
 			if err != nil {
 				continue
 			}
-			if path, err := os.Readlink(self(fd)); err == nil {
+			if path, err := os.Readlink(procfs.OwnFD(fd)); err == nil {
 				out = append(out, path)
 			}
 			_ = unix.Close(fd) // nothing is read through it

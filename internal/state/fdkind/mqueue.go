@@ -31,7 +31,7 @@ var queueKind = Kind{
 		return t.queues.path != "" && o.Stat.Dev == t.queues.dev, nil
 	},
 	Create: func(x *Restorer, d *image.Description) (int, error) {
-		return openQueue(self(x.queues[d.Queue-1]), d.Flags&(unix.O_ACCMODE|unix.O_PATH))
+		return openQueue(procfs.OwnFD(x.queues[d.Queue-1]), d.Flags&(unix.O_ACCMODE|unix.O_PATH))
 	},
 }
 
@@ -305,7 +305,7 @@ func setRights(fd int, uid, gid, mode uint32) error {
 		err = unix.Fchownat(fd, "", int(uid), int(gid), unix.AT_EMPTY_PATH)
 	}
 	if err == nil && st.Mode&unix.S_IFMT != unix.S_IFLNK { // a link has no permissions
-		err = unix.Chmod(self(fd), mode&0o7777)
+		err = unix.Chmod(procfs.OwnFD(fd), mode&0o7777)
 	}
 	if err != nil {
 		return fmt.Errorf("owner and mode: %w", err)

@@ -138,10 +138,10 @@ func (x *Restorer) open(d *image.Description, flags int) (int, error) {
 			if x.NowIs == nil {
 				break
 			}
-			if err := checkSame(fd, f); err != nil && !Recreated(d, self(fd)) {
+			if err := checkSame(fd, f); err != nil && !Recreated(d, procfs.OwnFD(fd)) {
 				return err
 			}
-			return x.NowIs(d, self(fd))
+			return x.NowIs(d, procfs.OwnFD(fd))
 		case x.NowIs != nil:
 			return checkSame(fd, f)
 		case f.Mode&unix.S_IFMT == unix.S_IFREG && flags&unix.O_ACCMODE != unix.O_RDONLY && x.Files != job.FilesSeek && x.Files != job.FilesVerify:
@@ -179,7 +179,7 @@ func openChecked(root, path string, flags int, check func(fd int) error) (int, e
 }
 
 func checkSame(fd int, f *image.FileState) error {
-	same, err := f.IsAt(self(fd))
+	same, err := f.IsAt(procfs.OwnFD(fd))
 	if err == nil && !same {
 		return fmt.Errorf("%w: %w", image.ErrMismatch, ErrReplaced)
 	}
@@ -197,7 +197,7 @@ func checkCopy(fd int, f *image.FileState) error {
 	if !errors.Is(other, ErrReplaced) || f.Stamp == nil || !f.Stamp.Summed || st.Size < f.Size {
 		return other
 	}
-	again, err := os.Open(self(fd))
+	again, err := os.Open(procfs.OwnFD(fd))
 	if err != nil {
 		return fmt.Errorf("compare contents: %w", err)
 	}
@@ -223,7 +223,7 @@ func WhereIs(pid, num int, f *image.FileState) (at string, done func(), err erro
 	if err != nil {
 		return "", nil, err
 	}
-	return self(fd), func() { _ = unix.Close(fd) }, nil // nothing is written through it
+	return procfs.OwnFD(fd), func() { _ = unix.Close(fd) }, nil // nothing is written through it
 }
 
 // IsGone reports whether an error of OpenSame says that the file is not there

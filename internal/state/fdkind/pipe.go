@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 var pipeKind = Kind{
@@ -206,7 +207,7 @@ func makePipe(x *Restorer, id int) (err error) {
 			given[side] = true
 			fd, err = unix.FcntlInt(uintptr(ends[side]), unix.F_DUPFD_CLOEXEC, 0)
 		} else {
-			fd, err = unix.Open(self(ends[side]), d.OpenFlags()|unix.O_NONBLOCK, 0)
+			fd, err = unix.Open(procfs.OwnFD(ends[side]), d.OpenFlags()|unix.O_NONBLOCK, 0)
 		}
 		if err := x.keep(i+1, fd, err); err != nil {
 			return err
@@ -282,7 +283,7 @@ func resetPipe(x *Restorer, d *image.Description, fd int) error {
 	if len(contents) == 0 {
 		return nil
 	}
-	w, err := unix.Open(self(fd), unix.O_WRONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	w, err := unix.Open(procfs.OwnFD(fd), unix.O_WRONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
@@ -295,7 +296,7 @@ func resetPipe(x *Restorer, d *image.Description, fd int) error {
 
 // drain empties the pipe of which fd is an end.
 func drain(fd int) error {
-	r, err := unix.Open(self(fd), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	r, err := unix.Open(procfs.OwnFD(fd), unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}

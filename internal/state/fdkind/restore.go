@@ -98,9 +98,6 @@ func (x *Restorer) keep(id, fd int, err error) error {
 	return err
 }
 
-// self is the link to the file behind a descriptor of ours.
-func self(fd int) string { return procfs.FDPath(procfs.Self, fd) }
-
 // Comparison compares a restored description with the image.
 type Comparison struct {
 	Sys  *kernel.Sys

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause"
 )
 
@@ -19,7 +19,7 @@ func (e *Engine) refuseStrays() error {
 	no := &pause.Refusal{}
 	for _, pid := range list {
 		name := "?"
-		if st, err := proc.ReadStat(pid); err == nil {
+		if st, err := procfs.ReadStat(pid); err == nil {
 			name = st.Comm
 		}
 		no.Obstacles = append(no.Obstacles, fmt.Sprintf("process %d (%s) was left behind by its parent: daemons of ranks are not supported", pid, name))

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -27,7 +28,7 @@ type identified struct {
 // get identifies the file at path of process pid; if the process is gone, it looks in our own file
 // tree, which is the same.
 func (x *Cache) get(pid int, path string) (image.MappedFile, error) {
-	f, err := x.below(proc.Root(pid), path)
+	f, err := x.below(procfs.Root(pid), path)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return x.below("", path)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -233,7 +233,7 @@ func (g *Pool) prepare(ctx context.Context) error {
 
 // ownMemory returns the bytes of anonymous memory of a process.
 func ownMemory(pid int) (int, error) {
-	st, err := proc.ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	if err != nil {
 		return 0, err
 	}
@@ -245,7 +245,7 @@ func ownMemory(pid int) (int, error) {
 func residentOf(pids []int) int64 {
 	var own, shared int64
 	for _, pid := range pids {
-		if st, err := proc.ReadStatus(pid); err == nil { // one that has ended has none
+		if st, err := procfs.ReadStatus(pid); err == nil { // one that has ended has none
 			own, shared = own+st.RSSAnon, shared+st.RSSShared
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -20,7 +21,7 @@ import (
 
 // Process starts to keep the private memory of p, and sets im.Guards. describe gets the mappings and sets
 // im.Maps; if it adds to obs, the result is nil. Call it on the thread of p's tracer.
-func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process, describe func([]proc.Map) error, obs *tree.Obstacles, times timing.Parts) (*Copy, error) {
+func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process, describe func([]procfs.Map) error, obs *tree.Obstacles, times timing.Parts) (*Copy, error) {
 	c := s.procs[slices.IndexFunc(s.procs, func(c *Copy) bool { return c.of.Process == p })]
 	q, begin := c.of, time.Now()
 	q.chooseTracking(ctx)

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -87,7 +87,7 @@ func (p *program) capture() (s *Epoch, c *Copy, backing string) {
 	done, err := s.Start(ctx, false, timing.Parts{})
 	must(p.t, err)
 	defer done()
-	c, err = s.Process(ctx, q, im, func([]proc.Map) error { *im = *p.layout(); return nil }, obs, timing.Parts{})
+	c, err = s.Process(ctx, q, im, func([]procfs.Map) error { *im = *p.layout(); return nil }, obs, timing.Parts{})
 	must(p.t, errors.Join(err, obs.Err()))
 	_, _, backing, err = s.Wait()
 	must(p.t, err)

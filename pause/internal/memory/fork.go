@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -79,7 +80,7 @@ func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
 	}
 	// If memory runs out, the kernel should kill the copy and not the program: then only an epoch is
 	// lost. If this write fails, the kernel picks the victim by itself.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", child.PID), []byte("1000"), 0)
+	_ = os.WriteFile(procfs.Path(child.PID, "oom_score_adj"), []byte("1000"), 0)
 	return child, nil
 }
 
@@ -222,7 +223,7 @@ func (s *Epoch) endForks() {
 
 // minorFaults counts the page faults of a process; 0 when it is gone.
 func minorFaults(pid int) uint64 {
-	st, err := proc.ReadStat(pid)
+	st, err := procfs.ReadStat(pid)
 	if err != nil {
 		return 0
 	}

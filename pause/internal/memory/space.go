@@ -6,6 +6,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -46,7 +47,7 @@ func (g *Pool) space(q *tree.Process) *space {
 }
 
 // Maps reads the mappings of a frozen process, with their VmFlags.
-func (g *Pool) Maps(q *tree.Process) ([]proc.Map, error) { return g.space(q).maps() }
+func (g *Pool) Maps(q *tree.Process) ([]procfs.Map, error) { return g.space(q).maps() }
 
 // mapKey recognises a mapping from one checkpoint to the next.
 type mapKey struct {
@@ -58,7 +59,7 @@ type mapKey struct {
 // maps reads the mappings with their VmFlags. Reading the flags walks the page tables (some
 // milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
 // madvise(2) calls on a known mapping go unnoticed.
-func (q *space) maps() ([]proc.Map, error) {
+func (q *space) maps() ([]procfs.Map, error) {
 	list, err := q.Frozen.Maps()
 	if err != nil {
 		return nil, err

@@ -3,19 +3,18 @@ package memory
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // track makes sure that writes to the process' private memory are tracked,
 // as far as the kernel can. maps are its mappings, with flags.
-func (q *space) track(ctx context.Context, maps []proc.Map) {
+func (q *space) track(ctx context.Context, maps []procfs.Map) {
 	t := &q.tracker
 	if t.off || t.soft != nil {
 		return
@@ -60,12 +59,7 @@ func (q *space) openTracker(ctx context.Context) error {
 	if err := b.Run(ctx); err != nil {
 		return errors.Join(err, twice(func() error { return q.sweep(ctx) }))
 	}
-	pidfd, err := sys.PidfdOpen(q.PID)
-	fd := -1
-	if err == nil {
-		fd, err = sys.PidfdGetfd(pidfd, q.PID, int(open.Ret))
-		_ = unix.Close(pidfd) // a pidfd has nothing to lose
-	}
+	fd, err := sys.DupFrom(q.PID, int(open.Ret))
 	b.Call(unix.SYS_CLOSE, uint64(open.Ret))
 	cerr := b.Run(ctx)
 	if cerr != nil {
@@ -87,13 +81,13 @@ func (q *space) openTracker(ctx context.Context) error {
 // sweep closes userfaultfds in the process, after a failure at an unknown point. The program has none
 // of its own, or the checkpoint would have been refused.
 func (q *space) sweep(ctx context.Context) error {
-	fds, err := proc.FDs(q.PID)
+	fds, err := procfs.FDs(q.PID)
 	if err != nil {
 		return err
 	}
 	b := q.Frozen.Batch(q.Frozen.Leader())
 	for _, fd := range fds {
-		link, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", q.PID, fd))
+		link, err := os.Readlink(procfs.FDPath(q.PID, fd))
 		if err == nil && link == "anon_inode:[userfaultfd]" {
 			b.Call(unix.SYS_CLOSE, uint64(fd))
 		}

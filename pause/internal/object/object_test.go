@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -31,7 +31,7 @@ func TestRollBackSparseFile(t *testing.T) {
 		must(t, err)
 	}
 	open := func(mode int) *Access {
-		own, err := unix.Open(kernel.FDPath(fd), mode|unix.O_CLOEXEC, 0)
+		own, err := unix.Open(procfs.OwnFD(fd), mode|unix.O_CLOEXEC, 0)
 		must(t, err)
 		return FromFD(own)
 	}
@@ -51,7 +51,7 @@ func TestRollBackSparseFile(t *testing.T) {
 			t.Errorf("a change of page %d went unnoticed", page)
 		}
 		must(t, rollBack(unix.O_RDWR))
-		if got, err := os.ReadFile(kernel.FDPath(fd)); !bytes.Equal(got, append(make([]byte, image.PageSize), "old"...)) {
+		if got, err := os.ReadFile(procfs.OwnFD(fd)); !bytes.Equal(got, append(make([]byte, image.PageSize), "old"...)) {
 			t.Errorf("page %d is not back: %v", page, err)
 		}
 	}

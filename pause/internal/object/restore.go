@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/process"
 )
 
@@ -70,7 +71,7 @@ func (o *Object) within(off uint64, data []byte) []byte {
 func (o *Object) compareFile(ctx context.Context, fd int, kept []kernel.Range, why error) error {
 	a := &Access{}
 	var err error
-	if a.fd, err = unix.Open(kernel.FDPath(fd), unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil { // looking for data moves the offset
+	if a.fd, err = unix.Open(procfs.OwnFD(fd), unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil { // looking for data moves the offset
 		return errors.Join(why, err)
 	}
 	defer a.Close()

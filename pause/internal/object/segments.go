@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/memory"
 )
@@ -65,7 +66,7 @@ func (s *segment) evicted() (bool, error) {
 		return s.disk, nil
 	}
 	maps, err := s.f.SMaps()
-	return slices.ContainsFunc(maps, func(m proc.Map) bool {
+	return slices.ContainsFunc(maps, func(m procfs.Map) bool {
 		return m.Start < s.addr+s.off.Len() && s.addr < m.End && m.Swap > 0
 	}), err
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/snapshot"
@@ -103,7 +103,7 @@ func checkMapped(snap *snapshot.Snapshot, lost *losses) {
 func openNow(s *snapshot.Snapshot) (map[fdkind.FileKey]bool, error) {
 	open := map[fdkind.FileKey]bool{}
 	for _, c := range s.Procs {
-		fds, err := proc.FDs(c.PID)
+		fds, err := procfs.FDs(c.PID)
 		for i := 0; err == nil && i < len(fds); i++ {
 			var file fdkind.FileKey
 			file, err = fdtable.LeadsTo(c.PID, fds[i])

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
@@ -29,7 +29,7 @@ func endAgain(ctx context.Context, q *tree.Process, ended []image.Zombie) (forge
 	if len(missing) == 0 {
 		return forget, nil
 	}
-	st, err := proc.ReadStatus(q.PID)
+	st, err := procfs.ReadStatus(q.PID)
 	if err != nil {
 		return forget, err
 	}
@@ -129,7 +129,7 @@ func (rb *Rollback) endStrangers(ctx context.Context) error {
 		if known[q.PID] || q.Frozen == nil {
 			continue
 		}
-		st, err := proc.ReadStatus(q.PID)
+		st, err := procfs.ReadStatus(q.PID)
 		if err != nil {
 			return err
 		}

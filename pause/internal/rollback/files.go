@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -79,7 +78,7 @@ func (pl *filePlan) keeps(want *image.Description, o *fdkind.Descriptor) bool {
 	x := pl.snap.Objects[want.Object-1]
 	switch x.Kind {
 	case image.ObjectMapped:
-		return object.Leads(proc.Root(o.P.PID), want.Path, &o.Stat)
+		return object.Leads(procfs.Root(o.P.PID), want.Path, &o.Stat)
 	case image.ObjectMemfd:
 		fd, err := unix.Open(o.Path(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
@@ -116,7 +115,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 	pl.made[w.Object] = true
 	for i := range pl.snap.Shared.Descriptions { // the next rollback finds it
 		if x := &pl.snap.Shared.Descriptions[i]; x.Object == w.Object && x.File != nil {
-			if err := pl.snap.NowIs(x, kernel.FDPath(fd)); err != nil {
+			if err := pl.snap.NowIs(x, procfs.OwnFD(fd)); err != nil {
 				return -1, err
 			}
 		}
@@ -128,7 +127,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 // one of the epoch, and else a new one.
 func (pl *filePlan) makeObject(d *fdkind.Planned, o *object.Object) (int, error) {
 	if o.Kind == image.ObjectShm || o.Kind == image.ObjectMapped {
-		fd, err := process.OpenSame(proc.Root(d.Holder), d.Want.File, unix.O_RDWR|unix.O_NONBLOCK)
+		fd, err := process.OpenSame(procfs.Root(d.Holder), d.Want.File, unix.O_RDWR|unix.O_NONBLOCK)
 		kept := o.Kind == image.ObjectMapped && pl.ours.Files == job.FilesSave // its contents go where the name leads
 		if !errors.Is(err, unix.ENOENT) && !(kept && errors.Is(err, process.ErrReplaced)) {
 			return fd, err
@@ -137,7 +136,7 @@ func (pl *filePlan) makeObject(d *fdkind.Planned, o *object.Object) (int, error)
 	if isMapped(pl.snap, d.Want.Object) {
 		return -1, errors.New("it was closed since the epoch, while it is mapped")
 	}
-	return process.MakeObject(proc.Root(d.Holder), &o.Object)
+	return process.MakeObject(procfs.Root(d.Holder), &o.Object)
 }
 
 // isMapped reports whether a process of the epoch had the object mapped.

@@ -7,19 +7,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
 )
 
 // groups puts the processes back into their process groups, group leaders first.
 func (rb *Rollback) groups(ctx context.Context) {
-	pass := func(fn func(j *processRollback, st *proc.Status) error) {
+	pass := func(fn func(j *processRollback, st *procfs.Status) error) {
 		for _, j := range rb.jobs {
 			if rb.lost.has(j.c.Rank) {
 				continue
 			}
-			st, err := proc.ReadStatus(j.p.PID)
+			st, err := procfs.ReadStatus(j.p.PID)
 			if err == nil {
 				err = fn(j, st)
 			}
@@ -28,14 +28,14 @@ func (rb *Rollback) groups(ctx context.Context) {
 			}
 		}
 	}
-	pass(func(j *processRollback, st *proc.Status) error {
+	pass(func(j *processRollback, st *procfs.Status) error {
 		im := &j.c.Image
 		if im.PGID == im.PID && st.InnerGroup() != im.PGID {
 			return setGroup(ctx, j, 0)
 		}
 		return nil
 	})
-	pass(func(j *processRollback, st *proc.Status) error {
+	pass(func(j *processRollback, st *procfs.Status) error {
 		if st.InnerGroup() == j.c.Image.PGID || j.c.Image.PGID == 0 {
 			return nil
 		}
@@ -64,13 +64,13 @@ func foreground(ctx context.Context, snap *snapshot.Snapshot, jobs []*processRol
 
 // foregroundOf makes group the foreground group of the terminal of lead's session.
 func foregroundOf(ctx context.Context, group int, lead *processRollback, jobs []*processRollback) error {
-	stat, err := proc.ReadStat(lead.p.PID)
+	stat, err := procfs.ReadStat(lead.p.PID)
 	if err != nil {
 		return err
 	}
 	now := 0
 	for _, j := range jobs {
-		if st, err := proc.ReadStat(j.p.PID); err == nil && st.PGrp == stat.TTYGroup {
+		if st, err := procfs.ReadStat(j.p.PID); err == nil && st.PGrp == stat.TTYGroup {
 			now = j.c.Image.PGID
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/process"
 )
@@ -18,7 +18,7 @@ func (u *processRollback) backing() process.Backing {
 
 // sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
 func (u *processRollback) sameFile(f *image.MappedFile) error {
-	path := proc.Root(u.p.PID) + f.Path
+	path := procfs.Root(u.p.PID) + f.Path
 	var st unix.Stat_t
 	err := unix.Stat(path, &st)
 	birth := ""
@@ -72,7 +72,7 @@ func (u *processRollback) openNamed(id int, o *object.Object) (int, error) {
 			}
 		}
 	}
-	return image.OpenPath(proc.Root(u.p.PID), o.Name, unix.O_RDWR, 0)
+	return image.OpenPath(procfs.Root(u.p.PID), o.Name, unix.O_RDWR, 0)
 }
 
 // holdObject keeps fd until the mappings are made.

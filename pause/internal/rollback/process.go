@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/timing"
@@ -91,7 +91,7 @@ func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory)
 	if u.rb.live == nil {
 		return nil
 	}
-	root := proc.Root(u.p.PID)
+	root := procfs.Root(u.p.PID)
 	for _, m := range u.c.Image.Maps {
 		if m.Kind != image.MapSharedFile || !u.rb.undone(m.File.Path) || !process.OnNFS(root+m.File.Path) {
 			continue

@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -168,7 +168,7 @@ func TestChildSignal(t *testing.T) {
 			if have, err := process.Zombies(p.pid); len(have) > 0 || err != nil {
 				t.Errorf("ended children %v, %v are left", have, err)
 			}
-			if st, err := proc.ReadStatus(p.pid); err != nil || st.ShdPnd != c.pending {
+			if st, err := procfs.ReadStatus(p.pid); err != nil || st.ShdPnd != c.pending {
 				t.Errorf("pending signals %x, %v, want %x", st.ShdPnd, err, c.pending)
 			}
 		})

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
@@ -57,7 +57,7 @@ func reaches(s *snapshot.Snapshot, v image.Mapping) error {
 // Source: proc_pid_map_files(5).
 func openMapped(pids []int, key fdkind.FileKey) (int, error) {
 	for _, pid := range pids {
-		maps, err := proc.Maps(pid)
+		maps, err := procfs.Maps(pid)
 		if err != nil {
 			return -1, err
 		}

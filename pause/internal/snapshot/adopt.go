@@ -10,8 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -99,7 +98,7 @@ func (s *Snapshot) adoptFiles(built bool) error {
 
 // adoptFile examines one descriptor. It holds the file open, because the process may be running and close it.
 func (s *Snapshot) adoptFile(c *Process, num int, d *image.Description, built bool) error {
-	fd, err := unix.Open(fmt.Sprintf("/proc/%d/fd/%d", c.PID, num), unix.O_PATH|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(procfs.FDPath(c.PID, num), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.ENOENT) && !built {
 		return nil // closed since
 	}
@@ -107,14 +106,14 @@ func (s *Snapshot) adoptFile(c *Process, num int, d *image.Description, built bo
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }() // nothing is read through it
-	if !built && !s.isObject(c, kernel.FDPath(fd), d) {
+	if !built && !s.isObject(c, procfs.OwnFD(fd), d) {
 		return nil // something else by now
 	}
-	return s.NowIs(d, kernel.FDPath(fd))
+	return s.NowIs(d, procfs.OwnFD(fd))
 }
 
 func (s *Snapshot) adoptMaps(c *Process, built bool) error {
-	live, err := proc.Maps(c.PID)
+	live, err := procfs.Maps(c.PID)
 	if err != nil {
 		return err
 	}
@@ -124,7 +123,7 @@ func (s *Snapshot) adoptMaps(c *Process, built bool) error {
 		if o := v.Object; o != 0 && v.File != nil && !built && s.Objects[o-1].Key == (fdkind.FileKey{}) {
 			s.Objects[o-1].Key = fdkind.FileKey{Dev: v.File.Dev, Ino: v.File.Ino} // of a file that may be unmapped by now
 		}
-		k := slices.IndexFunc(live, func(m proc.Map) bool { return m.Start <= v.Start && v.Start < m.End })
+		k := slices.IndexFunc(live, func(m procfs.Map) bool { return m.Start <= v.Start && v.Start < m.End })
 		switch {
 		case k < 0 || v.Object != 0 && v.Shared != live[k].Shared || v.Object != 0 && !mapsObject(&live[k], s.Objects[v.Object-1]):
 		case v.Object != 0:
@@ -144,7 +143,7 @@ func (s *Snapshot) adoptMaps(c *Process, built bool) error {
 
 // mapsObject reports whether m can be the mapping of o. A file with another name was mapped after the
 // epoch and must not be written to.
-func mapsObject(m *proc.Map, o *object.Object) bool {
+func mapsObject(m *procfs.Map, o *object.Object) bool {
 	now, why := process.Describe(m)
 	return why == "" && (now.Kind == image.MapObject || now.Gone != nil || m.Shared && m.Path == o.Name)
 }
@@ -186,7 +185,7 @@ func (s *Snapshot) isObject(c *Process, path string, d *image.Description) bool 
 	case image.ObjectDeleted:
 		return st.Nlink == 0
 	case image.ObjectMapped, image.ObjectShm:
-		return object.Leads(proc.Root(c.PID), o.Name, &st)
+		return object.Leads(procfs.Root(c.PID), o.Name, &st)
 	}
 	return false
 }

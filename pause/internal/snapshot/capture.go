@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -90,7 +90,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 
 // captureOne starts the copy of a process' memory and describes it meanwhile.
 func (s *Snapshot) captureOne(ctx context.Context, q *tree.Process, c *Process, files *fdtable.Table, obs *tree.Obstacles, times timing.Parts) (err error) {
-	describe := func(maps []proc.Map) error { return captureMaps(q, c, maps, files, obs) }
+	describe := func(maps []procfs.Map) error { return captureMaps(q, c, maps, files, obs) }
 	if c.Pages, err = s.Memory.Process(ctx, q, &c.Image, describe, obs, times); err != nil || c.Pages == nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *Snapshot) CaptureRecv(ctx context.Context, files *fdtable.Table) (err e
 }
 
 // Check adds what prevents the capture of q, apart from its descriptors. It keeps nothing.
-func Check(ctx context.Context, q *tree.Process, maps []proc.Map, files *fdtable.Table, obs *tree.Obstacles) error {
+func Check(ctx context.Context, q *tree.Process, maps []procfs.Map, files *fdtable.Table, obs *tree.Obstacles) error {
 	c := &Process{PID: q.PID, Rank: q.Rank}
 	if err := captureMaps(q, c, maps, files, obs); err != nil {
 		return err

@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
@@ -19,10 +18,10 @@ import (
 // change (ETXTBSY), so it is read after the stall, shared with earlier images, and never rolled back.
 
 // executed is the link to the program of a process.
-func executed(pid int) string { return "/proc/" + strconv.Itoa(pid) + "/exe" }
+func executed(pid int) string { return procfs.Path(pid, "exe") }
 
 // mapsExecuted reports whether m maps the deleted executable of a process.
-func mapsExecuted(pid int, m *proc.Map) bool {
+func mapsExecuted(pid int, m *procfs.Map) bool {
 	var st unix.Stat_t
 	link, err := os.Readlink(executed(pid))
 	return err == nil && link == m.Path+fdkind.DeletedSuffix && unix.Stat(executed(pid), &st) == nil && st.Dev == m.Dev && st.Ino == m.Ino

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -25,7 +25,7 @@ type Process struct {
 }
 
 // captureMaps describes the mappings of p, and finds those that cannot be captured.
-func captureMaps(p *tree.Process, c *Process, maps []proc.Map, files *fdtable.Table, obs *tree.Obstacles) error {
+func captureMaps(p *tree.Process, c *Process, maps []procfs.Map, files *fdtable.Table, obs *tree.Obstacles) error {
 	c.Image.Maps = make([]image.Mapping, 0, len(maps))
 	for i := range maps {
 		m := &maps[i]
@@ -57,7 +57,7 @@ func noteBirths(pid int, maps []image.Mapping) error {
 		}
 		if f.Path != last.Path || f.Ino != last.Ino {
 			last = f
-			birth, err := image.Birth(proc.Root(pid) + f.Path)
+			birth, err := image.Birth(procfs.Root(pid) + f.Path)
 			if err != nil && !errors.Is(err, unix.ENOENT) { // gone: writing the image reports it
 				return fmt.Errorf("mapped file %s: %w", f.Path, err)
 			}
@@ -81,4 +81,4 @@ func captureProcess(ctx context.Context, p *tree.Process, c *Process) error {
 }
 
 // MayWrite reports whether a mapping is writable, or mprotect(2) can make it so.
-func MayWrite(m *proc.Map) bool { return m.Prot&unix.PROT_WRITE != 0 || m.HasFlag("mw") }
+func MayWrite(m *procfs.Map) bool { return m.Prot&unix.PROT_WRITE != 0 || m.HasFlag("mw") }

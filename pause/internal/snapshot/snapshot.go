@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -74,7 +74,7 @@ func (s *Snapshot) images() map[int]*image.Process {
 func (s *Snapshot) Root() string {
 	for _, c := range s.Procs {
 		if s.Tree.Known(c.PID) != nil {
-			return proc.Root(c.PID)
+			return procfs.Root(c.PID)
 		}
 	}
 	return ""

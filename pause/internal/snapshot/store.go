@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/inputs"
 )
@@ -83,7 +83,7 @@ func (s *Snapshot) identify(files *inputs.Cache) (_ *image.Manifest, err error) 
 // liveRoot returns the file tree of the snapshot's processes, which may be running; ours if all have ended.
 func (s *Snapshot) liveRoot() string {
 	for _, c := range s.Procs {
-		if root := proc.Root(c.PID); unix.Access(root, unix.F_OK) == nil {
+		if root := procfs.Root(c.PID); unix.Access(root, unix.F_OK) == nil {
 			return root
 		}
 	}
@@ -97,7 +97,7 @@ func (s *Snapshot) undisturbed() error {
 		return nil
 	}
 	for _, c := range s.Procs {
-		if proc.Ending(c.PID) {
+		if procfs.Ending(c.PID) {
 			return fmt.Errorf("a process of rank %d ended while it waited for its image: %w", c.Rank, kernel.ErrGone)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -89,7 +90,7 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 		}
 		p.Frozen = f
 	}
-	kids, err := proc.Children(pid)
+	kids, err := procfs.Children(pid)
 	if err != nil {
 		return err
 	}

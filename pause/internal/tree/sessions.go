@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/process"
 )
 
@@ -16,7 +16,7 @@ func checkSessions(procs []*Process, obs *Obstacles) error {
 	groups, lead := map[int]*Process{}, map[int]bool{}
 	outer := 0 // the session outside the tree, in which a restart creates the roots
 	for _, q := range procs {
-		st, err := proc.ReadStatus(q.PID)
+		st, err := procfs.ReadStatus(q.PID)
 		if err != nil {
 			return err
 		}

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // checkShares finds threads that share less than usual, processes that share more than usual, and children whose
@@ -56,7 +56,7 @@ func (g *Tree) checkShares(procs []*Process, obs *Obstacles) error {
 		if memory {
 			continue
 		}
-		st, err := proc.ReadStat(q.PID)
+		st, err := procfs.ReadStat(q.PID)
 		if err != nil {
 			return err
 		}

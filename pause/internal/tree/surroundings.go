@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // checkSurroundings finds processes with namespaces or a file tree of their own: a restarted program
@@ -20,7 +20,7 @@ import (
 func checkSurroundings(procs []*Process, obs *Obstacles) error {
 	var first *surroundings
 	for _, q := range procs {
-		is, err := surroundingsOf(q.PID, proc.Root(q.PID))
+		is, err := surroundingsOf(q.PID, procfs.Root(q.PID))
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func checkSurroundings(procs []*Process, obs *Obstacles) error {
 func (g *Tree) Hidden(err error) error {
 	obs := &Obstacles{}
 	for _, q := range g.List() {
-		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(fmt.Sprintf("/proc/%d/fd", q.PID), unix.R_OK), unix.EACCES) {
+		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(procfs.Path(q.PID, "fd"), unix.R_OK), unix.EACCES) {
 			obs.Add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, or a program that its user may not read)")
 		}
 	}
@@ -60,11 +60,11 @@ func (g *Tree) Hidden(err error) error {
 // parentSurroundings returns the surroundings that the first process started with, or nil if they are
 // unknown: its parent may have ended or belong to another user.
 func parentSurroundings(pid int) (*surroundings, error) {
-	st, err := proc.ReadStat(pid)
+	st, err := procfs.ReadStat(pid)
 	if err != nil || st.PPid == 0 {
 		return nil, err
 	}
-	from, err := surroundingsOf(st.PPid, fmt.Sprintf("/proc/%d/root", st.PPid))
+	from, err := surroundingsOf(st.PPid, procfs.Path(st.PPid, "root"))
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return nil, nil //nolint:nilnil // see the doc comment
 	}

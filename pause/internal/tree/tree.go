@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -195,12 +196,12 @@ func (g *Tree) InnerPIDs() (map[int]int, error) {
 	out := map[int]int{}
 	var add func(pid int) error
 	add = func(pid int) error {
-		st, err := proc.ReadStatus(pid)
+		st, err := procfs.ReadStatus(pid)
 		if err != nil {
 			return err
 		}
 		out[st.Inner()] = pid
-		kids, err := proc.Children(pid)
+		kids, err := procfs.Children(pid)
 		if err != nil {
 			return err
 		}

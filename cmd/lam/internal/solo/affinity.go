@@ -5,13 +5,13 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // allottedTo returns the processors that the program pid was given, whatever it has bound itself to:
 // those of its parent. It returns nil if they are unknown.
 func allottedTo(pid int) cpus.Set {
-	st, err := proc.ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	if err != nil {
 		return nil
 	}

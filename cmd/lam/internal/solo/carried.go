@@ -20,8 +20,8 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
@@ -172,7 +172,7 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch
 func newCarried(n *sandbox.Sandbox, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
 	if a.Moved.Old != "" {
-		files.Root = proc.Root(n.PID())
+		files.Root = procfs.Root(n.PID())
 	}
 	for i, f := range a.Stdio {
 		var st unix.Stat_t
@@ -239,7 +239,7 @@ func (c *carried) Asks() <-chan struct{} { return c.requests.Come() }
 
 // Catches implements batch.Program.
 func (c *carried) Catches(s unix.Signal) (bool, error) {
-	st, err := proc.ReadStatus(c.pid)
+	st, err := procfs.ReadStatus(c.pid)
 	if err != nil {
 		return false, err
 	}

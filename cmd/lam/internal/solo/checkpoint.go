@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
@@ -124,7 +124,7 @@ func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, 
 // forgetful makes the connections of stopped processes that are about to be killed reset on close, so that they
 // leave nothing in the kernel: a restart needs their addresses. If that fails, the restart has to wait for them.
 func forgetful(ctx context.Context, pid int) {
-	pids, err := proc.Tree(pid)
+	pids, err := procfs.Tree(pid)
 	if err != nil {
 		return
 	}

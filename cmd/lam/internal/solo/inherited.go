@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause"
 )
 
@@ -60,6 +60,6 @@ func meantFor(argv []string) batch.Inherited {
 
 func isRedirection(num int, f *os.File) bool {
 	st, err1 := f.Stat()
-	info, err2 := proc.ReadFDInfo(os.Getpid(), num)
+	info, err2 := procfs.ReadFDInfo(os.Getpid(), num)
 	return err1 == nil && err2 == nil && st.Mode().IsRegular() && len(info.Locks) == 0 && (st.Size() == 0 || info.Flags&unix.O_ACCMODE == unix.O_RDONLY)
 }

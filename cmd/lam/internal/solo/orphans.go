@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
@@ -19,7 +19,7 @@ import (
 // besides standard input and output.
 func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
 	// Without permission to list its descriptors, nothing else would be permitted either.
-	if _, err := proc.FDs(pid); errors.Is(err, fs.ErrNotExist) {
+	if _, err := procfs.FDs(pid); errors.Is(err, fs.ErrNotExist) {
 		return nil, &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("process %d: %w", pid, unix.ESRCH)}
 	} else if err != nil {
 		return nil, &apierror.Exit{Code: job.ExitPermission, Err: fmt.Errorf("%w (it is another user's, or not dumpable)", err)}
@@ -83,12 +83,12 @@ func orphansOf(pid int) ([]int, error) {
 	if init == 0 || err != nil {
 		return nil, err
 	}
-	kids, err := proc.Children(init)
+	kids, err := procfs.Children(init)
 	if err != nil {
 		return nil, err
 	}
 	kids = slices.DeleteFunc(kids, func(kid int) bool {
-		s, err := proc.ReadStat(kid)
+		s, err := procfs.ReadStat(kid)
 		return kid == pid || err != nil || s.State == 'Z' || s.State == 'X'
 	})
 	slices.Sort(kids)
@@ -97,11 +97,11 @@ func orphansOf(pid int) ([]int, error) {
 
 // initOf returns pid's parent when that is the init of a pid namespace of its own, else 0.
 func initOf(pid int) (int, error) {
-	st, err := proc.ReadStatus(pid)
+	st, err := procfs.ReadStatus(pid)
 	if err != nil {
 		return 0, err
 	}
-	parent, err := proc.ReadStatus(st.PPid)
+	parent, err := procfs.ReadStatus(st.PPid)
 	if err != nil || len(parent.NSPid) < 2 || parent.Inner() != 1 {
 		return 0, nil //nolint:nilerr // its parent ended, or is not ours to look at
 	}
@@ -111,15 +111,15 @@ func initOf(pid int) (int, error) {
 // ProgramOf returns the program that process pid supervises, if that is a `lam proc run` or `restart`, and else
 // pid itself. So the $! of a shell names the program.
 func ProgramOf(pid int) int {
-	inits, _ := proc.Children(pid) //nolint:errcheck // the code that inspects the process reports it
+	inits, _ := procfs.Children(pid) //nolint:errcheck // the code that inspects the process reports it
 	var kids []int
 	for _, init := range inits { // the shell may have left lam other children
-		more, _ := proc.Children(init) //nolint:errcheck // likewise
+		more, _ := procfs.Children(init) //nolint:errcheck // likewise
 		kids = append(kids, more...)
 	}
 	for _, kid := range kids {
 		c, _, err := coveredAround(kid)
-		if st, gone := proc.ReadStatus(kid); err == nil && gone == nil && st.Inner() == c.Root {
+		if st, gone := procfs.ReadStatus(kid); err == nil && gone == nil && st.Inner() == c.Root {
 			return kid
 		}
 	}
@@ -128,7 +128,7 @@ func ProgramOf(pid int) int {
 
 // trees returns pid, its orphans, and the descendants of all.
 func trees(pid int) ([]int, error) {
-	out, err := proc.Tree(pid)
+	out, err := procfs.Tree(pid)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func trees(pid int) ([]int, error) {
 		return nil, err
 	}
 	for _, o := range orphans {
-		below, err := proc.Tree(o)
+		below, err := procfs.Tree(o)
 		if err != nil {
 			continue // it ended meanwhile
 		}

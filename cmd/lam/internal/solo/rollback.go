@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
@@ -34,7 +34,7 @@ func (r *Rollback) Verdict() error { return verdict(0, r.findings) }
 
 // killTree kills a process with its descendants.
 func killTree(pid int) error {
-	pids, err := proc.Tree(pid)
+	pids, err := procfs.Tree(pid)
 	return errors.Join(err, signalAll(pids, unix.SIGKILL))
 }
 

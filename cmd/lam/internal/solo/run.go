@@ -20,8 +20,8 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/readers"
 	"github.com/lampause/lampause/job"
@@ -197,7 +197,7 @@ func awaitReaders(root int, sleep func(time.Duration) bool) error {
 	input, _ := os.Readlink("/proc/self/fd/0") //nolint:errcheck // none, then
 	return readers.Await(readers.Wait{
 		Below: func() ([]int, error) {
-			all, err := proc.Tree(root)
+			all, err := procfs.Tree(root)
 			return all[min(1, len(all)):], err
 		},
 		Input: input,
