@@ -1,10 +1,8 @@
 package scale
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
 // messages measures what JSON over HTTP costs, as daemons speak it. Local clusters do not show that:
@@ -40,7 +39,7 @@ func (m *Measured) messages(ctx context.Context) error {
 		body, _ := json.Marshal(make([]job.PodAddress, pods))
 		begun := cpuTime(unix.CLOCK_PROCESS_CPUTIME_ID)
 		for range requests {
-			if err := post(ctx, client, "http://"+l.Addr().String(), body); err != nil {
+			if err := nodeapi.CallJSON(ctx, client, http.MethodPost, "http://"+l.Addr().String(), json.RawMessage(body), nil); err != nil {
 				return err
 			}
 		}
@@ -50,21 +49,4 @@ func (m *Measured) messages(ctx context.Context) error {
 	line := bench.Fit(sizes, micros)
 	m.MessageUS, m.ByteNS = max(line.Intercept, 0)/4, 1000*line.Slope/2 // two messages with two ends each; one has the bytes
 	return nil
-}
-
-func post(ctx context.Context, client *http.Client, url string, in json.RawMessage) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return err
-	}
-	_, _ = io.Copy(io.Discard, resp.Body) // so that the connection is used again
-	return resp.Body.Close()
 }

@@ -2,6 +2,7 @@ package apierror
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,6 +35,28 @@ func Write(w http.ResponseWriter, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(e.Code.Status())
 	_ = json.NewEncoder(w).Encode(e) // the client may be gone
+}
+
+// Do sends a request with a JSON body, or none, and returns the body of the answer. The caller closes it.
+//
+// Expected errors: *Error for a status that is not 2xx; those of the transport.
+func Do(ctx context.Context, c *http.Client, method, url string, body io.Reader) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, method, url, body)
+	if err != nil {
+		return nil, fmt.Errorf("make request: %w", err)
+	}
+	if body != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	resp, err := c.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode/100 != 2 {
+		defer resp.Body.Close()
+		return nil, Read(resp)
+	}
+	return resp.Body, nil
 }
 
 // Read makes an Error of an answer whose status is not 2xx. The caller closes

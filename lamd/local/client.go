@@ -42,23 +42,15 @@ func unixClient(path string) *http.Client {
 //
 // Expected errors: *apierror.Error from the other side; that of the dial.
 func ask(ctx context.Context, socket, method, path string, out any) error {
-	req, err := http.NewRequestWithContext(ctx, method, "http://lam"+path, nil)
+	answer, err := apierror.Do(ctx, unixClient(socket), method, "http://lam"+path, nil)
 	if err != nil {
 		return err
 	}
-	resp, err := unixClient(socket).Do(req)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	body := io.LimitReader(resp.Body, maxBody)
-	if resp.StatusCode/100 != 2 {
-		return apierror.Read(resp)
-	}
+	defer answer.Close()
 	if out == nil {
 		return nil
 	}
-	if err := json.NewDecoder(body).Decode(out); err != nil {
+	if err := json.NewDecoder(io.LimitReader(answer, maxBody)).Decode(out); err != nil {
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}
 	return nil

@@ -71,19 +71,12 @@ func (a *agent) follow(ctx context.Context, p *localPod) error {
 		return a.leader.Who()
 	}, leader)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://pod"+podapi.PathEvents+"?from=1", nil)
+	answer, err := apierror.Do(ctx, p.client, http.MethodGet, "http://pod"+podapi.PathEvents+"?from=1", nil)
 	if err != nil {
 		return err
 	}
-	resp, err := p.client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return apierror.Read(resp)
-	}
-	dec := json.NewDecoder(resp.Body)
+	defer answer.Close()
+	dec := json.NewDecoder(answer)
 	for {
 		var e podapi.Event
 		if err := dec.Decode(&e); err != nil {

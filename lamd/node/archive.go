@@ -79,21 +79,14 @@ var errCut = errors.New("output cut short")
 //
 // Expected errors: errCut when the pod was ended meanwhile.
 func (p *localPod) copyOutput(ctx context.Context, w io.Writer) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://pod"+podapi.PathOutput+"?ack=1", nil) // and none follows: a client may be behind
+	answer, err := apierror.Do(ctx, p.client, http.MethodGet, "http://pod"+podapi.PathOutput+"?ack=1", nil) // and none follows: a client may be behind
 	if err != nil {
 		return err
 	}
-	resp, err := p.client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return apierror.Read(resp)
-	}
+	defer answer.Close()
 	buf := bufio.NewWriter(w)
 	ended := map[control.Stream]bool{}
-	dec, enc := control.NewLineDecoder(resp.Body), json.NewEncoder(buf)
+	dec, enc := control.NewLineDecoder(answer), json.NewEncoder(buf)
 	for {
 		var o job.Output
 		if err := dec.Decode(&o); errors.Is(err, io.EOF) {

@@ -212,27 +212,17 @@ func CallJSON(ctx context.Context, c *http.Client, method, url string, in, out a
 		}
 		body = bytes.NewReader(b)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, url, body)
-	if err != nil {
-		return fmt.Errorf("make request: %w", err)
-	}
-	if in != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	resp, err := c.Do(req)
+	answer, err := apierror.Do(ctx, c, method, url, body)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode/100 != 2 {
-		return apierror.Read(resp)
-	}
+	defer answer.Close()
 	if out == nil {
-		_, err = io.Copy(io.Discard, io.LimitReader(resp.Body, MaxBody))
+		_, err = io.Copy(io.Discard, io.LimitReader(answer, MaxBody))
 		return err
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, MaxBody)).Decode(out); err != nil {
-		return fmt.Errorf("decode answer of %s: %w", req.URL.Path, err)
+	if err := json.NewDecoder(io.LimitReader(answer, MaxBody)).Decode(out); err != nil {
+		return fmt.Errorf("decode answer of %s: %w", url, err)
 	}
 	return nil
 }

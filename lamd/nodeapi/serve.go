@@ -43,18 +43,7 @@ func ReadJSON(r *http.Request, v any) error {
 
 // Handle registers a JSON request with an empty answer.
 func Handle[T any](mux *http.ServeMux, pattern string, do func(context.Context, T) error) {
-	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		var in T
-		if err := ReadJSON(r, &in); err != nil {
-			apierror.Write(w, err)
-			return
-		}
-		if err := do(r.Context(), in); err != nil {
-			apierror.Write(w, err)
-			return
-		}
-		WriteJSON(w, struct{}{})
-	})
+	Answer(mux, pattern, func(ctx context.Context, in T) (struct{}, error) { return struct{}{}, do(ctx, in) })
 }
 
 // Answer registers a JSON request with a JSON answer.

@@ -42,21 +42,13 @@ func (f *others) Meet(ctx context.Context, x pmi.Barrier) (map[string]string, er
 	if err != nil {
 		return nil, fmt.Errorf("barrier %d: %w", x.Seq, err)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://lamd"+podapi.PathBarrier, bytes.NewReader(b))
+	answer, err := apierror.Do(ctx, f.client, http.MethodPost, "http://lamd"+podapi.PathBarrier, bytes.NewReader(b))
 	if err != nil {
 		return nil, fmt.Errorf("barrier %d: %w", x.Seq, err)
 	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := f.client.Do(req)
-	if err != nil {
-		return nil, fmt.Errorf("barrier %d: %w", x.Seq, err)
-	}
-	defer func() { _ = resp.Body.Close() }() // read only
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("barrier %d: lamd answered: %w", x.Seq, apierror.Read(resp))
-	}
+	defer answer.Close()
 	var reply podapi.BarrierReply
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBarrierReply)).Decode(&reply); err != nil {
+	if err := json.NewDecoder(io.LimitReader(answer, maxBarrierReply)).Decode(&reply); err != nil {
 		return nil, fmt.Errorf("barrier %d: %w", x.Seq, err)
 	}
 	if reply.Seq != x.Seq {
