@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -413,31 +414,15 @@ func names2text(refs []NodeRef) string {
 
 // ranksText names the ranks of pods, with runs shortened: "ranks 2, 4-7".
 func ranksText(j *Job, pods []job.PodIndex) string {
-	var ranks []int
+	var ranks []job.Rank
 	for _, p := range pods {
-		for _, r := range j.Pods[p].Ranks {
-			ranks = append(ranks, int(r))
-		}
-	}
-	slices.Sort(ranks)
-	var parts []string
-	for i := 0; i < len(ranks); {
-		k := i
-		for k+1 < len(ranks) && ranks[k+1] == ranks[k]+1 {
-			k++
-		}
-		if k == i {
-			parts = append(parts, fmt.Sprint(ranks[i]))
-		} else {
-			parts = append(parts, fmt.Sprintf("%d-%d", ranks[i], ranks[k]))
-		}
-		i = k + 1
+		ranks = append(ranks, j.Pods[p].Ranks...)
 	}
 	word := j.Spec.Member()
 	if len(ranks) > 1 {
 		word += "s"
 	}
-	return word + " " + strings.Join(parts, ", ")
+	return word + " " + usertext.Ranges(ranks, ", ")
 }
 
 func targetsText(r *Recovery) string {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 // Set is a set of processors by their numbers in Linux, ascending. Its text form is
@@ -44,21 +46,7 @@ func Parse(list string) (Set, error) {
 }
 
 // String returns the text form.
-func (s Set) String() string {
-	var parts []string
-	for i := 0; i < len(s); {
-		end := i
-		for end+1 < len(s) && s[end+1] == s[end]+1 {
-			end++
-		}
-		text := strconv.Itoa(s[i])
-		if end > i {
-			text += "-" + strconv.Itoa(s[end])
-		}
-		parts, i = append(parts, text), end+1
-	}
-	return strings.Join(parts, ",")
-}
+func (s Set) String() string { return usertext.Ranges(s, ",") }
 
 // MarshalText implements encoding.TextMarshaler.
 func (s Set) MarshalText() ([]byte, error) { return []byte(s.String()), nil }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -38,7 +39,7 @@ func (a *App) rankList(ranks []string) string {
 		of[id] = append(of[id], n)
 	}
 	for i, id := range jobs {
-		jobs[i] = id + ":" + foldNumbers(of[id])
+		jobs[i] = id + ":" + usertext.Ranges(of[id], ",")
 	}
 	return strings.Join(jobs, ";")
 }

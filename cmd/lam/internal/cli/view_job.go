@@ -203,13 +203,7 @@ func ranksOf(p job.PodPlacement) string {
 	return ranksText(p.Ranks)
 }
 
-func ranksText(ranks []job.Rank) string {
-	ns := make([]int, len(ranks))
-	for i, r := range ranks {
-		ns[i] = int(r)
-	}
-	return foldNumbers(ns)
-}
+func ranksText(ranks []job.Rank) string { return usertext.Ranges(ranks, ",") }
 
 func epochRows(epochs []control.EpochInfo) [][]string {
 	var rows [][]string

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -110,29 +110,8 @@ func foldNodes(nodes []job.NodeID) string {
 		case len(ns) == 1:
 			parts = append(parts, strings.TrimSuffix(prefix, "[")+strconv.Itoa(ns[0]))
 		default:
-			parts = append(parts, prefix+foldNumbers(ns)+"]")
+			parts = append(parts, prefix+usertext.Ranges(ns, ",")+"]")
 		}
-	}
-	return strings.Join(parts, ",")
-}
-
-// foldNumbers writes numbers as ranges: 1 2 3 5 is "1-3,5".
-func foldNumbers(ns []int) string {
-	ns = slices.Clone(ns)
-	slices.Sort(ns)
-	ns = slices.Compact(ns)
-	var parts []string
-	for i := 0; i < len(ns); {
-		j := i
-		for j+1 < len(ns) && ns[j+1] == ns[j]+1 {
-			j++
-		}
-		if i == j {
-			parts = append(parts, strconv.Itoa(ns[i]))
-		} else {
-			parts = append(parts, fmt.Sprintf("%d-%d", ns[i], ns[j]))
-		}
-		i = j + 1
 	}
 	return strings.Join(parts, ",")
 }
