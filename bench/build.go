@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -117,14 +118,7 @@ func compile(ctx context.Context, mpicc, src, dir, name string) error {
 	return nil
 }
 
-func hasWord(list, word string) bool {
-	for _, w := range strings.Fields(list) {
-		if w == word {
-			return true
-		}
-	}
-	return false
-}
+func hasWord(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
 
 // Digits returns the lines of a program's output that do not depend on the
 // clock: all but those that start with "#". Two runs on the same number of

@@ -277,10 +277,8 @@ func (c *Cluster) AwaitState(ctx context.Context, id job.ID, states ...job.State
 		if err != nil {
 			return d, err
 		}
-		for _, s := range states {
-			if d.State == s {
-				return d, nil
-			}
+		if slices.Contains(states, d.State) {
+			return d, nil
 		}
 		if d.State.Final() {
 			return d, fmt.Errorf("bench: job %v is %s: %s", id, d.State, d.Reason)

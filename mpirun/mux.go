@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -169,14 +170,7 @@ func (m *mux) fresh() {
 	}
 }
 
-func (m *mux) ranks() []job.Rank {
-	ranks := make([]job.Rank, 0, len(m.streams))
-	for r := range m.streams {
-		ranks = append(ranks, r)
-	}
-	slices.Sort(ranks)
-	return ranks
-}
+func (m *mux) ranks() []job.Rank { return slices.Sorted(maps.Keys(m.streams)) }
 
 // drain writes the complete lines of the open stream, and once no line is open, those of all other
 // streams.

@@ -3,6 +3,7 @@ package pmi
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -374,11 +375,4 @@ func (s *Server) Barriers() []Barrier {
 }
 
 // locals returns the ranks of the pod, ascending. Precondition: mu held.
-func (s *Server) locals() []job.Rank {
-	out := make([]job.Rank, 0, len(s.conns))
-	for r := range s.conns {
-		out = append(out, r)
-	}
-	slices.Sort(out)
-	return out
-}
+func (s *Server) locals() []job.Rank { return slices.Sorted(maps.Keys(s.conns)) }

@@ -128,7 +128,7 @@ func serve(t *testing.T) *served {
 	t.Helper()
 	d := &lamd{t: t, other: map[string]string{}, asked: map[string]int{}}
 	runtime := controltest.Runtime(t)
-	s := &served{lamd: d, page: New(control.NewClient(controltest.Sockets(runtime), runtime))}
+	s := &served{lamd: d, page: New(controltest.Client(runtime))}
 	s.silence = controltest.Serve(t, runtime, "n1", d)
 	begun := time.Now()
 	s.page.clock = func() time.Time { return recorded().Add(time.Since(begun)) }

@@ -24,7 +24,7 @@ import (
 )
 
 func client(dir string) *control.Client {
-	return control.NewClient(controltest.Sockets(dir), dir)
+	return controltest.Client(dir)
 }
 
 func TestNothingBooted(t *testing.T) {

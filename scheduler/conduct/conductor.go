@@ -2,6 +2,7 @@ package conduct
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -350,7 +351,7 @@ func (c *conductor) finish(e scheduler.End) {
 	}
 	c.busy = true
 	e.Job, e.Incarnation, e.Notes = c.id, c.inc, c.findings
-	for _, r := range sortedRanks(c.exits) {
+	for _, r := range slices.Sorted(maps.Keys(c.exits)) {
 		e.Exits = append(e.Exits, c.exits[r])
 	}
 	c.l.propose(c.scope, scheduler.Command{End: &e}, func(Done) { c.refused() })
@@ -375,13 +376,4 @@ func (c *conductor) redo(r scheduler.Recover) {
 // changes the mode, and its answer is dropped.
 func (c *conductor) refused() {
 	c.busy, c.pause = false, c.l.now+c.l.cfg.Retry
-}
-
-func sortedRanks(m map[job.Rank]job.Exit) []job.Rank {
-	out := make([]job.Rank, 0, len(m))
-	for r := range m {
-		out = append(out, r)
-	}
-	slices.Sort(out)
-	return out
 }

@@ -1,6 +1,7 @@
 package conduct
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -314,12 +315,7 @@ func (g *guard) wakeAt(at time.Duration) {
 }
 
 func sortedRefs(m map[scheduler.NodeRef]*doubt) []scheduler.NodeRef {
-	refs := make([]scheduler.NodeRef, 0, len(m))
-	for r := range m {
-		refs = append(refs, r)
-	}
-	slices.SortFunc(refs, func(a, b scheduler.NodeRef) int { return strings.Compare(string(a.Node), string(b.Node)) })
-	return refs
+	return slices.SortedFunc(maps.Keys(m), func(a, b scheduler.NodeRef) int { return strings.Compare(string(a.Node), string(b.Node)) })
 }
 
 // ms is a duration in milliseconds.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )
 
@@ -58,17 +59,6 @@ func Serve(t testing.TB, runtime string, node job.NodeID, h http.Handler) (stop 
 	return stop
 }
 
-// Sockets lists the sockets beneath runtime, as a client wants them.
-func Sockets(runtime string) func() []string {
-	return func() []string {
-		found, err := filepath.Glob(filepath.Join(runtime, "*", control.Socket))
-		if err != nil {
-			return nil
-		}
-		return found
-	}
-}
-
 // JSON answers with v.
 func JSON(w http.ResponseWriter, v any) { _ = json.NewEncoder(w).Encode(v) }
 
@@ -88,3 +78,6 @@ func Frames(w http.ResponseWriter, frames ...job.Output) {
 
 // End ends a stream as lamd does when nothing follows.
 func End(w http.ResponseWriter) { JSON(w, control.StreamEnd{End: true}) }
+
+// Client returns a client of the daemons beneath runtime.
+func Client(runtime string) *control.Client { return paths.Dirs{Runtime: runtime}.Client() }

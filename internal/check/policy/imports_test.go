@@ -88,7 +88,7 @@ func layers() []struct {
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
-		{"cmd/lam/internal/batch", []string{"job", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
+		{"cmd/lam/internal/batch", []string{"job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
@@ -104,7 +104,7 @@ func layers() []struct {
 		{"internal/check/browsertest", nil, "a browser for tests"},
 		{"internal/check/testreport", nil, "a leaf"},
 		{"internal/check/chaos", []string{"job"}, "plans and verdicts; internal/check/e2e plays them"},
-		{"internal/check/controltest", []string{"job", "internal/apierror", "internal/control"}, "a daemon for tests"},
+		{"internal/check/controltest", []string{"job", "internal/paths", "internal/apierror", "internal/control"}, "a daemon for tests"},
 		{"internal/check/progtest", []string{"internal/mpilib/mpich"}, "programs for tests"},
 		{"internal/check/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},

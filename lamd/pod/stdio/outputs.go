@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -462,15 +463,7 @@ func (o *outputs) rewound(c *cursor) []job.Output {
 
 // keys lists the streams, stdout of the lowest rank first.
 func (o *outputs) keys() []streamKey {
-	out := make([]streamKey, 0, len(o.streams)) // the map does not change
-	for k := range o.streams {
-		out = append(out, k)
-	}
-	slices.SortFunc(out, func(a, b streamKey) int {
-		if a.rank != b.rank {
-			return int(a.rank) - int(b.rank)
-		}
-		return a.fd - b.fd
+	return slices.SortedFunc(maps.Keys(o.streams), func(a, b streamKey) int { // the map does not change
+		return cmp.Or(cmp.Compare(a.rank, b.rank), a.fd-b.fd)
 	})
-	return out
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
 
@@ -140,13 +141,8 @@ func (o *Offer) Close() (results []Result, missing int) {
 
 // give sends the streams to a process of our user.
 func give(c *net.UnixConn, own Stdio, outputs []Output) error {
-	raw, err := c.SyscallConn()
+	cred, err := control.Peer(c)
 	if err != nil {
-		return err
-	}
-	var cred *unix.Ucred
-	cerr := raw.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if err = errors.Join(err, cerr); err != nil {
 		return err
 	}
 	if int(cred.Uid) != os.Geteuid() {

@@ -68,10 +68,7 @@ func (d *demo) report() error {
 	fmt.Fprintf(&b, "  job pause                       %7.0f ms\n", r.PauseMS)
 	fmt.Fprintf(&b, "  restart of the whole job        %7.0f ms  (%.2f)\n", r.RestartMS, ratio(r.PauseMS, r.RestartMS))
 	fmt.Fprintf(&b, "  the same, runtime booted anew   %7.0f ms  (%.2f)\n", r.RestartRebootMS, ratio(r.PauseMS, r.RestartRebootMS))
-	if err := d.app.say("%s", strings.TrimSuffix(b.String(), "\n")); err != nil {
-		return err
-	}
-	return nil
+	return d.app.say("%s", strings.TrimSuffix(b.String(), "\n"))
 }
 
 func ratio(a, b float64) float64 {

@@ -34,7 +34,7 @@ func TestEndsOnNodes(t *testing.T) {
 		mux.HandleFunc("GET /v1/jobs/1", func(w http.ResponseWriter, _ *http.Request) { controltest.JSON(w, control.JobDetail{Own: c.own}) })
 		runtime := controltest.Runtime(t)
 		stop := controltest.Serve(t, runtime, "n1", mux)
-		r := &nodesProgram{cluster: &hosts.Held{}, client: control.NewClient(controltest.Sockets(runtime), runtime)}
+		r := &nodesProgram{cluster: &hosts.Held{}, client: controltest.Client(runtime)}
 		r.begun.Store(&mpirun.Watched{ID: 1})
 		r.follow(t.Context(), func(context.Context) int { return c.code })
 		if r.status != c.status || r.lost != c.lost {
