@@ -21,7 +21,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/paths"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/journal/trial"
 )
 

@@ -95,7 +95,7 @@ func TestPlatformHasOnePlace(t *testing.T) {
 	ex := except(map[string]string{
 		`journal unix.SEEK_HOLE`:                      "waits for a write; looks for no hole",
 		`bench/scale "x86_64"`:                        "names a simulated machine",
-		`internal/host/doctor "/proc/self/status"`:    "quotes some lines for people",
+		`internal/doctor "/proc/self/status"`:         "quotes some lines for people",
 		`pause/internal/memory "proc/self/mountinfo"`: "read from a tree that tests replace; procfs parses it",
 	})
 	defer ex.check(t)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/host/doctor"
-	"github.com/lampause/lampause/internal/host/doctor/selftest"
+	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/doctor/selftest"
 	"github.com/lampause/lampause/journal/trial"
 	"github.com/lampause/lampause/lamd/hosts"
 )

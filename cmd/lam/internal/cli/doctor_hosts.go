@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 )

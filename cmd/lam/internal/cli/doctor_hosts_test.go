@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/lamd/hosts"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/job"
 )
 

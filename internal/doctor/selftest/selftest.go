@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/kernel"
 )
 
