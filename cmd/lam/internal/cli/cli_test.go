@@ -13,7 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/host/doctor"
+	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
