@@ -59,13 +59,13 @@ func (s *surface) addDaemonCommands(p *packages.Package, n ast.Node) {
 	switch n := n.(type) {
 	case *ast.CaseClause:
 		for _, e := range n.List {
-			if name := stringOf(p, e); name != "" && under(p, "cmd/lamd") {
+			if name := stringOf(p, e); name != "" && under(p, "cmd/lamd", "internal/lamdmain") {
 				s.commands["lamd "+name] = true
 			}
 		}
 	case *ast.CallExpr:
 		method, ok := n.Fun.(*ast.SelectorExpr)
-		if !ok || len(n.Args) < 3 || !under(p, "lamd", "cmd/lamd") || !hasType(p, method.X, "*flag.FlagSet") {
+		if !ok || len(n.Args) < 3 || !under(p, "lamd", "cmd/lamd", "internal/lamdmain") || !hasType(p, method.X, "*flag.FlagSet") {
 			return
 		}
 		name := stringOf(p, n.Args[0])
