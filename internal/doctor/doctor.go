@@ -38,9 +38,9 @@ type Result struct {
 	Detail string `json:"detail"`
 	Cure   string `json:"cure,omitempty"` // what to do, unless Status is OK
 
-	Verdict bool              `json:"verdict,omitempty"` // it comes from a real job, not from a single check
-	Output  string            `json:"output,omitempty"`  // the commands of a failed test, and what they printed
-	Facts   map[string]string `json:"facts,omitempty"`   // see Facts
+	Verdict bool               `json:"verdict,omitempty"` // it comes from a real job, not from a single check
+	Output  string             `json:"output,omitempty"`  // the commands of a failed test, and what they printed
+	Facts   *map[string]string `json:"facts,omitempty"`   // see Facts; a pointer, so that Result stays comparable
 }
 
 // limit bounds all stages together.

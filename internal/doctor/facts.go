@@ -29,7 +29,11 @@ func Facts(ctx context.Context, c Config) []Result {
 	ctx, cancel := context.WithTimeout(ctx, factsLimit)
 	defer cancel()
 	row := func(check string, facts map[string]string) Result {
-		return Result{Check: check, Status: OK, Detail: "for bug reports", Facts: facts}
+		r := Result{Check: check, Status: OK, Detail: "for bug reports"}
+		if len(facts) > 0 {
+			r.Facts = &facts
+		}
+		return r
 	}
 	return []Result{
 		row("versions", systemFacts()), row("kernel features", featureFacts()), row("kernel settings", settingFacts()),
