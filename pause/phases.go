@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/timing"
@@ -18,13 +19,13 @@ import (
 func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	begin := time.Now()
 	limit := time.Duration(0) // a recovery waits
-	if e.Op == opFreezeCheckpoint {
+	if e.Op == podapi.OpFreeze {
 		limit = tree.StopLimit
 	}
 	gone, err := p.tree.Freeze(ctx, limit)
 	r.LostRanks = gone
 	r.TimesMS["stop"] = timing.MS(time.Since(begin))
-	if err != nil || e.Op != opFreezeCheckpoint { // a recovery ends the requests of io_submit in freeFiles
+	if err != nil || e.Op != podapi.OpFreeze { // a recovery ends the requests of io_submit in FreeFiles
 		return err
 	}
 	obs := &tree.Obstacles{Retry: true}
@@ -92,22 +93,22 @@ func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 
 // thaw ends a stall. The streams are trimmed when the ranks run again.
 func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
-	stand := e.Op == opResume && p.mustStand()
+	stand := e.Op == podapi.OpResume && p.mustStand()
 	if stand && p.cfg.Lingered == nil {
 		return fmt.Errorf("epoch %d is nowhere but in the frozen processes, write it first: %w", e.Epoch, ErrOrder)
 	}
 	var unsettled error
-	if e.Op == opResume {
+	if e.Op == podapi.OpResume {
 		unsettled = p.settleStreams(ctx, a, r)
 	}
 	if errors.Is(unsettled, stream.ErrTorn) {
 		p.state.Phase = Torn
 		return unsettled
 	}
-	if e.Op == opResume && p.tentative != nil && !stand {
+	if e.Op == podapi.OpResume && p.tentative != nil && !stand {
 		stand = p.startBrake()
 	}
-	if snap := p.tentative; stand || e.Op == opResume && snap != nil && snap.brake != nil {
+	if snap := p.tentative; stand || e.Op == podapi.OpResume && snap != nil && snap.brake != nil {
 		time.AfterFunc(p.writeDue, func() { p.stopWaiting(snap, false) })
 	}
 	var err error
@@ -117,7 +118,7 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 		err = p.endStall(ctx)
 	}
 	r.TimesMS["thaw"] = 0
-	if err != nil || e.Op != opResume || p.tentative == nil { // committed before they went on
+	if err != nil || e.Op != podapi.OpResume || p.tentative == nil { // committed before they went on
 		return err
 	}
 	if err = unsettled; err == nil {

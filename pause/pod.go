@@ -213,10 +213,7 @@ func (p *Pod) Rollback(ctx context.Context, epoch job.Epoch, generation uint64) 
 // Release refills the connections and lets the ranks go on. Call it when every
 // pod of the job is rolled back or rebuilt, and after the fence.
 func (p *Pod) Release(ctx context.Context) (*Report, error) {
-	p.mu.Lock()
-	at := p.state.At
-	p.mu.Unlock()
-	return p.do(ctx, Event{podapi.OpRelease, at}, args{})
+	return p.do(ctx, Event{podapi.OpRelease, p.State().At}, args{})
 }
 
 // ReleaseStopped is Release, but leaves the processes stopped as by SIGSTOP: they execute nothing until
@@ -224,10 +221,7 @@ func (p *Pod) Release(ctx context.Context) (*Report, error) {
 //
 // Expected errors: those of Release.
 func (p *Pod) ReleaseStopped(ctx context.Context) (*Report, error) {
-	p.mu.Lock()
-	at := p.state.At
-	p.mu.Unlock()
-	return p.do(ctx, Event{podapi.OpRelease, at}, args{stopped: true})
+	return p.do(ctx, Event{podapi.OpRelease, p.State().At}, args{stopped: true})
 }
 
 // Adopt takes over a pod whose ranks were rebuilt by migrate/ from the image that r reads, so that a

@@ -42,7 +42,7 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 		}
 	}
 	acts = p.afterLinger(e, acts)
-	r := newReport()
+	r := &Report{TimesMS: timing.Parts{}}
 	var failed error
 	for _, act := range acts {
 		begin := time.Now()
@@ -64,8 +64,6 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 	}
 	return r, failed
 }
-
-func newReport() *Report { return &Report{TimesMS: map[string]float64{}} }
 
 // perform carries out one action. An action whose effect must survive the failure of a later action
 // updates the state itself.
@@ -102,8 +100,3 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	}
 	return nil
 }
-
-const (
-	opFreezeCheckpoint = podapi.OpFreeze
-	opResume           = podapi.OpResume
-)

@@ -57,7 +57,7 @@ func (p *Pod) stopWaiting(snap *keptEpoch, failed bool) {
 // ranks have room. Stop takes the ranks over as they are.
 func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 	switch {
-	case !p.lingers() || len(acts) == 0 || e.Op == opResume:
+	case !p.lingers() || len(acts) == 0 || e.Op == podapi.OpResume:
 		return acts
 	case e.Op == podapi.OpStop:
 		p.lingering = time.Time{}

@@ -18,15 +18,7 @@ import (
 func (g *Pool) takeBuffer(size int) (*buffer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	best := -1
-	for i, b := range g.spares {
-		if len(b.mem) >= size && (best < 0 || len(b.mem) < len(g.spares[best].mem)) {
-			best = i
-		}
-	}
-	if best >= 0 {
-		b := g.spares[best]
-		g.spares = append(g.spares[:best], g.spares[best+1:]...)
+	if b := g.takeSpare(size); b != nil {
 		b.of = nil
 		return b, nil
 	}
@@ -34,11 +26,29 @@ func (g *Pool) takeBuffer(size int) (*buffer, error) {
 	return g.makeBuffer(size)
 }
 
+// takeSpare removes the smallest spare buffer of at least size bytes, if there is one. g.mu is held.
+func (g *Pool) takeSpare(size int) (best *buffer) {
+	for _, b := range g.spares {
+		if len(b.mem) >= size && (best == nil || len(b.mem) < len(best.mem)) {
+			best = b
+		}
+	}
+	g.spares = slices.DeleteFunc(g.spares, func(b *buffer) bool { return b == best })
+	return best
+}
+
+// unmap gives the memory of a buffer back. g.mu is held.
+func (g *Pool) unmap(b *buffer) {
+	if !b.wiped {
+		g.inUse -= int64(len(b.mem))
+	}
+	b.release()
+}
+
 // releaseSpares gives the memory of all spare buffers back. g.mu is held.
 func (g *Pool) releaseSpares() {
 	for _, b := range g.spares {
-		g.inUse -= int64(len(b.mem))
-		b.release()
+		g.unmap(b)
 	}
 	g.spares = nil
 }
@@ -99,8 +109,7 @@ func (g *Pool) makeSpare(ctx context.Context, size int, pids []int) (*buffer, er
 		err, rest = populate(ctx, rest[:n]), rest[n:]
 	}
 	if err != nil {
-		g.inUse -= int64(len(b.mem))
-		b.release()
+		g.unmap(b)
 		return nil, err
 	}
 	return b, nil
@@ -171,13 +180,8 @@ func (g *Pool) giveBuffer(b *buffer) {
 func (g *Pool) give(b *buffer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if b.wiped {
-		b.release()
-		return
-	}
-	if g.closed || g.Options.Backing == backingDisk { // nothing is kept for a next copy
-		g.inUse -= int64(len(b.mem))
-		b.release()
+	if b.wiped || g.closed || g.Options.Backing == backingDisk { // nothing is kept for a next copy
+		g.unmap(b)
 		return
 	}
 	g.spares = append(g.spares, b)
@@ -189,45 +193,24 @@ func (g *Pool) prepare(ctx context.Context) error {
 	pids := g.tree.PIDs()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	want := make([]int, 0, len(g.tree.Ranks()))
+	var kept []*buffer
+	defer func() { g.spares = append(g.spares, kept...) }()
 	for _, r := range g.tree.Ranks() {
 		n, err := ownMemory(r.PID)
-		if err != nil {
-			if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
-				continue
-			}
+		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+			continue
+		} else if err != nil {
 			return err
 		}
-		want = append(want, n)
-	}
-	used := make([]bool, len(g.spares))
-	for _, n := range want {
-		fits := -1
-		for i, b := range g.spares {
-			if !used[i] && len(b.mem) >= n && (fits < 0 || len(b.mem) < len(g.spares[fits].mem)) {
-				fits = i
+		b := g.takeSpare(n)
+		if b == nil {
+			if b, err = g.makeSpare(ctx, n, pids); err != nil {
+				return err
 			}
 		}
-		if fits >= 0 {
-			used[fits] = true
-			continue
-		}
-		b, err := g.makeSpare(ctx, n, pids)
-		if err != nil {
-			return err
-		}
-		g.spares, used = append(g.spares, b), append(used, true)
+		kept = append(kept, b)
 	}
-	kept := g.spares[:0]
-	for i, b := range g.spares {
-		if used[i] {
-			kept = append(kept, b)
-			continue
-		}
-		g.inUse -= int64(len(b.mem))
-		b.release()
-	}
-	g.spares = kept
+	g.releaseSpares()
 	return nil
 }
 

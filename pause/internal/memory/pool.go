@@ -153,9 +153,6 @@ func (g *Pool) place(ctx context.Context, q *space, s *scanned) (m *ramCopy, wan
 		return nil, nil, err
 	}
 	m = newRAMCopy(s.present, buf)
-	m.of = q
-	if q.tracker.on() {
-		m.scan = q.tracker.seq
-	}
+	m.taken = q.lastScan()
 	return m, m.runs, nil
 }

@@ -201,7 +201,7 @@ func (s *Epoch) leave(ctx context.Context, q *space, c *Copy, found *scanned, ob
 	if s.leaveForked(ctx, q, c, found) {
 		return
 	}
-	src := sourceOf(q, found)
+	src := &source{taken: q.lastScan(), runs: found.present}
 	c.pages = src
 	if !s.pool.Options.mayStand() {
 		obs.Add(q.Process, "there is no room for a copy of its %d MB: %s", kernel.Total(found.present)>>20, c.choice.reason)
@@ -213,22 +213,13 @@ func (s *Epoch) leave(ctx context.Context, q *space, c *Copy, found *scanned, ob
 	src.read = func(r kernel.Range, dst []byte) error { return f.ReadForce(r.Start, dst) }
 }
 
-// sourceOf returns a source of what a scan of q found, which cannot be read yet.
-func sourceOf(q *space, found *scanned) *source {
-	src := &source{runs: found.present}
-	if src.of = q; q.tracker.on() {
-		src.scan = q.tracker.seq
-	}
-	return src
-}
-
 // leaveForked keeps the memory of q in a forked copy, and reports whether that was possible. If not,
 // c.choice has the reason.
 func (s *Epoch) leaveForked(ctx context.Context, q *space, c *Copy, found *scanned) bool {
 	if c.choice = s.mayFork(q, kernel.Total(found.present)); !c.choice.fork {
 		return false
 	}
-	src := sourceOf(q, found)
+	src := &source{taken: q.lastScan(), runs: found.present}
 	if err := s.leaveFork(ctx, q, c, src); err != nil {
 		c.choice = choice{reason: fmt.Sprintf("no fork: %v", err)}
 		return false

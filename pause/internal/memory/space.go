@@ -106,3 +106,11 @@ func rangesOf(p *image.Process, match func(*image.Mapping) bool) (out []kernel.R
 	}
 	return out
 }
+
+// lastScan returns the origin of a copy of what the last scan found.
+func (q *space) lastScan() taken {
+	if !q.tracker.on() {
+		return taken{of: q}
+	}
+	return taken{scan: q.tracker.seq, of: q}
+}

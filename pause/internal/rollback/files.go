@@ -141,14 +141,9 @@ func (pl *filePlan) makeObject(d *fdkind.Planned, o *object.Object) (int, error)
 
 // isMapped reports whether a process of the epoch had the object mapped.
 func isMapped(s *snapshot.Snapshot, id int) bool {
-	for _, c := range s.Procs {
-		for i := range c.Image.Maps {
-			if c.Image.Maps[i].Object == id {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Procs, func(c *snapshot.Process) bool {
+		return slices.ContainsFunc(c.Image.Maps, func(v image.Mapping) bool { return v.Object == id })
+	})
 }
 
 // holds reports whether a process of the epoch had the object open or mapped.

@@ -56,11 +56,7 @@ func (u *processRollback) object(id int) (fd int, segment *int, err error) {
 		})
 		return u.holdObject(fd, err)
 	}
-	pids := make([]int, len(u.rb.live.Procs))
-	for i, q := range u.rb.live.Procs {
-		pids[i] = q.PID
-	}
-	return u.holdObject(openMapped(pids, o.Key))
+	return u.holdObject(openMapped(u.rb.snap, o.Key))
 }
 
 // openNamed opens the file of an object that has a name.

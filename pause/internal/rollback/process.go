@@ -32,8 +32,7 @@ type processRollback struct {
 	loaded  []kernel.Range // what Load has written
 	written []kernel.Range // what this one writes
 
-	filling *errgroup.Group // memory that is being written
-	pagesMS float64         // how long that took; of the group's goroutine
+	filling *errgroup.Group // memory that is being written; it has times until waitPages
 }
 
 // layout puts threads, signals, mappings and memory back; memory is still
@@ -79,7 +78,7 @@ func (u *processRollback) memory(ctx context.Context) error {
 	u.filling.Go(func() error {
 		begin := time.Now()
 		err := r.Write(ctx, u.rb.pool.Workers(len(u.rb.jobs)))
-		u.pagesMS = timing.MS(time.Since(begin))
+		u.times["pages"] = timing.MS(time.Since(begin))
 		return err
 	})
 	return nil
@@ -117,7 +116,6 @@ func (u *processRollback) waitPages() error {
 	}
 	err := u.filling.Wait()
 	u.filling = nil
-	u.times["pages"] = u.pagesMS
 	if err != nil {
 		return fmt.Errorf("write memory: %w", err)
 	}

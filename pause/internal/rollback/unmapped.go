@@ -42,11 +42,7 @@ func reaches(s *snapshot.Snapshot, v image.Mapping) error {
 	if open, err := openNow(s); err != nil || open[key] {
 		return err
 	}
-	pids := make([]int, len(s.Procs))
-	for i, c := range s.Procs {
-		pids[i] = c.PID
-	}
-	fd, err := openMapped(pids, key)
+	fd, err := openMapped(s, key)
 	if err != nil {
 		return fmt.Errorf("it has unmapped the shared memory at %x since the checkpoint: %w", v.Start, err)
 	}
@@ -55,15 +51,15 @@ func reaches(s *snapshot.Snapshot, v image.Mapping) error {
 
 // openMapped opens shared memory by a mapping that one of the processes has of it.
 // Source: proc_pid_map_files(5).
-func openMapped(pids []int, key fdkind.FileKey) (int, error) {
-	for _, pid := range pids {
-		maps, err := procfs.Maps(pid)
+func openMapped(s *snapshot.Snapshot, key fdkind.FileKey) (int, error) {
+	for _, c := range s.Procs {
+		maps, err := procfs.Maps(c.PID)
 		if err != nil {
 			return -1, err
 		}
 		for _, m := range maps {
 			if (fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}) == key && m.Shared {
-				return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
+				return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", c.PID, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
 			}
 		}
 	}
