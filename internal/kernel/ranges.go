@@ -22,7 +22,6 @@ func Joined(in []Range) []Range {
 	return out
 }
 
-
 // Intersect returns the parts of a that lie in b; both ascend and do not
 // overlap themselves. Pieces end where a range of either ends.
 func Intersect(a, b []Range) []Range {

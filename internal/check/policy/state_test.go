@@ -25,12 +25,12 @@ func oneWayBack() []string {
 // nor in migrate.
 func TestOneWayBack(t *testing.T) {
 	ex := except(map[string]string{
-		"process/table.go SYS_FCNTL":               "another kind of state by the same call: close-on-exec",
-		"process/owners.go SYS_FCNTL":              "another kind of state by the same call: who gets a file's signals",
-		"process/leases.go SYS_FCNTL":              "another kind of state by the same call: leases",
-		"process/aioring.go SYS_SCHED_SETAFFINITY": "visits a processor for a moment, and is undone; puts nothing back",
-		"process/terminals.go SYS_FCNTL":           "only reads close-on-exec",
-		"pause/internal/rollback/children.go SYS_RT_SIGACTION":          "keeps ended children for a moment, and is undone; puts nothing back",
+		"process/table.go SYS_FCNTL":                           "another kind of state by the same call: close-on-exec",
+		"process/owners.go SYS_FCNTL":                          "another kind of state by the same call: who gets a file's signals",
+		"process/leases.go SYS_FCNTL":                          "another kind of state by the same call: leases",
+		"process/aioring.go SYS_SCHED_SETAFFINITY":             "visits a processor for a moment, and is undone; puts nothing back",
+		"process/terminals.go SYS_FCNTL":                       "only reads close-on-exec",
+		"pause/internal/rollback/children.go SYS_RT_SIGACTION": "keeps ended children for a moment, and is undone; puts nothing back",
 	})
 	defer ex.check(t)
 	found := map[string]string{} // by call, its file

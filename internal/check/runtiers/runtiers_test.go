@@ -94,9 +94,13 @@ func wantCovered(t *testing.T, once map[string][]string) {
 	}
 	for dir, tiers := range all {
 		for tier, tests := range tiers {
+			want := 1
+			if tier == "guests" && dir == "internal/check/guests" { // has a command of its own
+				want = 0
+			}
 			for _, test := range tests {
-				if n := runs[dir+" "+test]; n != 1 {
-					t.Errorf("%s %s runs %d times", dir, test, n)
+				if n := runs[dir+" "+test]; n != want {
+					t.Errorf("%s %s runs %d times, want %d", dir, test, n, want)
 				}
 				if n := runs[dir+" as user "+test]; tier == engine && (n == 1) == slices.Contains(once[dir], test) {
 					t.Errorf("%s %s runs %d times as an ordinary user", dir, test, n)
