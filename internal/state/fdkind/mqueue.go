@@ -227,7 +227,7 @@ func (x *Restorer) RestoreQueues(ctx context.Context, f *proc.Frozen, want []ima
 			if want[i].Deleted != deleted {
 				continue
 			}
-			if x.queues[i], err = restoreQueue(x, ctx, f, dir, &want[i]); err != nil {
+			if x.queues[i], err = restoreQueue(ctx, x, f, dir, &want[i]); err != nil {
 				return fmt.Errorf("POSIX message queue /%s: %w", want[i].Name, err)
 			}
 		}
@@ -264,7 +264,7 @@ func removeQueues(dir string, want []image.Queue) error {
 }
 
 // restoreQueue makes one queue unless it is there, and returns a descriptor that Close closes.
-func restoreQueue(x *Restorer, ctx context.Context, f *proc.Frozen, dir string, q *image.Queue) (int, error) {
+func restoreQueue(ctx context.Context, x *Restorer, f *proc.Frozen, dir string, q *image.Queue) (int, error) {
 	path := dir + "/" + q.Name
 	fd, err := openQueue(path, unix.O_RDWR|unix.O_NONBLOCK)
 	if errors.Is(err, unix.ENOENT) {

@@ -30,7 +30,8 @@ func (t *Table) ExclusiveFiles() map[fdkind.FileKey]bool {
 
 // checkLease finds file leases that cannot be kept.
 func (t *Table) checkLease(d *fdkind.Description) error {
-	o, why := d.Holders[0], ""
+	var why string
+	o := d.Holders[0]
 	switch l := o.Lease(); {
 	case slices.ContainsFunc(o.Info.Locks, func(line string) bool { return strings.Contains(line, " DELEG ") }):
 		why = "that is a delegation (F_SETDELEG)"
