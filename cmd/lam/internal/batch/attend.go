@@ -290,7 +290,7 @@ func (c *carrier) judge(r saved) bool {
 	}
 	if r.last {
 		c.tell("checkpoint %d after %s: %s, %s of it new, in %v",
-			r.Epoch, short(c.ran()), job.SizeText(r.Bytes), job.SizeText(r.New), r.Took.Round(time.Millisecond))
+			r.Epoch, short(c.ran()), job.SizeText(max(r.Bytes, r.New)), job.SizeText(r.New), r.Took.Round(time.Millisecond))
 	}
 	if r.Files.Key != "" {
 		c.step.Record.Files = r.Files

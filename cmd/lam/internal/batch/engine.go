@@ -116,7 +116,7 @@ type Saved struct {
 	Stall time.Duration  // how long the program was frozen
 	Took  time.Duration  // in all
 	Bytes int64          // memory of the program
-	New   int64          // bytes that were written for it
+	New   int64          // bytes that were written for it, manifests and copies of inputs included
 	Notes []string       // files that are not rolled back to it, and why, one line each
 	Files journal.Config // those that are, if the engine chose them; else those of Around
 
