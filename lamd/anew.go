@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/quorum"
@@ -43,7 +44,7 @@ func comeAnew(ctx context.Context, cfg *Config, peers *nodeapi.Peers, log zerolo
 			said = err.Error()
 			log.Warn().Err(err).Msg("no place in the cluster yet")
 		}
-		nodeapi.Pause(ctx, nodeapi.RetryPause)
+		wait.Sleep(ctx, nodeapi.RetryPause)
 	}
 	return ctx.Err()
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -56,10 +57,7 @@ func (c *contact) keep(ctx context.Context) bool {
 			told = true
 			c.note("--no-quorum abort has no effect: no daemon has confirmed that it stops the job when mpirun is out of reach")
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		wait.Sleep(ctx, pause)
 	}
 	return true
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -102,10 +103,8 @@ func AwaitClient(ctx context.Context, d paths.Dirs, id job.ID, ended func() bool
 		if locked, _ := statefile.IsLocked(positionsPath(d, id)); !locked || !ended() { // an error: not locked
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return fail(job.ExitUsage, "the mpirun of job %v is still printing its output; restart the job when that has ended", id)
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -31,10 +32,8 @@ func (s *session) tellProtection(ctx context.Context) {
 		case ctx.Err() != nil, p.Ended, apierror.CodeOf(err) == apierror.NoSuch:
 			return
 		case err != nil: // the client reports a cluster that does not answer
-			select {
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, askAgain) {
 				return
-			case <-time.After(askAgain):
 			}
 			continue
 		}
@@ -123,9 +122,7 @@ const askAgain = time.Second
 // tellSmall says that the cluster is too small for the job to survive a loss. It does
 // so only after a checkpoint interval, as that does not matter to a short job.
 func (s *session) tellSmall(ctx context.Context, after time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(after):
+	if wait.Sleep(ctx, after) {
 		s.note(fmt.Sprintf("job %v ends if a node dies: it takes %d nodes to agree on the loss of one", s.id, enoughNodes))
 	}
 }

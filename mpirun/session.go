@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -330,18 +331,11 @@ func (f *flow) stuck(limit time.Duration) bool {
 // watch cancels the reading when the job has ended and no output has come for
 // drainLimit.
 func (f *flow) watch(ctx context.Context, jobEnded <-chan struct{}, cancel context.CancelCauseFunc) {
-	select {
-	case <-jobEnded:
-	case <-ctx.Done():
+	if !wait.For(ctx, jobEnded) {
 		return
 	}
 	ended := time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(drainLimit / 30):
-		}
+	for wait.Sleep(ctx, drainLimit/30) {
 		f.mu.Lock()
 		busy, last := f.busy, f.last
 		f.mu.Unlock()

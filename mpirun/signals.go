@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -156,10 +157,8 @@ func (w *warden) handle(ctx context.Context, s os.Signal) {
 // ends. Other signals do not wait for them.
 func (w *warden) checkpoint(ctx context.Context) {
 	for {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, w.wanted) {
 			return
-		case <-w.wanted:
 		}
 		done, err := w.to.Checkpoint(ctx, w.id)
 		switch {
@@ -225,14 +224,7 @@ func (w *warden) late(ctx context.Context) {
 }
 
 // over reports whether the job has ended. Its output may still be on its way.
-func (w *warden) over() bool {
-	select {
-	case <-w.jobEnded:
-		return true
-	default:
-		return false
-	}
-}
+func (w *warden) over() bool { return wait.Closed(w.jobEnded) }
 
 // order carries out one order. The next signal waits until it is done, but not for
 // long.

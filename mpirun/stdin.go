@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -145,10 +146,8 @@ func (p *stdinPump) flush(ctx context.Context) error {
 			return nil
 		}
 		if stuck { // nothing taken yet: the job is not ready
-			select {
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, 100*time.Millisecond) {
 				return context.Cause(ctx)
-			case <-time.After(100 * time.Millisecond):
 			}
 		}
 	}
@@ -171,10 +170,7 @@ func awaitForeground(ctx context.Context, in io.Reader) error {
 		if err != nil || group == unix.Getpgrp() {
 			return nil //nolint:nilerr // not a terminal of ours, or in the foreground
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(500 * time.Millisecond):
-		}
+		wait.Sleep(ctx, 500*time.Millisecond)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

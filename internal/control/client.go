@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Deadlines of the client. A lamd that does not lead may wait up to 10 s for
@@ -135,10 +136,8 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 		if err := t.failed(err, c); err != nil {
 			return nil, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryPause) {
 			return nil, context.Cause(ctx)
-		case <-time.After(retryPause):
 		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -84,10 +84,8 @@ func follow[T any](ctx context.Context, c *Client, path func() string, take func
 		case errors.As(err, &refused):
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryPause) {
 			return context.Cause(ctx)
-		case <-time.After(retryPause):
 		}
 	}
 }

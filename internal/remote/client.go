@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Request is a command for another host of the job.
@@ -131,8 +133,6 @@ func dial(ctx context.Context, host string) (net.Conn, error) {
 	}
 	d := &net.Dialer{KeepAlive: -1} // the other end may be away for as long as a recovery takes
 	d.SetMultipathTCP(false)        // checkpoints do not support MPTCP
-	t := time.NewTicker(50 * time.Millisecond)
-	defer t.Stop()
 	for end := time.Now().Add(patience); ; {
 		conn, err := d.DialContext(ctx, "tcp4", net.JoinHostPort(host, strconv.Itoa(Port)))
 		if err == nil {
@@ -141,10 +141,8 @@ func dial(ctx context.Context, host string) (net.Conn, error) {
 		if !errors.Is(err, syscall.ECONNREFUSED) || time.Now().After(end) {
 			return nil, fmt.Errorf("reach %s: %w", host, err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return nil, ctx.Err()
-		case <-t.C:
 		}
 	}
 }

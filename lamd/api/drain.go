@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -164,9 +165,7 @@ func (a *API) leave(ctx context.Context, l *control.Leave, nodes []job.NodeID) e
 			}
 			continue
 		}
-		select {
-		case <-a.cfg.Changed(st.Index):
-		case <-ctx.Done():
+		if !wait.For(ctx, a.cfg.Changed(st.Index)) {
 			return ctx.Err()
 		}
 	}

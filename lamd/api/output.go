@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -110,7 +111,7 @@ const sealLimit = 10 * time.Second
 func (a *API) printedAgain(ctx context.Context, id job.ID) (at control.Cursor) {
 	ctx, cancel := context.WithTimeout(ctx, sealLimit)
 	defer cancel()
-	for ; ctx.Err() == nil; nodeapi.Pause(ctx, nodeapi.RetryPause) {
+	for ; ctx.Err() == nil; wait.Sleep(ctx, nodeapi.RetryPause) {
 		j := a.cfg.State().Jobs[id]
 		if j == nil || j.ExitCode == nil || *j.ExitCode != job.ExitCheckpoint || !j.KeepImages || j.Own || len(j.Exits) > 0 || j.Newest() == nil {
 			return nil
@@ -227,10 +228,7 @@ func (p *podReader) readWhileThere(ctx context.Context, at scheduler.Pod, out ch
 				cancel()
 				return
 			}
-			select {
-			case <-p.api.cfg.Changed(st.Index):
-			case <-ctx.Done():
-			}
+			wait.For(ctx, p.api.cfg.Changed(st.Index))
 		}
 	})
 	return p.read(ctx, at.Node, out)
@@ -249,13 +247,10 @@ func gone(err error) bool {
 // to its end, otherwise briefly.
 func (p *podReader) pause(ctx context.Context, index uint64, ended bool) {
 	if !ended {
-		nodeapi.Pause(ctx, nodeapi.RetryPause)
+		wait.Sleep(ctx, nodeapi.RetryPause)
 		return
 	}
-	select {
-	case <-ctx.Done():
-	case <-p.api.cfg.Changed(index):
-	}
+	wait.For(ctx, p.api.cfg.Changed(index))
 }
 
 // errCut says that a stream ended before every rank's output did: the pod was

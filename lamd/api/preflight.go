@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -39,7 +40,7 @@ func (a *API) preflight(r *http.Request) (any, error) {
 			if apierror.CodeOf(errs[i]) != apierror.NotNow || time.Now().After(retryUntil) {
 				return
 			}
-			nodeapi.Pause(r.Context(), nodeapi.RetryPause)
+			wait.Sleep(r.Context(), nodeapi.RetryPause)
 		}
 	})
 	return control.Preflight{Obstacles: slices.Concat(found...)}, cmp.Or(errs...)

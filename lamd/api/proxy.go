@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -115,16 +116,12 @@ func (p *Proxy) awaitLeader(r *http.Request) (job.NodeID, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), limit)
 	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		if id, ok := p.Leader(); ok {
 			return id, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 50*time.Millisecond) {
 			return "", p.Why()
-		case <-tick.C:
 		}
 		var e *apierror.Error
 		if err := p.Why(); limit == readWait && errors.As(err, &e) && e.Tell {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -132,10 +133,7 @@ func (a *API) awaitStop(ctx context.Context, id job.ID) {
 		if j := st.Jobs[id]; j == nil || !j.Spec.Undoes() || !j.State.Final() || j.Retired {
 			return
 		}
-		select {
-		case <-a.cfg.Changed(st.Index):
-		case <-ctx.Done():
-		}
+		wait.For(ctx, a.cfg.Changed(st.Index))
 	}
 }
 
@@ -150,9 +148,7 @@ func (a *API) awaitRetired(ctx context.Context, id job.ID) error {
 		if j == nil || !j.State.Final() || j.Retired && !a.cfg.Lead.Awaited(j) {
 			return nil
 		}
-		select {
-		case <-a.cfg.Changed(st.Index):
-		case <-ctx.Done():
+		if !wait.For(ctx, a.cfg.Changed(st.Index)) {
 			if j.Retired {
 				return apierror.New(apierror.Busy, "the mpirun of job %d is out of contact, and may still wait for it: try again in %v", id, j.Spec.NoQuorum).WithExit(job.ExitUsage)
 			}

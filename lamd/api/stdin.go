@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -67,7 +68,7 @@ func (a *API) stdin(w http.ResponseWriter, r *http.Request) {
 			apierror.Write(w, err)
 			return
 		}
-		nodeapi.Pause(r.Context(), nodeapi.RetryPause)
+		wait.Sleep(r.Context(), nodeapi.RetryPause)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -42,10 +43,7 @@ func (a *API) sweep(r *http.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), tidyMax)
 	defer cancel()
 	for st := a.cfg.State(); retiring(st) && ctx.Err() == nil; st = a.cfg.State() {
-		select {
-		case <-a.cfg.Changed(st.Index):
-		case <-ctx.Done():
-		}
+		wait.For(ctx, a.cfg.Changed(st.Index))
 	}
 	return struct{}{}, a.cfg.DropEnded(r.Context(), a.cfg.State())
 }

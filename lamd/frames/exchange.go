@@ -21,6 +21,7 @@ import (
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/trust"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
@@ -90,10 +91,7 @@ func accept(ctx context.Context, ln net.Listener, serve func(context.Context, ne
 		}
 		if err != nil { // out of descriptors, mostly
 			log.Warn().Err(err).Msg("no carriers for a moment")
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			wait.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		calls.Go(func() {

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -246,10 +247,8 @@ func (d *device) toPod(frame []byte) error {
 func (d *device) connect(ctx context.Context, p *port, o orders) {
 	want := carrier{Job: o.Job, From: o.Self.MAC, To: net.HardwareAddr(p.mac[:]).String(), Maker: o.Self.Pod, Taker: p.pod, Host: p.host}
 	for {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, p.lost) {
 			return
-		case <-p.lost:
 		}
 		for start := time.Now(); ctx.Err() == nil; {
 			fd, err := ask(ctx, filepath.Join(o.Lamd, Socket), want)
@@ -260,17 +259,8 @@ func (d *device) connect(ctx context.Context, p *port, o orders) {
 			p.failed(err)
 			// The other pod may not be up yet, or not know of this one: that takes
 			// milliseconds. A host that is off stays so for longer.
-			pause(ctx, min(max(time.Since(start)/8, 5*time.Millisecond), time.Second))
+			wait.Sleep(ctx, min(max(time.Since(start)/8, 5*time.Millisecond), time.Second))
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
 	}
 }
 

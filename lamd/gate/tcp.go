@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // doorPort is where the pod's kernel takes the connections that ranks make to the
@@ -142,10 +144,7 @@ func (g *gate) carry(ctx context.Context, s *passage, first packet) {
 		join(ctx, door, host)
 	}
 	g.passages.change(s, true, true)
-	select {
-	case <-ctx.Done():
-	case <-time.After(leaving):
-	}
+	wait.Sleep(ctx, leaving)
 }
 
 // refuse answers the first packet of a connection, or a datagram, that could not be sent on. If the
@@ -170,10 +169,7 @@ func accept(ctx context.Context, l net.Listener) (net.Conn, error) {
 		if err == nil || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
 			return conn, err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
+		wait.Sleep(ctx, 100*time.Millisecond)
 	}
 }
 

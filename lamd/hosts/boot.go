@@ -29,6 +29,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/trust"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -518,10 +519,8 @@ func (b *boot) await(ctx context.Context) ([]control.Node, error) {
 		if missing == nil {
 			return nodes, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pollEvery) {
 			return nil, apierror.New(apierror.Unavailable, "not all nodes are alive after %v: %w", b.o.Wait, missing).WithExit(job.ExitNoNodes)
-		case <-time.After(pollEvery):
 		}
 	}
 }

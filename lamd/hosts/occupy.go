@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -74,7 +75,7 @@ func (b *boot) occupy(ctx context.Context, word string) error {
 		if time.Since(begin) > crowdMax {
 			return apierror.New(apierror.Refused, "in ports %v there are no %d in a row that are free on all hosts; `ss -tulnp` lists those in use", from, perCluster).WithExit(job.ExitNoNodes)
 		}
-		nodeapi.Pause(ctx, rand.N(time.Second))
+		wait.Sleep(ctx, rand.N(time.Second))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -201,7 +202,7 @@ func hear(ctx context.Context, network, address, word string) error {
 		case network != "udp" || ctx.Err() != nil:
 			return err
 		case errors.Is(err, syscall.ECONNREFUSED): // at once
-			nodeapi.Pause(ctx, askEvery)
+			wait.Sleep(ctx, askEvery)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -122,10 +123,8 @@ func (s *Stores) Beat(ctx context.Context) error {
 	defer all.Wait()
 	for {
 		s.Lull.Outlast(ctx)
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, tick.C) {
 			return ctx.Err()
-		case <-tick.C:
 		}
 		term, leads := s.Term()
 		if !leads {

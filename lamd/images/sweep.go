@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -17,16 +18,10 @@ const sweepEvery = 30 * time.Second
 // Sweep deletes, again and again until ctx ends, the images that the replicated
 // state does not count on.
 func (k *Keeper) Sweep(ctx context.Context, state func() *scheduler.State) error {
-	tick := time.NewTicker(sweepEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
+	for range wait.Ticks(ctx, sweepEvery) {
 		k.sweep(ctx, state)
 	}
+	return ctx.Err()
 }
 
 // sweep looks once.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -94,7 +95,7 @@ func Eventually(t *testing.T, what string, ok func() bool) {
 		if ctx.Err() != nil {
 			t.Fatalf("never: %s", what)
 		}
-		nodeapi.Pause(ctx, time.Millisecond)
+		wait.Sleep(ctx, time.Millisecond)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -159,7 +160,7 @@ func (l *Lead) endForsaken(ctx context.Context, c *contacts) {
 				}
 			}
 		}
-		nodeapi.Pause(ctx, contactLook)
+		wait.Sleep(ctx, contactLook)
 	}
 }
 

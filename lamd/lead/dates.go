@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/scheduler"
 )
 
@@ -21,6 +21,6 @@ func (l *Lead) keepDates(ctx context.Context) {
 				l.cfg.Log.Warn().Err(err).Msg("nodes that have to be free soon: the log was not told, and is again in a moment")
 			}
 		}
-		nodeapi.Pause(ctx, dateLook)
+		wait.Sleep(ctx, dateLook)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -48,10 +49,7 @@ func (l *Lead) fence(ctx context.Context, tell func(conduct.Event) bool) {
 				}
 			})
 		}
-		select {
-		case <-ctx.Done():
-		case <-l.cfg.News(st.Index):
-		}
+		wait.For(ctx, l.cfg.News(st.Index))
 	}
 }
 
@@ -86,7 +84,7 @@ func (l *Lead) isOff(ctx context.Context, ref scheduler.NodeRef) bool {
 			return true
 		}
 		log.Err(err).Msg("not known whether the node is off")
-		nodeapi.Pause(ctx, fenceAgain)
+		wait.Sleep(ctx, fenceAgain)
 		if late, waits := waitedFor(l.cfg.Scheduler.State())[ref]; late || !waits {
 			return false
 		}

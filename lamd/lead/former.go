@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -70,7 +71,7 @@ func (l *Lead) formerAt(ctx context.Context, node job.NodeID, term uint64) (age 
 		if err == nil {
 			return age, true
 		}
-		nodeapi.Pause(ctx, nodeapi.RetryPause)
+		wait.Sleep(ctx, nodeapi.RetryPause)
 	}
 	return 0, false
 }

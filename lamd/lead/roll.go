@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -94,10 +95,8 @@ func (r *roll) watch(ctx context.Context, rest *lull.Lull, state func() *schedul
 	defer tick.Stop()
 	for {
 		rest.Outlast(ctx)
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, tick.C) {
 			return
-		case <-tick.C:
 		}
 		overdue, gone := r.silent(state(), time.Now())
 		for _, ref := range overdue {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -50,10 +51,7 @@ func AwaitNodes(ctx context.Context, c *Cluster, limit time.Duration) ([]control
 		case time.Now().After(deadline):
 			return nil, refuse(job.ExitNoNodes, "not all nodes are alive after %v: %s", limit, missing)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollEvery):
-		}
+		wait.Sleep(ctx, pollEvery)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -233,10 +234,7 @@ func (h *holder) serve(ctx context.Context) error {
 		}
 		return nil
 	})
-	select {
-	case <-ctx.Done():
-	case <-h.halt:
-	}
+	wait.For(ctx, h.halt)
 	h.op.Lock() // no fail or revive from here on
 	defer h.op.Unlock()
 	h.log.Info().Msg("halting")

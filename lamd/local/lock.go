@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -110,10 +111,7 @@ func lockRuntime(ctx context.Context, d paths.Dirs) (*os.File, error) {
 			return nil, err
 		}
 		cancel()
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollEvery):
-		}
+		wait.Sleep(ctx, pollEvery)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/keep"
 )
@@ -245,17 +246,7 @@ func (m *machine) daemonArgs(n Node, boot job.Boot) []string {
 }
 
 // alive reports whether the node has power.
-func (m *machine) alive() bool {
-	if m.gone == nil {
-		return false
-	}
-	select {
-	case <-m.gone:
-		return false
-	default:
-		return true
-	}
-}
+func (m *machine) alive() bool { return m.gone != nil && !wait.Closed(m.gone) }
 
 // powerOff pulls the cable, then kills every process of the node: the kernel
 // does so when pid 1 of its pid namespace dies. Without power it does nothing.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -29,7 +30,7 @@ func (m *Member) join(ctx context.Context) error {
 	join := scheduler.Command{Join: &m.cfg.Join}
 	for ctx.Err() == nil {
 		if m.leaving.Load() {
-			nodeapi.Pause(ctx, nodeapi.RetryPause)
+			wait.Sleep(ctx, nodeapi.RetryPause)
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, nodeapi.ShortMax)
@@ -42,11 +43,11 @@ func (m *Member) join(ctx context.Context) error {
 			}
 			return &StaleBoot{Boot: refused.Boot}
 		}
-		wait := nodeapi.RetryPause
+		delay := nodeapi.RetryPause
 		if err == nil {
-			wait = joinAgain
+			delay = joinAgain
 		}
-		nodeapi.Pause(ctx, wait)
+		wait.Sleep(ctx, delay)
 		if err == nil {
 			m.cfg.Led.Outlast(ctx)
 		}

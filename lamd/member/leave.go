@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -75,7 +76,7 @@ func (m *Member) ask(ctx context.Context, path string, in any) error {
 		if err == nil || code != "" && !code.Repeatable() {
 			return err
 		}
-		nodeapi.Pause(ctx, nodeapi.RetryPause)
+		wait.Sleep(ctx, nodeapi.RetryPause)
 		if ctx.Err() != nil {
 			return apierror.New(apierror.Impossible, "%w", err).WithExit(apierror.ExitCode(err))
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -72,12 +73,10 @@ func (m *Member) Run(ctx context.Context) error {
 		}
 	})
 	err := g.Wait()
-	select {
-	case <-m.left:
+	if wait.Closed(m.left) {
 		return ErrLeft
-	default:
-		return err
 	}
+	return err
 }
 
 // watch forwards the events of gossip.

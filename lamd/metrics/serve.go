@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
@@ -41,7 +42,7 @@ func (m *Metrics) Serve(ctx context.Context, at netip.AddrPort) error {
 			said = err.Error()
 			m.cfg.Log.Error().Err(err).Msg("metrics are not served")
 		}
-		nodeapi.Pause(ctx, again)
+		wait.Sleep(ctx, again)
 	}
 	return ctx.Err()
 }

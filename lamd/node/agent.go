@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -52,7 +53,7 @@ func (a *agent) watch(ctx context.Context, p *localPod) {
 			return
 		}
 		a.log.Debug().Err(err).Uint64("job", uint64(p.id.Job)).Msg("event stream of pod ended; opening it again")
-		nodeapi.Pause(life, nodeapi.RetryPause)
+		wait.Sleep(life, nodeapi.RetryPause)
 	}
 }
 
@@ -109,7 +110,7 @@ func (a *agent) send(ctx context.Context, leader job.NodeID, r nodeapi.PodReport
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}
-		nodeapi.Pause(ctx, nodeapi.RetryPause)
+		wait.Sleep(ctx, nodeapi.RetryPause)
 	}
 }
 
@@ -128,7 +129,7 @@ func (a *agent) reportGone(ctx context.Context, p *localPod) {
 				return
 			}
 		}
-		nodeapi.Pause(ctx, nodeapi.RetryPause)
+		wait.Sleep(ctx, nodeapi.RetryPause)
 	}
 }
 

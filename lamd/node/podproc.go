@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"syscall"
-	"time"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // process is a process of a pod. Its start time distinguishes it from a later process that
@@ -77,14 +77,10 @@ func (p *localPod) processes(ctx context.Context) []process {
 // awaitGone waits until every process is gone or a zombie. A zombie pod-init
 // has seen the end of every process of its pid namespace (pid_namespaces(7)).
 func awaitGone(ctx context.Context, procs []process) error {
-	tick := time.NewTicker(pollPod)
-	defer tick.Stop()
 	for _, p := range procs {
 		for p.alive() {
-			select {
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, pollPod) {
 				return fmt.Errorf("process %d of the pod does not end: %w", p.pid, ctx.Err())
-			case <-tick.C:
 			}
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/keylock"
 	"github.com/lampause/lampause/lamd/leftover"
@@ -302,8 +303,6 @@ func ownAddress(spec podapi.PodSpec) (job.PodAddress, error) {
 
 // awaitStatus polls the supervisor until it answers.
 func (p *localPod) awaitStatus(ctx context.Context) (podapi.Status, error) {
-	tick := time.NewTicker(pollPod)
-	defer tick.Stop()
 	for {
 		var st podapi.Status
 		err := p.call(ctx, http.MethodGet, podapi.PathStatus, nil, &st)
@@ -313,10 +312,8 @@ func (p *localPod) awaitStatus(ctx context.Context) (podapi.Status, error) {
 		if err == nil {
 			return st, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, pollPod) {
 			return st, fmt.Errorf("supervisor did not answer (see %s): %w", filepath.Join(p.dir, "pod.log"), err)
-		case <-tick.C:
 		}
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -41,17 +41,10 @@ var errLeaderChanged = errors.New("another node leads now")
 func WhileLeader(ctx context.Context, leader func() (job.NodeID, bool), id job.NodeID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		tick := time.NewTicker(RetryPause)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
+		for range wait.Ticks(ctx, RetryPause) {
+			if now, ok := leader(); ok && now != id {
+				cancel(errLeaderChanged)
 				return
-			case <-tick.C:
-				if now, ok := leader(); ok && now != id {
-					cancel(errLeaderChanged)
-					return
-				}
 			}
 		}
 	}()

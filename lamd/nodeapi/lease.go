@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Lease terms (docs/ARCHITECTURE.md, Fencing). The margin is for clocks that drift, which is
@@ -32,11 +34,4 @@ func BootTime() (int64, error) {
 }
 
 // Pause waits for d or the end of ctx.
-func Pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
-}
+func Pause(ctx context.Context, d time.Duration) { wait.Sleep(ctx, d) }

@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/startfiles"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/pod/files"
@@ -93,10 +94,8 @@ func (s *supervisor) watchInput(ctx context.Context) error {
 			s.events.Add(podapi.Event{Kind: record.NoInput, Text: "it had to start again after a loss, and the mpirun that had its standard input is gone; run it again"})
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, time.Second) {
 			return ctx.Err()
-		case <-time.After(time.Second):
 		}
 		if len(s.procs.Running()) > 0 && s.held() == nil {
 			waited += time.Second

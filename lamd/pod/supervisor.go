@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/pod/consent"
@@ -318,18 +319,12 @@ func (s *supervisor) endPod() error {
 
 // watchDir ends the pod when its directory is gone, as the pod cannot be found without it.
 func (s *supervisor) watchDir(ctx context.Context) error {
-	t := time.NewTicker(5 * time.Second)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-t.C:
-			if _, err := os.Stat(filepath.Join(s.dir, specFile)); errors.Is(err, os.ErrNotExist) {
-				return fmt.Errorf("pod directory is gone: %w", err)
-			}
+	for range wait.Ticks(ctx, 5*time.Second) {
+		if _, err := os.Stat(filepath.Join(s.dir, specFile)); errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("pod directory is gone: %w", err)
 		}
 	}
+	return ctx.Err()
 }
 
 // currentHeader is the header of the newest incarnation.

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -81,9 +82,9 @@ const askHurried = 3
 func (q *Quorum) Run(ctx context.Context) error {
 	var id job.NodeID
 	for hurry := 0; ctx.Err() == nil; hurry-- {
-		wait, doubted := askEvery, job.NodeID("")
+		delay, doubted := askEvery, job.NodeID("")
 		if hurry > 0 {
-			wait, doubted = nodeapi.LeaseRenew, id
+			delay, doubted = nodeapi.LeaseRenew, id
 		}
 		id = ""
 		if q.cfg.Raft.Leader().Node == "" {
@@ -92,7 +93,7 @@ func (q *Quorum) Run(ctx context.Context) error {
 		q.mu.Lock()
 		q.last = id
 		q.mu.Unlock()
-		nodeapi.Pause(ctx, wait)
+		wait.Sleep(ctx, delay)
 		if q.cfg.Led.Rest(ctx) {
 			q.cfg.Led.Outlast(ctx)
 			hurry = askHurried + 1

@@ -74,6 +74,7 @@ func layers() []struct {
 		{"internal/cpus", []string{"job", "internal/usertext"}, "a leaf"},
 		{"internal/host/limits", []string{"job"}, "a leaf"},
 		{"internal/xsave", nil, "a leaf"},
+		{"internal/wait", nil, "a leaf"},
 		{"internal/finddir", nil, "a leaf"},
 		{"internal/host/logfile", nil, "a leaf"},
 		{"lamd/internal/keylock", nil, "a leaf"},
@@ -176,6 +177,9 @@ func forbidden(from, to string) string {
 
 // outOfLayer is forbidden for the table of layers.
 func outOfLayer(from, to string) string {
+	if to == "internal/wait" && !underAny(from, []string{"job", "internal/kernel"}) {
+		return "" // an extension of the standard library
+	}
 	placed := underAny(from, tops())
 	for _, l := range layers() {
 		if !under(from, l.dir) {

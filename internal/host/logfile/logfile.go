@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Bounds of a log.
@@ -24,17 +26,13 @@ const (
 // Bound cuts the log on the standard error to its newer half whenever it is too long,
 // until ctx ends. It leaves anything but a regular file alone.
 func Bound(ctx context.Context, log zerolog.Logger) error {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
 	for {
 		if err := cut("/proc/self/fd/2", most); err != nil {
 			log.Warn().Err(err).Msg("the log may grow without bound")
 			return nil // no reason to end
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, every) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }

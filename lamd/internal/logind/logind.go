@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // ErrEnds says that what this process starts will be killed when its user logs out.
@@ -40,13 +41,9 @@ func Outlive(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerMax) // systemd replies before it has moved us
 	defer cancel()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
 	for inSession() {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, time.Millisecond) {
 			return ErrEnds
-		case <-tick.C:
 		}
 	}
 	return nil

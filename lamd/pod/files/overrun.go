@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -154,16 +155,10 @@ func (f *Files) Watch(ctx context.Context) error {
 	if !f.cfg.Spec.Undoes() || !f.cfg.Replaces {
 		return nil
 	}
-	tick := time.NewTicker(overrunEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-			_ = f.Check(ctx) // logged; CheckLast insists
-		}
+	for range wait.Ticks(ctx, overrunEvery) {
+		_ = f.Check(ctx) // logged; CheckLast insists
 	}
+	return ctx.Err()
 }
 
 // reports remembers the overruns that were passed on since the last playback.

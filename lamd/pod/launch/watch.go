@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/readers"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -126,17 +127,13 @@ func (p *Processes) awaitReaders(ctx context.Context, exit job.Exit) {
 		},
 		Input: p.input(),
 		Sleep: func(d time.Duration) bool {
-			for {
-				select {
-				case <-ctx.Done():
-					return false
-				case <-time.After(d):
-				}
+			for wait.Sleep(ctx, d) {
 				if !p.Holds.Any() {
 					waited += d
 					return exit.Code == 0 || waited < failedFor
 				}
 			}
+			return false
 		},
 		Taken: true,
 		Say:   func(text string) { p.cfg.Log.Info().Int("rank", int(exit.Rank)).Msg(text) },

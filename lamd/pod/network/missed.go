@@ -3,9 +3,9 @@ package network
 import (
 	"context"
 	"os"
-	"time"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
@@ -13,15 +13,9 @@ import (
 // returns why there is none. Most jobs never try, and their users need no warning. It returns ""
 // when ctx ends, or when the kernel does not report such tries.
 func (l *Link) Missed(ctx context.Context) (why string) {
-	t := time.NewTicker(calm)
-	defer t.Stop()
 	var before uint64
-	for at := 0; ; {
-		select {
-		case <-ctx.Done():
-			return ""
-		case <-t.C:
-		}
+	at := 0
+	for range wait.Ticks(ctx, calm) {
 		text, err := os.ReadFile("/proc/self/net/snmp")
 		if err != nil {
 			return ""
@@ -34,6 +28,7 @@ func (l *Link) Missed(ctx context.Context) (why string) {
 		}
 		before, at = now, state
 	}
+	return ""
 }
 
 func (l *Link) whyShut() string {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
@@ -156,10 +157,8 @@ func (w *Watch) Confirm(ctx context.Context) (podapi.Silence, error) {
 		if len(now.Pods) == 0 || turns > from+patience {
 			return now, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, next) {
 			return podapi.Silence{}, ctx.Err()
-		case <-next:
 		}
 	}
 }

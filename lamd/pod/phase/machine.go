@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -308,9 +309,7 @@ func (p *Machine) Watch(ctx context.Context) error {
 // expire gives the current attempt up if its deadline has passed. An op under way
 // has the same deadline and ends first.
 func (p *Machine) expire(ctx context.Context) {
-	select {
-	case <-p.turn:
-	case <-ctx.Done():
+	if !wait.For(ctx, p.turn) {
 		return
 	}
 	defer func() { p.turn <- struct{}{} }()
@@ -336,9 +335,7 @@ func (p *Machine) Look() State {
 // Idle runs f while the ranks run and no op is under way. In any other stage it does nothing. The
 // context of f is cancelled when an op arrives: the ranks of all other pods stand still while it waits.
 func (p *Machine) Idle(ctx context.Context, f func(context.Context) error) error {
-	select {
-	case <-p.turn:
-	case <-ctx.Done():
+	if !wait.For(ctx, p.turn) {
 		return ctx.Err()
 	}
 	defer func() { p.turn <- struct{}{} }()
@@ -348,10 +345,8 @@ func (p *Machine) Idle(ctx context.Context, f func(context.Context) error) error
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		select {
-		case <-p.yield:
+		if wait.For(ctx, p.yield) {
 			cancel()
-		case <-ctx.Done():
 		}
 	}()
 	return f(ctx)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -78,9 +79,7 @@ func (l *Events) From(ctx context.Context, seq uint64) ([]podapi.Event, error) {
 		if len(out) > 0 {
 			return out, nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !wait.For(ctx, changed) {
 			return nil, ctx.Err()
 		}
 	}

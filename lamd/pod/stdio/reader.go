@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -56,9 +57,7 @@ func (r *Reader) Copy(ctx context.Context, send func([]job.Output) error, over f
 		if !r.follow || done && over() {
 			return nil
 		}
-		select {
-		case <-more:
-		case <-ctx.Done():
+		if !wait.For(ctx, more) {
 			return nil
 		}
 	}

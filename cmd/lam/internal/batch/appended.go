@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Pace of an appendWatch.
@@ -140,11 +141,7 @@ func (w *appendWatch) start() (stop func()) {
 			if w.grown > 0 || closed {
 				time.Sleep(samplePause)
 			}
-			select {
-			case <-stopped:
-				last = true
-			default:
-			}
+			last = last || wait.Closed(stopped)
 		}
 	})
 	return sync.OnceFunc(func() {

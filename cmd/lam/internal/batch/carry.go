@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/startfiles"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -141,10 +142,7 @@ func jobOf(ctx context.Context, s System, say func(string)) (Job, error) {
 			told = true
 			say(fmt.Sprintf("waiting up to %v for the batch system: %v", patience, err))
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(tryAgain):
-		}
+		wait.Sleep(ctx, tryAgain)
 	}
 }
 

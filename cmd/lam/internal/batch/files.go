@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // readJSON reads path into v. A missing file is no error: v stays as it is.
@@ -70,10 +71,8 @@ func lockFile(ctx context.Context, path string, waiting func()) (*os.File, error
 			told = true
 			waiting()
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, lockSlice) {
 			return nil, fmt.Errorf("lock %s: somebody has it: %w", path, context.Cause(ctx))
-		case <-time.After(lockSlice):
 		}
 	}
 }

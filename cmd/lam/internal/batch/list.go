@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -206,10 +207,8 @@ func Rescue(ctx context.Context, s System, dir string, dead bool) (bool, error) 
 		if err == nil || errors.Is(err, errNoRequeue) { // then the next run is up to the user
 			return true, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, tryAgain) {
 			return false, fmt.Errorf("%s is stored, and its job is not run again: %w%s", one.Dir, err, j.goOn())
-		case <-time.After(tryAgain):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 const (
@@ -82,10 +83,8 @@ func (a *App) watch(ctx context.Context, every, patience time.Duration, show fun
 				return fmt.Errorf("print: %w", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, every) {
 			return nil
-		case <-time.After(every):
 		}
 	}
 }

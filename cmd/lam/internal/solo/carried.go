@@ -22,6 +22,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
@@ -206,14 +207,7 @@ func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	if err != nil || status.Signaled() {
 		return status, err
 	}
-	return status, awaitReaders(c.ns.PID(), func(d time.Duration) bool {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(d):
-			return true
-		}
-	})
+	return status, awaitReaders(c.ns.PID(), func(d time.Duration) bool { return wait.Sleep(ctx, d) })
 }
 
 // ChangedReads implements batch.Watcher.

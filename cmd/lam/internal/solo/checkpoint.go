@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
@@ -107,10 +108,8 @@ func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, 
 		if !checkpoint.Transient(err) || time.Since(begin) > passLimit {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, passSlice) {
 			return err
-		case <-time.After(passSlice):
 		}
 		if c.part.told { // they have gone on since
 			notes = append(notes, c.part.end(ctx, false)...)
