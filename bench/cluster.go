@@ -2,9 +2,7 @@ package bench
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -13,12 +11,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -134,140 +131,6 @@ func (c *Cluster) Lam(ctx context.Context, args ...string) (string, error) {
 	return out.String(), nil
 }
 
-// Run is an MPI run that was started.
-type Run struct {
-	cmd   *exec.Cmd
-	start time.Time
-	took  time.Duration
-	out   *lineBuffer
-	said  bytes.Buffer
-	ended chan struct{} // closed when the launcher has ended, with err
-	err   error
-
-	// Of a run under lam: what its job is called, and where.
-	name   string
-	client *control.Client
-}
-
-// Start runs `lam run ARGS`. each, unless nil, gets every line of stdout as it
-// comes, without the newline. The job is listed with name and a few letters, by which
-// Run.Job finds it: -v prints the number, but belongs to Open MPI when that starts the ranks.
-//
-// Expected errors: those of starting a process.
-func (c *Cluster) Start(ctx context.Context, name string, each func(line string), args ...string) (*Run, error) {
-	name += "-" + strings.ToLower(rand.Text()[:6])
-	r, err := start(command(ctx, c.Env(), c.lam, append([]string{"run", "-name", name, "--stdin", "none"}, args...)...), each)
-	if err == nil {
-		r.name, r.client = name, c.client
-	}
-	return r, err
-}
-
-// Attach runs `lam attach`, which prints what a restarted job prints.
-//
-// Expected errors: those of starting a process.
-func (c *Cluster) Attach(ctx context.Context, id job.ID) (*Run, error) {
-	return start(command(ctx, c.Env(), c.lam, "attach", id.String()), nil)
-}
-
-// command prepares a launcher. When ctx ends it is asked to end its ranks.
-func command(ctx context.Context, env []string, program string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = env
-	cmd.WaitDelay = 5 * time.Second
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	return cmd
-}
-
-func start(cmd *exec.Cmd, each func(string)) (*Run, error) {
-	r := &Run{cmd: cmd, out: &lineBuffer{each: each}, ended: make(chan struct{})}
-	r.cmd.Stdout = r.out
-	r.cmd.Stderr = &r.said
-	r.start = time.Now()
-	if err := r.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("bench: start %s: %w", cmd.Path, err)
-	}
-	go func() {
-		r.err = r.cmd.Wait()
-		r.took = time.Since(r.start)
-		close(r.ended)
-	}()
-	return r, nil
-}
-
-// Job waits until the number of a job that Cluster.Start started is known.
-//
-// Expected errors: the context's; the launcher ended before there was a job.
-func (r *Run) Job(ctx context.Context) (job.ID, error) {
-	for {
-		var over bool // read before the query, or a short job could start and end unseen
-		select {
-		case <-r.ended:
-			over = true
-		default:
-		}
-		jobs, err := r.client.Jobs(ctx)
-		if i := slices.IndexFunc(jobs, func(j control.Job) bool { return j.Name == r.name }); i >= 0 {
-			return jobs[i].Job, nil
-		}
-		if over {
-			return 0, fmt.Errorf("bench: no job: %v: %s", r.cmd.ProcessState, strings.TrimSpace(r.said.String()))
-		}
-		if err := cmp.Or(err, pause(ctx, 10*time.Millisecond)); err != nil {
-			return 0, fmt.Errorf("bench: number of the job: %w", err)
-		}
-	}
-}
-
-// Ended is closed when the launcher has ended.
-func (r *Run) Ended() <-chan struct{} { return r.ended }
-
-// Wait returns how the run ended. A program's exit code is no error.
-//
-// Expected errors: the run was killed because its context ended.
-func (r *Run) Wait() (Outcome, error) {
-	<-r.ended
-	err := r.err
-	o := Outcome{Stdout: r.out.String(), Stderr: r.said.String(), Elapsed: r.took, Code: r.cmd.ProcessState.ExitCode()}
-	var exit *exec.ExitError
-	if err != nil && (!errors.As(err, &exit) || o.Code < 0) {
-		return o, fmt.Errorf("bench: %s: %w: %s", filepath.Base(r.cmd.Path), err, strings.TrimSpace(o.Stderr))
-	}
-	return o, nil
-}
-
-// lineBuffer keeps what is written and hands on whole lines.
-type lineBuffer struct {
-	mu   sync.Mutex
-	all  bytes.Buffer
-	next int // start of the line that is not complete
-	each func(string)
-}
-
-// Write implements io.Writer.
-func (b *lineBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.all.Write(p)
-	for {
-		line, _, complete := bytes.Cut(b.all.Bytes()[b.next:], []byte{'\n'})
-		if !complete {
-			return len(p), nil
-		}
-		b.next += len(line) + 1
-		if b.each != nil {
-			b.each(string(line))
-		}
-	}
-}
-
-// String returns all that was written.
-func (b *lineBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.all.String()
-}
-
 // AwaitState waits until a job is in one of the states.
 //
 // Expected errors: the job ended in another state; the context's.
@@ -322,10 +185,6 @@ func (c *Cluster) LastEvent(ctx context.Context) (uint64, error) {
 }
 
 func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
+	wait.Sleep(ctx, d)
+	return context.Cause(ctx)
 }

@@ -78,12 +78,12 @@ func (s *Suite) size(ctx context.Context, n int) (size Size, err error) {
 
 // costsWithJob is Cluster.costs while a job runs that has a checkpoint.
 func (s *Suite) costsWithJob(ctx context.Context) (map[string]Cost, error) {
-	id, _, kill, err := s.background(ctx, "off")
+	r, kill, err := s.background(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer kill()
-	if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
+	if _, err := s.cluster.Checkpoint(ctx, r.ID); err != nil {
 		return nil, err
 	}
 	return s.cluster.costs(ctx)

@@ -160,7 +160,7 @@ func untilTold(ctx context.Context, make func(context.Context) *exec.Cmd) (Outco
 	run, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var told atomic.Bool
-	r, err := start(make(run), func(line string) {
+	r, err := start(run, make, func(line string) {
 		if _, ok := seconds(line); ok && !told.Swap(true) {
 			time.AfterFunc(finalizeLimit, cancel)
 		}

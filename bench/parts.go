@@ -27,7 +27,7 @@ func (s *Suite) eventsAfter(ctx context.Context, after uint64, name string) ([]c
 
 // stall takes checkpoints by command and reads their parts from the events.
 func (s *Suite) stall(ctx context.Context) error {
-	id, _, kill, err := s.background(ctx, "off")
+	r, kill, err := s.background(ctx)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (s *Suite) stall(ctx context.Context) error {
 		return err
 	}
 	for range s.Rounds * 2 {
-		if err := s.checkpoint(ctx, id); err != nil {
+		if err := s.checkpoint(ctx, r.ID); err != nil {
 			return err
 		}
 	}
@@ -66,20 +66,20 @@ func summarizeAll(values map[string][]float64) map[string]Sample {
 // recovery fails the node of one rank after another and compares the digest
 // with an undisturbed run's.
 func (s *Suite) recovery(ctx context.Context) error {
-	id, r, kill, err := s.background(ctx, "off")
+	r, kill, err := s.background(ctx)
 	if err != nil {
 		return err
 	}
 	defer kill()
 	silent := map[bool][]float64{} // by whether the lost node led
 	for round := range s.Rounds * 2 {
-		ms, led, err := s.loseOne(ctx, id, round)
+		ms, led, err := s.loseOne(ctx, r.ID, round)
 		if err != nil {
 			return err
 		}
 		silent[led] = append(silent[led], ms)
 	}
-	d, err := s.cluster.client.Job(ctx, id)
+	d, err := s.cluster.client.Job(ctx, r.ID)
 	if err != nil {
 		return err
 	}
@@ -197,20 +197,20 @@ func digests(text string) map[int]string {
 func (s *Suite) restart(ctx context.Context) error {
 	var restarts, reboots []float64
 	for range max(1, s.Rounds/2) {
-		id, r, kill, err := s.background(ctx, "off")
+		r, kill, err := s.background(ctx)
 		if err != nil {
 			return err
 		}
-		if _, err := s.cluster.Checkpoint(ctx, id); err != nil {
+		if _, err := s.cluster.Checkpoint(ctx, r.ID); err != nil {
 			kill()
 			return err
 		}
-		t, err := s.cluster.MeasureRestart(ctx, id, r)
+		t, err := s.cluster.MeasureRestart(ctx, r.ID, r)
 		if err != nil {
 			return err
 		}
 		restarts, reboots = append(restarts, t.RestartMS), append(reboots, t.RebootMS)
-		if err := s.cluster.client.Do(ctx, id, control.Kill); err != nil {
+		if err := r.Kill(ctx); err != nil {
 			return err
 		}
 	}

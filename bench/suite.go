@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -10,11 +11,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
 
@@ -166,12 +165,7 @@ func (s *Suite) complete() error {
 	if s.Ranks > cores {
 		return fmt.Errorf("%w (%d ranks, %d cores)", ErrTooFewCores, s.Ranks, cores)
 	}
-	if s.Rounds == 0 {
-		s.Rounds = 5
-	}
-	if s.MB == 0 {
-		s.MB = 500
-	}
+	s.Rounds, s.MB = cmp.Or(s.Rounds, 5), cmp.Or(s.MB, 500)
 	if len(s.Kernels) == 0 {
 		s.Kernels = strings.Fields(DefaultKernels)
 	}
@@ -203,29 +197,18 @@ func (s *Suite) ballastArgs(dirtyKB float64, steps int) []string {
 const endless = 1 << 30
 
 // background starts a ballast job that lasts until kill is called.
-func (s *Suite) background(ctx context.Context, interval string) (id job.ID, r *Run, kill func(), err error) {
-	r, err = s.cluster.Start(ctx, Ballast, nil, lamArgs(s.Ranks, 1, interval, s.ballastArgs(64, endless)...)...)
+func (s *Suite) background(ctx context.Context) (r *Run, kill func(), err error) {
+	r, err = s.cluster.Submit(ctx, Ballast, nil, lamArgs(s.Ranks, 1, "off", s.ballastArgs(64, endless)...)...)
 	if err != nil {
-		return 0, nil, nil, err
+		return nil, nil, err
 	}
-	if id, err = r.Job(ctx); err != nil {
-		return 0, nil, nil, err
-	}
-	var once sync.Once
-	kill = func() { once.Do(func() { s.kill(ctx, id, r) }) }
-	if _, err = s.cluster.AwaitState(ctx, id, job.Running); err != nil {
+	kill = sync.OnceFunc(func() {
+		if err := r.Kill(ctx); err != nil {
+			s.Log.Warn().Err(err).Stringer("job", r.ID).Msg("job not ended")
+		}
+	})
+	if _, err = s.cluster.AwaitState(ctx, r.ID, job.Running); err != nil {
 		kill()
 	}
-	return id, r, kill, err
-}
-
-// kill ends a job and waits for its launcher.
-func (s *Suite) kill(ctx context.Context, id job.ID, r *Run) {
-	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
-	defer cancel()
-	if err := s.cluster.client.Do(stop, id, control.Kill); err != nil {
-		s.Log.Warn().Err(err).Stringer("job", id).Msg("job not ended")
-		return
-	}
-	_, _ = r.Wait() // it was killed
+	return r, kill, err
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -120,7 +121,7 @@ func TestSuiteRefuses(t *testing.T) {
 }
 
 func TestStartReportsALauncherThatFails(t *testing.T) {
-	r, err := start(command(t.Context(), os.Environ(), "sh", "-c", "echo no cluster >&2; exit 69"), nil)
+	r, err := StartIn(t.Context(), t.TempDir(), os.Environ(), "sh", "-c", "echo no cluster >&2; exit 69")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,6 +132,20 @@ func TestStartReportsALauncherThatFails(t *testing.T) {
 	}
 	if o, err := r.Wait(); err != nil || o.Code != 69 {
 		t.Errorf("%+v, %v", o, err)
+	}
+}
+
+func TestKillEndsTheLauncherWithoutACluster(t *testing.T) {
+	r, err := StartIn(t.Context(), t.TempDir(), os.Environ(), "sleep", "600")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.RunFor(t.Context(), time.Millisecond); err != nil || r.Over() {
+		t.Fatalf("ended early: %v", err)
+	}
+	r.client = control.NewClient(func() []string { return nil }, t.TempDir())
+	if err := r.Kill(t.Context()); !errors.Is(err, control.ErrNoDaemon) || !r.Over() {
+		t.Errorf("over: %v, error: %v", r.Over(), err)
 	}
 }
 

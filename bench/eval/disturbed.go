@@ -27,10 +27,10 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	}
 	var loss bench.Loss
 	if victim := t.victim(round); victim != "" {
-		loss, err = t.site.LoseNode(ctx, j.id, func([]job.PodPlacement) job.NodeID { return victim }, t.site.fail)
+		loss, err = t.site.LoseNode(ctx, j.ID, func([]job.PodPlacement) job.NodeID { return victim }, t.site.fail)
 	}
 	if err == nil {
-		err = t.site.Vacate(ctx, j.id, j.Run)
+		err = t.site.Vacate(ctx, j.ID, j)
 	}
 	over := err != nil || !t.vacated(j)
 	if over {
@@ -42,7 +42,7 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 	if over || err != nil {
 		return err
 	}
-	if err := t.restart(ctx, j.id); err != nil {
+	if err := t.restart(ctx, j.ID); err != nil {
 		return err
 	}
 	if nextMB > 0 {
@@ -53,7 +53,7 @@ func (t *trial) disturbed(ctx context.Context, round int) (err error) {
 }
 
 // vacated reports whether a run that has ended did so by an order, and can be restarted.
-func (t *trial) vacated(j running) bool {
+func (t *trial) vacated(j *bench.Run) bool {
 	o, _ := j.Wait() // Vacate has reported its error
 	return o.Code == job.ExitCheckpoint
 }
@@ -61,21 +61,18 @@ func (t *trial) vacated(j running) bool {
 // checkpoints takes two checkpoints, a tenth of the run apart or as soon as the first is safe, and returns
 // what the second wrote. The second is skipped, with 0, if the program would end before it: writing has lower
 // priority than ranks. The rollback to the first regains the time it took.
-func (t *trial) checkpoints(ctx context.Context, j running) (mb float64, err error) {
-	first := j.began.Add(t.early())
-	j.computeUntil(first)
-	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
+func (t *trial) checkpoints(ctx context.Context, j *bench.Run) (mb float64, err error) {
+	if _, err := t.checkpointAt(ctx, j, t.early()); err != nil {
 		return 0, err
 	}
-	if time.Since(j.began)+time.Since(first)*3/2 > t.whole {
+	if spent := time.Since(j.Began); spent+(spent-t.early())*3/2 > t.whole {
 		t.miss("next image: " + tooShort)
 		return 0, nil
 	}
-	j.computeUntil(first.Add(t.whole / 10))
-	if _, err := t.site.Checkpoint(ctx, j.id); err != nil {
+	if _, err := t.checkpointAt(ctx, j, t.early()+t.whole/10); err != nil {
 		return 0, err
 	}
-	d, err := t.site.Client().Job(ctx, j.id)
+	d, err := t.site.Client().Job(ctx, j.ID)
 	if err != nil {
 		return 0, err
 	}
@@ -84,7 +81,7 @@ func (t *trial) checkpoints(ctx context.Context, j running) (mb float64, err err
 			return float64(e.NewBytes) / 1e6, nil
 		}
 	}
-	return 0, fmt.Errorf("job %v has no record of epoch %d", j.id, d.Epoch)
+	return 0, fmt.Errorf("job %v has no record of epoch %d", j.ID, d.Epoch)
 }
 
 // victim chooses the node that is lost, another one in each round; "" where none can be.

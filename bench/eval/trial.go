@@ -10,7 +10,6 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/job"
 )
 
 // trial measures one Case.
@@ -25,9 +24,9 @@ type trial struct {
 	spare bool          // the loss of one of them is survived
 	with  time.Duration // the whole run with one checkpoint; 0: not measured
 
-	job    job.ID // of the newest run under lampause
-	missed string // what that run did not measure because it ended first; "" if nothing
-	outran bool   // it was much shorter than the one that was timed
+	newest *bench.Run // the newest run under lampause
+	missed string     // what that run did not measure because it ended first; "" if nothing
+	outran bool       // it was much shorter than the one that was timed
 
 	// Of the last undisturbed run under lampause.
 	whole, timed time.Duration // from the start to the end; the part that the program times
@@ -108,7 +107,9 @@ func (t *trial) limited(ctx context.Context, run func(context.Context) error) er
 	if err == nil {
 		return nil
 	}
-	t.kill(ctx, t.job) // one that hangs outlives its launcher
+	if t.newest != nil {
+		_ = t.newest.Kill(ctx) // a job that hangs outlives its launcher; one that has ended refuses
+	}
 	if ctx.Err() != nil && !errors.Is(err, errLeft) {
 		return context.Cause(ctx)
 	}
@@ -190,8 +191,7 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	j.computeUntil(j.began.Add(t.early()))
-	done, err := t.site.Checkpoint(ctx, j.id)
+	done, err := t.checkpointAt(ctx, j, t.early())
 	if err != nil {
 		return t.cutShort(ctx, j, "one checkpoint", err)
 	}
@@ -205,39 +205,23 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 	return nil
 }
 
+// checkpointAt takes a checkpoint at the time d after the start of a job.
+func (t *trial) checkpointAt(ctx context.Context, j *bench.Run, d time.Duration) (control.Checkpointed, error) {
+	_ = j.RunFor(ctx, d-time.Since(j.Began)) // the checkpoint fails likewise
+	return t.site.Checkpoint(ctx, j.ID)
+}
+
 // early is a time after the start at which the program is at work, with all its memory, and
 // most of the run is still to come. The untimed part of the program may be all at its start.
 func (t *trial) early() time.Duration {
 	return min(max(t.whole-t.timed+t.timed/10, t.whole/4), t.whole*2/5)
 }
 
-// running is a job of a trial.
-type running struct {
-	*bench.Run
-	id    job.ID
-	began time.Time
-}
-
 // start starts the program under lampause, which takes no checkpoint by itself.
-func (t *trial) start(ctx context.Context) (running, error) {
-	j := running{began: time.Now()}
-	var err error
-	j.Run, err = t.site.Start(ctx, t.Program, nil, "--ckpt-interval", "off", "-wdir", t.work,
+func (t *trial) start(ctx context.Context) (_ *bench.Run, err error) {
+	t.newest, err = t.site.Submit(ctx, t.Program, nil, "--ckpt-interval", "off", "-wdir", t.work,
 		"-H", strings.Join(t.nodes, ","), "-n", strconv.Itoa(t.Ranks), "-ppn", strconv.Itoa(t.Ranks/t.Nodes), t.path)
-	if err != nil {
-		return j, err
-	}
-	j.id, err = j.Job(ctx)
-	t.job = j.id
-	return j, err
-}
-
-// computeUntil lets the job run until then, or until it ends, at the latest with its context.
-func (j running) computeUntil(then time.Time) {
-	select {
-	case <-time.After(time.Until(then)):
-	case <-j.Ended():
-	}
+	return t.newest, err
 }
 
 // endingLimit is how long the launcher of a job may outlive its ranks.
@@ -245,7 +229,7 @@ const endingLimit = 5 * time.Second
 
 // cutShort ends a run in which a step has failed with err. That is no error if the program
 // got to its own end first; then the trial notes what it has missed.
-func (t *trial) cutShort(ctx context.Context, j running, what string, err error) error {
+func (t *trial) cutShort(ctx context.Context, j *bench.Run, what string, err error) error {
 	select {
 	case <-j.Ended():
 		o, failed := j.Wait()
@@ -256,14 +240,6 @@ func (t *trial) cutShort(ctx context.Context, j running, what string, err error)
 		err = errors.Join(err, failed)
 	case <-time.After(endingLimit):
 	}
-	t.kill(ctx, j.id)
-	_, _ = j.Wait() // err says more
+	_ = j.Kill(ctx) // err says more
 	return err
-}
-
-// kill ends a job, also when ctx has ended. A job that has already ended refuses the order.
-func (t *trial) kill(ctx context.Context, id job.ID) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
-	defer cancel()
-	_ = t.site.Client().Do(ctx, id, control.Kill)
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
 // Measured is what this machine has shown.
@@ -80,17 +80,12 @@ func (t *trial) play(ctx context.Context, dir string, nodes, rounds int) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(1+rounds)*time.Minute)
 	defer cancel()
-	run, err := t.Start(ctx, "sleep", nil, "-n", strconv.Itoa(nodes), "-wdir", dir, "--ckpt-interval", "1h", "sleep", "3600")
+	run, err := t.Submit(ctx, "sleep", nil, "-n", strconv.Itoa(nodes), "-wdir", dir, "--ckpt-interval", "1h", "sleep", "3600")
 	if err != nil {
 		return err
 	}
-	defer func() {
-		cancel()
-		_, _ = run.Wait() // it says that it was ended
-	}()
-	if t.id, err = run.Job(ctx); err != nil {
-		return err
-	}
+	defer run.Stop()
+	t.id = run.ID
 	_, err = t.AwaitState(ctx, t.id, job.Running)
 	for i := 0; i < rounds && err == nil; i++ {
 		err = t.round(ctx)
@@ -102,7 +97,7 @@ func (t *trial) play(ctx context.Context, dir string, nodes, rounds int) error {
 func (t *trial) round(ctx context.Context) error {
 	var committed []map[string]any
 	for i := range 1 + checkpoints {
-		nodeapi.Pause(ctx, 300*time.Millisecond) // for what follows the one before
+		wait.Sleep(ctx, 300*time.Millisecond) // for what follows the one before
 		took, e, err := t.await(ctx, "checkpoint.committed", func() error {
 			_, err := t.Client().Checkpoint(ctx, t.id)
 			return err
@@ -116,7 +111,7 @@ func (t *trial) round(ctx context.Context) error {
 			t.values[Commit] = append(t.values[Commit], took)
 		}
 	}
-	nodeapi.Pause(ctx, 300*time.Millisecond)
+	wait.Sleep(ctx, 300*time.Millisecond)
 	bill, err := t.lose(ctx)
 	for _, c := range committed {
 		for name, v := range figuresOf(c, bill) {

@@ -2,7 +2,6 @@ package story
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -14,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/bench"
@@ -72,63 +70,14 @@ func (t *teller) findLauncher(ctx context.Context, path string) error {
 	return nil
 }
 
-// endLimit is how long a launcher may take to end its ranks.
-const endLimit = 10 * time.Second
-
-// launch is a launcher that was started.
-type launch struct {
-	cancel context.CancelFunc
-	done   chan struct{} // closed when it has ended; then the fields below may be read
-	ended  time.Time
-	err    error
-	said   bytes.Buffer
-}
-
-// start runs a launcher in dir. The caller calls stop.
-func start(ctx context.Context, dir string, env []string, stdout io.Writer, words ...string) (*launch, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	l := &launch{cancel: cancel, done: make(chan struct{})}
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...) //nolint:gosec // the user's own program
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, slices.Concat(env, []string{"PWD=" + dir}), stdout, &l.said
-	// Ctrl-C is not to reach it as well: at a second signal, launchers leave their ranks behind.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = endLimit
-	if err := cmd.Start(); err != nil {
-		cancel()
-		return nil, fmt.Errorf("start %s: %w", words[0], err)
+// finish returns when a launcher ended, in seconds after began. If it did not succeed, the error has the last
+// output of both streams, as programs complain on either.
+func finish(r *bench.Run, began time.Time) (float64, error) {
+	o, err := r.Wait()
+	if err == nil && o.Code != 0 {
+		err = fmt.Errorf("exit status %d\n%s", o.Code, strings.TrimSpace(tail(o.Stdout)+"\n"+tail(o.Stderr)))
 	}
-	go func() {
-		l.err = cmd.Wait()
-		l.ended = time.Now()
-		close(l.done)
-	}()
-	return l, nil
-}
-
-// stop ends the launcher with its ranks, if it still runs, and waits for it.
-func (l *launch) stop() {
-	l.cancel()
-	<-l.done
-}
-
-// over reports whether the launcher has ended.
-func (l *launch) over() bool {
-	select {
-	case <-l.done:
-		return true
-	default:
-		return false
-	}
-}
-
-// failure returns why a launcher that has ended did not succeed, with the last output of both streams, as
-// programs complain on either; nil when it did.
-func (l *launch) failure(stdout string) error {
-	if l.err == nil {
-		return nil
-	}
-	return fmt.Errorf("%w\n%s", l.err, strings.TrimSpace(tail(stdout)+"\n"+tail(l.said.String())))
+	return r.Began.Add(o.Elapsed).Sub(began).Seconds(), err
 }
 
 func tail(text string) string {

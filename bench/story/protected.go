@@ -16,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -36,8 +37,7 @@ type life struct {
 	*teller
 	home, work string         // of the cluster, and of the program
 	cluster    *bench.Cluster // nil before the first boot
-	launcher   *launch        // of the present run
-	stdout     strings.Builder
+	launcher   *bench.Run     // of the present run
 	began      time.Time
 	epoch      job.Epoch // the newest that is in lane
 	lane       Lane
@@ -54,21 +54,19 @@ func (t *teller) protected(ctx context.Context, p plan) (Lane, []Event, error) {
 	}
 	err := l.live(ctx, p)
 	if errors.Is(err, errEnded) {
-		err = l.launcher.failure(l.stdout.String())
+		l.run().End, err = finish(l.launcher, l.began)
 	}
 	if err != nil {
 		return Lane{}, nil, fmt.Errorf("under lampause (`lam doctor` tells what this machine lacks): %w", err)
 	}
-	r := l.run()
-	r.End = l.launcher.ended.Sub(l.began).Seconds()
-	r.Leaving = r.End
+	l.run().Leaving = l.run().End
 	return l.lane, l.events, t.keep(LampauseFile, l.work)
 }
 
 // clear ends and removes what a life has made, also when ctx has ended.
 func (l *life) clear(ctx context.Context) {
 	if l.launcher != nil {
-		l.launcher.stop()
+		l.launcher.Stop()
 	}
 	if l.cluster != nil {
 		_ = l.cluster.Halt(ctx) // there is none while the job is in the queue
@@ -118,7 +116,7 @@ func (l *life) enter(ctx context.Context) (err error) {
 		return err
 	}
 	l.run().Going = l.now()
-	launcher, err := start(ctx, l.work, l.cluster.Env(), &l.stdout, words...)
+	launcher, err := bench.StartIn(ctx, l.work, l.cluster.Env(), words...)
 	if err != nil {
 		return err
 	}
@@ -137,10 +135,10 @@ func (l *life) enter(ctx context.Context) (err error) {
 // It looks seldom, as it takes the processors from the ranks.
 func (l *life) compute(ctx context.Context, d time.Duration) error {
 	for from := time.Now(); time.Since(from) < d; {
-		if err := sleep(ctx, min(l.Interval/2, d-time.Since(from)), l.launcher.done); err != nil {
+		if err := l.launcher.RunFor(ctx, min(l.Interval/2, d-time.Since(from))); err != nil {
 			return err
 		}
-		if l.launcher.over() {
+		if l.launcher.Over() {
 			return errEnded
 		}
 		_, _ = l.look(ctx) // what is missed now is seen the next time
@@ -160,10 +158,10 @@ func (l *life) requeue(ctx context.Context, kind Kind, queue time.Duration) erro
 	if err != nil && !errors.Is(err, errEnded) {
 		return err
 	}
-	if err := sleep(ctx, stepLimit, l.launcher.done); err != nil {
+	if err := l.launcher.RunFor(ctx, stepLimit); err != nil {
 		return err
 	}
-	l.launcher.stop()
+	l.launcher.Stop()
 	if d, err := l.look(ctx); err != nil {
 		return err
 	} else if d.ExitCode == nil || *d.ExitCode != job.ExitCheckpoint {
@@ -176,8 +174,8 @@ func (l *life) requeue(ctx context.Context, kind Kind, queue time.Duration) erro
 	r.End = l.now()
 	l.events = append(l.events, Event{kind, r.End})
 	l.Say("  %s: saved and gone in %s", kind, Clock(r.End-r.Leaving))
-	if err := sleep(ctx, queue, nil); err != nil {
-		return err
+	if !wait.Sleep(ctx, queue) {
+		return context.Cause(ctx)
 	}
 	return l.enter(ctx)
 }
@@ -210,7 +208,7 @@ func (l *life) powerOff(ctx context.Context) error {
 // await asks about the job until the answer is good.
 func (l *life) await(ctx context.Context, what string, good func(control.JobDetail) bool) (control.JobDetail, error) {
 	for end := time.Now().Add(stepLimit + l.Interval); ; {
-		over := l.launcher.over()
+		over := l.launcher.Over()
 		d, err := l.look(ctx) // fails until the cluster knows the job
 		switch {
 		case err == nil && good(d):
@@ -220,7 +218,7 @@ func (l *life) await(ctx context.Context, what string, good func(control.JobDeta
 		case time.Now().After(end):
 			return d, errors.Join(fmt.Errorf("waited in vain for %s: the job is %s %s", what, d.State, d.Exposed), err)
 		}
-		if err := sleep(ctx, glance, l.launcher.done); err != nil {
+		if err := l.launcher.RunFor(ctx, glance); err != nil {
 			return d, err
 		}
 	}

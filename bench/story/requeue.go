@@ -6,8 +6,10 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // requeued runs the program under its own launcher until it has ended by itself, and keeps
@@ -29,8 +31,8 @@ func (t *teller) requeued(ctx context.Context, name string, events []Event, queu
 			return lane, nil
 		}
 		t.Say("  %s: killed, %s of work are lost", events[i].Kind, Clock(r.End-r.Begin))
-		if err := sleep(ctx, duration(r.End)+queue-time.Since(began), nil); err != nil {
-			return lane, err
+		if !wait.Sleep(ctx, duration(r.End)+queue-time.Since(began)) {
+			return lane, context.Cause(ctx)
 		}
 	}
 }
@@ -42,24 +44,23 @@ func (t *teller) plainRun(ctx context.Context, name string, began time.Time, kil
 		return Run{}, fmt.Errorf("story: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	var stdout strings.Builder
 	begin := time.Since(began).Seconds()
 	// What a killed launcher leaves in its TMPDIR is removed with ours.
-	l, err := start(ctx, work, append(os.Environ(), "TMPDIR="+t.dir), &stdout, slices.Concat(t.own, t.Command)...)
+	l, err := bench.StartIn(ctx, work, append(os.Environ(), "TMPDIR="+t.dir), slices.Concat(t.own, t.Command)...)
 	if err != nil {
 		return Run{}, err
 	}
-	defer l.stop()
-	if err := sleep(ctx, killAt-time.Since(began), l.done); err != nil {
+	defer l.Stop()
+	if err := l.RunFor(ctx, killAt-time.Since(began)); err != nil {
 		return Run{}, err
 	}
-	if !l.over() {
+	if !l.Over() {
 		now := time.Since(began).Seconds()
 		return Run{Begin: begin, Going: begin, Leaving: now, End: now, Killed: true}, nil
 	}
-	if err := l.failure(stdout.String()); err != nil {
+	end, err := finish(l, began)
+	if err != nil {
 		return Run{}, fmt.Errorf("the program fails under %s (it runs in an empty directory: name its input by absolute paths): %w", t.story.Launcher, err)
 	}
-	end := l.ended.Sub(began).Seconds()
 	return Run{Begin: begin, Going: begin, Leaving: end, End: end}, t.keep(name, work)
 }

@@ -118,13 +118,3 @@ func (t *teller) judge() error {
 }
 
 func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
-
-// sleep waits so long, or until done is closed, which may be nil.
-func sleep(ctx context.Context, d time.Duration, done <-chan struct{}) error {
-	select {
-	case <-ctx.Done():
-	case <-done:
-	case <-time.After(d):
-	}
-	return context.Cause(ctx)
-}

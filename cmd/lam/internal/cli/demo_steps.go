@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -96,36 +97,28 @@ func (d *demo) tryLoss(ctx context.Context) (id job.ID, o bench.Outcome, err err
 	if err != nil {
 		return id, o, err
 	}
-	r, err := d.cluster.Start(ctx, d.kernel, d.progress(), d.mpiArgs(interval.String())...)
+	r, err := d.cluster.Submit(ctx, d.kernel, d.progress(), d.mpiArgs(interval.String())...)
 	if err != nil {
 		return id, o, err
 	}
-	if id, err = r.Job(ctx); err != nil {
-		return id, o, err
-	}
 	defer d.watch(ctx, after)()
-	if err := d.strike(ctx, id, r); err != nil {
+	if err := d.strike(ctx, r); err != nil {
 		return id, o, err
 	}
 	o, err = d.outcome(r)
-	return id, o, err
+	return r.ID, o, err
 }
 
 // strike waits for the middle of the run, with at least one epoch committed,
 // and fails the node of the last rank, unless the job has ended by then.
-func (d *demo) strike(ctx context.Context, id job.ID, r *bench.Run) error {
-	middle := time.After(d.length / 2)
-	if err := d.awaitEpochs(ctx, id, 1); err != nil {
+func (d *demo) strike(ctx context.Context, r *bench.Run) error {
+	if err := d.awaitEpochs(ctx, r.ID, 1); err != nil {
 		return err
 	}
-	select {
-	case <-middle:
-	case <-r.Ended():
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := r.RunFor(ctx, d.length/2-time.Since(r.Began)); err != nil || r.Over() {
+		return err
 	}
-	loss, err := d.cluster.LoseNode(ctx, id, func(pods []job.PodPlacement) job.NodeID {
+	loss, err := d.cluster.LoseNode(ctx, r.ID, func(pods []job.PodPlacement) job.NodeID {
 		last := pods[len(pods)-1]
 		d.head("POWER OFF: node %s, with rank %s", last.Node, ranksText(last.Ranks))
 		return last.Node
@@ -148,33 +141,24 @@ func (d *demo) restarted(ctx context.Context) error {
 	if err := d.cluster.Revive(ctx, d.result.Lost); err != nil {
 		return err
 	}
-	computing := make(chan struct{})
-	var once sync.Once
-	r, err := d.cluster.Start(ctx, d.kernel, func(line string) {
+	starting, computing := context.WithCancel(ctx)
+	defer computing()
+	r, err := d.cluster.Submit(ctx, d.kernel, func(line string) {
 		if strings.HasPrefix(line, "iteration") {
-			once.Do(func() { close(computing) })
+			computing()
 		}
 	}, d.mpiArgs("off")...)
 	if err != nil {
 		return err
 	}
-	id, err := r.Job(ctx)
-	if err != nil {
-		return err
-	}
-	select {
-	case <-computing:
-	case <-time.After(min(awaitIteration, d.length/3)): // EP prints none before its end
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	t, err := d.cluster.MeasureRestart(ctx, id, r)
+	wait.Sleep(starting, min(awaitIteration, d.length/3)) // EP prints none before its end
+	t, err := d.cluster.MeasureRestart(ctx, r.ID, r)
 	if err != nil {
 		return err
 	}
 	d.result.RestartMS, d.result.RestartRebootMS = t.RestartMS, t.RebootMS+t.RestartMS
 	d.tell("  halt and boot %.0f ms, restart from images %.0f ms", t.RebootMS, t.RestartMS)
-	return d.cluster.Client().Do(ctx, id, control.Kill)
+	return r.Kill(ctx)
 }
 
 // watch prints the events after a sequence number until stop is called.
