@@ -91,13 +91,10 @@ func (r *replay) handOver(path string, printed control.Cursor, ranks int) error 
 // Expected errors: statefile.ErrNewer; those of the file system and of decoding.
 func (r *replay) takeOver(path string) (control.Cursor, error) {
 	printed := control.Cursor{}
-	data, err := os.ReadFile(path)
+	var h handover
+	err := handoverFormat.Load(path, &h)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) { // none could be stored there
 		return printed, nil
-	}
-	var h handover
-	if err == nil {
-		err = handoverFormat.Unmarshal(path, data, &h)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("record of printed output: %w; `lam attach --from-start` does without it", err)

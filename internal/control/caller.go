@@ -49,3 +49,11 @@ func ConnCaller(conn net.Conn) (Caller, error) {
 	})
 	return c, err
 }
+
+// ConnContext is the hook of an http.Server on a unix socket that lets its handlers use CallerOf.
+func ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	if c, err := ConnCaller(conn); err == nil {
+		return WithCaller(ctx, c)
+	}
+	return ctx
+}

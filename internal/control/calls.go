@@ -3,8 +3,6 @@ package control
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -81,11 +79,7 @@ type Halted struct {
 // Expected errors: *apierror.Error; ErrNoDaemon.
 func (c *Client) Halt(ctx context.Context, order Halt) (Halted, error) {
 	var h Halted
-	body, err := json.Marshal(order)
-	if err != nil {
-		return h, fmt.Errorf("halt: %w", err)
-	}
-	err = c.call(ctx, request{method: http.MethodPost, path: "/v1/halt", body: body, silence: answerTimeout}, &h)
+	err := c.call(ctx, request{method: http.MethodPost, path: "/v1/halt", in: order, silence: answerTimeout}, &h)
 	return h, err
 }
 
@@ -123,11 +117,7 @@ type Leave struct {
 // Expected errors: *apierror.Error.
 func (c *Client) Drain(ctx context.Context, order Drain) (Drained, error) {
 	var d Drained
-	body, err := json.Marshal(order)
-	if err != nil {
-		return d, fmt.Errorf("drain: %w", err)
-	}
-	err = c.call(ctx, request{method: http.MethodPost, path: "/v1/nodes/drain", body: body, again: true, silence: answerTimeout, patient: true}, &d)
+	err := c.call(ctx, request{method: http.MethodPost, path: "/v1/nodes/drain", in: order, again: true, silence: answerTimeout, patient: true}, &d)
 	return d, err
 }
 
@@ -147,12 +137,8 @@ func (c *Client) Leave(ctx context.Context, node job.NodeID) error {
 //
 // Expected errors: *apierror.Error.
 func (c *Client) Submit(ctx context.Context, spec job.Spec) (job.ID, error) {
-	body, err := json.Marshal(spec)
-	if err != nil {
-		return 0, fmt.Errorf("submit: %w", err)
-	}
 	var s Submitted
-	err = c.call(ctx, request{method: http.MethodPost, path: "/v1/jobs", key: rand.Text(), body: body, again: true, silence: answerTimeout}, &s)
+	err := c.call(ctx, request{method: http.MethodPost, path: "/v1/jobs", key: rand.Text(), in: spec, again: true, silence: answerTimeout}, &s)
 	return s.Job, err
 }
 
@@ -254,12 +240,8 @@ type Word struct {
 //
 // Expected errors: *apierror.Error; ErrNoDaemon; the context's.
 func (c *Client) Contact(ctx context.Context, id job.ID, said Word) (Word, error) {
-	body, err := json.Marshal(said)
-	if err != nil {
-		return Word{}, fmt.Errorf("contact: %w", err)
-	}
 	var next Word
-	err = c.call(ctx, request{method: http.MethodPost, path: jobPath(id, "/contact"), body: body}, &next)
+	err := c.call(ctx, request{method: http.MethodPost, path: jobPath(id, "/contact"), in: said}, &next)
 	return next, err
 }
 

@@ -73,6 +73,7 @@ func NewClient(sockets func() []string, where string) *Client {
 // its second arrival changes nothing.
 type request struct {
 	method, path string
+	in           any // is encoded as the body, unless nil
 	body         []byte
 	key          string // makes a submission one, however often it arrives
 	again        bool
@@ -84,8 +85,13 @@ type request struct {
 // call sends r and decodes the answer into out, unless that is nil.
 //
 // Expected errors: *apierror.Error as the server put it; ErrNoDaemon; the context's.
-func (c *Client) call(ctx context.Context, r request, out any) error {
-	_, err := c.answer(ctx, r, out)
+func (c *Client) call(ctx context.Context, r request, out any) (err error) {
+	if r.in != nil {
+		if r.body, err = json.Marshal(r.in); err != nil {
+			return fmt.Errorf("encode %s %s: %w", r.method, r.path, err)
+		}
+	}
+	_, err = c.answer(ctx, r, out)
 	return err
 }
 

@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 
@@ -26,11 +25,7 @@ type OutputAck struct {
 //
 // Expected errors: *apierror.Error; ErrNoDaemon; the context's.
 func (c *Client) Acknowledge(ctx context.Context, id job.ID, acks []OutputAck) error {
-	body, err := json.Marshal(acks)
-	if err != nil {
-		return fmt.Errorf("acknowledge output: %w", err)
-	}
-	return c.call(ctx, request{method: http.MethodPost, path: jobPath(id, "/output/ack"), body: body, silence: readTimeout}, nil)
+	return c.call(ctx, request{method: http.MethodPost, path: jobPath(id, "/output/ack"), in: acks, silence: readTimeout}, nil)
 }
 
 // LineDecoder reads JSON lines. It decodes the data of an output frame without the JSON scanner,

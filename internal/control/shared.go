@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -52,11 +51,7 @@ func (c *Client) store(ctx context.Context, id job.ID, verb, dir string) (Checkp
 //
 // Expected errors: *apierror.Error.
 func (c *Client) RestartFrom(ctx context.Context, from Shared) (s Submitted, err error) {
-	body, err := json.Marshal(from)
-	if err != nil {
-		return s, fmt.Errorf("restart: %w", err)
-	}
-	err = c.call(ctx, request{method: http.MethodPost, path: "/v1/restart", body: body}, &s)
+	err = c.call(ctx, request{method: http.MethodPost, path: "/v1/restart", in: from}, &s)
 	return s, err
 }
 

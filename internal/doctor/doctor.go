@@ -17,6 +17,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -84,12 +85,7 @@ func Run(ctx context.Context, c Config) []Result {
 
 // Healthy reports whether nothing is missing.
 func Healthy(all []Result) bool {
-	for _, r := range all {
-		if r.Status == Missing {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(all, func(r Result) bool { return r.Status == Missing })
 }
 
 // result makes a Result of an attempt: OK with detail, or status with the

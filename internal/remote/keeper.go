@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -195,12 +196,7 @@ type nobody struct{ io.Closer }
 func (nobody) Write(b []byte) (int, error) { return len(b), nil }
 
 // shell returns the user's shell.
-func shell() string {
-	if s := os.Getenv("SHELL"); s != "" {
-		return s
-	}
-	return "/bin/sh"
-}
+func shell() string { return cmp.Or(os.Getenv("SHELL"), "/bin/sh") }
 
 // home is the directory in which commands start.
 func home() string {

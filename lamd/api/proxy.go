@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"strconv"
 	"time"
 
@@ -16,6 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/unixsock"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
@@ -196,26 +195,9 @@ func callerIn(h http.Header) (control.Caller, error) {
 // file left by a dead daemon is replaced; the holder of the runtime directory makes sure
 // that no other daemon is running.
 func ServeUnix(ctx context.Context, path string, h http.Handler) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("control socket: %w", err)
-	}
-	ln, err := (&net.ListenConfig{}).Listen(ctx, "unix", path)
+	ln, err := unixsock.Listen("unix", path, 0o666)
 	if err != nil {
 		return fmt.Errorf("control socket: %w", err)
 	}
-	if err := os.Chmod(path, 0o666); err != nil {
-		_ = ln.Close()
-		return fmt.Errorf("control socket: %w", err)
-	}
-	srv := &http.Server{
-		Handler:           h,
-		ReadHeaderTimeout: 10 * time.Second,
-		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			if c, err := control.ConnCaller(conn); err == nil {
-				return control.WithCaller(ctx, c)
-			}
-			return ctx
-		},
-	}
-	return nodeapi.Serve(ctx, srv, ln)
+	return nodeapi.Serve(ctx, &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, ConnContext: control.ConnContext}, ln)
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/unixsock"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
@@ -53,18 +54,11 @@ func (x *Exchange) Run(ctx context.Context) error {
 	if x.Port == 0 {
 		x.Port = Port
 	}
-	path := filepath.Join(x.Dir, Socket)
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("frames: %w", err)
-	}
-	var lc net.ListenConfig
-	asks, err := lc.Listen(ctx, "unixpacket", path)
+	asks, err := unixsock.Listen("unixpacket", filepath.Join(x.Dir, Socket), 0o666)
 	if err != nil {
 		return fmt.Errorf("frames: %w", err)
 	}
-	if err := os.Chmod(path, 0o666); err != nil {
-		return errors.Join(fmt.Errorf("frames: %w", err), asks.Close())
-	}
+	var lc net.ListenConfig
 	lc.SetMultipathTCP(false) // direct connections become those of ranks
 	tcp, err := lc.Listen(ctx, "tcp", net.JoinHostPort(x.Addr.String(), strconv.Itoa(x.Port)))
 	if err != nil {
@@ -239,14 +233,7 @@ func fileOf(c net.Conn) (*os.File, error) {
 }
 
 // writeLine sends v as one line of JSON.
-func writeLine(c net.Conn, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	_, err = c.Write(append(b, '\n'))
-	return err
-}
+func writeLine(c net.Conn, v any) error { return json.NewEncoder(c).Encode(v) }
 
 // readLine receives a line of writeLine, after which the other side waits.
 func readLine(c net.Conn, v any) error {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/unixsock"
 )
 
 // How a switch is watched.
@@ -99,18 +100,11 @@ func (k *Keeper) listen(path string) error {
 // listenOwn makes a socket for the owner of a pod and its daemon. The path may be left over
 // from a failed attempt.
 func listenOwn(path string) (*net.UnixListener, error) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
+	ln, err := unixsock.Listen("unixpacket", path, 0o600)
+	if err == nil {
+		ln.SetUnlinkOnClose(false)
 	}
-	ln, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: path, Net: "unixpacket"})
-	if err != nil {
-		return nil, err
-	}
-	ln.SetUnlinkOnClose(false)
-	if err := os.Chmod(path, 0o600); err != nil {
-		return nil, errors.Join(err, ln.Close())
-	}
-	return ln, nil
+	return ln, err
 }
 
 // start starts a switch and gives it its orders.

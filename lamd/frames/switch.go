@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -364,6 +363,5 @@ func (d *device) portFor(want carrier) (*port, error) {
 	if p := ports[from]; p != nil && want.To == self.MAC {
 		return p, nil
 	}
-	known := slices.Collect(maps.Keys(ports))
-	return nil, fmt.Errorf("%s to %s: this is %s, which knows %d others, not that one", want.From, want.To, self.MAC, len(known))
+	return nil, fmt.Errorf("%s to %s: this is %s, which knows %d others, not that one", want.From, want.To, self.MAC, len(ports))
 }

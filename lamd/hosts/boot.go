@@ -12,6 +12,7 @@
 package hosts
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -362,9 +363,7 @@ func (b *boot) connect(ctx context.Context) error {
 		if len(ways) > 1 {
 			b.say("not over %s: %v", w.describe(), err)
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	return apierror.New(apierror.Refused, "%w", first).WithExit(job.ExitNoNodes)
 }
@@ -482,13 +481,9 @@ func (b *boot) start(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		slots := h.entry.Slots
-		if slots == 0 {
-			slots = b.o.Slots
-		}
 		return h.s.ask(ctx, doStart, local.HostConfig{
 			Dirs: h.facts.Dirs, Lamd: h.facts.Lamd, Identity: id, Peers: strings.Join(peers, ","), Hosts: names,
-			Spare: h.spare, Slots: slots, Options: b.roll.Options, Shipped: h.shipped, Join: join, Held: b.o.Told != nil,
+			Spare: h.spare, Slots: cmp.Or(h.entry.Slots, b.o.Slots), Options: b.roll.Options, Shipped: h.shipped, Join: join, Held: b.o.Told != nil,
 		}, &h.boot)
 	})
 }

@@ -101,12 +101,8 @@ func rolls(o Options) (map[string]*roll, error) {
 }
 
 func readRoll(file string) (*roll, error) {
-	raw, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
 	r := &roll{}
-	if err := trust.AuthorityFormat.Unmarshal(file, raw, r); err != nil {
+	if err := trust.AuthorityFormat.Load(file, r); err != nil {
 		return nil, err
 	}
 	if r.Authority == nil {

@@ -169,10 +169,8 @@ func (s *session) lost() error {
 	_ = s.in.Close()
 	err := s.cmd.Wait()
 	s.cancel()
-	var exit *exec.ExitError
-	_ = errors.As(err, &exit)
 	status := 0
-	if exit != nil {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		status = exit.ExitCode()
 	}
 	switch status {

@@ -4,11 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -103,23 +99,10 @@ func (h *holder) revive(ctx context.Context, id job.NodeID) error {
 	return h.saveCluster()
 }
 
-// peerKey is the context key of a connection's peer credentials.
-type peerKey struct{}
-
-// withPeer notes who is at the other end of a unix connection.
-func withPeer(ctx context.Context, c net.Conn) context.Context {
-	cred, err := control.Peer(c)
-	if err != nil {
-		return ctx
-	}
-	return context.WithValue(ctx, peerKey{}, cred)
-}
-
 // authorised lets only the owner in, whose uid is the holder's own in its user namespace.
 // All other users have a different uid there (user_namespaces(7)).
 func authorised(ctx context.Context) error {
-	cred, ok := ctx.Value(peerKey{}).(*unix.Ucred)
-	if !ok || int(cred.Uid) != os.Getuid() {
+	if c, ok := control.CallerOf(ctx); !ok || !c.RunsDaemons() {
 		return apierror.New(apierror.Forbidden, "only the user who booted this local cluster may command it")
 	}
 	return nil

@@ -2,6 +2,7 @@ package local
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,16 +78,9 @@ func (o *Options) complete() error {
 		return refuse(job.ExitUsage, "subnet %v: must be an IPv4 /%d", o.Subnet, prefixBits)
 	}
 	o.Subnet = o.Subnet.Masked()
-	if o.MTU == 0 {
-		o.MTU = defaultMTU
-	}
-	if o.Wait == 0 {
-		o.Wait = DefaultWait
-	}
+	o.MTU, o.Wait = cmp.Or(o.MTU, defaultMTU), cmp.Or(o.Wait, DefaultWait)
 	if len(o.Daemon) == 0 {
-		if o.Network == "" {
-			o.Network = "macvlan"
-		}
+		o.Network = cmp.Or(o.Network, "macvlan")
 		o.Daemon = []string{keep.Self, "run", "--network", o.Network}
 	}
 	if o.PodRange != "" {
@@ -137,7 +131,6 @@ func Boot(ctx context.Context, o Options) (*Booted, error) {
 	_ = h.config.Close()
 	if err := h.awaitReady(ctx); err != nil {
 		h.kill()
-		h.wait(10 * time.Second)
 		undoBoot(o.Dirs, l)
 		return nil, err
 	}
@@ -147,8 +140,7 @@ func Boot(ctx context.Context, o Options) (*Booted, error) {
 	}
 	if err != nil {
 		err = explain(err, b.Cluster)
-		h.kill()
-		h.wait(10 * time.Second) // its locks are free when it is gone
+		h.kill() // its locks are free when it is gone
 		if relock, lerr := statefile.Lock(o.Dirs.ClusterLock()); lerr == nil {
 			undoBoot(o.Dirs, locks{runtime: relock, made: l.made})
 			_ = relock.Close()
@@ -203,43 +195,26 @@ func startHolder(ctx context.Context, l locks, o holderStart) (*holderProcess, e
 		return nil, refuse(job.ExitPermission, "cannot write %w", err)
 	}
 	defer func() { _ = log.Close() }()
-	cfgR, cfgW, err := os.Pipe()
-	if err != nil {
-		return nil, refuse(job.ExitInternal, "pipe: %w", err)
-	}
-	defer func() { _ = cfgR.Close() }()
-	repR, repW, err := os.Pipe()
-	if err != nil {
-		_ = cfgW.Close()
-		return nil, refuse(job.ExitInternal, "pipe: %w", err)
-	}
-	defer func() { _ = repW.Close() }()
 	// Descriptors that our caller left open must not live on in the cluster.
 	_ = kernel.CloseOnExecFrom(3)
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), o.lamd, o.command)
 	cmd.Args[0] = filepath.Join(filepath.Dir(o.lamd), "lamd") // the program may be lam
-	cmd.Dir = "/"
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.ExtraFiles = []*os.File{cfgR, repW, l.runtime, l.state}
+	files := []*os.File{l.runtime, l.state}
 	if o.gate {
 		out, err := gate.Start(ctx, o.lamd, log)
 		if err != nil {
-			_, _ = cfgW.Close(), repR.Close()
 			return nil, startError(o.lamd, err)
 		}
 		defer func() { _ = out.Close() }() // the holder has its copy
-		cmd.ExtraFiles = append(cmd.ExtraFiles, out)
+		files = append(files, out)
 	}
 	cmd.SysProcAttr = o.attr
-	if err := cmd.Start(); err != nil {
-		_, _ = cfgW.Close(), repR.Close()
+	h := &holderProcess{cmd: cmd, log: o.log}
+	if h.config, h.reports, err = startChild(cmd, log, files...); err != nil {
 		return nil, startError(o.lamd, err)
 	}
-	h := &holderProcess{cmd: cmd, log: o.log, config: cfgW, reports: repR}
-	if err := json.NewEncoder(cfgW).Encode(o.config); err != nil {
-		_ = cfgW.Close()
+	if err := json.NewEncoder(h.config).Encode(o.config); err != nil {
 		h.kill()
-		h.wait(10 * time.Second)
 		return nil, refuse(job.ExitInternal, "configure the holder: %w", err)
 	}
 	return h, nil
@@ -296,7 +271,11 @@ func (h *holderProcess) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-func (h *holderProcess) kill() { _ = h.cmd.Process.Kill() }
+func (h *holderProcess) kill() {
+	_ = h.config.Close() // it may be closed already
+	_ = h.cmd.Process.Kill()
+	h.wait(10 * time.Second)
+}
 
 // wait reaps the killed holder. It takes as long as the kernel needs to end the processes
 // of its pid namespace; beyond limit the wait is abandoned.

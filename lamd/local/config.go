@@ -1,10 +1,12 @@
 package local
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -88,4 +90,22 @@ func readConfig(into any) error {
 		return fmt.Errorf("read configuration: %w", err)
 	}
 	return nil
+}
+
+// startChild starts a holder or a node-init with its output in log, and the files more after fdReport.
+// It returns our ends of the pipes at fdConfig and fdReport.
+func startChild(cmd *exec.Cmd, log *os.File, more ...*os.File) (config, reports *os.File, err error) {
+	cfgR, config, cfgErr := os.Pipe()
+	reports, repW, repErr := os.Pipe()
+	defer func() { _, _ = cfgR.Close(), repW.Close() }() // the child has its copies
+	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
+	cmd.ExtraFiles = append([]*os.File{cfgR, repW}, more...)
+	if err = cmp.Or(cfgErr, repErr); err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		_, _ = config.Close(), reports.Close()
+		return nil, nil, err
+	}
+	return config, reports, nil
 }

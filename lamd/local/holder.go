@@ -19,9 +19,11 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/unixsock"
 )
 
 // HolderMain is `lamd local`: pid 1 of a local cluster. It builds the network
@@ -99,15 +101,8 @@ func (h *holder) setUp(ctx context.Context) error {
 	if err := makeSwitch(h.cfg.MTU); err != nil {
 		return err
 	}
-	if err := os.Remove(h.cfg.ClusterSocket()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("control socket: %w", err)
-	}
-	l, err := new(net.ListenConfig).Listen(ctx, "unix", h.cfg.ClusterSocket())
-	if err != nil {
-		return fmt.Errorf("control socket: %w", err)
-	}
-	h.listener = l
-	if err := os.Chmod(h.cfg.ClusterSocket(), 0o600); err != nil {
+	var err error
+	if h.listener, err = unixsock.Listen("unix", h.cfg.ClusterSocket(), 0o600); err != nil {
 		return fmt.Errorf("control socket: %w", err)
 	}
 	for i, id := range names(h.cfg.Nodes, h.cfg.Spares) {
@@ -226,7 +221,7 @@ func (h *holder) peers() string {
 func (h *holder) serve(ctx context.Context) error {
 	ctx, stop := signal.NotifyContext(ctx, unix.SIGTERM, unix.SIGINT)
 	defer stop()
-	srv := &http.Server{Handler: h.routes(), ConnContext: withPeer, ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Handler: h.routes(), ConnContext: control.ConnContext, ReadHeaderTimeout: 10 * time.Second}
 	var g errgroup.Group
 	g.Go(func() error {
 		if err := srv.Serve(h.listener); !errors.Is(err, http.ErrServerClosed) {
@@ -249,14 +244,11 @@ func (h *holder) serve(ctx context.Context) error {
 
 // stopAll ends every node in order, and by force if it does not end.
 func (h *holder) stopAll() {
-	var g errgroup.Group
+	var all sync.WaitGroup
 	for _, m := range h.machines {
-		g.Go(func() error {
-			m.shutDown()
-			return nil
-		})
+		all.Go(m.shutDown)
 	}
-	_ = g.Wait()
+	all.Wait()
 }
 
 // powerOffAll ends every node at once.

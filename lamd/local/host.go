@@ -135,9 +135,7 @@ func StartHost(ctx context.Context, c HostConfig) (*Host, error) {
 		return nil, err
 	}
 	if err := h.awaitReady(ctx); err != nil {
-		_ = h.config.Close()
 		h.kill()
-		h.wait(10 * time.Second)
 		undo()
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/keep"
@@ -90,35 +91,20 @@ func (m *machine) start(ctx context.Context) (reports, cfg *os.File, err error) 
 		return nil, nil, err
 	}
 	defer func() { _ = log.Close() }()
-	cfgR, cfgW, err := os.Pipe()
-	if err != nil {
-		return nil, nil, err
-	}
-	defer func() { _ = cfgR.Close() }()
-	repR, repW, err := os.Pipe()
-	if err != nil {
-		_ = cfgW.Close()
-		return nil, nil, err
-	}
-	defer func() { _ = repW.Close() }()
 	// The node outlives this call: only its power switch ends it.
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), ownProgram(), "node")
 	cmd.Args[0] = "lamd"
-	cmd.Dir = "/"
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.ExtraFiles = []*os.File{cfgR, repW, m.h.gate}
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:     true,
 		Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,
 	}
-	if err := cmd.Start(); err != nil {
-		_, _ = cfgW.Close(), repR.Close()
+	if cfg, reports, err = startChild(cmd, log, m.h.gate); err != nil {
 		return nil, nil, fmt.Errorf("start node-init: %w", err)
 	}
 	gone := make(chan struct{})
 	m.init, m.gone = cmd, gone
 	go m.watch(cmd, gone)
-	return repR, cfgW, nil
+	return reports, cfg, nil
 }
 
 // ownProgram is the path of this program, from which a node-init gets its name. When
@@ -214,7 +200,7 @@ func (m *machine) follow(lines *bufio.Scanner, reports *os.File, initPID int) {
 		if json.Unmarshal(lines.Bytes(), &r) != nil || r.Kind != reportDaemon {
 			continue
 		}
-		pid := hostPIDOf(initPID, r.PID)
+		pid, _ := procfs.Find([]int{initPID}, r.PID) // on the host; 0 if it has ended
 		m.h.update(m.index, func(n *Node) {
 			if n.InitPID == initPID {
 				n.Session, n.DaemonPID = r.Session, pid

@@ -98,11 +98,7 @@ func readSpec(dir string) (podapi.PodSpec, error) {
 	} else if owner != os.Geteuid() {
 		path = ownSpec(dir)
 	}
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return spec, err
-	}
-	err = specFormat.Unmarshal(path, b, &spec)
+	err := specFormat.Load(path, &spec)
 	return spec, err
 }
 

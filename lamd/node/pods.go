@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -156,11 +158,7 @@ func (m *pods) get(id job.PodID) (*localPod, bool) {
 func (m *pods) list() []*localPod {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	out := make([]*localPod, 0, len(m.all))
-	for _, p := range m.all {
-		out = append(out, p)
-	}
-	return out
+	return slices.Collect(maps.Values(m.all))
 }
 
 // podDir is the runtime directory of a pod on this node.

@@ -13,7 +13,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -182,24 +181,21 @@ func (p *Peers) Call(ctx context.Context, node job.NodeID, method, path string, 
 
 // Open starts a streaming GET and returns its body, which the caller closes.
 func (p *Peers) Open(ctx context.Context, node job.NodeID, path string) (io.ReadCloser, error) {
+	return p.open(ctx, node, http.MethodGet, path, nil)
+}
+
+// open sends a request to a node and returns the body of a good answer.
+func (p *Peers) open(ctx context.Context, node job.NodeID, method, path string, body io.Reader) (io.ReadCloser, error) {
 	url, err := p.URL(node, path)
 	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return nil, fmt.Errorf("node %s: %w", node, err)
-	}
-	resp, err := p.Client.Do(req)
-	if err != nil {
+	answer, err := apierror.Do(ctx, p.Client, method, url, body)
+	if _, refused := errors.AsType[*apierror.Error](err); err != nil && !refused {
 		p.tell(node, err)
 		return nil, fmt.Errorf("node %s: %w", node, err)
 	}
-	if resp.StatusCode/100 != 2 {
-		defer func() { _ = resp.Body.Close() }()
-		return nil, apierror.Read(resp)
-	}
-	return resp.Body, nil
+	return answer, err
 }
 
 // CallJSON is one request and answer with JSON bodies.
@@ -230,26 +226,14 @@ func CallJSON(ctx context.Context, c *http.Client, method, url string, in, out a
 // SendRaw posts bytes as they are, and decodes the answer into out if it has a
 // body.
 func (p *Peers) SendRaw(ctx context.Context, node job.NodeID, path string, data []byte, out any) error {
-	url, err := p.URL(node, path)
+	answer, err := p.open(ctx, node, http.MethodPost, path, bytes.NewReader(data))
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(data))
-	if err != nil {
-		return fmt.Errorf("make request: %w", err)
-	}
-	resp, err := p.Client.Do(req)
-	if err != nil {
-		p.tell(node, err)
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode/100 != 2 {
-		return apierror.Read(resp)
-	}
-	err = json.NewDecoder(io.LimitReader(resp.Body, MaxBody)).Decode(out)
+	defer answer.Close()
+	err = json.NewDecoder(io.LimitReader(answer, MaxBody)).Decode(out)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("decode answer of %s: %w", req.URL.Path, err)
+		return fmt.Errorf("decode answer of %s: %w", path, err)
 	}
 	return nil
 }
@@ -277,7 +261,7 @@ func PostPhase(ctx context.Context, c *http.Client, url string, in podapi.PhaseR
 	if err != nil {
 		return nil, fmt.Errorf("encode phase: %w", err)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(string(b)))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(b))
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package pod
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,11 +56,7 @@ func (s Starter) Start(ctx context.Context, dir string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	exe := s.Exe
-	if exe == "" {
-		exe = "/proc/self/exe"
-	}
-	cmd := exec.CommandContext(ctx, exe, "pod", dir)
+	cmd := exec.CommandContext(ctx, cmp.Or(s.Exe, "/proc/self/exe"), "pod", dir)
 	cmd.Dir = "/"
 	var said bytes.Buffer
 	cmd.Stderr = &said
@@ -93,11 +90,7 @@ func giveTo(spec podapi.PodSpec, dir string) error {
 
 func readSpec(dir string) (podapi.PodSpec, error) {
 	var spec podapi.PodSpec
-	b, err := os.ReadFile(filepath.Join(dir, specFile))
-	if err != nil {
-		return spec, err
-	}
-	if err := statefile.Format(podapi.SpecVersion).Unmarshal(filepath.Join(dir, specFile), b, &spec); err != nil {
+	if err := statefile.Format(podapi.SpecVersion).Load(filepath.Join(dir, specFile), &spec); err != nil {
 		return spec, err
 	}
 	if err := spec.Spec.Validate(); err != nil {

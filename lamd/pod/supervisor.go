@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -196,10 +197,7 @@ func (s *supervisor) makeParts() error {
 }
 
 func (s *supervisor) lamdSocket() string {
-	if s.spec.LamdSocket != "" {
-		return s.spec.LamdSocket
-	}
-	return filepath.Join(s.dir, "..", "..", "lamd.sock")
+	return cmp.Or(s.spec.LamdSocket, filepath.Join(s.dir, "..", "..", "lamd.sock"))
 }
 
 // run serves until the pod ends.

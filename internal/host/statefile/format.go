@@ -93,6 +93,15 @@ func (f Format) Unmarshal(name string, data []byte, v any) error {
 	return nil
 }
 
+// Load is Unmarshal for the file at path. It also returns the errors of os.ReadFile.
+func (f Format) Load(path string, v any) error {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return f.Unmarshal(path, data, v)
+}
+
 // Stamp returns a value that encodes as v does, with "version" added. v must encode as a JSON
 // object without that key. Types that are also public or sent between processes thus need no field for it.
 func (f Format) Stamp(v any) json.Marshaler { return stamped{f, v} }

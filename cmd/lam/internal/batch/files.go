@@ -15,14 +15,10 @@ import (
 
 // readJSON reads path into v. A missing file is no error: v stays as it is.
 func readJSON(path string, v any) error {
-	b, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
+	if err := ledgerFormat.Load(path, v); !errors.Is(err, os.ErrNotExist) {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return ledgerFormat.Unmarshal(path, b, v)
+	return nil
 }
 
 // removeAll removes path with all that is in it, also from directories that their owner

@@ -238,10 +238,8 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		return batch.Result{Code: job.ExitConflict}, err
 	case err != nil:
 		return batch.Result{Code: apierror.ExitCode(err)}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
-	case status.Signaled():
-		return batch.Result{Code: 128 + int(status.Signal())}, nil
 	}
-	return batch.Result{Code: status.ExitStatus()}, nil
+	return batch.Result{Code: solo.ExitCode(status)}, nil
 }
 
 // mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start

@@ -193,8 +193,5 @@ func (a *App) paint(s doctor.Status) string {
 		return string(s)
 	}
 	code := map[doctor.Status]string{doctor.OK: "32", doctor.Warn: "33", doctor.Missing: "31"}[s]
-	if code == "" {
-		code = "39"
-	}
-	return "\x1b[" + code + "m" + string(s) + "\x1b[0m"
+	return "\x1b[" + cmp.Or(code, "39") + "m" + string(s) + "\x1b[0m"
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -117,10 +118,7 @@ func (a *App) showDrained(order control.Drain, done control.Drained) error {
 			job.NodeList(order.Nodes), still, strings.Join(left, ", "), left[0]))
 	}
 	if a.Format == formatJSON {
-		if perr := a.emitJSON(done); perr != nil {
-			return perr
-		}
-		return err
+		return cmp.Or(a.emitJSON(done), err)
 	}
 	for _, l := range done.Jobs {
 		if perr := a.say("job %v (%s): %s", l.Job, l.Name, leaveText(l)); perr != nil {

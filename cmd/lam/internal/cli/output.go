@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
 
+	"github.com/lampause/lampause/cmd/lam/internal/cli/proctool"
 	"github.com/lampause/lampause/internal/usertext"
 )
 
@@ -19,15 +19,7 @@ func (a *App) emit(v any, header []string, rows [][]string) error {
 }
 
 // emitJSON prints v as one indented JSON document.
-func (a *App) emitJSON(v any) error {
-	e := json.NewEncoder(a.Stdout)
-	e.SetIndent("", "  ")
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
-}
+func (a *App) emitJSON(v any) error { return proctool.PrintJSON(a.Stdout, v) }
 
 // emitTable prints rows in columns. An empty cell becomes "-", so that every
 // column can be cut out by number.

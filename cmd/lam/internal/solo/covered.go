@@ -107,7 +107,7 @@ func (c *covered) ended(ws unix.WaitStatus, err error) error {
 		return err
 	}
 	findings, err := c.Log.read()
-	return cmp.Or(verdict(exitCode(ws), findings), err)
+	return cmp.Or(verdict(ExitCode(ws), findings), err)
 }
 
 // end removes the journals if the files are final or no image can need them, and else records the stop.

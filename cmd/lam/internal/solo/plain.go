@@ -46,10 +46,7 @@ func RunPlain(ctx context.Context, argv, env []string, stdio batch.Stdio, signal
 			if cmd.ProcessState == nil {
 				return 0, err
 			}
-			if status := unix.WaitStatus(cmd.ProcessState.Sys().(syscall.WaitStatus)); status.Signaled() {
-				return 128 + int(status.Signal()), nil
-			}
-			return cmd.ProcessState.ExitCode(), nil
+			return ExitCode(unix.WaitStatus(cmd.ProcessState.Sys().(syscall.WaitStatus))), nil
 		}
 	}
 }

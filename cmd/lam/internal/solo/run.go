@@ -206,7 +206,8 @@ func awaitReaders(root int, sleep func(time.Duration) bool) error {
 	})
 }
 
-func exitCode(ws unix.WaitStatus) int {
+// ExitCode converts a wait status as a shell does.
+func ExitCode(ws unix.WaitStatus) int {
 	if ws.Signaled() {
 		return 128 + int(ws.Signal())
 	}

@@ -112,10 +112,11 @@ func report(cmd *cobra.Command, v any, lines ...string) error {
 		}
 		return nil
 	}
-	return printJSON(w, v)
+	return PrintJSON(w, v)
 }
 
-func printJSON(w io.Writer, v any) error {
+// PrintJSON prints v as all commands do for -o json.
+func PrintJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)

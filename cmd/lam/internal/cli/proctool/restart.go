@@ -50,7 +50,7 @@ rollback is refused until the next checkpoint.`,
 				if !wantsJSON(cmd) {
 					return warn(cmd, r.Notes)
 				}
-				return printJSON(cmd.ErrOrStderr(), r)
+				return PrintJSON(cmd.ErrOrStderr(), r)
 			})
 			if !reported {
 				err = fileflags.Explain(err, "To start afresh instead, use lam proc run.")
@@ -82,7 +82,7 @@ type restartOptions struct {
 // reportTo prints the report for the command that runs us and closes its pipe.
 func reportTo(fd int, r *Restart) error {
 	f := os.NewFile(uintptr(fd), "report")
-	return errors.Join(printJSON(f, r), f.Close())
+	return errors.Join(PrintJSON(f, r), f.Close())
 }
 
 // tell hands an error to the command that runs us, instead of a report.
