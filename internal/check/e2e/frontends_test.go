@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
@@ -31,6 +33,7 @@ func TestSamePromises(t *testing.T) {
 		{"local socket and temporary file", asOneUser, keepsSocketAndTemporaryFile},
 		{"core numbers", asOneUser, movesToOtherCores},
 		{"files rolled back", asOneUser, rollsFilesBack},
+		{"input open for writing", asOneUser, copiesInputOpenForWriting},
 		{"process differs", asOneUser, reportsDifferingProcess},
 	} {
 		for _, name := range []string{"batch", "mpirun"} {
@@ -192,4 +195,30 @@ func reportsDifferingProcess(t *testing.T, f *frontEnd) {
 		t.Errorf("the program did not reach its end:\n%s", out)
 	}
 	f.says(f.differs)
+}
+
+// Fortran opens its inputs for writing, too. The image has a copy of such a file, but none of the program's output.
+func copiesInputOpenForWriting(t *testing.T, f *frontEnd) {
+	f.must("/bin/sh", "-ec", `cd "$0"; echo mesh >input; touch -d '1 second ago' input`, f.work)
+	f.launch("sh", "-ec", gates+`exec 3<>input 4<>output; sleep 0.05; echo result >&4; gate a; cat <&3`)
+	f.checkpoint()
+	copied := map[string]bool{}
+	_ = filepath.WalkDir(f.dir, func(path string, _ os.DirEntry, _ error) error { // files of the daemons come and go
+		if filepath.Base(path) != image.ManifestName {
+			return nil
+		}
+		if img, err := image.OpenAt(filepath.Dir(path)); err == nil { // else a replica that is being written
+			defer func() { _ = img.Close() }()
+			for _, in := range img.Manifest().Inputs {
+				copied[filepath.Base(in.Path)] = in.Copy != 0
+			}
+		}
+		return nil
+	})
+	if !copied["input"] || copied["output"] {
+		t.Errorf("copied: %v", copied)
+	}
+	if out := f.finish("a", 0); !strings.HasSuffix(out, "mesh\n") {
+		t.Errorf("the program printed:\n%s", out)
+	}
 }

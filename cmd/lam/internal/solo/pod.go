@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
@@ -32,7 +34,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	}
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
-		Durable: extra.durable, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true,
+		Durable: extra.durable, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: startOf(pid),
 	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack
@@ -42,6 +44,18 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
+}
+
+// startOf returns when a process started, rounded down to a clock tick. It is zero for one that cannot be
+// inspected, which setRanks reports.
+func startOf(pid int) time.Time {
+	const tick = time.Second / 100 // USER_HZ
+	st, err := procfs.ReadStat(pid)
+	now, uptime := time.Now(), unix.Timespec{}
+	if err != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) != nil {
+		return time.Time{}
+	}
+	return now.Add(time.Duration(st.StartTicks)*tick - time.Duration(uptime.Nano()))
 }
 
 // signalAll sends sig to processes; those that ended are skipped.
