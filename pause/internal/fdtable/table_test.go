@@ -161,3 +161,32 @@ func TestCheckRefusesALostFile(t *testing.T) {
 		t.Errorf("without the file: %v", err)
 	}
 }
+
+// Locks on a socket come back, whether the socket is reused or recreated.
+func TestLocksOfSockets(t *testing.T) {
+	for name, domain := range map[string]int{"unix": unix.AF_UNIX, "udp": unix.AF_INET, "netlink": unix.AF_NETLINK} {
+		t.Run(name, func(t *testing.T) {
+			fd, err := unix.Socket(domain, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+			must(t, errors.Join(err, unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK, Len: 4})))
+			f := os.NewFile(uintptr(fd), name)
+			p := frozenWith(t, f)
+			b := p.Frozen.Batch(p.Frozen.Leader())
+			b.Call(unix.SYS_FLOCK, 3, unix.LOCK_EX)
+			b.Call(unix.SYS_FCNTL, 3, unix.F_SETLK, b.Words(unix.F_WRLCK, 8, 2, 0))
+			must(t, errors.Join(f.Close(), b.Run(t.Context())))
+			locks := func(e *fdkind.Epoch) []image.FileLock { return slices.Concat(e.Descs[0].Locks, e.Procs[0].Image.Locks) }
+			e, err := checkpoint(t, p)
+			if err != nil || len(locks(e)) != 3 {
+				t.Fatalf("captured %v, %v; want three locks", locks(e), err)
+			}
+			for _, change := range []uint64{unix.SYS_FLOCK, unix.SYS_CLOSE} {
+				call(t, p, change, 3, unix.LOCK_UN)
+				_, reused := rollBack(t, e, p)
+				now, err := checkpoint(t, p)
+				if err != nil || reused[0] != (change == unix.SYS_FLOCK) || !slices.Equal(locks(now), locks(e)) {
+					t.Errorf("reused %v with locks %v, %v; want %v", reused, locks(now), err, locks(e))
+				}
+			}
+		})
+	}
+}

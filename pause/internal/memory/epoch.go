@@ -75,7 +75,7 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 // Wait waits for the copies of the stall. It returns the bytes that the epoch keeps, how many of them are
 // copied, and a line on the backings.
 func (s *Epoch) Wait() (kept, copied int64, backing string, err error) {
-	if err := s.waitCopies(); err != nil {
+	if err := s.WaitCopies(); err != nil {
 		return 0, 0, "", err
 	}
 	s.learn()
@@ -85,8 +85,8 @@ func (s *Epoch) Wait() (kept, copied int64, backing string, err error) {
 	return kept, copied, summary(s.procs), nil
 }
 
-// waitCopies waits for the memory copies, once.
-func (s *Epoch) waitCopies() error {
+// WaitCopies waits for the memory copies, once. A complete copy shortens the next stall even if its epoch fails.
+func (s *Epoch) WaitCopies() error {
 	if s.copies == nil {
 		return nil
 	}
@@ -133,7 +133,7 @@ func (s *Epoch) sources() (out []*source) {
 func (s *Epoch) LetGo(all bool) {
 	if s.copies != nil { // of a checkpoint that failed
 		s.cancel()
-		_ = s.waitCopies() // what is dropped need not be whole
+		_ = s.WaitCopies() // what is dropped need not be whole
 	}
 	for _, src := range s.sources() {
 		if all || src.held {

@@ -83,9 +83,9 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 		err = pc.run(ctx, procs, times)
 	}
 	if err != nil {
-		s.Memory.LetGo(false)
+		return errors.Join(err, s.Memory.WaitCopies())
 	}
-	return err
+	return nil
 }
 
 // captureOne starts the copy of a process' memory and describes it meanwhile.

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -27,8 +29,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// capture returns a snapshot of the frozen processes.
-func capture(t *testing.T, g *tree.Tree, pool *memory.Pool) *Snapshot {
+// send starts a snapshot of the frozen processes.
+func send(t *testing.T, g *tree.Tree, pool *memory.Pool) (*Snapshot, error) {
 	t.Helper()
 	o := fdtable.Options{Options: fdkind.Options{History: &fdkind.History{}}, Own: Dirs{}.Contain}
 	files, err := fdtable.Scan(t.Context(), o, g.List(), &tree.Obstacles{})
@@ -37,10 +39,33 @@ func capture(t *testing.T, g *tree.Tree, pool *memory.Pool) *Snapshot {
 	s := &Snapshot{Tree: g}
 	s.Memory, _ = pool.Begin()
 	t.Cleanup(func() { s.Memory.Release()() })
-	must(t, s.CaptureSend(t.Context(), files, Options{}, timing.Parts{}))
+	return s, s.CaptureSend(t.Context(), files, Options{}, timing.Parts{})
+}
+
+// capture returns a snapshot of the frozen processes.
+func capture(t *testing.T, g *tree.Tree, pool *memory.Pool) *Snapshot {
+	t.Helper()
+	s, err := send(t, g, pool)
+	must(t, err)
 	_, _, _, err = s.Memory.Wait()
 	must(t, err)
 	return s
+}
+
+// freeze makes a started command rank 2, and freezes it.
+func freeze(t *testing.T, cmd *exec.Cmd) (*tree.Tree, *memory.Pool) {
+	t.Helper()
+	g := tree.New(nil, false)
+	pool := memory.NewPool(g, memory.Options{Backing: "copy", Workers: 1})
+	t.Cleanup(func() {
+		g.Close()
+		pool.Close()
+		_ = cmd.Wait()
+	})
+	g.SetRanks([]tree.Rank{{Rank: 2, PID: cmd.Process.Pid}})
+	_, err := g.Freeze(t.Context(), 0)
+	must(t, err)
+	return g, pool
 }
 
 // TestStoreAndAdopt: a snapshot keeps a deleted file as it was, knows which page of it changes afterwards,
@@ -56,16 +81,7 @@ func TestStoreAndAdopt(t *testing.T) {
 	cmd.ExtraFiles = []*os.File{file}
 	_ = unix.CloseRange(3, ^uint(0), unix.CLOSE_RANGE_CLOEXEC) // what the shell left open
 	must(t, cmd.Start())
-	g := tree.New(nil, false)
-	pool := memory.NewPool(g, memory.Options{Backing: "copy"})
-	t.Cleanup(func() {
-		g.Close()
-		pool.Close()
-		_ = cmd.Wait()
-	})
-	g.SetRanks([]tree.Rank{{Rank: 2, PID: cmd.Process.Pid}})
-	_, err = g.Freeze(ctx, 0)
-	must(t, err)
+	g, pool := freeze(t, cmd)
 
 	first := capture(t, g, pool)
 	_, err = file.WriteAt([]byte("y"), image.PageSize)
@@ -97,4 +113,27 @@ func TestStoreAndAdopt(t *testing.T) {
 	if !bytes.Equal(got, want) || s.Objects[0].Key != first.Objects[0].Key {
 		t.Error("the adopted file is not that of the epoch")
 	}
+}
+
+// A refused capture completes its copy. Otherwise the retry would copy all memory in its stall.
+func TestRefusalCompletesTheCopy(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), progtest.Build(t, "../../testdata/c/passes.c"), "128", "1")
+	out, err := cmd.StdoutPipe() // its other end is outside
+	must(t, errors.Join(err, cmd.Start()))
+	_, err = out.Read(make([]byte, 1))
+	must(t, err)
+	g, pool := freeze(t, cmd)
+	s, err := send(t, g, pool)
+	if !errors.As(err, new(*tree.Refusal)) {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	c := s.Procs[0]
+	must(t, c.Pages.Each(t.Context(), 1, func(addr uint64, kept []byte) error {
+		live := make([]byte, len(kept))
+		err := g.Known(c.PID).Frozen.ReadForce(addr, live)
+		if ofArray := len(kept) > 1<<20; ofArray && !bytes.Equal(kept, live) {
+			return fmt.Errorf("the memory at %#x was not copied", addr)
+		}
+		return err
+	}))
 }
