@@ -75,18 +75,10 @@ func (b *builder) SupplyDescriptions(ctx context.Context) error {
 
 // bindInSeed has a seed bind our unix socket, as it has the mounts of the processes.
 func bindInSeed(ctx context.Context, seed *proc.Frozen, fd int, name []byte) error {
-	theirs, err := seed.Receive(ctx, []int{fd})
-	if err != nil {
-		return err
-	}
 	address := append(binary.NativeEndian.AppendUint16(nil, unix.AF_UNIX), name...)
-	calls := seed.Batch(seed.Leader())
-	bind := calls.Call(unix.SYS_BIND, uint64(theirs[0]), calls.Bytes(address), uint64(len(address)))
-	calls.Call(unix.SYS_CLOSE, uint64(theirs[0]))
-	if err := calls.RunAll(ctx); err != nil {
-		return err
-	}
-	return bind.Err()
+	return seed.InjectWith(ctx, fd, func(b *proc.Batch, theirs uint64) *proc.Call {
+		return b.Call(unix.SYS_BIND, theirs, b.Bytes(address), uint64(len(address)))
+	})
 }
 
 // openPath opens a file of the pod.

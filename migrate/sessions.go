@@ -107,7 +107,7 @@ func (k *family) grow(ctx context.Context, img *image.Process, from *proc.Frozen
 		}
 	}
 	if img.SID == img.PID {
-		if err := inject(ctx, f, unix.SYS_SETSID); err != nil {
+		if err := f.Inject(ctx, unix.SYS_SETSID); err != nil {
 			return fmt.Errorf("process %d: session: %w", img.PID, err)
 		}
 		if err := k.b.control(ctx, p); err != nil {
@@ -157,7 +157,7 @@ func (k *family) helper(ctx context.Context, sid int) (*proc.Frozen, error) {
 		return nil, fmt.Errorf("leader of session %d: clone: %w", sid, err)
 	}
 	k.helpers[sid] = h
-	if err := inject(ctx, h, unix.SYS_SETSID); err != nil {
+	if err := h.Inject(ctx, unix.SYS_SETSID); err != nil {
 		return nil, fmt.Errorf("session %d: %w", sid, err)
 	}
 	return h, nil
@@ -183,7 +183,7 @@ func endHelper(ctx context.Context, parent, h *proc.Frozen) error {
 	if err := h.Kill(); err != nil {
 		return err
 	}
-	return inject(ctx, parent, unix.SYS_WAIT4, uint64(st.Inner()), 0, unix.WNOHANG|unix.WALL, 0) //nolint:gosec // a pid
+	return parent.Inject(ctx, unix.SYS_WAIT4, uint64(st.Inner()), 0, unix.WNOHANG|unix.WALL, 0) //nolint:gosec // a pid
 }
 
 // freePID returns a number that neither a process nor a group of the image has.
@@ -215,7 +215,7 @@ func (k *family) processGroups(ctx context.Context) error {
 	}
 	for group := range members {
 		if lead := k.byPID[group]; lead != nil && lead.img.SID != group {
-			if err := inject(ctx, lead.f, unix.SYS_SETPGID, 0, 0); err != nil {
+			if err := lead.f.Inject(ctx, unix.SYS_SETPGID, 0, 0); err != nil {
 				return fmt.Errorf("process %d: group: %w", group, err)
 			}
 		}
@@ -234,7 +234,7 @@ func (k *family) processGroups(ctx context.Context) error {
 			if group == p.img.PID || k.byPID[group] == nil || (members[p.img.PID] != nil) != founders {
 				continue
 			}
-			if err := inject(ctx, p.f, unix.SYS_SETPGID, 0, uint64(group)); err != nil { //nolint:gosec // a pid
+			if err := p.f.Inject(ctx, unix.SYS_SETPGID, 0, uint64(group)); err != nil { //nolint:gosec // a pid
 				return fmt.Errorf("process %d: group %d: %w", p.img.PID, group, err)
 			}
 		}
@@ -246,7 +246,7 @@ func (k *family) processGroups(ctx context.Context) error {
 // outside processes.
 func (k *family) groupOfNobody(ctx context.Context, group int, list []*rebuilt) error {
 	first := list[0]
-	err := inject(ctx, first.f, unix.SYS_SETPGID, 0, uint64(group)) //nolint:gosec // a pid
+	err := first.f.Inject(ctx, unix.SYS_SETPGID, 0, uint64(group)) //nolint:gosec // a pid
 	var h *proc.Frozen
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ESRCH) {
 		h, err = first.f.CloneProcess(ctx, proc.CloneArgs{SetTID: []int{group}})
@@ -255,12 +255,12 @@ func (k *family) groupOfNobody(ctx context.Context, group int, list []*rebuilt) 
 			return nil
 		}
 		if err == nil {
-			err = inject(ctx, h, unix.SYS_SETPGID, 0, 0)
+			err = h.Inject(ctx, unix.SYS_SETPGID, 0, 0)
 		}
 	}
 	for _, p := range list {
 		if err == nil {
-			err = inject(ctx, p.f, unix.SYS_SETPGID, 0, uint64(group)) //nolint:gosec // a pid
+			err = p.f.Inject(ctx, unix.SYS_SETPGID, 0, uint64(group)) //nolint:gosec // a pid
 		}
 	}
 	if h != nil {

@@ -3,8 +3,6 @@ package migrate
 import (
 	"context"
 	"fmt"
-
-	"github.com/lampause/lampause/internal/proc"
 )
 
 // zombies recreates the children of p that had ended and were not yet reaped.
@@ -15,11 +13,4 @@ func (b *builder) zombies(ctx context.Context, p *rebuilt) error {
 		}
 	}
 	return nil
-}
-
-// inject carries out one system call in f.
-func inject(ctx context.Context, f *proc.Frozen, nr uint64, args ...uint64) error {
-	batch := f.Batch(f.Leader())
-	batch.Call(nr, args...)
-	return batch.Run(ctx)
 }

@@ -137,10 +137,7 @@ func (r *aioRing) make(ctx context.Context, want *image.AIORing) error {
 	b := r.f.Batch(r.f.Leader())
 	id := b.Alloc(8)
 	b.Call(unix.SYS_IO_SETUP, uint64(n), id)
-	if err := b.Run(ctx); err != nil {
-		return err
-	}
-	raw, err := b.Read(id, 8)
+	raw, err := b.Query(ctx, id, 8)
 	if err != nil {
 		return err
 	}

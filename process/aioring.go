@@ -104,9 +104,7 @@ func (r *aioRing) withProbes(ctx context.Context, fn func() error) (err error) {
 	}
 	r.ready = uint64(fd.Ret)
 	err = fn()
-	b = r.f.Batch(r.f.Leader())
-	b.Call(unix.SYS_CLOSE, r.ready)
-	return errors.Join(err, b.Run(context.WithoutCancel(ctx)))
+	return errors.Join(err, r.f.Inject(context.WithoutCancel(ctx), unix.SYS_CLOSE, r.ready))
 }
 
 // submit submits n probes, or as many as the context admits. The kernel hands out free slots to
@@ -164,10 +162,7 @@ func (r *aioRing) affinity(ctx context.Context, set []uint64) ([]uint64, error) 
 	}
 	now := b.Alloc(size)
 	b.Call(unix.SYS_SCHED_GETAFFINITY, 0, uint64(size), now) //nolint:gosec // a length
-	if err := b.Run(ctx); err != nil {
-		return nil, err
-	}
-	raw, err := b.Read(now, size)
+	raw, err := b.Query(ctx, now, size)
 	return wordsOf(raw), err
 }
 

@@ -59,32 +59,23 @@ func withControl(ctx context.Context, f *proc.Frozen, flags int, fn func(theirs 
 		return err
 	}
 	err := fn(int(open.Ret))
-	b = f.Batch(f.Leader())
-	b.Call(unix.SYS_CLOSE, uint64(open.Ret)) //nolint:gosec // a descriptor
-	return errors.Join(err, b.Run(ctx))
+	return errors.Join(err, f.Inject(ctx, unix.SYS_CLOSE, uint64(open.Ret))) //nolint:gosec // a descriptor
 }
 
 // Control makes the terminal behind our descriptor fd the controlling terminal of the session that
 // f leads, which must have none. Processes created afterwards inherit it.
 // Source: ioctl_tty(2), TIOCSCTTY.
 func Control(ctx context.Context, f *proc.Frozen, fd int) error {
-	theirs, err := f.Receive(ctx, []int{fd})
-	if err != nil {
-		return err
-	}
-	b := f.Batch(f.Leader())
-	set := b.Call(unix.SYS_IOCTL, uint64(theirs[0]), unix.TIOCSCTTY, 0) //nolint:gosec // a descriptor
-	b.Call(unix.SYS_CLOSE, uint64(theirs[0]))                           //nolint:gosec // likewise
-	return errors.Join(b.RunAll(ctx), set.Err())
+	return f.InjectWith(ctx, fd, func(b *proc.Batch, theirs uint64) *proc.Call {
+		return b.Call(unix.SYS_IOCTL, theirs, unix.TIOCSCTTY, 0)
+	})
 }
 
 // LeaveControl makes f give up its controlling terminal; if f leads its session, the whole session
 // loses it.
 func LeaveControl(ctx context.Context, f *proc.Frozen) error {
 	return withControl(ctx, f, unix.O_RDWR, func(theirs int) error {
-		b := f.Batch(f.Leader())
-		b.Call(unix.SYS_IOCTL, uint64(theirs), unix.TIOCNOTTY, 0) //nolint:gosec // a descriptor
-		return b.Run(ctx)
+		return f.Inject(ctx, unix.SYS_IOCTL, uint64(theirs), unix.TIOCNOTTY, 0) //nolint:gosec // a descriptor
 	})
 }
 
@@ -103,9 +94,7 @@ func SetForeground(ctx context.Context, f *proc.Frozen, group int, helper ...int
 	if err != nil {
 		return errors.Join(err, h.Kill())
 	}
-	b := h.Batch(h.Leader())
-	b.Call(unix.SYS_SETPGID, 0, 0)
-	if err = b.Run(ctx); err == nil {
+	if err = h.Inject(ctx, unix.SYS_SETPGID, 0, 0); err == nil {
 		err = setForeground(ctx, f, st.Inner())
 	}
 	return errors.Join(err, h.Kill(), f.Reap(ctx, st.Inner()))

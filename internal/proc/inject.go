@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -120,6 +121,32 @@ func (b *Batch) Run(ctx context.Context) error { return b.run(ctx, true) }
 
 // RunAll carries out all calls, whatever they return; check each Call's Err.
 func (b *Batch) RunAll(ctx context.Context) error { return b.run(ctx, false) }
+
+// Query is Run, followed by Read.
+func (b *Batch) Query(ctx context.Context, addr uint64, n int) ([]byte, error) {
+	if err := b.Run(ctx); err != nil {
+		return nil, err
+	}
+	return b.Read(addr, n)
+}
+
+// Inject has the first thread carry out one system call.
+func (f *Frozen) Inject(ctx context.Context, nr uint64, args ...uint64) error {
+	b := f.Batch(f.Leader())
+	b.Call(nr, args...)
+	return b.Run(ctx)
+}
+
+// InjectWith lends our descriptor to the process for the call that add appends.
+func (f *Frozen) InjectWith(ctx context.Context, ours int, add func(b *Batch, theirs uint64) *Call) error {
+	theirs, err := f.Receive(ctx, []int{ours})
+	if err != nil {
+		return err
+	}
+	b := f.Batch(f.Leader())
+	call, closed := add(b, uint64(theirs[0])), b.Call(unix.SYS_CLOSE, uint64(theirs[0]))
+	return cmp.Or(b.RunAll(ctx), call.Err(), closed.Err())
+}
 
 func (b *Batch) run(ctx context.Context, strict bool) error {
 	if b.err != nil {

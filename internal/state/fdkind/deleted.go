@@ -318,15 +318,6 @@ func (x *Restorer) EnterDeleted(ctx context.Context, f *proc.Frozen, p *image.Pr
 	if p.CwdEntry == 0 {
 		return nil
 	}
-	theirs, err := f.Receive(ctx, x.entries[p.CwdEntry-1:p.CwdEntry])
-	if err == nil {
-		b := f.Batch(f.Leader())
-		enter := b.Call(unix.SYS_FCHDIR, uint64(theirs[0])) //nolint:gosec // a descriptor
-		closed := b.Call(unix.SYS_CLOSE, uint64(theirs[0])) //nolint:gosec // likewise
-		err = errors.Join(b.RunAll(ctx), enter.Err(), closed.Err())
-	}
-	if err != nil {
-		return fmt.Errorf("working directory %s: %w", p.Cwd, err)
-	}
-	return nil
+	enter := func(b *proc.Batch, dir uint64) *proc.Call { return b.Call(unix.SYS_FCHDIR, dir) }
+	return during("working directory "+p.Cwd, f.InjectWith(ctx, x.entries[p.CwdEntry-1], enter))
 }

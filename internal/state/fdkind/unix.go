@@ -291,9 +291,7 @@ func (pl *Plan) FreeNames(ctx context.Context) error {
 			continue
 		}
 		for _, o := range l.Holders {
-			b := o.P.Frozen.Batch(o.P.Frozen.Leader())
-			b.Call(unix.SYS_CLOSE, uint64(o.Num)) //nolint:gosec // a descriptor
-			if err := b.Run(ctx); err != nil {
+			if err := o.P.Frozen.Inject(ctx, unix.SYS_CLOSE, uint64(o.Num)); err != nil { //nolint:gosec // a descriptor
 				return fmt.Errorf("%v: free its name: %w", o, err)
 			}
 		}

@@ -29,14 +29,11 @@ func (g *Pool) askReapers(ctx context.Context) error {
 		flag := b.Alloc(8)
 		pid := b.Call(unix.SYS_GETPID)
 		b.Call(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, flag)
-		if err := b.Run(ctx); errors.Is(err, proc.ErrUnsupported) {
+		raw, err := b.Query(ctx, flag, 4)
+		if errors.Is(err, proc.ErrUnsupported) {
 			return nil // its capture names the reason
 		} else if err != nil {
 			return fmt.Errorf("look for reapers: %w", err)
-		}
-		raw, err := b.Read(flag, 4)
-		if err != nil {
-			return err
 		}
 		g.space(q).reaper = pid.Ret == 1 || !slices.Equal(raw, make([]byte, 4))
 		return nil
@@ -57,12 +54,12 @@ func (g *Pool) askReapers(ctx context.Context) error {
 // memory that is excluded from checkpoints, so the program writes to that memory without copy-on-write faults.
 func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
 	apart := kernel.Subtract(c.unkept, c.apart) // the rest has such advice of its own
-	err := q.advise(ctx, apart, unix.MADV_DONTFORK)
+	err := advise(ctx, q.Frozen, apart, unix.MADV_DONTFORK)
 	var child *proc.Frozen
 	if err == nil {
 		child, err = q.Frozen.Fork(ctx)
 	}
-	back := twice(func() error { return q.advise(context.WithoutCancel(ctx), apart, unix.MADV_DOFORK) })
+	back := twice(func() error { return advise(context.WithoutCancel(ctx), q.Frozen, apart, unix.MADV_DOFORK) })
 	if back != nil && child != nil {
 		back = errors.Join(back, child.Kill())
 	}
@@ -85,11 +82,11 @@ func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
 }
 
 // advise has the process call madvise(2) for each of the ranges.
-func (q *space) advise(ctx context.Context, ranges []kernel.Range, how uint64) error {
+func advise(ctx context.Context, f *proc.Frozen, ranges []kernel.Range, how uint64) error {
 	if len(ranges) == 0 {
 		return nil
 	}
-	b := q.Frozen.Batch(q.Frozen.Leader())
+	b := f.Batch(f.Leader())
 	for _, r := range ranges {
 		b.Call(unix.SYS_MADVISE, r.Start, r.Len(), how)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
@@ -267,7 +266,7 @@ func (s *Epoch) leaveFork(ctx context.Context, q *space, c *Copy, src *source) e
 	}
 	src.drop = func(ctx context.Context, ranges ...kernel.Range) error {
 		ranges = kernel.Intersect(kernel.Joined(ranges), inherited)
-		err := giveBack(ctx, child, ranges)
+		err := advise(ctx, child, ranges, unix.MADV_DONTNEED)
 		if err == nil {
 			src.forked.Add(-kernel.Total(ranges))
 		}
@@ -280,15 +279,6 @@ func (s *Epoch) leaveFork(ctx context.Context, q *space, c *Copy, src *source) e
 	src.apart, c.copied = m, kernel.Total(apart)
 	s.copies.Go(func() error { return q.copyNow(s.copyCtx, c, m, apart, 1) })
 	return nil
-}
-
-// giveBack has a forked copy drop memory that was read.
-func giveBack(ctx context.Context, child *proc.Frozen, ranges []kernel.Range) error {
-	b := child.Batch(child.Leader())
-	for _, r := range ranges {
-		b.Call(unix.SYS_MADVISE, r.Start, r.Len(), unix.MADV_DONTNEED)
-	}
-	return b.Run(ctx)
 }
 
 // mayFork decides whether a fork keeps the memory of a process, of present bytes, and deducts what the fork

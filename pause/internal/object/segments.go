@@ -80,10 +80,7 @@ func (s *segment) resident(ctx context.Context) ([]kernel.Range, error) {
 		b := s.f.Batch(s.f.Leader())
 		vec := b.Alloc(int(n / image.PageSize))
 		b.Call(unix.SYS_MINCORE, s.addr+at, n, vec)
-		if err := b.Run(ctx); err != nil {
-			return nil, err
-		}
-		raw, err := b.Read(vec, int(n/image.PageSize))
+		raw, err := b.Query(ctx, vec, int(n/image.PageSize))
 		if err != nil {
 			return nil, err
 		}
@@ -104,9 +101,7 @@ func (s *segment) resident(ctx context.Context) ([]kernel.Range, error) {
 
 // zero frees n bytes at addr, or overwrites them if their file system cannot punch holes.
 func (s *segment) zero(ctx context.Context, addr uint64, n int) error {
-	b := s.f.Batch(s.f.Leader())
-	b.Call(unix.SYS_MADVISE, addr, uint64(n), unix.MADV_REMOVE)
-	if err := b.Run(ctx); !errors.Is(err, unix.EOPNOTSUPP) {
+	if err := s.f.Inject(ctx, unix.SYS_MADVISE, addr, uint64(n), unix.MADV_REMOVE); !errors.Is(err, unix.EOPNOTSUPP) {
 		return err
 	}
 	zeros := make([]byte, min(n, 4<<20))

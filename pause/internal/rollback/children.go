@@ -67,10 +67,7 @@ func keepEnded(ctx context.Context, q *tree.Process) (restore func(context.Conte
 	b := q.Frozen.Batch(q.Frozen.Leader())
 	old := b.Alloc(32)
 	b.Call(unix.SYS_RT_SIGACTION, uint64(unix.SIGCHLD), 0, old, 8)
-	if err := b.Run(ctx); err != nil {
-		return nil, err
-	}
-	action, err := b.Read(old, 32) // handler, flags, restorer, mask
+	action, err := b.Query(ctx, old, 32) // handler, flags, restorer, mask
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func (rb *Rollback) groups(ctx context.Context) {
 	pass(func(j *processRollback, st *procfs.Status) error {
 		im := &j.c.Image
 		if im.PGID == im.PID && st.InnerGroup() != im.PGID {
-			return setGroup(ctx, j, 0)
+			return j.p.Frozen.Inject(ctx, unix.SYS_SETPGID, 0, 0)
 		}
 		return nil
 	})
@@ -39,15 +39,8 @@ func (rb *Rollback) groups(ctx context.Context) {
 		if st.InnerGroup() == j.c.Image.PGID || j.c.Image.PGID == 0 {
 			return nil
 		}
-		return setGroup(ctx, j, j.c.Image.PGID)
+		return j.p.Frozen.Inject(ctx, unix.SYS_SETPGID, 0, uint64(j.c.Image.PGID))
 	})
-}
-
-// setGroup has a process change its group; 0 creates a new group that it leads.
-func setGroup(ctx context.Context, j *processRollback, group int) error {
-	b := j.p.Frozen.Batch(j.p.Frozen.Leader())
-	b.Call(unix.SYS_SETPGID, 0, uint64(group))
-	return b.Run(ctx)
 }
 
 // foreground restores the foreground process group of each session's terminal. The groups are already restored.

@@ -24,10 +24,7 @@ func readClock(ctx context.Context, procs []*tree.Process) (image.Clock, error) 
 	at := b.Alloc(32)
 	b.Call(unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, at)
 	b.Call(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, at+16)
-	if err := b.Run(ctx); err != nil {
-		return c, fmt.Errorf("clocks: %w", err)
-	}
-	raw, err := b.Read(at, 32)
+	raw, err := b.Query(ctx, at, 32)
 	if err != nil {
 		return c, fmt.Errorf("clocks: %w", err)
 	}
