@@ -162,21 +162,10 @@ func (t *placeholders) directories() (all []string) {
 			}
 		}
 		if u := d.Unix; u != nil && !u.Aside {
-			all = append(all, u.NameDir, filepath.Dir(socketPath(u, u.Name)), filepath.Dir(socketPath(u, u.Remote)))
+			all = append(all, u.NameDir, filepath.Dir(fdkind.SocketPath(u, u.Name)), filepath.Dir(fdkind.SocketPath(u, u.Remote)))
 		}
 	}
 	return all
-}
-
-// socketPath returns the path of the socket u or of its peer; "" if name is not a path.
-func socketPath(u *image.UnixEnd, name []byte) string {
-	switch {
-	case len(name) == 0 || name[0] == 0:
-		return ""
-	case name[0] == '/':
-		return filepath.Clean(string(name))
-	}
-	return filepath.Join("/", u.NameDir, string(name))
 }
 
 // claimFiles gives the files of m to the caller, whose user namespace knows no other user or group.
@@ -268,7 +257,7 @@ func (t *placeholders) createServers() error {
 		}
 		fd, err := sys.NewSocket(unix.AF_UNIX, unix.SOCK_DGRAM)
 		if err == nil {
-			err = sys.UnixBind(fd, []byte(cmp.Or(socketPath(u, u.Remote), string(u.Remote))))
+			err = sys.UnixBind(fd, []byte(cmp.Or(fdkind.SocketPath(u, u.Remote), string(u.Remote))))
 		}
 		if err != nil && !errors.Is(err, unix.EADDRINUSE) {
 			return fmt.Errorf("server %q: %w", u.Remote, err)

@@ -1,7 +1,6 @@
 package fdkind
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,16 +56,11 @@ func sameDevice(_ *Inventory, want *image.Description, o *Descriptor) bool {
 
 // openDevice opens a device. The file now at its path must still be a device.
 func openDevice(x *Restorer, d *image.Description) (int, error) {
-	fd, err := x.open(d, d.OpenFlags())
-	if err != nil {
-		return -1, err
-	}
-	var st unix.Stat_t
-	if err = unix.Fstat(fd, &st); err == nil && st.Mode&unix.S_IFMT != unix.S_IFCHR {
-		err = fmt.Errorf("%w: it is no device any more", image.ErrMismatch)
-	}
-	if err != nil {
-		return -1, errors.Join(err, unix.Close(fd))
-	}
-	return fd, nil
+	return openChecked(x.Root, d.Path, d.OpenFlags(), func(fd int) error {
+		var st unix.Stat_t
+		if err := unix.Fstat(fd, &st); err != nil || st.Mode&unix.S_IFMT == unix.S_IFCHR {
+			return err
+		}
+		return fmt.Errorf("%w: it is no device any more", image.ErrMismatch)
+	})
 }

@@ -51,29 +51,20 @@ func registered(t *Inventory, o *Descriptor) ([]*Descriptor, error) {
 	for i, e := range o.Info.Epoll {
 		nth := seen[e.FD]
 		seen[e.FD]++
-		is := func(x *Descriptor) (bool, error) {
-			order, err := t.Sys.KcmpEpoll(x.P.PID, x.Num, o.P.PID, o.Num, e.FD, nth)
-			return order == 0 && err == nil, err
+		var err error
+		is := func(x *Descriptor) bool { // an error ends the search, too
+			var order int
+			order, err = t.Sys.KcmpEpoll(x.P.PID, x.Num, o.P.PID, o.Num, e.FD, nth)
+			return order == 0 || err != nil
 		}
-		if x := t.Find(o.P.PID, e.FD); x != nil {
-			if same, err := is(x); err != nil {
-				return nil, err
-			} else if same {
-				out[i] = x
-				continue
-			}
+		holds := func(d *Description) bool { return d.Holders[0].Stat.Ino == e.Ino && is(d.Holders[0]) }
+		if x := t.Find(o.P.PID, e.FD); x != nil && is(x) {
+			out[i] = x
+		} else if k := slices.IndexFunc(t.Descs, holds); k >= 0 {
+			out[i] = t.Descs[k].Holders[0]
 		}
-		for _, d := range t.Descs {
-			x := d.Holders[0]
-			if x.Stat.Ino != e.Ino {
-				continue
-			}
-			if same, err := is(x); err != nil {
-				return nil, err
-			} else if same {
-				out[i] = x
-				break
-			}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return out, nil

@@ -20,6 +20,7 @@ var fileKind = Kind{
 	Match:   func(_ *Inventory, o *Descriptor) (bool, error) { return isFile(o), nil },
 	Capture: captureNamed, Object: fileObject, CheckRollback: checkFiles, Reusable: sameFile,
 	Named: func(d *image.Description) bool { return !d.File.Deleted },
+	Paths: ownPath,
 	Late:  ofProcess, Create: openFile, Reset: resetFile, Verify: verifyOffset,
 	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
 		d.Flags &^= unix.O_DIRECT // tmpfs refuses it before Linux 6.6

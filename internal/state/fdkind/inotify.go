@@ -17,6 +17,12 @@ import (
 var inotifyKind = Kind{
 	Name: image.FDInotify, Link: "anon_inode:inotify",
 	Check: checkEvents, Capture: captureInotify, CheckRollback: checkWatches,
+	Paths: func(d *image.Description) (watched []string) {
+		for _, w := range d.Watches {
+			watched = append(watched, w.Path)
+		}
+		return watched
+	},
 	Create: func(*Restorer, *image.Description) (int, error) { return unix.InotifyInit1(unix.IN_CLOEXEC) },
 }
 

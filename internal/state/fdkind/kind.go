@@ -47,6 +47,8 @@ type Kind struct {
 
 	// Named reports whether d is recreated by opening d.Path, one of the job's files.
 	Named func(d *image.Description) bool
+	// Paths lists the names in the file tree that a captured description depends on.
+	Paths func(d *image.Description) []string
 	// Placeholder adapts d to a trial restore in an empty file tree, and returns the file that has to be there, if any.
 	Placeholder func(d *image.Description) (f *image.MappedFile, format uint32)
 	// Late reports whether a restart can only create d once there are processes.

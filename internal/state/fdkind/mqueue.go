@@ -307,8 +307,5 @@ func setRights(fd int, uid, gid, mode uint32) error {
 	if err == nil && st.Mode&unix.S_IFMT != unix.S_IFLNK { // a link has no permissions
 		err = unix.Chmod(procfs.OwnFD(fd), mode&0o7777)
 	}
-	if err != nil {
-		return fmt.Errorf("owner and mode: %w", err)
-	}
-	return nil
+	return during("owner and mode", err)
 }

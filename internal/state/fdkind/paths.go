@@ -39,6 +39,14 @@ func Missing(root, path string, st *unix.Stat_t) string {
 	return "a restart would find another file of this name"
 }
 
+// ownPath is Kind.Paths for what is opened by its path.
+func ownPath(d *image.Description) []string {
+	if d.File != nil && d.File.Deleted {
+		return nil
+	}
+	return []string{d.Path}
+}
+
 // forbidden says why we could not open the file of o with the same access mode, "" if we could. A
 // process with more rights may have opened it for the program, as sudo(8) does with its output.
 func forbidden(o *Descriptor) string {

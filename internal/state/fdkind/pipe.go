@@ -34,7 +34,7 @@ var fifoKind = Kind{
 		return strings.TrimSuffix(want.Path, DeletedSuffix) == strings.TrimSuffix(o.Link, DeletedSuffix)
 	},
 	Named:   func(d *image.Description) bool { return !d.Pipe.Deleted && !strings.HasSuffix(d.Path, DeletedSuffix) },
-	Capture: capturePipe, CreateGroup: openFifo, Reset: resetPipe,
+	Capture: capturePipe, Paths: ownPath, CreateGroup: openFifo, Reset: resetPipe,
 	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
 		if d.Pipe.Deleted {
 			return nil, 0
@@ -161,20 +161,16 @@ func isHungUp(o *Descriptor) (bool, error) {
 func splitPipes(pl *Plan) {
 	inode := map[uint64]uint64{} // of the epoch -> live
 	bad := map[uint64]bool{}
-	for i := range pl.Descs {
-		d := &pl.Descs[i]
+	for _, d := range pl.Descs {
 		if d.Want.Kind != image.FDPipe {
 			continue
 		}
 		id := d.Want.Pipe.ID
-		if d.Live == nil {
+		if ino, seen := inode[id]; d.Live == nil || seen && ino != d.Live.id.Ino {
 			bad[id] = true
-			continue
+		} else {
+			inode[id] = d.Live.id.Ino
 		}
-		if ino, ok := inode[id]; ok && ino != d.Live.id.Ino {
-			bad[id] = true
-		}
-		inode[id] = d.Live.id.Ino
 	}
 	for i := range pl.Descs {
 		if d := &pl.Descs[i]; d.Want.Kind == image.FDPipe && bad[d.Want.Pipe.ID] {

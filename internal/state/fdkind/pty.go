@@ -91,10 +91,6 @@ func findMaster(t *Inventory, o *Descriptor, fd int) error {
 // findControlled finds the processes whose terminal is one of the program's own. Two terminals may have
 // the same device number, for example in two containers; the session tells them apart.
 func findControlled(t *Inventory) error {
-	inside := map[int]bool{}
-	for _, q := range t.Procs {
-		inside[q.PID] = true
-	}
 	for _, q := range t.Procs {
 		stat, err := procfs.ReadStat(q.PID)
 		if err != nil {
@@ -108,7 +104,7 @@ func findControlled(t *Inventory) error {
 			if p.session != stat.Session || p.device != device {
 				continue
 			}
-			if t.Control[q.PID] = key; !inside[stat.Session] {
+			if t.Control[q.PID] = key; !slices.ContainsFunc(t.Procs, func(l *Process) bool { return l.PID == stat.Session }) {
 				t.refuseProcess(q, "its terminal is a pseudo-terminal of the program's own, and who began its session is not captured")
 			}
 		}
@@ -194,15 +190,11 @@ func capturePty(t *Inventory, d *Description, o *Descriptor) error {
 	d.Pty.Mode, d.Pty.UID, d.Pty.GID = p.mode, p.uid, p.gid
 	return d.WithDup(func(master int) (err error) {
 		terminal := -1
-		for _, x := range t.Files {
-			if x.terminal != o.terminal || x.master {
-				continue
-			}
-			if terminal, err = x.Dup(); err != nil {
+		if i := slices.IndexFunc(t.Files, func(x *Descriptor) bool { return x.terminal == o.terminal && !x.master }); i >= 0 {
+			if terminal, err = t.Files[i].Dup(); err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, unix.Close(terminal)) }()
-			break
 		}
 		d.Terminal, err = pty.Describe(t.Sys, master, terminal, d.Pty)
 		if errors.Is(err, pty.ErrBusy) {

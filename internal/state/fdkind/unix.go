@@ -20,8 +20,25 @@ import (
 var unixKind = Kind{
 	Name: image.FDUnix, Variant: image.FDUnixPair, Format: unix.S_IFSOCK,
 	MatchSocket: matchUnix, Capture: captureUnix,
+	Paths: func(d *image.Description) []string {
+		if path := SocketPath(d.Unix, d.Unix.Name); path != "" {
+			return []string{filepath.Dir(path)}
+		}
+		return nil
+	},
 	Reusable: func(*Inventory, *image.Description, *Descriptor) bool { return true }, // splitSockets has the rest
 	Regroup:  splitSockets, CreateAll: makeUnix, ResetAll: fillUnix, Verify: verifySocket,
+}
+
+// SocketPath returns the path of the socket u or of its peer; "" if name is not a path.
+func SocketPath(u *image.UnixEnd, name []byte) string {
+	switch {
+	case len(name) == 0 || name[0] == 0:
+		return ""
+	case name[0] == '/':
+		return filepath.Clean(string(name))
+	}
+	return filepath.Join("/", u.NameDir, string(name))
 }
 
 func matchUnix(t *Inventory, o *Descriptor, s Socket) (bool, error) {

@@ -29,18 +29,10 @@ func (pc *podCapture) capturePlaces() error {
 		}
 	}
 	for _, d := range pc.files.Descs {
-		switch {
-		case d.Kind == image.FDFile && !d.File.Deleted, d.Kind == image.FDFifo:
-			use(d.Path)
-		case d.Unix != nil && len(d.Unix.Name) > 0 && d.Unix.Name[0] != 0:
-			name := string(d.Unix.Name)
-			if !filepath.IsAbs(name) {
-				name = filepath.Join(d.Unix.NameDir, name)
+		if paths := fdkind.Of(&d.Description).Paths; paths != nil {
+			for _, path := range paths(&d.Description) {
+				use(path)
 			}
-			use(filepath.Dir(name))
-		}
-		for _, w := range d.Watches {
-			use(w.Path)
 		}
 	}
 	for _, c := range pc.snap.Procs {
