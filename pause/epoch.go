@@ -29,8 +29,11 @@ type keptEpoch struct {
 }
 
 // release gives the buffers to the next snapshot, at once or when a Write that
-// still reads them ends.
+// still reads them ends. s may be nil.
 func (s *keptEpoch) release() {
+	if s == nil {
+		return
+	}
 	s.brake.release()
 	buffers := s.Memory.Release()
 	free := func() {
@@ -71,10 +74,8 @@ func (s *keptEpoch) used() bool {
 
 // dropTentative forgets the tentative epoch.
 func (p *Pod) dropTentative() {
-	if p.tentative != nil {
-		p.tentative.release()
-		p.tentative = nil
-	}
+	p.tentative.release()
+	p.tentative = nil
 	p.state.Tentative, p.state.Written = 0, false
 }
 
@@ -83,9 +84,7 @@ func (p *Pod) commit() {
 	if p.tentative == nil {
 		return
 	}
-	if p.committed != nil {
-		p.committed.release()
-	}
+	p.committed.release()
 	p.thrift.committed()
 	p.committed, p.tentative = p.tentative, nil
 	p.state.Committed, p.state.Tentative, p.state.Written = p.committed.epoch, 0, false
@@ -101,9 +100,7 @@ func (p *Pod) adopt(a args) error {
 	if err != nil {
 		return err
 	}
-	if p.committed != nil {
-		p.committed.release()
-	}
+	p.committed.release()
 	p.committed = &keptEpoch{Snapshot: snap, epoch: a.reader.Manifest().Epoch, whole: true, reader: a.reader}
 	return nil
 }

@@ -11,59 +11,36 @@ import (
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
-// inventory is what a stall holds besides the frozen processes.
-type inventory struct {
-	set   *stream.Set // nil without Streams
-	files *fdtable.Table
-}
-
-// close closes all our duplicates. The processes must still be frozen; otherwise a file that they close
-// would stay open.
-func (r *inventory) close() error {
-	if r == nil {
-		return nil
-	}
-	var err error
-	if r.set != nil {
-		err = r.set.Close()
-	}
-	if r.files != nil {
-		r.files.Close()
-	}
-	return err
-}
-
 // marks returns the TCP ends.
-func (r *inventory) marks() []stream.Mark {
-	if r.set == nil {
+func (p *Pod) marks() []stream.Mark {
+	if p.sockets == nil {
 		return nil
 	}
-	return r.set.Marks()
+	return p.sockets.Marks()
 }
 
 // look takes the inventory of sockets and descriptors of the frozen processes.
-func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (_ *inventory, err error) {
-	r := &inventory{}
+func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.tree.Hidden(err), r.close())
+			err = errors.Join(err, p.tree.Hidden(err), p.closeInventory())
 		}
 	}()
 	procs := p.tree.List()
 	if p.cfg.Streams != nil {
-		if r.set, err = p.cfg.Streams.Scan(ctx, streamProcesses(procs)); err != nil {
-			return nil, err
+		if p.sockets, err = p.cfg.Streams.Scan(ctx, streamProcesses(procs)); err != nil {
+			return err
 		}
-		for _, o := range r.set.Obstacles() {
+		for _, o := range p.sockets.Obstacles() {
 			obs.List, obs.Retry = append(obs.List, o.String()), obs.Retry && o.Retry
 		}
 	}
 	if err := p.tree.Check(obs); err != nil {
-		return nil, err
+		return err
 	}
 	cfg := &p.cfg
 	kinds := fdkind.Options{
-		Root: cfg.Root, Stdio: cfg.Stdio, Servers: cfg.Servers, Sys: cfg.Sys, Streams: cfg.Streams, Set: r.set, History: &p.history,
+		Root: cfg.Root, Stdio: cfg.Stdio, Servers: cfg.Servers, Sys: cfg.Sys, Streams: cfg.Streams, Set: p.sockets, History: &p.history,
 	}
 	for _, x := range p.externals {
 		kinds.Externals = append(kinds.Externals, fdkind.External(x))
@@ -71,11 +48,8 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (_ *inventory, err 
 	if p.committed != nil {
 		kinds.Committed = p.committed.Shared.Descriptions
 	}
-	r.files, err = fdtable.Scan(ctx, fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed}, procs, obs)
-	if err != nil {
-		return nil, err
-	}
-	return r, nil
+	p.inventory, err = fdtable.Scan(ctx, fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed}, procs, obs)
+	return err
 }
 
 func streamProcesses(procs []*tree.Process) []stream.Process {
@@ -86,8 +60,15 @@ func streamProcesses(procs []*tree.Process) []stream.Process {
 	return out
 }
 
-func (p *Pod) closeInventory() error {
-	err := p.inventory.close()
-	p.inventory = nil
+// closeInventory closes all our duplicates. The processes must still be frozen; otherwise a file that they close
+// would stay open.
+func (p *Pod) closeInventory() (err error) {
+	if p.sockets != nil {
+		err = p.sockets.Close()
+	}
+	if p.inventory != nil {
+		p.inventory.Close()
+	}
+	p.sockets, p.inventory = nil, nil
 	return err
 }

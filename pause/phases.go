@@ -35,9 +35,8 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	for _, rank := range gone {
 		obs.List = append(obs.List, fmt.Sprintf("rank %d has ended", rank))
 	}
-	p.inventory, err = p.look(ctx, obs)
-	if err == nil {
-		if p.inventory.files.NetlinkStuck(time.Now()) {
+	if err = p.look(ctx, obs); err == nil {
+		if p.inventory.NetlinkStuck(time.Now()) {
 			obs.Retry = false
 		}
 		err = obs.Err()
@@ -47,7 +46,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	}
 	mem, resident := p.pool.Begin()
 	p.tentative = &keptEpoch{Snapshot: &snapshot.Snapshot{Tree: p.tree, Memory: mem}, epoch: e.Epoch}
-	r.Marks, r.Bytes = p.inventory.marks(), resident
+	r.Marks, r.Bytes = p.marks(), resident
 	return nil
 }
 
@@ -63,20 +62,20 @@ func (p *Pod) endStall(ctx context.Context) error {
 
 // captureSend captures everything but receive queues.
 func (p *Pod) captureSend(ctx context.Context, r *Report) error {
-	if err := p.tentative.CaptureSend(ctx, p.inventory.files, p.cfg.snapshotOptions(p.thrift.left > 0), r.TimesMS); err != nil {
+	if err := p.tentative.CaptureSend(ctx, p.inventory, p.cfg.snapshotOptions(p.thrift.left > 0), r.TimesMS); err != nil {
 		return err
 	}
-	r.Marks = p.inventory.marks()
+	r.Marks = p.marks()
 	return nil
 }
 
 // captureRecv captures receive queues and waits for memory.
 func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 	begin := time.Now()
-	if err := p.tentative.CaptureRecv(ctx, p.inventory.files); err != nil {
+	if err := p.tentative.CaptureRecv(ctx, p.inventory); err != nil {
 		return err
 	}
-	r.Marks = p.inventory.marks()
+	r.Marks = p.marks()
 	r.TimesMS["recv_queues"] = timing.MS(time.Since(begin))
 	begin = time.Now()
 	var err error
@@ -143,10 +142,10 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 	for _, rank := range gone {
 		obs.List = append(obs.List, fmt.Sprintf("rank %d has ended", rank))
 	}
-	if p.inventory, err = p.look(ctx, obs); err != nil {
+	if err := p.look(ctx, obs); err != nil {
 		return nil, err
 	}
-	if err := p.inventory.files.Capture(ctx, obs); err != nil {
+	if err := p.inventory.Capture(ctx, obs); err != nil {
 		return nil, err
 	}
 	unfit := &tree.Obstacles{}
@@ -155,7 +154,7 @@ func (p *Pod) preflight(ctx context.Context) (_ *Report, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := snapshot.Check(ctx, q, maps, p.inventory.files, unfit); err != nil {
+		if err := snapshot.Check(ctx, q, maps, p.inventory, unfit); err != nil {
 			return nil, err
 		}
 	}
@@ -172,10 +171,8 @@ func (p *Pod) Close() error {
 	defer p.mu.Unlock()
 	err := p.endStall(context.Background())
 	p.dropTentative()
-	if p.committed != nil {
-		p.committed.release()
-		p.committed = nil
-	}
+	p.committed.release()
+	p.committed = nil
 	p.tree.Close()
 	p.pool.Close()
 	return err
@@ -187,13 +184,13 @@ func (p *Pod) Close() error {
 // Expected errors: those of stream.Set.Settle.
 func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) {
 	snap := p.tentative
-	if snap == nil || snap.Record == nil || p.inventory == nil || p.inventory.set == nil {
+	if snap == nil || snap.Record == nil || p.sockets == nil {
 		return nil
 	}
 	begin := time.Now()
-	r.Promoted, err = p.inventory.set.Settle(ctx, snap.Record, a.peers, stream.Settling{
+	r.Promoted, err = p.sockets.Settle(ctx, snap.Record, a.peers, stream.Settling{
 		Name: strconv.FormatUint(uint64(snap.epoch), 10), Promote: a.promote,
-		Replace: p.inventory.files.ReplaceSockets,
+		Replace: p.inventory.ReplaceSockets,
 	})
 	if r.Promoted > 0 {
 		r.TimesMS["settle"] = timing.MS(time.Since(begin))

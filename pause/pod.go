@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -35,7 +36,8 @@ type Pod struct {
 	externals []External
 	tentative *keptEpoch            // of state.Tentative
 	committed *keptEpoch            // of state.Committed
-	inventory *inventory            // of the stall under way
+	inventory *fdtable.Table        // of the stall under way
+	sockets   *stream.Set           // likewise; nil without Streams
 	lingering time.Time             // since when the ranks linger (stand.go); zero if they do not
 	back      *stream.Restored      // the sockets, between Rollback and Release
 	reports   map[podapi.Op]*Report // last answer of each op

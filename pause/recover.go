@@ -54,17 +54,17 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) (err error) {
 	if r.LostRanks, err = rb.Clear(ctx); err != nil {
 		return err
 	}
-	if p.inventory, err = p.look(ctx, &tree.Obstacles{}); err != nil { // obstacles are ignored: the rollback discards their cause
+	if err := p.look(ctx, &tree.Obstacles{}); err != nil { // obstacles are ignored: the rollback discards their cause
 		return err
 	}
 	connections := func() (_ *stream.Restored, err error) {
 		if p.cfg.Streams != nil && snap.Record != nil {
-			p.back, err = p.cfg.Streams.Restore(ctx, snap.Record, p.inventory.set, a.generation)
-			p.inventory.set = nil // Restored closes it
+			p.back, err = p.cfg.Streams.Restore(ctx, snap.Record, p.sockets, a.generation)
+			p.sockets = nil // Restored closes it
 		}
 		return p.back, err
 	}
-	done, err := rb.Run(ctx, p.inventory.files, ahead, connections, r.TimesMS)
+	done, err := rb.Run(ctx, p.inventory, ahead, connections, r.TimesMS)
 	r.Bytes, r.Notes, r.LostRanks = done.Bytes, done.Notes, done.Lost
 	return err
 }

@@ -131,12 +131,10 @@ func closeImage(r *image.Reader) {
 
 // wait returns the result, unless the attempt takes longer than patience since it began.
 func (o *opening) wait(patience time.Duration) error {
-	t := time.NewTimer(patience - time.Since(o.began))
-	defer t.Stop()
 	select {
 	case <-o.done:
 		return o.err
-	case <-t.C:
+	case <-time.After(patience - time.Since(o.began)):
 		return fmt.Errorf("the image is not open after %s: %w", time.Since(o.began).Round(time.Millisecond), context.DeadlineExceeded)
 	}
 }

@@ -68,6 +68,8 @@ func (p *Pod) do(ctx context.Context, e Event, a args) (*Report, error) {
 // perform carries out one action. An action whose effect must survive the failure of a later action
 // updates the state itself.
 func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Report) error {
+	p.tree.LeaveStopped = a.stopped
+	defer func() { p.tree.LeaveStopped = false }()
 	switch act {
 	case ActFreeze:
 		err := p.freeze(ctx, e, r)
@@ -76,8 +78,6 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 		}
 		return err
 	case ActThaw:
-		p.tree.LeaveStopped = a.stopped
-		defer func() { p.tree.LeaveStopped = false }()
 		return p.thaw(ctx, e, a, r)
 	case ActCaptureSend:
 		return p.captureSend(ctx, r)
@@ -86,8 +86,6 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	case ActRollback:
 		return p.rollback(ctx, a, r)
 	case ActRelease:
-		p.tree.LeaveStopped = a.stopped
-		defer func() { p.tree.LeaveStopped = false }()
 		return p.release(ctx, r)
 	case ActAdopt:
 		return p.adopt(a)

@@ -39,7 +39,7 @@ func (p *Pod) Writers() ([]Writer, error) {
 		return nil, fmt.Errorf("list open files: %w", ErrOrder)
 	}
 	var out []Writer
-	for _, d := range p.inventory.files.Descs {
+	for _, d := range p.inventory.Descs {
 		o := d.Holders[0]
 		if !d.Writable() || o.Stat.Nlink == 0 {
 			continue

@@ -148,7 +148,7 @@ func (x *Descriptions) RestoreObject(fd int, o *image.Object, kept []kernel.Rang
 	if unix.Fstat(fd, &st) == nil && st.Size == 0 && o.Size > 0 { // made anew: the mapping needs its pages
 		return write()
 	}
-	if x.Guard.leaves(o.Name) || x.indexesLog(o.Name) || hasContents(fd, o.Size, kept, each) {
+	if x.Guard.leaves(o.Name) || x.indexesLog(o.Name) || HasContents(fd, o.Size, kept, each) {
 		return nil
 	}
 	return x.discard(aside.Change{Path: o.Name, File: procfs.OwnFD(fd), Do: write}, false)
@@ -163,8 +163,8 @@ func (x *Descriptions) indexesLog(path string) bool {
 
 var errDiffers = errors.New("the contents differ")
 
-// hasContents reports whether WriteObject would change nothing. In doubt it would.
-func hasContents(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) bool {
+// HasContents reports whether WriteObject would change nothing. In doubt it would.
+func HasContents(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) bool {
 	f, err := os.OpenFile(procfs.OwnFD(fd), os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return false

@@ -44,7 +44,7 @@ func (x *Cache) below(root, path string) (image.MappedFile, error) {
 	}
 	x.reading.Lock()
 	defer x.reading.Unlock()
-	if k, ok := x.mapped[path]; ok && k.mod.Equal(st.ModTime()) && k.file.Size == st.Size() && k.file.Ino == inode(st) {
+	if k, ok := x.mapped[path]; ok && k.mod.Equal(st.ModTime()) && k.file.Size == st.Size() && k.file.Ino == st.Sys().(*syscall.Stat_t).Ino {
 		return k.file, nil
 	}
 	f, err := image.IdentifyFile(full)
@@ -57,13 +57,6 @@ func (x *Cache) below(root, path string) (image.MappedFile, error) {
 	}
 	x.mapped[path] = identified{f, st.ModTime()}
 	return f, nil
-}
-
-func inode(st os.FileInfo) uint64 {
-	if s, ok := st.Sys().(*syscall.Stat_t); ok {
-		return s.Ino
-	}
-	return 0
 }
 
 // Identify completes the files of the mappings with build-ids and sizes. It

@@ -113,13 +113,7 @@ func rate(old float64, bytes int64, took time.Duration) float64 {
 func (h *habits) outlook(changed, present, room int64, reaper bool) outlook {
 	o := outlook{
 		changed: changed, present: present, room: room, reaper: reaper,
-		copyRate: h.copyRate, forkRate: h.forkRate, after: h.after,
-	}
-	if o.copyRate == 0 {
-		o.copyRate = copyRateFirst
-	}
-	if o.forkRate == 0 {
-		o.forkRate = forkRateFirst
+		copyRate: cmp.Or(h.copyRate, copyRateFirst), forkRate: cmp.Or(h.forkRate, forkRateFirst), after: h.after,
 	}
 	if !h.last.IsZero() {
 		o.since = time.Since(h.last)

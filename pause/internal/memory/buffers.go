@@ -137,21 +137,16 @@ func (g *Pool) fixLimit(on bool) {
 // takeCopy returns an older copy of the memory of q, to be brought up to date, or nil. The newest one
 // is taken. Copies made before the process was forgotten and found again do not count: their scans come
 // from another tracker.
-func (g *Pool) takeCopy(q *space) *ramCopy {
+func (g *Pool) takeCopy(q *space) (best *ramCopy) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	best := -1
-	for i, b := range g.spares {
-		if b.of != nil && b.of.of == q && (best < 0 || b.of.scan > g.spares[best].of.scan) {
-			best = i
+	for _, b := range g.spares {
+		if b.of != nil && b.of.of == q && (best == nil || b.of.scan > best.scan) {
+			best = b.of
 		}
 	}
-	if best < 0 {
-		return nil
-	}
-	b := g.spares[best]
-	g.spares = append(g.spares[:best], g.spares[best+1:]...)
-	return b.of
+	g.spares = slices.DeleteFunc(g.spares, func(b *buffer) bool { return best != nil && b.of == best })
+	return best
 }
 
 // hasCopy reports whether there is an older copy of the memory of q.
@@ -196,15 +191,15 @@ func (g *Pool) prepare(ctx context.Context) error {
 	var kept []*buffer
 	defer func() { g.spares = append(g.spares, kept...) }()
 	for _, r := range g.tree.Ranks() {
-		n, err := ownMemory(r.PID)
+		st, err := procfs.ReadStatus(r.PID)
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		b := g.takeSpare(n)
+		b := g.takeSpare(int(st.RSSAnon))
 		if b == nil {
-			if b, err = g.makeSpare(ctx, n, pids); err != nil {
+			if b, err = g.makeSpare(ctx, int(st.RSSAnon), pids); err != nil {
 				return err
 			}
 		}
@@ -214,24 +209,20 @@ func (g *Pool) prepare(ctx context.Context) error {
 	return nil
 }
 
-// ownMemory returns the bytes of anonymous memory of a process.
-func ownMemory(pid int) (int, error) {
-	st, err := procfs.ReadStatus(pid)
-	if err != nil {
-		return 0, err
+// rssOf adds up the anonymous and the shared memory of processes, in bytes. Those that have ended have none.
+func rssOf(pids []int) (own, shared int64) {
+	for _, pid := range pids {
+		if st, err := procfs.ReadStatus(pid); err == nil {
+			own, shared = own+st.RSSAnon, shared+st.RSSShared
+		}
 	}
-	return int(st.RSSAnon), nil
+	return own, shared
 }
 
 // residentOf estimates the anonymous and shared memory of processes, in bytes. A page that several have
 // touched counts for each, but never more is counted than the machine has of shared memory.
 func residentOf(pids []int) int64 {
-	var own, shared int64
-	for _, pid := range pids {
-		if st, err := procfs.ReadStatus(pid); err == nil { // one that has ended has none
-			own, shared = own+st.RSSAnon, shared+st.RSSShared
-		}
-	}
+	own, shared := rssOf(pids)
 	var machine unix.Sysinfo_t
 	if unix.Sysinfo(&machine) == nil {
 		shared = min(shared, int64(machine.Sharedram)*int64(machine.Unit)) //nolint:gosec // a size of memory

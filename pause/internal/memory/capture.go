@@ -83,7 +83,7 @@ func (s *Epoch) retain(ctx context.Context, q *space, c *Copy, found *scanned, o
 		return nil
 	}
 	begin := time.Now()
-	m, wanted, err := s.pool.place(ctx, q, found)
+	m, wanted, err := s.pool.place(q, found)
 	c.times["buffer"] = timing.MS(time.Since(begin))
 	switch {
 	case errors.Is(err, ErrBudget):

@@ -115,19 +115,13 @@ func (s *Epoch) CopyLater(ctx context.Context) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	urgent, hurry := context.WithCancel(ctx)
+	urgent, hurry := context.WithTimeout(ctx, graceOfPeers)
 	b := &background{cancel: cancel, hurry: hurry, done: make(chan struct{})}
 	s.later = b
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(backgroundCopies)
 	go func() {
-		grace := time.NewTimer(graceOfPeers)
-		select {
-		case <-grace.C:
-		case <-urgent.Done():
-		}
-		grace.Stop()
-		hurry()
+		<-urgent.Done()
 		for _, c := range forked {
 			eg.Go(func() error { return copyChild(ctx, c) })
 		}

@@ -130,10 +130,11 @@ func below(group, mounted string) string {
 // hard is as for tightest.
 func (g *memoryGroup) room(root fs.FS, dir string, hard bool) (left, limit int64, err error) {
 	limits, usage, files := []string{"memory.limit_in_bytes"}, "memory.usage_in_bytes", "total_"
+	unwritten := []string{"total_dirty", "total_writeback"}
 	if g.unified {
+		unwritten = []string{"file_dirty", "file_writeback"}
 		limits, usage, files = []string{"memory.max", "memory.high"}, "memory.current", ""
 	}
-	unwritten := g.unwritten()
 	if hard {
 		limits, unwritten = limits[:1], nil
 	}
@@ -168,13 +169,6 @@ func (g *memoryGroup) room(root fs.FS, dir string, hard bool) (left, limit int64
 		used += n
 	}
 	return limit - max(0, used), limit, nil
-}
-
-func (g *memoryGroup) unwritten() []string {
-	if g.unified {
-		return []string{"file_dirty", "file_writeback"}
-	}
-	return []string{"total_dirty", "total_writeback"}
 }
 
 // readCount reads a file with one number; "max" is noLimit.

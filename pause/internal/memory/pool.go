@@ -138,7 +138,7 @@ func (g *Pool) prefill(ctx context.Context, snap *Epoch) error {
 
 // place finds room for a copy of what a scan found, and says which pages must
 // be copied: all, or those written since the older copy in the same place.
-func (g *Pool) place(ctx context.Context, q *space, s *scanned) (m *ramCopy, wanted []kernel.Range, err error) {
+func (g *Pool) place(q *space, s *scanned) (m *ramCopy, wanted []kernel.Range, err error) {
 	if old := g.takeCopy(q); old != nil {
 		written, ok := q.tracker.since(old.scan)
 		if m = reuse(s.present, old); m != nil && ok {

@@ -35,7 +35,8 @@ func pressure(inUse, available int64, threads int) (crowds bool, again time.Dura
 func (g *Pool) Pressure(restoring int64) (crowds bool, again time.Duration) {
 	pids, due := g.tree.PIDs(), int64(0)
 	if restoring > 0 {
-		due = max(0, restoring-ownMemoryOf(pids))
+		own, _ := rssOf(pids)
+		due = max(0, restoring-own)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -56,15 +57,4 @@ func (g *Pool) copiesFit() bool {
 	available := g.available(pids...) - g.Options.imageMemory(resident)
 	crowds, _ := pressure(g.inUse+more, available-more, 1)
 	return more <= available/2 && !crowds
-}
-
-// ownMemoryOf adds up the anonymous memory of processes, in bytes. Those that have ended have none.
-func ownMemoryOf(pids []int) int64 {
-	var sum int64
-	for _, pid := range pids {
-		if n, err := ownMemory(pid); err == nil {
-			sum += int64(n)
-		}
-	}
-	return sum
 }

@@ -18,6 +18,12 @@ type Restore struct {
 	from   pages
 }
 
+// SkipFiles leaves out the mappings of p that have a file. Their pages may lie beyond the current end of
+// the file, or be dropped when the file is truncated.
+func (r *Restore) SkipFiles(p *image.Process) {
+	r.Ranges = kernel.Intersect(r.Ranges, rangesOf(p, func(m *image.Mapping) bool { return m.File == nil && m.Gone == nil && m.Object == 0 }))
+}
+
 // Write writes the ranges.
 func (r *Restore) Write(ctx context.Context, workers int) error {
 	if len(r.Ranges) == 0 {
@@ -106,11 +112,8 @@ func (q *space) findOrphaned(im *image.Process) error {
 func (q *space) changed(c *Copy, live *scanned) []kernel.Range {
 	kept := c.pages.ranges()
 	at := c.pages.from()
-	if at.scan == 0 || at.of != q { // the scans are those of another tracker
-		return kept
-	}
 	written, ok := q.tracker.since(at.scan)
-	if !ok {
+	if !ok || at.of != q { // the scans may be those of another tracker
 		return kept
 	}
 	written = kernel.Joined(append(written, live.written...))

@@ -26,13 +26,13 @@ type source struct {
 	check func() error // checks before reading that everything is there; may be nil
 	held  bool         // the processes must not go on before it is read
 
+	spent  atomic.Bool  // something was dropped
 	forked atomic.Int64 // bytes that a forked copy still has
 
-	mu    sync.RWMutex                                 // held while a piece is read
-	read  func(r kernel.Range, dst []byte) error       // nil when there is nothing to read any more
-	drop  func(context.Context, ...kernel.Range) error // gives memory back that was written; nil where others need it
-	spent bool                                         // something was dropped
-	end   func()                                       // releases the source; may be nil
+	mu   sync.RWMutex                                 // held while a piece is read
+	read func(r kernel.Range, dst []byte) error       // nil when there is nothing to read any more
+	drop func(context.Context, ...kernel.Range) error // gives memory back that was written; nil where others need it
+	end  func()                                       // releases the source; may be nil
 }
 
 // errPassed means that memory was not read in time.
@@ -78,12 +78,13 @@ func (s *source) store(ctx context.Context, within []kernel.Range, pw *image.Pag
 }
 
 func (s *source) dropped(ctx context.Context, ranges []kernel.Range) error {
-	s.mu.Lock()
-	s.spent = s.spent || s.drop != nil
-	s.mu.Unlock()
+	if s.drop == nil {
+		return nil
+	}
+	s.spent.Store(true)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.read == nil || s.drop == nil {
+	if s.read == nil {
 		return nil
 	}
 	return gone(s.drop(ctx, ranges...))
@@ -117,10 +118,7 @@ func (b *batch) each(fn func(addr uint64, data []byte) error) error {
 // batches reads the memory that lies in within and passes it to fn. One batch is read while fn works on
 // the one before; its buffer is used again when fn returns.
 func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*batch) error) error {
-	s.mu.RLock()
-	spent := s.spent
-	s.mu.RUnlock()
-	if spent {
+	if s.spent.Load() {
 		return errPassed
 	}
 	if s.check != nil {

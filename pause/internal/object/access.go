@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -78,19 +79,14 @@ func (a *Access) read(r kernel.Range, dst []byte) error {
 func (a *Access) walk(r kernel.Range, fn func(s *segment, addr uint64, at, n int) error, write bool) error {
 	begin := r.Start
 	for r.Start < r.End {
-		var found *segment
-		for i := range a.segs {
-			if s := &a.segs[i]; s.off.Start <= r.Start && r.Start < s.off.End && (!write || s.prot&unix.PROT_WRITE != 0) {
-				found = s
-				break
-			}
-		}
-		if found == nil {
+		i := slices.IndexFunc(a.segs, func(s segment) bool { return s.off.Contains(r.Start) && (!write || s.prot&unix.PROT_WRITE != 0) })
+		if i < 0 {
 			if write {
 				return fmt.Errorf("offset %x is not mapped for writing", r.Start)
 			}
 			return fmt.Errorf("offset %x is not mapped", r.Start)
 		}
+		found := &a.segs[i]
 		n := min(r.End, found.off.End) - r.Start
 		if err := fn(found, found.addr+r.Start-found.off.Start, int(r.Start-begin), int(n)); err != nil {
 			return err

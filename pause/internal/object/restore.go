@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/process"
 )
 
@@ -22,7 +19,7 @@ func (o *Object) RollBack(ctx context.Context, a *Access, x *process.Description
 	if err != nil {
 		return err
 	}
-	for _, r := range kernel.Subtract(kernel.Joined(now), kept) {
+	for _, r := range kernel.Subtract(now, kept) {
 		err := a.walk(r, func(s *segment, addr uint64, _, n int) error { return s.zero(ctx, addr, n) }, true)
 		if err != nil {
 			return fmt.Errorf("remove pages: %w", err)
@@ -54,42 +51,8 @@ func (a *Access) compare(r kernel.Range, data []byte, why error) error {
 func (o *Object) RollBackFile(ctx context.Context, fd int, x *process.Descriptions) error {
 	kept := kernel.Joined(o.Pages.Ranges())
 	each := func(fn func(uint64, []byte) error) error { return o.Pages.Each(ctx, 1, fn) }
-	if err := x.RestoreObject(fd, &o.Object, kept, each); err != nil {
-		if err := o.compareFile(ctx, fd, kept, err); err != nil {
-			return err
-		}
+	if err := x.RestoreObject(fd, &o.Object, kept, each); err != nil && !process.HasContents(fd, o.Size, kept, each) {
+		return err
 	}
 	return process.SetOwner(fd, &o.Object)
-}
-
-// within cuts a page at the end of the file.
-func (o *Object) within(off uint64, data []byte) []byte {
-	return data[:min(uint64(len(data)), uint64(o.Size)-min(off, uint64(o.Size)))]
-}
-
-// compareFile returns the error why unless the file is unchanged.
-func (o *Object) compareFile(ctx context.Context, fd int, kept []kernel.Range, why error) error {
-	a := &Access{}
-	var err error
-	if a.fd, err = unix.Open(procfs.OwnFD(fd), unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil { // looking for data moves the offset
-		return errors.Join(why, err)
-	}
-	defer a.Close()
-	var st unix.Stat_t
-	if err := unix.Fstat(a.fd, &st); err != nil || st.Size != o.Size {
-		return errors.Join(why, err)
-	}
-	now, err := a.data(ctx, o.Size)
-	if err != nil {
-		return errors.Join(why, err)
-	}
-	for _, r := range kernel.Subtract(kernel.Joined(now), kept) {
-		if err := a.compare(r, make([]byte, r.Len()), why); err != nil {
-			return err
-		}
-	}
-	return o.Pages.Each(ctx, 1, func(off uint64, data []byte) error {
-		data = o.within(off, data)
-		return a.compare(kernel.Range{Start: off, End: off + uint64(len(data))}, data, why)
-	})
 }

@@ -98,9 +98,6 @@ func without(list, other []image.Zombie) []image.Zombie {
 func (rb *Rollback) forgetEnded(ctx context.Context) error {
 	for _, c := range rb.snap.Procs {
 		q := rb.group.Known(c.PID)
-		if q == nil || q.Frozen == nil {
-			continue
-		}
 		have, err := process.Zombies(q.PID)
 		if err != nil {
 			return err
@@ -120,9 +117,7 @@ func (rb *Rollback) endStrangers(ctx context.Context) error {
 	for _, c := range rb.snap.Procs {
 		known[c.PID] = true
 	}
-	procs := rb.group.List()
-	for i := len(procs) - 1; i >= 0; i-- { // children before parents
-		q := procs[i]
+	for _, q := range slices.Backward(rb.group.List()) { // children before parents
 		if known[q.PID] || q.Frozen == nil {
 			continue
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
 )
 
@@ -44,13 +43,13 @@ func (rb *Rollback) groups(ctx context.Context) {
 }
 
 // foreground restores the foreground process group of each session's terminal. The groups are already restored.
-func foreground(ctx context.Context, snap *snapshot.Snapshot, jobs []*processRollback, lost *losses) {
-	for _, j := range jobs {
-		if im := &j.c.Image; im.Terminal == 0 || im.SID != im.PID || lost.has(j.c.Rank) {
+func (rb *Rollback) foreground(ctx context.Context) {
+	for _, j := range rb.jobs {
+		if im := &j.c.Image; im.Terminal == 0 || im.SID != im.PID || rb.lost.has(j.c.Rank) {
 			continue
 		}
-		if err := foregroundOf(ctx, image.Front(snap.Shared.Descriptions, j.c.Image.Terminal), j, jobs); err != nil {
-			lost.add(j.c.Rank, fmt.Errorf("process %d: foreground of its terminal: %w", j.c.Image.PID, err))
+		if err := foregroundOf(ctx, image.Front(rb.snap.Shared.Descriptions, j.c.Image.Terminal), j, rb.jobs); err != nil {
+			rb.lost.add(j.c.Rank, fmt.Errorf("process %d: foreground of its terminal: %w", j.c.Image.PID, err))
 		}
 	}
 }

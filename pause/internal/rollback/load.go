@@ -45,15 +45,3 @@ func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (L
 	}
 	return loaded, rb.lost.err()
 }
-
-// withoutFile lists the private mappings of p that have no file. Pages of file mappings may lie beyond
-// the current end of the file, or be dropped when the file is truncated.
-func withoutFile(p *image.Process) []kernel.Range {
-	var out []kernel.Range
-	for i := range p.Maps {
-		if m := &p.Maps[i]; process.IsPrivate(m) && m.File == nil && m.Gone == nil && m.Object == 0 {
-			out = append(out, kernel.Range{Start: m.Start, End: m.End})
-		}
-	}
-	return out
-}

@@ -11,11 +11,6 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// backing gives access to the files and objects that the process had mapped at the epoch.
-func (u *processRollback) backing() process.Backing {
-	return process.Backing{File: u.sameFile, Object: u.object}
-}
-
 // sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
 func (u *processRollback) sameFile(f *image.MappedFile) error {
 	path := procfs.Root(u.p.PID) + f.Path
@@ -43,8 +38,7 @@ func (u *processRollback) object(id int) (fd int, segment *int, err error) {
 		return -1, &n, nil
 	}
 	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectShm {
-		fd, err := u.openNamed(id, o)
-		return u.holdObject(fd, err)
+		return u.holdObject(u.openNamed(id, o))
 	}
 	for _, d := range u.rb.live.Descs {
 		if h := d.Holders[0]; h.Key() != o.Key {

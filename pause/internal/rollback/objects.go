@@ -12,15 +12,15 @@ import (
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/object"
-	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
 )
 
 // rollBackObjects puts shared memory, deleted files and kept files back. When one
 // cannot be put back, the ranks that had it are lost.
-func (rb *Rollback) rollBackObjects(ctx context.Context, pl *filePlan) (err error) {
+func (rb *Rollback) rollBackObjects(ctx context.Context, pl *filePlan) error {
 	for i, o := range rb.snap.Objects {
-		ranks := users(rb.snap, rb.jobs, rb.lost, i+1)
+		var err error
+		ranks := rb.users(i + 1)
 		switch {
 		case o.Kind == image.ObjectAbsent:
 			err = process.MoveAway(rb.snap.Root(), o.Name, pl.note)
@@ -36,30 +36,26 @@ func (rb *Rollback) rollBackObjects(ctx context.Context, pl *filePlan) (err erro
 		case o.Kind == image.ObjectMapped && rb.cfg.Files == job.FilesSave:
 			err = rb.rollBackKept(ctx, pl, o)
 		}
-		if err != nil {
-			err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
+		if err == nil {
+			continue
 		}
-		if err != nil && len(ranks) == 0 {
+		if err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err); len(ranks) == 0 {
 			return err
 		}
 		for _, r := range ranks {
-			if err != nil {
-				rb.lost.add(r, err)
-			}
+			rb.lost.add(r, err)
 		}
-		err = nil
 	}
 	return nil
 }
 
 // users returns the ranks that had the object at the epoch and are not lost.
-func users(snap *snapshot.Snapshot, jobs []*processRollback, lost *losses, id int) []job.Rank {
-	var out []job.Rank
-	for _, j := range jobs {
+func (rb *Rollback) users(id int) (out []job.Rank) {
+	for _, j := range rb.jobs {
 		im := &j.c.Image
 		if (slices.ContainsFunc(im.Maps, func(v image.Mapping) bool { return v.Object == id }) ||
-			slices.ContainsFunc(im.FDs, func(fd image.FD) bool { return snap.Shared.Descriptions[fd.Desc-1].Object == id })) &&
-			!slices.Contains(out, j.c.Rank) && !lost.has(j.c.Rank) {
+			slices.ContainsFunc(im.FDs, func(fd image.FD) bool { return rb.snap.Shared.Descriptions[fd.Desc-1].Object == id })) &&
+			!slices.Contains(out, j.c.Rank) && !rb.lost.has(j.c.Rank) {
 			out = append(out, j.c.Rank)
 		}
 	}

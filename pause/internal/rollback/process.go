@@ -26,13 +26,12 @@ type processRollback struct {
 	c     *snapshot.Process
 	held  []int // descriptors of ours that mappings are made with
 	times timing.Parts
-	bytes int64
 	notes []job.Note // what is not as it was
 
 	loaded  []kernel.Range // what Load has written
 	written []kernel.Range // what this one writes
 
-	filling *errgroup.Group // memory that is being written; it has times until waitPages
+	filling errgroup.Group // memory that is being written; it has times until waitPages
 }
 
 // layout puts threads, signals, mappings and memory back; memory is still
@@ -44,7 +43,7 @@ func (u *processRollback) layout(ctx context.Context) error {
 		if err := process.EndThreads(ctx, f, &u.c.Image); err != nil {
 			return fmt.Errorf("end threads: %w", err)
 		}
-		if err := process.Layout(ctx, f, &u.c.Image, u.backing()); err != nil {
+		if err := process.Layout(ctx, f, &u.c.Image, process.Backing{File: u.sameFile, Object: u.object}); err != nil {
 			return fmt.Errorf("mappings: %w", err)
 		}
 		return nil
@@ -72,9 +71,9 @@ func (u *processRollback) memory(ctx context.Context) error {
 	}
 	u.times["scan"] = timing.MS(time.Since(begin))
 	if u.rb.live == nil { // Load writes only anonymous pages
-		r.Ranges = kernel.Intersect(r.Ranges, withoutFile(&u.c.Image))
+		r.SkipFiles(&u.c.Image)
 	}
-	u.written, u.bytes, u.filling = r.Ranges, kernel.Total(r.Ranges), &errgroup.Group{}
+	u.written = r.Ranges
 	u.filling.Go(func() error {
 		begin := time.Now()
 		err := r.Write(ctx, u.rb.pool.Workers(len(u.rb.jobs)))
@@ -111,12 +110,7 @@ func (u *processRollback) forgetMapped(ctx context.Context, mem *process.Memory)
 
 // waitPages waits until memory is written.
 func (u *processRollback) waitPages() error {
-	if u.filling == nil {
-		return nil
-	}
-	err := u.filling.Wait()
-	u.filling = nil
-	if err != nil {
+	if err := u.filling.Wait(); err != nil {
 		return fmt.Errorf("write memory: %w", err)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -121,14 +122,18 @@ func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, 
 		r.Notes, err = rb.settle(ctx, back, times)
 	}
 	// Wait in any case, because the copy is about to be freed. These errors concern only lost ranks.
-	if werr := waitAll(rb.jobs); err != nil {
+	var werr error
+	for _, j := range rb.jobs {
+		werr = errors.Join(werr, j.waitPages())
+	}
+	if err != nil {
 		return r, errors.Join(err, werr)
 	}
 	if back != nil {
 		rb.snap.Follow(back.Record())
 	}
 	for _, j := range rb.jobs {
-		r.Bytes += j.bytes
+		r.Bytes += kernel.Total(j.written)
 		r.Notes = append(r.Notes, j.notes...)
 		times.Merge(j.times)
 	}
@@ -150,14 +155,4 @@ func (rb *Rollback) each(fn func(j *processRollback) error) {
 		})
 	}
 	wg.Wait()
-}
-
-// waitAll waits for memory that is still being written, before an error is
-// returned.
-func waitAll(jobs []*processRollback) error {
-	var errs []error
-	for _, j := range jobs {
-		errs = append(errs, j.waitPages())
-	}
-	return errors.Join(errs...)
 }

@@ -81,8 +81,17 @@ func (t *survivors) PrepareProcesses(ctx context.Context) error {
 
 func (t *survivors) FinishObjects(ctx context.Context) error {
 	rb := t.rb
-	if err := rb.rollBackSysV(ctx); err != nil {
-		return err
+	if want := rb.snap.Shared.SysV; want != nil { // contents of segments follow with the other objects
+		err := t.Inside(ctx, func(f *proc.Frozen) error {
+			live, err := f.ReadSysV(ctx)
+			if err != nil {
+				return fmt.Errorf("system V objects: %w", err)
+			}
+			return process.RestoreSysV(ctx, f, live, want)
+		})
+		if err != nil {
+			return err
+		}
 	}
 	if err := rb.rollBackObjects(ctx, t.plan); err != nil || len(rb.lost.ranks) > 0 {
 		return err
@@ -95,21 +104,6 @@ func (t *survivors) FinishProcesses(ctx context.Context) error {
 	t.finishing = time.Now()
 	rb.each(func(j *processRollback) error { return j.finish(ctx) })
 	rb.groups(ctx)
-	foreground(ctx, rb.snap, rb.jobs, rb.lost)
+	rb.foreground(ctx)
 	return nil
-}
-
-// rollBackSysV restores the System V objects to their state at the epoch. Contents of segments follow with
-// the other objects.
-func (rb *Rollback) rollBackSysV(ctx context.Context) error {
-	procs := rb.group.List()
-	if rb.snap.Shared.SysV == nil || len(procs) == 0 || procs[0].Frozen == nil {
-		return nil
-	}
-	f := procs[0].Frozen
-	live, err := f.ReadSysV(ctx)
-	if err != nil {
-		return fmt.Errorf("system V objects: %w", err)
-	}
-	return process.RestoreSysV(ctx, f, live, rb.snap.Shared.SysV)
 }

@@ -45,11 +45,9 @@ func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
 func openObject(snap *Snapshot, t *fdtable.Table, id int) (*object.Access, error) {
 	o := snap.Objects[id-1]
 	for _, d := range t.Descs {
-		h := d.Holders[0]
-		if d.File == nil || h.Key() != o.Key {
-			continue
+		if d.File != nil && d.Holders[0].Key() == o.Key {
+			return o.Reopen(t.Sys, d)
 		}
-		return o.Reopen(t.Sys, d)
 	}
 	return snap.OpenClosed(id, nil)
 }

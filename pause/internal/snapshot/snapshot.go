@@ -55,9 +55,7 @@ func (s *Snapshot) describe(t *fdtable.Table) {
 		inner[c.PID] = c.Image.PID
 	}
 	for _, c := range s.Procs {
-		if q := s.Tree.Known(c.PID); q != nil {
-			c.Image.PPID = inner[q.Parent]
-		}
+		c.Image.PPID = inner[s.Tree.Known(c.PID).Parent]
 	}
 }
 

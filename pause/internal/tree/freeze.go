@@ -110,15 +110,9 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 // only waits for the others. Processes that were killed meanwhile are forgotten.
 func (g *Tree) Thaw(ctx context.Context) error {
 	_ = g.Each(ctx, func(ctx context.Context, p *Process) error {
-		if p.Frozen == nil {
-			return nil
-		}
 		return p.Frozen.Settle(ctx) // Thaw retries and reports the error
 	})
 	return g.Each(ctx, func(ctx context.Context, p *Process) error {
-		if p.Frozen == nil {
-			return nil
-		}
 		p.Frozen.LeaveStopped = p.Frozen.LeaveStopped || g.LeaveStopped
 		err := p.Frozen.Thaw(ctx)
 		p.Frozen = nil

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -18,12 +17,11 @@ type Refusal struct {
 
 // Error names the first obstacle and counts the others.
 func (r *Refusal) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "pause: refused: %s", r.Obstacles[0])
+	text := "pause: refused: " + r.Obstacles[0]
 	if n := len(r.Obstacles) - 1; n > 0 {
-		fmt.Fprintf(&b, " (and %d more)", n)
+		text += fmt.Sprintf(" (and %d more)", n)
 	}
-	return b.String()
+	return text
 }
 
 // Obstacles collects reasons why a process cannot be captured.

@@ -48,13 +48,11 @@ func (g *Tree) checkShares(procs []*Process, obs *Obstacles) error {
 		switch {
 		case memory:
 			obs.AddRetry(q, "it shares its memory with its parent: it is about to execute a program")
+			continue
 		case files:
 			obs.Add(q, "it shares its descriptors with its parent")
 		case fs:
 			obs.Add(q, "it shares its working directory with its parent")
-		}
-		if memory {
-			continue
 		}
 		st, err := procfs.ReadStat(q.PID)
 		if err != nil {

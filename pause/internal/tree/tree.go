@@ -119,9 +119,9 @@ func (g *Tree) PIDs() []int {
 	return out
 }
 
-// Each runs fn for every process at the same time and joins the errors.
+// Each runs fn for every frozen process at the same time and joins the errors.
 func (g *Tree) Each(ctx context.Context, fn func(ctx context.Context, p *Process) error) error {
-	procs := g.List()
+	procs := slices.DeleteFunc(g.List(), func(p *Process) bool { return p.Frozen == nil })
 	errs := make([]error, len(procs))
 	var wg sync.WaitGroup
 	for i, p := range procs {
