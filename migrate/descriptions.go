@@ -26,9 +26,7 @@ func (b *builder) closeDescriptions() {
 
 func (b *builder) closeObjects() {
 	for _, f := range b.objects {
-		if f != nil {
-			_ = f.Close() //nolint:errcheck // memory, or a file that is checked by its reader
-		}
+		_ = f.Close() //nolint:errcheck // nil, memory, or a file that is checked by its reader
 	}
 	b.objects = nil
 }

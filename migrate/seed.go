@@ -1,7 +1,7 @@
 package migrate
 
 import (
-	"bytes"
+	"debug/elf"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -48,22 +48,15 @@ func seedELF() []byte {
 	)
 	code := arch.IdleCode()
 	size := uint64(headers + len(code))
-	var b bytes.Buffer
-	put := func(v ...any) {
-		for _, x := range v {
-			_ = binary.Write(&b, binary.LittleEndian, x) // to memory: cannot fail
-		}
+	header := elf.Header64{
+		Type: uint16(elf.ET_EXEC), Machine: uint16(arch.ELFMachine), Version: 1, Entry: base + headers,
+		Phoff: 64, Ehsize: 64, Phentsize: 56, Phnum: 2, Shentsize: 64,
 	}
-	b.WriteString("\x7fELF\x02\x01\x01")
-	b.Write(make([]byte, 9))
-	put(uint16(2), uint16(arch.ELFMachine), uint32(1))   // executable, machine, version
-	put(uint64(base+headers), uint64(64), uint64(0))     // entry, program headers, sections
-	put(uint32(0), uint16(64), uint16(56), uint16(2))    // flags, sizes, number of program headers
-	put(uint16(64), uint16(0), uint16(0))                // no sections
-	put(uint32(1), uint32(5), uint64(0), uint64(base))   // PT_LOAD, r-x
-	put(uint64(base), size, size, uint64(arch.PageSize)) //
-	put(uint32(0x6474e551), uint32(6), uint64(0))        // PT_GNU_STACK, rw-
-	put(uint64(0), uint64(0), uint64(0), uint64(0), uint64(16))
-	b.Write(code)
-	return b.Bytes()
+	copy(header.Ident[:], elf.ELFMAG+"\x02\x01\x01")        // 64 bits, little-endian, version 1
+	b, _ := binary.Append(nil, binary.LittleEndian, header) // of a fixed size: cannot fail
+	b, _ = binary.Append(b, binary.LittleEndian, []elf.Prog64{
+		{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: base, Paddr: base, Filesz: size, Memsz: size, Align: arch.PageSize},
+		{Type: uint32(elf.PT_GNU_STACK), Flags: uint32(elf.PF_R | elf.PF_W), Align: 16},
+	})
+	return append(b, code...)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -55,33 +56,28 @@ func (b *builder) claimSysV(ctx context.Context, f *proc.Frozen) error {
 	if err != nil {
 		return fmt.Errorf("system V objects: %w", err)
 	}
-	taken := map[string]bool{}
-	for _, s := range live.Segments {
-		taken[fmt.Sprint("segment ", s.ID)] = true
-	}
-	for _, s := range live.Semaphores {
-		taken[fmt.Sprint("semaphores ", s.ID)] = true
-	}
-	for _, q := range live.Queues {
-		taken[fmt.Sprint("message queue ", q.ID)] = true
-	}
-	var names []string
-	for _, s := range b.m.SysV.Segments {
-		names = append(names, fmt.Sprint("segment ", s.ID))
-	}
-	for _, s := range b.m.SysV.Semaphores {
-		names = append(names, fmt.Sprint("semaphores ", s.ID))
-	}
-	for _, q := range b.m.SysV.Queues {
-		names = append(names, fmt.Sprint("message queue ", q.ID))
-	}
-	for _, n := range names {
-		if taken[n] {
+	taken := sysVNames(live)
+	for _, n := range sysVNames(b.m.SysV) {
+		if slices.Contains(taken, n) {
 			return fmt.Errorf("system V %s: %w", n, unix.EEXIST)
 		}
 	}
 	b.sysv = *b.m.SysV
 	return nil
+}
+
+// sysVNames names the objects of v by kind and id.
+func sysVNames(v *image.SysV) (names []string) {
+	for _, s := range v.Segments {
+		names = append(names, fmt.Sprint("segment ", s.ID))
+	}
+	for _, s := range v.Semaphores {
+		names = append(names, fmt.Sprint("semaphores ", s.ID))
+	}
+	for _, q := range v.Queues {
+		names = append(names, fmt.Sprint("message queue ", q.ID))
+	}
+	return names
 }
 
 func (b *builder) fillSegment(ctx context.Context, f *proc.Frozen, x *image.SysVSegment) (err error) {

@@ -67,11 +67,7 @@ func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error
 		if t.Rights == nil {
 			continue
 		}
-		th := live[t.TID]
-		if th == nil {
-			th = f.Leader()
-		}
-		have, err := f.Rights(ctx, th)
+		have, err := f.Rights(ctx, cmp.Or(live[t.TID], f.Leader()))
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,23 +72,11 @@ func hasVDSO(p *image.Process) bool {
 
 // specials returns the mappings of the kernel, [vvar]... and [vdso], by address.
 func specials(maps []procfs.Map) []procfs.Map {
-	var out []procfs.Map
-	for _, m := range maps {
-		if m.Special() && m.Path != "[vsyscall]" {
-			out = append(out, m)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(maps), func(m procfs.Map) bool { return !m.Special() || m.Path == "[vsyscall]" })
 }
 
 func wantedSpecials(p *image.Process) []image.Mapping {
-	var out []image.Mapping
-	for _, m := range p.Maps {
-		if m.Kind == image.MapVDSO || m.Kind == image.MapVVAR {
-			out = append(out, m)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(p.Maps), func(m image.Mapping) bool { return m.Kind != image.MapVDSO && m.Kind != image.MapVVAR })
 }
 
 // parking returns temporary addresses for parts that overlap neither maps nor anything that the
@@ -100,12 +89,7 @@ func parking(maps []procfs.Map, wanted []image.Mapping, parts []procfs.Map) ([]u
 	for _, m := range maps {
 		used = append(used, m.Range)
 	}
-	slices.SortFunc(used, func(a, b kernel.Range) int {
-		if a.Start < b.Start {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(used, func(a, b kernel.Range) int { return cmp.Compare(a.Start, b.Start) })
 	var size uint64
 	for _, m := range parts {
 		size += m.Len()

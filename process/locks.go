@@ -1,8 +1,8 @@
 package process
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"iter"
@@ -18,32 +18,10 @@ import (
 	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
-// flock is struct flock of fcntl(2) on 64-bit CPUs.
-func flock(kind uint16, start, length int64) []byte {
-	b := make([]byte, 32)
-	binary.LittleEndian.PutUint16(b, kind)
-	binary.LittleEndian.PutUint64(b[8:], uint64(start))
-	binary.LittleEndian.PutUint64(b[16:], uint64(length))
-	return b
-}
-
-// lockType returns l_type.
-func lockType(l *image.FileLock) int16 {
-	if l.Write {
-		return unix.F_WRLCK
-	}
-	return unix.F_RDLCK
-}
-
 // gaps returns the parts of a file that no lock covers, as locks to be released.
 func gaps(locks []image.FileLock) []image.FileLock {
 	sorted := slices.Clone(locks)
-	slices.SortFunc(sorted, func(a, b image.FileLock) int {
-		if a.Start < b.Start {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(sorted, func(a, b image.FileLock) int { return cmp.Compare(a.Start, b.Start) })
 	var out []image.FileLock
 	at := int64(0)
 	for i := range sorted {
@@ -211,7 +189,8 @@ func lockFiles(ctx context.Context, f *proc.Frozen, files []fileLocks, pass lock
 			if pass == lockRelease {
 				num = file.fd
 			}
-			calls = append(calls, b.Call(unix.SYS_FCNTL, uint64(num), unix.F_SETLK, b.Bytes(flock(uint16(l.Type), l.Start, l.Len))))
+			flock := b.Words(uint64(l.Type), uint64(l.Start), uint64(l.Len), 0) // struct flock on 64-bit CPUs
+			calls = append(calls, b.Call(unix.SYS_FCNTL, uint64(num), unix.F_SETLK, flock))
 		}
 	}
 	if err := b.RunAll(ctx); err != nil {
@@ -234,9 +213,11 @@ func changes(want []image.FileLock, pass lockPass) iter.Seq2[int, unix.Flock_t] 
 	}
 	return func(yield func(int, unix.Flock_t) bool) {
 		for i := range set {
-			l := unix.Flock_t{Type: unix.F_UNLCK, Start: set[i].Start, Len: set[i].Length}
-			if pass != lockRelease {
-				l.Type = lockType(&set[i])
+			l := unix.Flock_t{Type: unix.F_RDLCK, Start: set[i].Start, Len: set[i].Length}
+			if pass == lockRelease {
+				l.Type = unix.F_UNLCK
+			} else if set[i].Write {
+				l.Type = unix.F_WRLCK
 			}
 			if (pass != lockWeaken || !set[i].Write) && !yield(set[i].FD, l) {
 				return

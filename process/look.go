@@ -63,11 +63,8 @@ func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error
 		return nil, err
 	}
 	for i := range im.PTimers { // they have thread ids of our pid namespace
-		for k, th := range f.Threads {
-			if im.PTimers[i].TID == th.TID {
-				im.PTimers[i].TID = im.Threads[k].TID
-				break
-			}
+		if k := slices.IndexFunc(f.Threads, func(th *proc.Thread) bool { return th.TID == im.PTimers[i].TID }); k >= 0 {
+			im.PTimers[i].TID = im.Threads[k].TID
 		}
 	}
 	return im, nil

@@ -64,16 +64,8 @@ func (m *Memory) Write(addr uint64, data []byte) error {
 
 // at returns the mapping that contains addr, or nil.
 func (m *Memory) at(addr uint64) *image.Mapping {
-	i, ok := slices.BinarySearchFunc(m.maps, addr, func(v image.Mapping, a uint64) int {
-		switch {
-		case v.End <= a:
-			return -1
-		case v.Start > a:
-			return 1
-		}
-		return 0
-	})
-	if !ok {
+	i := sort.Search(len(m.maps), func(i int) bool { return m.maps[i].End > addr })
+	if i == len(m.maps) || m.maps[i].Start > addr {
 		return nil
 	}
 	return &m.maps[i]

@@ -143,23 +143,12 @@ func WriteObject(fd int, o *image.Object, may Permit, kept []kernel.Range, each 
 	if err := may.ask(o.Name); err != nil {
 		return err
 	}
-	return writeFile(fd, o.Size, kept, func(write func(uint64, []byte) error) error {
-		return each(func(off uint64, data []byte) error {
-			if err := may.ask(o.Name); err != nil {
-				return err
-			}
-			return write(off, data)
-		})
-	})
-}
-
-func writeFile(fd int, size int64, kept []kernel.Range, each func(fn func(off uint64, data []byte) error) error) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return err
 	}
-	if st.Size != size {
-		if err := unix.Ftruncate(fd, size); err != nil {
+	if st.Size != o.Size {
+		if err := unix.Ftruncate(fd, o.Size); err != nil {
 			return fmt.Errorf("set length: %w", err)
 		}
 	}
@@ -179,11 +168,14 @@ func writeFile(fd int, size int64, kept []kernel.Range, each func(fn func(off ui
 		}
 		at = r.End
 	}
-	if err := hole((uint64(size) + image.PageSize - 1) &^ (image.PageSize - 1)); err != nil {
+	if err := hole((uint64(o.Size) + image.PageSize - 1) &^ (image.PageSize - 1)); err != nil {
 		return err
 	}
 	return each(func(off uint64, data []byte) error {
-		data = data[:min(uint64(len(data)), uint64(size)-min(off, uint64(size)))]
+		if err := may.ask(o.Name); err != nil {
+			return err
+		}
+		data = data[:min(uint64(len(data)), uint64(o.Size)-min(off, uint64(o.Size)))]
 		for len(data) > 0 {
 			n, err := unix.Pwrite(fd, data, int64(off))
 			if err != nil {

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -75,14 +76,7 @@ func setTimer(t *image.PosixTimer, key, value string) (err error) {
 		t.Value, err = strconv.ParseUint(strings.TrimPrefix(data, "0x"), 16, 64)
 	case "notify":
 		how, who, _ := strings.Cut(value, "/")
-		switch how {
-		case "signal":
-			t.Notify = 0
-		case "none":
-			t.Notify = 1
-		case "thread":
-			t.Notify = 2
-		default:
+		if t.Notify = slices.Index([]string{"signal", "none", "thread"}, how); t.Notify < 0 { // in the order of SIGEV_*
 			return fmt.Errorf("unknown notification")
 		}
 		if kind, id, ok := strings.Cut(who, "."); ok && kind == "tid" {
@@ -167,10 +161,7 @@ func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 	}
 	create := b.Call(unix.SYS_TIMER_CREATE, uint64(t.Clock), event, id)
 	b.Call(unix.SYS_PRCTL, restoreIDs, 0)
-	if err := b.RunAll(ctx); err != nil {
-		return err
-	}
-	if err := create.Err(); err != nil {
+	if err := cmp.Or(b.RunAll(ctx), create.Err()); err != nil {
 		return err
 	}
 	for range tries {

@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"debug/elf"
 	"errors"
@@ -77,12 +78,7 @@ func withKernels(want *image.Process, now []procfs.Map, at []uint64) *image.Proc
 		}
 		p.Maps = append(p.Maps, image.Mapping{Start: at[i], End: at[i] + m.Len(), Prot: m.Prot, Kind: kind})
 	}
-	slices.SortFunc(p.Maps, func(a, b image.Mapping) int {
-		if a.Start < b.Start {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(p.Maps, func(a, b image.Mapping) int { return cmp.Compare(a.Start, b.Start) })
 	return &p
 }
 

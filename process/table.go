@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -184,9 +185,7 @@ func (x *Descriptions) install(ctx context.Context, t *table) error {
 	}
 	err := b.RunAll(ctx)
 	for _, c := range needed {
-		if err == nil {
-			err = c.Err()
-		}
+		err = cmp.Or(err, c.Err())
 	}
 	if err != nil {
 		return err

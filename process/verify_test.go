@@ -92,7 +92,7 @@ func frozenProgram(t *testing.T) *proc.Frozen {
 func TestSecondLook(t *testing.T) {
 	type call []uint64
 	unlock := func(num, how uint64) func(b *proc.Batch) call {
-		return func(b *proc.Batch) call { return call{unix.SYS_FCNTL, num, how, b.Bytes(flock(unix.F_UNLCK, 0, 0))} }
+		return func(b *proc.Batch) call { return call{unix.SYS_FCNTL, num, how, b.Words(unix.F_UNLCK, 0, 0, 0)} }
 	}
 	plain := func(c ...uint64) func(*proc.Batch) call { return func(*proc.Batch) call { return c } }
 	for _, c := range []struct {
