@@ -15,13 +15,11 @@ import (
 // reason to have none, and docs/cli.md lists all keys.
 func TestVariablesAreSettings(t *testing.T) {
 	ex := except(map[string]string{
-		"LAM_BATCH_JOB":        "names one job",
-		"LAM_BIN":              "for tests and benchmarks",
-		"LAM_HOSTFILE":         "set for the ranks",
-		"LAM_INIT_BIND_SOURCE": "passed to a child process",
-		"LAM_INIT_BIND_TARGET": "passed to a child process",
-		"LAM_KERNEL_WITHOUT":   "for tests",
-		"LAM_LOG_LEVEL":        "for debugging",
+		"LAM_BATCH_JOB":      "names one job",
+		"LAM_BIN":            "for tests and benchmarks",
+		"LAM_HOSTFILE":       "set for the ranks",
+		"LAM_KERNEL_WITHOUT": "for tests",
+		"LAM_LOG_LEVEL":      "for debugging",
 	})
 	defer ex.check(t)
 	variable := regexp.MustCompile(`^"(LAM_([A-Z0-9_]*[A-Z0-9]))"$`)
