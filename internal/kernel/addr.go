@@ -21,6 +21,14 @@ func AddrPort(sa unix.Sockaddr) (netip.AddrPort, error) {
 	return netip.AddrPort{}, fmt.Errorf("address of kind %T", sa)
 }
 
+// AddrOf is AddrPort for the results of SockName or PeerName.
+func AddrOf(sa unix.Sockaddr, err error) (netip.AddrPort, error) {
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	return AddrPort(sa)
+}
+
 // Sockaddr is the reverse of AddrPort, for a socket of a family.
 func Sockaddr(family int, a netip.AddrPort) unix.Sockaddr {
 	if family == unix.AF_INET6 {
@@ -55,10 +63,6 @@ func (s *Sys) HasAddress(a netip.Addr) (_ bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	sa, err := s.SockName(fd)
-	if err != nil {
-		return false, err
-	}
-	from, err := AddrPort(sa)
+	from, err := AddrOf(s.SockName(fd))
 	return from.Addr() == a, err
 }

@@ -82,7 +82,7 @@ func syncWakeUp(listener int) error {
 func (a *Announcer) Next(c *Announced) error {
 	for {
 		*c = Announced{} // the kernel wants zeros
-		err := a.ioctl(unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(c))
+		err := ioctlPtr(a.fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(c))
 		switch {
 		case err == nil:
 			return nil
@@ -96,7 +96,7 @@ func (a *Announcer) Next(c *Announced) error {
 // Waits reports whether the thread still waits for the answer. If it does, data read earlier under
 // its thread id really belongs to that thread.
 func (a *Announcer) Waits(id uint64) bool {
-	return a.ioctl(unix.SECCOMP_IOCTL_NOTIF_ID_VALID, unsafe.Pointer(&id)) == nil
+	return ioctlPtr(a.fd, unix.SECCOMP_IOCTL_NOTIF_ID_VALID, unsafe.Pointer(&id)) == nil
 }
 
 // reply is struct seccomp_notif_resp.
@@ -119,7 +119,7 @@ func (a *Announcer) Answer(id uint64, val int64, errno unix.Errno) error {
 }
 
 func (a *Announcer) reply(r reply) error {
-	err := a.ioctl(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&r))
+	err := ioctlPtr(a.fd, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&r))
 	if err == nil || errors.Is(err, unix.ENOENT) {
 		return nil
 	}
@@ -160,11 +160,4 @@ func (a *Announcer) give(id uint64, fd, number int, flags uint32, closeOnExec bo
 		return -1, fmt.Errorf("give a descriptor: %w", ErrGone)
 	}
 	return -1, wrap("give a descriptor", 0, errno)
-}
-
-func (a *Announcer) ioctl(what uintptr, arg unsafe.Pointer) error {
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(a.fd), what, uintptr(arg)); errno != 0 {
-		return errno
-	}
-	return nil
 }

@@ -58,3 +58,19 @@ func wrap(op string, pid int, err error) error {
 	}
 	return fmt.Errorf("kernel: %s: pid %d: %w", op, pid, err)
 }
+
+// errorOf converts the results of unix.Syscall and its variants to an error.
+func errorOf(_, _ uintptr, errno unix.Errno) error {
+	if errno != 0 {
+		return errno
+	}
+	return nil
+}
+
+// resultOf is errorOf for a call that returns a number, which is 0 after an error.
+func resultOf(r, _ uintptr, errno unix.Errno) (int, error) {
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(r), nil
+}

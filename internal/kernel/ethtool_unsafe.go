@@ -45,10 +45,7 @@ func SetLinkSpeed(name string, mbps uint32) error {
 	cmd := &ethtoolCmd{cmd: set, speed: uint16(mbps), speedHigh: uint16(mbps >> 16), duplex: 1} //nolint:gosec // two halves
 	r := &ifreqData{data: unsafe.Pointer(cmd)}
 	copy(r.name[:unix.IFNAMSIZ-1], name)
-	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SIOCETHTOOL, uintptr(unsafe.Pointer(r)))
+	err = ioctlPtr(fd, unix.SIOCETHTOOL, unsafe.Pointer(r))
 	runtime.KeepAlive(cmd)
-	if errno != 0 {
-		return wrap(op, 0, errno)
-	}
-	return nil
+	return wrap(op, 0, err)
 }

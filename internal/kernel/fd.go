@@ -33,21 +33,17 @@ func (s *Sys) PidfdGetfd(pidfd, pid, fd int) (int, error) {
 // Expected errors: *Error with EIO while it is locked.
 // Source: ioctl_tty(2), TIOCGPTPEER, Linux 4.13.
 func (s *Sys) Terminal(master, flags int) (int, error) {
-	fd := -1
-	err := s.do("ioctl tiocgptpeer", 0, func() error {
+	return s.getFD("ioctl tiocgptpeer", 0, func() (int, error) {
 		// O_CLOEXEC would stay with the file: /proc/PID/fdinfo would then show it for every
 		// descriptor of the file.
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
-		n, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(master), unix.TIOCGPTPEER, uintptr(flags&^unix.O_CLOEXEC|unix.O_NOCTTY))
-		if errno != 0 {
-			return errno
+		fd, err := resultOf(unix.Syscall(unix.SYS_IOCTL, uintptr(master), unix.TIOCGPTPEER, uintptr(flags&^unix.O_CLOEXEC|unix.O_NOCTTY)))
+		if err == nil {
+			unix.CloseOnExec(fd)
 		}
-		fd = int(n)
-		unix.CloseOnExec(fd)
-		return nil
+		return fd, err
 	})
-	return fd, err
 }
 
 // Reopen reopens the file behind our descriptor fd: the new descriptor, which is close-on-exec,

@@ -2,8 +2,6 @@ package kernel
 
 import (
 	"errors"
-	"os"
-	"runtime"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -26,21 +24,10 @@ func HasLandlock() bool {
 //
 // Expected errors: EMFILE, ENOMEM; EPERM when something else forbids these calls.
 func LandlockDepth() (depth int, err error) {
-	done := make(chan struct{})
-	var measure func()
-	measure = func() {
-		runtime.LockOSThread() // and never unlocked: the runtime ends the thread
-		if unix.Gettid() == os.Getpid() {
-			go measure() // the first thread would not end: this one is held until then
-			<-done
-			runtime.UnlockOSThread()
-			return
-		}
-		defer close(done)
+	err = onOwnThread(func() (err error) {
 		depth, err = landlockDepth()
-	}
-	go measure()
-	<-done
+		return err
+	})
 	return depth, err
 }
 

@@ -99,36 +99,23 @@ func (s *Sys) GiveMessage(fd int, data []byte, rights []int, to unix.Sockaddr) (
 	if len(rights) > 0 {
 		control = unix.UnixRights(rights...)
 	}
-	err = s.do("sendmsg", 0, func() (err error) {
-		n, err = unix.SendmsgN(fd, data, control, to, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
-		return err
+	return get(s, "sendmsg", 0, func() (int, error) {
+		return unix.SendmsgN(fd, data, control, to, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
 	})
-	return n, err
 }
 
 // NewSocket makes a close-on-exec socket in the caller's network namespace.
 //
 // Expected errors: *Error with EMFILE.
 func (s *Sys) NewSocket(domain, typ int) (fd int, err error) {
-	err = s.do("socket", 0, func() (err error) {
-		fd, err = unix.Socket(domain, typ|unix.SOCK_CLOEXEC, 0)
-		return err
-	})
-	if err != nil {
-		return -1, err
-	}
-	return fd, nil
+	return s.RawSocket(domain, typ, 0)
 }
 
 // SocketPair makes two connected unix sockets, close-on-exec.
 //
 // Expected errors: *Error with EMFILE.
 func (s *Sys) SocketPair(typ int) (fds [2]int, err error) {
-	err = s.do("socketpair", 0, func() (err error) {
-		fds, err = unix.Socketpair(unix.AF_UNIX, typ|unix.SOCK_CLOEXEC, 0)
-		return err
-	})
-	return fds, err
+	return get(s, "socketpair", 0, func() ([2]int, error) { return unix.Socketpair(unix.AF_UNIX, typ|unix.SOCK_CLOEXEC, 0) })
 }
 
 // InDirectory runs fn on a thread of its own with root directory root and working directory dir,

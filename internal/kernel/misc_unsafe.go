@@ -12,12 +12,8 @@ import (
 // Expected errors: *Error with EPERM, ESRCH.
 func (s *Sys) GetRobustList(tid int) (head, length uint64, err error) {
 	err = s.do("get_robust_list", tid, func() error {
-		_, _, errno := unix.RawSyscall(unix.SYS_GET_ROBUST_LIST, uintptr(tid),
-			uintptr(unsafe.Pointer(&head)), uintptr(unsafe.Pointer(&length)))
-		if errno != 0 {
-			return errno
-		}
-		return nil
+		return errorOf(unix.RawSyscall(unix.SYS_GET_ROBUST_LIST, uintptr(tid),
+			uintptr(unsafe.Pointer(&head)), uintptr(unsafe.Pointer(&length))))
 	})
 	return head, length, err
 }
@@ -37,16 +33,9 @@ const (
 // Expected errors: *Error with ENOSYS (built without CONFIG_KCMP), EPERM,
 // EBADF. Source: kcmp(2).
 func (s *Sys) Kcmp(pid1, pid2, typ int, a, b uintptr) (int, error) {
-	var order int
-	err := s.do("kcmp", pid1, func() error {
-		r, _, errno := unix.RawSyscall6(unix.SYS_KCMP, uintptr(pid1), uintptr(pid2), uintptr(typ), a, b, 0)
-		if errno != 0 {
-			return errno
-		}
-		order = int(r)
-		return nil
+	return get(s, "kcmp", pid1, func() (int, error) {
+		return resultOf(unix.RawSyscall6(unix.SYS_KCMP, uintptr(pid1), uintptr(pid2), uintptr(typ), a, b, 0))
 	})
-	return order, err
 }
 
 // KcmpEpoll compares descriptor fd of process pid with a file in an epoll set,
@@ -57,18 +46,11 @@ func (s *Sys) Kcmp(pid1, pid2, typ int, a, b uintptr) (int, error) {
 // Source: kcmp(2), KCMP_EPOLL_TFD, Linux 4.13.
 func (s *Sys) KcmpEpoll(pid, fd, owner, ep, num, nth int) (int, error) {
 	const kcmpEpollTFD = 7
-	var order int
-	err := s.do("kcmp", pid, func() error {
+	return get(s, "kcmp", pid, func() (int, error) {
 		slot := [3]uint32{uint32(ep), uint32(num), uint32(nth)} //nolint:gosec // descriptors and a count
-		r, _, errno := unix.RawSyscall6(unix.SYS_KCMP, uintptr(pid), uintptr(owner), kcmpEpollTFD,
-			uintptr(fd), uintptr(unsafe.Pointer(&slot)), 0)
-		if errno != 0 {
-			return errno
-		}
-		order = int(r)
-		return nil
+		return resultOf(unix.RawSyscall6(unix.SYS_KCMP, uintptr(pid), uintptr(owner), kcmpEpollTFD,
+			uintptr(fd), uintptr(unsafe.Pointer(&slot)), 0))
 	})
-	return order, err
 }
 
 // SchedYield gives the core to another thread that is ready.
@@ -78,34 +60,23 @@ func SchedYield() {
 
 // SchedParam returns the policy and static priority of thread tid.
 func (s *Sys) SchedParam(tid int) (policy, priority int, err error) {
-	err = s.do("sched_getscheduler", tid, func() error {
-		r, _, errno := unix.RawSyscall(unix.SYS_SCHED_GETSCHEDULER, uintptr(tid), 0, 0)
-		if errno != 0 {
-			return errno
+	var p int32
+	policy, err = get(s, "sched_getscheduler", tid, func() (int, error) {
+		policy, err := resultOf(unix.RawSyscall(unix.SYS_SCHED_GETSCHEDULER, uintptr(tid), 0, 0))
+		if err != nil {
+			return 0, err
 		}
-		policy = int(r)
-		var p int32
-		if _, _, errno = unix.RawSyscall(unix.SYS_SCHED_GETPARAM, uintptr(tid), uintptr(unsafe.Pointer(&p)), 0); errno != 0 {
-			return errno
-		}
-		priority = int(p)
-		return nil
+		return policy, errorOf(unix.RawSyscall(unix.SYS_SCHED_GETPARAM, uintptr(tid), uintptr(unsafe.Pointer(&p)), 0))
 	})
-	return policy, priority, err
+	return policy, int(p), err
 }
 
 // Affinity returns the CPU mask of thread tid, bit i of word i/64 for CPU i.
 func (s *Sys) Affinity(tid int) ([]uint64, error) {
 	var mask [16]uint64
-	var n int
-	err := s.do("sched_getaffinity", tid, func() error {
-		r, _, errno := unix.RawSyscall(unix.SYS_SCHED_GETAFFINITY, uintptr(tid),
-			unsafe.Sizeof(mask), uintptr(unsafe.Pointer(&mask[0])))
-		if errno != 0 {
-			return errno
-		}
-		n = int(r)
-		return nil
+	n, err := get(s, "sched_getaffinity", tid, func() (int, error) {
+		return resultOf(unix.RawSyscall(unix.SYS_SCHED_GETAFFINITY, uintptr(tid),
+			unsafe.Sizeof(mask), uintptr(unsafe.Pointer(&mask[0]))))
 	})
 	return append([]uint64(nil), mask[:(n+7)/8]...), err
 }
@@ -118,11 +89,7 @@ func (s *Sys) Affinity(tid int) ([]uint64, error) {
 func (s *Sys) SetTicks(fd int, ticks uint64) error {
 	const setTicks = 0x40085400
 	return s.do("ioctl tfd_ioc_set_ticks", 0, func() error {
-		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), setTicks, uintptr(unsafe.Pointer(&ticks)))
-		if errno != 0 {
-			return errno
-		}
-		return nil
+		return ioctlPtr(fd, setTicks, unsafe.Pointer(&ticks))
 	})
 }
 

@@ -12,33 +12,27 @@ import (
 //
 // Expected errors: *Error with ENODEV.
 func (s *Sys) InterfaceIndex(fd int, name string) (int, error) {
-	index := 0
-	err := s.do("ioctl SIOCGIFINDEX", 0, func() error {
+	return get(s, "ioctl SIOCGIFINDEX", 0, func() (int, error) {
 		r, err := unix.NewIfreq(name)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		err = unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, r)
-		index = int(r.Uint32())
-		return err
+		return int(r.Uint32()), err
 	})
-	return index, err
 }
 
 // InterfaceName is the inverse of InterfaceIndex.
 func (s *Sys) InterfaceName(fd, index int) (string, error) {
-	name := ""
-	err := s.do("ioctl SIOCGIFNAME", 0, func() error {
+	return get(s, "ioctl SIOCGIFNAME", 0, func() (string, error) {
 		r, err := unix.NewIfreq("?") // replaced
 		if err != nil {
-			return err
+			return "", err
 		}
 		r.SetUint32(uint32(index)) //nolint:gosec // the kernel's own number
 		err = unix.IoctlIfreq(fd, unix.SIOCGIFNAME, r)
-		name = r.Name()
-		return err
+		return r.Name(), err
 	})
-	return name, err
 }
 
 // JoinGroup makes a socket a member of a multicast group on an interface.

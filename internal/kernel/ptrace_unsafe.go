@@ -20,19 +20,11 @@ const (
 type Regs = arch.Regs
 
 func ptrace(req, pid int, addr, data uintptr) error {
-	_, _, errno := unix.RawSyscall6(unix.SYS_PTRACE, uintptr(req), uintptr(pid), addr, data, 0, 0)
-	if errno != 0 {
-		return errno
-	}
-	return nil
+	return errorOf(unix.RawSyscall6(unix.SYS_PTRACE, uintptr(req), uintptr(pid), addr, data, 0, 0))
 }
 
 func ptracePtr(req, pid int, addr uintptr, data unsafe.Pointer) error {
-	_, _, errno := unix.RawSyscall6(unix.SYS_PTRACE, uintptr(req), uintptr(pid), addr, uintptr(data), 0, 0)
-	if errno != 0 {
-		return errno
-	}
-	return nil
+	return errorOf(unix.RawSyscall6(unix.SYS_PTRACE, uintptr(req), uintptr(pid), addr, uintptr(data), 0, 0))
 }
 
 // Seize attaches to thread tid without stopping it. Options are PTRACE_O_*.
@@ -42,10 +34,7 @@ func ptracePtr(req, pid int, addr uintptr, data unsafe.Pointer) error {
 func (s *Sys) Seize(tid int, options int) error {
 	return s.do("ptrace seize", tid, func() error {
 		// No raw call: it waits for an execve of the process, which may wait for a goroutine that reaps.
-		if _, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(tid), 0, uintptr(options), 0, 0); errno != 0 {
-			return errno
-		}
-		return nil
+		return errorOf(unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(tid), 0, uintptr(options), 0, 0))
 	})
 }
 

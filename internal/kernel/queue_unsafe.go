@@ -42,32 +42,24 @@ type QueueAttr struct {
 
 // GetQueueAttr returns the attributes of the queue fd.
 func GetQueueAttr(fd int) (a QueueAttr, err error) {
-	if _, _, errno := unix.Syscall(unix.SYS_MQ_GETSETATTR, uintptr(fd), 0, uintptr(unsafe.Pointer(&a))); errno != 0 {
-		return a, &Error{Op: "mq_getattr", Errno: errno}
-	}
-	return a, nil
+	err = errorOf(unix.Syscall(unix.SYS_MQ_GETSETATTR, uintptr(fd), 0, uintptr(unsafe.Pointer(&a))))
+	return a, wrap("mq_getattr", 0, err)
 }
 
 // ReceiveQueued takes the first message of the queue fd into buf.
 //
 // Expected errors: EAGAIN (it is empty, and fd has O_NONBLOCK).
 func ReceiveQueued(fd int, buf []byte) (n int, priority uint32, err error) {
-	r, _, errno := unix.Syscall6(unix.SYS_MQ_TIMEDRECEIVE, uintptr(fd),
-		uintptr(unsafe.Pointer(unsafe.SliceData(buf))), uintptr(len(buf)), uintptr(unsafe.Pointer(&priority)), 0, 0)
-	if errno != 0 {
-		return 0, 0, &Error{Op: "mq_receive", Errno: errno}
-	}
-	return int(r), priority, nil
+	n, err = resultOf(unix.Syscall6(unix.SYS_MQ_TIMEDRECEIVE, uintptr(fd),
+		uintptr(unsafe.Pointer(unsafe.SliceData(buf))), uintptr(len(buf)), uintptr(unsafe.Pointer(&priority)), 0, 0))
+	return n, priority, wrap("mq_receive", 0, err)
 }
 
 // SendQueued adds a message to the queue fd.
 //
 // Expected errors: EAGAIN (it is full, and fd has O_NONBLOCK).
 func SendQueued(fd int, text []byte, priority uint32) error {
-	_, _, errno := unix.Syscall6(unix.SYS_MQ_TIMEDSEND, uintptr(fd),
-		uintptr(unsafe.Pointer(unsafe.SliceData(text))), uintptr(len(text)), uintptr(priority), 0, 0)
-	if errno != 0 {
-		return &Error{Op: "mq_send", Errno: errno}
-	}
-	return nil
+	err := errorOf(unix.Syscall6(unix.SYS_MQ_TIMEDSEND, uintptr(fd),
+		uintptr(unsafe.Pointer(unsafe.SliceData(text))), uintptr(len(text)), uintptr(priority), 0, 0))
+	return wrap("mq_send", 0, err)
 }

@@ -26,9 +26,6 @@ func QuotaOf(fd int, kind, id uint32) (q Quota, err error) {
 		return q, unix.ENOSYS
 	}
 	const get = 0x800007 << 8
-	_, _, errno := unix.Syscall6(unix.SYS_QUOTACTL_FD, uintptr(fd), uintptr(get|kind), uintptr(id), uintptr(unsafe.Pointer(&q)), 0, 0)
-	if errno != 0 {
-		return q, errno
-	}
-	return q, nil
+	err = errorOf(unix.Syscall6(unix.SYS_QUOTACTL_FD, uintptr(fd), uintptr(get|kind), uintptr(id), uintptr(unsafe.Pointer(&q)), 0, 0))
+	return q, err
 }

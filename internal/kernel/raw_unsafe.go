@@ -12,12 +12,7 @@ import (
 //
 // Expected errors: *Error with EPERM (raw and packet sockets need CAP_NET_RAW).
 func (s *Sys) RawSocket(family, typ, protocol int) (fd int, err error) {
-	fd = -1
-	err = s.do("socket", 0, func() (err error) {
-		fd, err = unix.Socket(family, typ|unix.SOCK_CLOEXEC, protocol)
-		return err
-	})
-	return fd, err
+	return s.getFD("socket", 0, func() (int, error) { return unix.Socket(family, typ|unix.SOCK_CLOEXEC, protocol) })
 }
 
 // SockBytes reads an option of at most limit bytes.
@@ -25,16 +20,10 @@ func (s *Sys) RawSocket(family, typ, protocol int) (fd int, err error) {
 // Expected errors: *Error with ENOPROTOOPT, EOPNOTSUPP.
 func (s *Sys) SockBytes(fd, level, opt, limit int) ([]byte, error) {
 	b, size := make([]byte, limit), uint32(limit) //nolint:gosec // small
-	err := s.do("getsockopt", 0, func() error {
-		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), uintptr(opt),
-			uintptr(unsafe.Pointer(&b[0])), uintptr(unsafe.Pointer(&size)), 0)
-		if errno != 0 {
-			size = 0
-			return errno
-		}
-		return nil
-	})
-	return b[:size], err
+	if err := s.do("getsockopt", 0, func() error { return getsockopt(fd, level, opt, b, &size) }); err != nil {
+		return nil, err
+	}
+	return b[:size], nil
 }
 
 // RawName returns the address of a raw socket, or that of its peer. SockName would mistake an
@@ -70,10 +59,7 @@ func (s *Sys) BindByName(fd int, device string) error {
 	binary.NativeEndian.PutUint16(sa[:], unix.AF_PACKET)
 	copy(sa[2:], device)
 	return s.do("bind", 0, func() error {
-		if _, _, errno := unix.Syscall(unix.SYS_BIND, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(len(sa))); errno != 0 {
-			return errno
-		}
-		return nil
+		return errorOf(unix.Syscall(unix.SYS_BIND, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(len(sa))))
 	})
 }
 

@@ -59,14 +59,11 @@ func (s *Sys) SetSockString(fd, level, opt int, value string) error {
 
 // SockLinger reads SO_LINGER.
 func (s *Sys) SockLinger(fd int) (on bool, seconds int, err error) {
-	err = s.do("getsockopt", 0, func() error {
-		l, err := unix.GetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER)
-		if err == nil {
-			on, seconds = l.Onoff != 0, int(l.Linger)
-		}
-		return err
-	})
-	return on, seconds, err
+	l, err := get(s, "getsockopt", 0, func() (*unix.Linger, error) { return unix.GetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER) })
+	if err != nil {
+		return false, 0, err
+	}
+	return l.Onoff != 0, int(l.Linger), nil
 }
 
 // SetSockLinger sets SO_LINGER.
@@ -80,15 +77,11 @@ func (s *Sys) SetSockLinger(fd int, on bool, seconds int) error {
 
 // SockTimeout reads SO_RCVTIMEO or SO_SNDTIMEO in microseconds, 0 for none.
 func (s *Sys) SockTimeout(fd, opt int) (int64, error) {
-	var us int64
-	err := s.do("getsockopt", 0, func() error {
-		tv, err := unix.GetsockoptTimeval(fd, unix.SOL_SOCKET, opt)
-		if err == nil {
-			us = tv.Sec*1e6 + tv.Usec
-		}
-		return err
-	})
-	return us, err
+	tv, err := get(s, "getsockopt", 0, func() (*unix.Timeval, error) { return unix.GetsockoptTimeval(fd, unix.SOL_SOCKET, opt) })
+	if err != nil {
+		return 0, err
+	}
+	return tv.Sec*1e6 + tv.Usec, nil
 }
 
 // SetSockTimeout sets SO_RCVTIMEO or SO_SNDTIMEO to us microseconds.
@@ -249,6 +242,19 @@ func (s *Sys) Accept(fd int) (conn int, ok bool, err error) {
 		return err
 	})
 	return conn, ok, err
+}
+
+// DrainBacklog accepts and closes all connections that wait at a listener.
+func (s *Sys) DrainBacklog(listener int, beforeClose func(conn int) error) error {
+	for {
+		conn, ok, err := s.Accept(listener)
+		if err != nil || !ok {
+			return err
+		}
+		if err := errors.Join(beforeClose(conn), s.Close(conn)); err != nil {
+			return err
+		}
+	}
 }
 
 // Shutdown ends one or both directions (SHUT_RD, SHUT_WR).

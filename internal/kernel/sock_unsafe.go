@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"errors"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -19,22 +20,19 @@ func (s *Sys) Disconnect(fd int) error {
 
 func disconnect(fd int) error {
 	sa := unix.RawSockaddr{Family: unix.AF_UNSPEC}
-	_, _, errno := unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&sa)), unsafe.Sizeof(sa))
-	if errno != 0 {
-		return errno
-	}
-	return nil
+	return errorOf(unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&sa)), unsafe.Sizeof(sa)))
 }
 
 // getsockoptBytes reads an option into b; the kernel may fill only its beginning.
 func getsockoptBytes(fd, level, opt int, b []byte) error {
 	size := uint32(len(b))
-	_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), uintptr(opt),
-		uintptr(unsafe.Pointer(&b[0])), uintptr(unsafe.Pointer(&size)), 0)
-	if errno != 0 {
-		return errno
-	}
-	return nil
+	return getsockopt(fd, level, opt, b, &size)
+}
+
+// getsockopt is the plain system call, which reads and updates size.
+func getsockopt[T any](fd, level, opt int, to []T, size *uint32) error {
+	return errorOf(unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), uintptr(opt),
+		uintptr(unsafe.Pointer(unsafe.SliceData(to))), uintptr(unsafe.Pointer(size)), 0))
 }
 
 // PeerGroups returns the supplementary groups of the process that made the other end of a unix
@@ -43,24 +41,16 @@ func getsockoptBytes(fd, level, opt int, b []byte) error {
 // Expected errors: *Error with EINVAL, ENOTSOCK. Source: unix(7), SO_PEERCRED;
 // net/core/sock.c: a buffer that is too short gets ERANGE and the length.
 func (s *Sys) PeerGroups(fd int) ([]uint32, error) {
-	var groups []uint32
-	err := s.do("getsockopt SO_PEERGROUPS", 0, func() error {
+	return get(s, "getsockopt SO_PEERGROUPS", 0, func() (groups []uint32, _ error) {
 		const each = uint32(unsafe.Sizeof(groups[0]))
 		size := 32 * each // more than most users have
 		for {
 			groups = make([]uint32, size/each)
-			_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_PEERGROUPS,
-				uintptr(unsafe.Pointer(unsafe.SliceData(groups))), uintptr(unsafe.Pointer(&size)), 0)
-			switch {
-			case errno == 0:
-				groups = groups[:size/each]
-				return nil
-			case errno != unix.ERANGE:
-				return errno
+			if err := getsockopt(fd, unix.SOL_SOCKET, unix.SO_PEERGROUPS, groups, &size); !errors.Is(err, unix.ERANGE) {
+				return groups[:size/each], err
 			}
 		}
 	})
-	return groups, err
 }
 
 // SockFilter returns the program that decides what a socket receives (classic BPF, as
@@ -70,26 +60,14 @@ func (s *Sys) PeerGroups(fd int) ([]uint32, error) {
 // Source: net/core/filter.c, sk_get_filter: lengths count instructions.
 func (s *Sys) SockFilter(fd int) ([]byte, error) {
 	const instruction = unsafe.Sizeof(unix.SockFilter{})
-	var b []byte
-	err := s.do("getsockopt SO_GET_FILTER", 0, func() error {
-		count := uint32(0)
-		for try := 0; try < 2; try++ { // first its length, then the program
-			var to unsafe.Pointer
-			if b = make([]byte, uintptr(count)*instruction); count > 0 {
-				to = unsafe.Pointer(&b[0])
-			}
-			_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_GET_FILTER,
-				uintptr(to), uintptr(unsafe.Pointer(&count)), 0)
-			if errno != 0 {
-				return errno
-			}
-			if count == 0 {
-				return nil
-			}
+	return get(s, "getsockopt SO_GET_FILTER", 0, func() ([]byte, error) {
+		count := uint32(0) // first its length, then the program
+		if err := getsockopt[byte](fd, unix.SOL_SOCKET, unix.SO_GET_FILTER, nil, &count); err != nil || count == 0 {
+			return nil, err
 		}
-		return nil
+		b := make([]byte, uintptr(count)*instruction)
+		return b, getsockopt(fd, unix.SOL_SOCKET, unix.SO_GET_FILTER, b, &count)
 	})
-	return b, err
 }
 
 // SetSockFilter is the inverse of SockFilter: without a program, the filter is

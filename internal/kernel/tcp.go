@@ -72,13 +72,10 @@ func (s *Sys) TCPQueue(fd, queue int) error {
 // TCPSeq returns the sequence number of the chosen queue's end: write_seq, or
 // rcv_nxt.
 func (s *Sys) TCPSeq(fd int) (uint32, error) {
-	var v uint32
-	err := s.do("getsockopt TCP_QUEUE_SEQ", 0, func() error {
-		n, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUEUE_SEQ)
-		v = uint32(n)
-		return err
+	n, err := get(s, "getsockopt TCP_QUEUE_SEQ", 0, func() (int, error) {
+		return unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_QUEUE_SEQ)
 	})
-	return v, err
+	return uint32(n), err
 }
 
 // SetTCPSeq sets the sequence number of the chosen queue.

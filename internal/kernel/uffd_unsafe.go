@@ -68,11 +68,7 @@ func (s *Sys) UffdUnregister(fd, pid int, r Range) error {
 }
 
 func ioctlPtr(fd int, req uintptr, arg unsafe.Pointer) error {
-	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), req, uintptr(arg))
-	if errno != 0 {
-		return errno
-	}
-	return nil
+	return errorOf(unix.Syscall(unix.SYS_IOCTL, uintptr(fd), req, uintptr(arg)))
 }
 
 func isErrno(err error, errno unix.Errno) bool {

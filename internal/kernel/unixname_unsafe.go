@@ -14,10 +14,7 @@ import (
 
 func unixCall(nr uintptr, fd int, name []byte) error {
 	sa := append(binary.NativeEndian.AppendUint16(nil, unix.AF_UNIX), name...)
-	if _, _, errno := unix.Syscall(nr, uintptr(fd), uintptr(unsafe.Pointer(&sa[0])), uintptr(len(sa))); errno != 0 {
-		return errno
-	}
-	return nil
+	return errorOf(unix.Syscall(nr, uintptr(fd), uintptr(unsafe.Pointer(&sa[0])), uintptr(len(sa))))
 }
 
 // UnixBind gives a unix socket a name.

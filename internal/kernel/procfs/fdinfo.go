@@ -141,18 +141,7 @@ func parseTarget(value string) (EpollTarget, error) {
 
 // parseTimespec parses "(seconds, nanoseconds)".
 func parseTimespec(value string) (int64, error) {
-	value = strings.Trim(value, "()")
-	sec, nsec, ok := strings.Cut(value, ",")
-	if !ok {
-		return 0, fmt.Errorf("not a pair")
-	}
-	s, err := strconv.ParseInt(strings.TrimSpace(sec), 10, 64)
-	if err != nil {
-		return 0, err
-	}
-	n, err := strconv.ParseInt(strings.TrimSpace(nsec), 10, 64)
-	if err != nil {
-		return 0, err
-	}
-	return s*1e9 + n, nil
+	var sec, nsec int64
+	_, err := fmt.Sscanf(value, "(%d, %d)", &sec, &nsec)
+	return sec*1e9 + nsec, err
 }

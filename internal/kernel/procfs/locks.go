@@ -1,6 +1,7 @@
 package procfs
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"os"
@@ -83,10 +84,8 @@ func ParseLock(line string) (Lock, error) {
 	if f[6] != "EOF" {
 		l.End, errs[3] = strconv.ParseInt(f[6], 10, 64)
 	}
-	for _, err := range errs {
-		if err != nil {
-			return l, err
-		}
+	if err := cmp.Or(errs[:]...); err != nil {
+		return l, err
 	}
 	if l.Start < 0 || l.End < l.Start {
 		return l, fmt.Errorf("lock of bytes %d to %d", l.Start, l.End)

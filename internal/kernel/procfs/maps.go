@@ -2,6 +2,7 @@ package procfs
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -137,12 +138,7 @@ func parseMapLine(line string) (Map, error) {
 	maj, errs[3] = strconv.ParseUint(major, 16, 32)
 	mnr, errs[4] = strconv.ParseUint(minor, 16, 32)
 	m.Ino, errs[5] = strconv.ParseUint(f[4], 10, 64)
-	for _, err := range errs {
-		if err != nil {
-			return bad()
-		}
-	}
-	if m.Start >= m.End {
+	if cmp.Or(errs[:]...) != nil || m.Start >= m.End {
 		return bad()
 	}
 	for i, bit := range []struct {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"sort"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -33,13 +31,11 @@ func Children(pid int) ([]int, error) {
 			}
 			return nil, err
 		}
-		for _, w := range strings.Fields(string(b)) {
-			n, err := strconv.Atoi(w)
-			if err != nil {
-				return nil, errorf(pid, "children: %w", err)
-			}
-			out = append(out, n)
+		kids, err := numbers(string(b))
+		if err != nil {
+			return nil, errorf(pid, "children: %w", err)
 		}
+		out = append(out, kids...)
 	}
 	sort.Ints(out)
 	return out, nil
