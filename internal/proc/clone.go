@@ -150,8 +150,7 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 	if err := f.writeBatch(b.data, b.calls); err != nil {
 		return 0, err
 	}
-	const events = unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTRACE_O_TRACECLONE
-	if err := f.setOptions(th.TID, events); err != nil {
+	if err := f.setOptions(th.TID, forkEvents); err != nil {
 		return 0, err
 	}
 	born := 0
@@ -215,9 +214,6 @@ func (f *Frozen) Exec(ctx context.Context, path string, argv, env []string) erro
 func (f *Frozen) exec(ctx context.Context, path string, argv, env []string) error {
 	th := f.Leader()
 	b := f.Batch(th)
-	if b.err != nil {
-		return b.err
-	}
 	call := b.Call(unix.SYS_EXECVE, b.String(path), b.strings(argv), b.strings(env))
 	if b.err != nil {
 		return b.err
@@ -262,12 +258,7 @@ func (f *Frozen) settleExec(ctx context.Context, th *Thread, mask uint64) error 
 		_ = f.mem.Close() // it belongs to the old address space
 		f.mem = nil
 	}
-	th.running = true
-	if err := f.sys.SingleStep(th.TID); err != nil {
-		th.running = false
-		return err
-	}
-	if _, err := f.wait(th, deadlineOf(ctx)); err != nil {
+	if _, err := f.runToStop(th, deadlineOf(ctx), f.sys.SingleStep); err != nil {
 		return err
 	}
 	r, err := f.sys.GetRegs(th.TID)

@@ -90,13 +90,10 @@ func (f *Frozen) dispatches(th *Thread) bool {
 //
 // Expected errors: as for Batch.Run.
 func (f *Frozen) Scratch(ctx context.Context) (at uint64, err error) {
-	err = f.t.Do(func() error {
-		if at, err = f.detourPage(ctx); err == nil {
-			at += 0x800
-		}
-		return err
-	})
-	return at, err
+	if at, err = onThread(f.t, func() (uint64, error) { return f.detourPage(ctx) }); err != nil {
+		return 0, err
+	}
+	return at + 0x800, nil
 }
 
 // detourPage returns the address of the page, which it makes when the process

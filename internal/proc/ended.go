@@ -29,9 +29,7 @@ func (f *Frozen) CloneEnded(ctx context.Context, z image.Zombie) error {
 	if ws.Signaled() {
 		err = endBySignal(ctx, child, ws.Signal())
 	} else {
-		b := child.Batch(child.Leader())
-		b.Call(unix.SYS_EXIT_GROUP, uint64(ws.ExitStatus())) //nolint:gosec // 8 bits
-		err = goneIsFine(b.Run(ctx))
+		err = goneIsFine(child.inject(ctx, unix.SYS_EXIT_GROUP, uint64(ws.ExitStatus()))) //nolint:gosec // 8 bits
 	}
 	if err != nil {
 		return errors.Join(err, child.Kill(), f.Reap(ctx, pid))
@@ -46,9 +44,7 @@ func (f *Frozen) joinGroup(ctx context.Context, child *Frozen, z image.Zombie) (
 		return nil
 	}
 	call := func(p *Frozen, nr uint64) error {
-		b := p.Batch(p.Leader())
-		b.Call(nr, 0, uint64(z.Group)) //nolint:gosec // a pid
-		return b.Run(ctx)
+		return p.inject(ctx, nr, 0, uint64(z.Group)) //nolint:gosec // a pid
 	}
 	if z.Leads {
 		return call(child, unix.SYS_SETSID)

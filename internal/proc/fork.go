@@ -37,10 +37,7 @@ const forkEvents = unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTR
 // EPERM; ErrUnsupported. f is as before then. Source: clone(2), close_range(2),
 // ptrace(2), prctl(2) PR_SET_CHILD_SUBREAPER.
 func (f *Frozen) Fork(ctx context.Context) (child *Frozen, err error) {
-	err = f.t.Do(func() error {
-		child, err = f.fork(ctx)
-		return err
-	})
+	child, err = onThread(f.t, func() (*Frozen, error) { return f.fork(ctx) })
 	if err != nil {
 		return nil, errorf(f.PID, "fork: %w", err)
 	}
@@ -240,8 +237,8 @@ func (f *Frozen) discard(deadline time.Time) error {
 	if f.mem != nil {
 		_ = f.mem.Close() // only read
 	}
-	if err := unix.Kill(f.PID, unix.SIGKILL); err != nil && err != unix.ESRCH { //nolint:errorlint // an errno
-		return errorf(f.PID, "discard: %w", err)
+	if err := f.signal("discard", unix.SIGKILL); err != nil {
+		return err
 	}
 	for {
 		err := twice(func() error {

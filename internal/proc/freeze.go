@@ -336,12 +336,7 @@ func (f *Frozen) readThread(th *Thread) error {
 }
 
 func (f *Frozen) forget(th *Thread) {
-	for i, x := range f.Threads {
-		if x == th {
-			f.Threads = append(f.Threads[:i], f.Threads[i+1:]...)
-			return
-		}
-	}
+	f.Threads = slices.DeleteFunc(f.Threads, func(x *Thread) bool { return x == th })
 }
 
 // checkThreads puts the leader first and refuses what cannot be worked on.

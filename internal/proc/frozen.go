@@ -110,11 +110,7 @@ func (f *Frozen) DropSignal(th *Thread) { th.Signal, th.SigInfo = 0, nil }
 
 // XState reads the extended registers of th.
 func (f *Frozen) XState(th *Thread) (b []byte, err error) {
-	err = f.t.Do(func() error {
-		b, err = f.sys.GetXState(th.TID)
-		return err
-	})
-	return b, err
+	return onThread(f.t, func() ([]byte, error) { return f.sys.GetXState(th.TID) })
 }
 
 // SetXState writes the extended registers of th, at once.
@@ -124,21 +120,13 @@ func (f *Frozen) SetXState(th *Thread, b []byte) error {
 
 // Rseq reads the restartable-sequences registration of th.
 func (f *Frozen) Rseq(th *Thread) (r kernel.Rseq, err error) {
-	err = f.t.Do(func() error {
-		r, err = f.sys.GetRseq(th.TID)
-		return err
-	})
-	return r, err
+	return onThread(f.t, func() (kernel.Rseq, error) { return f.sys.GetRseq(th.TID) })
 }
 
 // Pending reads the queued signals of th, or with shared those of the process,
 // 128 bytes of siginfo_t each. The signal in th.Signal is not among them.
 func (f *Frozen) Pending(th *Thread, shared bool) (list [][]byte, err error) {
-	err = f.t.Do(func() error {
-		list, err = f.sys.PeekSigInfo(th.TID, shared)
-		return err
-	})
-	return list, err
+	return onThread(f.t, func() ([][]byte, error) { return f.sys.PeekSigInfo(th.TID, shared) })
 }
 
 // ReadMem fills buf from addr. Safe from any goroutine.
@@ -206,14 +194,7 @@ func (f *Frozen) withoutStub(maps []procfs.Map) []procfs.Map {
 	if f.stub == 0 {
 		return maps
 	}
-	out := maps[:0]
-	for _, m := range maps {
-		if m.Start < f.stub+stubSize && m.End > f.stub {
-			continue
-		}
-		out = append(out, m)
-	}
-	return out
+	return slices.DeleteFunc(maps, func(m procfs.Map) bool { return m.Start < f.stub+stubSize && m.End > f.stub })
 }
 
 // Settle does part of the work of Thaw early, before other processes are running again: it unmaps
@@ -255,9 +236,7 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 			_ = f.mem.Close() // opened for writing through the page tables: nothing is buffered
 		}
 		if f.LeaveStopped { // pending until the threads are detached (ptrace(2), signal(7))
-			if kerr := unix.Kill(f.PID, f.stopSignal()); kerr != nil && kerr != unix.ESRCH {
-				err = errors.Join(err, errorf(f.PID, "leave stopped: %w", kerr))
-			}
+			err = errors.Join(err, f.signal("leave stopped", f.stopSignal()))
 		}
 		err = errors.Join(err, f.stopAgain())
 		gone := 0
@@ -289,8 +268,13 @@ func (f *Frozen) stopAgain() error {
 	if !taken {
 		return nil
 	}
-	if err := unix.Kill(f.PID, unix.SIGSTOP); err != nil && err != unix.ESRCH {
-		return errorf(f.PID, "stop again: %w", err)
+	return f.signal("stop again", unix.SIGSTOP)
+}
+
+// signal sends sig to the process. It is no error if the process has ended.
+func (f *Frozen) signal(purpose string, sig unix.Signal) error {
+	if err := unix.Kill(f.PID, sig); err != nil && !errors.Is(err, unix.ESRCH) {
+		return errorf(f.PID, "%s: %w", purpose, err)
 	}
 	return nil
 }
@@ -304,8 +288,8 @@ func (f *Frozen) Kill() error {
 		if f.mem != nil {
 			_ = f.mem.Close()
 		}
-		if err := unix.Kill(f.PID, unix.SIGKILL); err != nil && err != unix.ESRCH {
-			return errorf(f.PID, "kill: %w", err)
+		if err := f.signal("kill", unix.SIGKILL); err != nil {
+			return err
 		}
 		deadline := time.Now().Add(waitLimit)
 		for i := len(f.Threads) - 1; i >= 0; i-- {
@@ -354,9 +338,7 @@ func (f *Frozen) release(th *Thread) error {
 		return e
 	}
 	if th.sigstop {
-		if kerr := unix.Kill(f.PID, unix.SIGSTOP); kerr != nil && kerr != unix.ESRCH {
-			err = errors.Join(err, errorf(f.PID, "stop again: %w", kerr))
-		}
+		err = errors.Join(err, f.signal("stop again", unix.SIGSTOP))
 	}
 	return errors.Join(err, e)
 }

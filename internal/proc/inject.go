@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sort"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -60,6 +59,13 @@ func (f *Frozen) Batch(th *Thread) *Batch {
 	b.err = f.t.Do(func() error { return f.ensureStub(context.Background(), th) })
 	b.addr = f.stub + stubData
 	return b
+}
+
+// inject runs a batch of one system call in the main thread.
+func (f *Frozen) inject(ctx context.Context, nr uint64, args ...uint64) error {
+	b := f.Batch(f.Leader())
+	b.Call(nr, args...)
+	return b.Run(ctx)
 }
 
 // Bytes stores a copy of p in the data area and returns its address in the
@@ -173,7 +179,7 @@ func (f *Frozen) runCalls(ctx context.Context, th *Thread, data []byte, calls []
 		if err := f.writeBatch(data, calls); err != nil {
 			return err
 		}
-		left, err := f.runStub(ctx, th, uint64(len(calls)), strict, nil)
+		left, err := f.runStub(ctx, th, uint64(len(calls)), strict, func(int) (bool, error) { return false, nil })
 		if err != nil {
 			return fmt.Errorf("proc: inject %s...: %w", syscallName(calls[0].Nr), err)
 		}
@@ -237,8 +243,8 @@ func (f *Frozen) readResults(calls []*Call) error {
 }
 
 // runStub has th run the stub over n records and returns how many it did not reach. At ptrace
-// events (fork, clone, exec) it calls onEvent, when given, and continues unless onEvent returns
-// true. Afterwards th has its own registers and mask again.
+// events (fork, clone, exec) it calls onEvent, and continues unless onEvent returns
+// true, which leaves the count undefined. Afterwards th has its own registers and mask again.
 func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	onEvent func(event int) (bool, error),
 ) (left uint64, err error) {
@@ -250,20 +256,9 @@ func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 	if err := f.load(th, &r); err != nil {
 		return n, err
 	}
-	ended := false
-	now, err := f.runTo(ctx, th, f.stub+stubEnd, func(event int) (bool, error) {
-		if onEvent == nil {
-			return false, nil
-		}
-		end, err := onEvent(event)
-		ended = end
-		return end, err
-	})
+	now, err := f.runTo(ctx, th, f.stub+stubEnd, onEvent)
 	if err != nil {
 		return n, err
-	}
-	if ended {
-		return 0, nil
 	}
 	return recordsLeft(&now), nil
 }
@@ -273,12 +268,7 @@ func (f *Frozen) runStub(ctx context.Context, th *Thread, n uint64, strict bool,
 func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func(event int) (bool, error)) (now kernel.Regs, err error) {
 	deadline := deadlineOf(ctx)
 	for {
-		th.running = true
-		if err := f.sys.Cont(th.TID, 0); err != nil {
-			th.running = false
-			return now, err
-		}
-		ws, err := f.wait(th, deadline)
+		ws, err := f.runToStop(th, deadline, func(tid int) error { return f.sys.Cont(tid, 0) })
 		if err != nil {
 			return now, err
 		}
@@ -311,7 +301,3 @@ func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func
 }
 
 func le64(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
-
-func sortRanges(r []kernel.Range) {
-	sort.Slice(r, func(i, j int) bool { return r[i].Start < r[j].Start })
-}

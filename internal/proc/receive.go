@@ -74,18 +74,14 @@ func (f *Frozen) CloseOthers(ctx context.Context, keep []int) error {
 	})
 }
 
-func (f *Frozen) socketPair(ctx context.Context) (ends [2]int, err error) {
+func (f *Frozen) socketPair(ctx context.Context) ([]int, error) {
 	b := f.Batch(f.Leader())
 	at := b.Alloc(8)
 	b.Call(unix.SYS_SOCKETPAIR, unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0, at)
 	if err := b.Run(ctx); err != nil {
-		return ends, err
+		return nil, err
 	}
-	fds, err := b.ints(at, 2)
-	if err == nil {
-		ends = [2]int{fds[0], fds[1]}
-	}
-	return ends, err
+	return b.ints(at, 2)
 }
 
 // ints reads n ints of the process.

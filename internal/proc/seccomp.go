@@ -115,11 +115,7 @@ func (f *Frozen) Filters(th *Thread) (list []image.SeccompFilter, err error) {
 	if f.options == 0 {
 		return nil, nil
 	}
-	err = f.t.Do(func() error {
-		list, err = f.readFilters(th)
-		return err
-	})
-	return list, err
+	return onThread(f.t, func() ([]image.SeccompFilter, error) { return f.readFilters(th) })
 }
 
 func (f *Frozen) readFilters(th *Thread) (list []image.SeccompFilter, err error) {

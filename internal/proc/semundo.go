@@ -30,7 +30,7 @@ type semOps struct {
 }
 
 func (o *semOps) add(op int, flags uint16) {
-	for _, v := range []uint16{uint16(o.num), uint16(int16(op)), flags | ipcNoWait} { //nolint:gosec // they have 16 bits
+	for _, v := range []uint16{uint16(o.num), uint16(int16(op)), flags | unix.IPC_NOWAIT} { //nolint:gosec // they have 16 bits
 		o.raw = binary.LittleEndian.AppendUint16(o.raw, v)
 	}
 }

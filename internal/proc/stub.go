@@ -2,6 +2,7 @@ package proc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,7 +167,7 @@ func hole(maps []procfs.Map, avoid []kernel.Range, size uint64) (uint64, error) 
 		used = append(used, m.Range)
 	}
 	used = append(used, avoid...)
-	sortRanges(used)
+	slices.SortFunc(used, func(a, b kernel.Range) int { return cmp.Compare(a.Start, b.Start) })
 	const low, high = 1 << 20, arch.AddressLimit - 1<<21
 	var best kernel.Range
 	at := uint64(low)
@@ -232,12 +233,7 @@ const maxStops = 100
 func (f *Frozen) stepOver(th *Thread, deadline time.Time) (int64, error) {
 	ignored := f.ignoresTrap()
 	for range maxStops {
-		th.running = true
-		if err := f.advance(th, ignored); err != nil {
-			th.running = false
-			return 0, err
-		}
-		ws, err := f.wait(th, deadline)
+		ws, err := f.runToStop(th, deadline, func(int) error { return f.advance(th, ignored) })
 		if err != nil {
 			return 0, err
 		}
@@ -289,6 +285,15 @@ func (f *Frozen) wait(th *Thread, deadline time.Time) (unix.WaitStatus, error) {
 		th.sigstop = true
 	}
 	return ws, nil
+}
+
+// runToStop sets th running by a ptrace request, and waits for its next stop.
+func (f *Frozen) runToStop(th *Thread, deadline time.Time, request func(tid int) error) (unix.WaitStatus, error) {
+	err := request(th.TID)
+	if th.running = err == nil; err != nil {
+		return 0, err
+	}
+	return f.wait(th, deadline)
 }
 
 // halt stops a thread that an injection left running, for the undo path.

@@ -19,11 +19,6 @@ const (
 	msgInfo, msgStat = 12, 13
 	semGetAll        = 13
 	semSetAll        = 17
-	ipcRmid, ipcSet  = 0, 1
-	ipcStat          = 2
-	ipcCreat         = 0o1000
-	ipcExcl          = 0o2000
-	ipcNoWait        = 0o4000
 	msgNoError       = 0o10000
 	msgCopy          = 0o40000
 	shmDest          = 0o1000
@@ -132,7 +127,7 @@ func (f *Frozen) peekQueue(ctx context.Context, id, n, size int) ([]image.SysVMe
 	for i := range n {
 		b := f.Batch(f.Leader())
 		at := b.Alloc(8 + size)
-		c := b.Call(unix.SYS_MSGRCV, uint64(id), at, uint64(size), uint64(i), msgCopy|ipcNoWait|msgNoError)
+		c := b.Call(unix.SYS_MSGRCV, uint64(id), at, uint64(size), uint64(i), msgCopy|unix.IPC_NOWAIT|msgNoError)
 		if err := b.Run(ctx); err != nil {
 			return nil, err
 		}
@@ -177,7 +172,7 @@ func (f *Frozen) MakeSegment(ctx context.Context, s *image.SysVSegment) error {
 		key = 0 // IPC_PRIVATE
 	}
 	return f.numbered(ctx, "shm_next_id", s.ID, func(b *Batch) *Call {
-		return b.Call(unix.SYS_SHMGET, uint64(uint32(key)), s.Size, uint64(s.Mode)|ipcCreat|ipcExcl)
+		return b.Call(unix.SYS_SHMGET, uint64(uint32(key)), s.Size, uint64(s.Mode)|unix.IPC_CREAT|unix.IPC_EXCL)
 	}, f.RemoveSegment)
 }
 
@@ -186,7 +181,7 @@ func (f *Frozen) MakeSegment(ctx context.Context, s *image.SysVSegment) error {
 // Expected errors: as for MakeSegment.
 func (f *Frozen) MakeSemaphores(ctx context.Context, s *image.SysVSemaphores) error {
 	err := f.numbered(ctx, "sem_next_id", s.ID, func(b *Batch) *Call {
-		return b.Call(unix.SYS_SEMGET, uint64(uint32(s.Key)), uint64(len(s.Values)), uint64(s.Mode)|ipcCreat|ipcExcl)
+		return b.Call(unix.SYS_SEMGET, uint64(uint32(s.Key)), uint64(len(s.Values)), uint64(s.Mode)|unix.IPC_CREAT|unix.IPC_EXCL)
 	}, f.RemoveSemaphores)
 	if err != nil {
 		return err
@@ -213,7 +208,7 @@ func (f *Frozen) SetSemaphores(ctx context.Context, s *image.SysVSemaphores) err
 // Expected errors: as for MakeSegment; EAGAIN when the messages do not fit.
 func (f *Frozen) MakeQueue(ctx context.Context, q *image.SysVQueue) error {
 	err := f.numbered(ctx, "msg_next_id", q.ID, func(b *Batch) *Call {
-		return b.Call(unix.SYS_MSGGET, uint64(uint32(q.Key)), uint64(q.Mode)|ipcCreat|ipcExcl)
+		return b.Call(unix.SYS_MSGGET, uint64(uint32(q.Key)), uint64(q.Mode)|unix.IPC_CREAT|unix.IPC_EXCL)
 	}, f.RemoveQueue)
 	if err != nil {
 		return err
@@ -229,7 +224,7 @@ func (f *Frozen) SetQueue(ctx context.Context, q *image.SysVQueue) error {
 	const room = 64 << 10
 	for {
 		b := f.Batch(f.Leader())
-		c := b.Call(unix.SYS_MSGRCV, uint64(q.ID), b.Alloc(8+room), room, 0, ipcNoWait|msgNoError)
+		c := b.Call(unix.SYS_MSGRCV, uint64(q.ID), b.Alloc(8+room), room, 0, unix.IPC_NOWAIT|msgNoError)
 		if err := b.RunAll(ctx); err != nil {
 			return err
 		}
@@ -241,7 +236,7 @@ func (f *Frozen) SetQueue(ctx context.Context, q *image.SysVQueue) error {
 	}
 	b := f.Batch(f.Leader())
 	at := b.Alloc(statBytes)
-	b.Call(unix.SYS_MSGCTL, uint64(q.ID), ipcStat, at)
+	b.Call(unix.SYS_MSGCTL, uint64(q.ID), unix.IPC_STAT, at)
 	if err := b.Run(ctx); err != nil {
 		return err
 	}
@@ -251,7 +246,7 @@ func (f *Frozen) SetQueue(ctx context.Context, q *image.SysVQueue) error {
 	}
 	if word(raw, 88) != q.MaxBytes {
 		binary.LittleEndian.PutUint64(raw[88:], q.MaxBytes)
-		b.Call(unix.SYS_MSGCTL, uint64(q.ID), ipcSet, b.Bytes(raw))
+		b.Call(unix.SYS_MSGCTL, uint64(q.ID), unix.IPC_SET, b.Bytes(raw))
 		if err := b.Run(ctx); err != nil {
 			return fmt.Errorf("room of %d bytes: %w", q.MaxBytes, err)
 		}
@@ -260,7 +255,7 @@ func (f *Frozen) SetQueue(ctx context.Context, q *image.SysVQueue) error {
 		m := &q.Messages[i]
 		b := f.Batch(f.Leader())
 		buf := append(binary.LittleEndian.AppendUint64(nil, uint64(m.Type)), m.Text...)
-		b.Call(unix.SYS_MSGSND, uint64(q.ID), b.Bytes(buf), uint64(len(m.Text)), ipcNoWait)
+		b.Call(unix.SYS_MSGSND, uint64(q.ID), b.Bytes(buf), uint64(len(m.Text)), unix.IPC_NOWAIT)
 		if err := b.Run(ctx); err != nil {
 			return err
 		}
@@ -270,23 +265,17 @@ func (f *Frozen) SetQueue(ctx context.Context, q *image.SysVQueue) error {
 
 // RemoveSegment removes a segment: it disappears once no process has it mapped.
 func (f *Frozen) RemoveSegment(ctx context.Context, id int) error {
-	b := f.Batch(f.Leader())
-	b.Call(unix.SYS_SHMCTL, uint64(id), ipcRmid, 0)
-	return b.Run(ctx)
+	return f.inject(ctx, unix.SYS_SHMCTL, uint64(id), unix.IPC_RMID, 0)
 }
 
 // RemoveSemaphores removes a set.
 func (f *Frozen) RemoveSemaphores(ctx context.Context, id int) error {
-	b := f.Batch(f.Leader())
-	b.Call(unix.SYS_SEMCTL, uint64(id), 0, ipcRmid, 0)
-	return b.Run(ctx)
+	return f.inject(ctx, unix.SYS_SEMCTL, uint64(id), 0, unix.IPC_RMID, 0)
 }
 
 // RemoveQueue removes a message queue.
 func (f *Frozen) RemoveQueue(ctx context.Context, id int) error {
-	b := f.Batch(f.Leader())
-	b.Call(unix.SYS_MSGCTL, uint64(id), ipcRmid, 0)
-	return b.Run(ctx)
+	return f.inject(ctx, unix.SYS_MSGCTL, uint64(id), unix.IPC_RMID, 0)
 }
 
 // Attach maps a segment somewhere, for reading only unless write is set, and
@@ -306,7 +295,5 @@ func (f *Frozen) Attach(ctx context.Context, id int, write bool) (uint64, error)
 
 // Detach unmaps what Attach mapped.
 func (f *Frozen) Detach(ctx context.Context, addr uint64) error {
-	b := f.Batch(f.Leader())
-	b.Call(unix.SYS_SHMDT, addr)
-	return b.Run(ctx)
+	return f.inject(ctx, unix.SYS_SHMDT, addr)
 }

@@ -118,6 +118,15 @@ func (t *Tracer) Do(fn func() error) error {
 	}
 }
 
+// onThread is Do for a function that returns a value.
+func onThread[T any](t *Tracer, fn func() (T, error)) (v T, err error) {
+	err = t.Do(func() (err error) {
+		v, err = fn()
+		return err
+	})
+	return v, err
+}
+
 // Close ends the goroutine and its OS thread. Tracees that are still attached
 // are released by the kernel and run on as they are, unless t is Fatal. It may be
 // called twice, but not from within Do.

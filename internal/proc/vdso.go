@@ -41,12 +41,7 @@ func (f *Frozen) stepOut(ctx context.Context, th *Thread, r kernel.Range) (err e
 	}
 	deadline := deadlineOf(ctx)
 	for range most {
-		th.running = true
-		if err := f.sys.SingleStep(th.TID); err != nil {
-			th.running = false
-			return err
-		}
-		ws, err := f.wait(th, deadline)
+		ws, err := f.runToStop(th, deadline, f.sys.SingleStep)
 		if err != nil {
 			return err
 		}
