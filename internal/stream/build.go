@@ -133,11 +133,7 @@ func (k *socket) bind() error {
 
 // verifyLocal compares the address of the socket with the one it should have.
 func (k *socket) verifyLocal(whole bool) error {
-	sa, err := k.sys.SockName(k.fd)
-	if err != nil {
-		return err
-	}
-	have, err := kernel.AddrPort(sa)
+	have, err := kernel.AddrOf(k.sys.SockName(k.fd))
 	if err != nil {
 		return err
 	}
@@ -245,9 +241,6 @@ func (k *socket) listen() error {
 		if err := flush(k.sys, k.fd); err != nil {
 			return err
 		}
-		if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, k.want.Options[sockopt.ReuseAddr]); err != nil {
-			return err
-		}
 		return k.finishListener()
 	}
 	// Under repair any port can be bound. Otherwise SO_REUSEADDR must be set on
@@ -267,13 +260,13 @@ func (k *socket) listen() error {
 	if err := k.sys.Listen(k.fd, k.want.Backlog); err != nil {
 		return err
 	}
-	if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, k.want.Options[sockopt.ReuseAddr]); err != nil {
-		return err
-	}
 	return k.finishListener()
 }
 
 func (k *socket) finishListener() error {
+	if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, k.want.Options[sockopt.ReuseAddr]); err != nil {
+		return err
+	}
 	k.released = true
 	if !k.fresh {
 		if err := k.common(); err != nil {
@@ -297,16 +290,7 @@ func (k *socket) finishListener() error {
 // flush takes all connections out of a listener's queue and drops them
 // silently.
 func flush(sys *kernel.Sys, listener int) error {
-	for {
-		fd, ok, err := sys.Accept(listener)
-		if err != nil || !ok {
-			return err
-		}
-		err = silence(sys, fd)
-		if err = errors.Join(err, sys.Close(fd)); err != nil {
-			return err
-		}
-	}
+	return sys.DrainBacklog(listener, func(fd int) error { return silence(sys, fd) })
 }
 
 // lockBuffers restores the buffer sizes that the program had set, and leaves the other buffers to

@@ -213,9 +213,9 @@ func (p *party) onHost() (is bool) {
 	p.t.Helper()
 	p.with(func(fd int) {
 		sys := kernel.New(nil)
-		local, err := (&end{fd: fd}).address(sys.SockName)
+		local, err := kernel.AddrOf(sys.SockName(fd))
 		must(p.t, err)
-		remote, err := (&end{fd: fd}).address(sys.PeerName)
+		remote, err := kernel.AddrOf(sys.PeerName(fd))
 		is = err == nil && local.Addr() == remote.Addr()
 	})
 	return is

@@ -64,10 +64,10 @@ func (k *socket) refill(ctx context.Context) error {
 		return nil
 	}
 	if k.connected() {
-		if err := k.writeAll(ctx); err != nil {
+		if err := k.writeAll(ctx, k.fd, k.want.Send); err != nil {
 			return err
 		}
-		if err := k.end(); err != nil {
+		if err := k.end(k.want.Closed, k.want.EOF); err != nil {
 			return err
 		}
 	}
@@ -82,8 +82,8 @@ func (k *socket) refill(ctx context.Context) error {
 	return k.lockBuffers()
 }
 
-func (k *socket) writeAll(ctx context.Context) error {
-	n, err := sendAll(ctx, k.sys, k.fd, k.want.Send[k.sent:])
+func (k *socket) writeAll(ctx context.Context, fd int, data []byte) error {
+	n, err := sendAll(ctx, k.sys, fd, data[k.sent:])
 	k.sent += n
 	return err
 }
@@ -110,13 +110,13 @@ func sendAll(ctx context.Context, sys *kernel.Sys, fd int, b []byte) (sent int, 
 
 // end shuts down the streams that had ended. Shutting down for reading is local: it sends no packet,
 // and the bytes before the end stay readable.
-func (k *socket) end() error {
-	if k.want.Closed {
+func (k *socket) end(write, read bool) error {
+	if write {
 		if err := k.sys.Shutdown(k.fd, unix.SHUT_WR); err != nil && !errors.Is(err, unix.ENOTCONN) {
 			return err
 		}
 	}
-	if k.want.EOF {
+	if read {
 		if err := k.sys.Shutdown(k.fd, unix.SHUT_RD); err != nil && !errors.Is(err, unix.ENOTCONN) {
 			return err
 		}

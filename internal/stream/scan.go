@@ -193,14 +193,14 @@ func (e *end) describe() (err error) {
 	if e.flags, err = e.sys.FileFlags(e.fd); err != nil {
 		return err
 	}
-	if e.local, err = e.address(e.sys.SockName); err != nil {
+	if e.local, err = kernel.AddrOf(e.sys.SockName(e.fd)); err != nil {
 		return err
 	}
 	e.tcp.Local = e.local.String()
 	switch e.tcp.State {
 	case stateClose, stateListen:
 	default:
-		e.remote, err = e.address(e.sys.PeerName)
+		e.remote, err = kernel.AddrOf(e.sys.PeerName(e.fd))
 		if errors.Is(err, unix.ENOTCONN) { // closed this moment, or connecting
 			err = e.describeState()
 			break
@@ -223,14 +223,6 @@ func (e *end) describe() (err error) {
 		return err
 	}
 	return e.inspect()
-}
-
-func (e *end) address(get func(int) (unix.Sockaddr, error)) (netip.AddrPort, error) {
-	sa, err := get(e.fd)
-	if err != nil {
-		return netip.AddrPort{}, err
-	}
-	return kernel.AddrPort(sa)
 }
 
 // describeState reads the fields that come from tcp_info.

@@ -73,10 +73,10 @@ const (
 // each runs fn for 0..n-1, on one core per grain of them. It stops at the first
 // error or when ctx ends.
 func each(ctx context.Context, n, grain int, fn func(i int) error) error {
-	workers := min(runtime.GOMAXPROCS(0), n/grain)
-	if workers <= 1 {
-		for i := range n {
-			if err := ctx.Err(); err != nil {
+	workers := max(1, min(runtime.GOMAXPROCS(0), n/grain))
+	work := func(ctx context.Context, first int) error {
+		for i := first; i < n; i += workers {
+			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
 			if err := fn(i); err != nil {
@@ -85,19 +85,12 @@ func each(ctx context.Context, n, grain int, fn func(i int) error) error {
 		}
 		return nil
 	}
+	if workers == 1 {
+		return work(ctx, 0)
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	for w := range workers {
-		g.Go(func() error {
-			for i := w; i < n; i += workers {
-				if ctx.Err() != nil {
-					return context.Cause(ctx)
-				}
-				if err := fn(i); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		g.Go(func() error { return work(ctx, w) })
 	}
 	return g.Wait()
 }

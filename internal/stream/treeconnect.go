@@ -159,11 +159,7 @@ func (c *connector) listen(server *socket, anyPort bool) (fd int, to netip.AddrP
 	if !anyPort {
 		return fd, at, nil
 	}
-	sa, err := sys.SockName(fd)
-	if err != nil {
-		return -1, at, err
-	}
-	to, err = kernel.AddrPort(sa)
+	to, err = kernel.AddrOf(sys.SockName(fd))
 	return fd, to, err
 }
 
@@ -263,11 +259,7 @@ func (c *connector) accept(ctx context.Context, client *socket, listeners []int)
 	if err := client.sys.PreferPort(client.fd, 0); err != nil && !sockopt.Unknown(err) {
 		return -1, err
 	}
-	sa, err := client.sys.SockName(client.fd)
-	if err != nil {
-		return -1, err
-	}
-	want, err := kernel.AddrPort(sa)
+	want, err := kernel.AddrOf(client.sys.SockName(client.fd))
 	if err != nil {
 		return -1, err
 	}
@@ -303,14 +295,10 @@ func (c *connector) accept(ctx context.Context, client *socket, listeners []int)
 
 // cameFrom reports whether an accepted connection is from address want.
 func (k *socket) cameFrom(fd int, want netip.AddrPort) (bool, error) {
-	sa, err := k.sys.PeerName(fd)
+	have, err := kernel.AddrOf(k.sys.PeerName(fd))
 	if errors.Is(err, unix.ENOTCONN) { // reset already
 		return false, nil
 	}
-	if err != nil {
-		return false, err
-	}
-	have, err := kernel.AddrPort(sa)
 	return have == want, err
 }
 

@@ -165,16 +165,7 @@ func (set *Set) cut(kept map[*end]bool) error {
 
 // reject resets the connections that wait to be accepted.
 func reject(listener *end) error {
-	for {
-		fd, ok, err := listener.sys.Accept(listener.fd)
-		if err != nil || !ok {
-			return err
-		}
-		err = listener.sys.SetSockLinger(fd, true, 0)
-		if err = errors.Join(err, listener.sys.Close(fd)); err != nil {
-			return err
-		}
-	}
+	return listener.sys.DrainBacklog(listener.fd, func(fd int) error { return listener.sys.SetSockLinger(fd, true, 0) })
 }
 
 // empty discards the bytes in flight to k, and gives k its options.
@@ -288,22 +279,7 @@ func (k *socket) refillTree(ctx context.Context) error {
 	if k.peer != nil {
 		from = k.peer.fd
 	}
-	for k.sent < len(k.want.Recv) {
-		n, err := k.sys.Send(from, k.want.Recv[k.sent:])
-		if err != nil {
-			return err
-		}
-		if k.sent += n; n > 0 {
-			continue
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("%d of %d bytes written: %w", k.sent, len(k.want.Recv), context.Cause(ctx))
-		}
-		if _, err := k.sys.Poll(from, unix.POLLOUT, int(pollSlice.Milliseconds())); err != nil {
-			return err
-		}
-	}
-	return nil
+	return k.writeAll(ctx, from, k.want.Recv)
 }
 
 // finishTree ends streams that had ended, and sets the options that had to wait.
@@ -317,15 +293,8 @@ func (k *socket) finishTree(ctx context.Context) error {
 			return err
 		}
 	}
-	if k.connected() && k.want.Closed {
-		if err := k.sys.Shutdown(k.fd, unix.SHUT_WR); err != nil && !errors.Is(err, unix.ENOTCONN) {
-			return err
-		}
-	}
-	if k.peer != nil && k.want.EOF && !k.peer.want.Closed {
-		if err := k.sys.Shutdown(k.fd, unix.SHUT_RD); err != nil && !errors.Is(err, unix.ENOTCONN) {
-			return err
-		}
+	if err := k.end(k.connected() && k.want.Closed, k.peer != nil && k.want.EOF && !k.peer.want.Closed); err != nil {
+		return err
 	}
 	if err := k.common(); err != nil {
 		return err

@@ -16,22 +16,16 @@ import (
 //
 // Expected errors: kernel errors with EAGAIN (no room for the messages).
 func (x *Unix) Fill(fd func(desc int) (int, error)) error {
-	for _, id := range x.ids {
-		k := x.sockets[id]
-		if k.FD < 0 {
-			continue
-		}
-		if err := x.fill(k, fd); err != nil {
-			return fmt.Errorf("unix socket %s: %w", k.name(), err)
-		}
-	}
-	for _, id := range x.ids {
-		k := x.sockets[id]
-		if k.FD < 0 {
-			continue
-		}
-		if err := x.finish(k); err != nil {
-			return fmt.Errorf("unix socket %s: %w", k.name(), err)
+	fill := func(k *UnixSocket) error { return x.fill(k, fd) }
+	for _, step := range []func(k *UnixSocket) error{fill, x.finish} {
+		for _, id := range x.ids {
+			k := x.sockets[id]
+			if k.FD < 0 {
+				continue
+			}
+			if err := step(k); err != nil {
+				return fmt.Errorf("unix socket %s: %w", k.name(), err)
+			}
 		}
 	}
 	return nil

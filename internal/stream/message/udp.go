@@ -24,13 +24,9 @@ func DescribeUDP(sys *kernel.Sys, fd int, outside func(netip.Addr) bool) (u *ima
 	if u.Local, u.ShutR, u.ShutW, err = UDPName(sys, fd); err != nil {
 		return nil, "", err
 	}
-	sa, err := sys.PeerName(fd)
-	if err == nil {
-		var to netip.AddrPort
-		to, err = kernel.AddrPort(sa)
+	if to, err := kernel.AddrOf(sys.PeerName(fd)); err == nil {
 		u.Remote = to.String()
-	}
-	if err != nil && !errors.Is(err, unix.ENOTCONN) {
+	} else if !errors.Is(err, unix.ENOTCONN) {
 		return nil, "", err
 	}
 	if u.SocketOptions, why, err = options(sys, fd, u.Family).Read(); err != nil || why != "" {
@@ -99,11 +95,7 @@ func HoldsBack(sys *kernel.Sys, fd int) (bool, error) {
 // UDPName returns the address that a UDP socket is bound to, empty for none, and which directions
 // are shut down. A shutdown of writing alone can be detected only on connected sockets.
 func UDPName(sys *kernel.Sys, fd int) (name string, shutR, shutW bool, err error) {
-	sa, err := sys.SockName(fd)
-	if err != nil {
-		return "", false, false, err
-	}
-	a, err := kernel.AddrPort(sa)
+	a, err := kernel.AddrOf(sys.SockName(fd))
 	if err != nil {
 		return "", false, false, err
 	}
@@ -118,14 +110,10 @@ func UDPName(sys *kernel.Sys, fd int) (name string, shutR, shutW bool, err error
 }
 
 func shutForWriting(sys *kernel.Sys, fd int, local netip.AddrPort) (bool, error) {
-	sa, err := sys.PeerName(fd)
+	remote, err := kernel.AddrOf(sys.PeerName(fd))
 	if errors.Is(err, unix.ENOTCONN) {
 		return false, nil
 	}
-	if err != nil {
-		return false, err
-	}
-	remote, err := kernel.AddrPort(sa)
 	var st unix.Stat_t
 	if err := errors.Join(err, unix.Fstat(fd, &st)); err != nil {
 		return false, err

@@ -171,15 +171,7 @@ func (x *Unix) empty(k *UnixSocket) error {
 	if !k.Want.Listen {
 		return drain(x.sys, k.FD, k.Want.Type)
 	}
-	for {
-		fd, ok, err := x.sys.Accept(k.FD)
-		if err != nil || !ok {
-			return err
-		}
-		if err := x.sys.Close(fd); err != nil {
-			return err
-		}
-	}
+	return x.sys.DrainBacklog(k.FD, func(int) error { return nil })
 }
 
 // deleted is the variant of unconnected for sockets whose names were deleted. They come first, as

@@ -268,11 +268,5 @@ func set(fd int, want *image.Terminal) error {
 
 // poll returns the current events of fd without waiting.
 func poll(fd int, events int16) (int16, error) {
-	p := []unix.PollFd{{Fd: int32(fd), Events: events}} //nolint:gosec // a descriptor
-	for {
-		_, err := unix.Poll(p, 0)
-		if !errors.Is(err, unix.EINTR) {
-			return p[0].Revents, err
-		}
-	}
+	return kernel.New(nil).Poll(fd, events, 0)
 }

@@ -37,18 +37,16 @@ func enter(sys *kernel.Sys, master, terminal int, e *image.PtyEnd) (_ *pair, err
 	p.set = *now
 	// With packet mode off, the master is not notified of what we do.
 	for _, m := range []struct {
-		is        bool
-		fd        int
-		req       uint
-		off, undo int
-	}{{e.Locked, master, unix.TIOCSPTLCK, 0, 1}, {e.Packet, master, unix.TIOCPKT, 0, 1}} {
+		is  bool
+		req uint
+	}{{e.Locked, unix.TIOCSPTLCK}, {e.Packet, unix.TIOCPKT}} {
 		if !m.is {
 			continue
 		}
-		if err := unix.IoctlSetPointerInt(m.fd, m.req, m.off); err != nil {
+		if err := unix.IoctlSetPointerInt(master, m.req, 0); err != nil {
 			return nil, fmt.Errorf("mode of a pseudo-terminal: %w", err)
 		}
-		p.back = append(p.back, func() error { return unix.IoctlSetPointerInt(m.fd, m.req, m.undo) })
+		p.back = append(p.back, func() error { return unix.IoctlSetPointerInt(master, m.req, 1) })
 	}
 	if e.Exclusive {
 		if err := unix.IoctlSetInt(terminal, unix.TIOCNXCL, 0); err != nil {

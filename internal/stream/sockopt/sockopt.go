@@ -25,10 +25,8 @@ type Socket struct {
 func (s Socket) Read() (o image.SocketOptions, why string, err error) {
 	o.Options = make(map[string]int, 64)
 	for _, list := range [][]option{options(), others()} {
-		for i := range list {
-			if err := s.read(&list[i], o.Options); err != nil {
-				return o, "", err
-			}
+		if err := s.read(list, o.Options); err != nil {
+			return o, "", err
 		}
 	}
 	if err := s.readTimes(o.Options); err != nil {
@@ -41,25 +39,24 @@ func (s Socket) Read() (o image.SocketOptions, why string, err error) {
 // Numbers returns the options of Read that are restored exactly. It omits buffer sizes, which a host
 // may limit, and times, which a host rounds to its ticks.
 func (s Socket) Numbers() (map[string]int, error) {
-	list, now := options(), map[string]int{}
-	for i := range list {
-		if err := s.read(&list[i], now); err != nil {
-			return nil, err
-		}
+	now := map[string]int{}
+	if err := s.read(options(), now); err != nil {
+		return nil, err
 	}
 	return now, nil
 }
 
-func (s Socket) read(o *option, to map[string]int) error {
-	if !o.applies(s.Kind, s.Family) {
-		return nil
-	}
-	v, err := s.number(o)
-	switch {
-	case err == nil:
-		to[o.name] = v
-	case !Unknown(err):
-		return fmt.Errorf("option %s: %w", o.name, err)
+func (s Socket) read(list []option, to map[string]int) error {
+	for i := range list {
+		o := &list[i]
+		if !o.applies(s.Kind, s.Family) {
+			continue
+		}
+		if v, err := s.number(o); err == nil {
+			to[o.name] = v
+		} else if !Unknown(err) {
+			return fmt.Errorf("option %s: %w", o.name, err)
+		}
 	}
 	return nil
 }
