@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -32,8 +33,8 @@ const (
 	maxManifest = 4 << 30
 )
 
-// eachBlob calls fn for every big byte field of m, in the order of the format.
-func eachBlob(m *Manifest, fn func(*[]byte) error) error {
+// blobFields returns the big byte fields of m, in the order of the format.
+func blobFields(m *Manifest) []*[]byte {
 	fields := []*[]byte{&m.PMI}
 	for i := range m.Processes {
 		p := &m.Processes[i]
@@ -56,30 +57,21 @@ func eachBlob(m *Manifest, fn func(*[]byte) error) error {
 			}
 		}
 	}
-	for _, f := range fields {
-		if err := fn(f); err != nil {
-			return err
-		}
-	}
-	return nil
+	return fields
 }
 
 // encodeManifest returns m in stored form. m's blobs are taken out while it
 // runs and put back before it returns.
 func encodeManifest(m *Manifest) ([]byte, error) {
-	var blobs [][]byte
-	_ = eachBlob(m, func(b *[]byte) error {
-		blobs = append(blobs, *b)
-		*b = nil
-		return nil
-	})
+	fields := blobFields(m)
+	blobs := make([][]byte, len(fields))
+	for i, f := range fields {
+		blobs[i], *f = *f, nil
+	}
 	text, err := json.Marshal(escapeNames(m))
-	i := 0
-	_ = eachBlob(m, func(b *[]byte) error {
-		*b = blobs[i]
-		i++
-		return nil
-	})
+	for i, f := range fields {
+		*f = blobs[i]
+	}
 	if err != nil {
 		return nil, fmt.Errorf("encode manifest: %w", err)
 	}
@@ -159,7 +151,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 // takeBlobs distributes blobs, whose lengths are in lens, over m.
 func takeBlobs(m *Manifest, lens, blobs []byte) error {
 	short := fmt.Errorf("%w: manifest blobs", ErrCorrupt)
-	err := eachBlob(m, func(f *[]byte) error {
+	for _, f := range blobFields(m) {
 		if len(lens) < 8 {
 			return short
 		}
@@ -167,27 +159,23 @@ func takeBlobs(m *Manifest, lens, blobs []byte) error {
 		lens = lens[8:]
 		if n == nilBlob {
 			*f = nil
-			return nil
+			continue
 		}
 		if n > uint64(len(blobs)) {
 			return short
 		}
 		*f = blobs[:n:n]
 		blobs = blobs[n:]
-		return nil
-	})
-	if err == nil && (len(lens) > 0 || len(blobs) > 0) {
+	}
+	if len(lens) > 0 || len(blobs) > 0 {
 		return short
 	}
-	return err
+	return nil
 }
 
 // sortedKeys returns the keys of m, ascending.
 func sortedKeys[K ~int, V any](m map[K]V) []K {
-	keys := make([]K, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
+	keys := slices.AppendSeq([]K{}, maps.Keys(m))
 	slices.Sort(keys)
 	return keys
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -152,10 +153,14 @@ func createBeneath(dir *os.File, name string, step stepper) (*os.File, error) {
 }
 
 func syncDir(d *os.File, step stepper) error {
-	if err := step.before("sync directory " + filepath.Base(d.Name())); err != nil {
+	return syncFile(d, "directory "+filepath.Base(d.Name()), step)
+}
+
+func syncFile(f *os.File, name string, step stepper) error {
+	if err := step.before("sync " + name); err != nil {
 		return err
 	}
-	return d.Sync()
+	return f.Sync()
 }
 
 // replaceFile writes name in dir anew: temporary name, sync, rename, sync.
@@ -172,9 +177,7 @@ func replaceFile(dir *os.File, name string, data []byte, step stepper) error {
 		_, err = f.Write(data)
 	}
 	if err == nil {
-		if err = step.before("sync " + name); err == nil {
-			err = f.Sync()
-		}
+		err = syncFile(f, name, step)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
@@ -257,6 +260,19 @@ func removeTree(dir *os.File, name string, depth int, step stepper) error {
 	return unlinkBeneath(dir, name, unix.AT_REMOVEDIR)
 }
 
+// removeAtomically is removeTree after a rename to gone, so that name never leads to half a tree.
+func removeAtomically(dir *os.File, name, gone string, depth int, step stepper) error {
+	if err := removeTree(dir, gone, depth, step); err != nil {
+		return err
+	}
+	if err := renameBeneath(dir, name, gone, step); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return removeTree(dir, gone, depth, step)
+}
+
 // podName returns the name of a pod's directory.
 func podName(pod int) string { return "pod" + strconv.Itoa(pod) }
 
@@ -292,13 +308,8 @@ func parseNumber(s string, bits int) (uint64, bool) {
 // listDigest returns the digest of a set of files: SHA-256 over their sorted
 // lines "NAME SIZE SHA256\n".
 func listDigest(files map[string]job.File) string {
-	names := make([]string, 0, len(files))
-	for n := range files {
-		names = append(names, n)
-	}
-	slices.Sort(names)
 	h := sha256.New()
-	for _, n := range names {
+	for _, n := range slices.Sorted(maps.Keys(files)) {
 		fmt.Fprintf(h, "%s %d %s\n", n, files[n].Size, files[n].SHA256)
 	}
 	return hex.EncodeToString(h.Sum(nil))

@@ -313,19 +313,7 @@ func (d *JobDir) Remove(epoch job.Epoch) error {
 		}
 	}
 	// A half-removed epoch must not look committed, nor a pod of it whole.
-	name := epochName(epoch)
-	gone := goneName(epoch)
-	if err := removeTree(d.dir, gone, 1, d.step); err != nil {
-		return fmt.Errorf("job %d: remove epoch %d: %w", d.id, epoch, err)
-	}
-	err = renameBeneath(d.dir, name, gone, d.step)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err == nil {
-		err = removeTree(d.dir, gone, 1, d.step)
-	}
-	if err != nil {
+	if err := removeAtomically(d.dir, epochName(epoch), goneName(epoch), 1, d.step); err != nil {
 		return fmt.Errorf("job %d: remove epoch %d: %w", d.id, epoch, err)
 	}
 	return nil

@@ -117,12 +117,7 @@ func (p *PageWriter) choose(kept []Run) (index []int, segs []segment) {
 		dead -= files[worst].tail.ownPages - live[worst]
 		order = order[:n-1]
 	}
-	slices.SortFunc(order, func(a, b int) int {
-		if files[a].part.Epoch < files[b].part.Epoch {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(files[a].part.Epoch, files[b].part.Epoch) })
 	index = make([]int, len(files))
 	for _, i := range order {
 		if p.w.share(files[i]) == nil { // else it is written anew
@@ -169,12 +164,7 @@ func linkBeneath(from, to *os.File, name string, f *os.File, step stepper) error
 
 // joinSpans sorts spans and joins those that touch.
 func joinSpans(spans []Span) []Span {
-	slices.SortFunc(spans, func(a, b Span) int {
-		if a.Start < b.Start {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(spans, func(a, b Span) int { return cmp.Compare(a.Start, b.Start) })
 	out := spans[:0]
 	for _, s := range spans {
 		if n := len(out); n > 0 && out[n-1].End >= s.Start {

@@ -1,11 +1,13 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"sort"
 )
 
 // PageReader reads the memory of one process or object at one epoch, which may be spread over
@@ -19,16 +21,16 @@ type PageReader struct {
 
 // openPages opens part of manifest m and the segments that it names. The
 // memory it needs is bounded by the size of the files.
-func openPages(m *Manifest, part partID, open func(name string) (*os.File, error)) (*PageReader, error) {
+func openPages(m *Manifest, part partID, dir *os.File) (*PageReader, error) {
 	p := &PageReader{}
-	if err := p.load(m, part, open); err != nil {
+	if err := p.load(m, part, dir); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
 }
 
-func (p *PageReader) load(m *Manifest, part partID, open func(name string) (*os.File, error)) error {
-	if err := p.open(m, part, open); err != nil {
+func (p *PageReader) load(m *Manifest, part partID, dir *os.File) error {
+	if err := p.open(m, part, dir); err != nil {
 		return err
 	}
 	segs, runs, err := p.files[0].index()
@@ -40,7 +42,7 @@ func (p *PageReader) load(m *Manifest, part partID, open func(name string) (*os.
 		if f, ok := m.Files[part.name()]; !ok || f.Size != s.size || m.Tails[part.name()] != s.tail {
 			return fmt.Errorf("%w: %s is not the file that epoch %d was written with", ErrCorrupt, part.name(), m.Epoch)
 		}
-		if err := p.open(m, part, open); err != nil {
+		if err := p.open(m, part, dir); err != nil {
 			return err
 		}
 	}
@@ -53,19 +55,15 @@ func (p *PageReader) load(m *Manifest, part partID, open func(name string) (*os.
 	return p.sortRuns()
 }
 
-func (p *PageReader) open(m *Manifest, part partID, open func(name string) (*os.File, error)) error {
-	f, err := open(part.name())
+func (p *PageReader) open(m *Manifest, part partID, dir *os.File) error {
+	f, err := openListed(dir, part.name(), part.name(), m)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: no file %s", ErrIncomplete, part.name())
 	}
 	if err != nil {
 		return err
 	}
-	pf, err := openPageFile(f, part, m.Files[part.name()].Size, m.Tails[part.name()], part.Epoch < m.Epoch)
-	if err != nil {
-		return err
-	}
-	p.files = append(p.files, pf)
+	p.files = append(p.files, f)
 	return nil
 }
 
@@ -74,12 +72,7 @@ func (p *PageReader) sortRuns() error {
 	for i := range p.byAddr {
 		p.byAddr[i] = i
 	}
-	slices.SortFunc(p.byAddr, func(a, b int) int {
-		if p.runs[a].Addr < p.runs[b].Addr {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(p.byAddr, func(a, b int) int { return cmp.Compare(p.runs[a].Addr, p.runs[b].Addr) })
 	for i := 1; i < len(p.byAddr); i++ {
 		if p.runs[p.byAddr[i-1]].End() > p.runs[p.byAddr[i]].Addr {
 			return fmt.Errorf("%w: page %x twice", ErrCorrupt, p.runs[p.byAddr[i]].Addr)
@@ -136,12 +129,7 @@ func (p *PageReader) EachOf(ctx context.Context, workers int, runs []Run, fn fun
 
 // Overlapping returns the runs that have pages in [start, end), by address.
 func (p *PageReader) Overlapping(start, end uint64) []Run {
-	i, _ := slices.BinarySearchFunc(p.byAddr, start, func(i int, a uint64) int {
-		if p.runs[i].End() <= a {
-			return -1
-		}
-		return 1
-	})
+	i := sort.Search(len(p.byAddr), func(i int) bool { return p.runs[p.byAddr[i]].End() > start })
 	var out []Run
 	for ; i < len(p.byAddr) && p.runs[p.byAddr[i]].Addr < end; i++ {
 		out = append(out, p.runs[p.byAddr[i]])

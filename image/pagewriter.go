@@ -303,7 +303,7 @@ func (p *PageWriter) Close() error {
 		p.err = errors.Join(p.err, p.enc.Close())
 	}
 	if p.err == nil {
-		p.err = p.w.syncFile(p.f.File, p.part.name())
+		p.err = syncFile(p.f.File, p.part.name(), p.w.step)
 	}
 	if err := p.f.Close(); err != nil && p.err == nil {
 		p.err = fmt.Errorf("close %s: %w", p.part.name(), err)

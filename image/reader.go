@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -118,9 +120,7 @@ func (r *Reader) load(want *Identity) error {
 			continue
 		}
 		part := partID{Identity: r.manifest.Identity, kind: kind, id: id}
-		p, err := openPages(r.manifest, part, func(name string) (*os.File, error) {
-			return openBeneath(r.dir, name, unix.O_RDONLY, 0)
-		})
+		p, err := openPages(r.manifest, part, r.dir)
 		if err != nil {
 			return err
 		}
@@ -159,10 +159,7 @@ func readBeneath(dir *os.File, name string, limit int64) ([]byte, error) {
 //
 // Expected errors: ErrMismatch, naming the file that has another owner; those of stat(2).
 func (s *Summary) BelongsTo(uid int) error {
-	names := []string{".", "..", "../..", ManifestName}
-	for name := range s.manifest.Files {
-		names = append(names, name)
-	}
+	names := slices.AppendSeq([]string{".", "..", "../..", ManifestName}, maps.Keys(s.manifest.Files))
 	for i, name := range names {
 		mode, err := belongsTo(s.dir, name, uid)
 		if err != nil {

@@ -2,7 +2,6 @@ package image
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,17 +137,8 @@ func (r *Receiver) Missing() []string {
 			out = append(out, n)
 		}
 	}
-	slices.SortFunc(out, func(a, b string) int {
-		return cmp.Or(-cmp.Compare(b2i(a == ManifestName), b2i(b == ManifestName)), cmp.Compare(a, b))
-	})
+	slices.Sort(out) // ManifestName sorts before every name that parsePart accepts
 	return out
-}
-
-func b2i(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 // File takes one file from src: exactly the announced bytes, checked while
@@ -226,7 +216,7 @@ func (r *Receiver) takeManifest(ctx context.Context, f *os.File, want job.File, 
 	if err := checkList(list); err != nil {
 		return nil, err
 	}
-	return m, r.sync(f, ManifestName)
+	return m, syncFile(f, ManifestName, r.step)
 }
 
 // takePages stores and checks a page file. Pages are hashed as they come, and
@@ -249,7 +239,7 @@ func (r *Receiver) takePages(ctx context.Context, f *os.File, name string, m *Ma
 	if err := p.match(ctx, sums); err != nil {
 		return err
 	}
-	return r.sync(f, name)
+	return syncFile(f, name, r.step)
 }
 
 // match compares the pages of a file that were hashed while it was written with
@@ -326,13 +316,6 @@ func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64
 		return fmt.Errorf("%w: %d bytes, want %d", ErrCorrupt, n, size)
 	}
 	return nil
-}
-
-func (r *Receiver) sync(f *os.File, name string) error {
-	if err := r.step.before("sync " + name); err != nil {
-		return err
-	}
-	return f.Sync()
 }
 
 // Commit gives the image its name, durably, once all files arrived and the

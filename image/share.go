@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -27,10 +28,7 @@ func (r *Receiver) lookAround(d *JobDir) {
 		return
 	}
 	slices.SortFunc(epochs, func(a, b EpochInfo) int {
-		if apart(a.Epoch, r.id.Epoch) < apart(b.Epoch, r.id.Epoch) {
-			return -1
-		}
-		return 1
+		return cmp.Compare(apart(a.Epoch, r.id.Epoch), apart(b.Epoch, r.id.Epoch))
 	})
 	for _, e := range epochs {
 		if e.Epoch == r.id.Epoch || !slices.Contains(e.Pods, r.id.Pod) || len(r.others) == maxOthers {

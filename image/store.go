@@ -3,7 +3,6 @@ package image
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -87,18 +86,7 @@ func (s *Store) Jobs() ([]job.ID, error) {
 //
 // Deprecated: Use JobDir.Remove for each epoch.
 func (s *Store) RemoveJob(id job.ID) error {
-	gone := "." + id.String() + ".gone"
-	if err := removeTree(s.jobs, gone, 2, nil); err != nil {
-		return fmt.Errorf("remove images of job %d: %w", id, err)
-	}
-	err := renameBeneath(s.jobs, id.String(), gone, nil)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err == nil {
-		err = removeTree(s.jobs, gone, 2, nil)
-	}
-	if err != nil {
+	if err := removeAtomically(s.jobs, id.String(), "."+id.String()+goneSuffix, 2, nil); err != nil {
 		return fmt.Errorf("remove images of job %d: %w", id, err)
 	}
 	return nil

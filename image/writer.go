@@ -1,9 +1,11 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -116,13 +118,6 @@ func (w *Writer) finished(p *PageWriter, f job.File, tail uint64) {
 	}
 }
 
-func (w *Writer) syncFile(f *os.File, name string) error {
-	if err := w.step.before("sync " + name); err != nil {
-		return err
-	}
-	return f.Sync()
-}
-
 // Commit writes the manifest and gives the image its name, durably. Every
 // PageWriter must be closed. m.Version, m.Identity, m.Files and m.Tails are set here;
 // each process that has memory and each object needs its page file.
@@ -136,11 +131,7 @@ func (w *Writer) Commit(ctx context.Context, m *Manifest) (job.Written, error) {
 		return job.Written{}, fmt.Errorf("image: commit: %d page files open, done %v: %w", len(w.open), w.done, os.ErrInvalid)
 	}
 	m.Version, m.Identity, m.Files, m.Tails = Version, w.id, w.files, w.tails
-	err := errors.Join(m.Validate(), m.checkFiles())
-	if err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
+	if err := cmp.Or(errors.Join(m.Validate(), m.checkFiles()), ctx.Err()); err != nil {
 		return job.Written{}, fmt.Errorf("image: commit: %w", err)
 	}
 	written, err := w.commit(m)
@@ -226,10 +217,7 @@ func (m *Manifest) checkFiles() error {
 // Expected errors: those of removing.
 func (w *Writer) Abort() error {
 	w.mu.Lock()
-	open := make([]*PageWriter, 0, len(w.open))
-	for _, p := range w.open {
-		open = append(open, p)
-	}
+	open := slices.Collect(maps.Values(w.open))
 	done := w.done
 	w.done = true
 	w.mu.Unlock()
