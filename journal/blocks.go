@@ -57,13 +57,7 @@ func (e *epoch) keepInBlocks(s *spot, f file) error {
 	if e.has(rec) || e.shares(s, f) {
 		return nil
 	}
-	err := e.v.withRoom(func() error {
-		to, err := e.v.j.disk.create(e.dir.fd, rec, 0)
-		if err != nil {
-			return err
-		}
-		return to.Close()
-	})
+	err := e.v.withRoom(func() error { return e.v.j.disk.touch(e.dir.fd, rec) })
 	if err != nil {
 		e.lose(f.id, s.path(), err)
 		return nil

@@ -97,6 +97,15 @@ func (d disk) create(dir int, name string, flags int) (*os.File, error) {
 	return f, nil
 }
 
+// touch creates a file and closes it.
+func (d disk) touch(dir int, name string) error {
+	f, err := d.create(dir, name, 0)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
 // list returns what is in a directory, as the file server knows it.
 func list(dir int, name string) ([]string, error) {
 	if name == "" {

@@ -77,10 +77,7 @@ func (v *volume) make(n job.Epoch) (err error) {
 			return err
 		}
 	}
-	f, err := d.create(v.place.fd, path.Join(tmp, whole), 0)
-	if err == nil {
-		err = f.Close()
-	}
+	err = d.touch(v.place.fd, path.Join(tmp, whole))
 	if err == nil {
 		err = d.symlink("-", v.place.fd, path.Join(tmp, tracked))
 	}

@@ -146,10 +146,7 @@ func (v *volume) takeLock(ctx context.Context) (*os.File, error) {
 // retire replaces the lock file, which makes all processes check which epoch is the newest.
 func (v *volume) retire(old *os.File) error {
 	d, tmp := v.j.disk, lock+"-"+rand.Text()
-	f, err := d.create(v.place.fd, tmp, 0)
-	if err == nil {
-		err = f.Close()
-	}
+	err := d.touch(v.place.fd, tmp)
 	if err == nil {
 		err = d.rename(v.place.fd, tmp, v.place.fd, lock, 0)
 	}

@@ -80,9 +80,7 @@ func (p *player) ofOthers(d folder, name string, f file) (found bool, err error)
 	}
 	err = p.within(d, name, func(sub folder) error {
 		return p.eachNew(sub, func(name string, f file, known bool) (err error) {
-			if !found && !known {
-				found = true
-			}
+			found = found || !known
 			if _, old := p.inodes[f.id]; !found && !old {
 				found, err = p.ofOthers(sub, name, f)
 			}

@@ -191,11 +191,7 @@ func (v *volume) furnish() error {
 	if err = errors.Join(err, text.Close(), v.openCounter()); err != nil {
 		return err
 	}
-	mark, err := v.j.disk.create(v.place.fd, playing, 0)
-	if err != nil {
-		return err
-	}
-	return mark.Close()
+	return v.j.disk.touch(v.place.fd, playing)
 }
 
 // volume returns where the journal of a name is, nil when the name is not covered.

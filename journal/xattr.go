@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"encoding/json"
 	"strings"
 
@@ -49,10 +50,7 @@ func (e *epoch) saveXattrs(rec string, x map[string][]byte) error {
 		return err
 	}
 	_, err = f.Write(text)
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(err, f.Close())
 }
 
 // replaceXattrs replaces the record in one step.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -108,9 +109,6 @@ func receive(sock int, v any) ([]int, error) {
 
 // rights returns the descriptors of a control message, even when it also returns an error.
 func rights(oob []byte) ([]int, error) {
-	if len(oob) == 0 {
-		return nil, nil
-	}
 	msgs, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
 		return nil, fmt.Errorf("parse control message: %w", err)
@@ -163,9 +161,5 @@ func ReadMemoryFile(f *os.File, v any) error {
 	if st.Size() > maxFile {
 		return fmt.Errorf("%d bytes are too many", st.Size())
 	}
-	b := make([]byte, st.Size())
-	if _, err := f.ReadAt(b, 0); err != nil {
-		return err
-	}
-	return gob.NewDecoder(bytes.NewReader(b)).Decode(v)
+	return gob.NewDecoder(io.NewSectionReader(f, 0, st.Size())).Decode(v)
 }

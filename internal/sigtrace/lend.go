@@ -6,25 +6,14 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
 // accept takes the stream of a borrower from the socket.
 func (t *Tracer) accept(sock int) {
-	control := make([]byte, unix.CmsgSpace(4))
-	_, n, _, _, err := unix.Recvmsg(sock, make([]byte, 1), control, unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
-	if err != nil {
-		return
-	}
-	messages, err := unix.ParseSocketControlMessage(control[:n])
-	if err != nil || len(messages) == 0 {
-		return
-	}
-	fds, _ := unix.ParseUnixRights(&messages[0]) // none in other kinds
-	for _, fd := range fds {
+	m, _, _ := t.sys.TakeMessage(sock, make([]byte, 1), 0) // after an error it has no descriptors
+	for _, fd := range m.Rights {
 		go t.serve(os.NewFile(uintptr(fd), "loan")) // ends with the stream
 	}
 }
