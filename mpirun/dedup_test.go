@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -72,7 +73,7 @@ func TestLinesInAnotherOrderAppearOnce(t *testing.T) {
 
 // Binary output and very long lines are exact, also where only checksums are left.
 func TestLongLinesAreExact(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range tier.Pick[uint64](40, 10) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		text := strings.Repeat("abc", rnd.IntN(blockBytes)) + "\n" + strings.Repeat("0", rnd.IntN(4*blockBytes))
 		r, at := newReader(false), 0

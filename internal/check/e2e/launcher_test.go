@@ -28,6 +28,8 @@ func TestOwnLaunchers(t *testing.T) {
 	// The program that spawns hangs under Open MPI 5.0, also without lampause.
 	spawns := hasOpenMPI + " && " + orterun[0] + " --allow-run-as-root --version | awk '/ 5[.]0[.]/ { exit 1 }' || exit 1"
 	cores := min(runtime.NumCPU(), 4) // what computes has to outlast its losses on all of them
+	python, melt := mpi4py(t, 2, 600), lammps(t, 2, 14, 600*cores)
+	sample := []string{python.name, melt.name, "hydra"}
 	cases := []launchedCase{
 		// One rank a node, and Open MPI's defaults. Processes that end put checkpoints off for
 		// up to 6 s, so spawn runs longer.
@@ -35,8 +37,8 @@ func TestOwnLaunchers(t *testing.T) {
 		{name: "spawn", needs: spawns, plain: orterun, args: []string{"-n", "2", "--map-by", "node"}, prog: []string{"spawn.openmpi", "720"}, pods: []int{1, 0}},
 		// Two ranks a node, which share memory.
 		window,
-		mpi4py(t, 2, 600),
-		lammps(t, 2, 14, 600*cores),
+		python,
+		melt,
 		espresso(t, 2, 200, 8*cores),
 		openFOAM(t, 2, 256, 60*cores),
 		// Without Open MPI.
@@ -48,8 +50,8 @@ func TestOwnLaunchers(t *testing.T) {
 		c := boot(t, u, 2, 1)
 		c.buildOpenMPI("testdata/spawn.c", "../../../examples/ring.c", "../../../examples/window.c")
 		for _, k := range cases {
-			if tier.Sampled() && slices.Contains([]string{"ring", "spawn", "window", "no MPI"}, k.name) {
-				continue // the sample is the applications and hydra
+			if tier.Sampled() && !slices.Contains(sample, k.name) {
+				continue
 			}
 			t.Run(k.name, func(t *testing.T) { k.run(t, c, 500*time.Millisecond, 4*time.Minute) })
 		}

@@ -26,7 +26,7 @@ import (
 func TestFilesOfRanks(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	asUsers(t, func(t *testing.T, u user) {
+	tier.Pick(asUsers, asOneUser)(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		program := filepath.Join(c.dir, "writers")
 		if err := progtest.BuildMPI(t.Context(), ".", program, "-O1", "testdata/writers.c"); err != nil {

@@ -30,6 +30,9 @@ var oneUser = []string{
 	"membership", "membership/tree", "scheduler", "scheduler/conduct",
 }
 
+// sourceOnly are packages whose tests read the source instead of running it. The race detector only slows them down.
+var sourceOnly = []string{"internal/check/compat", "internal/check/policy"}
+
 // onceInSample are slow tests that a sampled run does not repeat as an ordinary user: sweeps of faults
 // and of real programs. That user still takes every fixture through checkpoint, rollback and restart.
 var onceInSample = map[string][]string{

@@ -59,7 +59,7 @@ func (r *runner) run(ctx context.Context, tiers []string) error {
 // detector in its first run.
 func (r *runner) goCommand(ctx context.Context, b batch, verb string, args ...string) *exec.Cmd {
 	flags, cgo := []string{verb, "-trimpath"}, "0"
-	if r.race && !b.asUser {
+	if r.race && !b.asUser && (verb != "test" || !slices.Contains(sourceOnly, b.dir)) {
 		flags, cgo = append(flags, "-race"), "1"
 	}
 	cmd := exec.CommandContext(ctx, "go", append(flags, args...)...)

@@ -115,7 +115,7 @@ func wantCovered(t *testing.T, once map[string][]string) {
 			}
 		}
 	}
-	for _, dir := range slices.Concat(exclusive, oneUser) {
+	for _, dir := range slices.Concat(exclusive, oneUser, sourceOnly) {
 		if all[dir] == nil {
 			t.Errorf("plan.go names %s, which has no tests", dir)
 		}
