@@ -10,7 +10,8 @@ import (
 // mremap(2) sets the soft-dirty bits of the pages that it moves, unless it moves their whole page table
 // (move_normal_pmd and move_normal_pud in mm/mremap.c). So a clean page has the contents that it had at the
 // last scan, and the same index in its table, but the table may have been elsewhere. If only one table had
-// those contents at that index, the page proves which table it is in. A table without such proof counts as written.
+// those contents at that index, the page proves which table it is in. In a table without such proof, as in
+// uniform or sparse memory, each page is compared with its hash of the last scan.
 
 const (
 	tableSpan = 2 << 20 // the memory that one page table maps
@@ -59,4 +60,35 @@ func unmoved(clean []kernel.Range, before, now fingerprints) []kernel.Range {
 		tables = append(tables, kernel.Range{Start: table, End: table + tableSpan})
 	}
 	return kernel.Intersect(clean, kernel.Joined(tables))
+}
+
+// layout is what one scan keeps, so that the next can tell which clean pages have moved.
+type layout struct {
+	tables fingerprints
+	pages  map[uint64]uint64 // hashes by address, where fingerprints may not suffice
+}
+
+// compare returns the clean pages that are as they were at the scan of l, and the layout of now.
+func (l layout) compare(read func(addr uint64, pages []byte) error, seed maphash.Seed, present, clean []kernel.Range) (same []kernel.Range, now layout, err error) {
+	if now.tables, err = takeFingerprints(read, seed, present); err != nil {
+		return nil, now, err
+	}
+	same = unmoved(clean, l.tables, now.tables)
+	unproven := kernel.Subtract(clean, same)
+	alike := kernel.Subtract(present, unmoved(present, now.tables, now.tables)) // they will be unproven next time
+	now.pages = map[uint64]uint64{}
+	buf := make([]byte, 64*pageSize)
+	for _, r := range kernel.Pieces(kernel.Joined(append(unproven, alike...)), uint64(len(buf))) {
+		if err := read(r.Start, buf[:r.End-r.Start]); err != nil {
+			return nil, now, err
+		}
+		for at := r.Start; at < r.End; at += pageSize {
+			hash := maphash.Bytes(seed, buf[at-r.Start:][:pageSize])
+			now.pages[at] = hash
+			if before, ok := l.pages[at]; ok && before == hash {
+				same = append(same, kernel.Range{Start: at, End: at + pageSize})
+			}
+		}
+	}
+	return kernel.Intersect(kernel.Joined(same), clean), now, nil
 }

@@ -29,32 +29,34 @@ func filled(letters string) (m pageTables) {
 
 func (m *pageTables) at(addr uint64) byte { return m[addr/tableSpan][addr%tableSpan/pageSize].contents }
 
-func (m *pageTables) scan(t rapid.TB, seed maphash.Seed) (found fingerprints, clean []kernel.Range) {
-	var present []kernel.Range
+func (m *pageTables) scan(t rapid.TB, seed maphash.Seed, before layout) (same []kernel.Range, now layout) {
+	var present, clean []kernel.Range
 	for n := range uint64(len(m) * tablePages) {
 		r := kernel.Range{Start: n * pageSize, End: (n + 1) * pageSize}
 		if p := m[n/tablePages][n%tablePages]; p.contents != 0 {
-			if present = append(present, r); !p.dirty {
+			if present = append(present, r); !p.dirty && before.tables != nil { // at first, all pages are dirty
 				clean = append(clean, r)
 			}
 		}
 	}
-	found, err := takeFingerprints(func(addr uint64, page []byte) error {
-		page[0] = m.at(addr)
+	same, now, err := before.compare(func(addr uint64, pages []byte) error {
+		for i := 0; i < len(pages); i += pageSize {
+			pages[i] = m.at(addr + uint64(i))
+		}
 		return nil
-	}, seed, kernel.Joined(present))
+	}, seed, kernel.Joined(present), kernel.Joined(clean))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return found, kernel.Joined(clean)
+	return same, now
 }
 
 // unchangedPages counts the pages that are taken for unchanged, and fails if one of them is not.
 func unchangedPages(t rapid.TB, before, now *pageTables) (n int) {
 	seed := maphash.MakeSeed()
-	old, _ := before.scan(t, seed)
-	found, clean := now.scan(t, seed)
-	for _, r := range unmoved(clean, old, found) {
+	_, old := before.scan(t, seed, layout{})
+	same, _ := now.scan(t, seed, old)
+	for _, r := range same {
 		for at := r.Start; at < r.End; at, n = at+pageSize, n+1 {
 			if before.at(at) != now.at(at) {
 				t.Fatalf("page %x has changed unnoticed", at)
@@ -73,8 +75,9 @@ func TestUnmoved(t *testing.T) {
 		{"another is unmapped", "ab", "a", 1},
 		{"to a free place", "a", "\x00a", 0},
 		{"over another", "abc", "\x00ac", 1},
-		{"over a similar one", "aac", "\x00ac", 1},
-		{"in a chain", "baa", "\x00ba", 0},
+		{"over a similar one", "aac", "\x00ac", 2},
+		{"uniform", "aaa", "aaa", 3},
+		{"in a chain", "baa", "\x00ba", 1},
 		{"exchanged", "abc", "bac", 1},
 	} {
 		before, now := filled(c.before), filled(c.now)
@@ -91,8 +94,12 @@ func TestExchangedTables(t *testing.T) {
 		before[0][page].contents = 'x'
 		now := pageTables{before[1], before[0], before[2]}
 		now[2][page].contents, now[2][page].dirty = 'y', true
-		if got := unchangedPages(t, &before, &now); got != tablePages-1 {
-			t.Fatalf("page %d: %d pages are unchanged, want the rest of the third table", page, got)
+		want := 3 * (tablePages - 1)
+		if page*pageSize%probeStride == firstProbe { // fingerprints told them apart, so no hashes were kept
+			want = tablePages - 1
+		}
+		if got := unchangedPages(t, &before, &now); got != want {
+			t.Fatalf("page %d: %d pages are unchanged, want %d", page, got, want)
 		}
 	}
 }

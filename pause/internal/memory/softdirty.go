@@ -20,7 +20,7 @@ type softDirty struct {
 	tokenAt uint64
 	token   []byte // nil: the bits are not valid
 	seed    maphash.Seed
-	layout  fingerprints // at the last numbered scan
+	layout  layout // at the last numbered scan
 }
 
 // chooseTracking selects soft-dirty bits where userfaultfd cannot track writes. It may add a mapping, so
@@ -52,10 +52,6 @@ func (q *space) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	if err != nil {
 		return err
 	}
-	layout, err := takeFingerprints(q.Frozen.ReadForce, t.soft.seed, s.present)
-	if err != nil {
-		return err
-	}
 	if !t.soft.valid(q.Frozen, pm) {
 		t.soft.token, clean = nil, nil
 	}
@@ -64,10 +60,14 @@ func (q *space) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 			t.untracked = append(t.untracked, maps[i].Range)
 		}
 	}
-	s.written = kernel.Subtract(s.present, unmoved(kernel.Subtract(clean, kernel.Joined(t.untracked)), t.soft.layout, layout))
+	same, now, err := t.soft.layout.compare(q.Frozen.ReadForce, t.soft.seed, s.present, kernel.Subtract(clean, kernel.Joined(t.untracked)))
+	if err != nil {
+		return err
+	}
+	s.written = kernel.Subtract(s.present, same)
 	if mark {
 		t.record(s.written)
-		t.soft.layout = layout
+		t.soft.layout = now
 		t.armed = t.soft.clear(q.Frozen)
 	}
 	return nil

@@ -14,7 +14,6 @@ int main(int argc, char **argv) {
 	size_t all = (size_t)atol(argv[1]) << 20, hot = (size_t)atol(argv[2]) << 20;
 	char *p = argc < 4 ? malloc(all) : mmap(NULL, all, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	memset(p, 1, all);
-	for (size_t i = 0; i < all; i += 4096) memcpy(p + i + 8, &i, sizeof i); // soft-dirty tracking needs pages that differ
 	signal(SIGTERM, on_term);
 	printf("ready\n");
 	fflush(stdout);

@@ -8,7 +8,7 @@ await_increment() {
 				ls -l "$(dirname "$large")" && return
 			fi
 		done
-		sleep 1
+		sleep 10 # the interval grows with the time of a checkpoint, and the guest's clock races while it waits for the disk
 	done
 	return 1
 }
