@@ -90,6 +90,8 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 	}
 	theirs := os.NewFile(uintptr(pair[1]), "init")
 	cfg.Cmd.ExtraFiles = []*os.File{theirs, spec} // socketFD, specFD
+	// Init hides rseq(2) on old kernels. In a build with cgo, glibc would abort at its next thread.
+	cfg.Cmd.Env = append(cfg.Cmd.Environ(), "GLIBC_TUNABLES=glibc.pthread.rseq=0")
 	in := &Sandbox{
 		Client: pid1.NewClient(pair[0]), killLimit: cmp.Or(cfg.KillLimit, waitLimit), reaped: make(chan struct{}),
 		exits: exits{forward: cfg.Exits, status: map[int]unix.WaitStatus{}, changed: make(chan struct{})},
