@@ -75,6 +75,9 @@ type Spec struct {
 	// Crowded says that nodes of the job share processors, which its launcher does not
 	// know: each would bind its first process to the same core. Set by the scheduler.
 	Crowded bool `json:"crowded,omitempty"`
+	// Hostnames name the pods of a launcher after the nodes of a Slurm allocation; empty = lam-jJOB-pPOD.
+	Hostnames []string `json:"hostnames,omitempty"`
+	Script    *Script  `json:"script,omitempty"` // nil unless the launcher is a batch script
 
 	Ranks  int         `json:"ranks"`             // >= 1, of all programs; given by the scheduler with a Launcher
 	PPN    int         `json:"ppn,omitempty"`     // ranks per node, 0 = fill slots

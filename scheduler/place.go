@@ -189,12 +189,15 @@ func noRoom(spec *job.Spec, rooms []room, free, total int) *apierror.Error {
 }
 
 // newPod gives a pod its virtual identity, which stays with it wherever it goes: an IP
-// address of the range, hostname lam-jJOB-pPOD. The caller assigns the MAC.
-func newPod(addresses job.PodRange, id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
+// address of the range, and a hostname. The caller assigns the MAC.
+func newPod(spec *job.Spec, id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
+	name := fmt.Sprintf("lam-j%v-p%d", id, i)
+	if int(i) < len(spec.Hostnames) {
+		name = spec.Hostnames[i]
+	}
 	return Pod{
 		Index: i, Node: p.Node, Boot: boot, Ranks: p.Ranks, Slots: p.Slots, Room: p.Room, Built: 1,
-		IP:       addresses.Addr(id, i),
-		Hostname: fmt.Sprintf("lam-j%v-p%d", id, i),
+		IP: spec.PodRange.Addr(id, i), Hostname: name,
 	}
 }
 

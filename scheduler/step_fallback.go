@@ -43,7 +43,7 @@ func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 // fallback already, or a program that fails by itself would loop for ever. Committed output is never taken
 // back.
 func (j *Job) doomed() bool {
-	if j.Spec.Launcher == "" || j.Spec.Output == job.OutputCommitted || len(j.Epochs) < 2 {
+	if j.Spec.Launcher == "" || j.Spec.Script != nil || j.Spec.Output == job.OutputCommitted || len(j.Epochs) < 2 {
 		return false
 	}
 	before := &j.Epochs[len(j.Epochs)-2]

@@ -32,7 +32,7 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 	id := t.s.LastJob
 	j := &Job{ID: id, Key: c.Key, Life: c.Key, Spec: spec, State: job.Starting, Incarnation: 1, SubmittedMS: t.at, FromStart: c.FromStart}
 	for i, p := range pods {
-		j.Pods = append(j.Pods, newPod(spec.PodRange, id, job.PodIndex(i), p, t.s.Nodes[p.Node].Boot))
+		j.Pods = append(j.Pods, newPod(&spec, id, job.PodIndex(i), p, t.s.Nodes[p.Node].Boot))
 		j.Pods[i].MAC = t.nextMAC()
 	}
 	if r := t.s.enoughSpares(j); r != nil {
@@ -305,7 +305,7 @@ func (t *txn) adopt(from *Job) (*Job, *apierror.Error) {
 		SubmittedMS: from.SubmittedMS, Notes: WorstNotes(from.Notes),
 	}
 	for i, p := range from.Pods { // pods keep their old names, which the ranks know
-		j.Pods = append(j.Pods, newPod(j.Spec.PodRange, cmp.Or(j.Born, j.ID), job.PodIndex(i), job.PodPlacement{Ranks: p.Ranks, Slots: p.Slots, Room: p.Room}, 0))
+		j.Pods = append(j.Pods, newPod(&j.Spec, cmp.Or(j.Born, j.ID), job.PodIndex(i), job.PodPlacement{Ranks: p.Ranks, Slots: p.Slots, Room: p.Room}, 0))
 	}
 	for _, e := range from.Epochs {
 		if len(e.Images) != len(j.Pods) {

@@ -28,8 +28,15 @@ type keeper struct {
 // returns its exit status; if that is 0, it has told all other keepers that the job is over. Without a
 // launcher it returns when it is told that the job is over.
 //
-// Expected errors: those of listening on Port and of starting the launcher.
-func Keep(ctx context.Context, launcher []string) (int, error) {
+// Expected errors: args are not those of Options; those of listening on Port and of starting the launcher.
+func Keep(ctx context.Context, args []string) (int, error) {
+	o, err := parseOptions(args)
+	if err == nil && o.Adopt {
+		err = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+	}
+	if err != nil {
+		return 0, err
+	}
 	peers, err := hosts()
 	if err != nil {
 		return 0, fmt.Errorf("hosts of the job: %w", err)
@@ -46,7 +53,7 @@ func Keep(ctx context.Context, launcher []string) (int, error) {
 	k := &keeper{children: c, peers: peers}
 	over := make(chan struct{})
 	go k.serve(l, sync.OnceFunc(func() { close(over) }))
-	if len(launcher) == 0 {
+	if len(o.Launcher) == 0 {
 		for {
 			select {
 			case <-over:
@@ -55,7 +62,11 @@ func Keep(ctx context.Context, launcher []string) (int, error) {
 			}
 		}
 	}
-	pid, end, err := c.start(launcher, "", os.Stdin, os.Stdout, os.Stderr)
+	streams, err := o.streams()
+	if err != nil {
+		return 0, err
+	}
+	pid, end, err := c.start(o.Launcher, "", streams...)
 	if err != nil {
 		return 0, err
 	}

@@ -139,7 +139,7 @@ func endedView(j *scheduler.Job) control.Ended {
 	if j.ExitCode != nil {
 		e.ExitCode = *j.ExitCode
 	}
-	if j.Reason != "" {
+	if j.Reason != "" && (j.Spec.Script == nil || !j.Own) { // the exit status of a script needs no comment
 		e.Message = fmt.Sprintf("job %d (%s): %s", j.ID, j.Spec.Name, j.Reason)
 	}
 	if j.Recoveries > 0 {

@@ -219,9 +219,9 @@ func (c *conductor) verdict() {
 }
 
 // killed reports whether a rank was killed from outside. A launcher exits with the status of the killed
-// process.
+// process, but a script chooses its own.
 func (c *conductor) killed(x job.Exit) bool {
-	return x.Signal == int(syscall.SIGKILL) || c.j.Spec.Launcher != "" && x.Code == 128+int(syscall.SIGKILL)
+	return x.Signal == int(syscall.SIGKILL) || c.j.Spec.Launcher != "" && c.j.Spec.Script == nil && x.Code == 128+int(syscall.SIGKILL)
 }
 
 func (c *conductor) podOf(r job.Rank) job.PodIndex {

@@ -231,8 +231,8 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 		spec.Umask, spec.Limits = int(has.Umask), limits.Numbered(has.Limits)
 	}
 	if p.cfg.Spec.Launcher != "" {
-		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, tmp) // a keeper wants the path of its program
-		if err := keeper(&spec, id); err != nil {
+		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, p.cfg.Hostname, tmp) // a keeper wants the path of its program
+		if err := keeper(&spec, p.cfg.Spec, id); err != nil {
 			return pid1.Process{}, err
 		}
 	} else {
@@ -244,16 +244,19 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 
 // keeper turns a rank into the keeper of its pod (package remote). The first keeper runs the
 // launcher.
-func keeper(spec *pid1.Spec, id job.Rank) error {
+func keeper(spec *pid1.Spec, of *job.Spec, id job.Rank) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	argv := []string{program, remote.Keeper}
+	o := remote.Options{Adopt: len(of.Hostnames) > 0}
 	if id == 0 {
-		argv = append(argv, spec.Argv...)
+		o.Launcher = spec.Argv
 	}
-	spec.Path, spec.Argv = program, argv
+	if s := of.Script; s != nil {
+		o.Input, o.JoinOutput = s.Input, s.JoinOutput
+	}
+	spec.Path, spec.Argv = program, append([]string{program}, o.Args()...)
 	return nil
 }
 

@@ -91,12 +91,18 @@ func (a *Allocation) heeded(c batch.Command) error {
 	return nil
 }
 
-// command returns the arguments of mpirun for what srun was to run. Slurm never gives a lost
+// noSpare returns the options of mpirun for a loss without a spare. Slurm never gives a lost
 // node back to a job: to wait for one would only use up the time of the others.
-func (a *Allocation) command(c batch.Command, s spread) (args []string) {
-	if a.Env.Get("LAM_NO_SPARE") == "" {
-		args = append(args, "--no-spare", "abort")
+func (a *Allocation) noSpare() []string {
+	if a.Env.Get("LAM_NO_SPARE") != "" {
+		return nil
 	}
+	return []string{"--no-spare", "abort"}
+}
+
+// command returns the arguments of mpirun for what srun was to run.
+func (a *Allocation) command(c batch.Command, s spread) []string {
+	args := a.noSpare()
 	if isLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)
 	}

@@ -32,6 +32,9 @@ type OnNodes struct {
 	placed spread
 	args   []string // of mpirun; they may overrule the number of ranks
 	stdout *os.File // of the script
+
+	view   *view // nil unless the program starts its tasks itself
+	script bool  // the program is the batch script
 }
 
 // Hear turns the batch system's notice to the nodes into a SIGTERM on signals. stdout is the script's.
@@ -46,11 +49,11 @@ func (n *OnNodes) Hear(signals chan<- os.Signal, stdout *os.File) {
 }
 
 // Start implements batch.Engine.
-func (n *OnNodes) Start(ctx context.Context, _ job.Program, a batch.Around) (batch.Program, error) {
+func (n *OnNodes) Start(ctx context.Context, p job.Program, a batch.Around) (batch.Program, error) {
 	if a.Preflight {
 		n.args = append([]string{"--preflight"}, n.args...)
 	}
-	return n.run(ctx, a, nil)
+	return n.run(ctx, a, p.Env, nil)
 }
 
 // Check implements batch.Engine. The nodes check the contents when they read them, all at once.
@@ -77,7 +80,7 @@ func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) erro
 
 // Restart implements batch.Engine.
 func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
-	p, err := n.run(ctx, a, &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict})
+	p, err := n.run(ctx, a, os.Environ(), &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict})
 	if apierror.ExitCode(err) == job.ExitConflict {
 		err = conflictError{err}
 	}
@@ -90,7 +93,7 @@ type conflictError struct{ error }
 func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflict} }
 
 // run boots the cluster, and has mpirun start the program or follow it from an epoch on.
-func (n *OnNodes) run(ctx context.Context, a batch.Around, from *control.Shared) (_ batch.Program, err error) {
+func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *control.Shared) (_ batch.Program, err error) {
 	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
 		n.a.Note("%s", warning)
 	}
@@ -105,6 +108,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 	if err == nil {
 		release() // batch.Carry handles the signals
 		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.placed.ranks
+		p.Environ, p.Become = env, nil
 		if from != nil {
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
 		}
@@ -118,6 +122,9 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 		return nil, err
 	}
 	p.Stdin, p.Stdout, p.Stderr = own[0], own[1], own[2]
+	if n.script && pathOf(own[0]) != "" {
+		p.Stdin = nil // the script opens the file itself
+	}
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	covered := make(chan struct{})
 	if a.Covered == nil {
@@ -125,7 +132,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, from *control.Shared)
 	} else {
 		p.Submitting = func(s *job.Spec) error {
 			defer close(covered)
-			s.StartDir = a.StartDir
+			n.describe(s, a)
 			return a.Covered(ctx, undo.FilesOf(s))
 		}
 	}

@@ -163,17 +163,23 @@ func room(c batch.Command, n int, getenv func(string) string) (room []int, asked
 			per, _ = strconv.Atoi(getenv("SLURM_CPUS_PER_TASK")) // absent: one
 		}
 	}
-	room, err = counts(getenv(name))
-	if err == nil && len(room) != n {
-		err = fmt.Errorf("it is for %d nodes, and there are %d", len(room), n)
-	}
-	if err != nil {
-		return nil, asked, fmt.Errorf("%s=%s: %w", name, getenv(name), err)
-	}
+	room, err = perNode(name, n, getenv)
 	for i := range room {
 		room[i] = max(room[i]/max(per, 1), 1)
 	}
-	return room, asked, nil
+	return room, asked, err
+}
+
+// perNode reads a variable that has a number for each of n nodes.
+func perNode(name string, n int, getenv func(string) string) ([]int, error) {
+	all, err := counts(getenv(name))
+	if err == nil && len(all) != n {
+		err = fmt.Errorf("it is for %d nodes, and there are %d", len(all), n)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s=%s: %w", name, getenv(name), err)
+	}
+	return all, nil
 }
 
 // maxNodes keeps a wrong value from taking all memory.
