@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	poll      = 50 * time.Millisecond // how often a waiting test asks
-	bootLimit = 30 * time.Second      // for a daemon to be ready; it takes one second
-	idleLimit = 2 * time.Minute       // for a node to boot, or to get rid of its jobs, which may take KillWait
+	poll      = 200 * time.Millisecond // how often a waiting test asks; each question starts four programs
+	bootLimit = 30 * time.Second       // for a daemon to be ready; it takes one second
+	idleLimit = 2 * time.Minute        // for a node to boot, or to get rid of its jobs, which may take KillWait
 )
 
 // Cluster is a running Slurm. Its methods fail the test when something does not

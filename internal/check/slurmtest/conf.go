@@ -31,6 +31,9 @@ func (c *Cluster) addr(name string) string {
 // `scontrol update JobId=ID EndTime=now+1`.
 //
 // config_overrides lets nodes have more cores than the machine.
+//
+// PrologFlags=Alloc must stay unset. With it, slurmd 22.05 counts the prologs of other jobs as
+// seconds of a timeout, and drains a node on which many jobs start at once.
 const settings = `
 ClusterName=lam
 SlurmctldHost=ctl(ADDR)
@@ -49,7 +52,6 @@ AuthInfo=socket=DIR/munge.sock
 ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
 Prolog=DIR/prolog
-PrologFlags=Alloc
 TaskProlog=DIR/task-prolog
 JobAcctGatherType=jobacct_gather/none
 AccountingStorageType=accounting_storage/none

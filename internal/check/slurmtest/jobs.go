@@ -14,11 +14,17 @@ import (
 // Submit gives a script to sbatch, with flags, and returns the id of the job.
 func (c *Cluster) Submit(script string, flags ...string) string {
 	c.t.Helper()
+	return c.SubmitBy([]string{"sbatch"}, script, flags...)
+}
+
+// SubmitBy is Submit with another command that takes sbatch's arguments and standard input.
+func (c *Cluster) SubmitBy(sbatch []string, input string, args ...string) string {
+	c.t.Helper()
 	if others := c.others(); len(others) > 0 {
-		flags = append([]string{"--exclude=" + strings.Join(others, ",")}, flags...)
+		args = append([]string{"--exclude=" + strings.Join(others, ",")}, args...)
 	}
-	cmd := c.Command("sbatch", append([]string{"--parsable"}, flags...)...)
-	cmd.Stdin = strings.NewReader(script)
+	cmd := c.Command(sbatch[0], slices.Concat(sbatch[1:], []string{"--parsable"}, args)...)
+	cmd.Stdin = strings.NewReader(input)
 	id := strings.TrimSpace(c.output(cmd))
 	c.jobs = append(c.jobs, id)
 	return id
@@ -63,19 +69,25 @@ func fields(line string) map[string]string {
 // seconds.
 func (c *Cluster) Await(id string, limit time.Duration, states ...string) map[string]string {
 	c.t.Helper()
+	return c.Until(id, limit, fmt.Sprint(states), func(job map[string]string) bool { return slices.Contains(states, job["JobState"]) })
+}
+
+// Until is Await for any condition, which what describes.
+func (c *Cluster) Until(id string, limit time.Duration, what string, holds func(job map[string]string) bool) map[string]string {
+	c.t.Helper()
 	var job map[string]string
 	var hurried, over time.Time
 	c.await(limit, func() error {
 		job = c.Job(id)
 		switch state := job["JobState"]; {
-		case slices.Contains(states, state):
+		case holds(job):
 			return nil
 		case state != "COMPLETED" && state != "FAILED":
 			over = time.Time{}
 		case over.IsZero(): // lam may still have it run again
 			over = time.Now()
 		case time.Since(over) > 2*patience:
-			c.t.Fatalf("job %s is over and not %v: %v", id, states, job)
+			c.t.Fatalf("job %s is over and not %v: %v", id, what, job)
 		}
 		if job["JobState"] == "PENDING" && job["Reason"] == "BeginTime" && job["Restarts"] != "0" && time.Since(hurried) > patience {
 			// Not now: the node refuses credentials of the second in which it ended
@@ -85,7 +97,7 @@ func (c *Cluster) Await(id string, limit time.Duration, states ...string) map[st
 			}
 			hurried = time.Now()
 		}
-		return fmt.Errorf("job %s is not %v: %v", id, states, job)
+		return fmt.Errorf("job %s is not %v: %v", id, what, job)
 	})
 	return job
 }
@@ -98,6 +110,12 @@ const patience = 10 * time.Second
 func (c *Cluster) Cancel(id string) {
 	c.t.Helper()
 	c.output(c.Command("scancel", id))
+}
+
+// Control runs scontrol, which must not fail, and returns its output.
+func (c *Cluster) Control(args ...string) string {
+	c.t.Helper()
+	return c.output(c.Command("scontrol", args...))
 }
 
 // output runs a command that must not fail.
