@@ -1,0 +1,102 @@
+package scripts
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+// sample is what CI runs.
+var sample = []string{"sbatch-nodes-spare", "sbatch-sweep", "sbatch-mktemp-trap", "sbatch-background", "srun-sweep", "srun-nodes-farm"}
+
+// TestScripts has a subtest sbatch-NAME and one srun-NAME for each script.
+func TestScripts(t *testing.T) {
+	tier.Site(t)
+	progtest.NeedMPI(t)
+	c := slurmtest.StartSite(t, 12, "KillWait=60", "MinJobAge=3600", firstJob)
+	install(t, c.Dir)
+	var stories []slurmtest.Story
+	for _, s := range readScripts(t) {
+		nodes := s.nodes + s.spares + 1 // one to move to
+		if s.losesNode() && !s.faults[len(s.faults)-1].losesNode() {
+			nodes++
+		}
+		stories = append(stories,
+			slurmtest.Story{Name: "sbatch-" + s.name, Nodes: nodes, Tell: s.equalUnderSbatch},
+			// Lines of the script that are cut short do not remove their scratch files.
+			slurmtest.Story{Name: "srun-" + s.name, Nodes: nodes, Tell: s.equalOrStopsUnderSrun, Leaves: `/tmp/(scratch/|tester\.).*|/dev/shm/\d+.*`})
+	}
+	if tier.Sampled() {
+		stories = slices.DeleteFunc(stories, func(s slurmtest.Story) bool { return !slices.Contains(sample, s.Name) })
+	}
+	slices.SortStableFunc(stories, func(a, b slurmtest.Story) int { return b.Nodes - a.Nodes }) // the slow ones first
+	c.Beside(t, stories...)
+}
+
+func install(t *testing.T, dir string) {
+	t.Helper()
+	must(t, progtest.Programs(t.Context(), "../../..", dir))
+	for name, cc := range map[string][]string{
+		"solve": {"gcc"}, "solve-mpich": {"mpicc.mpich", "-DWITH_MPI"}, "solve-openmpi": {"mpicc.openmpi", "-DWITH_MPI"},
+	} {
+		args := append(cc[1:], "-o", filepath.Join(dir, name), "testdata/solve.c")
+		if out, err := exec.CommandContext(t.Context(), cc[0], args...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", name, err, out)
+		}
+	}
+}
+
+// undisturbed runs the script without lampause.
+func (s script) undisturbed(t *testing.T, c *slurmtest.Cluster) result {
+	t.Helper()
+	s.faults, s.spares = nil, 0
+	want := runScript(t, c, "plain", s, "sbatch")
+	if !strings.HasSuffix(want.status, fmt.Sprintf(" %d:0", s.status)) {
+		t.Fatalf("the script fails without lampause:\n%s", want.differences(result{}))
+	}
+	return want
+}
+
+var resumed = regexp.MustCompile(`lam: run \d+.* from checkpoint \d+`)
+
+func (s script) equalUnderSbatch(t *testing.T, c *slurmtest.Cluster) {
+	want := s.undisturbed(t, c)
+	got := runScript(t, c, "protected", s, "lam", "sbatch")
+	progtest.WantSettled(t, got.messages)
+	if d := got.differences(want); d != "" {
+		t.Fatal(d)
+	}
+	// A job that began again from its first line could have the same result.
+	resumes := len(s.faults)
+	if s.losesNode() {
+		resumes--
+	}
+	if n := len(resumed.FindAllString(got.messages, -1)); got.faults < len(s.faults) || n < resumes {
+		t.Errorf("the job met %d of %d faults and resumed %d times:\n%s", got.faults, len(s.faults), n, got.messages)
+	}
+}
+
+// harmless are scripts whose repeated lines change nothing, so that lam srun has no reason to stop.
+var harmless = []string{"serial", "markers", "modules", "array", "hybrid", "mpi4py", "nodes-farm", "nodes-wrapper", "nodes-spare-openmpi"}
+
+func (s script) equalOrStopsUnderSrun(t *testing.T, c *slurmtest.Cluster) {
+	want := s.undisturbed(t, c)
+	got := runScript(t, c, "protected", s.withLamSrun(), "sbatch")
+	delete(got.files, ".lam") // no call knows that it is the last of its script, so a later job removes the ledger
+	stopped := !strings.HasPrefix(got.status, "COMPLETED") && strings.Contains(got.messages, "lam sbatch")
+	switch d := got.differences(want); {
+	case d == "" && got.faults == len(s.faults):
+	case stopped && !slices.Contains(harmless, s.name):
+		t.Logf("stopped:\n%s", got.messages)
+	default:
+		t.Errorf("after %d of %d faults:\n%s", got.faults, len(s.faults), d)
+	}
+}
