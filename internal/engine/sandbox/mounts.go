@@ -15,6 +15,14 @@ func (s *Spec) mount() (err error) {
 	if err := OwnProc(); err != nil {
 		return err
 	}
+	for _, c := range s.Covers {
+		if unix.Access(c.Target, unix.F_OK) != nil {
+			continue
+		}
+		if err := bind(c.Source, c.Target); err != nil {
+			return err
+		}
+	}
 	var source *os.File // opened before /dev/shm covers it
 	if s.Bind.Source != "" {
 		if source, err = os.OpenFile(s.Bind.Source, unix.O_PATH|unix.O_DIRECTORY, 0); err != nil {

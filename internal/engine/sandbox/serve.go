@@ -21,6 +21,8 @@ const socketFD, specFD = 3, 4
 type Spec struct {
 	Host *Host // nil: the processes see the node
 	Bind Bind
+	// Covers show files in the place of others. A target that this node lacks is skipped.
+	Covers []Bind
 	// Confine keeps the programs from gaining capabilities, even as root.
 	Confine bool
 }

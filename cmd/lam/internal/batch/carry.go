@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -37,6 +38,7 @@ type Config struct {
 	Quiet    bool              // say only what went wrong
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
 
+	Script     Script         // nil unless the program is the whole batch script
 	Inherited  Inherited      // of the script; none with Cluster
 	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
@@ -82,6 +84,9 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.checkRenamed(ctx); err != nil {
+		return err
+	}
+	if err := c.installScript(ctx); err != nil {
 		return err
 	}
 	return c.begin(ctx)
@@ -158,6 +163,7 @@ type carrier struct {
 	streams streams
 	program Program
 	images  *image.JobDir
+	covers  []sandbox.Bind
 	moved   MovedDir // for a restart
 
 	start    time.Time     // of the program in this run
@@ -364,7 +370,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 
 func (c *carrier) around() Around {
 	return Around{
-		Stdio: c.streams.program, Inherited: c.streams.inherited.program,
+		Stdio: c.streams.program, Inherited: c.streams.inherited.program, Covers: c.covers,
 		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict,
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -34,6 +35,8 @@ func (s Stdio) Again() (own Stdio, err error) {
 type Around struct {
 	Stdio     Stdio
 	Inherited Inherited
+	// Covers are as in sandbox.Spec, on every node.
+	Covers []sandbox.Bind
 	// Files are rolled back with the program, unless Dirs is empty.
 	Files journal.Config
 	// Covered, unless nil, is called by Engine.Start before the program runs, with the files whose changes

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -46,6 +47,7 @@ type batchOptions struct {
 	spares           int            // of srun on several nodes
 	ports            string         // likewise: the range from which its clusters take their ports
 	cluster          *slurm.OnNodes // of the program there; nil: it runs here
+	script           batch.Script   // nil unless the program is the whole batch script
 
 	scope      journal.Config
 	onConflict job.OnConflict
@@ -172,7 +174,7 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 			a.note("%s", text)
 		}
 		r, err := a.carry(ctx, o, argv, signals, link)
-		if r.Saved && r.InJob { // the script must not go on to its next line
+		if r.Saved && r.InJob && a.Env.Get("SLURM_TASK_PID") != strconv.Itoa(os.Getpid()) { // the script must not go on to its next line
 			awaitEnd(script)
 		}
 		if err != nil {
@@ -224,7 +226,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		engine = o.cluster
 	}
 	status, err := batch.Carry(ctx, batch.Config{
-		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name,
+		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
 		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,

@@ -1,0 +1,168 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/hosts"
+)
+
+const protectLong = `Protect a batch script as lam sbatch does, when a workflow tool calls sbatch itself. Make
+this the first command after the #SBATCH lines:
+
+  eval "$(lam protect)"
+
+It starts the script again under lam, where the line does nothing. Commands before it
+run again in every run of the job. In any language, the #! line can do the same:
+
+  #!/usr/bin/env -S lam protect --lam-interval=30m python3
+
+The default interpreter is bash. See docs/slurm.md.`
+
+// scriptFlags returns the flags of sbatch and protect.
+func (o *batchOptions) scriptFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("lam", pflag.ContinueOnError)
+	f.SetInterspersed(false)
+	f.Usage = func() {}
+	o.common(f)
+	_ = f.MarkHidden("lam-name") // the flag exists
+	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
+	f.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
+	return f
+}
+
+// parseScriptFlags reads and checks the flags, so that a mistake shows before the job has waited in the queue.
+func (a *App) parseScriptFlags(cmd *cobra.Command, o *batchOptions, f *pflag.FlagSet, args []string) error {
+	if err := f.Parse(args); err != nil {
+		return flagError(cmd, err)
+	}
+	if err := a.presets(f); err != nil {
+		return err
+	}
+	switch _, err := hosts.ParsePorts(o.ports); {
+	case err != nil:
+		return usage("--lam-ports: %v", err)
+	case o.spares < 0 || o.interval < 0 || o.margin < 0:
+		return usage("--lam-spares, --lam-interval and --lam-margin must not be negative")
+	case o.afresh && o.onConflict != job.ConflictRefuse:
+		return usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
+	}
+	return nil
+}
+
+func newProtect(a *App) *cobra.Command {
+	var o batchOptions
+	own := o.scriptFlags()
+	cmd := &cobra.Command{
+		Use:                   script.ProtectCommand + " [OPTIONS] [[INTERPRETER] SCRIPT [ARG]...]",
+		Short:                 "Protect a batch script from its own first line",
+		Long:                  protectLong,
+		DisableFlagParsing:    true, // lam sbatch stores more of them in the script
+		DisableFlagsInUseLine: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			given := new(batchOptions).scriptFlags()
+			err := given.Parse(args)
+			if errors.Is(err, pflag.ErrHelp) {
+				return cmd.Help()
+			}
+			if err != nil {
+				return a.stopScript(flagError(cmd, err))
+			}
+			lam, err := os.Executable()
+			if err != nil {
+				return a.stopScript(err)
+			}
+			if given.NArg() == 0 {
+				line, err := script.Restart(lam, args)
+				if err != nil {
+					return a.stopScript(usage("%v", err))
+				}
+				_, err = fmt.Fprintln(a.Stdout, line)
+				return err
+			}
+			s, err := script.Open(given.Args())
+			if err != nil {
+				return usage("%v", err)
+			}
+			if script.Inside(os.Getenv) {
+				return s.Exec()
+			}
+			a.Env.Get = withSubmitted(a.Env.Get, s.Settings.Variables)
+			s.Lam, s.Getenv = lam, a.Env.Get
+			if err := a.parseScriptFlags(cmd, &o, own, slices.Concat(s.Settings.Flags, args)); err != nil {
+				return err
+			}
+			return a.protect(context.WithoutCancel(cmd.Context()), &o, s)
+		},
+	}
+	cmd.Flags().AddFlagSet(own) // for the help text
+	return cmd
+}
+
+// stopScript makes a shell that evaluates our output exit, rather than go on unprotected.
+func (a *App) stopScript(err error) error {
+	if f, ok := a.Stdout.(*os.File); ok {
+		if st, serr := f.Stat(); serr == nil && st.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 {
+			fmt.Fprintln(f, "exit", apierror.ExitCode(err))
+		}
+	}
+	return err
+}
+
+// withSubmitted adds the variables of lam sbatch to those of the job, which may lack them (--export).
+func withSubmitted(getenv func(string) string, variables []string) func(string) string {
+	submitted := withSettings(func(string) string { return "" }, variables)
+	return func(key string) string {
+		own, other := getenv(key), submitted(key)
+		if key == "PATH" && own != "" && other != "" && own != other {
+			return other + ":" + own
+		}
+		return cmp.Or(own, other)
+	}
+}
+
+// protect runs a batch script as the one program of its job.
+func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) error {
+	if a.Env.Get("SLURM_HET_SIZE") != "" {
+		return usage("heterogeneous jobs are not supported")
+	}
+	if line := s.Repeated(); line != "" {
+		a.note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
+	}
+	o.script, o.name = s, cmp.Or(o.name, "script")
+	return a.batch(ctx, o, s.Argv())
+}
+
+// newScriptHelpers returns the commands that run inside a protected script.
+func newScriptHelpers() []*cobra.Command {
+	return []*cobra.Command{{
+		Use: script.StartCommand + " DIR COMMAND...", Short: "Become a protected script",
+		Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
+		RunE: func(_ *cobra.Command, args []string) error {
+			err, code := script.Start(args[0], args[1:]), syscall.ENOENT
+			errors.As(err, &code)
+			return WithExit(int(code), err) // Slurm also ends with the errno
+		},
+	}, {
+		Use: script.StandInCommand + " COMMAND...", Short: "Run in the place of a command of Slurm",
+		Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			lam, err := os.Executable()
+			if err != nil {
+				return err
+			}
+			return passExit(script.StandIn(cmd.Context(), lam, args))
+		},
+	}}
+}

@@ -1,0 +1,25 @@
+// Package script makes a whole batch script one protected program.
+//
+// Submission hands sbatch the script with another first line, so that Slurm starts "lam protect". In the job,
+// Script.Install stores the text at a path that is the same in every run, and prepares stand-ins, which are
+// mounted over Slurm's commands in the script's namespaces. Start and StandIn run in there. Package batch
+// takes the checkpoints and requeues the job.
+package script
+
+// The commands of lam that files and processes of this package name.
+const (
+	ProtectCommand = "protect"
+	StartCommand   = "script-start"
+	StandInCommand = "script-stand-in"
+)
+
+// Variables of a protected script.
+const (
+	insideVariable = "LAM_SCRIPT"
+	dirVariable    = "LAM_SCRIPT_DIR"     // what Install has filled
+	changeVariable = "LAM_SCRIPT_CHANGES" // what lampause has changed in the environment
+	plainVariable  = "LAM_SCRIPT_PID"     // of a script that is past lam protect, also where nothing can be protected
+)
+
+// Inside reports whether this process is part of a protected script.
+func Inside(getenv func(string) string) bool { return getenv(insideVariable) == "1" }

@@ -1,0 +1,119 @@
+package script
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Script is the batch script of a running job.
+type Script struct {
+	Settings Settings
+	Lam      string              // path of lam
+	Getenv   func(string) string // finds Slurm's commands
+
+	interpreter []string // empty: as its first line says
+	path        string
+	args        []string
+	text        string
+	sealed      bool
+	dir         string // of Install
+}
+
+// Open reads the script of a command line [INTERPRETER [OPTION]...] SCRIPT [ARG]...
+func Open(argv []string) (*Script, error) {
+	at := slices.IndexFunc(argv, func(word string) bool { return filepath.Base(word) == spoolName })
+	if at < 0 {
+		at = slices.IndexFunc(argv, isText)
+	}
+	if at < 0 {
+		return nil, fmt.Errorf("found no script in the command %q", strings.Join(argv, " "))
+	}
+	text, err := os.ReadFile(argv[at])
+	s := &Script{interpreter: argv[:at], path: argv[at], args: argv[at+1:]}
+	s.text, s.Settings, s.sealed = unseal(string(text))
+	return s, err
+}
+
+// isText reports whether path is a regular file that can be read, and no binary program.
+func isText(path string) bool {
+	if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	head, err := io.ReadAll(io.LimitReader(f, 4))
+	return err == nil && string(head) != "\x7fELF"
+}
+
+// Argv returns the command line as the user knows it.
+func (s *Script) Argv() []string {
+	if s.Settings.Path != "" {
+		return s.command(s.Settings.Path)
+	}
+	return s.command(s.path)
+}
+
+var protectLine = regexp.MustCompile(`^#!.*\s` + ProtectCommand + `(\s|$)`)
+
+// command returns the command line that runs the script at path. It reads the #! line as the kernel does.
+func (s *Script) command(path string) []string {
+	interpreter := s.interpreter
+	first, _, _ := strings.Cut(s.text, "\n")
+	line, named := strings.CutPrefix(first, "#!")
+	line = strings.Trim(line, " \t")
+	switch gap := strings.IndexAny(line, " \t"); {
+	case len(interpreter) > 0:
+	case !named || !s.sealed && protectLine.MatchString(first):
+		interpreter = []string{"/bin/bash"}
+	case gap < 0:
+		interpreter = []string{line}
+	default:
+		interpreter = []string{line[:gap], strings.TrimLeft(line[gap:], " \t")}
+	}
+	return slices.Concat(interpreter, []string{path}, s.args)
+}
+
+// Exec replaces this process by the script, and adds no protection.
+func (s *Script) Exec() error {
+	path := s.path
+	if s.sealed { // some interpreters obey the first line
+		fd, err := unix.MemfdCreate(spoolName, 0)
+		path = "/proc/self/fd/" + strconv.Itoa(fd)
+		if err = errors.Join(err, os.WriteFile(path, []byte(s.text), 0o700)); err != nil {
+			return err
+		}
+	}
+	return execute(s.command(path), append(os.Environ(), plainVariable+"="+strconv.Itoa(os.Getpid())))
+}
+
+var signalOption = regexp.MustCompile(`--signal[= ]["']?([^\s"']+)`)
+
+// Warning implements batch.Script. Source: --signal in sbatch(1).
+func (s *Script) Warning() (sig unix.Signal, before time.Duration) {
+	spec := s.Settings.Signal
+	if all := signalOption.FindAllStringSubmatch(strings.Join(directives(s.text), " "), -1); spec == "" && len(all) > 0 {
+		spec = all[len(all)-1][1]
+	}
+	name, seconds, _ := strings.Cut(spec[strings.LastIndexByte(spec, ':')+1:], "@")
+	before, err := time.ParseDuration(seconds + "s")
+	if err != nil {
+		before = time.Minute
+	}
+	if n, err := strconv.Atoi(name); err == nil {
+		return unix.Signal(n), before
+	}
+	return unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG")), before
+}
