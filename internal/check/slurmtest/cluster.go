@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -184,10 +185,11 @@ func (c *Cluster) stop() {
 		}
 	}
 	if c.t.Failed() {
+		routine := regexp.MustCompile(`(?m)^.*(\[Note\]|more than once|task/(affinity|cgroup)|done with job).*\n`)
 		logs, _ := filepath.Glob(c.top + "/etc/*.log") // the pattern is good
 		for _, name := range logs {
 			text, err := os.ReadFile(name)
-			c.t.Logf("%s: %v\n%s", filepath.Base(name), err, text)
+			c.t.Logf("%s: %v\n%s", filepath.Base(name), err, routine.ReplaceAll(text, nil))
 		}
 	}
 }

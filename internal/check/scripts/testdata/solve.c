@@ -55,6 +55,21 @@ static void store(const char *path, const char *mode, long value)
 	fclose(f);
 }
 
+// A barrier without MPI. Over TCP, MPICH 4.0 hangs under any plain launcher if one rank calls
+// MPI_Finalize while another is still in its last call.
+void meet(const char *name, int rank, int size)
+{
+	char path[4096];
+
+	snprintf(path, sizeof path, "ended.%s.%d", name, rank);
+	store(path, "w", rank);
+	for (int other = 0; other < size; other++) {
+		snprintf(path, sizeof path, "ended.%s.%d", name, other);
+		while (access(path, F_OK))
+			usleep(10000);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const char *name = argv[1];
@@ -92,6 +107,7 @@ int main(int argc, char **argv)
 			hold(name, step / 2);
 	}
 #ifdef WITH_MPI
+	meet(name, rank, size);
 	MPI_Finalize();
 #endif
 	return argc > 2 ? atoi(argv[2]) : 0;
