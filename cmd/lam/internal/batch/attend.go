@@ -77,6 +77,14 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 		if errors.Is(err, errCancelled) {
 			return c.cancelled(ctx, end, now.end())
 		}
+		if errors.Is(err, errTerminated) {
+			if now.done != nil && now.last { // it counts if it froze the script before the signal
+				c.judge(<-now.done)
+				now.done = nil
+			}
+			now.end()
+			return c.leave(ctx)
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -95,6 +103,8 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 			release := c.streams.inherited.holdEnds()
 			err = c.heard(ctx, s)
 			release()
+		case s := <-c.watched.steps:
+			err = c.heard(ctx, s)
 		case <-c.program.Asks():
 			c.wanted = true
 		case <-timer.C:
@@ -229,6 +239,9 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 	s, err := c.program.Checkpoint(ctx, c.images, last, Hooks{
 		Standing: func(printed string) (err error) {
 			c.streams.setEager(false)
+			if c.watched.canary.dead() {
+				return errTerminated
+			}
 			if m, err = c.streams.standing(); err != nil {
 				return err
 			}

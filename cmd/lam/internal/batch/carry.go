@@ -56,11 +56,21 @@ var ErrSaved = errors.New("the program goes on in the next run of the job")
 func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 	ctx = context.WithoutCancel(ctx) // Carry handles signals itself
 	c := &carrier{Config: cfg}
+	unwatch, err := c.watchSignals(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer unwatch()
 	told, err := c.interruptible(ctx, c.ready)
 	if c.step == nil {
 		return c.unready(ctx, told, err)
 	}
-	defer func() { err = errors.Join(err, c.step.Close()) }()
+	defer func() {
+		if err == nil {
+			c.forgetScript(ctx)
+		}
+		err = errors.Join(err, c.step.Close())
+	}()
 	if err != nil && told != nil {
 		if o, oerr := cfg.System.Outlook(ctx); oerr == nil && o.Fate == Cancelled {
 			return unix.WaitStatus(number(told)), c.step.Forget(ctx)
@@ -163,6 +173,7 @@ type carrier struct {
 	streams streams
 	program Program
 	images  *image.JobDir
+	watched scriptSignals
 	covers  []sandbox.Bind
 	moved   MovedDir // for a restart
 

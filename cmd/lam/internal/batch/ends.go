@@ -30,6 +30,8 @@ func number(sig os.Signal) unix.Signal {
 	switch s := sig.(type) {
 	case Passed:
 		return unix.Signal(s)
+	case forSteps:
+		return unix.Signal(s)
 	case unix.Signal:
 		return s
 	}
@@ -41,6 +43,9 @@ func number(sig os.Signal) unix.Signal {
 func (c *carrier) heard(ctx context.Context, sig os.Signal) error {
 	_, ofScript := sig.(Passed)
 	s := number(sig)
+	if s != 0 && c.Script != nil {
+		return c.heardByScript(ctx, sig)
+	}
 	switch s {
 	case 0:
 		return nil
@@ -93,7 +98,7 @@ func (c *carrier) catches(s unix.Signal) bool {
 func (c *carrier) cancelled(ctx context.Context, end <-chan ended, killed bool) (_ unix.WaitStatus, err error) {
 	e := ended{status: unix.WaitStatus(unix.SIGTERM)}
 	if !killed {
-		err = c.program.Signal(unix.SIGTERM)
+		err = c.terminate()
 		e = <-end // soon: the batch system kills what ignores SIGTERM
 	}
 	return e.status, errors.Join(err, e.err, c.program.Close(), c.streams.drain(), c.step.Forget(ctx))
@@ -122,6 +127,10 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	}
 	late := c.outlook.Fate == Ending || c.outlook.Fate == Returning
 	c.outlook.Fate = c.fate(ctx, e.status)
+	if c.Script != nil {
+		late = c.outlook.Fate != Running
+		c.outlook.Fate = c.scriptFate(e.status)
+	}
 	switch c.outlook.Fate {
 	case Ending, Returning: // killed with its run
 		return c.leave(ctx)

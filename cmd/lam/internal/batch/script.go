@@ -2,6 +2,7 @@ package batch
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"time"
 
@@ -10,27 +11,59 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 )
 
-// Script is a program that is the job's whole batch script.
+// Script is a program that is a batch script.
 type Script interface {
 	// Install puts what the script needs into dir, which is the same in every run. It returns the command that
 	// starts the script, and Around.Covers.
 	Install(dir string, resumes bool) (argv []string, covers []sandbox.Bind, err error)
 	// Requeued reports whether the script that is installed in dir has requeued its own job.
 	Requeued(dir string) bool
-	// Warning returns the signal that the job gets before its time limit; 0 for none.
+	// IsJob reports whether the job ends with the script; otherwise another script has called it.
+	IsJob() bool
+	// Warning returns the signal before the time limit that the script is to be spared; 0 for none.
 	Warning() (sig unix.Signal, before time.Duration)
+	// SignalSteps sends a signal to the tasks of all running steps.
+	SignalSteps(sig unix.Signal)
 }
 
 func (s *Step) scriptDir() string { return filepath.Join(s.Dir, "files") }
 
+// requeuedItself reports whether the program is a script that wants to start again from its first line, on
+// its files as they are.
+func (c *carrier) requeuedItself() bool {
+	return c.Script != nil && c.Script.Requeued(c.step.scriptDir())
+}
+
 // installScript prepares this run of a Script.
-func (c *carrier) installScript(_ context.Context) error {
+func (c *carrier) installScript(ctx context.Context) (err error) {
 	if c.Script == nil {
 		return nil
 	}
+	if c.requeuedItself() { // and was killed before it ended
+		if err := errors.Join(c.step.Forget(ctx), removeAll(c.step.scriptDir()), c.step.Close()); err != nil {
+			return err
+		}
+		if c.step, err = c.find(ctx); err != nil {
+			return err
+		}
+	}
 	epochs, err := c.step.Newest()
-	if err == nil {
-		c.Program.Argv, c.covers, err = c.Script.Install(c.step.scriptDir(), len(epochs) > 0)
+	if err != nil {
+		return err
+	}
+	c.Program.Argv, c.covers, err = c.Script.Install(c.step.scriptDir(), len(epochs) > 0)
+	if err != nil && len(c.step.Record.Runs) == 0 {
+		err = errors.Join(err, c.step.Forget(ctx))
 	}
 	return err
+}
+
+// forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.
+func (c *carrier) forgetScript(ctx context.Context) {
+	if c.Script == nil || !c.Script.IsJob() || c.step.Record.Status == nil {
+		return
+	}
+	if err := c.step.Forget(ctx); err != nil {
+		c.Say("cannot remove " + c.step.Dir + ": " + err.Error())
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
@@ -48,6 +48,8 @@ type batchOptions struct {
 	ports            string         // likewise: the range from which its clusters take their ports
 	cluster          *slurm.OnNodes // of the program there; nil: it runs here
 	script           batch.Script   // nil unless the program is the whole batch script
+	passWarning      bool           // as in script.Script
+	killedBy         unix.Signal    // that has ended the script
 
 	scope      journal.Config
 	onConflict job.OnConflict
@@ -82,6 +84,9 @@ func newBatch(a *App) *cobra.Command {
 		Long:  batchLong,
 		Args:  programArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if script.Inside(os.Getenv) { // it is protected already
+				return script.Execute(args)
+			}
 			a.Env.Get = withSettings(a.Env.Get, settings)
 			if err := a.presets(cmd.Flags()); err != nil {
 				return err
@@ -166,6 +171,9 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 	defer signal.Stop(unheard)
 	if o.stdio == "" {
 		link := &batch.Link{Stdio: batch.Stdio{os.Stdin, os.Stdout, os.Stderr}}
+		if o.script != nil {
+			link.Outputs = batch.ScriptOutputs(a.Env.Get)
+		}
 		var closed []string
 		if o.cluster == nil {
 			link.Inherited, closed = batch.Inherit()
@@ -174,7 +182,7 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 			a.note("%s", text)
 		}
 		r, err := a.carry(ctx, o, argv, signals, link)
-		if r.Saved && r.InJob && a.Env.Get("SLURM_TASK_PID") != strconv.Itoa(os.Getpid()) { // the script must not go on to its next line
+		if r.Saved && r.InJob && !o.isJob() { // the script must not go on to its next line
 			awaitEnd(script)
 		}
 		if err != nil {
@@ -240,6 +248,8 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		return batch.Result{Code: job.ExitConflict}, err
 	case err != nil:
 		return batch.Result{Code: apierror.ExitCode(err)}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
+	case o.isJob() && status.Signaled():
+		o.killedBy = status.Signal()
 	}
 	return batch.Result{Code: solo.ExitCode(status)}, nil
 }
@@ -262,7 +272,7 @@ func (o *batchOptions) directory(s batch.System, wd string) (string, error) {
 	if o.dir != "" {
 		return filepath.Abs(o.dir)
 	}
-	if home := s.Home(); home != "" {
+	if home := s.Home(); home != "" && (o.script == nil || unix.Access(home, unix.W_OK) == nil) { // sbatch --chdir
 		wd = home
 	}
 	return filepath.Join(wd, ".lam"), nil

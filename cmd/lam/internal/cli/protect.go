@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 )
@@ -39,6 +40,7 @@ func (o *batchOptions) scriptFlags() *pflag.FlagSet {
 	_ = f.MarkHidden("lam-name") // the flag exists
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	f.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
+	f.BoolVar(&o.passWarning, "lam-pass-warning", false, "pass on the signal that sbatch --signal sends before the time limit")
 	return f
 }
 
@@ -103,7 +105,10 @@ func newProtect(a *App) *cobra.Command {
 			if err := a.parseScriptFlags(cmd, &o, own, slices.Concat(s.Settings.Flags, args)); err != nil {
 				return err
 			}
-			return a.protect(context.WithoutCancel(cmd.Context()), &o, s)
+			if err = a.protect(context.WithoutCancel(cmd.Context()), &o, s); o.killedBy != 0 {
+				return script.Die(o.killedBy)
+			}
+			return err
 		},
 	}
 	cmd.Flags().AddFlagSet(own) // for the help text
@@ -140,8 +145,33 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) er
 	if line := s.Repeated(); line != "" {
 		a.note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
 	}
-	o.script, o.name = s, cmp.Or(o.name, "script")
+	if o.script, s.PassWarning = s, o.passWarning; s.IsJob() {
+		o.name = "script" // its path changes from run to run
+	}
+	if why := kernel.CanCheckpoint(); why != nil {
+		return a.unprotected(ctx, o, s, why)
+	}
 	return a.batch(ctx, o, s.Argv())
+}
+
+// isJob reports whether the program is the job's own script.
+func (o *batchOptions) isJob() bool { return o.script != nil && o.script.IsJob() }
+
+// unprotected runs a script on a node that cannot take checkpoints, unless it needs them.
+func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script, why error) error {
+	system, err := o.batchSystem(a.Env.Get)
+	if err != nil {
+		return err
+	}
+	dir, err := o.directory(system, ".")
+	if err == nil {
+		err = o.mayRunPlain(ctx, system, dir, s.Argv(), why)
+	}
+	if err != nil {
+		return err
+	}
+	a.note("cannot protect the job, which runs without checkpoints: %v", why)
+	return s.Exec()
 }
 
 // newScriptHelpers returns the commands that run inside a protected script.

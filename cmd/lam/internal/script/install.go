@@ -27,7 +27,7 @@ const (
 func (s *Script) Install(dir string, resumes bool) (argv []string, covers []sandbox.Bind, err error) {
 	s.dir = dir
 	path, stored := s.path, filepath.Join(dir, spoolName)
-	if s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(path) == spoolName {
+	if s.IsJob() {
 		path = stored // the spool copy is elsewhere in the next run
 	}
 	if !resumes {

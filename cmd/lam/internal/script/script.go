@@ -10,16 +10,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
 // Script is the batch script of a running job.
 type Script struct {
-	Settings Settings
-	Lam      string              // path of lam
-	Getenv   func(string) string // finds Slurm's commands
+	Settings    Settings
+	Lam         string              // path of lam
+	Getenv      func(string) string // finds Slurm's commands
+	PassWarning bool                // the script gets the signal before its time limit
 
 	interpreter []string // empty: as its first line says
 	path        string
@@ -99,21 +99,7 @@ func (s *Script) Exec() error {
 	return execute(s.command(path), append(os.Environ(), plainVariable+"="+strconv.Itoa(os.Getpid())))
 }
 
-var signalOption = regexp.MustCompile(`--signal[= ]["']?([^\s"']+)`)
-
-// Warning implements batch.Script. Source: --signal in sbatch(1).
-func (s *Script) Warning() (sig unix.Signal, before time.Duration) {
-	spec := s.Settings.Signal
-	if all := signalOption.FindAllStringSubmatch(strings.Join(directives(s.text), " "), -1); spec == "" && len(all) > 0 {
-		spec = all[len(all)-1][1]
-	}
-	name, seconds, _ := strings.Cut(spec[strings.LastIndexByte(spec, ':')+1:], "@")
-	before, err := time.ParseDuration(seconds + "s")
-	if err != nil {
-		before = time.Minute
-	}
-	if n, err := strconv.Atoi(name); err == nil {
-		return unix.Signal(n), before
-	}
-	return unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG")), before
+// IsJob implements batch.Script.
+func (s *Script) IsJob() bool {
+	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName
 }

@@ -110,7 +110,7 @@ func (s *Submission) seal(text string) (string, error) {
 	if !strings.HasPrefix(text, "#!") || strings.Contains(text, "\r\n") || strings.Contains(text, "\x00") {
 		return text, nil
 	}
-	if hetJob.MatchString(text) && slices.ContainsFunc(directives(text), func(w string) bool { return w == "hetjob" || w == "packjob" }) {
+	if hetJob.MatchString(text) {
 		return "", errHeterogeneous
 	}
 	first, err := firstLineFor(s.Lam, ProtectCommand)

@@ -1,0 +1,132 @@
+package batch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// errTerminated says that the batch system has sent SIGTERM to every process. A script then runs its traps, or
+// goes on after a killed command, and must not be resumed from there.
+var errTerminated = errors.New("the batch system has signalled all processes of the script")
+
+// forSteps is a signal that was sent to the steps of a job, and not to its script.
+type forSteps unix.Signal
+
+// Signal implements os.Signal.
+func (forSteps) Signal() {}
+
+// String implements os.Signal.
+func (s forSteps) String() string { return unix.Signal(s).String() }
+
+// scriptSignals is what a carrier needs to tell the signals of a Script apart.
+type scriptSignals struct {
+	canary *canary
+	steps  chan os.Signal // of forSteps
+	warned bool           // the signal before the time limit has come
+}
+
+// watchSignals starts the processes of scriptSignals, if the program is a Script.
+func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
+	if c.Script == nil {
+		return func() {}, nil
+	}
+	if c.watched.canary, err = startCanary(ctx); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	c.watched.steps = make(chan os.Signal, 16)
+	go func() {
+		defer close(done)
+		if slurm, ok := c.System.(*Slurm); ok {
+			slurm.relayStepSignals(ctx, c.watched.steps)
+		}
+	}()
+	return func() { cancel(); c.watched.canary.stop(); <-done }, nil
+}
+
+// heardByScript is heard for a Script. It gets every signal, except those that announce the end of a run.
+//
+// Expected errors: errCancelled, errTerminated.
+func (c *carrier) heardByScript(ctx context.Context, sig os.Signal) error {
+	s := number(sig)
+	if s == unix.SIGCONT { // it precedes every other signal of Slurm
+		return c.program.Signal(s)
+	}
+	o, err := c.System.Outlook(ctx)
+	if err == nil {
+		c.answers = true
+		c.learn(o)
+	}
+	if c.System.Warns(s) || err != nil && ends(s) {
+		c.ending()
+	}
+	_, toSteps := sig.(forSteps)
+	switch {
+	case c.outlook.Fate == Cancelled, c.outlook.Fate != Running && c.requeuedItself():
+		return errCancelled
+	case c.watched.canary.dead():
+		return errTerminated
+	case c.outlook.Fate != Running, c.withholds(s):
+	case toSteps:
+		c.Script.SignalSteps(s)
+	default:
+		return c.program.Signal(s)
+	}
+	return nil
+}
+
+// withholds reports whether s is the warning before the time limit, and the script does not need it. Scripts
+// take it for their end, and this one continues in the next run.
+func (c *carrier) withholds(s unix.Signal) bool {
+	const early = time.Minute // Source: --signal in sbatch(1)
+	warning, before := c.Script.Warning()
+	if s != warning || c.watched.warned || c.left() > before+early {
+		return false
+	}
+	c.watched.warned = true
+	if c.fails > 0 { // its own precautions may be all it has
+		return false
+	}
+	c.tell("%s before the time limit is not passed on, as the script will continue in the next run; --lam-pass-warning changes that", unix.SignalName(s))
+	return true
+}
+
+// scriptFate corrects the fate of a run in which a Script has ended. Running means that the end was its own.
+func (c *carrier) scriptFate(status unix.WaitStatus) Fate {
+	f := c.outlook.Fate
+	if f == Cancelled || c.requeuedItself() {
+		return Cancelled
+	}
+	if f != Running {
+		time.Sleep(signalSpread)
+	}
+	switch terminated := c.watched.canary.dead(); {
+	case terminated && f == Running:
+		return Ending
+	case !terminated && !c.Cluster && status == 0: // just in time
+		return Running
+	}
+	return f
+}
+
+// terminate sends SIGTERM where the batch system would.
+func (c *carrier) terminate() error {
+	if c.Script == nil {
+		return c.program.Signal(unix.SIGTERM)
+	}
+	var err error
+	if !c.watched.canary.dead() { // otherwise its traps would run twice
+		err = c.program.Signal(unix.SIGTERM)
+		c.Script.SignalSteps(unix.SIGTERM)
+	}
+	if kerr := c.step.Keep(0); kerr != nil { // now: a script may last until we are killed
+		c.Say(fmt.Sprintf("cannot remove the checkpoints in %s: %v", c.step.Dir, kerr))
+	}
+	return err
+}
