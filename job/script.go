@@ -1,8 +1,33 @@
 package job
 
+import (
+	"encoding/json"
+	"net/netip"
+)
+
 // Script describes a launcher that is a batch script. Every exit status of a script is its own: 137 does not
 // report a killed rank.
 type Script struct {
 	Input      string `json:"input,omitempty"`       // file that it reads in place of the job's standard input
 	JoinOutput bool   `json:"join_output,omitempty"` // its standard error is its standard output, which keeps their order
+	// Covers are pairs of paths: every pod shows the first file in the place of the second.
+	Covers []string `json:"covers,omitempty"`
+	// Servers run on the nodes after which pods are named. Each such pod forwards their ports to them.
+	Servers map[string][]netip.AddrPort `json:"servers,omitempty"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (s Script) MarshalJSON() ([]byte, error) {
+	type plain Script
+	s.Input, s.Covers = toText(s.Input), toTexts(s.Covers)
+	return json.Marshal(plain(s))
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *Script) UnmarshalJSON(b []byte) error {
+	type plain Script
+	if err := json.Unmarshal(b, (*plain)(s)); err != nil {
+		return err
+	}
+	return decode(new(string), &s.Input, s.Covers)
 }

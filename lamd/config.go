@@ -46,6 +46,8 @@ type Config struct {
 
 	Orphan time.Duration // how long pods wait for a cluster that is out of reach; 0 = lease.Orphan
 
+	hangGrace time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
+
 	// Peers are the nodes of the cluster as known at boot, this one included.
 	// They are where gossip starts, and the first three or five of them are
 	// the first raft voters, unless Join is set.
@@ -90,6 +92,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("runtime directory %q: not an absolute path", c.RuntimeDir)
 	case !filepath.IsAbs(c.StateDir):
 		return fmt.Errorf("state directory %q: not an absolute path", c.StateDir)
+	case c.hangGrace < 0:
+		return fmt.Errorf("hang grace %v: negative", c.hangGrace)
 	case c.Orphan < 0:
 		return fmt.Errorf("orphan %v: negative", c.Orphan)
 	case c.PodRange.Validate() != nil:
@@ -163,7 +167,7 @@ func gossipOf(c Config, rest func(context.Context) bool, log zerolog.Logger) mem
 			}
 			return out
 		},
-		Rest: rest, Log: log,
+		Rest: rest, Log: log, Tuning: membership.Tuning{HangGrace: c.hangGrace},
 	}
 	if c.Identity != nil {
 		m.Cluster, m.SecretKey = c.Identity.Cluster, c.Identity.Gossip

@@ -110,6 +110,7 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.IntVar(&cfg.Port, "port", membership.DefaultPort, "first of the four ports of this node, the same on all nodes; others than the usual ones need --network tap or macvlan")
 	fs.StringVar(&fence, "fence-with", "", "command that gets the name of a dead node as its last argument, and ends with 0 once that node is certainly off (power switch, IPMI): ranks come back sooner")
 	fs.DurationVar(&cfg.Orphan, "orphan", lease.Orphan, "how long pods stand still without their cluster before they end")
+	fs.DurationVar(&cfg.hangGrace, "hang-grace", 0, "how long another daemon may be stopped before its node counts as dead (default: a few seconds)")
 	fs.StringVar(&speed, "tcp", "", "what TCP does between the hosts, such as \""+job.Speed{LatencyUS: 12, Mbits: 9400}.String()+"\"; for people who ask")
 	fs.TextVar(&cfg.Metrics, "metrics", netip.AddrPort{}, "IP:PORT at which a Prometheus server gets /metrics, as does everybody who reaches it")
 	fs.Uint64Var(&boot, "boot", 1, "boot number of the node")

@@ -83,6 +83,8 @@ type Tuning struct {
 	LocalAfter time.Duration
 	// RestartGrace is the time that a lamd gets to come back while its host answers. Default 4 s.
 	RestartGrace time.Duration
+	// HangGrace is that time for a lamd whose port still accepts connections, if it is longer. Default 0.
+	HangGrace time.Duration
 	// IsolationHold delays verdicts while most other members seem lost, from
 	// the first evidence. Default 2 s.
 	IsolationHold time.Duration

@@ -58,6 +58,7 @@ type peer struct {
 	firstFail time.Duration // when the first of them failed
 	lastFail  time.Duration // when the newest of them failed
 	hostUp    bool          // the newest failure was a refused or accepted dial
+	hangs     bool          // ... and its port accepted the connection
 	probing   bool          // a probe is under way
 	nextProbe time.Duration
 
@@ -297,6 +298,9 @@ func (t *table) probed(now time.Duration, g target, r reach) {
 	p.lastFail = now
 	p.hostUp = r == reachRefused || r == reachAccepted
 	p.nextProbe = now + t.tun.ProbeEvery
+	if p.hangs = r == reachAccepted; p.hangs && t.tun.HangGrace > 0 {
+		p.nextProbe += (now - p.firstFail) / 2 // with a full backlog its port would seem unreachable
+	}
 	if p.state == Alive {
 		t.enter(now, p, Suspect, p.accuser)
 	}

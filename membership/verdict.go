@@ -23,7 +23,7 @@ func (t *table) verdict(now time.Duration, p *peer, isolated, returning bool) (S
 		return "", false
 	case p.hostUp:
 		// lamd restarts or hangs on a host that answers.
-		return p.decider(), p.gossip && now-p.doubtAt >= t.tun.RestartGrace
+		return p.decider(), p.gossip && now-p.doubtAt >= t.tun.RestartGrace && (!p.hangs || now-p.doubtAt >= t.tun.HangGrace)
 	case p.gossip:
 		return p.decider(), p.fails >= 2
 	case p.again || !weak(p.accuser) || t.seconded(now, p):

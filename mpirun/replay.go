@@ -60,8 +60,8 @@ func newReplay(stdout, stderr sink, notice func(string)) *replay {
 func (r *replay) stream(name control.Stream) *stream {
 	s := r.streams[name]
 	if s == nil {
-		s = &stream{dedup: dedup{rank: name.Rank, to: r.sinks[name.FD]}}
-		_, s.file = s.to.(*files)
+		s = &stream{dedup: dedup{rank: name.Rank}}
+		s.to, s.file = sinkOf(r.sinks[name.FD], name.Rank)
 		r.streams[name] = s
 	}
 	return s
@@ -107,6 +107,9 @@ func (r *replay) take(o job.Output) error {
 	s := r.stream(name)
 	if len(o.Data) == 0 && !o.EOF { // it may announce an old rollback; the next data shows a new one
 		if r.merged && o.Gen > s.gen && o.Offset < s.Next {
+			if _, ok := s.to.(exact); ok {
+				return toFile(s, o)
+			}
 			r.unsettled.set(name, true, o.Offset)
 		}
 		return nil

@@ -19,7 +19,7 @@ func (s *Sys) WaitStop(tid int, deadline time.Time) (unix.WaitStatus, error) {
 	if err := s.Check(op, tid); err != nil {
 		return 0, err
 	}
-	nap := 20 * time.Microsecond
+	nap, polled := 20*time.Microsecond, time.Now()
 	for i := 0; ; i++ {
 		ws, ok, err := s.tryWait(tid)
 		if err != nil {
@@ -38,7 +38,11 @@ func (s *Sys) WaitStop(tid int, deadline time.Time) (unix.WaitStatus, error) {
 			SchedYield()
 			continue
 		}
-		if time.Now().After(deadline) {
+		gap := time.Since(polled)
+		if gap > 2*time.Second { // this process was suspended, and so was tid, if they are one batch job
+			deadline = deadline.Add(gap)
+		}
+		if polled = polled.Add(gap); polled.After(deadline) {
 			return 0, fmt.Errorf("kernel: wait4: pid %d: %w", tid, ErrTimeout)
 		}
 		ts := unix.NsecToTimespec(int64(nap))

@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
-	"strconv"
 	"sync"
 	"syscall"
 
@@ -42,17 +41,23 @@ func Keep(ctx context.Context, args []string) (int, error) {
 		return 0, fmt.Errorf("hosts of the job: %w", err)
 	}
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2)
+	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGXCPU)
 	c := newChildren()
-	conf := &net.ListenConfig{KeepAlive: -1}
-	conf.SetMultipathTCP(false)
-	l, err := conf.Listen(ctx, "tcp4", ":"+strconv.Itoa(Port))
+	l, err := listen(ctx, Port)
 	if err != nil {
 		return 0, err
 	}
 	k := &keeper{children: c, peers: peers}
 	over := make(chan struct{})
-	go k.serve(l, sync.OnceFunc(func() { close(over) }))
+	dismissed := sync.OnceFunc(func() { close(over) })
+	go k.serve(l, func(conn net.Conn) { k.answer(conn, dismissed) })
+	for _, server := range o.Forward {
+		l, err := listen(ctx, int(server.Port()))
+		if err != nil {
+			return 0, err
+		}
+		go k.forward(context.WithoutCancel(ctx), l, server)
+	}
 	if len(o.Launcher) == 0 {
 		for {
 			select {
@@ -110,7 +115,7 @@ func (k *keeper) dismiss(ctx context.Context) error {
 }
 
 // serve accepts connections until the process ends.
-func (k *keeper) serve(l net.Listener, over func()) {
+func (k *keeper) serve(l net.Listener, answer func(net.Conn)) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
@@ -122,7 +127,7 @@ func (k *keeper) serve(l net.Listener, over func()) {
 			_ = conn.Close() // no host of this job
 			continue
 		}
-		go k.answer(conn, over)
+		go answer(conn)
 	}
 }
 

@@ -123,6 +123,8 @@ type agent struct {
 	cut     time.Time // when the conversation broke off, if it did
 	leaving bool      // the batch system wants the node to end
 
+	unanswered int // questions in a row that the cluster has not answered
+
 	trial trial.Host
 }
 
@@ -164,6 +166,8 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 			var err error
 			if c.Held {
 				signal.Notify(a.told, unix.SIGTERM)
+				// These go to all steps of a job, and are meant for its programs.
+				signal.Notify(make(chan os.Signal, 1), unix.SIGHUP, unix.SIGINT, unix.SIGQUIT)
 			}
 			if a.host, err = local.StartHost(ctx, c); err != nil {
 				return 0, err

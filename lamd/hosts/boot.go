@@ -251,7 +251,7 @@ func (b *boot) fits(f Facts) error {
 
 // look calls all hosts, and judges what they say.
 func (b *boot) look(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, lookMax)
+	ctx, cancel := wait.WithTimeout(ctx, lookMax)
 	defer cancel()
 	err := b.started(func(h *host) error {
 		sent := time.Now()
@@ -396,7 +396,7 @@ func (b *boot) ways(ctx context.Context) ([]network, error) {
 
 // lookup returns the address that a name resolves to from here, if any.
 func lookup(ctx context.Context, host string) netip.Addr {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := wait.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", host)
 	if err != nil || len(all) == 0 {
@@ -410,7 +410,7 @@ var errUnreached = errors.New("may have to pass a firewall between them")
 
 // try gives the hosts their addresses in a network, and has them reach each other there.
 func (b *boot) try(ctx context.Context, w network) error {
-	ctx, cancel := context.WithTimeout(ctx, lookMax)
+	ctx, cancel := wait.WithTimeout(ctx, lookMax)
 	defer cancel()
 	for i, h := range b.hosts {
 		h.addr = w.addrs[i]
@@ -462,7 +462,7 @@ func (b *boot) found() error {
 
 // start makes the identities and starts all daemons.
 func (b *boot) start(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startMax)
+	ctx, cancel := wait.WithTimeout(ctx, startMax)
 	defer cancel()
 	join := b.roll != nil
 	if !join {
@@ -490,7 +490,7 @@ func (b *boot) start(ctx context.Context) error {
 
 // await polls until every daemon lists all nodes as alive.
 func (b *boot) await(ctx context.Context) ([]control.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.o.Wait)
+	ctx, cancel := wait.WithTimeout(ctx, b.o.Wait)
 	defer cancel()
 	var nodes []control.Node
 	for {

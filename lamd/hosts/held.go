@@ -76,6 +76,9 @@ type Heir struct {
 	Command []string   `json:"command"` // exits with 0 once it has halted the cluster; given the extra argument Leaving, it must end what runs
 	// Grace is how long the command may take to end once the batch system wants that.
 	Grace time.Duration `json:"grace_ns"`
+	// NoMajority runs now and then on every other node while the cluster does not answer. It exits with 0 if
+	// the node is to end.
+	NoMajority []string `json:"no_majority,omitempty"`
 }
 
 // Leaving tells an heir that the batch system wants the job to end.
@@ -99,6 +102,9 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 	if err != nil {
 		nodes = nil // the daemon may come back
 	}
+	if a.abandoned(ctx, err == nil) {
+		return true
+	}
 	mine, over := a.turn(a.host.Node(), nodes)
 	if !mine {
 		return over
@@ -113,6 +119,19 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to the step reaches it once
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, a.heir.Grace
 	return cmd.Run() == nil // it reports the outcome to the user; on failure the next check decides again
+}
+
+// abandoned runs Heir.NoMajority when it is due, and reports whether this node is to end. The pauses grow to
+// minutes, as all nodes may be asking the batch system.
+func (a *agent) abandoned(ctx context.Context, answered bool) bool {
+	if answered || a.leaving || len(a.heir.NoMajority) == 0 || a.host.Node() == a.heir.Of {
+		a.unanswered = 0
+		return false
+	}
+	if a.unanswered++; !slices.Contains([]int{4, 8, 16}, a.unanswered) && a.unanswered%32 != 0 {
+		return false
+	}
+	return exec.CommandContext(ctx, a.heir.NoMajority[0], a.heir.NoMajority[1:]...).Run() == nil
 }
 
 // turn reports whether this node is to be the heir, because no living node precedes it, or

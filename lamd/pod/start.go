@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
@@ -54,7 +55,7 @@ func (s Starter) Start(ctx context.Context, dir string) error {
 	if err != nil {
 		return fmt.Errorf("start pod: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := wait.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, cmp.Or(s.Exe, "/proc/self/exe"), "pod", dir)
 	cmd.Dir = "/"

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // waitLimit bounds the waits for init to start a process, and to end. Before it ends, the kernel frees the
@@ -111,7 +112,7 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 		in.Client.Close()
 		in.exits.end()
 	}()
-	ctx, cancel := context.WithTimeout(ctx, readyLimit)
+	ctx, cancel := wait.WithTimeout(ctx, readyLimit)
 	defer cancel()
 	if err := in.Ready(ctx); err != nil {
 		return nil, errors.Join(err, in.Kill(nil))

@@ -177,7 +177,7 @@ func (f *Files) Check(ctx context.Context) error {
 	if f.reports.told == nil || f.halted(ByRecovery|ByEnd) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, overrunMax)
+	ctx, cancel := wait.WithTimeout(ctx, overrunMax)
 	defer cancel()
 	a, err := f.cfg.Witness(ctx, witness.Order{Op: witness.Overruns})
 	if errors.Is(err, witness.ErrNone) {

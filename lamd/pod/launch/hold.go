@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Holder names a reason to keep the ranks stopped outside of a checkpoint or recovery.
@@ -180,7 +181,7 @@ func (h *Holds) send(ctx context.Context, sig unix.Signal) error {
 	if h.asleep || sig == unix.SIGCONT && h.unleased() { // the alarm does not ring twice; dropping ByLease continues them
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, signalTimeout)
+	ctx, cancel := wait.WithTimeout(ctx, signalTimeout)
 	defer cancel()
 	if err := h.signal(ctx, sig); err != nil {
 		return fmt.Errorf("signal %v to the pod: %w", sig, err)

@@ -55,13 +55,20 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: true}
 	init, err := sandbox.Launch(ctx, sandbox.Config{
-		Spec: sandbox.Spec{Host: host, Bind: sandbox.Bind{Source: p.cfg.TmpDir, Target: podTmp}, Confine: true},
+		Spec: sandbox.Spec{Host: host, Bind: sandbox.Bind{Source: p.cfg.TmpDir, Target: podTmp}, Covers: p.covers(), Confine: true},
 		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("pod-init did not start: %w (see %s)", err, log.Name())
 	}
 	return init, nil
+}
+
+func (p *Processes) covers() (all []sandbox.Bind) {
+	for s, i := p.cfg.Spec.Script, 0; s != nil && i+1 < len(s.Covers); i += 2 {
+		all = append(all, sandbox.Bind{Source: s.Covers[i], Target: s.Covers[i+1]})
+	}
+	return all
 }
 
 // ErrGone says that pod-init, and so the pod, has ended.

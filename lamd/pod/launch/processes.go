@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -172,7 +173,7 @@ func (p *Processes) launch(ctx context.Context, prepare func() error, started fu
 func (p *Processes) StartRanks(ctx context.Context, started func(job.Rank)) error {
 	p.starting.Lock()
 	defer p.starting.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
+	ctx, cancel := wait.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -232,7 +233,7 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 	}
 	if p.cfg.Spec.Launcher != "" {
 		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, p.cfg.Hostname, tmp) // a keeper wants the path of its program
-		if err := keeper(&spec, p.cfg.Spec, id); err != nil {
+		if err := p.keeper(&spec, id); err != nil {
 			return pid1.Process{}, err
 		}
 	} else {
@@ -244,17 +245,17 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 
 // keeper turns a rank into the keeper of its pod (package remote). The first keeper runs the
 // launcher.
-func keeper(spec *pid1.Spec, of *job.Spec, id job.Rank) error {
+func (p *Processes) keeper(spec *pid1.Spec, id job.Rank) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	o := remote.Options{Adopt: len(of.Hostnames) > 0}
+	o := remote.Options{Adopt: len(p.cfg.Spec.Hostnames) > 0}
 	if id == 0 {
 		o.Launcher = spec.Argv
 	}
-	if s := of.Script; s != nil {
-		o.Input, o.JoinOutput = s.Input, s.JoinOutput
+	if s := p.cfg.Spec.Script; s != nil {
+		o.Input, o.JoinOutput, o.Forward = s.Input, s.JoinOutput, s.Servers[p.cfg.Hostname]
 	}
 	spec.Path, spec.Argv = program, append([]string{program}, o.Args()...)
 	return nil

@@ -12,10 +12,11 @@ import (
 type Keeper struct {
 	wake chan struct{}
 
-	mu    sync.Mutex // guards below
-	state state
-	due   []Action // not yet carried out
-	alarm *os.File // nil before Alarm
+	mu     sync.Mutex // guards below
+	state  state
+	due    []Action      // not yet carried out
+	alarm  *os.File      // nil before Alarm
+	ticked time.Duration // Now at the last tick
 }
 
 // alarmAfter is how long after the end of a lease its alarm goes off: time for Run to act
@@ -118,7 +119,8 @@ func (k *Keeper) tick() ([]Action, time.Duration) {
 	defer k.mu.Unlock()
 	now := Now()
 	var a Action
-	k.state, a = k.state.tick(now)
+	k.state, a = k.state.excuse(now - k.ticked).tick(now)
+	k.ticked = now
 	due := k.due
 	if a != Nothing {
 		due = append(due, a)
@@ -128,5 +130,5 @@ func (k *Keeper) tick() ([]Action, time.Duration) {
 	if !on {
 		return due, time.Hour
 	}
-	return due, max(at-now, 0)
+	return due, min(max(at-now, 0), tickEvery)
 }

@@ -57,6 +57,17 @@ func (l state) renew(now, sent, ttl time.Duration) (state, Action) {
 	return l.tick(now)
 }
 
+// tickEvery is the longest sleep of the driver.
+const tickEvery = time.Second
+
+// excuse takes the time between two ticks. If the pod was suspended in it, it has not waited for its cluster.
+func (l state) excuse(gap time.Duration) state {
+	if l.phase == expired && gap > 2*tickEvery {
+		l.death += gap
+	}
+	return l
+}
+
 // tick compares the clock with the lease.
 func (l state) tick(now time.Duration) (state, Action) {
 	switch {

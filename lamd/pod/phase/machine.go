@@ -218,7 +218,7 @@ func (p *Machine) claim(ctx context.Context) bool {
 func (p *Machine) perform(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	if q.DeadlineMS > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(q.DeadlineMS)*time.Millisecond)
+		ctx, cancel = wait.WithTimeout(ctx, time.Duration(q.DeadlineMS)*time.Millisecond)
 		defer cancel()
 	}
 	start := p.now()

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -174,9 +175,9 @@ func (c *carrier) outdated(last bool) bool {
 
 // ask asks the batch system for the outlook; without an answer the old one holds.
 func (c *carrier) ask(ctx context.Context) {
-	begin := time.Now()
+	took := wait.Stopwatch()
 	o, err := c.System.Outlook(ctx)
-	c.latency = max(c.latency, min(time.Since(begin), askLimit))
+	c.latency = max(c.latency, min(took(), askLimit))
 	switch {
 	case err == nil:
 		c.answers = true
@@ -227,6 +228,9 @@ func (c *carrier) next() (wait time.Duration, last bool) {
 	return p.next()
 }
 
+// errSuspended refuses a checkpoint between SIGTSTP and SIGCONT: nothing would continue the restored program.
+var errSuspended = errors.New("the job is being suspended")
+
 // save takes a checkpoint.
 func (c *carrier) save(ctx context.Context, last bool) saved {
 	var m Mark
@@ -236,8 +240,12 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 	_, relayed := c.program.(Remains) // on several nodes: mpirun has to finish its write, whatever the reader does
 	c.streams.setEager(relayed)
 	defer c.streams.setEager(false)
+	took := wait.Stopwatch()
 	s, err := c.program.Checkpoint(ctx, c.images, last, Hooks{
 		Standing: func(printed string) (err error) {
+			if !last && c.suspended.Load() {
+				return errSuspended
+			}
 			c.streams.setEager(false)
 			if c.watched.canary.dead() {
 				return errTerminated
@@ -268,6 +276,7 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 			return c.step.Save()
 		},
 	})
+	s.Took = min(s.Took, took()) // a suspension must not widen the interval and the margin
 	return saved{Saved: s, last: last, err: err}
 }
 
@@ -282,7 +291,7 @@ func (c *carrier) judge(r saved) bool {
 	if r.err != nil {
 		why := numbers.ReplaceAllString(r.err.Error(), "")
 		c.wanted = c.wanted || r.wanted
-		if c.fails++; why != c.told && !errors.Is(r.err, unix.ESRCH) { // ESRCH: the program has ended, as Wait will report
+		if c.fails++; why != c.told && !errors.Is(r.err, errSuspended) && !errors.Is(r.err, unix.ESRCH) { // ESRCH: the program has ended, as Wait will report
 			c.told = why
 			c.Say("not checkpointed: " + r.err.Error())
 		}

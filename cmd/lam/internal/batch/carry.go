@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -199,6 +200,9 @@ type carrier struct {
 	advice   string      // what the user has to do, where the batch system cannot be asked
 	conflict error       // why the program starts afresh
 
+	suspended atomic.Bool // between SIGTSTP and SIGCONT
+
+	retries    bool // the script has lost its nodes, and gets another run even without a checkpoint
 	unrestored bool // the engine failed to restart it
 	unproven   bool // Preflight awaits its checkpoint
 }

@@ -43,13 +43,17 @@ func number(sig os.Signal) unix.Signal {
 func (c *carrier) heard(ctx context.Context, sig os.Signal) error {
 	_, ofScript := sig.(Passed)
 	s := number(sig)
+	if s == unix.SIGCONT || s == unix.SIGTSTP { // SIGCONT also precedes every other signal of Slurm
+		c.suspended.Store(s == unix.SIGTSTP && !c.Cluster)
+		return c.program.Signal(s)
+	}
 	if s != 0 && c.Script != nil {
 		return c.heardByScript(ctx, sig)
 	}
 	switch s {
 	case 0:
 		return nil
-	case unix.SIGCONT, unix.SIGTSTP, unix.SIGWINCH, unix.SIGINT, unix.SIGQUIT:
+	case unix.SIGWINCH, unix.SIGINT, unix.SIGQUIT:
 		return c.program.Signal(s)
 	}
 	if !ofScript && c.System.Warns(s) {
@@ -113,6 +117,7 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 				c.streams.drop()
 				return 0, err
 			}
+			c.retries = c.Script != nil
 		}
 		c.outlook.Fate = Ending
 		return c.leave(ctx)
@@ -243,7 +248,7 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 			return unix.WaitStatus(c.stopped), nil
 		}
 	}
-	if worth, err := c.worth(); !worth && c.outlook.Fate != Returning {
+	if worth, err := c.worth(); !worth && !c.retries && c.outlook.Fate != Returning {
 		return 0, errors.Join(errEarly, err)
 	}
 	return c.again(ctx)

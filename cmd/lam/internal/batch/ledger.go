@@ -17,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -218,7 +219,7 @@ func (l *Ledger) make() error {
 // locked calls do while no other call of the job changes the directory. A call that
 // ends may remove the directory before that; it is made again.
 func (l *Ledger) locked(ctx context.Context, do func() error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, lockLimit)
+	ctx, cancel := wait.WithTimeout(ctx, lockLimit)
 	defer cancel()
 	for {
 		if err := l.make(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Remains is a Program that may have left a newer checkpoint than the stored ones when it ended
@@ -26,7 +27,7 @@ func (c *carrier) salvage(ctx context.Context) {
 		if limit != Unlimited {
 			limit -= reserve / 2 // for the request of another run
 		}
-		ctx, cancel := context.WithTimeout(ctx, limit)
+		ctx, cancel := wait.WithTimeout(ctx, limit)
 		defer cancel()
 		if err := c.step.adopt(ctx, p.Remains); err != nil && !errors.Is(err, errNotBefore) { // it then starts from scratch
 			c.Say("the checkpoints on the nodes are lost with them: " + err.Error())
@@ -95,14 +96,14 @@ func AttendAlone(ctx context.Context, s System, told <-chan struct{}, say func(s
 		if err == nil {
 			p.left = o.Left
 		}
-		wait, last := p.next()
+		pause, last := p.next()
 		switch {
 		case err == nil && o.Fate == Cancelled:
 			return errCancelled
 		case ending || err == nil && o.Fate != Running:
-			wait, last, ending = 0, true, true
+			pause, last, ending = 0, true, true
 		case failed:
-			wait = max(wait, tryAgain)
+			pause = max(pause, tryAgain)
 		}
 		select {
 		case <-told:
@@ -110,14 +111,14 @@ func AttendAlone(ctx context.Context, s System, told <-chan struct{}, say func(s
 			continue
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(min(wait, askEvery)):
+		case <-time.After(min(pause, askEvery)):
 		}
 		p.since += time.Since(begun)
 		p.passed(time.Since(begun))
-		if wait > askEvery {
-			continue // the limit may have been moved
+		if pause > askEvery || last && pause > reserve {
+			continue // the limit may have been moved, as by a suspension
 		}
-		begun = time.Now()
+		took := wait.Stopwatch()
 		if last {
 			left := p.left
 			if ending {
@@ -127,15 +128,14 @@ func AttendAlone(ctx context.Context, s System, told <-chan struct{}, say func(s
 		} else {
 			err = store(context.WithoutCancel(ctx), false)
 		}
-		if err == nil && last || ending {
+		if p.since = took(); err == nil && last || ending {
 			return err
 		}
 		if failed = err != nil; failed && numbers.ReplaceAllString(err.Error(), "") != said {
 			said = numbers.ReplaceAllString(err.Error(), "")
 			say("not checkpointed: " + err.Error())
 		}
-		p.took = max(time.Since(begun), time.Second)
-		p.since = time.Since(begun)
+		p.took = max(p.since, time.Second)
 		p.passed(p.since)
 	}
 }

@@ -55,9 +55,6 @@ func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
 // Expected errors: errCancelled, errTerminated.
 func (c *carrier) heardByScript(ctx context.Context, sig os.Signal) error {
 	s := number(sig)
-	if s == unix.SIGCONT { // it precedes every other signal of Slurm
-		return c.program.Signal(s)
-	}
 	o, err := c.System.Outlook(ctx)
 	if err == nil {
 		c.answers = true

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/wait"
 )
 
 // Slurm is a job of Slurm, from the variables that it gives to batch scripts and
@@ -36,7 +38,7 @@ func NewSlurm(getenv func(string) string) (_ *Slurm, ok bool) {
 type asker func(ctx context.Context, env []string, name string, args ...string) (string, error)
 
 func ask(ctx context.Context, env []string, name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := wait.WithTimeout(ctx, askLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env, cmd.WaitDelay = env, time.Second
@@ -129,6 +131,9 @@ func (s *Slurm) Nodes(ctx context.Context) (string, error) {
 	return r["NodeList"], err
 }
 
+// Config returns the output of "scontrol show config".
+func (s *Slurm) Config(ctx context.Context) (string, error) { return s.control(ctx, "show", "config") }
+
 // Prepare implements System. Many sites run a job again only if it was submitted with
 // --requeue. Its owner can still set that, but not once the job is being ended.
 func (s *Slurm) Prepare(ctx context.Context) error {
@@ -143,7 +148,7 @@ func (s *Slurm) Prepare(ctx context.Context) error {
 // Outlook implements System.
 func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
 	if s.grace == 0 {
-		text, err := s.control(ctx, "show", "config")
+		text, err := s.Config(ctx)
 		if err != nil {
 			return Outlook{}, err
 		}
@@ -314,7 +319,7 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 //
 // Expected errors: those of scancel.
 func (s *Slurm) Cancel(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := wait.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, Locate("scancel", s.getenv), s.ID())
 	cmd.Env = s.clientEnv()

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
@@ -150,6 +151,9 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) er
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		return a.unprotected(ctx, o, s, why)
+	}
+	if a.allocation().Several(batch.Command{}) {
+		return a.protectOnNodes(ctx, o, s.Argv(), s.Settings.Submitted != "")
 	}
 	return a.batch(ctx, o, s.Argv())
 }

@@ -115,25 +115,11 @@ func (a *App) srunNodes(ctx context.Context, o *batchOptions, c batch.Command, a
 	if err != nil {
 		return usage("%v", err)
 	}
-	pods, err := a.podRange("")
-	if err != nil {
+	if err := a.configure(cluster, o); err != nil {
 		return err
-	}
-	cluster.On.Daemon = podRangeArgs(pods)
-	if cluster.On.Lamd, err = a.lamd(); err != nil {
-		return err
-	}
-	if cluster.On.Ports, err = hosts.ParsePorts(o.ports); err != nil {
-		return usage("--lam-ports: %v", err)
 	}
 	if o.stdio != "" {
-		release, err := cluster.Apart(ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-		o.cluster = cluster
-		return a.batch(ctx, o, c.Program)
+		return a.batchOn(ctx, cluster, o, c.Program)
 	}
 	srun, err := cluster.Step(ctx, c, o.quiet)
 	if err != nil {
@@ -231,11 +217,15 @@ func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
 
 // newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.
 func newHeir(a *App) *cobra.Command {
-	return &cobra.Command{
+	var requeue, noMajority bool
+	cmd := &cobra.Command{
 		Use: "heir NODE OUTPUT MESSAGES STORED [" + hosts.Leaving + "]", Hidden: true, Args: cobra.RangeArgs(4, 5),
 		Short: "Follow the program of a lam srun that is gone to its end",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			h := slurm.Heir{Allocation: a.allocation(), Script: job.NodeID(args[0]), Output: args[1], Dir: args[3]}
+			if noMajority {
+				return h.NoMajority(cmd.Context())
+			}
 			said, err := h.Create(args[2], os.O_APPEND)
 			if err != nil {
 				return err
@@ -246,7 +236,13 @@ func newHeir(a *App) *cobra.Command {
 				return err
 			}
 			h.Client.Old = false
+			if requeue {
+				return h.Requeue(cmd.Context(), len(args) == 5)
+			}
 			return h.Run(cmd.Context(), len(args) == 5)
 		},
 	}
+	cmd.Flags().BoolVar(&requeue, "requeue", false, "the program is the batch script: store it and requeue the job")
+	cmd.Flags().BoolVar(&noMajority, "no-majority", false, "the cluster does not answer: requeue the job if Slurm has lost NODE")
+	return cmd
 }

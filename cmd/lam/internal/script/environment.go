@@ -62,6 +62,7 @@ func (v variables) revert(plain variables) {
 	for key := range changes {
 		old, existed := plain[key]
 		switch ours := changes.Get(key); {
+		case strings.HasSuffix(key, "NODELIST"): // "scontrol show hostnames" must leave the spares out
 		case v[key] == ours && existed:
 			v[key] = old
 		case v[key] == ours:

@@ -39,23 +39,29 @@ func (a *Allocation) Cluster(ctx context.Context, c batch.Command, spares int, o
 }
 
 // Step returns the command line that runs its arguments as a step on this node, with the Slurm variables
-// of the script. It warns of risks in the job's settings, and prints the placement unless quiet.
+// of the script. It calls Announce.
 //
 // Expected errors: one for users, when an option of c cannot be honoured.
 func (n *OnNodes) Step(ctx context.Context, c batch.Command, quiet bool) ([]string, error) {
 	if err := n.a.heeded(c); err != nil {
 		return nil, err
 	}
+	n.Announce(ctx, quiet, false)
+	return slices.Concat(n.On.Launcher, []string{n.a.Env.Get("SLURMD_NODENAME"), "env"}, ofScript(os.Environ())), nil
+}
+
+// Announce warns of risks in the job's settings, and prints the placement unless quiet. noKill says that the job
+// has --no-kill if it needs that.
+func (n *OnNodes) Announce(ctx context.Context, quiet, noKill bool) {
 	if !quiet {
 		n.a.Note("%s", n.placed)
 	}
-	if len(n.placed.hosts) > 2 && n.a.system().EndsWithNode(ctx) {
+	if len(n.placed.hosts) > 2 && !noKill && n.a.system().EndsWithNode(ctx) {
 		n.a.Note("unless it was submitted with --no-kill, Slurm ends the job when a node dies: add the line #SBATCH --no-kill")
 	}
 	if _, state, _ := filesys.Nearest(n.On.StateDir); state.Kind.InMemory() {
 		n.a.Note("checkpoints are in memory, in %s, and take that of the job: if ranks may need it later, set LAM_STATE_DIR to a directory on a disk of each node", filepath.Dir(n.On.StateDir))
 	}
-	return slices.Concat(n.On.Launcher, []string{n.a.Env.Get("SLURMD_NODENAME"), "env"}, ofScript(os.Environ())), nil
 }
 
 // ofScript returns the variables that Slurm sets for a job's script. In a step they have other
@@ -123,7 +129,8 @@ func (a *Allocation) steps(s spread) hosts.Options {
 	return hosts.Options{
 		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
 		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
-		Say: func(string) {}, // the script's output is the program's
+		Daemon: []string{"--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
+		Say:    func(string) {},              // the script's output is the program's
 		// A step has all that the job has on its host, unless it asks for less, as by these variables.
 		Launcher: append(without(exactVariables()),
 			"srun", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",

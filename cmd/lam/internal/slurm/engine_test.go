@@ -54,7 +54,7 @@ func TestMuteNodes(t *testing.T) {
 			}
 			<-ctx.Done()
 			return ctx.Err()
-		})
+		}, func(context.Context) bool { return false })
 		if took := time.Since(begin); took < time.Hour+muteMax/2 || took > time.Hour+2*muteMax {
 			t.Errorf("given up after %v", took)
 		}

@@ -3,11 +3,14 @@ package slurm
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpirun"
 )
 
 // Launch is Cluster for a command that starts tasks itself. The job has a pod for each node but the spares,
@@ -30,15 +33,16 @@ func (a *Allocation) Launch(ctx context.Context, argv []string, spares int, opti
 		}
 	}
 	n.view, n.placed.ranks, n.On = &v, v.totalTasks(), a.steps(n.placed)
-	n.args = slices.Concat(options, a.noSpare(), []string{"--launcher", job.LauncherNone, "--"}, argv)
+	n.args, n.command = slices.Concat(options, a.noSpare(), []string{"--launcher", job.LauncherNone, "--"}), argv
 	return n, nil
 }
 
-// Script is Launch for the batch script itself.
+// Script is Launch for the batch script itself. The command is the program that Start gets.
 //
 // Expected errors: as Cluster.
-func (a *Allocation) Script(ctx context.Context, argv []string, spares int, options []string) (*OnNodes, error) {
-	n, err := a.Launch(ctx, argv, spares, options)
+func (a *Allocation) Script(ctx context.Context, spares int, options []string) (*OnNodes, error) {
+	anyProgram := []string{"/bin/sh"} // mpirun wants one even to follow a restart
+	n, err := a.Launch(ctx, anyProgram, spares, options)
 	if err == nil {
 		n.script = true
 	}
@@ -46,7 +50,7 @@ func (a *Allocation) Script(ctx context.Context, argv []string, spares int, opti
 }
 
 // describe adds to a job what mpirun has no options for.
-func (n *OnNodes) describe(s *job.Spec, a batch.Around) {
+func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
 	s.StartDir = a.StartDir
 	if n.view == nil {
 		return
@@ -56,13 +60,43 @@ func (n *OnNodes) describe(s *job.Spec, a batch.Around) {
 		s.Hosts = append(s.Hosts, job.HostSlots{Node: job.NodeID(h.Host), Slots: h.Slots})
 	}
 	if n.script {
-		s.Script = &job.Script{Input: pathOf(a.Stdio[0]), JoinOutput: sameFile(a.Stdio[1], a.Stdio[2])}
+		s.Script = &job.Script{Input: pathOf(a.Stdio[0]), JoinOutput: sameFile(a.Stdio[1], a.Stdio[2]), Servers: n.servers(ctx)}
+		s.Name = "script"
+		for _, c := range a.Covers {
+			s.Script.Covers = append(s.Script.Covers, c.Source, c.Target)
+		}
 	}
 }
 
+// connect gives mpirun the program's standard streams. It returns, by descriptor, the output files that are
+// rolled back with a script.
+func (n *OnNodes) connect(p *mpirun.Process, own batch.Stdio) map[int]*outputFile {
+	p.Stdin, p.Stdout, p.Stderr = own[0], own[1], own[2]
+	if !n.script {
+		return nil
+	}
+	if pathOf(own[0]) != "" {
+		p.Stdin = nil // the script opens the file itself
+	}
+	files := map[int]*outputFile{}
+	for fd, to := range []*io.Writer{1: &p.Stdout, 2: &p.Stderr} {
+		switch {
+		case to == nil || !regular(fdPath(own[fd])):
+		case fd == 2 && sameFile(own[1], own[2]):
+			*to = struct{ io.Writer }{files[1]} // messages only
+		default:
+			files[fd] = newOutputFile(own[fd], p.Earlier.Printed[control.Stream{FD: fd}])
+			*to = files[fd]
+		}
+	}
+	return files
+}
+
+func fdPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
+
 // pathOf returns the path of a regular file or of /dev/null, else "".
 func pathOf(f *os.File) string {
-	path, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
+	path, err := os.Readlink(fdPath(f))
 	if err != nil || path != os.DevNull && !regular(path) {
 		return ""
 	}

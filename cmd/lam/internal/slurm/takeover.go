@@ -22,15 +22,15 @@ import (
 )
 
 // heir returns the command that takes over if the node of the batch script dies: the job's other steps live
-// on, and nothing else would end the job. stdout is the script's, and step is the directory where the program
-// is stored.
-func (a *Allocation) heir(ctx context.Context, on hosts.Options, stdout *os.File, step string) hosts.Heir {
+// on, and nothing else would end the job. step is the directory where the program is stored.
+func (n *OnNodes) heir(ctx context.Context, step string) hosts.Heir {
+	a, on := n.a, n.On
 	slurm := a.system()
 	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
 	if all := batch.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
 		said = all[0].Path
 	}
-	out, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", stdout.Fd()))
+	out, err := os.Readlink(fdPath(n.stdout))
 	if err != nil || !regular(out) {
 		out = said
 	}
@@ -43,9 +43,14 @@ func (a *Allocation) heir(ctx context.Context, on hosts.Options, stdout *os.File
 	if err != nil {
 		o.Grace = cmp.Or(o.Grace, graceUsual)
 	}
-	return hosts.Heir{Of: job.NodeID(node), Grace: o.Grace, Command: []string{
+	command := []string{
 		"env", "LAM_RUNTIME_DIR=" + on.RuntimeDir, "LAM_STATE_DIR=" + on.StateDir, lam, "heir", node, out + ".lam", said, step,
-	}}
+	}
+	h := hosts.Heir{Of: job.NodeID(node), Grace: o.Grace, Command: command, NoMajority: append(slices.Clone(command), "--no-majority")}
+	if n.script {
+		h.Command = append(h.Command, "--requeue")
+	}
+	return h
 }
 
 // graceUsual is the time from the first signal to the end where Slurm does not say it: its default.
@@ -160,7 +165,7 @@ func (h *Heir) follow(ctx context.Context, told <-chan struct{}) (code int, err 
 	if code != 0 && !is.Own {
 		code = job.ExitCheckpoint
 	}
-	h.Note("the program has ended with %d, and the script before it; all of its output is in %s", code, out.Name())
+	h.Note("the program has ended with %d, and the script before it; all of its output is in %s (lam sbatch would run the rest of the script)", code, out.Name())
 	return code, nil
 }
 

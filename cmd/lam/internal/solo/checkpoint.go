@@ -202,7 +202,7 @@ func (c *Checkpoint) end(ctx context.Context, pod *pause.Pod) error {
 // Capture carries out the stall, up to the point where the processes go on, or are
 // held until the image is written. On an error they go on as before.
 func Capture(ctx context.Context, pod *pause.Pod, c *Checkpoint, extra Outsiders) error {
-	stall, cancel := context.WithTimeout(ctx, opLimit)
+	stall, cancel := wait.WithTimeout(ctx, opLimit)
 	defer cancel()
 	begin := time.Now()
 	if err := freezeAll(stall, pod, c.PID, extra, c.Epoch, c.Kill || c.Stop); err != nil {
@@ -281,7 +281,7 @@ func Check(ctx context.Context, pid int, extra Outsiders) (_ *Obstacles, err err
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, pod.Close()) }()
-	ctx, cancel := context.WithTimeout(ctx, opLimit)
+	ctx, cancel := wait.WithTimeout(ctx, opLimit)
 	defer cancel()
 	r, err := pod.Preflight(ctx)
 	var refusal *pause.Refusal

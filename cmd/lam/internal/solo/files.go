@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -29,7 +30,7 @@ import (
 //
 // Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
 func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, watched ...string) (d *undo.Driver, none, err error) {
-	ctx, cancel := context.WithTimeout(ctx, filesLimit)
+	ctx, cancel := wait.WithTimeout(ctx, filesLimit)
 	defer cancel()
 	d = &undo.Driver{Files: files, Witness: n.Files}
 	if err = undo.Open(ctx, n.Files, files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {

@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
@@ -120,7 +121,7 @@ func (r *Rebuilt) PIDs() map[int]int { return r.Processes.PIDs() }
 // Release resumes connections and processes, and returns when the callbacks have run. notes lists their
 // failures, for the user.
 func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
-	limit, cancel := context.WithTimeout(ctx, opLimit)
+	limit, cancel := wait.WithTimeout(ctx, opLimit)
 	defer cancel()
 	part, err := tellRestored(limit, slices.Collect(maps.Values(r.PIDs())), wishes.Restarted)
 	if err != nil {
@@ -160,7 +161,7 @@ func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way
 // Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
 func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (_ *Rebuilt, err error) {
 	written := img.Written()
-	ctx, cancel := context.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+cfg.AwaitLocks)
+	ctx, cancel := wait.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+cfg.AwaitLocks)
 	defer cancel()
 	cfg.Sys, cfg.Log, cfg.Workers, cfg.Sources = sys, logTo(), Workers, outside{extra}
 	usable, err := cpus.Usable()

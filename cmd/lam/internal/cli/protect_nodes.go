@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/slurm"
+	"github.com/lampause/lampause/lamd/hosts"
+)
+
+// protectOnNodes runs a batch script inside a cluster on the nodes of its job. submitted says that lam sbatch
+// has chosen the job's options.
+func (a *App) protectOnNodes(ctx context.Context, o *batchOptions, argv []string, submitted bool) error {
+	cluster, err := a.allocation().Script(ctx, o.spares, fileflags.ScopeArgs(o.scope))
+	if err != nil {
+		return usage("%v", err)
+	}
+	if err := a.configure(cluster, o); err != nil {
+		return err
+	}
+	cluster.Announce(ctx, o.quiet || o.spares == 0, submitted || o.spares == 0)
+	return a.batchOn(ctx, cluster, o, argv)
+}
+
+// configure chooses the daemon of a cluster, its ports and the addresses of its pods.
+func (a *App) configure(cluster *slurm.OnNodes, o *batchOptions) error {
+	pods, err := a.podRange("")
+	if err != nil {
+		return err
+	}
+	cluster.On.Daemon = append(cluster.On.Daemon, podRangeArgs(pods)...)
+	if cluster.On.Lamd, err = a.lamd(); err != nil {
+		return err
+	}
+	if cluster.On.Ports, err = hosts.ParsePorts(o.ports); err != nil {
+		return usage("--lam-ports: %v", err)
+	}
+	return nil
+}
+
+// batchOn is batch on several nodes.
+func (a *App) batchOn(ctx context.Context, cluster *slurm.OnNodes, o *batchOptions, argv []string) error {
+	release, err := cluster.Apart(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	o.cluster = cluster
+	return a.batch(ctx, o, argv)
+}

@@ -1,0 +1,251 @@
+package slurm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/mpirun"
+)
+
+// nodesProgram is a job on a cluster that ends with it.
+type nodesProgram struct {
+	cluster *hosts.Held
+	client  *control.Client
+	signals chan os.Signal
+	begun   atomic.Pointer[mpirun.Watched] // nil before its output is read
+	stop    context.CancelFunc
+
+	script       bool
+	files        map[int]*outputFile        // see OnNodes.connect
+	lostMajority func(context.Context) bool // see mute
+
+	gone   chan struct{} // closed when the program is lost: what is left of it can be stored until Close
+	ended  chan struct{} // closed when nothing of it is left; then these are set
+	status unix.WaitStatus
+	lost   bool // it did not end by itself
+}
+
+// follow runs mpirun until the job ends.
+func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) int) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		mute(ctx, r.cluster.Ended, func(ctx context.Context) error {
+			_, err := r.client.Nodes(ctx)
+			return err
+		}, r.lostMajority)
+	}()
+	code := mpirun(ctx)
+	r.status = unix.WaitStatus(code << 8) //nolint:gosec // an exit code
+	if r.lost = ctx.Err() != nil; r.lost || code == 0 || r.begun.Load() == nil {
+		return
+	}
+	asking, stop := wait.WithTimeout(ctx, askMax)
+	defer stop()
+	detail, err := r.client.Job(asking, r.begun.Load().ID)
+	if err == nil && detail.Spec.Preflight && code == job.ExitUsage { // another run would end alike
+		return
+	}
+	if r.lost = err != nil || !detail.Own; r.lost && code == 128+int(unix.SIGKILL) {
+		r.status, r.lost = unix.WaitStatus(unix.SIGKILL), false // like an OOM kill: it did not end by itself either
+	}
+}
+
+func (r *nodesProgram) finishOutput() (err error) {
+	for _, f := range r.files {
+		err = errors.Join(err, f.finish())
+	}
+	return err
+}
+
+// askMax bounds a question to a cluster that may have no leader.
+const askMax = 5 * time.Second
+
+// end ends the cluster.
+func (r *nodesProgram) end() {
+	ctx, cancel := wait.WithTimeout(context.Background(), askMax)
+	defer cancel()
+	_ = r.client.Release(ctx)       // else the next run has to wait longer
+	nodes, _ := r.client.Nodes(ctx) // none without a leader
+	r.cluster.End(nodes)
+}
+
+// Checkpoint implements batch.Program. Output printed until the ranks are frozen is in the image, too, so the
+// marks of the output may be taken earlier.
+func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h batch.Hooks) (s batch.Saved, err error) {
+	w := r.begun.Load()
+	if w == nil {
+		return s, errors.New("the program has not begun")
+	}
+	begin := time.Now()
+	before, err := r.client.Job(ctx, w.ID)
+	if err != nil {
+		return s, err
+	}
+	defer w.Retain()()
+	printed, release, err := w.Hold()
+	if err != nil {
+		return s, err
+	}
+	defer release(false)
+	if err := h.Standing(printed.String()); err != nil {
+		return s, err
+	}
+	for _, f := range r.files {
+		if !f.intact() {
+			h.Repeats()
+		}
+	}
+	if w.Repeats() {
+		h.Repeats()
+	}
+	if w.RepeatsStderr() {
+		h.RepeatsStderr()
+	}
+	store := r.client.VacateTo
+	if !last {
+		release(false)
+		store = r.client.CheckpointTo
+	}
+	done, err := store(ctx, w.ID, images.Path())
+	if err != nil {
+		return s, err
+	}
+	s = batch.Saved{
+		Epoch: done.Epoch, Stall: time.Duration(done.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: done.Bytes, New: done.Stored,
+	}
+	if detail, err := r.client.Job(ctx, w.ID); err == nil { // else as the last time
+		if detail.Spec.Launcher != "" && (before.State == job.Recovering || detail.Incarnation != before.Incarnation) {
+			return s, errors.New("a recovery may have reordered the output meanwhile")
+		}
+		s.Files = undo.FilesOf(&detail.Spec)
+		for _, b := range detail.Bills {
+			if err := w.CheckInput(b.Incarnation); err != nil && b.Epoch == 0 {
+				return s, err
+			}
+		}
+	}
+	for fd, f := range r.files {
+		f.fix(printed[control.Stream{FD: fd}])
+	}
+	if err := h.Written(s.Epoch, s.Bytes); err != nil || !last {
+		return s, err
+	}
+	release(true) // the next run prints the rest
+	select {
+	case <-r.gone:
+	case <-r.ended:
+	}
+	return s, r.Close()
+}
+
+// Remains implements batch.Remains.
+func (r *nodesProgram) Remains(ctx context.Context, images *image.JobDir, printed string) (batch.Saved, error) {
+	w := r.begun.Load()
+	if w == nil {
+		return batch.Saved{}, errors.New("the program had not begun")
+	}
+	return remains(ctx, r.client, w.ID, images, printed)
+}
+
+// remains stores the newest checkpoint of a job that has ended for want of nodes, unless its image lacks some
+// of the output printed since an earlier checkpoint.
+func remains(ctx context.Context, c *control.Client, id job.ID, images *image.JobDir, printed string) (s batch.Saved, err error) {
+	asking, stop := wait.WithTimeout(ctx, askMax)
+	defer stop()
+	if is, err := c.Job(asking, id); err != nil || !is.State.Final() {
+		return s, cmp.Or(err, errors.New("the job has not ended"))
+	}
+	return storedSince(ctx, c.CheckpointTo, id, images, printed)
+}
+
+// storedSince stores a checkpoint by calling store, and refuses it if its image lacks some of the output
+// printed since a position.
+func storedSince(
+	ctx context.Context, store func(context.Context, job.ID, string) (control.Checkpointed, error), id job.ID, images *image.JobDir, printed string,
+) (s batch.Saved, err error) {
+	since, err := control.ParseCursor(printed)
+	if err != nil {
+		return s, err
+	}
+	done, err := store(ctx, id, images.Path())
+	if err != nil {
+		return s, err
+	}
+	err = eachImage(images, done.Epoch, func(img *image.Reader) error { return hasSince(img, since) })
+	return batch.Saved{Epoch: done.Epoch, Bytes: done.Bytes, New: done.Stored}, err
+}
+
+// hasSince refuses an image without all that its ranks have written since a position.
+func hasSince(img *image.Reader, since control.Cursor) error {
+	for _, n := range img.Manifest().Stdio {
+		if n.FD > 0 && n.Bytes-since[control.Stream{Rank: n.Rank, FD: n.FD}] > job.OutputTail {
+			return fmt.Errorf("rank %d has written more than %s since the one before", n.Rank, job.SizeText(job.OutputTail))
+		}
+	}
+	return nil
+}
+
+// Signal implements batch.Program.
+func (r *nodesProgram) Signal(s unix.Signal) error {
+	if s == unix.SIGTSTP || s == unix.SIGCONT { // Slurm suspends and resumes every node itself
+		return nil
+	}
+	if w := r.begun.Load(); r.script && w != nil { // mpirun would take some for orders to end the job
+		ctx, cancel := wait.WithTimeout(context.Background(), askMax)
+		defer cancel()
+		if r.client.Signal(ctx, w.ID, int(s)) == nil || s != unix.SIGTERM {
+			return nil
+		}
+	}
+	select {
+	case r.signals <- s:
+	case <-r.gone:
+	case <-r.ended:
+	}
+	return nil
+}
+
+// Asks implements batch.Program. The cluster handles the requests of its ranks itself.
+func (r *nodesProgram) Asks() <-chan struct{} { return nil }
+
+// Catches implements batch.Program. Only mpirun signals ranks.
+func (r *nodesProgram) Catches(unix.Signal) (bool, error) { return false, nil }
+
+// Wait implements batch.Program.
+func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
+	select {
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	case <-r.gone:
+		if r.status.ExitStatus() == job.ExitConflict { // mpirun has listed the files; another run would end alike
+			return 0, &apierror.Exit{Code: job.ExitConflict, Err: job.ErrConflict}
+		}
+		return 0, batch.ErrLost
+	case <-r.ended:
+	}
+	return r.status, nil
+}
+
+// Close implements batch.Program.
+func (r *nodesProgram) Close() error {
+	r.stop()
+	<-r.ended
+	return nil
+}
