@@ -8,12 +8,16 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/cmd/lam/internal/cli"
+	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/internal/lamdmain"
 )
 
 func main() { os.Exit(run()) }
 
 func run() int {
+	if step.Handles(os.Args) {
+		return step.Main(context.Background(), os.Args)
+	}
 	if lamdmain.Handles(os.Args) {
 		return lamdmain.Main(context.Background(), os.Args)
 	}

@@ -89,3 +89,21 @@ func splitList(text string) []string {
 	}
 	return parts
 }
+
+// Expand lists the hosts of a Slurm host list such as "n[1-3],a,n1", in order and with repetitions;
+// name is what errors call the list.
+//
+// Expected errors: *Error.
+func Expand(name, text string) (hosts []string, err error) {
+	l := &list{name: name}
+	for _, part := range splitList(text) {
+		names, err := l.expand(part)
+		if err != nil {
+			return nil, err
+		}
+		if hosts = append(hosts, names...); len(hosts) > maxHosts {
+			return nil, l.fail("more than %d hosts", maxHosts)
+		}
+	}
+	return hosts, nil
+}
