@@ -35,6 +35,7 @@ type saved struct {
 	Saved
 	last   bool
 	wanted bool // by the program
+	extra  bool // outside of the schedule
 	err    error
 }
 
@@ -106,6 +107,8 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 			release()
 		case s := <-c.watched.steps:
 			err = c.heard(ctx, s)
+		case <-c.watched.boundaries.Come():
+			c.saveAtBoundary(ctx, &now)
 		case <-c.program.Asks():
 			c.wanted = true
 		case <-timer.C:
@@ -152,13 +155,18 @@ func (c *carrier) act(ctx context.Context, now *saving) {
 	}
 	wanted := c.wanted
 	c.began, c.wanted = time.Now(), false
+	c.beginSave(ctx, now, saved{last: last, wanted: wanted})
+}
+
+// beginSave starts a checkpoint of the given kind.
+func (c *carrier) beginSave(ctx context.Context, now *saving, kind saved) {
 	sctx, cancel := context.WithCancel(ctx)
-	*now = saving{make(chan saved, 1), last, cancel}
+	*now = saving{make(chan saved, 1), kind.last, cancel}
 	done := now.done
 	go func() {
 		defer cancel()
-		r := c.save(sctx, last)
-		r.wanted = wanted
+		r := c.save(sctx, kind.last)
+		r.wanted, r.extra = kind.wanted, kind.extra
 		done <- r
 	}()
 }
@@ -297,7 +305,9 @@ func (c *carrier) judge(r saved) bool {
 		}
 		return false
 	}
-	c.fails, c.told, c.took = 0, "", r.Took
+	if !r.extra {
+		c.fails, c.told, c.took = 0, "", r.Took
+	}
 	if c.unproven = false; r.Rebuilt {
 		c.tell("--preflight: checkpoint %d was taken and rebuilt", r.Epoch)
 	}

@@ -181,6 +181,7 @@ type carrier struct {
 	start    time.Time     // of the program in this run
 	earlier  time.Duration // how long it ran in earlier runs
 	began    time.Time     // of the last checkpoint, or of the program
+	boundary time.Time     // of the last checkpoint between steps
 	took     time.Duration // the last checkpoint
 	latency  time.Duration // of the slowest answer of the batch system
 	outlook  Outlook       // as the batch system said last
@@ -333,6 +334,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	}
 	if err == nil {
 		c.cover()
+		c.configureSteps(ctx)
 		around := c.around()
 		around.Covered, around.Preflight = c.keepStart, c.Preflight
 		c.unproven = c.Preflight && !c.Cluster // a cluster takes that checkpoint by itself

@@ -3,12 +3,18 @@ package batch
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/cmd/lam/internal/step/site"
 	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/process/wishes"
 )
 
 // Script is a program that is a batch script.
@@ -51,11 +57,28 @@ func (c *carrier) installScript(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	c.watched.boundaries, _ = wishes.Hear(boundarySocket(c.step.scriptDir()), os.Getuid()) // periodic checkpoints suffice
 	c.Program.Argv, c.covers, err = c.Script.Install(c.step.scriptDir(), len(epochs) > 0)
 	if err != nil && len(c.step.Record.Runs) == 0 {
 		err = errors.Join(err, c.step.Forget(ctx))
 	}
 	return err
+}
+
+// configureSteps adds the variables that the srun of a Script needs.
+func (c *carrier) configureSteps(ctx context.Context) {
+	slurm, ok := c.System.(*Slurm)
+	if c.Script == nil || !ok {
+		return
+	}
+	config, err := slurm.Config(ctx)
+	for begin := time.Now(); err != nil && time.Since(begin) < patience && wait.Sleep(ctx, tryAgain); {
+		config, err = slurm.Config(ctx)
+	}
+	if err != nil {
+		c.Say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
+	}
+	c.Program.Env = append(slices.Clip(c.Program.Env), site.Variable(config), step.DirVariable+"="+c.step.Record.Temp)
 }
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/process/wishes"
 )
 
 // errTerminated says that the batch system has sent SIGTERM to every process. A script then runs its traps, or
@@ -25,9 +27,10 @@ func (s forSteps) String() string { return unix.Signal(s).String() }
 
 // scriptSignals is what a carrier needs to tell the signals of a Script apart.
 type scriptSignals struct {
-	canary *canary
-	steps  chan os.Signal // of forSteps
-	warned bool           // the signal before the time limit has come
+	canary     *canary
+	steps      chan os.Signal   // of forSteps
+	boundaries *wishes.Requests // of AnnounceStep
+	warned     bool             // the signal before the time limit has come
 }
 
 // watchSignals starts the processes of scriptSignals, if the program is a Script.
@@ -47,7 +50,12 @@ func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
 			slurm.relayStepSignals(ctx, c.watched.steps)
 		}
 	}()
-	return func() { cancel(); c.watched.canary.stop(); <-done }, nil
+	return func() {
+		cancel()
+		c.watched.canary.stop()
+		_ = c.watched.boundaries.Close()
+		<-done
+	}, nil
 }
 
 // heardByScript is heard for a Script. It gets every signal, except those that announce the end of a run.

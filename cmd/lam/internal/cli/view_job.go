@@ -26,7 +26,7 @@ For each checkpoint, NEW is the part not shared with earlier ones, STALL the tim
 which ranks were frozen, and COPIES the memory taken by copies of the ranks. The phases
 of a recovery overlap, so their times do not add up to the total.
 
-Without JOB, list the programs that "lam srun" and "lam batch" have stored.`
+Without JOB, list the programs that "lam sbatch", "lam srun" and "lam batch" have stored.`
 
 func newJob(a *App) *cobra.Command {
 	var dir string

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/lampause/lampause/cmd/lam/internal/step"
 )
 
 // A srun that no stand-in covers would start tasks outside of the checkpoint. Only srun reads this variable.
@@ -97,6 +99,12 @@ func Start(dir string, argv []string) error {
 	v := parseEnv(os.Environ())
 	if v["SLURM_JOB_ID"] != "" {
 		v["SLURM_TASK_PID"], v[guardVariable] = strconv.Itoa(os.Getpid()), guardText
+	}
+	if temp := v["TMPDIR"]; temp != "" && temp == v[step.DirVariable] { // scripts copy and remove all of $TMPDIR
+		v["TMPDIR"] = filepath.Join(temp, "tmp")
+		if err := os.MkdirAll(v["TMPDIR"], 0o700); err != nil {
+			return err
+		}
 	}
 	v[changeVariable] = v.changesFrom(plain)
 	v[insideVariable], v[dirVariable] = "1", dir

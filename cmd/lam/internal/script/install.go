@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 )
 
@@ -78,10 +79,10 @@ func (s *Script) standIns() (covers []sandbox.Bind, err error) {
 	if err := unix.Access(standIn, unix.X_OK); err != nil {
 		return nil, fmt.Errorf("programs cannot run from %s: %w; choose another file system with --lam-dir", s.dir, err)
 	}
-	for _, name := range []string{"srun", "sbatch", "salloc", "scontrol"} {
+	for _, name := range append(step.Names(), "sbatch", "salloc", "scontrol") {
 		for _, path := range s.installed(name) {
 			switch {
-			case name == "srun":
+			case slices.Contains(step.Names(), name):
 			case isText(path): // a site's wrapper, which calls the binary
 				continue
 			default:

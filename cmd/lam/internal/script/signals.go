@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/cmd/lam/internal/step/node"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -23,13 +25,13 @@ func (s *Script) SignalSteps(sig unix.Signal) {
 			continue
 		}
 		switch name, _, _ := strings.Cut(filepath.Base(argv[0]), "."); {
-		case name == "srun", argv[0] == s.Lam && argv[1] == "step":
-			send += 40
+		case name == "srun", argv[0] == s.Lam && argv[1] == step.Command:
+			send += step.TaskSignalBase
 		case name != "mpirun" && name != "mpiexec":
 			continue
 		}
 		env, _ := procfs.Environ(pid) // it may have ended, or be another user's
-		if v := parseEnv(env); v[dirVariable] == s.dir && v["SLURM_STEP_ID"] == "" && !slices.Contains(argv, "--lam-node") {
+		if v := parseEnv(env); v[dirVariable] == s.dir && v["SLURM_STEP_ID"] == "" && !slices.Contains(argv, node.TaskFlag) && !slices.Contains(argv, node.AgentFlag) {
 			_ = unix.Kill(pid, send)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
-const limit = 80 * time.Second
+const limit = 5 * time.Minute
 
 // site is a Slurm with lam, as one story sees it.
 type site struct {
@@ -52,7 +52,7 @@ func TestOnSlurm(t *testing.T) {
 	}
 	if !tier.Sampled() {
 		stories = append(stories, story("forms", forms), story("own-requeue", ownRequeue), story("warning", warning), story("grace", grace),
-			story("shebang", firstLine("#!/usr/bin/env -S lam protect --lam-interval=1h sh -e\n")), story("new-job", newJob))
+			story("shebang", firstLine("#!/usr/bin/env -S lam protect --lam-interval=1h sh -e\n")), story("new-job", newJob), story("boundary", boundary))
 	}
 	run(t, slurmtest.StartSite(t, 5, "KillWait=60", "PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=3600"), stories...)
 }
@@ -312,6 +312,17 @@ func newJob(s site) {
 	s.AwaitText("refused", "other commands", limit)
 	s.resumes(s.SubmitBy(again, "#!/bin/bash\n#SBATCH --mem=2G\n"+waiting, "--output=out"))
 	s.want("out", "before\nafter\n")
+}
+
+// boundary waits for a checkpoint that only a step can cause: the second of the schedule is a day away.
+func boundary(s site) {
+	id := s.submit("#!/bin/bash\nuntil [ -e $PWD.go ]; do srun -n1 sleep 2; done\n", "--lam-interval=24h")
+	s.Until(id, limit, "checkpointed twice", func(map[string]string) bool {
+		found, _ := filepath.Glob(s.Dir + "/.lam/*/*/*/COMMITTED")
+		return len(found) > 1
+	})
+	s.release()
+	s.ends(id, "COMPLETED")
 }
 
 // survivesTerm has a script that lives on after SIGTERM, in a state that must not be resumed.

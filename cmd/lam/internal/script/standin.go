@@ -12,10 +12,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/step"
 )
 
-// StandIn runs in the place of the Slurm command argv[0]. srun becomes lam's own. The others are the originals,
-// with the environment of an unprotected script, as new jobs inherit it.
+// StandIn runs in the place of the Slurm command argv[0]. srun and sbcast become lam's own. The others are
+// the originals, with the environment of an unprotected script, as new jobs inherit it.
 //
 // Expected errors: *exec.ExitError, of scontrol.
 func StandIn(ctx context.Context, lam string, argv []string) error {
@@ -27,8 +30,11 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 		return err
 	}
 	name := filepath.Base(path)
-	if strings.HasPrefix(name, "srun") {
-		return fmt.Errorf("run %s: %w", lam, syscall.Exec(lam, append([]string{"srun"}, argv[1:]...), os.Environ()))
+	for _, own := range step.Names() {
+		if strings.HasPrefix(name, own) {
+			batch.AnnounceStep(os.Getenv(dirVariable))
+			return fmt.Errorf("run %s: %w", lam, syscall.Exec(lam, append([]string{own}, argv[1:]...), os.Environ()))
+		}
 	}
 	dir := os.Getenv(dirVariable)
 	if dir == "" {
