@@ -133,6 +133,10 @@ func (w *world) command(f []string) error {
 	switch f[0] {
 	case "self":
 		w.t.self = job.NodeID(f[1])
+	case "hang-grace":
+		d, err := time.ParseDuration(f[1])
+		w.t.tun.HangGrace = d
+		return err
 	case "wait", "stall":
 		d, err := time.ParseDuration(f[1])
 		if err != nil {

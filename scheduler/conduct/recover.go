@@ -114,6 +114,11 @@ func (c *conductor) lose(p job.PodIndex, move bool, what string, f *apierror.Err
 	if move {
 		r.Move = r.Pods
 	}
+	// A step that has ended since the epoch is missing in all its pods. To find them one by one would use up
+	// the attempts of the recovery.
+	if c.j.Spec.Script != nil && !c.rec.r.IsLost(p) {
+		r.Pods, r.Cause = c.pods(), "the script cannot be rolled back in place, and is rebuilt on all nodes"
+	}
 	c.redo(r)
 }
 

@@ -103,3 +103,16 @@ func TestLeaseWakesInTime(t *testing.T) {
 		}
 	}
 }
+
+// A pod that is suspended just after its lease ran out still waits for its cluster afterwards.
+func TestSuspendedWithoutLease(t *testing.T) {
+	l, a := newState(0, time.Second, Orphan).tick(time.Second)
+	now := time.Hour + time.Second
+	for gap := time.Hour; a != End; gap = tickEvery {
+		l, a = l.excuse(gap).tick(now)
+		now += tickEvery
+	}
+	if waited := now - time.Hour; waited < Orphan || waited > Orphan+time.Minute {
+		t.Errorf("it ended %v after it was resumed", waited)
+	}
+}

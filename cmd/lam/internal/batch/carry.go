@@ -345,7 +345,8 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	}
 	if err != nil {
 		c.streams.drop()
-		if further, perr := c.step.progress(); c.Cluster && further && perr == nil {
+		ranBefore := c.Script != nil && len(c.step.Record.Runs) > 0
+		if further, perr := c.step.progress(); c.Cluster && (further || ranBefore) && perr == nil {
 			return c.elsewhere(ctx, errors.Join(err, c.step.Record.final())) // a node may have died meanwhile
 		}
 		return errors.Join(err, c.step.Forget(ctx))

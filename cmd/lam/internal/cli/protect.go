@@ -153,7 +153,7 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) er
 		return a.unprotected(ctx, o, s, why)
 	}
 	if a.allocation().Several(batch.Command{}) {
-		return a.protectOnNodes(ctx, o, s.Argv(), s.Settings.Submitted != "")
+		return a.protectOnNodes(ctx, o, s.Argv(), len(s.Settings.Variables) > 0)
 	}
 	return a.batch(ctx, o, s.Argv())
 }

@@ -34,6 +34,7 @@ func hiddenServers(config string, nodes []string) map[string][]uint16 {
 	for server, all := range hosts {
 		for _, host := range all {
 			hidden[host] = append(hidden[host], ports[server]...)
+			slices.Sort(hidden[host])
 		}
 	}
 	return hidden

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
 	"github.com/lampause/lampause/internal/hostfile"
 )
 
@@ -52,12 +53,12 @@ func (v view) environ(env []string) []string {
 	if v.whole {
 		return env
 	}
-	list, nodes, tasks := strings.Join(v.nodes, ","), strconv.Itoa(len(v.nodes)), strconv.Itoa(v.totalTasks())
+	list, nodes, tasks := layout.Hostlist(v.nodes), strconv.Itoa(len(v.nodes)), strconv.Itoa(v.totalTasks())
 	values := map[string]string{
 		"SLURM_JOB_NODELIST": list, "SLURM_NODELIST": list,
 		"SLURM_JOB_NUM_NODES": nodes, "SLURM_NNODES": nodes,
 		"SLURM_NTASKS": tasks, "SLURM_NPROCS": tasks,
-		"SLURM_TASKS_PER_NODE": countsText(v.tasks), "SLURM_JOB_CPUS_PER_NODE": countsText(v.cpus),
+		"SLURM_TASKS_PER_NODE": layout.Counts(v.tasks), "SLURM_JOB_CPUS_PER_NODE": layout.Counts(v.cpus),
 	}
 	env = slices.Clone(env)
 	for i, entry := range env {
@@ -66,12 +67,4 @@ func (v view) environ(env []string) []string {
 		}
 	}
 	return env
-}
-
-func countsText(all []int) string {
-	var words []string
-	for _, n := range all {
-		words = append(words, strconv.Itoa(n))
-	}
-	return strings.Join(words, ",")
 }

@@ -1,0 +1,163 @@
+package slurm_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+const limit = 5 * time.Minute
+
+// pause NAME is a command that creates at.NAME and waits for go.NAME.
+const pause = "#!/bin/sh\n: >at.$1\nuntil [ -e go.$1 ]; do sleep 0.2; done\n"
+
+// TestScriptsOnNodes has scripts lose nodes and be suspended, on a real Slurm.
+func TestScriptsOnNodes(t *testing.T) {
+	tier.Site(t)
+	c := slurmtest.StartSite(t, tier.Pick(8, 3), "KillWait=30", "PrologFlags=Alloc", "PreemptMode=REQUEUE,GANG", "SchedulerTimeSlice=10",
+		"PartitionName=gang Nodes=ALL OverSubscribe=FORCE:2")
+	must(t, progtest.Programs(t.Context(), "../../../..", c.Dir))
+	must(t, os.WriteFile(filepath.Join(c.Dir, "pause"), []byte(pause), 0o755))
+	stories := []slurmtest.Story{
+		{Name: "habits", Nodes: 3, Tell: keepsHabits},
+		{Name: "suspended-one-node", Nodes: 1, Tell: isSuspended},
+		{Name: "suspended", Nodes: 3, Tell: isSuspended},
+		{Name: "gang", Nodes: 3, Tell: takesTurns},
+		{Name: "first-of-two", Nodes: 3, Tell: isRequeued(0)},
+		{Name: "second-of-two", Nodes: 3, Tell: isRequeued(1)},
+		{Name: "first-of-three", Nodes: 4, Tell: isRequeued(0, "--lam-spares=1")},
+		{Name: "second-of-three", Nodes: 4, Tell: isRequeued(1)},
+	}
+	c.Beside(t, tier.Pick(stories, stories[:1])...)
+}
+
+// keepsHabits: the script is requeued, and then loses a node after it has printed much.
+func keepsHabits(t *testing.T, c *slurmtest.Cluster) {
+	script, err := os.ReadFile("testdata/habits.sh")
+	must(t, err)
+	var numbers strings.Builder
+	for i := range 1_000_000 {
+		fmt.Fprintln(&numbers, i+1)
+	}
+	write(t, c, "in", numbers.String())
+	id := c.SubmitBy([]string{"lam", "sbatch"}, string(script), "--nodes=3", "--lam-spares=1", "--input=in", "--output=out")
+	c.AwaitFile("at.first", limit)
+	c.Control("requeue", id)
+	c.Await(id, limit, "RUNNING")
+	write(t, c, "go.first", "")
+	c.AwaitText("out", "\n1000000\n", limit)
+	c.PowerOff(c.Nodes[1])
+	write(t, c, "go.second", "")
+	if job := c.Await(id, limit, "FAILED"); job["ExitCode"] != "137:0" || job["Restarts"] != "1" {
+		t.Errorf("exit code %s after %s restarts", job["ExitCode"], job["Restarts"])
+	}
+	said := wantOutput(t, c, "out", "2 2 2 1(x2)\nunfinished line\nout 1\nerr 1\nout 2\nerr 2\nout 3\nerr 3\n"+
+		read(t, c, "token")+numbers.String()+"named\nnamed\nadopted\n2 0027 1000 RUNNING\nlast\n")
+	if !strings.Contains(said, "from checkpoint") || !strings.Contains(said, "1 recovery") {
+		t.Errorf("no restart, or no recovery:\n%s", said)
+	}
+}
+
+const pausing = "#!/bin/bash\necho before | tee -a log\npause here\necho after\ncat log\nexit 75\n"
+
+// isRequeued returns a story in which a job loses a node that it cannot replace, and Slurm does nothing.
+func isRequeued(lost int, flags ...string) func(*testing.T, *slurmtest.Cluster) {
+	return func(t *testing.T, c *slurmtest.Cluster) {
+		id := c.SubmitBy([]string{"lam", "sbatch"}, pausing, append(flags, "--no-kill", "--output=out", slurmtest.On(c.Nodes[:len(c.Nodes)-1]))...)
+		c.AwaitFile("at.here", limit)
+		c.PowerOff(c.Nodes[lost])
+		c.Await(id, limit, "PENDING")
+		write(t, c, "go.here", "")
+		c.Leave(id, c.Nodes[lost])
+		if job := c.Await(id, limit, "FAILED"); job["ExitCode"] != "75:0" {
+			t.Errorf("exit code %s", job["ExitCode"])
+		}
+		wantOutput(t, c, "out", "before\nafter\nbefore\n")
+	}
+}
+
+// isSuspended: the job is suspended beyond its first time limit, and one node is resumed late.
+func isSuspended(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"lam", "sbatch"}, pausing, "--time=2", "--lam-interval=1s", "--output=out", slurmtest.On(c.Nodes))
+	c.AwaitText(".lam/slurm-lam-"+id+"/script/step.json", `"marks": {`, limit)
+	c.Control("suspend", id)
+	time.Sleep(2 * time.Minute)
+	thaw := c.Freeze(c.Nodes[len(c.Nodes)-1])
+	c.Control("resume", id)
+	time.Sleep(15 * time.Second)
+	thaw()
+	write(t, c, "go.here", "")
+	wantUndisturbed(t, c, c.Await(id, limit, "FAILED"), "out", "before\nafter\nbefore\n")
+}
+
+// takesTurns: a job of lam sbatch and one of lam srun share their nodes, and take checkpoints all the time.
+func takesTurns(t *testing.T, c *slurmtest.Cluster) {
+	flags := []string{"--partition=gang", "--exclusive", "--mem=2000", "--output=%j", slurmtest.On(c.Nodes)}
+	env := []string{"env", "LAM_CKPT_INTERVAL=200ms", "LAM_BATCH_INTERVAL=1s", "LAM_BATCH_SPARES=1"}
+	ids := []string{
+		c.SubmitBy(append(env, "lam", "sbatch"), "#!/bin/sh\npause one && echo done\n", flags...),
+		c.SubmitBy(append(env, "sbatch"), "#!/bin/sh\nlam srun pause two && echo done\n", flags...),
+	}
+	for i := range 8 {
+		c.Await(ids[i%2], limit, "SUSPENDED")
+	}
+	write(t, c, "go.one", "")
+	write(t, c, "go.two", "")
+	for _, id := range ids {
+		wantUndisturbed(t, c, c.Await(id, limit, "COMPLETED"), id, "done\n")
+	}
+}
+
+func wantUndisturbed(t *testing.T, c *slurmtest.Cluster, job map[string]string, output, want string) {
+	t.Helper()
+	if said := wantOutput(t, c, output, want); job["Restarts"] != "0" || strings.Contains(said, "recover") {
+		t.Errorf("%s restarts:\n%s", job["Restarts"], said)
+	}
+}
+
+var message = regexp.MustCompile(`^(lam|srun|slurmstepd\S*): `)
+
+// wantOutput compares a file without the messages of lam and Slurm, and returns those.
+func wantOutput(t *testing.T, c *slurmtest.Cluster, name, want string) (said string) {
+	t.Helper()
+	var got strings.Builder
+	for line := range strings.Lines(read(t, c, name)) {
+		if message.MatchString(line) {
+			said += line
+		} else {
+			got.WriteString(line)
+		}
+	}
+	t.Log(said)
+	if got.String() != want {
+		t.Errorf("%s: %.2000s", name, progtest.Difference(want, got.String()))
+	}
+	return said
+}
+
+func read(t *testing.T, c *slurmtest.Cluster, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(c.Dir, name))
+	must(t, err)
+	return string(text)
+}
+
+func write(t *testing.T, c *slurmtest.Cluster, name, text string) {
+	t.Helper()
+	must(t, os.WriteFile(filepath.Join(c.Dir, name), []byte(text), 0o644))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
