@@ -23,6 +23,7 @@ var update = flag.Bool("update", false, "rewrite the expected outcomes in testda
 // is not indented is a command, the indented lines below it are what comes out.
 //
 //	self NODE                  this node
+//	hang-grace D               sets Tuning.HangGrace
 //	seen NODE#BOOT[/SESSION]…  gossip holds them alive
 //	dead NODE#BOOT…            gossip holds them dead
 //	left NODE#BOOT             a good-bye

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -87,10 +88,16 @@ type heardConn struct {
 
 // Read implements net.Conn.
 func (c *heardConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.silence)); err != nil {
-		return 0, err
+	for {
+		deadline := time.Now().Add(c.silence)
+		if err := c.SetReadDeadline(deadline); err != nil {
+			return 0, err
+		}
+		// If we notice the deadline late, we were suspended, and in a batch job so was lamd.
+		if n, err := c.Conn.Read(p); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(deadline) < time.Second {
+			return n, err
+		}
 	}
-	return c.Conn.Read(p)
 }
 
 // roundTrip speaks HTTP over conn, which the body of the response owns.

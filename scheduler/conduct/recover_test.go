@@ -344,3 +344,15 @@ func TestLargePodOutOfReach(t *testing.T) {
 	}
 	s.answer(Done{}, "kill 1", "start 1")
 }
+
+// TestScriptIsRebuiltAtOnce: a large job would run out of attempts if each found only one such pod.
+func TestScriptIsRebuiltAtOnce(t *testing.T) {
+	s := newStepped(t, 1, func(spec *job.Spec) { spec.Script = &job.Script{} })
+	s.lose()
+	s.said = nil
+	s.answer(Done{}, "stop 0")
+	s.answer(Done{Reply: &podapi.PhaseReply{LostRanks: []job.Rank{0}}}, "rollback 0")
+	if len(s.said) != 1 || s.said[0].Recover == nil || len(s.said[0].Recover.Pods) != 2 {
+		t.Errorf("proposed: %+v", s.said)
+	}
+}

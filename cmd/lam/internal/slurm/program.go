@@ -124,6 +124,9 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		store = r.client.CheckpointTo
 	}
 	done, err := store(ctx, w.ID, images.Path())
+	if apierror.CodeOf(err) == apierror.Ended {
+		err = errors.Join(err, unix.ESRCH)
+	}
 	if err != nil {
 		return s, err
 	}

@@ -28,6 +28,8 @@ func TestScriptsOnNodes(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(c.Dir, "pause"), []byte(pause), 0o755))
 	stories := []slurmtest.Story{
 		{Name: "habits", Nodes: 3, Tell: keepsHabits},
+		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
+		{Name: "signals", Nodes: 2, Tell: getsSignals},
 		{Name: "suspended-one-node", Nodes: 1, Tell: isSuspended},
 		{Name: "suspended", Nodes: 3, Tell: isSuspended},
 		{Name: "gang", Nodes: 3, Tell: takesTurns},
@@ -64,6 +66,55 @@ func keepsHabits(t *testing.T, c *slurmtest.Cluster) {
 	if !strings.Contains(said, "from checkpoint") || !strings.Contains(said, "1 recovery") {
 		t.Errorf("no restart, or no recovery:\n%s", said)
 	}
+}
+
+// runsManySteps: checkpoints, a requeue and a lost node come while short steps begin and end side by side.
+func runsManySteps(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"env", "LAM_CKPT_INTERVAL=300ms", "lam", "sbatch"}, `#!/bin/bash
+until [ -e stop ]; do
+	srun --overlap sh -c 'echo x >>count.$SLURM_PROCID' &
+	srun --overlap mkdir -p round.$((++n)) && wait $! && echo round $n
+done
+`, "--nodes=4", "--ntasks-per-node=1", "--lam-spares=1", "--output=out")
+	rounds := func() int { return strings.Count(read(t, c, "out"), "round ") }
+	c.AwaitFile("round.10", limit)
+	c.Control("requeue", id)
+	c.Await(id, limit, "RUNNING")
+	c.AwaitText("out", "from checkpoint", limit)
+	c.AwaitFile(fmt.Sprint("round.", rounds()+30), limit)
+	c.PowerOff(c.Nodes[1])
+	c.AwaitText("out", "recovered", limit)
+	c.AwaitFile(fmt.Sprint("round.", rounds()+10), limit)
+	write(t, c, "stop", "")
+	c.Await(id, limit, "COMPLETED")
+	want := ""
+	for i := range rounds() {
+		want += fmt.Sprintln("round", i+1)
+	}
+	wantOutput(t, c, "out", want)
+	for task := range 3 {
+		wantOutput(t, c, fmt.Sprint("count.", task), strings.Repeat("x\n", rounds()))
+	}
+}
+
+// getsSignals: scancel reaches the script, and the tasks on another node.
+func getsSignals(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"lam", "sbatch"}, `#!/bin/bash
+trap 'echo script HUP' HUP
+trap 'echo script TERM; exit' TERM
+srun -r1 -N1 -n1 bash -c 'once() { trap "" HUP; echo task HUP; exit 0; }; trap once HUP; sleep 1000 >&- 2>&- & touch ready; wait'
+while :; do sleep 0.2 & wait; done
+`, "--nodes=2", "--output=out")
+	c.AwaitFile("ready", limit)
+	c.Until(id, limit, "signalled", func(map[string]string) bool { // lam may not listen yet
+		must(t, c.Command("scancel", "--signal=HUP", id).Run())
+		return strings.Contains(read(t, c, "out"), "task HUP")
+	})
+	must(t, c.Command("scancel", "--batch", "--signal=HUP", id).Run())
+	c.AwaitText("out", "script HUP", limit)
+	c.Cancel(id)
+	c.Await(id, limit, "CANCELLED")
+	wantOutput(t, c, "out", "task HUP\nscript HUP\nscript TERM\n")
 }
 
 const pausing = "#!/bin/bash\necho before | tee -a log\npause here\necho after\ncat log\nexit 75\n"
