@@ -36,7 +36,7 @@ func (c *Cluster) install() string {
 	if c.version != Slurm24 {
 		c.t.Fatalf("no Slurm %q: choose %s or %s", c.version, Installed, Slurm24)
 	}
-	const programs = "usr/sbin/slurm* usr/bin/sacct* usr/bin/salloc usr/bin/sbatch usr/bin/scancel usr/bin/scontrol usr/bin/sinfo usr/bin/squeue usr/bin/srun"
+	const programs = "usr/sbin/slurm* usr/bin/sacct* usr/bin/salloc usr/bin/sbatch usr/bin/sbcast usr/bin/scancel usr/bin/scontrol usr/bin/sinfo usr/bin/squeue usr/bin/srun"
 	root := software.Debian13.Programs(c.t, programs, "slurmd", "slurmctld", "slurmdbd", "slurm-client")
 	find := func(pattern string) []string {
 		paths, err := filepath.Glob(filepath.Join(root, pattern))

@@ -30,7 +30,7 @@ func newRoute(value string, tasks int) route {
 	}
 	r := route{pattern: value, only: -1}
 	for _, m := range placeholder.FindAllStringSubmatch(value, -1) {
-		r.onNodes = r.onNodes || strings.Contains("tnN", m[2]) && !strings.Contains(value, `\`)
+		r.onNodes = r.onNodes || strings.Contains("tnNu", m[2]) && !strings.Contains(value, `\`)
 	}
 	return r
 }

@@ -37,10 +37,10 @@ func openStdio(p *Plan) (s *stdio, err error) {
 		s.in, err = os.Open(in)
 	}
 	if err == nil && out != "" {
-		s.out.file, err = node.OpenOutput(out, p.Options.Append)
+		s.out.file, err = node.OpenOutput(out, p.Options.Append, 0o644)
 	}
 	if err == nil && errs != "" {
-		s.err.file, err = node.OpenOutput(errs, p.Options.Append)
+		s.err.file, err = node.OpenOutput(errs, p.Options.Append, 0o644)
 	}
 	return s, err
 }

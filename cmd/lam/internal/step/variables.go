@@ -21,7 +21,8 @@ var exportItem = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|[^,])+`)
 func (p *Plan) exported() map[string]string {
 	items := exportItem.FindAllString(p.Options.Export, -1)
 	env := maps.Clone(p.Job.Env)
-	if len(items) > 0 && !slices.ContainsFunc(items, func(item string) bool { return strings.EqualFold(item, "ALL") }) {
+	all := len(items) == 0 || slices.ContainsFunc(items, func(item string) bool { return strings.EqualFold(item, "ALL") })
+	if !all {
 		// What lampause has set keeps the tasks fit for checkpoints.
 		ours := variables(rankenv.Make(nil, rankenv.Target{}))
 		maps.Copy(ours, variables(rankenv.Make(nil, rankenv.Target{Pod: true, Launcher: &rankenv.Launcher{}})))
@@ -40,6 +41,9 @@ func (p *Plan) exported() map[string]string {
 		} else if value, ok := p.Job.Env[name]; ok {
 			env[name] = value
 		}
+	}
+	if all { // unlike with sbatch, the caller's values win
+		maps.Copy(env, p.Job.Env)
 	}
 	return env
 }

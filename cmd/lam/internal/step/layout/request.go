@@ -36,7 +36,7 @@ func NewRequest(o *options.Options, all Allocation, config site.Config) (Request
 	if config.Has("SelectTypeParameters", "memory") {
 		r.MemPerNodeMB, r.MemPerCPUMB = o.MemPerNodeMB, o.MemPerCPUMB
 	}
-	if config.Has("SelectTypeParameters", "pack_nodes") && !r.Distribution.NoPack {
+	if config.Has("SelectTypeParameters", "pack_nodes") && !r.Distribution.NoPack && cmp.Or(r.Distribution.Nodes, options.Block) == options.Block {
 		r.Distribution.Pack = true
 	}
 	r.Nodes = slices.DeleteFunc(slices.Clone(all[min(o.Relative, len(all)):]), func(n Node) bool { return slices.Contains(o.Exclude, n.Name) })
@@ -44,6 +44,12 @@ func NewRequest(o *options.Options, all Allocation, config site.Config) (Request
 		return r, err
 	}
 	r.countTasks(o, config)
+	if r.Tasks == 0 && r.TasksPerNode == 0 && o.CPUsPerTask > 0 {
+		for _, n := range all {
+			r.Tasks += n.CPUs / r.CPUsPerTask
+		}
+		r.Tasks = max(r.Tasks, min(r.MaxNodes, len(r.Nodes)))
+	}
 	if r.Distribution.Nodes != options.Arbitrary && len(r.Required) > r.MaxNodes {
 		if !config.Before(23, 2) && o.OnCommandLine("nodes") {
 			// The list names candidates.

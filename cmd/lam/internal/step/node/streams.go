@@ -54,7 +54,7 @@ func (s *streams) output(path, label string, isStdout bool) (*os.File, error) {
 			return nil, err
 		}
 		if label == "" {
-			return OpenOutput(path, true)
+			return OpenOutput(path, true, 0o666)
 		}
 		to = f
 	}
@@ -80,7 +80,7 @@ func (s *streams) open(path string) (*os.File, error) {
 	if s.launch.MakeDirs {
 		_ = os.MkdirAll(filepath.Dir(path), 0o755) // opening reports what is wrong
 	}
-	f, err := OpenOutput(path, s.launch.Append)
+	f, err := OpenOutput(path, s.launch.Append, 0o666)
 	if err == nil {
 		s.files[path] = f
 	}
@@ -90,12 +90,12 @@ func (s *streams) open(path string) (*os.File, error) {
 // OpenOutput opens a file of --output or --error, and empties it unless keep is set.
 //
 // Expected errors: those of open(2).
-func OpenOutput(path string, keep bool) (*os.File, error) {
+func OpenOutput(path string, keep bool, mode os.FileMode) (*os.File, error) {
 	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
 	if !keep {
 		flags |= os.O_TRUNC
 	}
-	return os.OpenFile(path, flags, 0o666)
+	return os.OpenFile(path, flags, mode)
 }
 
 // drained returns a channel that is closed when all output has been passed on.

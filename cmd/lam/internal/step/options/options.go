@@ -72,7 +72,7 @@ func Parse(args []string, getenv func(string) string) (*Options, error) {
 	}
 	config := site.Read(getenv)
 	o := &Options{Program: program, typed: map[string]bool{}}
-	o.KillOnBadExit = isOn(config["KillOnBadExit"])
+	o.KillOnBadExit, o.Append = isOn(config["KillOnBadExit"]), isOn(config["JobFileAppend"])
 	o.Wait = config.Seconds("WaitTime", 0)
 	for _, g := range given {
 		o.typed[canonical(g.Name)] = true
@@ -136,6 +136,11 @@ func (o *Options) complete(getenv func(string) string) error {
 		}
 		o.Distribution.Nodes = Arbitrary
 	}
+	if o.Distribution.Nodes == Arbitrary && o.NodeList == nil {
+		if err := hosts(&o.NodeList)(getenv("SLURM_ARBITRARY_NODELIST")); err != nil {
+			return fmt.Errorf("variable SLURM_ARBITRARY_NODELIST: %w", err)
+		}
+	}
 	if d := &o.Distribution; d.Nodes == Plane && d.PlaneSize == 0 {
 		if err := number(&d.PlaneSize, 1)(getenv("SLURM_DIST_PLANESIZE")); err != nil {
 			return errors.New("option --distribution: give the size, as in plane=2")
@@ -148,7 +153,7 @@ func (o *Options) complete(getenv func(string) string) error {
 	case o.Hint == "nomultithread" || o.Hint == "compute_bound" || o.Hint == "memory_bound":
 		o.ThreadsPerCore = 1
 	}
-	o.Exact = (o.Exact || o.CPUsPerTask > 0 || o.IsSet("threads-per-core")) && !o.whole
+	o.Exact = (o.Exact || o.CPUsPerTask > 0 && !o.Overcommit || o.IsSet("threads-per-core")) && !o.whole
 	return nil
 }
 
@@ -160,6 +165,8 @@ func (o *Options) check(getenv func(string) string) error {
 		return fmt.Errorf("option --jobid: %w", refuse("steps run in the job of their script")(""))
 	case o.typed["relative"] && (o.NodeList != nil || o.Exclude != nil):
 		return errors.New("--relative cannot be combined with --nodelist or --exclude")
+	case o.Tasks == 0 && (o.typed["extra-node-info"] || o.typed["sockets-per-node"] && o.typed["cores-per-socket"]):
+		return errors.New("--extra-node-info, --sockets-per-node and --cores-per-socket do not set the number of tasks under lampause: add --ntasks")
 	case o.typed["mem"] && o.typed["mem-per-cpu"]:
 		return errors.New("--mem cannot be combined with --mem-per-cpu")
 	case o.typed["exclusive"] && o.typed["overlap"]:
