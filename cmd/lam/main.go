@@ -1,3 +1,7 @@
+// Parts of this program run inside checkpoints. The runtime must not keep files of its control group open,
+// as the group is gone at a restart.
+//go:debug containermaxprocs=0
+
 // Command lam starts, shows and ends clusters and jobs. See `lam --help`.
 package main
 

@@ -1,3 +1,7 @@
+// Parts of this program run inside checkpoints. The runtime must not keep files of its control group open,
+// as the group is gone at a restart.
+//go:debug containermaxprocs=0
+
 // Command lamd is the daemon of a node, and the processes around it. Users
 // start none of them by hand: lam boot does.
 package main

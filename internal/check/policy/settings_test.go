@@ -19,6 +19,8 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_BIN":            "for tests and benchmarks",
 		"LAM_HOSTFILE":       "set for the ranks",
 		"LAM_KERNEL_WITHOUT": "for tests",
+		"LAM_STEP_DIR":       "set for the srun stand-in",
+		"LAM_STEP_SITE":      "set for the srun stand-in",
 		"LAM_LOG_LEVEL":      "for debugging",
 	})
 	defer ex.check(t)

@@ -9,6 +9,7 @@ await first
 lam step -n1 --exact -u bash -c 'echo before; touch second; await $GO; echo after; exit 3' >terminal 2>errors &
 second=$!
 await second
+ls -l /proc/$second/fd | grep /cgroup >queued # a real job has another control group in its next run
 for _ in 1 2; do
 	lam step -n1 sh -c '[ -e $GO ] && echo step $SLURM_STEP_ID' >>queued &
 done
