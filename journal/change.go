@@ -36,13 +36,17 @@ func (j *Journal) Mknod(at At, mode uint32, dev int) error {
 
 // Symlink is symlinkat(2).
 func (j *Journal) Symlink(target string, at At) error {
-	return j.at(at, nil, func(dir int, name string) error { return unix.Symlinkat(target, dir, name) })
+	return j.at(at, func(_ *epoch, s *spot) bool {
+		s.v.writeLog().Wrote(s.path())
+		return false
+	}, func(dir int, name string) error { return unix.Symlinkat(target, dir, name) })
 }
 
 // Unlink is unlinkat(2), with AT_REMOVEDIR rmdir(2), too.
 func (j *Journal) Unlink(at At, flags int) error {
 	done := func() {}
 	return j.at(at, func(e *epoch, s *spot) bool {
+		s.v.writeLog().Removed(s.path())
 		done = e.unlinking(s)
 		return e.takeAway(s, flags)
 	}, func(dir int, name string) error {
@@ -229,6 +233,10 @@ func (s spots) change(do func(e *epoch, a, b *spot) error) error {
 		e.keepName(a)
 		e.keepName(b)
 		defer e.moving(a, b)()
-		return do(e, a, b)
+		err := do(e, a, b)
+		if err == nil {
+			v.logNames(a, b)
+		}
+		return err
 	}, a, b)
 }

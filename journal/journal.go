@@ -50,6 +50,8 @@ func (c Config) filled() Config {
 // calling thread, with its rights and umask, and note the previous state first. Their errors are
 // those of the system call, as a unix.Errno, or ErrOutside.
 type Journal struct {
+	writes lazyWriteLog
+
 	outsideNames outsideNames
 
 	cfg     Config
@@ -289,6 +291,7 @@ func (j *Journal) Close() error {
 			r.close()
 		}
 	}
+	j.writes.close()
 	j.volumes = nil
 	return nil
 }

@@ -119,6 +119,7 @@ func (t *outsideTally) follow(ev *outsideEvent) {
 func (j *Journal) logOutside(name string, ev outsideEvent) {
 	v := j.volumes[0]
 	j.outsideNames.note(name, &ev)
+	v.logOutsideName(name, &ev)
 	if v.hasLogged(name, &ev) {
 		return
 	}

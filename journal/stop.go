@@ -35,6 +35,7 @@ const (
 
 // logWritten adds a path to the files that a stop looks at. Those that do not fit are not compared.
 func (v *volume) logWritten(path string) {
+	v.writeLog().Wrote(path)
 	if v.j.found || v.logged[path] || len(v.logged) >= mostWritten {
 		return
 	}

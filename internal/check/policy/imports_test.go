@@ -65,7 +65,7 @@ func layers() []struct {
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
 		{"scheduler", []string{"job", "internal/usertext", "internal/apierror", "internal/podapi", "internal/control", "internal/host/statefile", "internal/trust"}, "a sibling"},
 		{"pmi", []string{"job", "internal/host/statefile"}, "a sibling"},
-		{"journal", []string{"job", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/host/statefile", "internal/syspath"}, "a sibling"},
+		{"journal", []string{"job", "internal/writelog", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/host/statefile", "internal/syspath"}, "a sibling"},
 		{"internal/state/fdkind", []string{"job", "image", "internal/kernel", "internal/proc", "internal/stream", "internal/syspath"}, "one file for each kind of descriptor"},
 		{"process", []string{"internal/state/fdkind", "internal/xsave", "job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/host/limits"}, "what the kernel keeps of a process"},
 		{"internal/state/restore", []string{"image", "process", "internal/proc"}, "one order for rollback and restart"},
@@ -89,7 +89,8 @@ func layers() []struct {
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
-		{"cmd/lam/internal/batch", []string{"job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
+		{"internal/writelog", nil, "a leaf"},
+		{"cmd/lam/internal/batch", []string{"internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},

@@ -20,6 +20,7 @@ type Stat struct {
 	Nice       int
 	Flags      uint64 // PF_* of linux/sched.h
 	MinFlt     uint64 // page faults that needed no disk
+	ChildFlt   uint64 // the same of the children that it has reaped
 	StartTicks uint64 // since boot: with the pid the identity of a process
 	StartCode  uint64
 	EndCode    uint64
@@ -100,6 +101,7 @@ func ParseStat(text []byte) (*Stat, error) {
 	}{
 		{9, &s.Flags},
 		{10, &s.MinFlt},
+		{11, &s.ChildFlt},
 		{22, &s.StartTicks},
 		{26, &s.StartCode},
 		{27, &s.EndCode},

@@ -162,11 +162,14 @@ func (c *carrier) act(ctx context.Context, now *saving) {
 func (c *carrier) beginSave(ctx context.Context, now *saving, kind saved) {
 	sctx, cancel := context.WithCancel(ctx)
 	*now = saving{make(chan saved, 1), kind.last, cancel}
-	done := now.done
+	done, copyTime := now.done, c.copyTime()
 	go func() {
 		defer cancel()
 		r := c.save(sctx, kind.last)
 		r.wanted, r.extra = kind.wanted, kind.extra
+		if r.err == nil && !kind.last {
+			c.observe(sctx, copyTime)
+		}
 		done <- r
 	}()
 }

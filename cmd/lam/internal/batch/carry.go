@@ -14,6 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/replay"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/startfiles"
@@ -40,6 +42,7 @@ type Config struct {
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
 
 	Script     Script         // nil unless the program is the whole batch script
+	Shell      *shell.Script  // that has made the call; nil: its lines are not guarded
 	Inherited  Inherited      // of the script; none with Cluster
 	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
@@ -53,8 +56,8 @@ var ErrSaved = errors.New("the program goes on in the next run of the job")
 // Carry runs the program of one call of lam in a batch script, from its image if it
 // has one, until it ends or the run does.
 //
-// Expected errors: ErrSaved; those of the engine and of the file system.
-func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
+// Expected errors: ErrSaved; StopError; those of the engine and of the file system.
+func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 	ctx = context.WithoutCancel(ctx) // Carry handles signals itself
 	c := &carrier{Config: cfg}
 	unwatch, err := c.watchSignals(ctx)
@@ -62,21 +65,26 @@ func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 		return 0, err
 	}
 	defer unwatch()
-	told, err := c.interruptible(ctx, c.ready)
-	if c.step == nil {
-		return c.unready(ctx, told, err)
-	}
-	defer func() {
+	status, err := c.carry(ctx)
+	if err = c.conclude(ctx, status, err); c.step != nil {
 		if err == nil {
 			c.forgetScript(ctx)
 		}
 		err = errors.Join(err, c.step.Close())
-	}()
+	}
+	return status, err
+}
+
+func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
+	told, err := c.interruptible(ctx, c.ready)
+	if c.step == nil {
+		return c.unready(ctx, told, err)
+	}
 	if err != nil && told != nil {
-		if o, oerr := cfg.System.Outlook(ctx); oerr == nil && o.Fate == Cancelled {
+		if o, oerr := c.System.Outlook(ctx); oerr == nil && o.Fate == Cancelled {
 			return unix.WaitStatus(number(told)), c.step.Forget(ctx)
 		}
-		err = c.step.Close() // Rescue looks for steps that nobody runs
+		err = errors.Join(c.exit(ctx), c.step.Close()) // Rescue looks for steps that nobody runs
 		return c.unready(ctx, told, err)
 	}
 	if err != nil {
@@ -91,10 +99,19 @@ func Carry(ctx context.Context, cfg Config) (_ unix.WaitStatus, err error) {
 
 // ready finds the step of the call and has its program run, unless it has ended.
 func (c *carrier) ready(ctx context.Context) (err error) {
-	if c.step, err = c.find(ctx); err != nil || c.step.Record.Status != nil {
+	if c.step, err = c.find(ctx); err != nil {
 		return err
 	}
+	if c.step.Record.Status != nil {
+		return c.enter(ctx)
+	}
 	if err := c.checkRenamed(ctx); err != nil {
+		return err
+	}
+	if err := c.checkRecognised(ctx); err != nil {
+		return err
+	}
+	if err := c.enter(ctx); err != nil {
 		return err
 	}
 	if err := c.installScript(ctx); err != nil {
@@ -201,6 +218,11 @@ type carrier struct {
 	advice   string      // what the user has to do, where the batch system cannot be asked
 	conflict error       // why the program starts afresh
 
+	call    replay.Call
+	entered bool           // the history of files counts the step as running
+	spoiled []job.Conflict // of the history, with Afresh
+	unsaid  []string       // its notes
+
 	suspended atomic.Bool // between SIGTSTP and SIGCONT
 
 	retries    bool // the script has lost its nodes, and gets another run even without a checkpoint
@@ -255,6 +277,9 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	}
 	if err != nil {
 		return err
+	}
+	if c.sayUnsaid(); c.step.begun {
+		c.observe(ctx, minCopyTime) // what the rollback has changed
 	}
 	c.start = time.Now()
 	c.began = c.start
@@ -363,7 +388,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	var err error
 	around := c.around()
 	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.moved
-	around.Exact = mark.Last && !slices.ContainsFunc(c.step.Record.Runs, func(r Run) bool { return r.From >= e })
+	around.Exact = c.step.Record.exact(e)
 	c.resumeAppended(&mark, around.Exact)
 	doubled := c.streams.doubled(&mark, around.Exact)
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {
@@ -384,6 +409,11 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	c.report(doubled)
 	c.report(notes)
 	return nil
+}
+
+// exact reports whether the program has not run since an epoch.
+func (r *Record) exact(e job.Epoch) bool {
+	return r.Marks[e].Last && !slices.ContainsFunc(r.Runs, func(run Run) bool { return run.From >= e })
 }
 
 func (c *carrier) around() Around {
@@ -410,7 +440,7 @@ func (c *carrier) elsewhere(ctx context.Context, err error) error {
 		}
 	}
 	r.Unfit = append(r.Unfit, nodeName())
-	if serr := c.step.Save(); serr != nil {
+	if serr := errors.Join(c.step.Save(), c.exit(ctx)); serr != nil {
 		return errors.Join(err, serr)
 	}
 	if rerr := c.System.Requeue(ctx, !several); rerr != nil {

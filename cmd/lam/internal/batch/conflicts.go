@@ -29,7 +29,7 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	if errors.Is(err, image.ErrMismatch) {
 		return false, c.elsewhere(ctx, c.notRestarted(e, err))
 	}
-	err = undo.Check(r.Files, e, c.OnConflict, inputs...)
+	err = undo.Check(r.Files, e, c.OnConflict, append(inputs, c.spoiled...)...)
 	switch {
 	case !errors.Is(err, job.ErrConflict):
 		return true, nil // the rollback checks again, and reports a journal that cannot be read

@@ -16,6 +16,7 @@
 //	Ledger    what is kept from run to run, in a directory that outlives the node
 //	outputs   files and pipes that the program writes to, so that they end up as
 //	          those of an undisturbed run (outputs.go, pipes.go)
+//	guard     results that the repeated lines would spoil (guard.go, stop.go)
 //	schedule  when the next checkpoint begins; pure (schedule.go)
 //	Carry     the loop over all of these (carry.go)
 //

@@ -66,6 +66,9 @@ func (c *carrier) heard(ctx context.Context, sig os.Signal) error {
 		c.learn(o)
 	}
 	switch {
+	case c.guards() && c.step.ledger.stopped(): // which looks like a cancellation
+		c.outlook.Fate = Running
+		c.ending()
 	case err == nil && o.Fate == Cancelled:
 		return errCancelled
 	case c.outlook.Fate != Running:
@@ -163,6 +166,9 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	if err != nil {
 		c.Say("that the program has ended is not noted, and another run of the job would go on before its end: " + err.Error())
 	}
+	if err := c.exit(ctx); err != nil {
+		return 0, err
+	}
 	if late && c.step.ledger.job.ID != "" { // no time is left for the rest of the script
 		return c.again(ctx)
 	}
@@ -232,7 +238,7 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 		_ = c.program.Close() // attend reports the error
 	}
 	newest, err := c.step.Newest()
-	if err != nil {
+	if err = errors.Join(err, c.exit(ctx)); err != nil {
 		return 0, err
 	}
 	if len(newest) == 0 || c.step.Record.Marks[newest[0]].Temp { // else it can continue only on this node, with these files
@@ -245,7 +251,8 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 			if len(newest) > 0 {
 				c.Say(fmt.Sprintf("ended by %v, and stored in %s: another run of the job goes on from there%s", c.stopped, c.step.Dir, c.step.ledger.job.goOn()))
 			}
-			return unix.WaitStatus(c.stopped), nil
+			c.step.Record.Returned = true
+			return unix.WaitStatus(c.stopped), c.step.Save()
 		}
 	}
 	if worth, err := c.worth(); !worth && !c.retries && c.outlook.Fate != Returning {
@@ -293,6 +300,10 @@ func (c *carrier) insist(ctx context.Context) {
 //
 // Expected errors: errCancelled.
 func (c *carrier) requeue(ctx context.Context) error {
+	if c.step.ledger.stopped() { // another run would end alike
+		c.requeued = true
+		return nil
+	}
 	err := c.System.Requeue(ctx, false)
 	if errors.Is(err, errCancelled) {
 		return err

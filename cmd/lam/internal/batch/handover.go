@@ -33,9 +33,10 @@ type message struct {
 
 // Result is how a call in a batch script ends.
 type Result struct {
-	Code  int  `json:"code"`  // exit code, if the program ended
-	Saved bool `json:"saved"` // else: it goes on in the next run
-	InJob bool `json:"-"`     // a batch system begins the next run
+	Code  int  `json:"code"`           // exit code, if the program ended
+	Saved bool `json:"saved"`          // else: it goes on in the next run
+	InJob bool `json:"-"`              // a batch system begins the next run
+	Stop  bool `json:"stop,omitempty"` // see StopError
 }
 
 // ExitCode is what the command ends with.

@@ -116,6 +116,9 @@ func (c *carrier) otherInput() job.Conflict {
 // Refusal is a conflict whose text already says what the user can do.
 type Refusal struct{ error }
 
+// As finds the files behind a Refusal. It does not unwrap, so that it is not explained as a job.ErrConflict.
+func (r Refusal) As(target any) bool { return errors.As(r.error, target) }
+
 // ExitCode returns job.ExitConflict.
 func (Refusal) ExitCode() int { return job.ExitConflict }
 

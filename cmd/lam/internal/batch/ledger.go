@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/replay"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/wait"
@@ -31,6 +32,7 @@ const ImageJob job.ID = 1
 //	DIR/JOB/calls.json      which calls of lam this run made so far
 //	DIR/JOB/lock            held while calls.json or an output's copy changes
 //	DIR/JOB/outputs/        copies of outputs that the next run may find cut
+//	DIR/JOB/.replay/        the history of the job's files (package replay)
 //	DIR/JOB/STEP/step.json  the program of one call: its runs, and its end
 //	DIR/JOB/STEP/lock       held while it runs, wherever that is
 //	DIR/JOB/STEP/heir       held while somebody attends it in the place of its script
@@ -50,6 +52,7 @@ type calls struct {
 	Outputs map[string]output `json:"outputs"` // by path
 
 	Writers map[string]map[string]writer `json:"writers,omitempty"` // by the path of an output, and by step
+	Stopped string                       `json:"stopped,omitempty"` // the last run whose script a call has ended
 }
 
 // call is the last call of a step.
@@ -72,8 +75,8 @@ func (c *calls) step(name, run, into string, ended func(step string) bool) (stri
 		last, known := c.Steps[step]
 		switch {
 		case !known && stored != "":
-			return "", fmt.Errorf("a program of this command is stored that wrote to %s, and none that wrote to %s: say --lam-name=%s if it is this one, and give calls that differ a name each",
-				c.Steps[stored].Into, into, stored)
+			return "", Refusal{fmt.Errorf("a program of this command is stored that wrote to %s, and none that wrote to %s: say --lam-name=%s if it is this one, and give calls that differ a name each",
+				c.Steps[stored].Into, into, stored)}
 		case !known, last.Run != run && last.Into == into:
 			return step, nil
 		case last.Run != run && into != "" && last.Into != "" && !ended(step):
@@ -93,6 +96,12 @@ type Step struct {
 	lock   *os.File
 	beside []string   // steps that run, and write to the same file
 	notes  []job.Note // from restoring its outputs
+
+	command  string      // equal for steps that only their order tells apart
+	called   bool        // in an earlier run
+	begun    bool        // its program has run in one
+	before   job.Program // as Record.Program was then
+	beforeID string      // and Record.DirID
 }
 
 // Record is what is known of a step.
@@ -126,6 +135,9 @@ type Record struct {
 	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input
 	DirID      string          `json:"dir_id,omitempty"`      // identifies Program.Dir under any name
 	Stored     string          `json:"stored,omitempty"`      // where this record was in the last run
+
+	Call     string `json:"call,omitempty"`     // shell.Fingerprint of the command in the script
+	Returned bool   `json:"returned,omitempty"` // the script went on although the program had not finished
 }
 
 // Run is one run of a step.
@@ -270,9 +282,12 @@ func (l *Ledger) Claim(ctx context.Context, name string, p job.Program, into str
 	if name == outputsName {
 		name += "-"
 	}
-	s := &Step{Name: name, Dir: filepath.Join(l.dir, name), ledger: l}
+	s := &Step{Name: name, Dir: filepath.Join(l.dir, name), ledger: l, command: name + " " + into}
 	if l.job.ID != "" { // else every call is a run of its own
 		if err := l.update(ctx, func(c *calls) (err error) {
+			if c.Stopped != "" && c.Stopped == l.job.Run {
+				return Refusal{errors.New("an earlier call of this run was refused")}
+			}
 			s.Name, err = c.step(name, l.job.Run, into, func(step string) bool {
 				var r Record
 				return readJSON(filepath.Join(l.dir, step, recordName), &r) == nil && (r.Status != nil || len(r.Runs) == 0)
@@ -287,6 +302,7 @@ func (l *Ledger) Claim(ctx context.Context, name string, p job.Program, into str
 			if c.Steps == nil {
 				c.Steps = map[string]call{}
 			}
+			_, s.called = c.Steps[s.Name]
 			c.Steps[s.Name] = call{Run: l.job.Run, Into: into}
 			return err
 		}); err != nil {
@@ -313,6 +329,7 @@ func (l *Ledger) Claim(ctx context.Context, name string, p job.Program, into str
 	if err := readJSON(s.recordFile(), &s.Record); err != nil {
 		return nil, errors.Join(err, s.lock.Close())
 	}
+	s.begun, s.before, s.beforeID = len(s.Record.Runs) > 0, s.Record.Program, s.Record.DirID
 	p.Env = nil
 	s.Record.Program = p
 	return s, nil
@@ -447,10 +464,10 @@ func (s *Step) Forget(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(left, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != outputsName }) {
+		if slices.ContainsFunc(left, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != outputsName && e.Name() != replayName }) {
 			return nil
 		}
-		if err := os.RemoveAll(s.ledger.dir); err != nil {
+		if err := errors.Join(replay.Remove(s.ledger.replayDir()), os.RemoveAll(s.ledger.dir)); err != nil {
 			return err
 		}
 		removeIfUnused(filepath.Dir(s.ledger.dir))

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/lampause/lampause/internal/engine/undo"
@@ -15,7 +16,7 @@ func (c *carrier) keepStart(ctx context.Context, files journal.Config) error {
 	if len(files.Dirs) > 0 {
 		_ = journal.KeepStart(ctx, files) //nolint:errcheck // the first checkpoint, or the next run, reports a missing journal
 	}
-	return c.step.Save()
+	return errors.Join(c.logWrites(files), c.step.Save())
 }
 
 // rollBackToStart undoes what a run without a checkpoint has done to the files, if there was one.

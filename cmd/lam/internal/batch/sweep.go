@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/replay"
 )
 
 const (
@@ -94,6 +96,9 @@ func removeJob(dir string) error {
 		var r Record
 		err = errors.Join(err, readJSON(filepath.Join(dir, path), &r))
 		err = errors.Join(err, r.final())
+	}
+	if err == nil {
+		err = replay.Remove(filepath.Join(resolved(dir), replayName))
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -185,6 +186,10 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 		if r.Saved && r.InJob && !o.isJob() { // the script must not go on to its next line
 			awaitEnd(script)
 		}
+		if r.Stop {
+			a.note("%v", err)
+			return stopScript(ctx, r.Code)
+		}
 		if err != nil {
 			return err
 		}
@@ -238,16 +243,17 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
 		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
-		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
+		Shell: batch.FindShell(cmp.Or(link.Caller, os.Getpid())),
+		Say:   func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})
-	switch {
+	switch stop := errors.As(err, &batch.StopError{}); {
 	case errors.Is(err, batch.ErrSaved):
 		j, jerr := system.Job(ctx)
 		return batch.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
 	case errors.As(err, &batch.Refusal{}):
-		return batch.Result{Code: job.ExitConflict}, err
+		return batch.Result{Code: job.ExitConflict, Stop: stop}, err
 	case err != nil:
-		return batch.Result{Code: apierror.ExitCode(err)}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
+		return batch.Result{Code: apierror.ExitCode(err), Stop: stop}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
 	case o.isJob() && status.Signaled():
 		o.killedBy = status.Signal()
 	}
@@ -276,6 +282,12 @@ func (o *batchOptions) directory(s batch.System, wd string) (string, error) {
 		wd = home
 	}
 	return filepath.Join(wd, ".lam"), nil
+}
+
+// stopScript ends the script that has called us, and then this command, with an exit code.
+func stopScript(ctx context.Context, code int) error {
+	solo.Terminate(ctx, batch.FindShell(os.Getpid()).Callers, code)
+	return ended(code)
 }
 
 // awaitEnd waits for the end of the script, whose run is about to be ended.

@@ -177,6 +177,9 @@ func (a *App) outcome(ctx context.Context, o *batchOptions, offer *batch.Offer, 
 	results, missing := offer.Close()
 	code, saved := 0, false
 	for _, r := range results {
+		if r.Stop {
+			return stopScript(ctx, r.Code)
+		}
 		code, saved = max(code, r.Code), saved || r.Saved
 	}
 	var exit *exec.ExitError

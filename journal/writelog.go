@@ -1,0 +1,74 @@
+package journal
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/lampause/lampause/internal/writelog"
+)
+
+// writeLogLink is a link beside the epochs, to the directory of LogWrites.
+const writeLogLink = "write-log"
+
+// LogWrites has all nodes list the paths that the job changes in dir, where the lists outlive the journals.
+// It is called after KeepStart, before the job runs.
+//
+// Expected errors: those of the file system.
+func LogWrites(c Config, dir string) error {
+	var errs []error
+	for _, place := range c.places() {
+		if err := os.Symlink(dir, filepath.Join(place, writeLogLink)); !absent(err) && !errors.Is(err, os.ErrExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// lazyWriteLog is opened at the job's first change.
+type lazyWriteLog struct {
+	once   sync.Once
+	writer *writelog.Writer
+}
+
+// writeLog returns nil unless LogWrites was called.
+func (v *volume) writeLog() *writelog.Writer {
+	l := &v.j.writes
+	l.once.Do(func() {
+		if dir, err := readLink(v.place.fd, writeLogLink); err == nil && !v.j.found {
+			l.writer = writelog.Create(dir)
+		}
+	})
+	return l.writer
+}
+
+func (l *lazyWriteLog) close() {
+	l.once.Do(func() {})
+	l.writer.Close()
+}
+
+// logNames records what a call that has succeeded left at some names.
+func (v *volume) logNames(names ...*spot) {
+	log := v.writeLog()
+	if log == nil {
+		return
+	}
+	for _, s := range names {
+		if f, err := look(s.dir.fd, s.name); err == nil && f.id != nothing {
+			log.Wrote(s.path())
+		} else {
+			log.Removed(s.path())
+		}
+	}
+}
+
+// logOutsideName records a change outside of the covered directories.
+func (v *volume) logOutsideName(name string, ev *outsideEvent) {
+	switch {
+	case ev.Op == opRemove, ev.Op == opMove:
+		v.writeLog().Removed(name)
+	case ev.Op == opOpen && ev.Blind, ev.Op == opCreated, ev.Op == opReplace, ev.Op == opWrite, ev.Op == opCut, ev.Op == opBlind:
+		v.writeLog().Wrote(name)
+	}
+}
