@@ -255,6 +255,9 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 			return unix.WaitStatus(c.stopped), c.step.Save()
 		}
 	}
+	if c.outlook.Fate != Returning && c.stuck() {
+		return unix.WaitStatus(unix.SIGTERM), nil
+	}
 	if worth, err := c.worth(); !worth && !c.retries && c.outlook.Fate != Returning {
 		return 0, errors.Join(errEarly, err)
 	}
@@ -288,9 +291,30 @@ func (c *carrier) worth() (bool, error) {
 	return c.step.progress()
 }
 
+// stuck reports, and says once, that checkpoints fail and that several runs have got no further than the same one.
+func (c *carrier) stuck() bool {
+	runs := c.step.Record.Runs
+	if c.fails == 0 || c.saves > 0 || len(runs) < mostInVain {
+		return false
+	}
+	from := runs[len(runs)-1].From
+	if from == 0 || runs[len(runs)-mostInVain].From != from {
+		return false
+	}
+	text := fmt.Sprintf("the job is not requeued again: %d runs got no further than checkpoint %d%s", mostInVain, from, c.step.ledger.job.goOn())
+	if c.refusal != text {
+		c.refusal = text
+		c.Say(text)
+	}
+	return true
+}
+
 // insist asks for the next run although the last checkpoint is not done: at worst the
 // next run goes on from the previous checkpoint.
 func (c *carrier) insist(ctx context.Context) {
+	if c.stuck() {
+		return
+	}
 	if worth, err := c.worth(); err == nil && worth && !c.requeued {
 		_ = c.requeue(ctx) //nolint:errcheck // a cancelled job also gets a signal
 	}

@@ -83,7 +83,7 @@ func newProtect(a *App) *cobra.Command {
 				return a.stopScript(flagError(cmd, err))
 			}
 			lam, err := os.Executable()
-			if err != nil {
+			if err = errors.Join(err, script.Disinherit()); err != nil {
 				return a.stopScript(err)
 			}
 			if given.NArg() == 0 {
@@ -154,6 +154,9 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) er
 	}
 	if a.allocation().Several(batch.Command{}) {
 		return a.protectOnNodes(ctx, o, s.Argv(), len(s.Settings.Variables) > 0)
+	}
+	if o.spares > 0 && !o.quiet {
+		a.note("the job has one node, and so no spares; ask for more with --nodes")
 	}
 	return a.batch(ctx, o, s.Argv())
 }

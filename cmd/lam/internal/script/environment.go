@@ -89,6 +89,29 @@ func plainEnv(dir string) (variables, error) {
 	return parseEnv(strings.Split(string(text), "\x00")), err
 }
 
+// Disinherit cleans the environment of a job that a protected script has submitted past the stand-ins, as
+// through a library. The job would otherwise count as protected already.
+func Disinherit() error {
+	v := parseEnv(os.Environ())
+	if v[dirVariable] == "" {
+		return nil
+	}
+	plain, err := plainEnv(v[dirVariable])
+	if err != nil { // that job is over
+		plain = variables{"PATH": v["PATH"]}
+	} else if !slices.ContainsFunc([]string{"SLURM_JOB_ID", "PBS_JOBID", "JOB_ID"}, func(id string) bool { return plain[id] != "" && plain[id] != v[id] }) {
+		return nil
+	}
+	v.revert(plain)
+	os.Clearenv()
+	for key, value := range v {
+		if err := os.Setenv(key, value); err != nil {
+			return fmt.Errorf("variable %q: %w", key, err)
+		}
+	}
+	return nil
+}
+
 // Start replaces the first protected process by the script. Only here is it known what the engine has changed
 // in the environment.
 func Start(dir string, argv []string) error {

@@ -35,6 +35,11 @@ func story(name string, tell func(site)) slurmtest.Story {
 	}}
 }
 
+func onTwoNodes(s slurmtest.Story) slurmtest.Story {
+	s.Nodes = 2
+	return s
+}
+
 func run(t *testing.T, c *slurmtest.Cluster, stories ...slurmtest.Story) {
 	t.Helper()
 	if err := progtest.Programs(t.Context(), "../../../..", c.Dir); err != nil {
@@ -52,9 +57,11 @@ func TestOnSlurm(t *testing.T) {
 	}
 	if !tier.Sampled() {
 		stories = append(stories, story("forms", forms), story("own-requeue", ownRequeue), story("warning", warning), story("grace", grace),
-			story("shebang", firstLine("#!/usr/bin/env -S lam protect --lam-interval=1h sh -e\n")), story("new-job", newJob), story("boundary", boundary))
+			story("shebang", firstLine("#!/usr/bin/env -S lam protect --lam-interval=1h sh -e\n")), story("new-job", newJob), story("boundary", boundary),
+			story("inherited", inherited), onTwoNodes(story("nodes-signals", signals)), onTwoNodes(story("nodes-successor", successor)),
+			onTwoNodes(story("nodes-srun", anySrun)), onTwoNodes(story("nodes-own-requeue", ownRequeue)), onTwoNodes(story("nodes-grace", grace)))
 	}
-	run(t, slurmtest.StartSite(t, 5, "KillWait=60", "PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=3600"), stories...)
+	run(t, slurmtest.StartSite(t, 5, "KillWait=60", "PrologFlags=Alloc", "PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=3600"), stories...)
 }
 
 // TestAllProcessesSignalled runs where Slurm sends SIGTERM to every process of a job.
@@ -90,7 +97,7 @@ func (s site) want(name, want string) {
 
 func (s site) submit(text string, options ...string) string {
 	s.t.Helper()
-	return s.SubmitBy([]string{"lam", "sbatch", "--output=out"}, text, options...)
+	return s.SubmitBy([]string{"lam", "sbatch", "--output=out", slurmtest.On(s.Nodes)}, text, options...)
 }
 
 // shell returns the output and exit status of a command line.
@@ -233,7 +240,7 @@ func successor(s site) {
 		"sbatch --parsable -w $SLURMD_NODENAME -d afterok:$SLURM_JOB_ID -o env --wrap 'env | sort' >next\n")
 	var envs []string
 	for _, sbatch := range [][]string{{"sbatch"}, {"lam", "sbatch"}} {
-		s.ends(s.SubmitBy(sbatch, "", "--output=out", "first"), "COMPLETED")
+		s.ends(s.SubmitBy(sbatch, "", "--output=out", slurmtest.On(s.Nodes), "first"), "COMPLETED")
 		s.want("out", "RUNNING\n")
 		s.Await(strings.TrimSpace(s.raw("next")), limit, "COMPLETED")
 		envs = append(envs, regexp.MustCompile(`\d+`).ReplaceAllString(s.raw("env"), "N"))
@@ -323,6 +330,16 @@ func boundary(s site) {
 	})
 	s.release()
 	s.ends(id, "COMPLETED")
+}
+
+// inherited submits a job by an sbatch that has no stand-in.
+func inherited(s site) {
+	s.shell(`mkdir other; cp "$(command -v sbatch)" other`)
+	s.write("second", "#!/bin/bash\neval \"$(lam protect)\"\nsrun echo \"$0\"\n")
+	s.Await(s.submit("#!/bin/bash\nother/sbatch --parsable -w $SLURMD_NODENAME -o path second >next\n"), limit, "COMPLETED")
+	id := strings.TrimSpace(s.raw("next"))
+	s.Await(id, limit, "COMPLETED")
+	s.want("path", s.Dir+"/.lam/slurm-lam-"+id+"/script/files/slurm_script\n")
 }
 
 // survivesTerm has a script that lives on after SIGTERM, in a state that must not be resumed.

@@ -64,15 +64,7 @@ func (s *Submission) Run(ctx context.Context) error {
 	case s.Wrap != nil: // the command is in line 4, as in sbatch's own script
 		return s.submitAs(ctx, "wrap", "#!/bin/sh\n\n\n"+*s.Wrap+"\n")
 	case len(s.Script) == 0:
-		text, err := io.ReadAll(s.Stdin)
-		if err != nil {
-			return fmt.Errorf("read the script: %w", err)
-		}
-		sealed, err := s.seal(string(text))
-		if err != nil {
-			return err
-		}
-		return s.sbatch(ctx, strings.NewReader(sealed))
+		return s.submitInput(ctx)
 	}
 	path := findScript(s.Script[0])
 	text, err := os.ReadFile(path)
@@ -84,6 +76,30 @@ func (s *Submission) Run(ctx context.Context) error {
 		s.Settings.Path = wd + "/" + path
 	}
 	return s.submitAs(ctx, filepath.Base(path), string(text), s.Script[1:]...)
+}
+
+// submitInput submits the standard input. sbatch starts first, so that a wrong option is reported without
+// waiting for a terminal.
+func (s *Submission) submitInput(ctx context.Context) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { // if sbatch ends first, so does this process
+		defer w.Close()
+		text, err := io.ReadAll(s.Stdin)
+		sealed, serr := s.seal(string(text))
+		if err = cmp.Or(err, serr); err != nil {
+			cancel(err)
+			return
+		}
+		_, _ = w.WriteString(sealed) // fails only if sbatch has failed
+	}()
+	err = s.sbatch(ctx, r)
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // submitAs submits text from a temporary file, whose name is the default name of the job.
