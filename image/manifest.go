@@ -37,6 +37,7 @@ type Manifest struct {
 	Deleted      []DeletedEntry      `json:"deleted,omitempty"`
 	Inputs       []Input             `json:"inputs,omitempty"`
 	Dirs         []MappedFile        `json:"dirs,omitempty"` // working directories and those above, parents first
+	Containers   []Container         `json:"containers,omitempty"`
 	SysV         *SysV               `json:"sysv,omitempty"`
 	Queues       []Queue             `json:"queues,omitzero"` // nil: they were not looked at
 	Stdio        []StdioCount        `json:"stdio"`
@@ -143,6 +144,11 @@ func (m *Manifest) Process(pid int) *Process {
 // of the image has.
 func (m *Manifest) LastPID() int {
 	n := 0
+	for _, v := range m.mounts() {
+		if v.Server != nil {
+			n = max(n, v.Server.PID)
+		}
+	}
 	for i := range m.Processes {
 		p := &m.Processes[i]
 		n = max(n, p.PID, p.PGID, p.SID)
@@ -219,7 +225,7 @@ func (m *Manifest) Validate() error {
 			return fmt.Errorf("%w: object %d: negative size", ErrCorrupt, i+1)
 		}
 	}
-	return errors.Join(m.validateDeleted(), m.validateInputs())
+	return errors.Join(m.validateDeleted(), m.validateContainers(), m.validateInputs())
 }
 
 func (m *Manifest) validateProcess(p *Process) error {

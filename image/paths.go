@@ -13,6 +13,7 @@ func (m *Manifest) CloneFiles() *Manifest {
 	c.Processes, c.Descriptions, c.Objects = slices.Clone(m.Processes), slices.Clone(m.Descriptions), slices.Clone(m.Objects)
 	c.Places, c.Deleted = slices.Clone(m.Places), slices.Clone(m.Deleted)
 	c.Inputs, c.Dirs = slices.Clone(m.Inputs), slices.Clone(m.Dirs)
+	c.cloneContainers()
 	for i := range c.Processes {
 		p := &c.Processes[i]
 		p.Maps, p.Leases = slices.Clone(p.Maps), slices.Clone(p.Leases)
@@ -84,6 +85,9 @@ func (m *Manifest) paths() (all []*string) {
 	}
 	for i := range m.Inputs {
 		all = append(all, &m.Inputs[i].Path)
+	}
+	for _, v := range m.mounts() {
+		all = append(all, &v.Source)
 	}
 	for i := range m.Dirs {
 		all = append(all, &m.Dirs[i].Path)

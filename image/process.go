@@ -43,6 +43,9 @@ type Process struct {
 	Stopped    int          `json:"stopped,omitempty"` // the signal that had stopped it
 	Exited     *int         `json:"exited,omitempty"`  // wait status: the process had ended before the epoch
 
+	Container int    `json:"container,omitempty"` // 1-based index into Manifest.Containers
+	CwdInside string `json:"cwd_inside,omitempty"`
+
 	// Attributes are small numbers, by name: see process/attributes.go. Those that the
 	// kernel does not know are missing.
 	Attributes map[string]int64 `json:"attributes,omitempty"`
@@ -69,6 +72,7 @@ type MappedFile struct {
 	Written int64  `json:"written,omitempty"`  // st_mtime in ns; a copy on another machine may have another
 	BuildID string `json:"build_id,omitempty"` // hex, of ELF files
 	SHA256  string `json:"sha256,omitempty"`   // hex, of small files without a build-id
+	Inside  string `json:"inside,omitempty"`   // see Container
 }
 
 // Mapping is one line of /proc/PID/maps plus its details from smaps.
@@ -266,6 +270,8 @@ type Description struct {
 	Locks    []FileLock  `json:"locks,omitempty"`    // of kinds ofd and flock
 	Terminal *Terminal   `json:"terminal,omitempty"` // of external ones, and of masters
 	Pty      *PtyEnd     `json:"pty,omitempty"`
+
+	Container int `json:"container,omitempty"` // 1-based index into Manifest.Containers: File.Inside is opened there
 }
 
 // FileState is a regular file behind a description.

@@ -20,7 +20,7 @@ type storedManifest struct {
 
 // names lists the fields that hold a name from the kernel.
 func (m *Manifest) names() []*string {
-	all := m.paths()
+	all := append(m.paths(), m.containerNames()...)
 	for i := range m.Places {
 		all = append(all, &m.Places[i].Link)
 	}

@@ -42,7 +42,7 @@ func (a *Ahead) suits(m *image.Manifest) bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(m.Places, func(at image.Place) bool { return !own(at.Path) })
+	return len(m.Containers) == 0 && !slices.ContainsFunc(m.Places, func(at image.Place) bool { return !own(at.Path) })
 }
 
 // ErrAhead wraps a failure that occurred before the files were restored, or because they changed
@@ -52,7 +52,7 @@ var ErrAhead = errors.New("not possible before the files are back")
 // runAhead is run with Config.Ahead.
 func (b *builder) runAhead(ctx context.Context) error {
 	if !b.cfg.Ahead.suits(b.m) {
-		return fmt.Errorf("%w: the processes need a terminal, or files of others to write to", ErrAhead)
+		return fmt.Errorf("%w: the processes need a terminal, a container, or files of others to write to", ErrAhead)
 	}
 	b.ahead = true
 	err := b.run(ctx)

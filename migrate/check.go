@@ -100,7 +100,7 @@ func denied(p *image.Process, f *image.MappedFile, access uint32) bool {
 
 // checkInterpreter finds a program whose dynamic loader was removed while it ran.
 func checkInterpreter(p *image.Process) error {
-	if p.ExeObject != 0 || !slices.ContainsFunc(p.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
+	if p.ExeObject != 0 || p.Container != 0 || !slices.ContainsFunc(p.Maps, func(v image.Mapping) bool { return v.Gone != nil }) {
 		return nil
 	}
 	f, err := os.Open(p.Exe.Path)

@@ -44,7 +44,9 @@ func (b *builder) newDescriptions() *process.Descriptions {
 	}
 	return &process.Descriptions{
 		Sys: b.cfg.Sys, Want: b.m.Descriptions, Procs: procs, Root: b.root, Files: b.cfg.Files,
-		Undone: func(path string) bool { return b.placed(path) || b.cfg.Undone != nil && b.cfg.Undone(path) },
+		Undone: func(path string) bool {
+			return b.placed(path) || image.ContainerOnly(path) || b.cfg.Undone != nil && b.cfg.Undone(path)
+		},
 		Object: b.openObject, PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit, Guard: guard,
 	}
 }

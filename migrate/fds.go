@@ -37,6 +37,9 @@ func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.
 	if err := b.makeThreadOf(ctx, d); err != nil {
 		return err
 	}
+	if d.Container != 0 && d.Object == 0 {
+		return b.openInContainer(id, d)
+	}
 	for i := range b.m.Descriptions { // programs compare inodes to see whether pidfds are of one process
 		if i+1 != id && (d.Ended == 0 || b.m.Descriptions[i].Ended != d.Ended) {
 			continue

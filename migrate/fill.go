@@ -15,6 +15,11 @@ import (
 // contents.
 func (b *builder) layout(ctx context.Context, p *rebuilt) error {
 	defer b.timed("layout", time.Now())
+	inside, err := b.asSeenInside(p.img)
+	if err != nil {
+		return err
+	}
+	p = &rebuilt{img: inside, f: p.f}
 	path, err := b.executable(ctx, p)
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -73,6 +74,8 @@ type Restored struct {
 	tracers []*proc.Tracer
 	procs   []*rebuilt
 	over    bool
+
+	containers container.Builder
 }
 
 // rebuilt is one process being rebuilt.
@@ -254,7 +257,7 @@ func (b *builder) groups() [][]*image.Process {
 			continue
 		}
 		g, ok := group[p.PPID]
-		if !ok {
+		if !ok && len(b.m.Containers) == 0 { // a container may span trees
 			g = roots % len(groups)
 			roots++
 		}
@@ -273,6 +276,9 @@ func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, seedPID int, m
 	defer func() { err = errors.Join(err, seed.Thaw(context.WithoutCancel(ctx))) }()
 	start := time.Now()
 	procs, err := b.skeleton(ctx, seed, members)
+	if err == nil {
+		err = b.buildContainers(ctx, procs)
+	}
 	b.timed("skeleton", start)
 	if err != nil {
 		return err
@@ -351,6 +357,7 @@ func (r *Restored) Kill() error {
 	if len(r.procs) > 0 {
 		err = process.RemoveSysV(context.Background(), r.procs[0].f, &r.sysv)
 	}
+	r.containers.KillServers()
 	for i := len(r.procs) - 1; i >= 0; i-- {
 		err = errors.Join(err, r.procs[i].f.Kill())
 	}

@@ -199,6 +199,13 @@ func (b *builder) freePID() int {
 			used[z.PID], used[z.Group] = true, true
 		}
 	}
+	for _, c := range b.m.Containers {
+		for _, m := range c.Mounts {
+			if m.Server != nil {
+				used[m.Server.PID] = true
+			}
+		}
+	}
 	pid := 1000
 	for used[pid] {
 		pid--

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -98,6 +99,7 @@ func (b *builder) kept(ctx context.Context, p *rebuilt) error {
 		return err
 	}
 	want, notes := process.Permitted(have, p.img, os.Geteuid() == 0)
+	want.Cwd = cmp.Or(want.CwdInside, want.Cwd)
 	left, err := process.Restore(ctx, p.f, want)
 	for _, text := range notes {
 		b.noteAttribute(p.img.PID, text)

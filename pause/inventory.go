@@ -41,6 +41,7 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 	cfg := &p.cfg
 	kinds := fdkind.Options{
 		Root: cfg.Root, Stdio: cfg.Stdio, Servers: cfg.Servers, Sys: cfg.Sys, Streams: cfg.Streams, Set: p.sockets, History: &p.history,
+		Containers: p.tree.Containers,
 	}
 	for _, x := range p.externals {
 		kinds.Externals = append(kinds.Externals, fdkind.External(x))

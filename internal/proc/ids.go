@@ -98,12 +98,18 @@ func (f *Frozen) setNextIPC(ctx context.Context, file string, id int) error {
 
 // setSysctl has f write a file of /proc/sys/kernel.
 func (f *Frozen) setSysctl(ctx context.Context, file string, value int) error {
+	return f.WriteFile(ctx, "/proc/sys/kernel/"+file, strconv.Itoa(value))
+}
+
+// WriteFile has f write text to an existing file, in one call.
+//
+// Expected errors: those of Batch.Run.
+func (f *Frozen) WriteFile(ctx context.Context, file, text string) error {
 	b := f.Batch(f.Leader())
-	open := b.Call(unix.SYS_OPENAT, ^uint64(99), b.String("/proc/sys/kernel/"+file), unix.O_WRONLY|unix.O_CLOEXEC, 0)
+	open := b.Call(unix.SYS_OPENAT, ^uint64(99), b.String(file), unix.O_WRONLY|unix.O_CLOEXEC, 0)
 	if err := b.Run(ctx); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	text := strconv.Itoa(value)
 	b.Call(unix.SYS_WRITE, uint64(open.Ret), b.String(text), uint64(len(text)))
 	err := b.Run(ctx)
 	b.Call(unix.SYS_CLOSE, uint64(open.Ret))
@@ -120,29 +126,39 @@ func (f *Frozen) inNamespace(ctx context.Context, kind string, use func(helper *
 		return err
 	}
 	defer ns.Close()
-	owner, err := ownerOf(ns)
-	if err != nil {
+	join := []uintptr{ns.Fd()}
+	if owner, err := ownerOf(ns); err == nil {
+		defer owner.Close()
+		join = []uintptr{owner.Fd(), ns.Fd()}
+	} else if f.inOurs("user") || f.inOurs(kind) { // else it is in a container inside root's sandbox
 		return errorf(f.PID, "choose an id in its %s namespace: %w", kind, err)
 	}
-	defer owner.Close()
 	if err := lockNamespace(ns, deadlineOf(ctx)); err != nil {
 		return errorf(f.PID, "lock its %s namespace: %w", kind, err)
 	}
 	t := NewTracer(kernel.New(nil))
 	t.Fatal = true
 	defer func() { err = errors.Join(err, t.Close()) }()
-	helper, err := t.startFrozen(ctx, owner.Fd(), ns.Fd())
+	helper, err := t.startFrozen(ctx, join...)
 	if err != nil {
 		return errorf(f.PID, "start the helper that chooses ids: %w", err)
 	}
 	defer func() { err = errors.Join(err, helper.Kill()) }()
 	b := helper.Batch(helper.Leader())
-	b.Call(unix.SYS_SETNS, 0, 0)
-	b.Call(unix.SYS_SETNS, 1, 0)
+	for fd := range join {
+		b.Call(unix.SYS_SETNS, uint64(fd), 0)
+	}
 	if err := b.Run(ctx); err != nil {
 		return err
 	}
 	return use(helper)
+}
+
+// inOurs reports whether f may be in our own namespace of a kind.
+func (f *Frozen) inOurs(kind string) bool {
+	theirs, err := os.Readlink(procfs.Path(f.PID, "ns/"+kind))
+	ours, err2 := os.Readlink(procfs.Path(procfs.Self, "ns/"+kind))
+	return err != nil || err2 != nil || theirs == ours
 }
 
 // ownerOf opens the user namespace that owns ns, or returns EPERM if that is not below ours: the

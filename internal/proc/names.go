@@ -71,6 +71,11 @@ var syscallNames = map[uint64]string{
 	unix.SYS_PRLIMIT64:         "prlimit64",
 	unix.SYS_WAIT4:             "wait4",
 	unix.SYS_SETNS:             "setns",
+	unix.SYS_UNSHARE:           "unshare",
+	unix.SYS_MOUNT:             "mount",
+	unix.SYS_UMOUNT2:           "umount2",
+	unix.SYS_OPEN_TREE:         "open_tree",
+	unix.SYS_MOVE_MOUNT:        "move_mount",
 	unix.SYS_SETPGID:           "setpgid",
 	unix.SYS_SETSID:            "setsid",
 }

@@ -27,6 +27,7 @@ func (r *request) answer() {
 		return
 	}
 	c := calls[r.NR]
+	r.change = c.change
 	for _, n := range c.names {
 		r.names = append(r.names, r.at(n[0], n[1]))
 	}
@@ -109,6 +110,9 @@ func (r *request) alike() bool {
 	p, err := r.caller()
 	if err != nil || confined && (mixed || p.bound) {
 		return false
+	}
+	if r.contained() { // its names are translated
+		return !r.takesIDs() && p.ids == r.self.ids && p.caps == r.self.caps
 	}
 	var v view
 	err = r.rights.asInit(func() (err error) {
@@ -209,7 +213,7 @@ func (r *request) noteName(at journal.At, c journal.Change) {
 			all = append(all, journal.At{Dir: e.dir, Name: e.name})
 		}
 	}
-	if rest, ok := strings.CutPrefix(at.Name, "/"); ok && r.mixed.Load() { // the caller may have another root directory
+	if rest, ok := strings.CutPrefix(at.Name, "/"); ok && r.mixed.Load() && !r.contained() { // the caller may have another root directory
 		all[0] = journal.At{Dir: r.behind("root"), Name: cmp.Or(rest, ".")}
 	}
 	for _, at := range all {
@@ -224,6 +228,9 @@ func (r *request) noteName(at journal.At, c journal.Change) {
 
 // noteFile notes the file behind a descriptor of ours.
 func (r *request) noteFile(fd int, c journal.Change) {
+	if fd = r.fileForInit(fd); fd == none {
+		return
+	}
 	err := r.files.NoteFile(fd, c)
 	if errors.Is(err, unix.ENOENT) && c == journal.Attributes {
 		return // the journal has the file, and noted its attributes when its last name went

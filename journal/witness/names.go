@@ -54,6 +54,9 @@ func (r *request) link(to []journal.At) (int, error) {
 			if fd == none {
 				return none, errHarmless
 			}
+			if r.contained() && mountOf(fd) == r.mount {
+				return none, errNote // for init the two are on different mounts
+			}
 			from, flags = journal.At{Dir: fd}, unix.AT_EMPTY_PATH
 		}
 	}

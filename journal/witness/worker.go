@@ -76,6 +76,7 @@ func viewOf(tid int) (v view, err error) {
 type request struct {
 	*worker
 	kernel.Announced
+	change journal.Change // of its call
 	names  []journal.At
 	opened []int // to be closed afterwards
 	err    error // why the call cannot be understood
@@ -83,8 +84,10 @@ type request struct {
 	hold *sigtrace.Hold // of the caller, if any; ID is void then
 
 	who     *person
-	unnamed bool // a name is empty, or there is none
-	cloexec bool // of the descriptor that the caller gets
+	space   uint64 // the caller's mount namespace, once it is known
+	mount   int    // in a container: the mount of the call's first name
+	unnamed bool   // a name is empty, or there is none
+	cloexec bool   // of the descriptor that the caller gets
 
 	announce bool // the journal counts on being told what is written through it
 }
@@ -161,6 +164,9 @@ func (r *request) place(dir int, name string) journal.At {
 		a.Dir = r.behind("cwd")
 	default:
 		a.Dir = r.file(dir)
+	}
+	if r.err == nil && r.contained() {
+		return r.translate(a)
 	}
 	return a
 }

@@ -115,7 +115,9 @@ func (r *request) onOpen(pid, number int, note func(fd int) error) {
 		return // there is none
 	}
 	if err == nil {
-		err = note(fd)
+		if fd = r.fileForInit(fd); fd != none {
+			err = note(fd)
+		}
 	}
 	if err != nil && !errors.Is(err, journal.ErrOutside) {
 		r.say(fmt.Errorf("%s may not go back: %w", r.linkOf(unix.AT_FDCWD, procfs.FDPath(pid, number)), err))

@@ -83,6 +83,9 @@ func Run(ctx context.Context, q Request) error {
 }
 
 func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error) {
+	if len(img.Manifest().Containers) > 0 {
+		return v, errors.New("a container needs the real files, which a trial must not touch")
+	}
 	need := memoryNeeded(img)
 	free, _, err := pause.Memory()
 	if err != nil {

@@ -13,6 +13,8 @@ type FDInfo struct {
 	Ino   uint64
 	Locks []string // lines of file locks
 
+	MountID int // as in Mount
+
 	Eventfd      bool
 	EventCount   uint64
 	EventSemaph  bool
@@ -63,6 +65,8 @@ func (i *FDInfo) set(key, value string) (err error) {
 		var n uint64
 		n, err = strconv.ParseUint(value, 8, 32)
 		i.Flags = int(n)
+	case "mnt_id":
+		i.MountID, err = strconv.Atoi(value)
 	case "ino":
 		i.Ino, err = strconv.ParseUint(value, 10, 64)
 	case "lock":

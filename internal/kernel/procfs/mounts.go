@@ -4,7 +4,8 @@ import "strings"
 
 // Mount is a line of proc_pid_mountinfo(5). Paths are unescaped; options are separated by commas.
 type Mount struct {
-	ID           int
+	ID, Parent   int
+	PeerGroup    int    // of a shared mount, else 0
 	Major, Minor uint64 // of the device
 	Root         string // the directory of the file system that is mounted
 	Point        string
@@ -28,8 +29,11 @@ func ParseMounts(text []byte) (all []Mount) {
 			continue
 		}
 		major, minor, _ := strings.Cut(at[2], ":")
+		_, group, _ := strings.Cut(left, " shared:")
+		group, _, _ = strings.Cut(group, " ")
 		all = append(all, Mount{
-			ID: int(number(at[0], 10)), Major: number(major, 10), Minor: number(minor, 10),
+			ID: int(number(at[0], 10)), Parent: int(number(at[1], 10)), PeerGroup: int(number(group, 10)),
+			Major: number(major, 10), Minor: number(minor, 10),
 			Root: unescape(at[3]), Point: unescape(at[4]), Options: at[5],
 			Type: fs[0], Source: unescape(fs[1]), SuperOptions: fs[2],
 		})

@@ -232,8 +232,8 @@ func TestParseMounts(t *testing.T) {
 38 35 0:1 / /cut
 `
 	want := []Mount{
-		{36, 0, 53, `/a\b`, "/my home ", "rw,noexec", "nfs4", "server:/x y", "rw,vers=4.2"},
-		{37, 254, 1, "/", "/tmp", "ro", "tmpfs", "", "rw"},
+		{36, 35, 4, 0, 53, `/a\b`, "/my home ", "rw,noexec", "nfs4", "server:/x y", "rw,vers=4.2"},
+		{37, 35, 0, 254, 1, "/", "/tmp", "ro", "tmpfs", "", "rw"},
 	}
 	if d := cmp.Diff(want, ParseMounts([]byte(text))); d != "" {
 		t.Error(d)

@@ -19,9 +19,10 @@ var fileKind = Kind{
 	Survey:  func(t *Inventory) error { return errors.Join(checkDirs(t), checkProcFiles(t)) },
 	Match:   func(_ *Inventory, o *Descriptor) (bool, error) { return isFile(o), nil },
 	Capture: captureNamed, Object: fileObject, CheckRollback: checkFiles, Reusable: sameFile,
-	Named: func(d *image.Description) bool { return !d.File.Deleted },
-	Paths: ownPath,
-	Late:  ofProcess, Create: openFile, Reset: resetFile, Verify: verifyOffset,
+	Named:  func(d *image.Description) bool { return !d.File.Deleted },
+	Paths:  ownPath,
+	Late:   func(d *image.Description) bool { return ofProcess(d) || d.Container != 0 },
+	Create: openFile, Reset: resetFile, Verify: verifyOffset,
 	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
 		d.Flags &^= unix.O_DIRECT // tmpfs refuses it before Linux 6.6
 		if d.Object != 0 {
@@ -39,7 +40,7 @@ func isFile(o *Descriptor) bool {
 func (d *Description) Writable() bool {
 	o := d.Holders[0]
 	return d.Kind == image.FDFile && d.Flags&unix.O_PATH == 0 && d.Flags&unix.O_ACCMODE != unix.O_RDONLY &&
-		o.Format() == unix.S_IFREG && (o.Stat.Nlink > 0 || !strings.HasSuffix(o.Link, DeletedSuffix)) && !InShm(o.Link)
+		o.Format() == unix.S_IFREG && (o.Stat.Nlink > 0 || !strings.HasSuffix(o.Link, DeletedSuffix)) && !InShm(o.Link) && !image.ContainerOnly(o.Link)
 }
 
 // Lease returns the lease of a descriptor, nil for none. Of one that yields to a writer the kernel
@@ -84,6 +85,9 @@ func captureFile(_ *Inventory, d *Description, o *Descriptor) error {
 	d.File = &image.FileState{
 		MappedFile: image.MappedFile{Path: path, Dev: o.Stat.Dev, Ino: o.Stat.Ino, Size: o.Stat.Size, Birth: birth, Written: o.Stat.Mtim.Nano()},
 		Offset:     o.Info.Pos, Mode: o.Stat.Mode, Deleted: gone,
+	}
+	if o.Container != 0 {
+		d.Container, d.File.Inside = o.Container, o.Inside
 	}
 	return nil
 }

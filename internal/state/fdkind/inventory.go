@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
@@ -44,6 +45,11 @@ type Descriptor struct {
 	Locks []procfs.Lock
 	ID    Identity
 	Desc  int // 1-based, into Inventory.Descs
+
+	// Of a file that was opened in a container: its path there, and the container if a restart opens it there.
+	Inside    string
+	Container int
+
 	// Dup returns a duplicate of the descriptor in our process; the caller closes it.
 	Dup func() (int, error)
 
@@ -112,6 +118,8 @@ type Options struct {
 	Set       *stream.Set         // of Streams
 	Committed []image.Description // of the last epoch
 	History   *History
+
+	Containers container.Set
 }
 
 // History is what one checkpoint of a pod leaves for the next. The zero value is empty.
@@ -174,7 +182,7 @@ func (t *Inventory) AddDescription(o *Descriptor) (*Description, error) {
 }
 
 // Tree returns the root of the file tree that a restart of process pid will see.
-func (t *Inventory) Tree(pid int) string { return cmp.Or(t.Root, procfs.Root(pid)) }
+func (t *Inventory) Tree(pid int) string { return cmp.Or(t.Root, t.Containers.Root, procfs.Root(pid)) }
 
 // Obstacle is a reason to refuse a checkpoint.
 type Obstacle struct {

@@ -25,6 +25,9 @@ func Missing(root, path string, st *unix.Stat_t) string {
 	if strings.HasPrefix(path, "/proc/") && !strings.HasSuffix(path, DeletedSuffix) {
 		return "" // every pid namespace has its own
 	}
+	if image.ContainerOnly(path) {
+		return "" // it was found in its container
+	}
 	at := root + path // not joined: the root of a process is a link, which "/" leads through
 	var now unix.Stat_t
 	if err := unix.Lstat(at, &now); err != nil {
@@ -72,7 +75,7 @@ func checkDirs(t *Inventory) error {
 		if err := unix.Stat(link, &st); err != nil {
 			return &os.PathError{Op: "stat", Path: link, Err: err}
 		}
-		if why := Missing(t.Tree(q.PID), dir, &st); why != "" && !isDeletedEntry(dir, &st) {
+		if why := Missing(t.Tree(q.PID), t.Containers.Path(q.PID, dir), &st); why != "" && !isDeletedEntry(dir, &st) {
 			t.refuseProcess(q, "working directory %s: %s", dir, why)
 		}
 	}

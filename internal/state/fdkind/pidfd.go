@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
 )
 
@@ -18,7 +19,8 @@ var pidfdKind = Kind{
 	Late: func(*image.Description) bool { return true },
 }
 
-// capturePidfd notes which process a pidfd refers to: one of the same rank, or a child that has ended.
+// capturePidfd notes which process a pidfd refers to: one of the same rank, or a child that has ended or
+// serves a container image.
 func capturePidfd(t *Inventory, d *Description, o *Descriptor) error {
 	pid := o.Info.PID
 	if pid < 0 {
@@ -32,7 +34,7 @@ func capturePidfd(t *Inventory, d *Description, o *Descriptor) error {
 		}
 		d.PID = st.Inner()
 		if slices.ContainsFunc(t.Procs, func(q *Process) bool {
-			return q.Rank == o.P.Rank && (q.PID == pid || q.PID == st.PPid && st.State == 'Z')
+			return q.Rank == o.P.Rank && (q.PID == pid || q.PID == st.PPid && (st.State == 'Z' || container.IsServer(pid)))
 		}) {
 			return nil
 		}

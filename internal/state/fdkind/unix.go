@@ -71,6 +71,9 @@ func captureUnix(t *Inventory, d *Description, o *Descriptor) error {
 			return err
 		}
 		d.Unix = u
+		if movedByContainer(t, o, u.Name, u) || u.Type == unix.SOCK_DGRAM && movedByContainer(t, o, u.Remote, u) {
+			why = "a unix socket in a container must have the same path on the node: bind its directory under its own name"
+		}
 		if why != "" {
 			t.Refuse(o, "%s", why)
 		}
@@ -91,6 +94,12 @@ func captureUnix(t *Inventory, d *Description, o *Descriptor) error {
 		}
 		return captureQueue(t, d, o, fd)
 	})
+}
+
+// movedByContainer reports whether the name of a socket means another file outside of the container of o.
+func movedByContainer(t *Inventory, o *Descriptor, name []byte, u *image.UnixEnd) bool {
+	path := SocketPath(u, name)
+	return t.Containers.Path(o.P.PID, path) != path
 }
 
 // captureWaiting finds the sockets that wait to be accepted.

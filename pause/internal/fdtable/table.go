@@ -58,6 +58,9 @@ func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obs
 			return nil, err
 		}
 	}
+	if err := t.listServers(); err != nil {
+		return nil, err
+	}
 	if err := t.Survey(); err != nil {
 		return nil, err
 	}
@@ -151,6 +154,10 @@ func (t *Table) look(o *fdkind.Descriptor) (err error) {
 	if err := unix.Stat(o.Path(), &o.Stat); err != nil {
 		return fmt.Errorf("stat: %w", err)
 	}
+	if o.Info, err = procfs.ReadFDInfo(o.P.PID, o.Num); err != nil {
+		return err
+	}
+	t.translate(o)
 	if path, gone := strings.CutSuffix(o.Link, fdkind.DeletedSuffix); gone && o.Stat.Nlink > 0 && o.Format() == unix.S_IFREG {
 		if root := t.Tree(o.P.PID); t.links.Root != root {
 			t.links = procfs.Links{Root: root}
@@ -163,9 +170,6 @@ func (t *Table) look(o *fdkind.Descriptor) (err error) {
 		if was := t.cfg.Removed(o.Link); was != "" {
 			o.Link, o.Stat.Nlink = was+fdkind.DeletedSuffix, 0
 		}
-	}
-	if o.Info, err = procfs.ReadFDInfo(o.P.PID, o.Num); err != nil {
-		return err
 	}
 	o.Dup = func() (int, error) { return t.Sys.PidfdGetfd(t.pidfds[o.P.PID], o.P.PID, o.Num) }
 	t.Files, t.byNum[[2]int{o.P.PID, o.Num}] = append(t.Files, o), o
@@ -260,6 +264,7 @@ func (t *Table) Describe(images map[int]*image.Process) []image.Description {
 			im.FDs = append(im.FDs, image.FD{Num: o.Num, CloExec: o.Info.Flags&unix.O_CLOEXEC != 0, Desc: o.Desc})
 		}
 	}
+	t.describeServers()
 	descs := make([]image.Description, len(t.Descs))
 	for i, d := range t.Descs {
 		descs[i] = d.Description

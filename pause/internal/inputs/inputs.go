@@ -59,6 +59,7 @@ func listInputs(m *image.Manifest, own []string) []*inputFile {
 	use := func(f *image.MappedFile, reads, writes bool) *inputFile {
 		if all[f.Path] == nil {
 			all[f.Path] = &inputFile{Input: image.Input{MappedFile: *f}}
+			all[f.Path].Inside = ""
 		}
 		in := all[f.Path]
 		read[f.Path], in.Writable = read[f.Path] || reads, in.Writable || writes
@@ -91,7 +92,7 @@ func listInputs(m *image.Manifest, own []string) []*inputFile {
 		}
 	}
 	maps.DeleteFunc(all, func(path string, _ *inputFile) bool {
-		return !read[path] || syspath.OfMachine(path) || job.Within(path, own)
+		return !read[path] || image.ContainerOnly(path) || syspath.OfMachine(path) || job.Within(path, own)
 	})
 	return slices.SortedFunc(maps.Values(all), func(a, b *inputFile) int {
 		return cmp.Or(cmp.Compare(a.Size, b.Size), cmp.Compare(a.Path, b.Path))

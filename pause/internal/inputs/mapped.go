@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -25,10 +24,10 @@ type identified struct {
 	mod  time.Time
 }
 
-// get identifies the file at path of process pid; if the process is gone, it looks in our own file
+// get identifies the file at path in the file tree of a process; if that is gone, it looks in our own
 // tree, which is the same.
-func (x *Cache) get(pid int, path string) (image.MappedFile, error) {
-	f, err := x.below(procfs.Root(pid), path)
+func (x *Cache) get(root, path string) (image.MappedFile, error) {
+	f, err := x.below(root, path)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return x.below("", path)
 	}
@@ -62,25 +61,27 @@ func (x *Cache) below(root, path string) (image.MappedFile, error) {
 // Identify completes the files of the mappings with build-ids and sizes. It
 // reads the files, so it is not done during the stall. When a file was replaced
 // since then, there is no image: the next epoch takes its pages from memory.
-func (x *Cache) Identify(pid int, p *image.Process) (exe image.MappedFile, maps []image.Mapping, err error) {
+func (x *Cache) Identify(root string, p *image.Process) (exe image.MappedFile, maps []image.Mapping, err error) {
 	exe = p.Exe
-	if p.ExeObject == 0 {
-		if exe, err = x.get(pid, exe.Path); err != nil {
+	if p.ExeObject == 0 && !image.ContainerOnly(exe.Path) {
+		if exe, err = x.get(root, exe.Path); err != nil {
 			return exe, nil, err
 		}
 	}
+	exe.Inside = p.Exe.Inside
 	maps = append(maps, p.Maps...)
 	for i := range maps {
-		if maps[i].File == nil || maps[i].Object != 0 {
+		if maps[i].File == nil || maps[i].Object != 0 || image.ContainerOnly(maps[i].File.Path) {
 			continue
 		}
-		f, err := x.get(pid, maps[i].File.Path)
+		f, err := x.get(root, maps[i].File.Path)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return exe, nil, err
 		}
 		if was := maps[i].File; err != nil || f.Ino != was.Ino || was.Birth != "" && f.Birth != was.Birth {
 			return exe, nil, &tree.Refusal{Retry: true, Obstacles: []string{fmt.Sprintf("mapped file %s was replaced while the image was written", was.Path)}}
 		}
+		f.Inside = maps[i].File.Inside
 		maps[i].File = &f
 	}
 	return exe, maps, nil

@@ -19,6 +19,11 @@ import (
 // checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
 // them to lost. Every error is a *tree.Refusal, because the processes are untouched.
 func (rb *Rollback) checkBack(ctx context.Context) error {
+	if rb.hasContainers() {
+		no := &tree.Refusal{Obstacles: []string{"processes in containers cannot be rolled back in place, only restarted from their checkpoint"}}
+		rb.lost.all(rb.snap, no)
+		return errors.Join(rb.lost.err(), no)
+	}
 	err := fdtable.Check(rb.epoch(), rb.group.PIDs())
 	if no := new(tree.Refusal); err != nil && !errors.As(err, &no) {
 		return errors.Join(err, &tree.Refusal{Obstacles: []string{err.Error()}})
@@ -42,6 +47,11 @@ func (rb *Rollback) checkBack(ctx context.Context) error {
 		no.Obstacles = append(no.Obstacles, why.Error())
 	}
 	return errors.Join(rb.lost.err(), no, err)
+}
+
+// hasContainers reports whether the epoch has containers, or a later one would leave the server of its image behind.
+func (rb *Rollback) hasContainers() bool {
+	return len(rb.snap.Shared.Containers) > 0 || len(rb.group.Servers()) > 0
 }
 
 // checkProcesses finds the processes of the epoch that have ended, lost their terminal, or made another

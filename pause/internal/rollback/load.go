@@ -18,7 +18,7 @@ type Loaded map[int][]kernel.Range
 func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (Loaded, error) {
 	snap, loaded := rb.snap, Loaded{}
 	// A process forked after the epoch may share memory with its parent and write to it when it ends.
-	if len(rb.group.List()) != len(snap.Procs) {
+	if len(rb.group.List()) != len(snap.Procs) || rb.hasContainers() {
 		return loaded, nil
 	}
 	if rb.checkProcesses(ctx); len(rb.lost.ranks) > 0 {

@@ -50,6 +50,11 @@ func Adopt(g *tree.Tree, r *image.Reader, rec *stream.Record, built bool) (*Snap
 		}
 		s.Objects = append(s.Objects, &object.Object{Object: m.Objects[i], Pages: memory.FromImage(pr)})
 	}
+	if len(m.Containers) > 0 { // it is never rolled back in place
+		outer, err := g.Outer()
+		s.root = procfs.Root(outer)
+		return s, err
+	}
 	if err := s.adoptFiles(built); err != nil {
 		return nil, err
 	}

@@ -35,6 +35,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 		return err
 	}
 	defer done()
+	s.Shared.Containers, s.root = s.Tree.Containers.Containers, s.Tree.Containers.Root
 	s.Procs = make([]*Process, len(procs))
 	var eg errgroup.Group
 	var mu sync.Mutex // guards obs and times
@@ -95,7 +96,9 @@ func (s *Snapshot) captureOne(ctx context.Context, q *tree.Process, c *Process, 
 		return err
 	}
 	begin := time.Now()
-	err = captureProcess(ctx, q, c)
+	if err = captureProcess(ctx, q, c); err == nil {
+		err = s.Tree.Refuse(s.Tree.Containers.Translate(q.PID, &c.Image))
+	}
 	times["state"] = timing.MS(time.Since(begin))
 	return err
 }

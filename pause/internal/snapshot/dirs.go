@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/process"
 )
 
@@ -61,7 +62,9 @@ func walk(root, path string, fn func(path string, st *unix.Stat_t)) error {
 func (s *Snapshot) identifyDirs() {
 	var working []string
 	for _, c := range s.Procs {
-		working = append(working, c.Image.Cwd)
+		if !image.ContainerOnly(c.Image.Cwd) {
+			working = append(working, c.Image.Cwd)
+		}
 	}
 	s.Shared.Dirs = process.IdentifyDirs(s.Root(), working)
 }

@@ -44,6 +44,9 @@ func (pc *podCapture) capturePlaces() error {
 			}
 		}
 	}
+	for _, source := range pc.snap.Tree.Containers.Sources {
+		use(source)
+	}
 	for i := range pc.snap.Shared.Deleted {
 		use(filepath.Dir(pc.snap.Shared.Deleted[i].Path))
 	}

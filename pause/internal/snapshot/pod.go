@@ -88,6 +88,9 @@ func (pc *podCapture) findObjects(ctx context.Context) (err error) {
 
 // addMapped gives a mapping its object, if its contents are shared and have to be kept.
 func (pc *podCapture) addMapped(v *image.Mapping) {
+	if v.Kind == image.MapSharedFile && image.ContainerOnly(v.File.Path) {
+		return // the container has its contents
+	}
 	shm := v.Kind == image.MapSharedFile && fdkind.InShm(v.File.Path)
 	writes := v.Prot&unix.PROT_WRITE != 0 || !v.ReadOnly && pc.cfg.Files == job.FilesSave
 	file := v.Kind == image.MapSharedFile && !shm && writes && pc.cfg.Files != job.FilesSeek && pc.cfg.Files != job.FilesVerify

@@ -6,6 +6,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/lampause/lampause/image"
@@ -27,6 +28,7 @@ type Snapshot struct {
 	Shared  image.Manifest // descriptions, places and all else but processes, objects and inputs
 	Record  *stream.Record // nil without TCP
 	paired  bool           // Record was completed by Pair
+	root    string         // the pod's file tree, if there are containers
 
 	mu     sync.Mutex    // guards inputs
 	inputs []image.Input // once it is written
@@ -72,8 +74,11 @@ func (s *Snapshot) images() map[int]*image.Process {
 func (s *Snapshot) Root() string {
 	for _, c := range s.Procs {
 		if s.Tree.Known(c.PID) != nil {
-			return procfs.Root(c.PID)
+			return s.rootOf(c)
 		}
 	}
 	return ""
 }
+
+// rootOf returns the file tree in which the paths of a process's image are valid.
+func (s *Snapshot) rootOf(c *Process) string { return cmp.Or(s.root, procfs.Root(c.PID)) }

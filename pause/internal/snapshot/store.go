@@ -69,7 +69,7 @@ func (s *Snapshot) identify(files *inputs.Cache) (_ *image.Manifest, err error) 
 	m.Ranks, m.Descriptions, m.Inputs = map[job.Rank]int{}, slices.Clone(m.Descriptions), nil
 	for i, c := range s.Procs {
 		im := &m.Processes[i]
-		if im.Exe, im.Maps, err = files.Identify(c.PID, im); err != nil {
+		if im.Exe, im.Maps, err = files.Identify(s.rootOf(c), im); err != nil {
 			return nil, fmt.Errorf("rank %d: %w", c.Rank, err)
 		}
 		if im.PPID == 0 {
@@ -83,7 +83,7 @@ func (s *Snapshot) identify(files *inputs.Cache) (_ *image.Manifest, err error) 
 // liveRoot returns the file tree of the snapshot's processes, which may be running; ours if all have ended.
 func (s *Snapshot) liveRoot() string {
 	for _, c := range s.Procs {
-		if root := procfs.Root(c.PID); unix.Access(root, unix.F_OK) == nil {
+		if root := s.rootOf(c); unix.Access(root, unix.F_OK) == nil {
 			return root
 		}
 	}

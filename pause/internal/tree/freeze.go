@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
 )
 
@@ -81,7 +82,7 @@ func (g *Tree) FreezeEach(ctx context.Context) error {
 // freezeTree stops pid and then its children; a stopped parent cannot fork more.
 func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) error {
 	p := g.process(rank, pid, parent)
-	p.Kin = parent != 0
+	p.Kin, p.servers = parent != 0, nil
 	if p.Frozen == nil {
 		f, err := p.Tracer.Freeze(ctx, pid)
 		if err != nil {
@@ -97,6 +98,10 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 	for _, kid := range kids {
 		if proc.Ended(kid) {
 			continue // captured as a zombie
+		}
+		if container.IsServer(kid) {
+			p.servers = append(p.servers, container.Process{PID: kid, Parent: pid})
+			continue
 		}
 		p.Kin = true
 		if err := g.freezeTree(ctx, rank, kid, pid); err != nil && !errors.Is(err, kernel.ErrGone) {

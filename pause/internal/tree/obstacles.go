@@ -73,5 +73,8 @@ func (o *Obstacles) Join(other *Obstacles) {
 // Check adds the sessions, namespaces and shared resources of the frozen processes that a restart could not recreate.
 func (g *Tree) Check(obs *Obstacles) error {
 	procs := g.List()
-	return errors.Join(checkSessions(procs, obs), checkSurroundings(procs, obs), g.checkShares(procs, obs))
+	if err := g.surveyContainers(procs); err != nil {
+		return err
+	}
+	return errors.Join(checkSessions(procs, obs), g.checkSurroundings(procs, obs), g.checkShares(procs, obs))
 }

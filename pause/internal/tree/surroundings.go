@@ -17,10 +17,10 @@ import (
 // checkSurroundings finds processes with namespaces or a file tree of their own: a restarted program
 // gets those of the restart, and an image has one clock for all processes. Source: namespaces(7),
 // time_namespaces(7), chroot(2).
-func checkSurroundings(procs []*Process, obs *Obstacles) error {
+func (g *Tree) checkSurroundings(procs []*Process, obs *Obstacles) error {
 	var first *surroundings
 	for _, q := range procs {
-		is, err := surroundingsOf(q.PID, procfs.Root(q.PID))
+		is, err := g.outsideContainer(q.PID)
 		if err != nil {
 			return err
 		}
@@ -43,6 +43,22 @@ func checkSurroundings(procs []*Process, obs *Obstacles) error {
 		}
 	}
 	return nil
+}
+
+// outsideContainer returns the surroundings of a process, with the pod's in place of what its container restores.
+func (g *Tree) outsideContainer(pid int) (*surroundings, error) {
+	is, err := surroundingsOf(pid, procfs.Root(pid))
+	if err != nil || g.Containers.Of(pid) == 0 {
+		return is, err
+	}
+	pod, err := surroundingsOf(g.Containers.Outer, g.Containers.Root)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range []string{"user", "mnt", rootDirectory} {
+		is.own[name], is.children[name] = pod.own[name], pod.own[name]
+	}
+	return is, nil
 }
 
 // Hidden explains a permission error by naming the processes that cause it: the /proc files of a

@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
 )
 
@@ -32,6 +33,7 @@ type Process struct {
 	Frozen *proc.Frozen // nil while it runs
 	Kin    bool         // it was forked by another process of the pod, or forked one
 
+	servers  []container.Process // children that are left running
 	cleanups []func()
 	kept     atomic.Int32 // forked copies that need the tracer, less one once the process is forgotten
 }
@@ -44,7 +46,8 @@ type Rank struct {
 
 // Tree holds the processes of a pod and their tracers. Its methods are called one at a time, except Known.
 type Tree struct {
-	LeaveStopped bool // the next Thaw leaves the processes stopped as by SIGSTOP
+	LeaveStopped bool          // the next Thaw leaves the processes stopped as by SIGSTOP
+	Containers   container.Set // as of the last Check
 
 	sys   *kernel.Sys
 	fatal bool

@@ -1,0 +1,213 @@
+package witness
+
+import (
+	"cmp"
+	"errors"
+	"path"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal"
+)
+
+// A caller in a container has other mounts than init. Its names are resolved in its own file tree, and replaced
+// by the paths that the same files have for init. Calls on files that only the container has, and calls that its
+// mounts forbid, are left to the kernel.
+
+// contained reports whether the caller has a mount namespace of its own.
+func (r *request) contained() bool {
+	if !r.mixed.Load() {
+		return false
+	}
+	if r.space == 0 {
+		var st unix.Stat_t
+		if r.rights.asInit(func() error { return unix.Stat(procfs.Path(int(r.TID), "ns/mnt"), &st) }) != nil {
+			return false // it has ended
+		}
+		r.space = st.Ino
+	}
+	return r.space != r.view.space
+}
+
+// translate returns init's name for a name of a contained caller.
+func (r *request) translate(at journal.At) journal.At {
+	name, err := r.nameForInit(at)
+	if err == nil {
+		return journal.At{Dir: unix.AT_FDCWD, Name: name}
+	}
+	who, _ := r.caller()
+	switch {
+	case errors.Is(err, unix.EACCES) && who.caps == r.self.caps, errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR),
+		errors.Is(err, unix.ENAMETOOLONG):
+		r.fail(errKernel)
+	default:
+		r.fail(err)
+	}
+	return journal.At{Dir: none}
+}
+
+func (r *request) nameForInit(at journal.At) (string, error) {
+	dir, last, err := r.walk(at)
+	if err != nil {
+		return "", err
+	}
+	if name := r.linkOf(unix.AT_FDCWD, procfs.OwnFD(dir)) + "/" + last; strings.HasPrefix(name, "/proc/") {
+		return name, nil
+	}
+	bare := strings.TrimRight(last, "/")
+	file, missing := r.openPath(dir, bare, unix.O_NOFOLLOW)
+	rest := "/" + last
+	if r.change == journal.Naming || r.change == journal.Removal {
+		mount := mountOf(dir)
+		if r.mount = cmp.Or(r.mount, mount); r.mount != mount || missing == nil && mountOf(file) != mount {
+			return "", errKernel // EXDEV, EBUSY
+		}
+	} else if missing == nil { // it may be a mount point
+		dir, rest = file, last[len(bare):]
+	}
+	var fs unix.Statfs_t
+	if !r.onlyReads() && unix.Fstatfs(dir, &fs) == nil && fs.Flags&unix.ST_RDONLY != 0 {
+		return "", errKernel
+	}
+	name, err := r.pathForInit(dir)
+	if name == "/" {
+		rest = strings.TrimPrefix(rest, "/")
+	}
+	return name + rest, err
+}
+
+// walk resolves all but the last part of a name as the caller would, and that too if it is a link which the
+// call follows. last keeps its trailing slashes.
+func (r *request) walk(at journal.At) (dir int, last string, err error) {
+	dir, name := at.Dir, at.Name
+	for links := 0; err == nil && links <= maxLinks; {
+		if strings.HasPrefix(name, "/") {
+			dir, err = r.of(int(r.TID), "root")
+			name = cmp.Or(strings.TrimLeft(name, "/"), ".")
+			continue
+		}
+		part, rest, _ := strings.Cut(name, "/")
+		rest = strings.TrimLeft(rest, "/")
+		link := r.linkOf(dir, part)
+		if link != "" && strings.HasPrefix(r.linkOf(unix.AT_FDCWD, procfs.OwnFD(dir))+"/", "/proc/") {
+			if link = ""; part == "self" || part == "thread-self" { // only the kernel can follow the others
+				part = strconv.Itoa(int(r.TID))
+			}
+		}
+		switch {
+		case link != "" && (rest != "" || r.followsLast()):
+			name, links = link+name[len(part):], links+1
+		case rest == "":
+			return dir, name, nil
+		default:
+			dir, err = r.openPath(dir, part, unix.O_DIRECTORY)
+			name = rest
+		}
+	}
+	return none, "", cmp.Or(err, errKernel)
+}
+
+// followsLast reports whether the call follows a link at the end of the name that is being read.
+func (r *request) followsLast() bool {
+	switch r.NR {
+	case arch.SysOpen, arch.SysCreat, unix.SYS_OPENAT, unix.SYS_OPENAT2:
+		const exclusive = unix.O_CREAT | unix.O_EXCL
+		flags, _, _ := r.how() // 0 if they are not known
+		return flags&unix.O_NOFOLLOW == 0 && flags&exclusive != exclusive
+	case unix.SYS_LINKAT: // its source is read after the new name
+		return len(r.names) > 0 && r.arg(4)&unix.AT_SYMLINK_FOLLOW != 0
+	case unix.SYS_SETXATTRAT, unix.SYS_REMOVEXATTRAT:
+		return r.arg(2)&unix.AT_SYMLINK_NOFOLLOW == 0
+	case unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT:
+		return r.arg(3)&unix.AT_SYMLINK_NOFOLLOW == 0
+	case unix.SYS_FCHOWNAT:
+		return r.arg(4)&unix.AT_SYMLINK_NOFOLLOW == 0
+	case arch.SysLchown, unix.SYS_LSETXATTR, unix.SYS_LREMOVEXATTR:
+		return false
+	}
+	return r.change == journal.Contents || r.change == journal.Attributes
+}
+
+// takesIDs reports whether the call may name users or groups, which a container can number differently.
+func (r *request) takesIDs() bool {
+	switch r.NR {
+	case arch.SysChown, arch.SysLchown, unix.SYS_FCHOWNAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR:
+		return true
+	}
+	return false
+}
+
+// pathForInit returns the path of a file that was opened through the mounts of the caller or of init.
+//
+// Expected errors: errKernel if it has none; those of reading /proc.
+func (r *request) pathForInit(fd int) (string, error) {
+	name := r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd))
+	if !path.IsAbs(name) {
+		return "", errKernel
+	}
+	if leadsTo(name, fd) {
+		return name, nil
+	}
+	theirs, err := procfs.Mounts(int(r.TID))
+	ours, err2 := procfs.Mounts(procfs.Self)
+	if err := errors.Join(err, err2); err != nil {
+		return "", err
+	}
+	if m := procfs.MountTable(theirs).ByID(mountOf(fd)); m != nil {
+		// Another process may be replacing the file, so only a deleted one is compared.
+		if name = procfs.MountTable(ours).Locate(m, name); name != "" && (!strings.HasSuffix(name, " (deleted)") || leadsTo(name, fd)) {
+			return name, nil
+		}
+	}
+	return "", errKernel
+}
+
+// fileForInit returns a descriptor of the same file that has init's path, by which the journal knows files;
+// none if only the caller's container has the file.
+func (r *request) fileForInit(fd int) int {
+	if !r.contained() {
+		return fd
+	}
+	name, err := r.pathForInit(fd)
+	if err == nil && name != r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd)) {
+		if ours, err := r.openPath(unix.AT_FDCWD, name, unix.O_NOFOLLOW); err == nil {
+			return ours
+		}
+	}
+	if errors.Is(err, errKernel) {
+		if theirs, _ := procfs.Mounts(int(r.TID)); procfs.MountTable(theirs).ByID(mountOf(fd)) != nil {
+			return none
+		}
+	}
+	return fd
+}
+
+// openPath returns a descriptor (O_PATH) that is closed with the request.
+func (r *request) openPath(dir int, name string, flags int) (int, error) {
+	fd, err := unix.Openat(dir, name, flags|unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err == nil {
+		r.opened = append(r.opened, fd)
+	}
+	return fd, err
+}
+
+// leadsTo reports whether name leads to the file of fd. It does not make a file server flush the file.
+func leadsTo(name string, fd int) bool {
+	const how = unix.AT_STATX_DONT_SYNC | unix.AT_SYMLINK_NOFOLLOW | unix.AT_EMPTY_PATH
+	var a, b unix.Statx_t
+	return unix.Statx(unix.AT_FDCWD, name, how, unix.STATX_INO, &a) == nil && unix.Statx(fd, "", how, unix.STATX_INO, &b) == nil &&
+		a.Ino == b.Ino && a.Dev_major == b.Dev_major && a.Dev_minor == b.Dev_minor
+}
+
+// mountOf returns the id of the mount through which fd was opened, 0 if that is not known.
+func mountOf(fd int) int {
+	info, err := procfs.ReadFDInfo(procfs.Self, fd)
+	if err != nil {
+		return 0
+	}
+	return info.MountID
+}
