@@ -25,6 +25,8 @@ type Spec struct {
 	Covers []Bind
 	// Confine keeps the programs from gaining capabilities, even as root.
 	Confine bool
+	// Lasting keeps init alive after a SIGTERM to every process, so that the programs can handle theirs.
+	Lasting bool
 }
 
 // Host makes a sandbox a machine of its own, with a host name, /dev/shm, /dev/pts and /etc/hosts.
@@ -41,17 +43,26 @@ type Host struct {
 // Expected errors: when it is not run by Launch; those of mounting.
 func Serve(ctx context.Context) error {
 	var files witness.Witness
-	if err := pid1.Serve(ctx, socketFD, complete, files.Handle, files.Reap); err != nil {
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	setUp := func() error {
+		var s Spec
+		err := s.complete()
+		if !s.Lasting {
+			context.AfterFunc(ctx, end)
+		}
+		return err
+	}
+	if err := pid1.Serve(life, socketFD, setUp, files.Handle, files.Reap); err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
 	return nil
 }
 
-// complete applies the Spec that init has inherited.
-func complete() error {
-	var s Spec
+// complete reads and applies the Spec that init has inherited.
+func (s *Spec) complete() error {
 	file := os.NewFile(specFD, "spec")
-	if err := errors.Join(pid1.ReadMemoryFile(file, &s), file.Close()); err != nil {
+	if err := errors.Join(pid1.ReadMemoryFile(file, s), file.Close()); err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
 	_ = kernel.HideUnsavable() // if this is refused, a checkpoint reports the rings that it finds

@@ -418,7 +418,7 @@ func (r *Record) exact(e job.Epoch) bool {
 
 func (c *carrier) around() Around {
 	return Around{
-		Stdio: c.streams.program, Inherited: c.streams.inherited.program, Covers: c.covers,
+		Stdio: c.streams.program, Inherited: c.streams.inherited.program, Covers: c.covers, Script: c.Script != nil,
 		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict,
 	}
 }

@@ -37,6 +37,8 @@ type Around struct {
 	Inherited Inherited
 	// Covers are as in sandbox.Spec, on every node.
 	Covers []sandbox.Bind
+	// Script says that the program is a batch script, whose traps have to run when the job is cancelled.
+	Script bool
 	// Files are rolled back with the program, unless Dirs is empty.
 	Files journal.Config
 	// Covered, unless nil, is called by Engine.Start before the program runs, with the files whose changes

@@ -59,7 +59,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	n, err := StartNamespace(ctx, sandbox.Spec{Covers: a.Covers})
+	n, err := StartNamespace(ctx, sandbox.Spec{Covers: a.Covers, Lasting: a.Script})
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, img.Close()) }()
-	n, err := namespaceWith(ctx, a.Moved, a.Covers)
+	n, err := namespaceWith(ctx, a.Moved, sandbox.Spec{Covers: a.Covers, Lasting: a.Script})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -50,11 +50,12 @@ func localParents(root string, dirs []string) (local []string) {
 }
 
 // namespaceWith is StartNamespace for a program that has to find a moved directory at its old path.
-func namespaceWith(ctx context.Context, moved batch.MovedDir, covers []sandbox.Bind) (*sandbox.Sandbox, error) {
+func namespaceWith(ctx context.Context, moved batch.MovedDir, spec sandbox.Spec) (*sandbox.Sandbox, error) {
 	if moved.Old == "" {
-		return StartNamespace(ctx, sandbox.Spec{Covers: covers})
+		return StartNamespace(ctx, spec)
 	}
-	n, err := StartNamespace(ctx, sandbox.Spec{Covers: covers, Bind: sandbox.Bind{Source: moved.New, Target: moved.Old}}, "TMPDIR="+moved.Old)
+	spec.Bind = sandbox.Bind{Source: moved.New, Target: moved.Old}
+	n, err := StartNamespace(ctx, spec, "TMPDIR="+moved.Old)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the program's temporary directory: %w", image.ErrMismatch, err)
 	}
