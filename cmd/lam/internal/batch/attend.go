@@ -71,6 +71,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 	defer func() { err = errors.Join(err, c.program.Close(), c.images.Close()) }()
 	defer forget()
 	defer now.end()
+	defer c.follow(ctx, false)
 	if err := c.System.Prepare(ctx); err != nil {
 		c.Say("the job may not be run again when its time is over: " + err.Error())
 	}
@@ -90,6 +91,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 		if err != nil {
 			return 0, err
 		}
+		c.follow(ctx, now.done == nil)
 		timer := time.NewTimer(c.wait(&now))
 		select {
 		case e := <-end:
@@ -112,6 +114,10 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 		case <-c.program.Asks():
 			c.wanted = true
 		case <-timer.C:
+			if c.outOfTime(&now) {
+				now.end()
+				return c.leave(ctx)
+			}
 			c.act(ctx, &now)
 		case r := <-now.done:
 			if now.done = nil; errors.As(r.err, &PreflightError{}) && len(end) == 0 {
@@ -131,7 +137,7 @@ func (c *carrier) wait(now *saving) time.Duration {
 		wait, _ := c.next()
 		return wait
 	}
-	if left := c.left(); (now.last || c.outlook.Fate == Ending) && !c.requeued && left != Unlimited {
+	if left := c.left(); (now.last || c.outlook.Fate == Ending || c.rules.apply()) && !c.requeued && left != Unlimited {
 		return max(tryAgain, left-c.requeueTime())
 	}
 	return Unlimited
@@ -160,6 +166,7 @@ func (c *carrier) act(ctx context.Context, now *saving) {
 
 // beginSave starts a checkpoint of the given kind.
 func (c *carrier) beginSave(ctx context.Context, now *saving, kind saved) {
+	c.follow(ctx, false)
 	sctx, cancel := context.WithCancel(ctx)
 	*now = saving{make(chan saved, 1), kind.last, cancel}
 	done, copyTime := now.done, c.copyTime()
@@ -236,7 +243,7 @@ func (c *carrier) next() (wait time.Duration, last bool) {
 	if c.due {
 		return p.again(), true
 	}
-	return p.next()
+	return c.schedule(p)
 }
 
 // errSuspended refuses a checkpoint between SIGTSTP and SIGCONT: nothing would continue the restored program.
@@ -311,6 +318,7 @@ func (c *carrier) judge(r saved) bool {
 	if !r.extra {
 		c.fails, c.told, c.took = 0, "", r.Took
 	}
+	c.exact = r.last
 	if c.unproven = false; r.Rebuilt {
 		c.tell("--preflight: checkpoint %d was taken and rebuilt", r.Epoch)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -22,7 +23,16 @@ type canary struct {
 	conn *os.File
 }
 
-func startCanary(ctx context.Context) (*canary, error) {
+// startCanary starts one that dies of SIGTERM, and of the signals that are fatal.
+func startCanary(ctx context.Context, fatal func(unix.Signal) bool) (*canary, error) {
+	traps := ""
+	for name := range strings.FieldsSeq("HUP INT QUIT USR1 USR2 ALRM XCPU") {
+		if fatal(SignalNamed(name)) {
+			traps += "trap exit " + name + "; " // without a core dump
+		} else {
+			traps += "trap '' " + name + "; "
+		}
+	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("watch for signals: %w", err)
@@ -30,7 +40,7 @@ func startCanary(ctx context.Context) (*canary, error) {
 	err = unix.SetNonblock(pair[0], true) // for deadlines
 	ours, theirs := os.NewFile(uintptr(pair[0]), "canary"), os.NewFile(uintptr(pair[1]), "canary")
 	defer theirs.Close()
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", `trap '' HUP INT QUIT USR1 USR2 ALRM XCPU; while read x; do echo; done`)
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", traps+`while read x; do echo; done`)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.SysProcAttr = []string{}, theirs, theirs, &syscall.SysProcAttr{Setpgid: true}
 	if err == nil {
 		err = cmd.Start()

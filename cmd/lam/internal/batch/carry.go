@@ -60,6 +60,9 @@ var ErrSaved = errors.New("the program goes on in the next run of the job")
 func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 	ctx = context.WithoutCancel(ctx) // Carry handles signals itself
 	c := &carrier{Config: cfg}
+	if err := c.adoptRules(); err != nil {
+		return 0, err
+	}
 	unwatch, err := c.watchSignals(ctx)
 	if err != nil {
 		return 0, err
@@ -69,6 +72,7 @@ func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 	if err = c.conclude(ctx, status, err); c.step != nil {
 		if err == nil {
 			c.forgetScript(ctx)
+			err = c.closeSandbox()
 		}
 		err = errors.Join(err, c.step.Close())
 	}
@@ -132,11 +136,14 @@ func (cfg *Config) find(ctx context.Context) (*Step, error) {
 	if len(cfg.Outputs) > 0 {
 		j.Outputs = cfg.Outputs
 	}
+	if err := cfg.checkSuccessor(j); err != nil {
+		return nil, err
+	}
 	l, err := OpenLedger(ctx, cfg.Dir, j)
 	if err != nil {
 		return nil, err
 	}
-	if j.First {
+	if j.First || j.sweeps {
 		if err := Sweep(ctx, cfg.Dir, cfg.System); err != nil {
 			cfg.Say("what jobs that are over left in " + cfg.Dir + " stays: " + err.Error())
 		}
@@ -225,7 +232,11 @@ type carrier struct {
 
 	suspended atomic.Bool // between SIGTSTP and SIGCONT
 
-	retries    bool // the script has lost its nodes, and gets another run even without a checkpoint
+	retries  bool // the script has lost its nodes, and gets another run even without a checkpoint
+	rules    Rules
+	unfollow func() // ends the follower of suspensions; nil if none runs
+	exact    bool   // the last checkpoint has ended the program
+
 	unrestored bool // the engine failed to restart it
 	unproven   bool // Preflight awaits its checkpoint
 }

@@ -12,7 +12,7 @@
 //
 // # Parts
 //
-//	System    what the batch system says and does (slurm.go, settings.go)
+//	System    what the batch system says and does (slurm.go, detect.go, settings.go)
 //	Ledger    what is kept from run to run, in a directory that outlives the node
 //	outputs   files and pipes that the program writes to, so that they end up as
 //	          those of an undisturbed run (outputs.go, pipes.go)

@@ -57,8 +57,7 @@ func (c *carrier) heard(ctx context.Context, sig os.Signal) error {
 		return c.program.Signal(s)
 	}
 	if !ofScript && c.System.Warns(s) {
-		c.ending()
-		return nil
+		return c.heardWarning(ctx)
 	}
 	o, err := c.System.Outlook(ctx)
 	if err == nil {
@@ -169,6 +168,9 @@ func (c *carrier) over(ctx context.Context, e ended) (unix.WaitStatus, error) {
 	if err := c.exit(ctx); err != nil {
 		return 0, err
 	}
+	if c.asksForRerun(e.status) {
+		return e.status, c.step.Forget(ctx)
+	}
 	if late && c.step.ledger.job.ID != "" { // no time is left for the rest of the script
 		return c.again(ctx)
 	}
@@ -261,6 +263,11 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 	if worth, err := c.worth(); !worth && !c.retries && c.outlook.Fate != Returning {
 		return 0, errors.Join(errEarly, err)
 	}
+	if tried := c.began.After(c.start); tried && c.saves == 0 && c.rules.apply() { // no chain of jobs without progress
+		if err := c.step.inVain(); err != nil {
+			return 0, err
+		}
+	}
 	return c.again(ctx)
 }
 
@@ -269,6 +276,7 @@ func (c *carrier) again(ctx context.Context) (unix.WaitStatus, error) {
 	if err := c.awaitOthers(ctx); err != nil {
 		c.Say("programs beside this one: " + err.Error())
 	}
+	c.packSandbox()
 	for pause := tryAgain; !c.requeued; pause = min(2*pause, time.Minute) { // until the run is ended
 		if err := c.requeue(ctx); errors.Is(err, errCancelled) {
 			return unix.WaitStatus(unix.SIGTERM), c.step.Forget(ctx)
@@ -312,7 +320,7 @@ func (c *carrier) stuck() bool {
 // insist asks for the next run although the last checkpoint is not done: at worst the
 // next run goes on from the previous checkpoint.
 func (c *carrier) insist(ctx context.Context) {
-	if c.stuck() {
+	if c.stuck() || c.rules.apply() { // see outOfTime
 		return
 	}
 	if worth, err := c.worth(); err == nil && worth && !c.requeued {
@@ -334,6 +342,8 @@ func (c *carrier) requeue(ctx context.Context) error {
 	}
 	if errors.Is(err, errNoJob) || errors.Is(err, errNoRequeue) {
 		c.advice, err = err.Error(), nil
+	} else if errors.Is(err, errResubmit) {
+		c.advice, err = err.Error()+c.step.ledger.job.goOn(), nil
 	}
 	c.requeued = err == nil
 	if err != nil && err.Error() != c.refusal {

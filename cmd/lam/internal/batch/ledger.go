@@ -53,6 +53,8 @@ type calls struct {
 
 	Writers map[string]map[string]writer `json:"writers,omitempty"` // by the path of an output, and by step
 	Stopped string                       `json:"stopped,omitempty"` // the last run whose script a call has ended
+
+	Submitter string `json:"submitter,omitempty"` // the last run that has submitted a successor job
 }
 
 // call is the last call of a step.
@@ -192,7 +194,7 @@ const (
 //
 // Expected errors: one when a third job goes on with them already.
 func settled(ctx context.Context, dir string, j Job, s System, say func(string)) (Job, error) {
-	if j.Heir == "" {
+	if j.Heir == "" || j.chained {
 		return j, nil
 	}
 	own := j

@@ -204,7 +204,7 @@ func Rescue(ctx context.Context, s System, dir string, dead bool) (bool, error) 
 		if errors.Is(err, errCancelled) {
 			return false, nil
 		}
-		if err == nil || errors.Is(err, errNoRequeue) { // then the next run is up to the user
+		if err == nil || errors.Is(err, errNoRequeue) || errors.Is(err, errResubmit) { // then the next run is up to the user
 			return true, nil
 		}
 		if !wait.Sleep(ctx, tryAgain) {
@@ -218,6 +218,10 @@ func Rescue(ctx context.Context, s System, dir string, dead bool) (bool, error) 
 //
 // Expected errors: those of the file system and of the batch system.
 func HasStored(ctx context.Context, s System, dir string, argv []string) (bool, error) {
+	if box := RulesOf(s).sandbox; box != nil {
+		_, err := os.Lstat(box.path(archiveName))
+		return err == nil, nil
+	}
 	j, err := s.Job(ctx)
 	if err != nil {
 		return false, err

@@ -221,16 +221,16 @@ func (f file) keepOwn(to int64) error {
 // true, it records that a program writes to it from now on. With again the file is restored to where it was
 // when the program began, otherwise to the newest mark.
 func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool) error {
-	l := s.ledger
+	l, key := s.ledger, s.ledger.job.outputKey(f.path)
 	return l.update(ctx, func(c *calls) error {
-		o, known := c.Outputs[f.path]
-		start, began := s.Record.Start[f.path]
-		alone := (f.number != 0 || again) && !s.join(c, f.path, writes)
+		o, known := c.Outputs[key]
+		start, began := s.Record.Start[key]
+		alone := (f.number != 0 || again) && !s.join(c, key, writes)
 		// A new program comes after what the script has written since an earlier call
 		// of this run put the file back: that stays.
 		if known && o.Run != l.job.Run && (began || o.Back != l.job.Run) {
 			before, to := o, o.Bytes
-			switch own := from.length(f.path); {
+			switch own := from.length(key); {
 			case again && began:
 				to = start
 			case from == nil && began && alone && o.By == s.Name:
@@ -239,14 +239,14 @@ func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool
 				to = own // an older image than the newest, with no other writer's lines after it
 			}
 			o.Bytes, o.Copied = to, min(o.Copied, to)
-			if err := s.restore(f, l.copyOf(f.path), o.Copied, false); err != nil {
+			if err := s.restore(f, l.copyOf(key), o.Copied, false); err != nil {
 				return fmt.Errorf("put %s back to where it was: %w", f.path, err)
 			}
 			if !writes { // what came after the mark is not written again
 				o = before
 			}
 			o.Back = l.job.Run
-			c.Outputs[f.path] = o
+			c.Outputs[key] = o
 		}
 		if !writes {
 			return nil
@@ -255,7 +255,7 @@ func (s *Step) begin(ctx context.Context, f file, from *Mark, again, writes bool
 		if err != nil {
 			return err
 		}
-		s.beganAt(f.path, at)
+		s.beganAt(key, at)
 		return l.mark(c, f, s.Name, at)
 	})
 }
@@ -273,12 +273,13 @@ func (s *Step) beganAt(path string, at int64) {
 // mark notes in c that f is to be put back to a length of at bytes. The caller writes
 // c.
 func (l *Ledger) mark(c *calls, f file, by string, at int64) error {
-	o := c.Outputs[f.path]
+	key := l.job.outputKey(f.path)
+	o := c.Outputs[key]
 	if o.Run == l.job.Run && o.Bytes > at {
 		return nil // another program has set a later mark
 	}
 	if at > o.Copied {
-		if err := f.copyTo(l.copyOf(f.path), o.Copied, at); err != nil {
+		if err := f.copyTo(l.copyOf(key), o.Copied, at); err != nil {
 			return err
 		}
 		o.Copied = at
@@ -287,7 +288,7 @@ func (l *Ledger) mark(c *calls, f file, by string, at int64) error {
 		c.Outputs = map[string]output{}
 	}
 	o.Run, o.By, o.Bytes = l.job.Run, by, at
-	c.Outputs[f.path] = o
+	c.Outputs[key] = o
 	return nil
 }
 

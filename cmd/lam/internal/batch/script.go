@@ -83,7 +83,8 @@ func (c *carrier) configureSteps(ctx context.Context) {
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.
 func (c *carrier) forgetScript(ctx context.Context) {
-	if c.Script == nil || !c.Script.IsJob() || c.step.Record.Status == nil {
+	isJob := c.Script != nil && c.Script.IsJob() || c.rules.Leader == os.Getpid()
+	if !isJob || c.step.Record.Status == nil {
 		return
 	}
 	if err := c.step.Forget(ctx); err != nil {

@@ -33,12 +33,12 @@ type scriptSignals struct {
 	warned     bool             // the signal before the time limit has come
 }
 
-// watchSignals starts the processes of scriptSignals, if the program is a Script.
+// watchSignals starts the processes of scriptSignals, if the program is a Script or Rules apply.
 func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
-	if c.Script == nil {
+	if c.Script == nil && !c.rules.apply() {
 		return func() {}, nil
 	}
-	if c.watched.canary, err = startCanary(ctx); err != nil {
+	if c.watched.canary, err = startCanary(ctx, c.endsRun); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)

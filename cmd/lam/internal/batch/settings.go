@@ -27,6 +27,8 @@ type Settings struct {
 	Signals []unix.Signal
 	// Grace is the time from that signal to the end of the run.
 	Grace time.Duration
+	// SignalsGiven and GraceGiven keep Detect from replacing these by what the batch system does.
+	SignalsGiven, GraceGiven bool
 }
 
 // described is a job of the batch system that Settings describe.
@@ -38,11 +40,11 @@ type described struct {
 	run     asker
 }
 
-// Describe returns the job of the batch system that s describes, or of none. Its
+// describe returns the job of the batch system that s describes, or of none. Its
 // number is found in the variables that the usual systems set.
 //
 // Expected errors: a TimeLeft that is neither a time nor a command.
-func Describe(s Settings, getenv func(string) string) (System, error) {
+func describe(s Settings, getenv func(string) string) (*described, error) {
 	if _, err := clock(s.TimeLeft); err != nil && !strings.ContainsAny(s.TimeLeft, " /$") && s.TimeLeft != "" {
 		return nil, fmt.Errorf("time left: %w (a command has a space or a slash)", err)
 	}
@@ -93,7 +95,7 @@ func (d *described) Job(context.Context) (Job, error) {
 		if id == "" {
 			continue
 		}
-		j.ID = "job-" + strings.TrimPrefix(fileName(id), "job-")
+		j.ID = jobID(id)
 		if task := d.getenv(v[1]); v[1] != "" && task != "" && task != "undefined" && task != "0" {
 			j.ID += "_" + fileName(task)
 		}
@@ -101,6 +103,14 @@ func (d *described) Job(context.Context) (Job, error) {
 	}
 	j.Run += " " + strconv.Itoa(os.Getpid()) // every call is a run of its own
 	return j, nil
+}
+
+// jobID makes a Job.ID of a job's number or name.
+func jobID(name string) string { return "job-" + strings.TrimPrefix(fileName(name), "job-") }
+
+// SignalNamed returns the signal of a name such as TERM or SIGTERM; 0 if there is none.
+func SignalNamed(name string) unix.Signal {
+	return unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG"))
 }
 
 // outputsOf returns the files that process pid has as standard output and error.

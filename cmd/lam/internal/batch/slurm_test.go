@@ -128,7 +128,7 @@ func TestRequeue(t *testing.T) {
 func TestDescribe(t *testing.T) {
 	dir := t.TempDir()
 	env := map[string]string{"PBS_JOBID": "77[3].server", "PBS_O_WORKDIR": "/home/x"}
-	d, err := Describe(Settings{
+	d, err := describe(Settings{
 		TimeLeft: "echo 1:02:03", Requeue: "touch " + filepath.Join(dir, "again"),
 	}, func(k string) string { return env[k] })
 	if err != nil {
@@ -158,7 +158,7 @@ func TestDescribe(t *testing.T) {
 			t.Errorf("%q: %v", text, got)
 		}
 	}
-	if _, err := Describe(Settings{TimeLeft: "soon"}, os.Getenv); err == nil {
+	if _, err := describe(Settings{TimeLeft: "soon"}, os.Getenv); err == nil {
 		t.Error("a word is neither a time nor a command")
 	}
 }

@@ -282,7 +282,7 @@ func (t *streams) written(m *Mark) (err error) {
 		if f.owner == ofCall {
 			m.setWritten(f.number, at)
 		} else {
-			m.Outputs[f.path] = at
+			m.Outputs[t.step.ledger.job.outputKey(f.path)] = at
 		}
 	}
 	return nil
@@ -322,10 +322,11 @@ func (t *streams) keep(ctx context.Context, m *Mark) error {
 			if f.owner != ofScript {
 				continue
 			}
-			if err := checkBudget(l.copyOf(f.path), c.Outputs[f.path].Copied, m.Outputs[f.path]); err != nil {
+			key := l.job.outputKey(f.path)
+			if err := checkBudget(l.copyOf(key), c.Outputs[key].Copied, m.Outputs[key]); err != nil {
 				return err
 			}
-			err = errors.Join(err, l.mark(c, f, t.step.Name, m.Outputs[f.path]))
+			err = errors.Join(err, l.mark(c, f, t.step.Name, m.Outputs[key]))
 		}
 		return err
 	})

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -18,7 +19,15 @@ type Job struct {
 	// Outputs are the files that the batch system opens for the script. They may be
 	// empty when the next run begins, whatever the flags of the descriptor say.
 	Outputs []Output
+
+	chained    bool              // an Heir that works under ID even if all programs there have ended
+	successor  bool              // submitted by the run before
+	sweeps     bool              // like First, but only for removing what other jobs have left
+	outputKeys map[string]string // for Outputs whose paths differ from run to run
 }
+
+// outputKey returns the name under which the ledger knows an output.
+func (j *Job) outputKey(path string) string { return cmp.Or(j.outputKeys[path], path) }
 
 // Output is a file that a batch script writes to.
 type Output struct {

@@ -34,6 +34,9 @@ func (d MovedDir) apply(m *image.Manifest) *image.Manifest {
 
 // siteTemp returns the temporary directory of this run. It has no symbolic links, like all paths of an image.
 func (c *carrier) siteTemp() string {
+	if s := c.rules.sandbox; s != nil {
+		return s.path(stateName)
+	}
 	base := "/tmp"
 	for _, v := range c.Program.Env {
 		if dir, ok := strings.CutPrefix(v, "TMPDIR="); ok && filepath.IsAbs(dir) && os.MkdirAll(dir, 0o700) == nil && writable(dir) {
@@ -60,6 +63,9 @@ func (c *carrier) makeTemp() error {
 		return fmt.Errorf("a place for temporary files: %w", err)
 	}
 	c.step.Record.Temp, c.step.Record.TempAt = dir, ""
+	if s := c.rules.sandbox; s != nil && job.Within(resolved(os.TempDir()), []string{s.dir}) {
+		return nil // all of the sandbox travels, and output is expected there
+	}
 	c.Program.Env = append(slices.DeleteFunc(slices.Clone(c.Program.Env), func(v string) bool { return strings.HasPrefix(v, "TMPDIR=") }), "TMPDIR="+dir)
 	return nil
 }
@@ -71,6 +77,7 @@ func (c *carrier) placeTemp() error {
 	was, now := filepath.Dir(r.Temp), c.siteTemp()
 	r.TempAt = filepath.Join(now, filepath.Base(r.Temp))
 	switch {
+	case c.rules.sandbox != nil: // it has moved as a whole
 	case was != now && vacated(was): // the program also finds what the script has staged again
 		c.moved = MovedDir{Old: was, New: now}
 	case writable(was):

@@ -44,7 +44,14 @@ func (c *carrier) cover() {
 	if err := c.step.Record.final(); err != nil {
 		c.Say("journals of files stay for a while: " + err.Error())
 	}
-	files, why := Cover(c.Program.Dir, c.Scope.Dirs...)
+	dir := c.Program.Dir
+	if c.rules.sandbox != nil { // its archive takes the place of a journal
+		if len(c.Scope.Dirs) == 0 {
+			return
+		}
+		dir = c.Scope.Dirs[0]
+	}
+	files, why := Cover(dir, c.Scope.Dirs...)
 	if why != "" {
 		c.Say(why)
 	}

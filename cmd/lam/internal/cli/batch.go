@@ -30,9 +30,9 @@ import (
 const batchLong = `Run a program on one node so that it survives the time limit of its batch job. It is
 checkpointed periodically and before the limit, and resumes in the job's next run.
 
-Slurm needs no settings; see also "lam srun". Describe other batch systems with --signal,
---grace, --requeue and --time-left. Their jobs are identified by PBS_JOBID, LSB_JOBID,
-JOB_ID or OAR_JOB_ID, unless LAM_BATCH_JOB is set.
+Slurm, Grid Engine, PBS and HTCondor are recognised; see docs/schedulers.md. --signal,
+--grace, --requeue and --time-left describe other systems, and overrule the last three.
+Jobs are identified by PBS_JOBID, LSB_JOBID, JOB_ID or OAR_JOB_ID, or by LAM_BATCH_JOB.
 
 Outside a batch job, SIGTERM checkpoints the program and ends the command with 75. Run
 the same command again to resume.`
@@ -52,6 +52,9 @@ type batchOptions struct {
 	passWarning      bool           // as in script.Script
 	killedBy         unix.Signal    // that has ended the script
 
+	given func(flag string) bool // on the command line, or preset
+	rules batch.Rules            // of the batch system, once carry has run
+
 	scope      journal.Config
 	onConflict job.OnConflict
 	afresh     bool
@@ -62,6 +65,7 @@ const afreshHelp = "discard the checkpoint, and start from the beginning"
 
 // common adds the flags that both commands have.
 func (o *batchOptions) common(f *pflag.FlagSet) {
+	o.given = f.Changed
 	f.StringVar(&o.dir, "lam-dir", "", "`DIR` for checkpoints, on storage that outlives the node (default .lam where the job was submitted)")
 	f.StringVar(&o.name, "lam-name", "", "`NAME` that identifies this call in the next run, for identical commands that run side by side")
 	f.DurationVar(&o.interval, "lam-interval", 10*time.Minute, "time between checkpoints; extended if writing one takes over a twentieth of it")
@@ -102,7 +106,7 @@ func newBatch(a *App) *cobra.Command {
 	f.SetInterspersed(false)
 	o.common(f)
 	f.StringSliceVar(&o.signals, "signal", []string{"TERM", "USR1", "USR2", "XCPU"}, "signals that the batch system sends before it ends a run")
-	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that requeues the job; docs/slurm.md has an example")
+	f.StringVar(&o.system.Requeue, "requeue", "", "shell `COMMAND` that requeues the job; docs/schedulers.md has an example")
 	f.StringVar(&o.system.TimeLeft, "time-left", "", "the time limit as [[H:]M:]S, or a shell `COMMAND` that prints the time left")
 	f.DurationVar(&o.system.Grace, "grace", 10*time.Second, "time from the signal to the end")
 	f.StringArrayVar(&settings, scriptFlag, nil, "`NAME=VALUE` of the batch script, for lam itself")
@@ -142,18 +146,20 @@ func programArg(cmd *cobra.Command, args []string) error {
 }
 
 // batchSystem returns the batch system that we are in.
-func (o *batchOptions) batchSystem(getenv func(string) string) (batch.System, error) {
+func (o *batchOptions) batchSystem(ctx context.Context, getenv func(string) string) (batch.System, error) {
 	if s, ok := batch.NewSlurm(getenv); ok {
 		return s, nil
 	}
+	settings := o.system
+	settings.SignalsGiven, settings.GraceGiven = o.given("signal"), o.given("grace")
 	for _, name := range o.signals {
-		no := unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG"))
+		no := batch.SignalNamed(name)
 		if no == 0 {
 			return nil, usage("--signal %s: no such signal", name)
 		}
-		o.system.Signals = append(o.system.Signals, no)
+		settings.Signals = append(settings.Signals, no)
 	}
-	s, err := batch.Describe(o.system, getenv)
+	s, err := batch.Detect(ctx, settings, getenv)
 	if err != nil {
 		return nil, usage("--time-left: %v", err)
 	}
@@ -183,6 +189,9 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 			a.note("%s", text)
 		}
 		r, err := a.carry(ctx, o, argv, signals, link)
+		if r.Saved && o.rules.Leader != 0 {
+			return a.exitJob(ctx, o.rules, r.ExitCode())
+		}
 		if r.Saved && r.InJob && !o.isJob() { // the script must not go on to its next line
 			awaitEnd(script)
 		}
@@ -208,12 +217,15 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 
 // carry runs the program with the streams of link.
 func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals chan os.Signal, link *batch.Link) (r batch.Result, err error) {
-	system, err := o.batchSystem(a.Env.Get)
+	system, err := o.batchSystem(ctx, a.Env.Get)
 	if o.afresh && o.onConflict != job.ConflictRefuse {
 		err = usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
 	}
 	if err != nil {
 		return batch.Result{Code: apierror.ExitCode(err)}, err
+	}
+	if o.rules = batch.RulesOf(system); o.rules.HasSandbox() && !o.given("lam-interval") {
+		o.interval = batch.SandboxInterval
 	}
 	wd, err := os.Getwd()
 	dir := ""

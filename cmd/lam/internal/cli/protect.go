@@ -166,7 +166,7 @@ func (o *batchOptions) isJob() bool { return o.script != nil && o.script.IsJob()
 
 // unprotected runs a script on a node that cannot take checkpoints, unless it needs them.
 func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script, why error) error {
-	system, err := o.batchSystem(a.Env.Get)
+	system, err := o.batchSystem(ctx, a.Env.Get)
 	if err != nil {
 		return err
 	}

@@ -64,6 +64,7 @@ func newRoot(a *App) *cobra.Command {
 	group("that try lampause", newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
 	root.AddCommand(newVersion(a), newCompletion(a), newHeir(a), newPrivate(a))
 	root.AddCommand(newScriptHelpers()...)
+	root.AddCommand(newFollowStops())
 	return root
 }
 

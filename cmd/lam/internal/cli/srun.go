@@ -203,7 +203,7 @@ func (a *App) outcome(ctx context.Context, o *batchOptions, offer *batch.Offer, 
 
 // rescue has the job run again when one of its programs is stored and does not run.
 func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
-	system, err := o.batchSystem(a.Env.Get)
+	system, err := o.batchSystem(ctx, a.Env.Get)
 	if err != nil {
 		return false, err
 	}

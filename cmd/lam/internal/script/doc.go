@@ -16,10 +16,23 @@ const (
 // Variables of a protected script.
 const (
 	insideVariable = "LAM_SCRIPT"
+	jobVariable    = "LAM_SCRIPT_JOB"     // see otherJob
 	dirVariable    = "LAM_SCRIPT_DIR"     // what Install has filled
 	changeVariable = "LAM_SCRIPT_CHANGES" // what lampause has changed in the environment
 	plainVariable  = "LAM_SCRIPT_PID"     // of a script that is past lam protect, also where nothing can be protected
 )
 
-// Inside reports whether this process is part of a protected script.
-func Inside(getenv func(string) string) bool { return getenv(insideVariable) == "1" }
+// Inside reports whether this process is part of a protected script, and not of another job that has inherited
+// its variables, as by qsub -V.
+func Inside(getenv func(string) string) bool {
+	job := otherJob(getenv)
+	return getenv(insideVariable) == "1" && (job == "" || job == getenv(jobVariable))
+}
+
+// otherJob identifies a job of a batch system whose submissions no stand-in sees; "" for none.
+func otherJob(getenv func(string) string) string {
+	if getenv("SLURM_JOB_ID") != "" { // scripts set PBS_JOBID for old programs
+		return ""
+	}
+	return getenv("PBS_JOBID") + getenv("SGE_JOB_SPOOL_DIR") + getenv("_CONDOR_JOB_AD")
+}

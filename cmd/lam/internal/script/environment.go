@@ -131,6 +131,9 @@ func Start(dir string, argv []string) error {
 	}
 	v[changeVariable] = v.changesFrom(plain)
 	v[insideVariable], v[dirVariable] = "1", dir
+	if job := otherJob(os.Getenv); job != "" {
+		v[jobVariable] = job
+	}
 	return execute(argv, v.list())
 }
 

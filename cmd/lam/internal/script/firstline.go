@@ -36,6 +36,9 @@ func Restart(lam string, flags []string) (string, error) {
 		return "", nil
 	}
 	argv := commandLine(shell)
+	if len(argv) > 0 && strings.HasPrefix(argv[0], "-") { // a login shell, as Grid Engine starts them
+		argv[0] = argv[0][1:]
+	}
 	if s, err := Open(argv); err != nil || slices.Contains(s.interpreter, "-c") {
 		return "", errors.New(`not called from a script file: write eval "$(lam protect)" as the first command of a batch script`)
 	}

@@ -101,5 +101,8 @@ func (s *Script) Exec() error {
 
 // IsJob implements batch.Script.
 func (s *Script) IsJob() bool {
-	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName
+	spool := filepath.Base(filepath.Dir(s.path))
+	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName ||
+		s.Getenv("PBS_JOBID") != "" && spool == "jobs" && filepath.Ext(s.path) == ".SC" ||
+		s.Getenv("JOB_SCRIPT") == s.path && spool == "job_scripts" // Grid Engine
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -32,9 +31,10 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	if extra.unattended {
 		dirs = append(dirs, localParents(extra.root, own)...)
 	}
+	started, _ := procfs.Started(pid) // setRanks reports a process that cannot be inspected
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
-		Durable: extra.durable, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: startOf(pid),
+		Durable: extra.durable, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: started,
 	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack
@@ -44,18 +44,6 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 		return nil, errors.Join(err, p.Close())
 	}
 	return p, nil
-}
-
-// startOf returns when a process started, rounded down to a clock tick. It is zero for one that cannot be
-// inspected, which setRanks reports.
-func startOf(pid int) time.Time {
-	const tick = time.Second / 100 // USER_HZ
-	st, err := procfs.ReadStat(pid)
-	now, uptime := time.Now(), unix.Timespec{}
-	if err != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) != nil {
-		return time.Time{}
-	}
-	return now.Add(time.Duration(st.StartTicks)*tick - time.Duration(uptime.Nano()))
 }
 
 // signalAll sends sig to processes; those that ended are skipped.

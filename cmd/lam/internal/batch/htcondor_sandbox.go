@@ -1,0 +1,154 @@
+package batch
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/archive"
+	"github.com/lampause/lampause/job"
+)
+
+// condorSandbox is the scratch directory of a job that uses HTCondor's file transfer. After the checkpoint
+// exit code, HTCondor copies files from it to the access point, and starts the job again in place. After an
+// eviction it puts those copies into a new sandbox, without links, times and, by default, directories.
+//
+// So the whole sandbox, with the ledger in it, travels as one archive. That also replaces the file journal.
+type condorSandbox struct {
+	dir string
+	ad  classAd
+	run string // as in Job
+}
+
+// Names in the sandbox.
+const (
+	archiveName = ".lam"
+	stateName   = ".lam.d"
+	originName  = stateName + "/origin"  // the path of the first sandbox
+	lastRunName = stateName + "/run"     // in which lam was last called
+	intactName  = stateName + "/intact"  // exists while nothing has run since the newest checkpoint
+	partialName = stateName + "/partial" // the archive, while it is written
+)
+
+// SandboxInterval is the default time between checkpoints that are sent over the network whole.
+const SandboxInterval = time.Hour
+
+// HasSandbox reports whether the batch system transfers the checkpoints.
+func (r Rules) HasSandbox() bool { return r.sandbox != nil }
+
+func (s *condorSandbox) path(name string) string { return filepath.Join(s.dir, name) }
+
+// tree describes what belongs to the job, and not to HTCondor or this run.
+func (s *condorSandbox) tree() archive.Tree {
+	exe, _ := os.Executable() // if it is in the sandbox, it comes again as an input
+	own := append(s.ad.files("x509userproxy", "ScitokensFile"), archiveName, lastRunName, intactName, partialName,
+		".job.ad", ".machine.ad", ".update.ad", ".update.ad.tmp", ".execution_overlay.ad", ".chirp.config", ".docker_sock", "lost+found")
+	return archive.Tree{
+		Dir: s.dir,
+		Skip: func(name string) bool {
+			return slices.Contains(own, name) || s.path(name) == exe || strings.HasPrefix(name, "_condor_") || strings.HasPrefix(name, ".condor_")
+		},
+		KeepTime: s.ad.files("TransferInput", "Cmd", "In"), // with another time they would be sent back as output
+	}
+}
+
+// check refuses a submit file with which results would be lost or repeated.
+func (s *condorSandbox) check() error {
+	list := "TransferCheckpoint"
+	if s.ad[list] == "" {
+		list = "TransferOutput"
+	}
+	last, _ := os.ReadFile(s.path(lastRunName)) // absent before the first call
+	switch {
+	case s.ad[list] != "" && !slices.Contains(s.ad.files(list), archiveName):
+		return errors.New("checkpoints would not be transferred: write transfer_checkpoint_files = " + archiveName + " in the submit file")
+	case s.ad["StreamOut"] == "true" || s.ad["StreamErr"] == "true":
+		return errors.New("streamed output cannot be rolled back: remove stream_output and stream_error from the submit file")
+	case string(last) == s.run:
+		return errors.New(`a job with file transfer can call lam only once: protect its whole script with eval "$(lam protect)"`)
+	}
+	return nil
+}
+
+// open brings the sandbox to the state of the newest checkpoint, and returns the path by which the program
+// knows it.
+func (s *condorSandbox) open() (origin string, err error) {
+	if err := s.check(); err != nil {
+		return "", Unsuitable{err}
+	}
+	if intact := os.Remove(s.path(intactName)) == nil; !intact {
+		if _, err = os.Lstat(s.path(archiveName)); errors.Is(err, fs.ErrNotExist) {
+			err = removeAll(s.path(stateName))
+		} else {
+			err = s.tree().Restore(s.path(archiveName))
+		}
+	}
+	if err != nil {
+		return "", fmt.Errorf("restore the sandbox from %s: %w", archiveName, err)
+	}
+	if err := errors.Join(os.MkdirAll(s.path(stateName), 0o700), os.WriteFile(s.path(lastRunName), []byte(s.run), 0o600)); err != nil {
+		return "", err
+	}
+	text, err := os.ReadFile(s.path(originName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return s.dir, os.WriteFile(s.path(originName), []byte(s.dir), 0o600)
+	}
+	return string(text), err
+}
+
+// Unsuitable is a job that cannot be protected as it was submitted.
+type Unsuitable struct{ error }
+
+// ExitCode returns job.ExitConfig.
+func (Unsuitable) ExitCode() int { return job.ExitConfig }
+
+// openSandbox has the carrier work in the sandbox, if there is one.
+func (c *carrier) openSandbox() error {
+	s := c.rules.sandbox
+	if s == nil {
+		return nil
+	}
+	origin, err := s.open()
+	if origin != s.dir {
+		c.moved = MovedDir{Old: origin, New: s.dir}
+	}
+	c.Dir, c.Name = s.path(stateName), "program" // its command line may have the path of the sandbox
+	return err
+}
+
+// packSandbox writes the archive, unless the program has changed files since its newest checkpoint.
+func (c *carrier) packSandbox() {
+	s := c.rules.sandbox
+	if s == nil || !c.exact && c.step.Record.Status == nil {
+		return
+	}
+	err := errors.Join(c.step.Keep(1), c.step.Save(), s.tree().Write(s.path(partialName)))
+	if err == nil {
+		err = os.Rename(s.path(partialName), s.path(archiveName))
+	}
+	if err != nil {
+		os.Remove(s.path(partialName))
+		c.Say("this checkpoint stays on this machine; check request_disk: " + err.Error())
+	}
+	if err != nil || c.rules.Leader == os.Getpid() && c.Script != nil { // else the lines before lam run again first
+		_ = os.WriteFile(s.path(intactName), nil, 0o600) // without it the archive is restored
+	}
+}
+
+// closeSandbox removes what HTCondor would send back as output of a job that has ended.
+func (c *carrier) closeSandbox() error {
+	s := c.rules.sandbox
+	if s == nil {
+		return nil
+	}
+	state := c.step.ledger.dir // lastRunName stays, for further calls
+	if c.rules.Leader == os.Getpid() {
+		state = s.path(stateName)
+	}
+	return errors.Join(removeAll(s.path(archiveName)), removeAll(state))
+}

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+)
+
+// exitJob ends a run whose program is stored, where the batch system waits for the job to exit. A script
+// around this process must run neither its next line nor its traps.
+func (a *App) exitJob(ctx context.Context, rules batch.Rules, code int) error {
+	code = cmp.Or(rules.ExitCode, code)
+	callers := rules.Callers()
+	if len(callers) == 0 {
+		return ended(code)
+	}
+	if err := solo.ForceExit(context.WithoutCancel(ctx), rules.Leader, code); err == nil {
+		callers = callers[:len(callers)-1]
+	} else if rules.ExitCode != 0 {
+		if !slices.ContainsFunc(callers, func(pid int) bool { return !passesStatus(shellText(pid)) }) {
+			return ended(code)
+		}
+		a.note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
+			`and resume with LAM_BATCH_JOB set to the name that lam job lists`, code, err)
+	}
+	for _, pid := range slices.Backward(callers) {
+		_ = unix.Kill(pid, unix.SIGKILL) // the batch system may have been faster
+	}
+	return ended(code)
+}
+
+// shellText returns the commands of a shell: its script, or the argument of -c.
+func shellText(pid int) string {
+	line, _ := procfs.Read(pid, "cmdline") // then it has ended
+	if _, rest, ok := strings.Cut(string(line), "\x00-c\x00"); ok {
+		text, _, _ := strings.Cut(rest, "\x00")
+		return text
+	}
+	for _, fd := range []int{255, 10} { // of bash and dash
+		if st, err := os.Stat(procfs.FDPath(pid, fd)); err == nil && st.Mode().IsRegular() {
+			text, _ := os.ReadFile(procfs.FDPath(pid, fd))
+			return string(text)
+		}
+	}
+	return ""
+}
+
+var (
+	shellComment = regexp.MustCompile(`(?m)(^|\s)#.*|\\\n`)
+	batchCall    = regexp.MustCompile(`\blam"?\s+batch\b`)
+	exitingCall  = regexp.MustCompile(batchCall.String() + `(>&|[^|;&\n])*(\|\|\s*exit( \$\?)?[ \t]*(\n|$)|\s*$)`)
+)
+
+// passesStatus reports whether a script visibly exits with the status of every failed call of lam batch.
+func passesStatus(script string) bool {
+	script = shellComment.ReplaceAllString(script, "$1")
+	calls := len(batchCall.FindAllString(script, -1))
+	return calls > 0 && calls == len(exitingCall.FindAllString(script, -1))
+}
+
+func newFollowStops() *cobra.Command {
+	return &cobra.Command{
+		Use: batch.FollowCommand + " PID", Short: "Suspend the program of lam batch together with it",
+		Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			pid, err := strconv.Atoi(args[0])
+			if err == nil {
+				batch.FollowStops(pid, os.Stdin)
+			}
+			return err
+		},
+	}
+}

@@ -1,0 +1,4 @@
+// Package schedulers tests lam under batch systems other than Slurm: Debian's Grid Engine and HTCondor, and a
+// stand-in for PBS. Each runs on a host of its own namespaces, which has only a loopback network. The results of
+// disturbed jobs are compared with those of the same job without lam.
+package schedulers

@@ -1,0 +1,107 @@
+package schedulers
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/software"
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+const withTransfer = "should_transfer_files = yes\ncheckpoint_exit_code = 85"
+
+func (s *story) condorSubmit(lines ...string) {
+	s.Helper()
+	text := "executable = job.sh\ngetenv = PATH,GATES,GREETING\noutput = out\nerror = err\nlog = " + s.gates + "/log\n" + strings.Join(lines, "\n")
+	s.id, _, _ = strings.Cut(s.sh("condor_submit -terse <<'END'\n"+text+"\nqueue\nEND"), " ")
+	if lines[0] == withTransfer {
+		s.ledger = s.host.dir + "/condor/execute/*/.lam.d/job-" + s.id + "-*/*"
+	}
+}
+
+func (s *story) condorEnd(code int) {
+	s.Helper()
+	s.until("grep -E 'termination|was held' $GATES/log")
+	if log := read(s.gates + "/log")[0]; !strings.Contains(log, fmt.Sprintf("(return value %d)", code)) {
+		s.Errorf("want exit code %d:\n%s", code, log)
+	}
+}
+
+// evict has the job go on in another sandbox at each gate.
+func (s *story) evict(gates ...int) {
+	s.Helper()
+	for i, gate := range gates {
+		s.reach(gate)
+		s.sh("condor_vacate_job " + s.id)
+		s.until(fmt.Sprint("[ $(grep -c 'was evicted' $GATES/log) -gt ", i, " ]"))
+		s.open(gate)
+	}
+	s.open(1, 2)
+	s.condorEnd(3)
+	s.wantMessage("from checkpoint")
+}
+
+func TestHTCondor(t *testing.T) {
+	tier.Site(t)
+	t.Parallel()
+	usr := software.Debian13.Programs(t, "usr/bin/condor_* usr/sbin/condor_*", "condor") + "/usr"
+	h := newHost(t, "", usr+"/sbin", "/usr/bin", usr+"/bin")
+	h.env = append(h.env, "CONDOR_CONFIG="+h.dir+"/condor/config", "LD_LIBRARY_PATH="+usr+"/lib")
+	h.asUser(t, h.dir, "bash testdata/htcondor.sh "+usr)
+	h.tell(t, map[string]func(*story){
+		"exit-code": func(s *story) { // the eviction transfers nothing
+			s.script("#!/bin/bash", "echo before", "lam batch --lam-interval=3s bash work.sh", "s=$?; echo after; exit $s")
+			s.condorSubmit(withTransfer, "transfer_input_files = work.sh", "transfer_checkpoint_files = .lam")
+			s.resumed(time.Now())
+			s.open(1)
+			s.evict(2)
+			s.wantResults("before\n", "after\n")
+			s.wantClean()
+		},
+		"in-place": func(s *story) {
+			s.script("#!/bin/bash", `eval "$(lam protect --lam-interval=2s)"`, "BODY")
+			s.condorSubmit(withTransfer)
+			s.interrupt("", 1, 2)
+			s.condorEnd(3)
+			s.wantResults("", "")
+			s.wantClean()
+		},
+		"soft-kill": func(s *story) {
+			s.script("#!/bin/bash", `eval "$(lam protect)"`, "rm used; echo early >early", "BODY")
+			s.sh("mkdir inputs; echo x | tee inputs/used >inputs/kept")
+			s.condorSubmit(withTransfer, "when_to_transfer_output = ON_EXIT_OR_EVICT", "transfer_input_files = inputs/used, inputs/kept")
+			s.evict(tier.Pick([]int{1, 2}, []int{1})...)
+			s.wantResults("", "")
+			s.want("files", s.sh("ls -A | xargs"), "closed.log early err inputs job.sh open.log out work.sh")
+		},
+		"lam-travels": func(s *story) {
+			s.script()
+			s.condorSubmit(withTransfer, "when_to_transfer_output = ON_EXIT_OR_EVICT", "kill_sig = SIGUSR1", "executable = ../bin/lam",
+				"arguments = batch bash work.sh", "transfer_input_files = work.sh")
+			s.evict(1)
+			s.wantResults("", "")
+			s.wantClean()
+		},
+		"shared-files": func(s *story) {
+			s.script("#!/bin/bash", `eval "$(lam protect)"`, "BODY")
+			s.condorSubmit("should_transfer_files = no")
+			s.evict(1)
+			s.wantResults("", "")
+			s.wantClean()
+		},
+		"not-transferred": func(s *story) {
+			s.script("#!/bin/bash", "touch result", "lam batch true")
+			s.condorSubmit(withTransfer, "transfer_output_files = result")
+			s.condorEnd(78)
+			s.wantMessage("write transfer_checkpoint_files = .lam")
+		},
+		"two-calls": func(s *story) {
+			s.script("#!/bin/bash", "lam batch true", "lam batch true")
+			s.condorSubmit(withTransfer)
+			s.condorEnd(78)
+			s.wantMessage("can call lam only once")
+		},
+	}, "exit-code", "soft-kill")
+}

@@ -1,0 +1,124 @@
+package schedulers
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+const pbsHead = "#!/bin/bash\n#PBS -l select=1:ncpus=1:mem=1gb,walltime=00:10:00 -o out -e err -v GATES,GREETING"
+
+// pbsEnd waits until no job of the story is left, and returns the attributes of all.
+func (s *story) pbsEnd() (jobs []map[string]any) {
+	s.Helper()
+	s.await("the end of the chain", func() bool {
+		known := len(jobs) // a job may submit another and end between the listing and the reading
+		jobs = nil
+		for _, text := range read(s.host.dir + "/pbs/*.json") {
+			var attrs map[string]any
+			if must(s.T, json.Unmarshal([]byte(text), &attrs)); strings.Contains(text, "PBS_O_WORKDIR="+s.dir+",") {
+				jobs = append(jobs, attrs)
+			}
+		}
+		return len(jobs) == known && !slices.ContainsFunc(jobs, func(attrs map[string]any) bool { return attrs["job_state"] != "F" })
+	})
+	return jobs
+}
+
+// wantChain checks that one job has ended as work.sh does, and at least so many others have handed over.
+func (s *story) wantChain(jobs []map[string]any, handovers int) {
+	s.Helper()
+	codes := map[any]int{}
+	for _, attrs := range jobs {
+		codes[attrs["Exit_status"]]++
+	}
+	if len(codes) != 2 || codes[3.0] != 1 || codes[75.0] < handovers {
+		s.Errorf("jobs by exit status: %v", codes)
+	}
+}
+
+// TestPBSStandIn does not run PBS, but testdata/pbs.py.
+func TestPBSStandIn(t *testing.T) {
+	tier.Site(t)
+	t.Parallel()
+	h := newHost(t, "")
+	h.env = append(h.env, "PBS_HOME="+h.dir+"/pbs")
+	h.asUser(t, h.dir, "mkdir pbs")
+	for _, name := range []string{"qsub", "qstat", "qdel"} {
+		must(t, os.Symlink("../testdata/pbs.py", h.dir+"/bin/"+name))
+	}
+	h.tell(t, map[string]func(*story){
+		"first-line": func(s *story) {
+			s.script(pbsHead, `eval "$(lam protect `+shortRuns+`)"`, `cd "$PBS_O_WORKDIR"`, "BODY")
+			s.sh("qsub -A 'my account' -l licence=2 job.sh; echo edited >job.sh")
+			s.interrupt("", 1, 2)
+			jobs := s.pbsEnd()
+			s.wantChain(jobs, 2)
+			for _, a := range jobs {
+				s.want("attributes", fmt.Sprintln(a["Job_Name"], a["Account_Name"], a["Resource_List.licence"], a["Resource_List.select"]),
+					"job.sh my account 2 1:ncpus=1:mem=1gb\n")
+			}
+			s.wantResults("", "")
+			s.wantClean()
+		},
+		"two-calls": func(s *story) { // side by side, with one successor
+			s.script(pbsHead, `cd "$PBS_O_WORKDIR"; echo before`,
+				"lam batch "+shortRuns+` sh -c 'until [ -e $GATES/open2 ]; do sleep 0.2; done' >/dev/null 2>&1 &`,
+				"lam batch "+shortRuns+" bash work.sh", "s=$?; wait; echo after | tee -a ends; exit $s")
+			s.sh("qsub job.sh")
+			s.interrupt("", 1, 2)
+			s.wantChain(s.pbsEnd(), 1)
+			s.wantResults("before\n", "after\n")
+			s.want("ends", s.text("ends"), "after\n")
+			s.script(pbsHead, `eval "$(lam protect)"`) // it sweeps
+			s.sh("qsub -l select=2 job.sh")
+			s.pbsEnd()
+			s.wantClean()
+			s.wantMessage("this job has 2 nodes, but only processes on n1 are protected")
+		},
+		"qdel": func(s *story) {
+			s.script(pbsHead, `cd "$PBS_O_WORKDIR"`, "lam batch --lam-interval=2s bash work.sh")
+			s.id = s.sh("qsub job.sh")
+			s.passCheckpoint()
+			s.sh("qdel " + s.id)
+			s.want("jobs", fmt.Sprint(len(s.pbsEnd())), "1")
+			s.open(2)
+			s.sh("qsub -v LAM_BATCH_JOB=job-" + s.id + " job.sh")
+			s.pbsEnd()
+			s.wantResults("", "")
+		},
+		"follow-up": func(s *story) { // it inherits the variables of a protected script, and of a successor
+			s.script(pbsHead, `eval "$(lam protect `+shortRuns+`)"`, `cd "$PBS_O_WORKDIR"`,
+				`[ "$SECOND" ] || SECOND=1 LAM_PBS_CHAIN=job-0.server exec qsub -V job.sh`, "BODY")
+			s.sh("qsub -o first.out -e first.err job.sh")
+			s.interrupt("", 1)
+			s.pbsEnd()
+			s.wantResults("", "")
+		},
+		"lost-ledger": func(s *story) {
+			s.script(pbsHead, `eval "$(lam protect)"`, "echo started")
+			s.sh("qsub -v LAM_PBS_CHAIN=job-0.server job.sh")
+			s.pbsEnd()
+			s.want("out", s.text("out"), "")
+			s.wantMessage("cannot continue job-0.server")
+		},
+		"array": func(s *story) {
+			s.script(pbsHead, "#PBS -J 1-2 -o ^array_index^/out -e ^array_index^/err", `cd "$PBS_O_WORKDIR/$PBS_ARRAY_INDEX"`,
+				"lam batch "+shortRuns+" bash ../work.sh")
+			s.sh("mkdir 1 2; qsub job.sh")
+			s.until("[ -e 1/err -a -e 2/err ]")
+			s.open(1, 2)
+			s.pbsEnd()
+			for _, task := range []string{"/1", "/2"} {
+				one := *s
+				one.dir += task
+				one.wantResults("", "")
+			}
+		},
+	}, "first-line", "qdel")
+}

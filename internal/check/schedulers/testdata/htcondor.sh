@@ -1,0 +1,43 @@
+#!/bin/bash
+# Sets up and starts a personal HTCondor on loopback, beside $CONDOR_CONFIG. $1 is where it is installed.
+set -e
+local=$(dirname "$CONDOR_CONFIG")
+mkdir -p "$local"/{log,spool,execute,lock,run}
+cat >"$CONDOR_CONFIG" <<END
+RELEASE_DIR = $1
+LIBEXEC = $1/libexec/condor
+LOCAL_DIR = $local
+LOCK = $local/lock
+RUN = $local/run
+CONDOR_HOST = 127.0.0.1
+NETWORK_INTERFACE = 127.0.0.1
+ENABLE_IPV6 = false
+USE_SHARED_PORT = false
+DAEMON_LIST = MASTER COLLECTOR NEGOTIATOR SCHEDD STARTD
+SEC_DEFAULT_AUTHENTICATION_METHODS = FS
+ALLOW_READ = *
+ALLOW_WRITE = *
+ALLOW_DAEMON = *
+ALLOW_NEGOTIATOR = *
+ALLOW_ADMINISTRATOR = *
+MAIL = /bin/true
+BASE_CGROUP =
+SINGULARITY =
+DOCKER =
+STARTD_DETECT_GPUS =
+ENABLE_URL_TRANSFERS = false
+RUNBENCHMARKS = false
+NUM_CPUS = 8
+NUM_SLOTS = 8
+NUM_SLOTS_TYPE_1 = 0
+MEMORY = 16000
+JOB_DEFAULT_REQUESTDISK = 1024
+UPDATE_INTERVAL = 2
+SCHEDD_INTERVAL = 2
+SCHEDD_MIN_INTERVAL = 1
+NEGOTIATOR_INTERVAL = 1
+NEGOTIATOR_MIN_INTERVAL = 1
+NEGOTIATOR_CYCLE_DELAY = 1
+END
+condor_master
+until condor_q; do sleep 0.2; done
