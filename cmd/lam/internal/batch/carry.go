@@ -134,7 +134,7 @@ func (cfg *Config) find(ctx context.Context) (*Step, error) {
 		return nil, err
 	}
 	if len(cfg.Outputs) > 0 {
-		j.Outputs = cfg.Outputs
+		j.Outputs = cfg.allOutputs(j.Outputs)
 	}
 	if err := cfg.checkSuccessor(j); err != nil {
 		return nil, err
@@ -161,6 +161,17 @@ func (cfg *Config) find(ctx context.Context) (*Step, error) {
 		cfg.Say(fmt.Sprintf("%s writes to %s as well: after another run of the job, lines may be missing there or be there twice (give each a file, or write >>)", strings.Join(s.beside, ", "), into))
 	}
 	return s, err
+}
+
+// allOutputs adds the batch system's files to Outputs. A script that redirects itself repeats its first lines there.
+func (cfg *Config) allOutputs(ofSystem []Output) []Output {
+	all := Job{Outputs: slices.Clone(cfg.Outputs)}
+	for _, o := range ofSystem {
+		if info, err := os.Stat(o.Path); cfg.Script == nil && err == nil && info.Mode().IsRegular() && !all.isOutput(info) {
+			all.Outputs = append(all.Outputs, Output{resolved(o.Path), o.Appends})
+		}
+	}
+	return all.Outputs
 }
 
 // patience is how long a batch system may fail to answer when a call in a script begins,

@@ -273,6 +273,9 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 
 // again has the job run again.
 func (c *carrier) again(ctx context.Context) (unix.WaitStatus, error) {
+	if c.step.Record.Status == nil {
+		c.postNotice()
+	}
 	if err := c.awaitOthers(ctx); err != nil {
 		c.Say("programs beside this one: " + err.Error())
 	}

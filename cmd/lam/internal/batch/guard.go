@@ -75,14 +75,14 @@ func (c *carrier) replayCall() replay.Call {
 	call := replay.Call{
 		Store: l.replayDir(), Run: l.job.Run, Step: c.step.Name, Command: c.step.command, Script: c.Shell,
 		Dirs: slices.Clone(covered.Dirs), Dir: resolved(c.Program.Dir),
-		Exempt: slices.Concat(c.Scope.Exempt, covered.Exempt, []string{".lam", "slurm-[0-9]*.out", filepath.Dir(l.replayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
+		Exempt: slices.Concat(c.Scope.Exempt, covered.Exempt, []string{".lam", "slurm-[0-9]*.out*", filepath.Dir(l.replayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
 		Apply:  c.step.apply, CopyTime: maxCopyTime,
 	}
 	if store := resolved(c.Dir); !job.Within(resolved(c.Program.Dir), []string{store}) {
 		call.Exempt = append(call.Exempt, store)
 	}
 	for _, o := range l.job.Outputs {
-		call.Exempt = append(call.Exempt, o.Path, o.Path+".lam")
+		call.Exempt = append(call.Exempt, o.Path, o.Path+".lam", filepath.Base(o.Path)+noticeSuffix)
 	}
 	var home []string
 	if dir := c.System.Home(); dir != "" {
@@ -132,6 +132,7 @@ func (c *carrier) enter(ctx context.Context) error {
 	if !c.guards() {
 		return nil
 	}
+	c.step.Record.removeNotice()
 	appendedByReaders(target(os.Getpid(), int(c.Stdio[1].Fd()))) // waits until they have opened their files
 	if c.step.Record.Status != nil {
 		return c.withHistory(ctx, (*replay.History).Repeat)

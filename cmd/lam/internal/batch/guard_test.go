@@ -123,3 +123,17 @@ func TestRepeatedLinesAfterAKilledRun(t *testing.T) {
 		newSolverJob(t, bin, `$LAM solve a; cp OUT OUT.a; grep E OUT >>table; $LAM solve 1 b 2`).threeRuns(syscall.SIGKILL)
 	}
 }
+
+// A script that fails before it calls lam leaves a notice, and resumes once it is corrected.
+func TestScriptFailsBeforeItsCall(t *testing.T) {
+	tier.Site(t)
+	j := newSolverJob(t, solverTools(t), `set -e; mkdir run; cd run; $LAM solve 1 a`)
+	j.run(1, syscall.SIGTERM)
+	j.wantEnd(1, "mkdir")
+	j.sh("grep 'lam sbatch' ../out.unfinished")
+	j.script = strings.Replace(j.script, "mkdir", "mkdir -p", 1)
+	j.wantEnd(0, "goes on from checkpoint")
+	if got := j.sh("test ! -e ../out.unfinished; cat run/history"); got != "1\na\n" {
+		t.Errorf("history %q", got)
+	}
+}

@@ -139,6 +139,7 @@ type Record struct {
 	Stored     string          `json:"stored,omitempty"`      // where this record was in the last run
 
 	Call     string `json:"call,omitempty"`     // shell.Fingerprint of the command in the script
+	Notice   string `json:"notice,omitempty"`   // see postNotice
 	Returned bool   `json:"returned,omitempty"` // the script went on although the program had not finished
 }
 

@@ -65,6 +65,7 @@ func (c *carrier) cover() {
 // final removes the journals that roll the step's files back to its checkpoints. The record
 // has to be saved afterwards: it keeps what could not be removed, for the next call.
 func (r *Record) final() error {
+	r.removeNotice()
 	var errs []error
 	r.Left = slices.DeleteFunc(append(r.Left, r.Files), func(f journal.Config) bool {
 		err := journal.ReleaseStart(f)

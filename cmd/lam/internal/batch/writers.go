@@ -2,6 +2,7 @@ package batch
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -111,7 +112,7 @@ func (s *Step) restore(f file, copied string, to int64, whole bool) error {
 	switch size := st.Size(); {
 	case whole && size > 0:
 		change.Writer = aside.Unknown
-	case size > to && !onlyKnown(f.path, to, size, firstLines(copied, known)):
+	case size > to && !onlyKnown(f.path, to, size, firstLines(copied, known)) && !onlyKnown(f.path, lineStart(f.path, to), size, firstLines(copied, known)):
 		change.Writer, change.Ranges = aside.Unknown, []aside.Range{{At: to, End: size}}
 	}
 	out, err := s.apply(change)
@@ -148,6 +149,21 @@ func (s *Step) apply(change aside.Change) (aside.Outcome, error) {
 		}
 	}
 	return out, err
+}
+
+// lineStart returns where the line at an offset begins, looking back at most a page.
+func lineStart(path string, at int64) int64 {
+	f, err := os.Open(path)
+	if err != nil {
+		return at
+	}
+	defer f.Close()
+	before := make([]byte, min(at, 4096))
+	from := at - int64(len(before))
+	if _, err := f.ReadAt(before, from); err != nil {
+		return at
+	}
+	return from + int64(bytes.LastIndexByte(before, '\n')+1)
 }
 
 // firstLines returns the lines in the first n bytes of a file, up to a megabyte of them.

@@ -24,6 +24,8 @@ const (
 	maxCopy       = 64 << 20  // of a file
 	copyBudget    = 256 << 20 // of a job
 	suspendBudget = 1 << 30   // in addition, between runs
+	smallFile     = 1 << 20   // is copied even if it is no result
+	smallReserve  = 32 << 20  // of the budget, for those
 	copyChunk     = 16 << 20
 )
 
@@ -85,7 +87,7 @@ func (h *History) copyLatest(ctx context.Context, largest, budget int64) {
 		if !v.regular() || v.Sum != "" || ctx.Err() != nil {
 			continue
 		}
-		if v.Size <= tailSize || v.Size <= min(largest, budget) && f.writtenBy(byProgram, byScript) {
+		if v.Size <= min(smallFile, budget) || v.Size <= min(largest, budget-smallReserve) && f.writtenBy(byProgram, byScript) {
 			v.Sum = h.copy(ctx, cmp.Or(string(f.Pin), string(f.Path)), v.state)
 			budget -= v.Size
 		}
