@@ -73,6 +73,7 @@ func (h *History) recordBetweenRuns(c change, trapped bool) {
 	inThisRun := at >= h.rec.Start
 	killed := len(h.stepsIn(running)) > 0
 	ranOn := h.rec.Gap || h.rec.Again || trapped && (killed || at < h.rec.Seen+int64(trapTime)) // the last script, after its last call
+	stale := at < h.rec.Seen-int64(slack(h.call.Store))                                         // an earlier run has left it on this node
 	switch {
 	case f != nil && (f.Rewound || f.Doubt != "" || c.now.exists() && f.latest().matches(c.path, c.now) && (c.step == "" || inThisRun)):
 	case c.step != "" && (c.lost && (inThisRun || trapped) || inThisRun && c.now.regular()):
@@ -84,7 +85,7 @@ func (h *History) recordBetweenRuns(c change, trapped bool) {
 	case c.step != "", f != nil && f.Output && c.now.exists() && (killed && h.isOpen(c.path) || !inThisRun && f.latest().isPrefixOf(c.path, c.now)):
 		h.add(c, byProgram)
 	case inThisRun:
-	case f != nil && !f.writtenBy(byOthers) && ranOn && (f.writtenBy(byProgram, byScript) || f.latest().isPrefixOf(c.path, c.now) && !h.shared(f)):
+	case f != nil && !f.writtenBy(byOthers) && (ranOn || stale) && (f.writtenBy(byProgram, byScript) || f.latest().isPrefixOf(c.path, c.now) && !h.shared(f)):
 		if !f.known(c.now) {
 			h.doubt(c, "was changed after the last step of the previous run, by the script or by somebody else")
 		}

@@ -175,8 +175,12 @@ func (h *History) pinDirs(path string) []string {
 			top = dir
 		}
 	}
+	own := filepath.Join(h.call.Store, "pins")
+	if filesys.KindAt(top).Local() && (!filesys.KindAt(h.call.Store).Local() || job.Within(top, []string{"/tmp", "/var/tmp", "/dev/shm"})) {
+		return []string{own} // nothing is left behind on the disk of a node
+	}
 	name := fmt.Sprintf(".lampause.pins-%.8x", sha256.Sum256(h.rec.Store))
-	return []string{filepath.Join(h.call.Store, "pins"), filepath.Join(filepath.Dir(top), name), filepath.Join(top, name)}
+	return []string{own, filepath.Join(filepath.Dir(top), name), filepath.Join(top, name)}
 }
 
 // lockUncopied makes a program's files read-only if they have no copy and the script is known to write to them.
