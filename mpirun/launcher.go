@@ -108,26 +108,27 @@ func isFlag(args []string) bool {
 	return len(args) > 0 && strings.HasPrefix(args[0], "-") && args[0] != "-"
 }
 
+// anyValues returns how many words follow an option of lampause or of any launcher.
+func anyValues(name string) (n int) {
+	ours := table()
+	if i := slices.IndexFunc(ours, func(o option) bool { return slices.Contains(o.names, name) }); i >= 0 {
+		return len(ours[i].values)
+	}
+	for _, l := range launchers() {
+		n = max(n, l.values(name))
+	}
+	return n
+}
+
 // launcherFor returns the launcher for the program of a command line, as a value of
 // job.Spec.Launcher. It is what --launcher says, else what the program was built for. The options
 // in front of the program may be those of any launcher. One of them may name the file that has the
 // program.
 func (p Process) launcherFor(ctx context.Context, args []string, preset string) string {
-	ours := table()
-	values := func(name string) int {
-		if i := slices.IndexFunc(ours, func(o option) bool { return slices.Contains(o.names, name) }); i >= 0 {
-			return len(ours[i].values)
-		}
-		n := 0
-		for _, l := range launchers() {
-			n = max(n, l.values(name))
-		}
-		return n
-	}
 	said, dir, file := preset, p.Dir, ""
 	for isFlag(args) && args[0] != "--" {
 		var w flagWord
-		w, args = cutFlag(args, values)
+		w, args = cutFlag(args, anyValues)
 		switch value := strings.Join(w.values, " "); w.name {
 		case launcherOption:
 			said = value

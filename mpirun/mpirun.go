@@ -88,6 +88,9 @@ func (p Process) client() *control.Client {
 // Main runs one MPI command line (without the command's name) to the end of
 // its job and returns the exit code. Errors are printed to p.Stderr.
 func Main(ctx context.Context, p Process, args []string) int {
+	if p.inScript() {
+		return p.complain(p.becomeLauncher(ctx, args))
+	}
 	kind := p.launcherFor(ctx, args, p.Presets.Get("LAM_LAUNCHER"))
 	if i := slices.IndexFunc(launchers(), func(l launcher) bool { return l.kind == kind }); i >= 0 {
 		l, err := parseLaunched(launchers()[i], args, p.Presets)

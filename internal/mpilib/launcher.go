@@ -30,6 +30,18 @@ func Launcher(path, search string) (string, error) {
 	return "", fmt.Errorf("%s is a program of Open MPI, and neither orterun nor prterun is in PATH; Debian and Ubuntu have it in openmpi-bin", path)
 }
 
+// Shadowed returns the first mpirun or mpiexec in the directories of path that is not lampause's, or "".
+func Shadowed(path string) string {
+	for _, dir := range filepath.SplitList(path) {
+		for _, name := range []string{"mpirun", "mpiexec"} {
+			if l, err := exec.LookPath(dir + "/" + name); err == nil && !ours(l) {
+				return l
+			}
+		}
+	}
+	return ""
+}
+
 // ours reports whether a launcher is lampause's mpirun, which may be installed beside
 // Open MPI's library: it is written in Go, unlike the launcher of any MPI.
 func ours(path string) bool {

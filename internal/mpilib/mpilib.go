@@ -72,6 +72,12 @@ func MPICH(path, search string) string {
 	return lib
 }
 
+// Links reports whether the program at path needs a library whose name begins with prefix.
+func Links(path, search, prefix string) bool {
+	lib, _ := library(path, search, func(soname string) bool { return strings.HasPrefix(soname, prefix) })
+	return lib != ""
+}
+
 // library returns the first library of the program at path whose name satisfies is, and
 // where it was found.
 func library(path, search string, is func(soname string) bool) (soname, at string) {

@@ -5,6 +5,12 @@ import (
 	"strconv"
 )
 
+// These variables are 1 inside a protected script, and inside the program of lam srun.
+const (
+	ScriptVariable = "LAM_SCRIPT"
+	SrunVariable   = "LAM_SRUN"
+)
+
 // Launcher tells an MPI's own launcher how to reach the pods of its job.
 type Launcher struct {
 	Bin      string // directory to put first in PATH
@@ -38,6 +44,18 @@ func (v vars) launchLocally() {
 		"OMPI_MCA_plm": "isolated", "OMPI_MCA_ras": "^slurm",
 		"PRTE_MCA_plm": "^slurm,tm,lsf,pals", "PRTE_MCA_ras": "^slurm",
 	})
+	v.allowSingleton()
+	// Without its support for Slurm, Open MPI would start a rank for each core.
+	if tasks := v["SLURM_TASKS_PER_NODE"]; v["SLURM_JOB_NUM_NODES"] == "1" && v[ScriptVariable] == "1" && tasks != "" {
+		v["OMPI_MCA_orte_set_default_slots"], v["PRTE_MCA_prte_set_default_slots"] = tasks, tasks
+	}
+}
+
+// allowSingleton lets the only task of a step start without a PMIx server, which Open MPI 4 demands under Slurm.
+func (v vars) allowSingleton() {
+	if v["SLURM_STEP_NUM_TASKS"] == "1" {
+		v.setDefault("OMPI_MCA_schizo", "^slurm")
+	}
 }
 
 // dropOuterLauncher removes what belongs to a launcher or a batch system around the job: its start-up
@@ -66,6 +84,11 @@ func (v vars) launchInPods(l Launcher) {
 		"HYDRA_LAUNCHER": "ssh", "HYDRA_LAUNCHER_EXEC": l.Agent, "HYDRA_HOST_FILE": l.Machines, "HYDRA_RMK": "user",
 		"I_MPI_HYDRA_BOOTSTRAP": "ssh", "I_MPI_HYDRA_BOOTSTRAP_EXEC": l.Agent, "I_MPI_HYDRA_HOST_FILE": l.Machines,
 	})
+	if v[ScriptVariable] == "1" && v["SLURM_JOB_ID"] != "" {
+		// A protected script has a stand-in for srun. Through it, launchers place their ranks as under
+		// Slurm, and their daemons inherit the script's current environment and limits.
+		v.drop("OMPI_MCA_plm", "OMPI_MCA_ras", "PRTE_MCA_plm", "PRTE_MCA_ras", "HYDRA_*", "I_MPI_HYDRA_BOOTSTRAP*", "I_MPI_HYDRA_HOST_FILE")
+	}
 	if l.Unbound {
 		v.setDefault("OMPI_MCA_hwloc_base_binding_policy", "none")
 		v.setDefault("PRTE_MCA_hwloc_default_binding_policy", "none")

@@ -59,6 +59,21 @@ func Make(env []string, t Target) []string {
 	return v.list(env)
 }
 
+// ForTask changes the environment of a task that the srun stand-in starts. Since Make, the script may have
+// loaded modules, and --export may have dropped variables.
+func ForTask(env map[string]string, pod bool) {
+	v, t := vars(env), Target{Pod: pod}
+	if pod {
+		v.renameInterfaces()
+		maps.Copy(v, job.FixedEnv())
+	}
+	v.drop("I_MPI_PMI_LIBRARY", "I_MPI_PMI")
+	v.allowSingleton()
+	v.selectUCX(t)
+	v.selectLibfabric(t)
+	v.selectOpenMPI(t)
+}
+
 // vars is an environment by name.
 type vars map[string]string
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pmi"
 )
@@ -43,7 +44,7 @@ func (l *Library) Started(ends map[job.Rank]int) error {
 		if ends[r] < elsewhere {
 			return fmt.Errorf("rank %d is not yet connected to all", r)
 		}
-		for _, path := range openFiles(pids[r]) {
+		for _, path := range procfs.TreeFiles(pids[r]) {
 			if strings.HasPrefix(path, "/proc/") {
 				return fmt.Errorf("rank %d reads %s", r, path)
 			}

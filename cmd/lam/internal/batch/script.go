@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/cmd/lam/internal/step/site"
 	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -78,7 +79,7 @@ func (c *carrier) configureSteps(ctx context.Context) {
 	if err != nil {
 		c.Say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
 	}
-	c.Program.Env = append(slices.Clip(c.Program.Env), site.Variable(config), step.DirVariable+"="+c.step.Record.Temp)
+	c.Program.Env = append(slices.Clip(c.Program.Env), site.Variable(config), step.DirVariable+"="+c.step.Record.Temp, rankenv.ScriptVariable+"=1")
 }
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.

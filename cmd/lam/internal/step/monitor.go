@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/cmd/lam/internal/step/node"
 	"github.com/lampause/lampause/internal/usertext"
 )
@@ -40,6 +41,7 @@ func catchSignals(ignored []syscall.Signal) <-chan os.Signal {
 type event struct {
 	host  string
 	exits []node.Exit
+	mpi   *mpi.Message
 	done  bool  // the node's last event
 	err   error // kills the step
 }
@@ -47,8 +49,10 @@ type event struct {
 // monitor follows a running step: it reports the ends of tasks, and decides when the others are killed.
 type monitor struct {
 	*runner
-	conns  []*node.Conn
-	events chan event
+	conns     []*node.Conn
+	events    chan event
+	ranks     *mpi.Job
+	abortCode int
 
 	ended            map[int]syscall.WaitStatus // by rank
 	failure          error
@@ -68,11 +72,14 @@ func (m *monitor) run() (int, error) {
 		select {
 		case e := <-m.events:
 			m.record(e)
+			m.relayMPI(e)
 			if e.done {
 				left--
 			}
 		case s := <-m.signals:
 			m.handle(s.(syscall.Signal))
+		case a := <-m.ranks.Aborted:
+			m.abort(a)
 		case <-timeLimit:
 			m.terminate(" DUE TO TIME LIMIT")
 		case <-m.waitOver:
@@ -83,7 +90,7 @@ func (m *monitor) run() (int, error) {
 			m.signal(syscall.SIGKILL)
 		}
 	}
-	return exitStatus(m.ended), m.failure
+	return cmp.Or(m.endMPI(), exitStatus(m.ended)), m.failure
 }
 
 func (m *monitor) record(e event) {

@@ -58,6 +58,9 @@ func (r *runner) launch(ctx context.Context, launches []*node.Launch) (int, erro
 		return 0, err
 	}
 	m := newMonitor(r)
+	if m.ranks, err = r.plan.startMPI(ctx, launches); err != nil {
+		return 0, err
+	}
 	for _, l := range launches {
 		conn, err := r.job.dial(ctx, l.Share.Node.Name)
 		if err != nil {

@@ -88,8 +88,8 @@ func (s *stdio) receive(conn *node.Conn, events chan<- event) {
 			events <- event{done: true, err: err}
 			return
 		}
-		if len(report.Exits) > 0 {
-			events <- event{host: conn.Host, exits: report.Exits}
+		if len(report.Exits) > 0 || report.MPI != nil {
+			events <- event{host: conn.Host, exits: report.Exits, mpi: report.MPI}
 		}
 	}
 }

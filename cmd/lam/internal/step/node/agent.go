@@ -60,7 +60,7 @@ func (a *agent) serve(ctx context.Context, first Order) error {
 	}
 	switch {
 	case first.Launch != nil:
-		return a.launch(first.Launch)
+		return a.launch(ctx, first.Launch)
 	case first.Store != nil:
 		return a.store(first.Store)
 	case first.Reserve != nil:

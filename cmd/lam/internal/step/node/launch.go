@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
@@ -27,6 +29,7 @@ type supervisor struct {
 	*Launch
 	agent   *agent
 	streams *streams
+	ranks   *mpi.Node
 	running map[int]*process // by pid
 	exits   []Exit           // not yet reported
 }
@@ -37,7 +40,7 @@ type process struct {
 	exit  *Exit // of the task, while its epilog runs
 }
 
-func (a *agent) launch(l *Launch) error {
+func (a *agent) launch(ctx context.Context, l *Launch) (err error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("become a subreaper: %w", err)
 	}
@@ -51,6 +54,9 @@ func (a *agent) launch(l *Launch) error {
 		}
 	}
 	s := &supervisor{Launch: l, agent: a, streams: newStreams(a, l), running: map[int]*process{}}
+	if s.ranks, err = mpi.NewNode(ctx, l.MPI, func(m *mpi.Message) { a.Send(Report{MPI: m}) }); err != nil {
+		return err
+	}
 	if err := s.startAll(); err != nil {
 		killAll()
 		return err
@@ -100,6 +106,9 @@ func Topology() (cpus.Topology, error) {
 func (s *supervisor) start(t Task, set cpus.Set) error {
 	files, err := s.streams.connect(t)
 	defer func() { closeAll(files...) }()
+	if err == nil {
+		files, err = s.ranks.Connect(t.Rank, t.Env, files)
+	}
 	if err != nil {
 		return err
 	}
@@ -114,6 +123,7 @@ func (s *supervisor) fork(p *process, files []*os.File) error {
 	pid, err := p.setup.fork(files)
 	if err == nil {
 		s.running[pid] = p
+		s.ranks.Started(p.setup.Task.Rank, pid)
 	}
 	return err
 }
@@ -122,7 +132,9 @@ func (s *supervisor) fork(p *process, files []*os.File) error {
 // full pipe.
 func (s *supervisor) obey() {
 	for o := range s.agent.orders {
-		if o.Signal != 0 {
+		if o.MPI != nil {
+			s.ranks.Receive(o.MPI)
+		} else if o.Signal != 0 {
 			signalAll(o.Signal)
 		} else {
 			s.streams.input.add(o.Data, o.DataEnd)
@@ -164,6 +176,7 @@ func (s *supervisor) reap() {
 func (s *supervisor) ended(p *process, status syscall.WaitStatus) {
 	if p.exit == nil {
 		p.exit = &Exit{Rank: p.setup.Task.Rank, Status: status}
+		s.ranks.Ended(p.exit.Rank, status)
 		if s.Epilog != "" {
 			err := s.startEpilog(p)
 			if err == nil {

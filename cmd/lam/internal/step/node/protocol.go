@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/step/bind"
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/cmd/lam/internal/step/registry"
 	"github.com/lampause/lampause/job"
 )
@@ -36,6 +37,7 @@ type Order struct {
 	Data    []byte // standard input of the tasks, or content of the file
 	DataEnd bool
 	Signal  syscall.Signal // for all processes of the step
+	MPI     *mpi.Message
 }
 
 // Report is a message from an agent.
@@ -45,6 +47,7 @@ type Report struct {
 	Exits          []Exit
 	Waiting        bool
 	Grant          *registry.Grant
+	MPI            *mpi.Message
 
 	Done    bool   // the last message
 	Problem string // with Done: why the request failed, for the user
@@ -65,6 +68,7 @@ type Launch struct {
 	Umask   int
 	Limits  job.Limits
 	Binding *bind.Policy
+	MPI     *mpi.Setup
 
 	Prolog, Epilog     string
 	Unbuffered, Append bool

@@ -37,6 +37,7 @@ func (o *Options) placementRows() []row {
 		{"distribution,m=", "SLURM_DISTRIBUTION", o.Distribution.set},
 		{"overcommit,O", "SLURM_OVERCOMMIT", flag(&o.Overcommit)},
 		{"overlap", "SLURM_OVERLAP", flag(&o.Overlap)},
+		{"external-launcher", "", o.setExternalLauncher},
 		{"exact", "SLURM_EXACT", flag(&o.Exact)},
 		{"exclusive?", "SLURM_EXCLUSIVE", o.setExclusive},
 		{"whole", "SLURM_WHOLE", flag(&o.whole)},
@@ -103,7 +104,6 @@ func refusedRows() []row {
 		rows(refuse(`start the step with "&"`), "async"),
 		rows(refuse("have the task wait for its children"), "wait-for-children"),
 		rows(refuse("let the program choose its ports"), "resv-ports?"),
-		rows(refuse("use --overlap"), "external-launcher"),
 		rows(refuse("debug in a separate run"), "debugger-test"),
 	)
 }

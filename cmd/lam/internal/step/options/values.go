@@ -226,3 +226,9 @@ func (o *Options) setTime(value string) error {
 	o.Time = (o.Time + time.Minute - 1).Truncate(time.Minute)
 	return nil
 }
+
+// setExternalLauncher makes a step for the daemons of an MPI's launcher, which share all that the job has.
+func (o *Options) setExternalLauncher(string) error {
+	o.Overlap, o.whole, o.MPI, o.Binding = true, true, "none", Binding{Kind: "none"}
+	return nil
+}

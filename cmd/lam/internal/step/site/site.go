@@ -14,7 +14,8 @@ import (
 const Name = "LAM_STEP_SITE"
 
 var keys = []string{
-	"SLURM_VERSION", "BcastParameters", "JobFileAppend", "KillOnBadExit", "KillWait", "PropagateResourceLimits", "PropagateResourceLimitsExcept",
+	"SLURM_VERSION", "BcastParameters", "JobFileAppend", "KillOnBadExit", "KillWait", "MpiDefault",
+	"PropagateResourceLimits", "PropagateResourceLimitsExcept",
 	"SbcastParameters", "SelectTypeParameters", "TaskPlugin", "TaskPluginParam", "WaitTime",
 }
 

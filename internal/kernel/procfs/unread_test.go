@@ -1,4 +1,4 @@
-package mpi
+package procfs_test
 
 import (
 	"testing"
@@ -16,13 +16,13 @@ const procTCP = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->w
 `
 
 func TestUnreadSockets(t *testing.T) {
-	unread := unreadSockets(procfs.ParseSockets(procTCP))
-	if len(unread) != 1 || !unread["13"] {
+	unread := procfs.UnreadSockets(procfs.ParseSockets(procTCP))
+	if len(unread) != 1 || !unread["socket:[13]"] {
 		t.Errorf("unread %v", unread)
 	}
 }
 
 func FuzzUnreadSockets(f *testing.F) {
 	f.Add("   2: 0A08090A:8AE8 0B08090A:9001 01 00000000:00000019 00:0 0 0 0 13")
-	f.Fuzz(func(_ *testing.T, text string) { unreadSockets(procfs.ParseSockets(text)) })
+	f.Fuzz(func(_ *testing.T, text string) { procfs.UnreadSockets(procfs.ParseSockets(text)) })
 }

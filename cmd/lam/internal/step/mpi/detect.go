@@ -1,0 +1,137 @@
+package mpi
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/usertext"
+)
+
+// Protocol is how an MPI library finds the other ranks.
+type Protocol int
+
+// The protocols. A step with several is served for the highest.
+const (
+	Unknown Protocol = iota
+	PMI1
+	PMI2
+	PMIx
+)
+
+// Library is what the commands of a step reveal about their MPI.
+type Library struct {
+	Protocol Protocol
+	file     string // that is linked with it
+	direct   bool   // that file is a task's program
+}
+
+// IsLauncher reports whether a program is known to start ranks.
+func IsLauncher(program string) bool {
+	return named(program, "mpirun mpiexec mpiexec.hydra mpirun.mpich mpiexec.mpich mpirun.openmpi mpiexec.openmpi orterun prterun")
+}
+
+// mayBeRank is false for launchers, their daemons, and tools that take programs only as data.
+func mayBeRank(command []string) bool {
+	return !IsLauncher(command[0]) && !named(command[0],
+		"orted prted hydra_pmi_proxy hydra_bstrap_proxy pmi_proxy cat cp date echo hostname ldd ls mkdir mv nproc rm rsync sleep tar true")
+}
+
+func named(program, names string) bool {
+	return slices.Contains(strings.Fields(names), filepath.Base(program))
+}
+
+// Bounds of the search.
+const (
+	maxWords       = 4096
+	maxScriptBytes = 64 << 10
+)
+
+// Detect looks for MPI programs among the words of commands, and of the scripts that they name.
+func Detect(ctx context.Context, commands [][]string, dir string, env []string) Library {
+	d := &detector{dir: dir, env: env, seen: map[string]bool{}}
+	for _, command := range commands {
+		d.inspect(command[0], 0)
+	}
+	for _, command := range commands {
+		for i := 1; i < len(command) && !d.found.direct && mayBeRank(command); i++ {
+			d.inspect(command[i], 1)
+			d.scan(command[i], 1)
+		}
+	}
+	if d.found.Protocol == Unknown && d.python != "" {
+		d.classify(mpilib.Python(ctx, d.python, env), false)
+	}
+	return d.found
+}
+
+type detector struct {
+	dir    string
+	env    []string
+	seen   map[string]bool
+	python string // the first interpreter
+	found  Library
+}
+
+func (d *detector) scan(text string, depth int) {
+	for word := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(" \t\r\n\"'`;&|()<>=!", r) }) {
+		d.inspect(os.Expand(word, func(name string) string { return lookup(d.env, name) }), depth)
+	}
+}
+
+func (d *detector) inspect(word string, depth int) {
+	if d.seen[word] || len(d.seen) >= maxWords || !mayBeRank([]string{word}) {
+		return
+	}
+	d.seen[word] = true
+	path := d.find(word)
+	if path == "" {
+		return
+	}
+	if d.python == "" && strings.HasPrefix(filepath.Base(path), "python") {
+		d.python = path
+	}
+	if text, err := usertext.ReadFile(path, maxScriptBytes); err != nil || !strings.HasPrefix(text, "#!") {
+		d.classify(path, depth == 0)
+	} else if depth < 2 {
+		d.scan(text, depth+1)
+	}
+}
+
+// find returns the regular file that a word names, or "".
+func (d *detector) find(word string) string {
+	dirs := []string{""}
+	if !strings.Contains(word, "/") {
+		dirs = append(filepath.SplitList(lookup(d.env, "PATH")), "")
+	}
+	for _, dir := range dirs {
+		path := filepath.Join(dir, word)
+		if !filepath.IsAbs(path) {
+			path = filepath.Join(d.dir, path)
+		}
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+			return path
+		}
+	}
+	return ""
+}
+
+func (d *detector) classify(path string, direct bool) {
+	search, protocol := lookup(d.env, "LD_LIBRARY_PATH"), PMI1
+	switch {
+	case mpilib.File(path, search) != "":
+		protocol = PMIx
+	case mpilib.MPICH(path, search) == "":
+		return
+	case mpilib.Links(path, search, "libpmix.so"):
+		protocol = PMIx
+	case mpilib.Links(path, search, "libpmi2.so"):
+		protocol = PMI2
+	}
+	if protocol > d.found.Protocol {
+		d.found = Library{Protocol: protocol, file: path, direct: direct}
+	}
+}

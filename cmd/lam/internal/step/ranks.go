@@ -1,0 +1,66 @@
+package step
+
+import (
+	"context"
+	"slices"
+
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
+	"github.com/lampause/lampause/cmd/lam/internal/step/node"
+	"github.com/lampause/lampause/internal/rankenv"
+)
+
+// startMPI adds to the launches what their tasks need to be the ranks of one MPI job.
+func (p *Plan) startMPI(ctx context.Context, launches []*node.Launch) (*mpi.Job, error) {
+	s := mpi.Step{
+		Type: p.Options.MPI, SiteType: p.Job.Site["MpiDefault"], ID: p.name(), Dir: p.dir(), Env: node.Environ(p.Job.Env), InPod: p.Job.inPod,
+	}
+	for _, l := range launches {
+		s.Hosts, s.Ranks = append(s.Hosts, l.Share.Node.Name), append(s.Ranks, l.Share.Ranks)
+		for _, t := range l.Tasks {
+			s.Commands = append(s.Commands, t.Argv)
+		}
+	}
+	s.Commands = slices.CompactFunc(s.Commands, slices.Equal)
+	job, err := mpi.Start(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	for i, l := range launches {
+		l.MPI = job.Setups[i]
+		rankenv.ForTask(l.Env, p.Job.inPod)
+	}
+	return job, nil
+}
+
+func (m *monitor) relayMPI(e event) {
+	if e.mpi == nil {
+		return
+	}
+	from := slices.IndexFunc(m.conns, func(c *node.Conn) bool { return c.Host == e.host })
+	if answer := m.ranks.Receive(from, e.mpi); answer != nil {
+		for _, conn := range m.conns {
+			conn.Send(node.Order{MPI: answer})
+		}
+	}
+}
+
+func (m *monitor) abort(a mpi.Abort) {
+	if !m.ending {
+		m.inform("Job step aborted: %s", a.Reason)
+		m.abortCode = a.Code
+		m.kill()
+	}
+}
+
+// endMPI returns the code of an abort, 0 if there was none.
+func (m *monitor) endMPI() int {
+	m.ranks.Close()
+	select {
+	case a := <-m.ranks.Aborted:
+		if !m.ending && exitStatus(m.ended) != 0 {
+			return a.Code
+		}
+	default:
+	}
+	return m.abortCode
+}

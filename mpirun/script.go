@@ -1,0 +1,86 @@
+package mpirun
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/job"
+)
+
+// inScript reports whether this process is part of a protected program, whose checkpoint has to hold the ranks.
+func (p Process) inScript() bool {
+	return p.Become != nil && (getenv(p.Environ, rankenv.ScriptVariable) == "1" || getenv(p.Environ, rankenv.SrunVariable) == "1")
+}
+
+// becomeLauncher replaces this process by the launcher of the program's MPI. It returns only an error.
+func (p Process) becomeLauncher(ctx context.Context, args []string) error {
+	argv, err := p.launcherLine(ctx, args)
+	if err != nil {
+		return err
+	}
+	return fail(job.ExitUsage, "start %s: %w", argv[0], syscall.Exec(argv[0], argv, p.Environ))
+}
+
+// launcherLine returns the command line for an MPI's own launcher, without lampause's options. For a
+// program of unknown make that is the launcher which this mpirun hides.
+func (p Process) launcherLine(ctx context.Context, args []string) (argv []string, err error) {
+	kind := p.launcherFor(ctx, args, p.Presets.Get("LAM_LAUNCHER"))
+	var flags []flagWord
+	for isFlag(args) && args[0] != "--" {
+		var w flagWord
+		if w, args = cutFlag(args, anyValues); !isOurs(w, lamOptions()) {
+			flags = append(flags, w)
+		}
+	}
+	if len(args) > 0 && args[0] == "--" {
+		args = args[1:]
+	}
+	path, search := getenv(p.Environ, "PATH"), getenv(p.Environ, "LD_LIBRARY_PATH")
+	program := ""
+	for i := 0; i < len(args) && program == ""; i++ { // it may follow a wrapper
+		switch file, _ := lookUp(args[i], p.Dir, path); {
+		case mpilib.File(file, search) != "":
+			program, kind = file, job.LauncherOpenMPI
+		case mpilib.MPICH(file, search) != "":
+			program, kind = file, job.LauncherHydra
+		}
+	}
+	by, with := launcher{}, mpilib.Shadowed(path)
+	if i := slices.IndexFunc(launchers(), func(l launcher) bool { return l.kind == kind }); i >= 0 {
+		by = launchers()[i]
+		with, err = by.find(ctx, program, search)
+	} else if with == "" {
+		err = fail(job.ExitUsage, "inside a protected script, mpirun needs the launcher of an MPI in PATH: load its module, or use srun")
+	}
+	argv = []string{with}
+	for _, w := range flags {
+		argv = append(argv, by.spell(w)...)
+	}
+	return append(argv, args...), err
+}
+
+// spell returns an option of this mpirun in the launcher's words.
+func (l launcher) spell(w flagWord) []string {
+	if own := l.calls[w.name]; own != "" {
+		return append([]string{own}, w.values...)
+	}
+	if l.kind != job.LauncherHydra {
+		return w.text
+	}
+	switch w.name {
+	case "x":
+		if name, value, assigns := strings.Cut(strings.Join(w.values, ""), "="); assigns {
+			return []string{"-genv", name, value}
+		}
+		return nil // hydra passes on every variable
+	case "oversubscribe", "allow-run-as-root":
+		return nil
+	case "N", "npernode":
+		return append([]string{"-ppn"}, w.values...)
+	}
+	return w.text
+}
