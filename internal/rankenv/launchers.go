@@ -44,17 +44,9 @@ func (v vars) launchLocally() {
 		"OMPI_MCA_plm": "isolated", "OMPI_MCA_ras": "^slurm",
 		"PRTE_MCA_plm": "^slurm,tm,lsf,pals", "PRTE_MCA_ras": "^slurm",
 	})
-	v.allowSingleton()
 	// Without its support for Slurm, Open MPI would start a rank for each core.
 	if tasks := v["SLURM_TASKS_PER_NODE"]; v["SLURM_JOB_NUM_NODES"] == "1" && v[ScriptVariable] == "1" && tasks != "" {
 		v["OMPI_MCA_orte_set_default_slots"], v["PRTE_MCA_prte_set_default_slots"] = tasks, tasks
-	}
-}
-
-// allowSingleton lets the only task of a step start without a PMIx server, which Open MPI 4 demands under Slurm.
-func (v vars) allowSingleton() {
-	if v["SLURM_STEP_NUM_TASKS"] == "1" {
-		v.setDefault("OMPI_MCA_schizo", "^slurm")
 	}
 }
 

@@ -67,8 +67,7 @@ func ForTask(env map[string]string, pod bool) {
 		v.renameInterfaces()
 		maps.Copy(v, job.FixedEnv())
 	}
-	v.drop("I_MPI_PMI_LIBRARY", "I_MPI_PMI")
-	v.allowSingleton()
+	v.dropPMIChoice()
 	v.selectUCX(t)
 	v.selectLibfabric(t)
 	v.selectOpenMPI(t)

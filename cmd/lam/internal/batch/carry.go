@@ -41,13 +41,25 @@ type Config struct {
 	Quiet    bool              // say only what went wrong
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
 
-	Script     Script         // nil unless the program is the whole batch script
-	Shell      *shell.Script  // that has made the call; nil: its lines are not guarded
+	Script     Script        // nil unless the program is the whole batch script
+	Shell      *shell.Script // that has made the call; nil: its lines are not guarded
+	Launch     Launch
 	Inherited  Inherited      // of the script; none with Cluster
 	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
 	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
 	Preflight  bool           // end the program at once unless its first checkpoint can be taken and restored
+}
+
+// Launch returns what is started for the program of a job's n-th call. If it is nil, that is the program itself.
+type Launch func(p job.Program, n int) job.Program
+
+// Of applies l.
+func (l Launch) Of(p job.Program, n int) job.Program {
+	if l == nil {
+		return p
+	}
+	return l(p, n)
 }
 
 // ErrSaved says that the program was checkpointed and goes on in the next run.
@@ -388,7 +400,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
 			around.StartDir = d
 		}
-		c.program, err = c.Engine.Start(ctx, c.Program, around)
+		c.program, err = c.Engine.Start(ctx, c.Launch.Of(c.Program, c.step.number), around)
 	}
 	if err != nil {
 		c.streams.drop()

@@ -46,10 +46,11 @@ type Ledger struct {
 
 // calls is what the runs of a job did so far.
 type calls struct {
-	Run     string            `json:"run"`     // the last one
-	Steps   map[string]call   `json:"steps"`   // by name
-	Heir    string            `json:"heir"`    // job that goes on with this one; "" for itself
-	Outputs map[string]output `json:"outputs"` // by path
+	Run     string            `json:"run"`             // the last one
+	Steps   map[string]call   `json:"steps"`           // by name
+	Heir    string            `json:"heir"`            // job that goes on with this one; "" for itself
+	Outputs map[string]output `json:"outputs"`         // by path
+	Order   []string          `json:"order,omitempty"` // the steps, as they were first called; see isOld
 
 	Writers map[string]map[string]writer `json:"writers,omitempty"` // by the path of an output, and by step
 	Stopped string                       `json:"stopped,omitempty"` // the last run whose script a call has ended
@@ -94,6 +95,7 @@ type Step struct {
 	Dir    string
 	Record Record
 
+	number int // among the calls of its job, from 0
 	ledger *Ledger
 	lock   *os.File
 	beside []string   // steps that run, and write to the same file
@@ -306,6 +308,7 @@ func (l *Ledger) Claim(ctx context.Context, name string, p job.Program, into str
 				c.Steps = map[string]call{}
 			}
 			_, s.called = c.Steps[s.Name]
+			s.number = c.number(s.Name)
 			c.Steps[s.Name] = call{Run: l.job.Run, Into: into}
 			return err
 		}); err != nil {

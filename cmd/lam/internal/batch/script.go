@@ -72,14 +72,19 @@ func (c *carrier) configureSteps(ctx context.Context) {
 	if c.Script == nil || !ok {
 		return
 	}
-	config, err := slurm.Config(ctx)
+	c.Program.Env = append(slices.Clip(c.Program.Env), slurm.SiteVariable(ctx, c.Say), step.DirVariable+"="+c.step.Record.Temp, rankenv.ScriptVariable+"=1")
+}
+
+// SiteVariable returns the site's settings for the srun stand-in, as NAME=VALUE.
+func (s *Slurm) SiteVariable(ctx context.Context, say func(string)) string {
+	config, err := s.Config(ctx)
 	for begin := time.Now(); err != nil && time.Since(begin) < patience && wait.Sleep(ctx, tryAgain); {
-		config, err = slurm.Config(ctx)
+		config, err = s.Config(ctx)
 	}
 	if err != nil {
-		c.Say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
+		say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
 	}
-	c.Program.Env = append(slices.Clip(c.Program.Env), site.Variable(config), step.DirVariable+"="+c.step.Record.Temp, rankenv.ScriptVariable+"=1")
+	return site.Variable(config)
 }
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.

@@ -1,135 +1,88 @@
 package batch
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lampause/lampause/cmd/lam/internal/step/options"
 )
 
-// Command is a command line of srun, as people type it.
+// Command is a command line of lam srun.
 type Command struct {
-	Options []string // srun's own
-	Own     []string // those of lam: ownLong, and all that begin with --lam-
-	Program []string // with its arguments
-	Tasks   int      // -n, 0 when it was not given
-	CPUs    int      // -c, likewise
-	Nodes   string   // -N, empty when it was not given
-	PerNode int      // --ntasks-per-node, 0 when it was not given
-	Others  []string // names of the other options of srun
+	Options []options.Given // srun's own, and those of the site's plugins
+	Own     []string        // those of lam
+	Program []string        // with its arguments
+	Tasks   int             // -n, 0 when it was not given
+	CPUs    int             // -c, likewise
+	Nodes   string          // -N, empty when it was not given
+	PerNode int             // --ntasks-per-node, 0 when it was not given
 }
 
-// Options of srun that take no value, or one only after "=" or in the same word.
-// All others take the next word. Source: srun(1) of Slurm 22.05 to 25.05.
-const (
-	bareShort = "EHIkKlOQsuvXZhV"
-	bareLong  = " compress contiguous disable-status exact exclusive external-launcher help hold immediate interactive kill-on-bad-exit " +
-		"label lam-quiet multi-prog nice no-allocate no-kill overcommit overlap oversubscribe preserve-env propagate pty quiet " +
-		"quit-on-interrupt reboot resv-ports send-libs spread-job test-only unbuffered usage use-min-nodes verbose version x11 " +
-		"keep-changed preflight set-aside-changed start-afresh "
-)
-
-// ownLong are the options of lam that have the same name in its other commands.
-const ownLong = " files-dir files-exempt files-aside-limit keep-changed preflight set-aside-changed start-afresh "
-
-// refused says why some options of srun cannot be followed.
-func refused() map[string]string {
-	const nodes = "the nodes are those of the job: choose them with sbatch"
-	return map[string]string{
-		"multi-prog": "several programs are several calls of lam srun, with & and wait",
-		"pty":        "a job that goes on without its terminal has none",
-		"input":      "write < FILE, which lam puts back",
-		"output":     "write > FILE, which lam puts back",
-		"error":      "write 2> FILE, which lam puts back",
-		"label":      "lines go to the job's output directly, as they are",
-		"jobid":      "lam srun belongs to the job of its script",
-		"nodelist":   nodes, "relative": nodes, "exclude": nodes,
-	}
+// ownOptions are those of lam, besides all that begin with --lam- and take a value.
+var ownOptions = []options.Syntax{
+	"files-dir=", "files-exempt=", "files-aside-limit=", "keep-changed?", "preflight?", "set-aside-changed?", "start-afresh?", "lam-quiet?",
 }
 
-// shortNames are the long names of the short options that matter here.
-func shortNames() map[byte]string {
-	return map[byte]string{
-		'n': "ntasks", 'c': "cpus-per-task", 'N': "nodes", 'i': "input", 'o': "output", 'e': "error", 'l': "label",
-		'w': "nodelist", 'r': "relative", 'x': "exclude", 'D': "chdir",
-	}
-}
-
-// ParseSrun finds the program in a command line of srun.
+// ParseSrun finds the program in a command line of lam srun. Unknown long options are taken to have a value.
 //
-// Expected errors: a missing program; an option that cannot be followed, by name.
+// Expected errors: a missing program; a malformed option, by name.
 func ParseSrun(args []string) (c Command, err error) {
-	i := 0
-	for i < len(args) && strings.HasPrefix(args[i], "-") && args[i] != "-" {
-		word := args[i]
-		i++
-		if word == "--" {
+	var given []options.Given
+	var unknown options.UnknownError
+	for extra := slices.Clone(ownOptions); ; extra = append(extra, options.Syntax(unknown+"=")) {
+		given, c.Program, err = options.Getopt(args, options.Known(), extra...)
+		if !errors.As(err, &unknown) || slices.Contains(extra, options.Syntax(unknown+"=")) {
 			break
 		}
-		name, value, given := "", "", false
-		if long, ok := strings.CutPrefix(word, "--"); ok {
-			name, value, given = strings.Cut(long, "=")
-			given = given || strings.Contains(bareLong, " "+name+" ")
-		} else {
-			name, value, given = shortOption(word[1:])
-		}
-		options := []string{word}
-		if !given {
-			if i == len(args) {
-				return c, fmt.Errorf("srun option %s: its value is missing", word)
-			}
-			value = args[i]
-			options = append(options, value)
-			i++
-		}
-		if why := refused()[name]; why != "" {
-			return c, fmt.Errorf("srun option %s: %s", word, why)
-		}
-		switch name {
-		case "ntasks":
-			if c.Tasks, err = strconv.Atoi(value); err != nil || c.Tasks < 1 {
-				return c, fmt.Errorf("srun option %s: %q is no number of tasks", word, value)
-			}
-		case "cpus-per-task":
-			if c.CPUs, err = strconv.Atoi(value); err != nil || c.CPUs < 1 {
-				return c, fmt.Errorf("srun option %s: %q is no number of cores", word, value)
-			}
-		case "ntasks-per-node":
-			if c.PerNode, err = strconv.Atoi(value); err != nil || c.PerNode < 1 {
-				return c, fmt.Errorf("srun option %s: %q is no number of tasks", word, value)
-			}
-		case "nodes":
-			c.Nodes = value
-		default:
-			if strings.HasPrefix(name, "lam-") || strings.Contains(ownLong, " "+name+" ") {
-				c.Own = append(c.Own, options...)
-				continue
-			}
-			c.Others = append(c.Others, name)
-		}
-		c.Options = append(c.Options, options...)
 	}
-	if c.Program = slices.Clone(args[i:]); len(c.Program) == 0 {
-		return c, fmt.Errorf("the program is missing")
+	if err != nil {
+		return c, err
+	}
+	counts := map[string]*int{"ntasks": &c.Tasks, "cpus-per-task": &c.CPUs, "ntasks-per-node": &c.PerNode, "tasks-per-node": &c.PerNode}
+	for _, g := range given {
+		if strings.HasPrefix(g.Name, "lam-") || slices.ContainsFunc(ownOptions, func(s options.Syntax) bool { return s.Name() == g.Name }) {
+			c.Own = append(c.Own, g.Words...)
+			continue
+		}
+		if count := counts[g.Name]; count != nil {
+			if *count, err = strconv.Atoi(g.Value); err != nil || *count < 1 {
+				return c, fmt.Errorf("option --%s: %q is not a positive number", g.Name, g.Value)
+			}
+		}
+		if c.Options = append(c.Options, g); g.Name == "nodes" {
+			c.Nodes = g.Value
+		}
+	}
+	if len(c.Program) == 0 {
+		return c, errors.New("the program is missing")
 	}
 	return c, nil
 }
 
-// shortOption reads a word such as n4, l or ul, without its dash: letters without a
-// value may stand before one that has one.
-func shortOption(word string) (name, value string, given bool) {
-	for len(word) > 1 && strings.IndexByte(bareShort, word[0]) >= 0 {
-		if word[0] == 'I' || word[0] == 'K' { // the rest is a value
-			return string(word[0]), word[1:], true
+// Words returns the options of srun whose names keep accepts, or all if it is nil.
+func (c Command) Words(keep func(name string) bool) (words []string) {
+	for _, g := range c.Options {
+		if keep == nil || keep(g.Name) {
+			words = append(words, g.Word())
 		}
-		if long := shortNames()[word[0]]; refused()[long] != "" {
-			return long, "", true
+	}
+	return words
+}
+
+// Dir returns the absolute path of --chdir, "" unless it exists.
+func (c Command) Dir() (dir string) {
+	for _, g := range c.Options {
+		if g.Name == "chdir" {
+			dir, _ = filepath.Abs(g.Value) // "" if the working directory is gone
 		}
-		word = word[1:]
 	}
-	name = shortNames()[word[0]]
-	if name == "" {
-		name = word[:1]
+	if _, err := os.Stat(dir); err != nil {
+		return ""
 	}
-	return name, word[1:], len(word) > 1 || strings.IndexByte(bareShort, word[0]) >= 0
+	return dir
 }

@@ -19,6 +19,8 @@ func TestParseSrun(t *testing.T) {
 		{"--ntasks=2 --cpus-per-task 8 ./a b", "--ntasks=2 --cpus-per-task 8", "", "./a b", 2, ""},
 		{"-N1 -n1 --exact --mem=4G ./a", "-N1 -n1 --exact --mem=4G", "", "./a", 1, "1"},
 		{"-uQ --exclusive ./a", "-uQ --exclusive", "", "./a", 0, ""},
+		{"--whole --bcast ./a", "--whole --bcast", "", "./a", 0, ""},
+		{"--of-a-plugin on ./a", "--of-a-plugin on", "", "./a", 0, ""},
 		{"-un 2 ./a", "-un 2", "", "./a", 2, ""},
 		{"-K1 --kill-on-bad-exit=1 -K ./a", "-K1 --kill-on-bad-exit=1 -K", "", "./a", 0, ""},
 		{"--cpu-bind=cores --hint nomultithread -- -odd", "--cpu-bind=cores --hint nomultithread", "", "-odd", 0, ""},
@@ -29,23 +31,18 @@ func TestParseSrun(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			options, own, program := strings.Join(got.Options, " "), strings.Join(got.Own, " "), strings.Join(got.Program, " ")
+			options, own, program := strings.Join(typed(got), " "), strings.Join(got.Own, " "), strings.Join(got.Program, " ")
 			if options != c.options || own != c.own || program != c.program || got.Tasks != c.tasks || got.Nodes != c.nodes {
 				t.Errorf("%+v; want %+v", got, c)
 			}
 		})
 	}
 	for line, want := range map[string]string{
-		"":                   "program is missing",
-		"-n 4":               "program is missing",
-		"-n":                 "value is missing",
-		"-n many ./a":        "no number",
-		"-o out ./a":         "write > FILE",
-		"-l ./a":             "as they are",
-		"-ul ./a":            "as they are",
-		"--multi-prog x.cfg": "several calls",
-		"--pty bash":         "terminal",
-		"-w n7 ./a":          "with sbatch",
+		"":            "program is missing",
+		"-n 4":        "program is missing",
+		"-n":          "value is missing",
+		"-n many ./a": "not a positive number",
+		"--a,b ./a":   "unknown option",
 	} {
 		if _, err := ParseSrun(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", line, err, want)
@@ -63,8 +60,15 @@ func FuzzParseSrun(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if n := len(c.Options) + len(c.Own) + len(c.Program); n != len(words) && n != len(words)-1 {
+		if n := len(typed(c)) + len(c.Own) + len(c.Program); n != len(words) && n != len(words)-1 {
 			t.Errorf("%q: %+v", words, c)
 		}
 	})
+}
+
+func typed(c Command) (words []string) {
+	for _, g := range c.Options {
+		words = append(words, g.Words...)
+	}
+	return words
 }

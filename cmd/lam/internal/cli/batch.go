@@ -51,6 +51,7 @@ type batchOptions struct {
 	script           batch.Script   // nil unless the program is the whole batch script
 	passWarning      bool           // as in script.Script
 	killedBy         unix.Signal    // that has ended the script
+	launch           batch.Launch   // of srun
 
 	given func(flag string) bool // on the command line, or preset
 	rules batch.Rules            // of the batch system, once carry has run
@@ -237,7 +238,8 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		if err = o.mayRunPlain(ctx, system, dir, argv, why); err == nil {
-			r.Code, err = solo.RunPlain(ctx, argv, os.Environ(), link.Stdio, signals, why)
+			p := o.launch.Of(job.Program{Argv: argv, Env: os.Environ()}, 0)
+			r.Code, err = solo.RunPlain(ctx, p.Argv, p.Env, link.Stdio, signals, why)
 		}
 		if err != nil {
 			r.Code = apierror.ExitCode(err)
@@ -252,8 +254,8 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	}
 	status, err := batch.Carry(ctx, batch.Config{
 		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
-		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd},
-		Stdio:   link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
+		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: o.launch,
+		Stdio: link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
 		Shell: batch.FindShell(cmp.Or(link.Caller, os.Getpid())),
 		Say:   func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it

@@ -7,8 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -16,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/job"
@@ -35,10 +32,8 @@ requeued, and the program resumes when the script reaches this line again. On se
 nodes it also survives the loss of a node. See docs/slurm.md.
 
 Options of srun:
-On one node they keep their meaning, but --multi-prog, -o, -e, -i, -l, --pty and those
-that choose nodes are refused. On several nodes -n, -N, -c and --ntasks-per-node apply;
---chdir, --export and --overcommit are refused, and others are reported as having no
-effect.
+They keep their meaning, on one node and on several. docs/srun.md lists those that are
+refused or have no effect.
 
 Changed files:
 If somebody changed the program's files between two runs, the command lists them and
@@ -70,68 +65,12 @@ func newSrun(a *App) *cobra.Command {
 			if err := a.presets(own); err != nil {
 				return err
 			}
-			if a.allocation().Several(c) {
-				return a.srunNodes(context.WithoutCancel(cmd.Context()), &o, c, args)
-			}
-			if !batch.Continues(a.Env.Get) && slices.ContainsFunc(c.Own, func(word string) bool { return strings.HasPrefix(word, "--lam-spares") }) {
-				return usage("--lam-spares: the program runs on one node; ask for more with sbatch --nodes")
-			}
-			return a.srun(context.WithoutCancel(cmd.Context()), &o, c)
+			return a.srun(context.WithoutCancel(cmd.Context()), &o, c, args)
 		},
 	}
 	cmd.Flags().AddFlagSet(own) // for the help text
 	cmd.DisableFlagsInUseLine = true
 	return cmd
-}
-
-// srun runs a program as a step of the job that the script belongs to. A step has
-// its own processes and its own share of the time after a signal: the end of the
-// script does not kill the program.
-func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command) error {
-	if a.Env.Get("SLURM_JOB_ID") == "" {
-		if _, err := exec.LookPath("srun"); err == nil {
-			return usage("this is no job of Slurm: submit a script with sbatch, or say \"lam batch\" to run the program here")
-		}
-		return a.batch(ctx, o, c.Program)
-	}
-	exe, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	srun, program, err := a.allocation().Step(ctx, c)
-	if err != nil {
-		return usage("%v", err)
-	}
-	return a.throughStep(ctx, o, func(offer string) []string {
-		return slices.Concat(srun, []string{exe, "batch", "--lam-stdio", offer}, a.scriptSettings(), c.Own, []string{"--"}, program)
-	})
-}
-
-// srunNodes runs a program on the nodes of a job, as mpirun does, on a cluster that lasts
-// as long as one run of the program. Each node of it is a step of the job, and so is the process that carries
-// the program from run to run: it runs args again, with o.stdio.
-func (a *App) srunNodes(ctx context.Context, o *batchOptions, c batch.Command, args []string) error {
-	cluster, err := a.allocation().Cluster(ctx, c, o.spares, fileflags.ScopeArgs(o.scope))
-	if err != nil {
-		return usage("%v", err)
-	}
-	if err := a.configure(cluster, o); err != nil {
-		return err
-	}
-	if o.stdio != "" {
-		return a.batchOn(ctx, cluster, o, c.Program)
-	}
-	srun, err := cluster.Step(ctx, c, o.quiet)
-	if err != nil {
-		return usage("%v", err)
-	}
-	exe, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	return a.throughStep(ctx, o, func(offer string) []string {
-		return slices.Concat(srun, []string{exe, "srun", "--lam-stdio=" + offer}, args)
-	})
 }
 
 func (a *App) allocation() *slurm.Allocation {

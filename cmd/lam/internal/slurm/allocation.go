@@ -30,5 +30,5 @@ func (a *Allocation) system() *batch.Slurm {
 // on one of them alone.
 func (a *Allocation) Several(c batch.Command) bool {
 	n, err := strconv.Atoi(a.Env.Get("SLURM_JOB_NUM_NODES"))
-	return err == nil && n > 1 && c.Nodes != "1"
+	return err == nil && n > 1 && (c.Nodes != "1" || c.Words(among(nodeChoices)) != nil)
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -80,21 +81,23 @@ func ofScript(environ []string) (all []string) {
 // Expected errors: one for users.
 func (a *Allocation) heeded(c batch.Command) error {
 	var idle []string
-	for _, name := range c.Others {
-		switch name {
+	for _, g := range c.Options {
+		switch g.Name {
+		case "ntasks", "cpus-per-task", "nodes", "ntasks-per-node", "tasks-per-node":
+			continue
 		case "chdir":
 			return errors.New("srun option --chdir: on several nodes, write \"cd DIR\" before lam srun")
 		case "export":
 			return errors.New("srun option --export: on several nodes, write \"VAR=VALUE lam srun\"")
-		case "overcommit", "O":
+		case "overcommit":
 			return errors.New("srun option --overcommit: on several nodes, ranks that wait for each other need a core each")
 		}
-		idle = append(idle, strings.Repeat("-", min(len(name), 2))+name)
+		idle = append(idle, "--"+g.Name)
 	}
 	if len(idle) > 0 {
 		a.Note("on several nodes %s has no effect", strings.Join(idle, ", "))
 	}
-	return nil
+	return CheckWithoutStandIn(c)
 }
 
 // noSpare returns the options of mpirun for a loss without a spare. Slurm never gives a lost
@@ -109,7 +112,7 @@ func (a *Allocation) noSpare() []string {
 // command returns the arguments of mpirun for what srun was to run.
 func (a *Allocation) command(c batch.Command, s spread) []string {
 	args := a.noSpare()
-	if isLauncher(c.Program[0]) {
+	if mpi.IsLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)
 	}
 	return append(append(args, "-n", strconv.Itoa(s.ranks)), c.Program...)

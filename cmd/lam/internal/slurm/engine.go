@@ -34,6 +34,7 @@ type OnNodes struct {
 
 	view    *view    // nil unless the program starts its tasks itself
 	command []string // that program, which follows args
+	name    string   // of its job, for lam jobs
 	script  bool     // the program is the batch script
 }
 
@@ -56,7 +57,7 @@ func (n *OnNodes) Start(ctx context.Context, p job.Program, a batch.Around) (bat
 	if a.Preflight {
 		n.args = append([]string{"--preflight"}, n.args...)
 	}
-	if n.script {
+	if n.view != nil {
 		n.command = p.Argv
 	}
 	return n.run(ctx, a, p.Env, nil)

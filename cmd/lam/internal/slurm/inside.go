@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/control"
@@ -13,11 +14,11 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// Launch is Cluster for a command that starts tasks itself. The job has a pod for each node but the spares,
+// launch is Cluster for a command that starts tasks itself. The job has a pod for each node but the spares,
 // with that node's name, and the command runs once, in the first.
 //
 // Expected errors: as Cluster.
-func (a *Allocation) Launch(ctx context.Context, argv []string, spares int, options []string) (*OnNodes, error) {
+func (a *Allocation) launch(ctx context.Context, argv []string, spares int, options []string) (*OnNodes, error) {
 	n, err := a.Cluster(ctx, batch.Command{Program: argv, PerNode: 1}, spares, nil)
 	if err != nil {
 		return nil, err
@@ -37,12 +38,12 @@ func (a *Allocation) Launch(ctx context.Context, argv []string, spares int, opti
 	return n, nil
 }
 
-// Script is Launch for the batch script itself. The command is the program that Start gets.
+// Script is launch for the batch script itself. The command is the program that Start gets.
 //
 // Expected errors: as Cluster.
 func (a *Allocation) Script(ctx context.Context, spares int, options []string) (*OnNodes, error) {
 	anyProgram := []string{"/bin/sh"} // mpirun wants one even to follow a restart
-	n, err := a.Launch(ctx, anyProgram, spares, options)
+	n, err := a.launch(ctx, anyProgram, spares, options)
 	if err == nil {
 		n.script = true
 	}
@@ -55,6 +56,7 @@ func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
 	if n.view == nil {
 		return
 	}
+	s.Name = strings.ToValidUTF8(n.name[:min(len(n.name), job.MaxNameLen)], "")
 	s.Env, s.Hostnames, s.Hosts = n.view.environ(s.Env), n.view.nodes, nil
 	for _, h := range n.placed.hosts[:len(n.view.nodes)] {
 		s.Hosts = append(s.Hosts, job.HostSlots{Node: job.NodeID(h.Host), Slots: h.Slots})

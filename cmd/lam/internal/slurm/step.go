@@ -1,73 +1,93 @@
 package slurm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/internal/mpilib/mpich"
+	"github.com/lampause/lampause/internal/rankenv"
 )
 
-// An MPI program is checkpointed as a whole: its ranks and what started them. So a
-// step has one task, which is the launcher of the program's own MPI.
-
-// launchers are the names of programs that start the ranks of others.
-func launchers() []string {
-	return []string{"mpirun", "mpiexec", "mpiexec.hydra", "mpirun.mpich", "mpiexec.mpich", "mpirun.openmpi", "mpiexec.openmpi", "orterun", "prterun"}
+// Step returns the srun command line for a program that is the only task of its step.
+// A launcher counts as one task, whatever the number of its ranks.
+//
+// Expected errors: one for users, when an option cannot be followed.
+func (a *Allocation) Step(c batch.Command) (srun []string, err error) {
+	if err := CheckWithoutStandIn(c); err != nil {
+		return nil, err
+	}
+	words, env := append(c.Words(nil), "--mpi=none"), []string{envProgram, rankenv.SrunVariable + "=1"}
+	if mpi.IsLauncher(c.Program[0]) {
+		srun, words = without(perTaskVariables()), append(words, oneTask(a.Env.Get("SLURM_CPUS_ON_NODE"))...)
+		env = append(env, a.launcherSlots(c)...)
+	}
+	return slices.Concat(srun, a.srunHere(c, words), env), nil
 }
 
-func isLauncher(program string) bool { return slices.Contains(launchers(), filepath.Base(program)) }
+// envProgram has a path, because a step may have no PATH.
+const envProgram = "/usr/bin/env"
 
-// Step returns the srun command line for a program on one node, and what its task has to run.
+// launcherSlots tells a launcher how many ranks the script has here, which it cannot see in a step of one task.
+func (a *Allocation) launcherSlots(c batch.Command) []string {
+	all, _ := counts(a.Env.Get("SLURM_TASKS_PER_NODE")) // none if it is unset
+	tasks := cmp.Or(c.Tasks, c.PerNode, cmp.Or(all...))
+	if tasks < 2 {
+		return nil
+	}
+	const mapping = "PRTE_MCA_rmaps_default_mapping_policy"
+	n := strconv.Itoa(tasks)
+	return []string{
+		"SLURM_TASKS_PER_NODE=" + n, "SLURM_NTASKS=" + n, "SLURM_NODELIST=" + a.Env.Get("SLURMD_NODENAME"),
+		"OMPI_MCA_orte_set_default_slots=" + n, "OMPI_MCA_rmaps_base_oversubscribe=1", "PRTE_MCA_prte_set_default_slots=" + n,
+		mapping + "=" + cmp.Or(a.Env.Get(mapping), ":oversubscribe"),
+	}
+}
+
+func (a *Allocation) srunHere(c batch.Command, words []string) []string {
+	if node := a.Env.Get("SLURMD_NODENAME"); node != "" && c.Nodes == "1" { // the script's streams are only here
+		words = append(words, "--nodelist="+node)
+	}
+	return slices.Concat([]string{"srun"}, words, []string{"--input=none"})
+}
+
+// oneTask overrules earlier options: of two, srun takes the last.
+func oneTask(cpus string) []string {
+	if cpus == "" {
+		return []string{"--ntasks=1"}
+	}
+	return []string{"--ntasks=1", "--cpus-per-task=" + cpus}
+}
+
+// OldStep is Step for a job that an old release has begun. That put the launcher in front of an MPI
+// program, and stored the tasks of other programs one by one.
 //
-// Expected errors: one for users, when the launcher of the program's MPI is missing.
-func (a *Allocation) Step(ctx context.Context, c batch.Command) (srun, program []string, err error) {
-	if c, err = a.oneTask(ctx, c); err != nil {
+// Expected errors: as Step; one for users, when the launcher of the program's MPI is missing.
+func (a *Allocation) OldStep(ctx context.Context, c batch.Command) (srun, program []string, err error) {
+	number := func(name string) int {
+		n, _ := strconv.Atoi(a.Env.Get(name)) // 0 if it is unset
+		return n
+	}
+	tasks := cmp.Or(c.Tasks, number("SLURM_NTASKS"))
+	if err := CheckWithoutStandIn(c); err != nil {
 		return nil, nil, err
 	}
-	if node := a.Env.Get("SLURMD_NODENAME"); node != "" && c.Nodes == "1" { // the script's streams are only here
-		c.Options = append(c.Options, "--nodelist="+node)
-	}
-	if isLauncher(c.Program[0]) {
-		srun = without(perTaskVariables())
-	}
-	return slices.Concat(srun, []string{"srun"}, c.Options, []string{"--input=none"}), c.Program, nil
-}
-
-// oneTask turns what the script says into what srun has to run.
-func (a *Allocation) oneTask(ctx context.Context, c batch.Command) (batch.Command, error) {
-	tasks := c.Tasks
-	if n, err := strconv.Atoi(a.Env.Get("SLURM_NTASKS")); tasks == 0 && err == nil {
-		tasks = n
+	launcher, err := a.Launcher(ctx, c.Program[0], tasks)
+	if tasks < 2 || err == nil && launcher == nil {
+		return a.srunHere(c, c.Words(nil)), c.Program, nil
 	}
 	cpus := a.Env.Get("SLURM_CPUS_ON_NODE")
-	if !isLauncher(c.Program[0]) {
-		if tasks < 2 {
-			return c, nil
-		}
-		words, err := a.Launcher(ctx, c.Program[0], tasks)
-		if err != nil || words == nil {
-			return c, err
-		}
-		c.Program = append(words, c.Program...)
-		if c.Tasks > 0 { // beside others, perhaps
-			per, err := strconv.Atoi(a.Env.Get("SLURM_CPUS_PER_TASK"))
-			if err != nil {
-				per = 1
-			}
-			cpus = strconv.Itoa(tasks * max(per, c.CPUs))
-		}
+	if c.Tasks > 0 { // beside others, perhaps
+		cpus = strconv.Itoa(tasks * max(number("SLURM_CPUS_PER_TASK"), c.CPUs, 1))
 	}
-	c.Options = append(c.Options, "--ntasks=1") // of two, srun takes the last
-	if cpus != "" {
-		c.Options = append(c.Options, "--cpus-per-task="+cpus)
-	}
-	return c, nil
+	srun = a.srunHere(c, append(c.Words(nil), oneTask(cpus)...))
+	return append(without(perTaskVariables()), srun...), append(launcher, c.Program...), err
 }
 
 // Launcher returns the words that start n ranks of a program on this node; nil when it

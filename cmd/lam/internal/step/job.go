@@ -30,6 +30,7 @@ type Job struct {
 
 	here    string // the caller's node
 	address string // by which other nodes reach it
+	soleID  string // the value of IDVariable
 	inPod   bool
 }
 
@@ -41,6 +42,8 @@ func ReadJob(environ []string) (j *Job, err error) {
 	unix.Umask(j.Umask)
 	getenv := func(name string) string { return j.Env[name] }
 	j.ID, j.Site = cmp.Or(getenv("SLURM_JOB_ID"), getenv("SLURM_JOBID")), site.Read(getenv)
+	j.soleID = getenv(IDVariable)
+	delete(j.Env, IDVariable)
 	if j.Nodes, err = layout.ReadAllocation(getenv); err != nil {
 		return nil, err
 	}

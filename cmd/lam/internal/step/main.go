@@ -49,6 +49,8 @@ func Main(ctx context.Context, argv []string) int {
 		return node.Serve(ctx)
 	case len(args) == 3 && args[0] == Command && args[1] == node.TaskFlag:
 		return node.BecomeTask(ctx, args[2])
+	case len(args) > 2 && args[0] == Command && args[1] == RankFlag:
+		name, args, run = "srun", args[2:], becomeRank
 	case name == "sbcast":
 		run = sbcast
 	case name != "srun":

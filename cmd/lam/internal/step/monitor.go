@@ -56,6 +56,7 @@ type monitor struct {
 
 	ended            map[int]syscall.WaitStatus // by rank
 	failure          error
+	killed           bool // a task got SIGKILL, and not from srun
 	ending           bool
 	interrupted      time.Time
 	waitOver, killAt <-chan time.Time
@@ -105,6 +106,7 @@ func (m *monitor) record(e event) {
 	for _, exit := range e.exits {
 		if m.ended[exit.Rank] = exit.Status; exit.Status != 0 {
 			failed[exit.Status] = append(failed[exit.Status], exit.Rank)
+			m.killed = m.killed || !m.ending && exit.Status.Signal() == syscall.SIGKILL
 		}
 	}
 	for _, status := range slices.Sorted(maps.Keys(failed)) {

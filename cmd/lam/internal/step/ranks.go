@@ -28,6 +28,9 @@ func (p *Plan) startMPI(ctx context.Context, launches []*node.Launch) (*mpi.Job,
 	for i, l := range launches {
 		l.MPI = job.Setups[i]
 		rankenv.ForTask(l.Env, p.Job.inPod)
+		if p.Job.soleID != "" && p.Job.inPod {
+			addRankVariables(l, p.Layout.Tasks())
+		}
 	}
 	return job, nil
 }
@@ -54,7 +57,7 @@ func (m *monitor) abort(a mpi.Abort) {
 
 // endMPI returns the code of an abort, 0 if there was none.
 func (m *monitor) endMPI() int {
-	m.ranks.Close()
+	m.ranks.Close(m.ending)
 	select {
 	case a := <-m.ranks.Aborted:
 		if !m.ending && exitStatus(m.ended) != 0 {

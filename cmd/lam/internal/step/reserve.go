@@ -50,6 +50,9 @@ type reserver interface {
 }
 
 func (j *Job) openRegistry(ctx context.Context) (reserver, error) {
+	if j.soleID != "" {
+		return soleStep{j}, nil
+	}
 	host, path := j.registryPlace()
 	if host == j.here {
 		return registry.Open(path)

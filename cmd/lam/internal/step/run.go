@@ -74,6 +74,7 @@ func (r *runner) launch(ctx context.Context, launches []*node.Launch) (int, erro
 	}
 	go stdio.feed()
 	code, err := m.run()
+	defer m.dieIfKilled()
 	return code, cmp.Or(err, stdio.close())
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -27,12 +28,19 @@ type Library struct {
 	Protocol Protocol
 	file     string // that is linked with it
 	direct   bool   // that file is a task's program
+	doubtful bool   // the task may never load it, or may bring its own launcher
 }
+
+// NeedsPMIx reports whether even a single task needs a PMIx server: under Slurm, Open MPI 4 does not start without.
+func (l Library) NeedsPMIx() bool { return l.Protocol == PMIx && !l.doubtful }
 
 // IsLauncher reports whether a program is known to start ranks.
 func IsLauncher(program string) bool {
 	return named(program, "mpirun mpiexec mpiexec.hydra mpirun.mpich mpiexec.mpich mpirun.openmpi mpiexec.openmpi orterun prterun")
 }
+
+// IsContainer reports whether a program is known to run another in a container, where Detect cannot look.
+func IsContainer(program string) bool { return named(program, "apptainer singularity ch-run") }
 
 // mayBeRank is false for launchers, their daemons, and tools that take programs only as data.
 func mayBeRank(command []string) bool {
@@ -50,6 +58,8 @@ const (
 	maxScriptBytes = 64 << 10
 )
 
+var commentLine = regexp.MustCompile(`(?m)^[ \t]*#[^!\n].*`)
+
 // Detect looks for MPI programs among the words of commands, and of the scripts that they name.
 func Detect(ctx context.Context, commands [][]string, dir string, env []string) Library {
 	d := &detector{dir: dir, env: env, seen: map[string]bool{}}
@@ -64,7 +74,9 @@ func Detect(ctx context.Context, commands [][]string, dir string, env []string) 
 	}
 	if d.found.Protocol == Unknown && d.python != "" {
 		d.classify(mpilib.Python(ctx, d.python, env), false)
+		d.found.doubtful = !d.mpi4py
 	}
+	d.found.doubtful = d.found.doubtful || d.launcher && !d.found.direct
 	return d.found
 }
 
@@ -74,6 +86,8 @@ type detector struct {
 	seen   map[string]bool
 	python string // the first interpreter
 	found  Library
+
+	mpi4py, launcher bool // these were mentioned
 }
 
 func (d *detector) scan(text string, depth int) {
@@ -83,6 +97,7 @@ func (d *detector) scan(text string, depth int) {
 }
 
 func (d *detector) inspect(word string, depth int) {
+	d.mpi4py, d.launcher = d.mpi4py || strings.Contains(word, "mpi4py"), d.launcher || IsLauncher(word)
 	if d.seen[word] || len(d.seen) >= maxWords || !mayBeRank([]string{word}) {
 		return
 	}
@@ -94,10 +109,12 @@ func (d *detector) inspect(word string, depth int) {
 	if d.python == "" && strings.HasPrefix(filepath.Base(path), "python") {
 		d.python = path
 	}
-	if text, err := usertext.ReadFile(path, maxScriptBytes); err != nil || !strings.HasPrefix(text, "#!") {
+	text, err := usertext.ReadFile(path, maxScriptBytes)
+	d.mpi4py = d.mpi4py || strings.Contains(text, "mpi4py")
+	if err != nil || !strings.HasPrefix(text, "#!") {
 		d.classify(path, depth == 0)
 	} else if depth < 2 {
-		d.scan(text, depth+1)
+		d.scan(commentLine.ReplaceAllString(text, ""), depth+1)
 	}
 }
 

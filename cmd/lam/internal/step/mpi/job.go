@@ -94,25 +94,36 @@ func Start(ctx context.Context, s Step) (*Job, error) {
 	if s.Type == "none" || !slices.ContainsFunc(s.Commands, mayBeRank) {
 		return j, nil
 	}
-	var library Library
-	if s.size() > 1 {
-		library = Detect(ctx, s.Commands, s.Dir, s.Env)
-	}
+	library := Detect(ctx, s.Commands, s.Dir, s.Env)
 	// Without a plugin, copies of a program behind a wrapper are independent, unless they load Slurm's own
 	// PMI library, as Intel MPI does.
-	if j.kind == "none" && !library.direct && library.Protocol != PMIx && lookup(s.Env, "I_MPI_ROOT") == "" {
+	if j.kind == "none" && !library.direct && !library.NeedsPMIx() && lookup(s.Env, "I_MPI_ROOT") == "" {
 		return j, nil
 	}
 	j.describe(s)
-	if s.size() == 1 || library.Protocol == PMI1 || library.Protocol == PMI2 {
+	if !s.wantsPMIx(library) {
 		return j, nil
 	}
 	var err error
 	if j.server, err = startPMIx(ctx, s, library.file, j.abort); err != nil && library.direct {
 		return nil, err
 	}
-	j.addPMIx()
+	if j.server != nil || s.size() > 1 {
+		j.addPMIx()
+	}
 	return j, nil
+}
+
+// wantsPMIx errs on the side of a server where tasks would silently be singletons. A single task would
+// fail instead, and scripts run hundreds of those at once.
+func (s Step) wantsPMIx(l Library) bool {
+	switch {
+	case l.Protocol == PMI1 || l.Protocol == PMI2:
+		return false
+	case s.size() > 1 || l.NeedsPMIx() || strings.HasPrefix(s.Type, "pmix"):
+		return true
+	}
+	return strings.HasPrefix(s.SiteType, "pmix") && IsContainer(s.Commands[0][0])
 }
 
 func (s Step) size() int { return len(slices.Concat(s.Ranks...)) }
@@ -178,10 +189,10 @@ func (j *Job) abort(a Abort) {
 	}
 }
 
-// Close ends the PMIx server. An abort that it has seen is in Aborted afterwards.
-func (j *Job) Close() {
+// Close ends the PMIx server. Unless the step was killed, an abort that it has seen is in Aborted afterwards.
+func (j *Job) Close(killed bool) {
 	if j.server != nil {
-		j.server.close(len(j.left) == len(j.Setups))
+		j.server.close(!killed && len(j.left) == len(j.Setups))
 	}
 }
 

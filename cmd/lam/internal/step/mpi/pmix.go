@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -36,10 +37,11 @@ const endGrace = 10 * time.Second
 
 // pmixServer is a running launcher.
 type pmixServer struct {
-	pid    int
-	places map[int]place // by rank
-	said   []string      // the last of its own lines
-	ended  chan struct{}
+	pid     int
+	places  map[int]place // by rank
+	said    []string      // the last of its own lines
+	ended   chan struct{}
+	stopped atomic.Bool
 }
 
 type place struct {
@@ -74,6 +76,13 @@ func startPMIx(ctx context.Context, s Step, program string, abort func(Abort)) (
 	go p.follow(output, size, ready, abort)
 	select {
 	case <-ready:
+		// Without this address, ranks of Open MPI 4 print their errors themselves, as under srun. Builds without
+		// support for Slurm need it; they fail under srun, but not under lam srun.
+		if lookup(s.Env, rankenv.SrunVariable) == "" {
+			for _, at := range p.places {
+				delete(at.env, "OMPI_MCA_orte_local_daemon_uri")
+			}
+		}
 		return p, nil
 	case <-p.ended:
 		return nil, fmt.Errorf("%s did not start as the step's PMIx server:\n%s", launcher, strings.Join(p.said, "\n"))
@@ -143,6 +152,9 @@ func (p *pmixServer) follow(output io.ReadCloser, size int, ready chan<- struct{
 	defer close(p.ended)
 	const keptLines = 100
 	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if len(p.places) == size && !p.stopped.Load() { // ranks may send it their error messages
+			fmt.Fprintln(os.Stderr, lines.Text())
+		}
 		if len(p.places) == size || !p.addPlace(lines.Text()) {
 			p.said = append(p.said[max(len(p.said)-keptLines, 0):], lines.Text())
 		} else if len(p.places) == size {
@@ -151,7 +163,7 @@ func (p *pmixServer) follow(output io.ReadCloser, size int, ready chan<- struct{
 	}
 	output.Close()
 	var status syscall.WaitStatus
-	if _, err := syscall.Wait4(p.pid, &status, 0, nil); err != nil || len(p.places) < size {
+	if _, err := syscall.Wait4(p.pid, &status, 0, nil); err != nil || len(p.places) < size || p.stopped.Load() {
 		return
 	}
 	switch said := strings.Join(p.said, " "); {
@@ -194,6 +206,7 @@ func (p *pmixServer) close(released bool) {
 		case <-p.ended:
 			return
 		case <-time.After(patience):
+			p.stopped.Store(true)
 			_ = syscall.Kill(-p.pid, sig) // it may just have ended
 		}
 		patience = endGrace

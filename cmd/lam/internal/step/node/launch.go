@@ -74,15 +74,32 @@ func (a *agent) launch(ctx context.Context, l *Launch) (err error) {
 	return s.streams.close()
 }
 
+// bindings returns the CPUs of each task, and adds the variables that describe them.
+func (l *Launch) bindings() ([]cpus.Set, error) {
+	if l.Binding == nil {
+		return make([]cpus.Set, len(l.Tasks)), nil
+	}
+	topology, err := Topology()
+	if err != nil {
+		return nil, fmt.Errorf("bind tasks: %w", err)
+	}
+	sets := l.Binding.Sets(topology, l.Share)
+	maps.Copy(l.Env, l.Binding.Variables(sets))
+	return sets, nil
+}
+
+func (l *Launch) setup(t Task, set cpus.Set) setup {
+	s := setup{Task: t, StepEnv: l.Env, Dir: l.Dir, Limits: l.Limits, Prolog: l.Prolog, CPUs: set}
+	if l.Binding != nil && l.Binding.Verbose {
+		s.BindingLabel = l.Binding.Label()
+	}
+	return s
+}
+
 func (s *supervisor) startAll() error {
-	sets := make([]cpus.Set, len(s.Tasks))
-	if s.Binding != nil {
-		topology, err := Topology()
-		if err != nil {
-			return fmt.Errorf("bind tasks: %w", err)
-		}
-		sets = s.Binding.Sets(topology, s.Share)
-		maps.Copy(s.Env, s.Binding.Variables(sets))
+	sets, err := s.bindings()
+	if err != nil {
+		return err
 	}
 	for i, t := range s.Tasks {
 		if err := s.start(t, sets[i]); err != nil {
@@ -112,11 +129,7 @@ func (s *supervisor) start(t Task, set cpus.Set) error {
 	if err != nil {
 		return err
 	}
-	p := &process{setup: setup{Task: t, StepEnv: s.Env, Dir: s.Dir, Limits: s.Limits, Prolog: s.Prolog, CPUs: set}}
-	if s.Binding != nil && s.Binding.Verbose {
-		p.setup.BindingLabel = s.Binding.Label()
-	}
-	return s.fork(p, files)
+	return s.fork(&process{setup: s.setup(t, set)}, files)
 }
 
 func (s *supervisor) fork(p *process, files []*os.File) error {

@@ -63,7 +63,28 @@ func (s *setup) fork(files []*os.File) (pid int, err error) {
 func BecomeTask(ctx context.Context, descriptor string) int {
 	runtime.LockOSThread() // the program inherits this thread's affinity and death signal
 	var s setup
-	env, err := s.apply(ctx, descriptor)
+	if err := s.read(descriptor); err != nil {
+		fmt.Fprintf(os.Stderr, "slurmstepd: error: %v\n", err)
+		return 1
+	}
+	return s.execute(ctx)
+}
+
+// Become makes this process the i-th task of the node, with the streams that it has. It returns as BecomeTask does.
+//
+// Expected errors: a missing directory; those of Topology.
+func (l *Launch) Become(ctx context.Context, i int) (int, error) {
+	runtime.LockOSThread()
+	sets, err := l.bindings()
+	if err := errors.Join(err, os.Chdir(l.Dir)); err != nil {
+		return 0, err
+	}
+	s := l.setup(l.Tasks[i], sets[i])
+	return s.execute(ctx), nil
+}
+
+func (s *setup) execute(ctx context.Context) int {
+	env, err := s.apply(ctx)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "slurmstepd: error: %v\n", err)
 		return 1
@@ -77,15 +98,16 @@ func BecomeTask(ctx context.Context, descriptor string) int {
 	return int(errno)
 }
 
-func (s *setup) apply(ctx context.Context, descriptor string) (env map[string]string, err error) {
+func (s *setup) read(descriptor string) error {
 	fd, err := strconv.ParseUint(descriptor, 10, 16)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	from := os.NewFile(uintptr(fd), "task set-up")
-	if err := errors.Join(gob.NewDecoder(from).Decode(s), from.Close(), unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)); err != nil {
-		return nil, err
-	}
+	return errors.Join(gob.NewDecoder(from).Decode(s), from.Close(), unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0))
+}
+
+func (s *setup) apply(ctx context.Context) (env map[string]string, err error) {
 	env = s.StepEnv
 	maps.Copy(env, s.Task.Env)
 	env["SLURM_TASK_PID"] = strconv.Itoa(os.Getpid())

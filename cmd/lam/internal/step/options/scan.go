@@ -38,15 +38,24 @@ func (s Syntax) allowsValue() bool { return s.needsValue() || strings.HasSuffix(
 //
 // Expected errors: as Getopt; a heterogeneous step.
 func Scan(args []string, extra ...Syntax) (given []Given, program []string, err error) {
-	var known []Syntax
-	for _, row := range new(Options).table() {
-		known = append(known, row.syntax)
-	}
-	given, program, err = Getopt(args, known, extra...)
+	given, program, err = Getopt(args, Known(), extra...)
 	if err == nil && slices.Contains(program, ":") {
 		return nil, nil, errors.New(`heterogeneous steps ("a : b") are not supported: use --multi-prog`)
 	}
 	return given, program, err
+}
+
+// UnknownError is the name of a long option that is not known.
+type UnknownError string
+
+func (e UnknownError) Error() string { return fmt.Sprintf("unknown option %q", "--"+string(e)) }
+
+// Word returns the option as one word.
+func (g Given) Word() string {
+	if g.Value == "" && !slices.ContainsFunc(Known(), func(s Syntax) bool { return s.Name() == g.Name && s.needsValue() }) {
+		return "--" + g.Name
+	}
+	return "--" + g.Name + "=" + g.Value
 }
 
 // Getopt reads options up to the first other word, by the rules of getopt_long(3).
@@ -88,7 +97,7 @@ func longOption(word string, known, extra []Syntax) (found []Given, takesNext bo
 	}
 	switch {
 	case len(matches) == 0:
-		return nil, false, fmt.Errorf("unknown option %q", "--"+name)
+		return nil, false, UnknownError(name)
 	case len(matches) > 1:
 		return nil, false, fmt.Errorf("option --%s is ambiguous: it could be --%s or --%s", name, matches[0].Name(), matches[1].Name())
 	case hasValue && !matches[0].allowsValue():

@@ -21,6 +21,28 @@ func (o *Options) table() []row {
 	return slices.Concat(o.placementRows(), o.taskRows(), refusedRows(), tuningRows(), idleRows())
 }
 
+// Known lists the options of srun.
+func Known() (all []Syntax) {
+	for _, r := range new(Options).table() {
+		all = append(all, r.syntax)
+	}
+	return all
+}
+
+// Variables lists the input variables of srun.
+func Variables() (all []string) {
+	for _, r := range new(Options).table() {
+		all = append(all, strings.Fields(r.variables)...)
+	}
+	return all
+}
+
+// Followed reports whether an option has an effect on the stand-in.
+func Followed(name string) bool {
+	o := new(Options)
+	return slices.ContainsFunc(append(o.placementRows(), o.taskRows()...), func(r row) bool { return r.syntax.Name() == name })
+}
+
 func (o *Options) placementRows() []row {
 	return []row{
 		{"ntasks,n=", "SLURM_NPROCS SLURM_NTASKS", number(&o.Tasks, 1)},

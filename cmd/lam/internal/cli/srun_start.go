@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/cmd/lam/internal/slurm"
+	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
+)
+
+// srunCall is one call of lam srun. Its program is carried in a step of Slurm, which has its own processes and
+// its own time after a signal: the end of the script does not kill the program.
+type srunCall struct {
+	*App
+	options *batchOptions
+	command batch.Command
+	lam     string
+	args    []string
+}
+
+// srun chooses how the program is started.
+func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command, args []string) error {
+	lam, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	s := srunCall{a, o, c, lam, args}
+	several, launcher, inSlurm := a.allocation().Several(c), mpi.IsLauncher(c.Program[0]), a.Env.Get("SLURM_JOB_ID") != ""
+	hasSpares := slices.ContainsFunc(c.Own, func(word string) bool { return strings.HasPrefix(word, "--lam-spares") })
+	switch inside := script.Inside(os.Getenv); {
+	case inside && inSlurm && !launcher:
+		return script.Execute(slices.Concat([]string{lam, step.Command}, c.Words(nil), []string{"--"}, c.Program))
+	case !inside && !several && hasSpares && !batch.Continues(a.Env.Get):
+		return usage("--lam-spares: the program runs on one node; ask for more with sbatch --nodes")
+	case inside || !inSlurm:
+		return s.withoutStep(ctx, inside)
+	}
+	old, err := s.isOldJob(ctx)
+	switch {
+	case err != nil:
+		return err
+	case several && (launcher || old):
+		return s.byMpirun(ctx)
+	case launcher || old:
+		return s.asTask(ctx, !launcher)
+	}
+	return s.byStandIn(ctx)
+}
+
+func (s srunCall) withoutStep(ctx context.Context, protected bool) error {
+	if err := slurm.CheckWithoutStandIn(s.command); err != nil {
+		return usage("%v", err)
+	}
+	if protected {
+		return script.Execute(s.command.Program)
+	}
+	if _, err := exec.LookPath("srun"); err == nil {
+		return usage("this is no job of Slurm: submit a script with sbatch, or say \"lam batch\" to run the program here")
+	}
+	return s.batch(ctx, s.options, s.command.Program)
+}
+
+func (s srunCall) isOldJob(ctx context.Context) (bool, error) {
+	if !batch.Continues(s.Env.Get) {
+		return false, nil
+	}
+	system, _ := batch.NewSlurm(s.Env.Get)
+	dir, err := s.options.directory(system, ".")
+	if err != nil {
+		return false, err
+	}
+	return batch.BegunByOldRelease(ctx, system, dir)
+}
+
+// asTask has Slurm start the program under lam batch, on this node.
+func (s srunCall) asTask(ctx context.Context, old bool) error {
+	program := s.command.Program
+	if slices.Contains(program, ":") {
+		return usage(`Slurm takes ":" for a heterogeneous step, which is not supported: put the command into a script, or use --multi-prog`)
+	}
+	srun, err := s.allocation().Step(s.command)
+	if old {
+		srun, program, err = s.allocation().OldStep(ctx, s.command)
+	}
+	if err != nil {
+		return usage("%v", err)
+	}
+	return s.throughStep(ctx, s.options, func(offer string) []string {
+		return slices.Concat(srun, []string{s.lam, "batch", "--lam-stdio", offer}, s.scriptSettings(), s.command.Own, []string{"--"}, program)
+	})
+}
+
+// byStandIn protects the srun stand-in with its tasks, on one node or on several.
+func (s srunCall) byStandIn(ctx context.Context) error {
+	o := s.options
+	if dir := s.command.Dir(); dir != "" {
+		o.scope.Dirs = append(o.scope.Dirs, dir)
+	}
+	tasks, err := s.allocation().Tasks(ctx, s.command, o.spares, fileflags.ScopeArgs(o.scope), o.stdio != "")
+	if err != nil {
+		return usage("%v", err)
+	}
+	if tasks.Cluster != nil {
+		if err := s.configure(tasks.Cluster, o); err != nil {
+			return err
+		}
+	}
+	switch o.launch = tasks.Launch; {
+	case o.stdio == "" && tasks.Single(ctx):
+		return s.asTask(ctx, false)
+	case o.stdio == "":
+		return s.again(ctx, tasks.Step(ctx, o.quiet))
+	case tasks.Cluster != nil:
+		return s.batchOn(ctx, tasks.Cluster, o, s.command.Program)
+	}
+	return s.batch(ctx, o, s.command.Program)
+}
+
+// byMpirun runs the program as mpirun does, on a cluster that lasts as long as one run of it.
+func (s srunCall) byMpirun(ctx context.Context) error {
+	o := s.options
+	cluster, err := s.allocation().Cluster(ctx, s.command, o.spares, fileflags.ScopeArgs(o.scope))
+	if err != nil {
+		return usage("%v", err)
+	}
+	if err := s.configure(cluster, o); err != nil {
+		return err
+	}
+	if o.stdio != "" {
+		return s.batchOn(ctx, cluster, o, s.command.Program)
+	}
+	srun, err := cluster.Step(ctx, s.command, o.quiet)
+	if err != nil {
+		return usage("%v", err)
+	}
+	return s.again(ctx, srun)
+}
+
+// again repeats this call in a step, where it has options.stdio.
+func (s srunCall) again(ctx context.Context, srun []string) error {
+	return s.throughStep(ctx, s.options, func(offer string) []string {
+		return slices.Concat(srun, []string{s.lam, "srun", "--lam-stdio=" + offer}, s.args)
+	})
+}
