@@ -32,8 +32,9 @@ func (c *Cluster) addr(name string) string {
 //
 // config_overrides lets nodes have more cores than the machine.
 //
-// PrologFlags=Alloc must stay unset. With it, slurmd 22.05 counts the prologs of other jobs as
-// seconds of a timeout, and drains a node on which many jobs start at once.
+// Without PrologFlags=Alloc, a job that Await hurries gets no prolog on nodes that it had before. With
+// it, slurmd 22.05 counts the prologs of other jobs as seconds of a timeout, and drains a node on which
+// more than ten jobs start at once: hence the limits on starts.
 const settings = `
 ClusterName=lam
 SlurmctldHost=ctl(ADDR)
@@ -52,6 +53,7 @@ AuthInfo=socket=DIR/munge.sock
 ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
 Prolog=DIR/prolog
+PrologFlags=Alloc
 TaskProlog=DIR/task-prolog
 JobAcctGatherType=jobacct_gather/none
 AccountingStorageType=accounting_storage/none
@@ -63,7 +65,7 @@ TCPTimeout=2
 KillWait=2
 SlurmdTimeout=60
 SlurmdParameters=config_overrides
-SchedulerParameters=sched_interval=1,bf_interval=1,bf_resolution=1,batch_sched_delay=0
+SchedulerParameters=sched_interval=1,bf_interval=1,bf_resolution=1,batch_sched_delay=0,sched_max_job_start=3,bf_max_job_start=2
 PreemptType=preempt/partition_prio
 PreemptMode=REQUEUE
 `

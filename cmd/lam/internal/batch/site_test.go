@@ -60,8 +60,9 @@ func undisturbed(t *testing.T, c *slurmtest.Cluster, dir, ranks string, program 
 func crossesLimits(t *testing.T, c *slurmtest.Cluster) {
 	long := c.Submit("#!/bin/bash\necho begin\nlam srun --lam-margin=42s count.sh 300 0.1\necho end $?\n",
 		"--partition=short", "--time=1", "--output=long")
+	count := tier.Pick(20, 5)
 	tasks := c.Submit("#!/bin/bash\nlam srun count.sh $((100 + SLURM_ARRAY_TASK_ID)) 0.1 >tasks.$SLURM_ARRAY_TASK_ID\n",
-		"--partition=many", "--array=0-19", "--nodelist="+c.Nodes[4], "--mem=200", "--output=/dev/null")
+		"--partition=many", fmt.Sprint("--array=0-", count-1), "--nodelist="+c.Nodes[4], "--mem=200", "--output=/dev/null")
 	dropped := c.Submit("#!/bin/bash\nlam srun --lam-dir=dropped count.sh 10000 0.1\n", "--output=dropped.out")
 	beside := c.Submit(`#!/bin/bash
 for i in 30 40; do lam srun -n1 --exact --mem=300 count.sh $i 0.1 > beside.$i & done; wait
@@ -111,7 +112,7 @@ for i in 31 41; do lam srun count.sh $i 0.1 > beside.$i & done; wait # Slurm run
 	for _, steps := range []int{30, 40, 31, 41} {
 		wantOutput(t, filepath.Join(c.Dir, fmt.Sprintf("beside.%d", steps)), counted(t, steps))
 	}
-	for i := range 20 {
+	for i := range count {
 		c.Await(fmt.Sprintf("%s_%d", tasks, i), limit, "FAILED")
 		wantOutput(t, filepath.Join(c.Dir, fmt.Sprintf("tasks.%d", i)), counted(t, 100+i))
 	}
