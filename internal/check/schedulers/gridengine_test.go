@@ -101,6 +101,13 @@ func TestGridEngine(t *testing.T) {
 				one.gridResults("", "")
 			}
 		},
+		"untraceable": func(s *story) { // as under Yama: a program that may not be read may not be traced
+			s.script()
+			s.sh("install -m 100 /bin/bash shell")
+			s.qsub("-q main -l h_rt=600 -o /dev/null -e /dev/null -b y -shell n ./shell -c 'lam batch " + shortRuns + " bash work.sh >out 2>err || exit'")
+			s.interrupt("", 1)
+			s.gridResults("", "")
+		},
 		"own-exit-99": func(s *story) {
 			s.script(`lam batch sh -c 'echo run; mkdir once 2>/dev/null && exit 99; exit 0' || exit`)
 			s.qsub("-q main job.sh")

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/software"
 	"github.com/lampause/lampause/internal/check/tier"
 )
@@ -84,6 +85,23 @@ func TestHTCondor(t *testing.T) {
 			s.wantResults("", "")
 			s.wantClean()
 		},
+		"open-inputs": func(s *story) { // a launcher, a program from the sandbox, and a file outside of it
+			s.script("#!/bin/bash", `eval "$(lam protect --files-dir `+s.dir+`/shared)"`, "exec 7<numbers; read -u 7 a; read b",
+				"echo once >>"+s.dir+"/shared/log", progtest.NeedMPI(s)+" -n 1 ./shell work.sh </dev/null",
+				`s=$?; read -u 7 c; read d; echo $a $b $c $d | tee -a `+s.dir+"/shared/log; exit $s")
+			s.sh("mkdir shared; cp /bin/bash shell; seq 3 >numbers; seq 5 7 >stdin")
+			s.condorSubmit(withTransfer, "when_to_transfer_output = ON_EXIT_OR_EVICT", "input = stdin", "transfer_input_files = work.sh, shell, numbers")
+			s.evict(1, 2)
+			s.wantResults("", "1 5 2 6\n")
+			s.want("log", s.text("shared/log"), "once\n1 5 2 6\n")
+			s.wantClean()
+		},
+		"redirected": func(s *story) {
+			s.script("#!/bin/bash", "exec lam batch bash work.sh >out 2>err")
+			s.condorSubmit(withTransfer, "when_to_transfer_output = ON_EXIT_OR_EVICT", "transfer_input_files = work.sh", "output = o", "error = errors")
+			s.evict(1, 2)
+			s.wantResults("", "")
+		},
 		"shared-files": func(s *story) {
 			s.script("#!/bin/bash", `eval "$(lam protect)"`, "BODY")
 			s.condorSubmit("should_transfer_files = no")
@@ -98,7 +116,7 @@ func TestHTCondor(t *testing.T) {
 			s.wantMessage("write transfer_checkpoint_files = .lam")
 		},
 		"two-calls": func(s *story) {
-			s.script("#!/bin/bash", "lam batch true", "lam batch true")
+			s.script("#!/bin/bash", "lam batch true", "lam batch true", "true")
 			s.condorSubmit(withTransfer)
 			s.condorEnd(78)
 			s.wantMessage("can call lam only once")

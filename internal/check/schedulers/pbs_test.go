@@ -48,10 +48,10 @@ func TestPBSStandIn(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "")
 	h.env = append(h.env, "PBS_HOME="+h.dir+"/pbs")
-	h.asUser(t, h.dir, "mkdir pbs")
-	for _, name := range []string{"qsub", "qstat", "qdel"} {
+	for _, name := range []string{"pbs_server", "qsub", "qstat", "qdel"} {
 		must(t, os.Symlink("../testdata/pbs.py", h.dir+"/bin/"+name))
 	}
+	h.asUser(t, h.dir, "mkdir pbs; setsid -f pbs_server >pbs/log 2>&1")
 	h.tell(t, map[string]func(*story){
 		"first-line": func(s *story) {
 			s.script(pbsHead, `eval "$(lam protect `+shortRuns+`)"`, `cd "$PBS_O_WORKDIR"`, "BODY")

@@ -263,11 +263,6 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 	if worth, err := c.worth(); !worth && !c.retries && c.outlook.Fate != Returning {
 		return 0, errors.Join(errEarly, err)
 	}
-	if tried := c.began.After(c.start); tried && c.saves == 0 && c.rules.apply() { // no chain of jobs without progress
-		if err := c.step.inVain(); err != nil {
-			return 0, err
-		}
-	}
 	return c.again(ctx)
 }
 

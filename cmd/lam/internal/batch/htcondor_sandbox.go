@@ -114,11 +114,15 @@ func (c *carrier) openSandbox() error {
 		return nil
 	}
 	origin, err := s.open()
+	if err != nil {
+		return StopError{err}
+	}
 	if origin != s.dir {
 		c.moved = MovedDir{Old: origin, New: s.dir}
 	}
 	c.Dir, c.Name = s.path(stateName), "program" // its command line may have the path of the sandbox
-	return err
+	c.Shell = nil                                // the archive undoes the lines that a script repeats
+	return nil
 }
 
 // packSandbox writes the archive, unless the program has changed files since its newest checkpoint.

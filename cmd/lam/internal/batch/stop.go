@@ -35,7 +35,7 @@ func FindShell(command int) *shell.Script {
 	for _, v := range jobVariables()[1:] {
 		names = append(names, v[0])
 	}
-	s := shell.Find(command, append(names, jobVariable)) // last, as scripts set it themselves
+	s := shell.Find(command, append(names, "_CONDOR_JOB_AD", jobVariable)) // last, as scripts set it themselves
 	return &s
 }
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
@@ -25,8 +24,8 @@ func (a *App) exitJob(ctx context.Context, rules batch.Rules, code int) error {
 	if len(callers) == 0 {
 		return ended(code)
 	}
-	if err := solo.ForceExit(context.WithoutCancel(ctx), rules.Leader, code); err == nil {
-		callers = callers[:len(callers)-1]
+	if memory, err := os.Open(procfs.Path(rules.Leader, "mem")); err == nil { // it takes the same right as tracing
+		memory.Close()
 	} else if rules.ExitCode != 0 {
 		if !slices.ContainsFunc(callers, func(pid int) bool { return !passesStatus(shellText(pid)) }) {
 			return ended(code)
@@ -34,9 +33,8 @@ func (a *App) exitJob(ctx context.Context, rules batch.Rules, code int) error {
 		a.note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
 			`and resume with LAM_BATCH_JOB set to the name that lam job lists`, code, err)
 	}
-	for _, pid := range slices.Backward(callers) {
-		_ = unix.Kill(pid, unix.SIGKILL) // the batch system may have been faster
-	}
+	slices.Reverse(callers)
+	solo.Terminate(ctx, callers, code)
 	return ended(code)
 }
 

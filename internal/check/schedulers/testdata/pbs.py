@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""A stand-in for qsub, qstat and qdel of OpenPBS, after their manual pages. Jobs are files in $PBS_HOME."""
-import fcntl, getopt, json, os, re, shlex, shutil, signal, subprocess, sys, time
+"""A stand-in for pbs_server, qsub, qstat and qdel of OpenPBS, after their manual pages. Jobs are files in $PBS_HOME."""
+import fcntl, getopt, glob, json, os, re, shlex, shutil, signal, subprocess, sys, time
 
 HOME = os.environ["PBS_HOME"]
 OPTIONS = "A:C:e:fj:J:k:l:m:M:N:o:p:P:q:r:R:S:v:VW:"
@@ -86,12 +86,7 @@ def qsub(*args):
             file = own.get(name, f"{own['Job_Name']}.{name[0].lower()}{number}").removeprefix("n1:")
             own[name] = "n1:" + os.path.abspath(file.replace("^array_index^", str(index)))
         save(job, own, job_state="H", queue="workq", Submit_arguments=" ".join(args))
-        if os.fork() == 0:
-            os.setsid()
-            for fd in 0, 1, 2:
-                os.dup2(os.open(f"{HOME}/log", os.O_RDWR | os.O_CREAT | os.O_APPEND), fd)
-            run(job, own, {**env, "PBS_ARRAY_INDEX": str(index)} if array else env, script)
-            os._exit(0)
+        write(f"{HOME}/{job}.new", json.dumps([job, own, {**env, "PBS_ARRAY_INDEX": str(index)} if array else env, script]))
     print(f"{number}[].server" if array else job)
 
 
@@ -137,4 +132,15 @@ def run(job, attrs, env, script):
     save(job, attrs, job_state="F", Exit_status=shell.wait())
 
 
-{"qsub": qsub, "qstat": qstat, "qdel": qdel}[os.path.basename(sys.argv[0])](*sys.argv[1:])
+def server():
+    while True:
+        for path in glob.glob(f"{HOME}/*.new"):
+            with open(path) as f:
+                request = json.load(f)
+            os.remove(path)
+            if os.fork() == 0:
+                return run(*request)
+        time.sleep(0.1)
+
+
+{"pbs_server": server, "qsub": qsub, "qstat": qstat, "qdel": qdel}[os.path.basename(sys.argv[0])](*sys.argv[1:])
