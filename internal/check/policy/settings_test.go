@@ -16,6 +16,8 @@ import (
 func TestVariablesAreSettings(t *testing.T) {
 	ex := except(map[string]string{
 		"LAM_BATCH_JOB":      "names one job",
+		"LAM_PBS_AFTER":      "set for a successor job",
+		"LAM_PBS_CHAIN":      "set for a successor job",
 		"LAM_BIN":            "for tests and benchmarks",
 		"LAM_HOSTFILE":       "set for the ranks",
 		"LAM_KERNEL_WITHOUT": "for tests",
