@@ -107,7 +107,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 			release := c.streams.inherited.holdEnds()
 			err = c.heard(ctx, s)
 			release()
-		case s := <-c.watched.steps:
+		case s := <-c.watched.queue:
 			err = c.heard(ctx, s)
 		case <-c.watched.boundaries.Come():
 			c.saveAtBoundary(ctx, &now)

@@ -44,6 +44,11 @@ func (c *carrier) interruptible(ctx context.Context, do func(context.Context) er
 			case ends(no):
 				told = sig
 				defer time.AfterFunc(together, cancel).Stop()
+			case c.Script != nil: // it may run already
+				select {
+				case c.watched.queue <- sig:
+				default: // enough signals are queued
+				}
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func (s forSteps) String() string { return unix.Signal(s).String() }
 // scriptSignals is what a carrier needs to tell the signals of a Script apart.
 type scriptSignals struct {
 	canary     *canary
-	steps      chan os.Signal   // of forSteps
+	queue      chan os.Signal   // forSteps, and signals that came while the script was starting
 	boundaries *wishes.Requests // of AnnounceStep
 	warned     bool             // the signal before the time limit has come
 }
@@ -43,11 +43,11 @@ func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	c.watched.steps = make(chan os.Signal, 16)
+	c.watched.queue = make(chan os.Signal, 16)
 	go func() {
 		defer close(done)
 		if slurm, ok := c.System.(*Slurm); ok {
-			slurm.relayStepSignals(ctx, c.watched.steps)
+			slurm.relayStepSignals(ctx, c.watched.queue)
 		}
 	}()
 	return func() {

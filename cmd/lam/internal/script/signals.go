@@ -16,7 +16,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// SignalSteps implements batch.Script. The srun or MPI launcher of each step forwards the signal.
+// SignalSteps implements batch.Script. The srun of each step forwards the signal. SIGTERM also goes to MPI
+// launchers: a shell runs its traps only once they have ended.
 func (s *Script) SignalSteps(sig unix.Signal) {
 	pids, _ := procfs.Numbered("/proc") // without /proc nothing would run
 	for _, pid := range pids {
@@ -27,7 +28,7 @@ func (s *Script) SignalSteps(sig unix.Signal) {
 		switch name, _, _ := strings.Cut(filepath.Base(argv[0]), "."); {
 		case name == "srun", argv[0] == s.Lam && argv[1] == step.Command:
 			send += step.TaskSignalBase
-		case name != "mpirun" && name != "mpiexec":
+		case sig != unix.SIGTERM, name != "mpirun" && name != "mpiexec":
 			continue
 		}
 		env, _ := procfs.Environ(pid) // it may have ended, or be another user's
