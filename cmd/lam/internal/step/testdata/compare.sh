@@ -24,7 +24,7 @@ run_cases() {
 	mkdir "$1"
 	while IFS= read -r line; do
 		mkdir work
-		(cd work && timeout 120 bash -o pipefail -c "$line" </dev/null >.out 2>.err; echo $? >.status)
+		(cd work && timeout 60 bash -o pipefail -c "$line" </dev/null >.out 2>.err; echo $? >.status)
 		mv work "$1/$((n++))"
 	done <cases
 }
@@ -40,9 +40,9 @@ keeper) # as in a pod
 	;;
 *)
 	run_cases slurm
-	srun -n3 sh -c 'echo $(hostname -I) $SLURMD_NODENAME' >hosts
+	srun --overlap -n3 sh -c 'echo $(hostname -I) $SLURMD_NODENAME' >hosts
 	mkdir stand-ins && ln -s ../lam stand-ins/srun && ln -s ../lam stand-ins/sbcast
-	srun -N2 -n2 -x n1 --cpu-bind=none bash compare.sh keeper &
+	srun --overlap -N2 -n2 -x n1 --cpu-bind=none bash compare.sh keeper &
 	bash compare.sh keeper /bin/bash compare.sh stand-in
 	wait $!
 	;;
