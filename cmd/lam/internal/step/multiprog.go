@@ -35,7 +35,7 @@ type programLine struct {
 
 var (
 	configWord  = regexp.MustCompile(`(?:'[^']*'?|\\.|\S)+`)
-	configField = regexp.MustCompile(`'[^']*'?|\\.|%[to]`)
+	configField = regexp.MustCompile(`'[^']*'?|\\.|%.`)
 	rankRange   = regexp.MustCompile(`^(\d{1,6})(?:-(\d{1,6}))?$`)
 )
 
@@ -123,6 +123,8 @@ func (l programLine) expand(rank, offset int) (argv []string) {
 				return strconv.Itoa(rank)
 			case field == "%o":
 				return strconv.Itoa(offset)
+			case field[0] == '%':
+				return ""
 			case field[0] == '\\':
 				return field[1:]
 			}

@@ -25,6 +25,9 @@ func (p *Plan) name() string { return p.Job.ID + "." + strconv.Itoa(p.ID) }
 // dir is the tasks' working directory.
 func (p *Plan) dir() string { return within(p.Job.Dir, p.Options.Dir) }
 
+// makesDirs reports whether the site's Slurm creates the directories of output files.
+func (p *Plan) makesDirs() bool { return !p.Job.Site.Before(23, 2) }
+
 // Launches returns what each node has to run. It starts nothing.
 //
 // Expected errors: those of the file of --multi-prog.
@@ -40,7 +43,7 @@ func (p *Plan) Launches() ([]*node.Launch, error) {
 	for id, share := range p.Layout {
 		l := &node.Launch{
 			Share: share, Env: nodeVariables(env, id, share), Dir: p.dir(), Umask: p.Job.Umask, Binding: bind.NewPolicy(o, p.Job.Site),
-			Prolog: o.TaskProlog, Epilog: o.TaskEpilog, Unbuffered: o.Unbuffered, Append: o.Append, MakeDirs: !p.Job.Site.Before(23, 2),
+			Prolog: o.TaskProlog, Epilog: o.TaskEpilog, Unbuffered: o.Unbuffered, Append: o.Append, MakeDirs: p.makesDirs(),
 		}
 		for local, rank := range share.Ranks {
 			t := node.Task{

@@ -75,7 +75,7 @@ func (p *Plan) fileName(pattern string, nodeID, rank int) string {
 	}
 	texts := map[string]string{
 		"%": "%", "N": p.Layout[nodeID].Node.Name, "S": env["SLURM_JOB_SLUID"],
-		"u": cmp.Or(env["SLURM_JOB_USER"], env["USER"]), "x": cmp.Or(p.Options.Name, env["SLURM_JOB_NAME"]),
+		"u": cmp.Or(env["SLURM_JOB_USER"], env["USER"]), "x": cmp.Or(env["SLURM_JOB_NAME"], "(null)"),
 	}
 	return placeholder.ReplaceAllStringFunc(pattern, func(field string) string {
 		m := placeholder.FindStringSubmatch(field)

@@ -36,6 +36,10 @@ func openStdio(p *Plan) (s *stdio, err error) {
 	if in != "" {
 		s.in, err = os.Open(in)
 	}
+	if p.makesDirs() {
+		node.MakeParent(out)
+		node.MakeParent(errs)
+	}
 	if err == nil && out != "" {
 		s.out.file, err = node.OpenOutput(out, p.Options.Append, 0o644)
 	}

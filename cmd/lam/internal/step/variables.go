@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -74,7 +75,8 @@ func (p *Plan) stepVariables() map[string]string {
 	set(!o.PreserveEnv, len(names), "NNODES")
 	set(!o.PreserveEnv, size, "NTASKS", "NPROCS")
 	set(!o.PreserveEnv, layout.Counts(counts), "TASKS_PER_NODE")
-	set(o.Name != "", o.Name, "JOB_NAME")
+	set(true, cmp.Or(o.Name, env["SLURM_JOB_NAME"], filepath.Base(o.Program[0])), "JOB_NAME")
+	set(o.TasksPerCore > 0, o.TasksPerCore, "NTASKS_PER_CORE")
 	set(o.CPUsPerTask > 0, o.CPUsPerTask, "CPUS_PER_TASK")
 	set(o.OnCommandLine("cpus-per-task") && !p.Job.Site.Before(23, 11), "cpu="+strconv.Itoa(o.CPUsPerTask), "TRES_PER_TASK")
 	set(o.TasksPerNode >= slices.Max(counts), o.TasksPerNode, "NTASKS_PER_NODE")

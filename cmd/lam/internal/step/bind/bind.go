@@ -62,7 +62,7 @@ func (p *Policy) Sets(node cpus.Topology, share layout.Share) []cpus.Set {
 	kind := cmp.Or(p.Kind, p.automatic(own, tasks))
 	domains := own.Parts(job.NUMA)
 	unit, generated := map[string]job.Part{"threads": job.HWThread, "cores": job.Core, "sockets": job.Socket, "ldoms": job.NUMA}[kind]
-	if generated {
+	if generated && tasks <= len(own) {
 		return p.distribute(own, tasks, unit)
 	}
 	sets := make([]cpus.Set, tasks)

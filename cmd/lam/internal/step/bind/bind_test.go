@@ -45,7 +45,7 @@ func TestSets(t *testing.T) {
 		{"0-7", "-n1 --cpu-bind=ldoms", "[0-1,4-5]"},
 		{"0-7", "-n3 --cpu-bind=map_cpu:5,2", "[5 2 5]"},
 		// After a restart with other CPUs.
-		{"2-3", "-n3 --cpu-bind=cores", "[2 3 2]"},
+		{"2-3", "-n3 --cpu-bind=cores", "[2-3 2-3 2-3]"},
 		{"2-3,6-7", "-n2 --cpu-bind=map_cpu:0,2", "[2 6]"},
 	} {
 		usable, err1 := cpus.Parse(c.usable)

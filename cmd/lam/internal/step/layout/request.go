@@ -45,7 +45,11 @@ func NewRequest(o *options.Options, all Allocation, config site.Config) (Request
 	}
 	r.countTasks(o, config)
 	if r.Tasks == 0 && r.TasksPerNode == 0 && o.CPUsPerTask > 0 {
-		for _, n := range all {
+		filled := r.Nodes[:min(r.MaxNodes, len(r.Nodes))]
+		if config.Before(23, 2) {
+			filled = all
+		}
+		for _, n := range filled {
 			r.Tasks += n.CPUs / r.CPUsPerTask
 		}
 		r.Tasks = max(r.Tasks, min(r.MaxNodes, len(r.Nodes)))
@@ -73,9 +77,8 @@ func NewRequest(o *options.Options, all Allocation, config site.Config) (Request
 func (r *Request) countNodes(o *options.Options) error {
 	switch {
 	case r.Distribution.Nodes == options.Arbitrary:
-		if !o.OnCommandLine("ntasks") {
-			r.Tasks = len(r.Required)
-		}
+		r.Tasks = cmp.Or(r.Tasks, len(r.Required))
+		r.limitNodes()
 		if r.Tasks > len(r.Required) {
 			return fmt.Errorf("the node list places %d tasks, but the step has %d", len(r.Required), r.Tasks)
 		}
@@ -101,11 +104,7 @@ func (r *Request) countTasks(o *options.Options, config site.Config) {
 	if r.Tasks == 0 {
 		return
 	}
-	if r.Tasks < r.MinNodes {
-		r.warn("can't run %d processes on %d nodes, setting nnodes to %d", r.Tasks, r.MinNodes, r.Tasks)
-		r.MinNodes = r.Tasks
-	}
-	r.MaxNodes = min(r.MaxNodes, r.Tasks)
+	r.limitNodes()
 	const mismatch = "can't honor --ntasks-per-node set to %d which doesn't match the requested tasks %d with the %s of requested nodes %d. Ignoring --ntasks-per-node."
 	switch {
 	case r.TasksPerNode == 0:
@@ -120,6 +119,14 @@ func (r *Request) countTasks(o *options.Options, config site.Config) {
 		}
 		r.TasksPerNode = 0
 	}
+}
+
+// limitNodes leaves no node without a task.
+func (r *Request) limitNodes() {
+	if r.Tasks < r.MinNodes {
+		r.warn("can't run %d processes on %d nodes, setting nnodes to %d", r.Tasks, r.MinNodes, r.Tasks)
+	}
+	r.MinNodes, r.MaxNodes = min(r.MinNodes, r.Tasks), min(r.MaxNodes, r.Tasks)
 }
 
 func (r *Request) warn(format string, args ...any) {

@@ -78,7 +78,7 @@ func (s *streams) open(path string) (*os.File, error) {
 		return f, nil
 	}
 	if s.launch.MakeDirs {
-		_ = os.MkdirAll(filepath.Dir(path), 0o755) // opening reports what is wrong
+		MakeParent(path)
 	}
 	f, err := OpenOutput(path, s.launch.Append, 0o666)
 	if err == nil {
@@ -86,6 +86,9 @@ func (s *streams) open(path string) (*os.File, error) {
 	}
 	return f, err
 }
+
+// MakeParent creates the directory of an output file, if it can. Opening the file reports what is wrong.
+func MakeParent(path string) { _ = os.MkdirAll(filepath.Dir(path), 0o755) }
 
 // OpenOutput opens a file of --output or --error, and empties it unless keep is set.
 //

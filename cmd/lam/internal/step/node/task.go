@@ -87,10 +87,13 @@ func (s *setup) execute(ctx context.Context) int {
 	env, err := s.apply(ctx)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "slurmstepd: error: %v\n", err)
+		if prolog, ok := errors.AsType[*exec.ExitError](err); ok && prolog.Exited() {
+			return prolog.ExitCode()
+		}
 		return 1
 	}
 	argv, list := s.Task.Argv, Environ(env)
-	argv[0] = FindProgram(argv[0], s.Dir, env["PATH"])
+	argv[0] = search(argv[0], s.Dir, filepath.SplitList(env["PATH"])) // execve itself tries the working directory
 	s.setLimits()
 	errno := unix.EINVAL
 	errors.As(syscall.Exec(argv[0], argv, list), &errno)
@@ -177,13 +180,17 @@ func (s *setup) runProlog(ctx context.Context, env map[string]string) error {
 // FindProgram resolves a program's name as srun does: in path, then in the working directory dir.
 // It returns the name itself if there is no such program.
 func FindProgram(name, dir, path string) string {
+	return search(name, dir, append(filepath.SplitList(path), dir))
+}
+
+func search(name, dir string, path []string) string {
 	if filepath.IsAbs(name) {
 		return name
 	}
 	if strings.HasPrefix(name, ".") {
 		return dir + "/" + name
 	}
-	for _, d := range append(filepath.SplitList(path), dir) {
+	for _, d := range path {
 		if !filepath.IsAbs(d) {
 			d = filepath.Join(dir, d)
 		}

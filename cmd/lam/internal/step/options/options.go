@@ -114,6 +114,8 @@ func (o *Options) readVariables(r row, getenv func(string) string, config site.C
 			continue
 		case variable == "SLURM_CPUS_PER_TASK" && config.Before(23, 11) && !config.Before(22, 5):
 			continue // in these releases, steps do not inherit sbatch's --cpus-per-task
+		case variable == "SRUN_CPUS_PER_TASK" && len(config) > 0 && !config.Before(24, 11):
+			continue
 		}
 		if err := r.set(value); err != nil {
 			return fmt.Errorf("variable %s (--%s): %w", variable, name, err)
@@ -130,6 +132,11 @@ func isOn(value string) bool {
 
 // complete derives what options imply.
 func (o *Options) complete(getenv func(string) string) error {
+	if o.Distribution.Nodes == Arbitrary { // the list overrules the job's numbers, unless it alone chose the method
+		if o.MinNodes = 0; !o.typed["ntasks"] {
+			o.Tasks = 0
+		}
+	}
 	if file := getenv("SLURM_HOSTFILE"); file != "" && o.NodeList == nil {
 		if err := hostsInFile(&o.NodeList)(file); err != nil {
 			return fmt.Errorf("variable SLURM_HOSTFILE: %w", err)
