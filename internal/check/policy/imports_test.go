@@ -91,7 +91,7 @@ func layers() []struct {
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/writelog", nil, "a leaf"},
-		{"cmd/lam/internal/batch", []string{"internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs"}, "what checkpoints and restarts programs is given to it"},
+		{"cmd/lam/internal/batch", []string{"internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},

@@ -109,7 +109,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 			release()
 		case s := <-c.watched.queue:
 			err = c.heard(ctx, s)
-		case <-c.watched.boundaries.Come():
+		case <-c.watched.boundaries:
 			c.saveAtBoundary(ctx, &now)
 		case <-c.program.Asks():
 			c.wanted = true

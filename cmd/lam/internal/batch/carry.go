@@ -17,7 +17,6 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/replay"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -222,7 +221,7 @@ type carrier struct {
 	program Program
 	images  *image.JobDir
 	watched scriptSignals
-	covers  []sandbox.Bind
+	covers  []Mount
 	moved   MovedDir // for a restart
 
 	start    time.Time     // of the program in this run

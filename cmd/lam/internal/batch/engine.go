@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -31,12 +30,15 @@ func (s Stdio) Again() (own Stdio, err error) {
 	return own, nil
 }
 
+// Mount shows the file Source in the place of Target.
+type Mount struct{ Source, Target string }
+
 // Around is the environment that a program runs in.
 type Around struct {
 	Stdio     Stdio
 	Inherited Inherited
-	// Covers are as in sandbox.Spec, on every node.
-	Covers []sandbox.Bind
+	// Covers are mounted in the program's namespaces, on every node that has their targets.
+	Covers []Mount
 	// Script says that the program is a batch script, whose traps have to run when the job is cancelled.
 	Script bool
 	// Files are rolled back with the program, unless Dirs is empty.

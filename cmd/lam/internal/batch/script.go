@@ -10,19 +10,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/cmd/lam/internal/step/site"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/wait"
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // Script is a program that is a batch script.
 type Script interface {
 	// Install puts what the script needs into dir, which is the same in every run. It returns the command that
 	// starts the script, and Around.Covers.
-	Install(dir string, resumes bool) (argv []string, covers []sandbox.Bind, err error)
+	Install(dir string, resumes bool) (argv []string, covers []Mount, err error)
 	// Requeued reports whether the script that is installed in dir has requeued its own job.
 	Requeued(dir string) bool
 	// IsJob reports whether the job ends with the script; otherwise another script has called it.
@@ -31,6 +27,10 @@ type Script interface {
 	Warning() (sig unix.Signal, before time.Duration)
 	// SignalSteps sends a signal to the tasks of all running steps.
 	SignalSteps(sig unix.Signal)
+	// StepVariables returns what its steps need in the environment. temp is Around.Temp.
+	StepVariables(temp string) []string
+	// Boundaries delivers a value when a step begins. It is called once, after Install.
+	Boundaries() <-chan struct{}
 }
 
 func (s *Step) scriptDir() string { return filepath.Join(s.Dir, "files") }
@@ -58,8 +58,8 @@ func (c *carrier) installScript(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	c.watched.boundaries, _ = wishes.Hear(boundarySocket(c.step.scriptDir()), os.Getuid()) // periodic checkpoints suffice
 	c.Program.Argv, c.covers, err = c.Script.Install(c.step.scriptDir(), len(epochs) > 0)
+	c.watched.boundaries = c.Script.Boundaries()
 	if err != nil && len(c.step.Record.Runs) == 0 {
 		err = errors.Join(err, c.step.Forget(ctx))
 	}
@@ -72,7 +72,7 @@ func (c *carrier) configureSteps(ctx context.Context) {
 	if c.Script == nil || !ok {
 		return
 	}
-	c.Program.Env = append(slices.Clip(c.Program.Env), slurm.SiteVariable(ctx, c.Say), step.DirVariable+"="+c.step.Record.Temp, rankenv.ScriptVariable+"=1")
+	c.Program.Env = append(slices.Concat(c.Program.Env, c.Script.StepVariables(c.step.Record.Temp)), slurm.SiteVariable(ctx, c.Say))
 }
 
 // SiteVariable returns the site's settings for the srun stand-in, as NAME=VALUE.
@@ -96,4 +96,15 @@ func (c *carrier) forgetScript(ctx context.Context) {
 	if err := c.step.Forget(ctx); err != nil {
 		c.Say("cannot remove " + c.step.Dir + ": " + err.Error())
 	}
+}
+
+// saveAtBoundary begins an extra checkpoint, unless another is near. Between steps a script is small, so this
+// one changes neither the schedule nor the estimate of how long the last one takes.
+func (c *carrier) saveAtBoundary(ctx context.Context, now *saving) {
+	gap := max(firstAfter, most*c.took)
+	if next, _ := c.next(); now.done != nil || min(next, time.Since(c.began), time.Since(c.boundary)) < gap {
+		return
+	}
+	c.boundary = time.Now()
+	c.beginSave(ctx, now, saved{extra: true})
 }

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // errTerminated says that the batch system has sent SIGTERM to every process. A script then runs its traps, or
@@ -28,9 +26,9 @@ func (s forSteps) String() string { return unix.Signal(s).String() }
 // scriptSignals is what a carrier needs to tell the signals of a Script apart.
 type scriptSignals struct {
 	canary     *canary
-	queue      chan os.Signal   // forSteps, and signals that came while the script was starting
-	boundaries *wishes.Requests // of AnnounceStep
-	warned     bool             // the signal before the time limit has come
+	queue      chan os.Signal  // forSteps, and signals that came while the script was starting
+	boundaries <-chan struct{} // as in Script
+	warned     bool            // the signal before the time limit has come
 }
 
 // watchSignals starts the processes of scriptSignals, if the program is a Script or Rules apply.
@@ -53,7 +51,6 @@ func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
 	return func() {
 		cancel()
 		c.watched.canary.stop()
-		_ = c.watched.boundaries.Close()
 		<-done
 	}, nil
 }

@@ -112,6 +112,11 @@ func Disinherit() error {
 	return nil
 }
 
+// StepVariables implements batch.Script.
+func (*Script) StepVariables(temp string) []string {
+	return []string{step.DirVariable + "=" + temp, insideVariable + "=1"}
+}
+
 // Start replaces the first protected process by the script. Only here is it known what the engine has changed
 // in the environment.
 func Start(dir string, argv []string) error {

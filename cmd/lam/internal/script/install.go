@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 )
 
 // Names in the directory of Install.
@@ -25,7 +25,7 @@ const (
 )
 
 // Install implements batch.Script.
-func (s *Script) Install(dir string, resumes bool) (argv []string, covers []sandbox.Bind, err error) {
+func (s *Script) Install(dir string, resumes bool) (argv []string, covers []batch.Mount, err error) {
 	s.dir = dir
 	path, stored := s.path, filepath.Join(dir, spoolName)
 	if s.IsJob() {
@@ -67,7 +67,7 @@ func store(path, content string) error {
 
 // standIns returns the mounts that put StandIn in the place of Slurm's commands. The mounted file is only a
 // #! line, so no process has it open or mapped at a checkpoint.
-func (s *Script) standIns() (covers []sandbox.Bind, err error) {
+func (s *Script) standIns() (covers []batch.Mount, err error) {
 	standIn := filepath.Join(s.dir, standInName)
 	line, err := firstLineFor(s.Lam, StandInCommand)
 	if err == nil {
@@ -88,7 +88,7 @@ func (s *Script) standIns() (covers []sandbox.Bind, err error) {
 			default:
 				err = errors.Join(err, s.keepOriginal(path))
 			}
-			covers = append(covers, sandbox.Bind{Source: standIn, Target: path})
+			covers = append(covers, batch.Mount{Source: standIn, Target: path})
 		}
 	}
 	return covers, err

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 )
 
@@ -32,7 +31,7 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 	name := filepath.Base(path)
 	for _, own := range step.Names() {
 		if strings.HasPrefix(name, own) {
-			batch.AnnounceStep(os.Getenv(dirVariable))
+			announceStep(os.Getenv(dirVariable))
 			return fmt.Errorf("run %s: %w", lam, syscall.Exec(lam, append([]string{own}, argv[1:]...), os.Environ()))
 		}
 	}

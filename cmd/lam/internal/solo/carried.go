@@ -59,7 +59,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	n, err := StartNamespace(ctx, sandbox.Spec{Covers: a.Covers, Lasting: a.Script})
+	n, err := StartNamespace(ctx, sandboxFor(&a))
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +95,14 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	return c, nil
 }
 
+func sandboxFor(a *batch.Around) sandbox.Spec {
+	spec := sandbox.Spec{Lasting: a.Script}
+	for _, m := range a.Covers {
+		spec.Covers = append(spec.Covers, sandbox.Bind(m))
+	}
+	return spec
+}
+
 // hear listens for the program's checkpoint requests, under a name that is the same for all its runs by
 // the batch system, on every node.
 func hear(a batch.Around) (r *wishes.Requests, name string, err error) {
@@ -121,7 +129,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, img.Close()) }()
-	n, err := namespaceWith(ctx, a.Moved, sandbox.Spec{Covers: a.Covers, Lasting: a.Script})
+	n, err := namespaceWith(ctx, a.Moved, sandboxFor(&a))
 	if err != nil {
 		return nil, nil, err
 	}
