@@ -10,6 +10,8 @@ import (
 type Script struct {
 	Input      string `json:"input,omitempty"`       // file that it reads in place of the job's standard input
 	JoinOutput bool   `json:"join_output,omitempty"` // its standard error is its standard output, which keeps their order
+	// Outputs are the base names of the files that get its output. They are up to date whenever it opens them.
+	Outputs []string `json:"outputs,omitempty"`
 	// Covers are pairs of paths: every pod shows the first file in the place of the second.
 	Covers []string `json:"covers,omitempty"`
 	// Servers run on the nodes after which pods are named. Each such pod forwards their ports to them.

@@ -8,8 +8,6 @@ import (
 	"io"
 	"maps"
 	"net"
-	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -121,20 +119,14 @@ func dial(ctx context.Context, host string) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("hosts of the job: %w", err)
 	}
-	if host == "localhost" {
-		host, err = os.Hostname()
-	}
-	if ip, e := netip.ParseAddr(host); e == nil {
-		host = known[ip]
-	}
-	names := slices.Sorted(maps.Values(known))
-	if err != nil || !slices.Contains(names, host) {
-		return nil, fmt.Errorf("%q is no host of this job; they are %s", host, strings.Join(names, " "))
+	name := jobHost(known, host)
+	if name == "" {
+		return nil, fmt.Errorf("%q is no host of this job; they are %s", host, strings.Join(slices.Sorted(maps.Values(known)), " "))
 	}
 	d := &net.Dialer{KeepAlive: -1} // the other end may be away for as long as a recovery takes
 	d.SetMultipathTCP(false)        // checkpoints do not support MPTCP
 	for end := time.Now().Add(patience); ; {
-		conn, err := d.DialContext(ctx, "tcp4", net.JoinHostPort(host, strconv.Itoa(Port)))
+		conn, err := d.DialContext(ctx, "tcp4", net.JoinHostPort(name, strconv.Itoa(Port)))
 		if err == nil {
 			return conn, nil
 		}

@@ -23,6 +23,9 @@ func Main(ctx context.Context, name string, args []string) int {
 	}
 	parent := os.Getppid()
 	r, err := ParseArgs(args)
+	if leavesJob(r.Host) {
+		err = becomeOriginal(name, args)
+	}
 	if err == nil {
 		var code int
 		if code, err = Run(ctx, r, os.Stdin, os.Stdout, os.Stderr); err == nil {

@@ -32,6 +32,7 @@ func (r *request) answer() {
 		r.names = append(r.names, r.at(n[0], n[1]))
 	}
 	r.noteWatched()
+	r.awaitRelay()
 	if r.reads && r.onlyReads() {
 		if r.err == nil && !ofSystem(r.names[0].Name) {
 			r.files.Reading(r.names[0])

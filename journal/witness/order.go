@@ -47,6 +47,8 @@ type Order struct {
 	AsideLimit int64          `json:"aside_limit_bytes,omitempty"` // likewise
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"`       // Back
 	Watched    []string       `json:"watched,omitempty"`           // Open, Watch: paths; at Open they imply Reads
+	Relayed    []string       `json:"relayed,omitempty"`           // Open: base names of files to which the processes' output is relayed; imply Reads
+	Relay      string         `json:"relay,omitempty"`             // Open: unix socket that closes a connection when those files are up to date
 }
 
 // Writer is a descriptor that is open for writing at an epoch.

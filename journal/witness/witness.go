@@ -32,6 +32,8 @@ type Witness struct {
 	reads   bool // opens for reading are announced, too
 	outside seen
 	watched watched
+	relayed []string // as in Order
+	relay   string
 	turns   *turns
 	repeats repeats
 
@@ -93,7 +95,8 @@ func (w *Witness) open(o Order) (err error) {
 		}
 	}()
 	j.WatchCloses(func() []journal.Writer { return writing("/proc", func(int) bool { return true }) })
-	w.starter, w.reads = unix.Gettid(), o.Reads || len(o.Watched) > 0 || o.Shared && j.CachesNames()
+	w.starter, w.reads = unix.Gettid(), o.Reads || len(o.Watched)+len(o.Relayed) > 0 || o.Shared && j.CachesNames()
+	w.relayed, w.relay = o.Relayed, o.Relay
 	w.watched.set(o.Watched)
 	if w.heirs, err = inherited(); err != nil {
 		return err

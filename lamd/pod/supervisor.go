@@ -137,7 +137,18 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 // filesOf returns the files that are rolled back with the job.
 func (s *supervisor) filesOf(spec *podapi.PodSpec) launch.Files {
 	f := undo.FilesOf(&spec.Spec)
-	return launch.Files{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareAtLaunch}
+	return launch.Files{
+		Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareAtLaunch,
+		Relayed: s.scriptOutputs(), Relay: stdio.FlushSocket,
+	}
+}
+
+// scriptOutputs returns the names of the job's output files, if this pod runs a script that may read them.
+func (s *supervisor) scriptOutputs() []string {
+	if s.spec.Spec.Script == nil || s.spec.Placement.Pod != 0 {
+		return nil
+	}
+	return s.spec.Spec.Script.Outputs
 }
 
 // hostsOf lists the pods of a job as its programs see them.
@@ -225,6 +236,9 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.consent.Run(ctx) })
 	g.Go(func() error { return s.engine.Run(ctx, s.phases.Idle) })
 	g.Go(func() error { return s.procs.Watch(ctx, s.tellEnd) })
+	if len(s.scriptOutputs()) > 0 {
+		g.Go(func() error { return s.stdio.ServeFlushes(ctx) })
+	}
 	if s.spec.LinkReady {
 		g.Go(func() error {
 			_ = s.build(ctx, "") // an error is logged, and returned to a later POST /v1/link

@@ -21,7 +21,7 @@ var sample = []string{"sbatch-nodes-spare", "sbatch-sweep", "sbatch-mktemp-trap"
 func TestScripts(t *testing.T) {
 	tier.Site(t)
 	progtest.NeedMPI(t)
-	c := slurmtest.StartSite(t, 12, "KillWait=60", "PrologFlags=Alloc", "MinJobAge=3600", firstJob)
+	c := slurmtest.StartSite(t, 12, "KillWait=60", "MinJobAge=3600", firstJob)
 	install(t, c.Dir)
 	var stories []slurmtest.Story
 	for _, s := range readScripts(t) {

@@ -23,6 +23,9 @@ type Files struct {
 	Exempt     []string // as in journal.Config
 	AsideLimit int64    // likewise
 
+	Relayed []string // as in witness.Order
+	Relay   string
+
 	Watched func(context.Context) []string // returns the files for undo.ChangedReads; may be nil
 }
 
@@ -39,7 +42,11 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	if f.Watched != nil {
 		watched = f.Watched(ctx)
 	}
-	err := undo.Open(ctx, p.init.Files, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
+	open := func(ctx context.Context, o witness.Order) (witness.Answer, error) {
+		o.Relayed, o.Relay = f.Relayed, f.Relay
+		return p.init.Files(ctx, o)
+	}
+	err := undo.Open(ctx, open, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
 	if err == nil && f.Start {
 		if _, err = p.init.Files(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
 			return initFailure(err)

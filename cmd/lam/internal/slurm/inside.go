@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -64,6 +65,11 @@ func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
 	if n.script {
 		s.Script = &job.Script{Input: pathOf(a.Stdio[0]), JoinOutput: sameFile(a.Stdio[1], a.Stdio[2]), Servers: n.servers(ctx)}
 		s.Name = "script"
+		for _, f := range a.Stdio[1:] {
+			if path := pathOf(f); regular(path) {
+				s.Script.Outputs = append(s.Script.Outputs, filepath.Base(path))
+			}
+		}
 		for _, c := range a.Covers {
 			s.Script.Covers = append(s.Script.Covers, c.Source, c.Target)
 		}

@@ -124,10 +124,10 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		store = r.client.CheckpointTo
 	}
 	done, err := store(ctx, w.ID, images.Path())
-	if apierror.CodeOf(err) == apierror.Ended {
-		err = errors.Join(err, unix.ESRCH)
-	}
 	if err != nil {
+		if is, jerr := r.client.Job(ctx, w.ID); jerr == nil && is.Own {
+			err = fmt.Errorf("%w: %w", err, unix.ESRCH)
+		}
 		return s, err
 	}
 	s = batch.Saved{

@@ -22,13 +22,15 @@ const pause = "#!/bin/sh\n: >at.$1\nuntil [ -e go.$1 ]; do sleep 0.2; done\n"
 // TestScriptsOnNodes has scripts lose nodes and be suspended, on a real Slurm.
 func TestScriptsOnNodes(t *testing.T) {
 	tier.Site(t)
-	c := slurmtest.StartSite(t, tier.Pick(8, 3), "KillWait=30", "PrologFlags=Alloc", "PreemptMode=REQUEUE,GANG", "SchedulerTimeSlice=10",
+	c := slurmtest.StartSite(t, tier.Pick(8, 3), "KillWait=30", "PreemptMode=REQUEUE,GANG", "SchedulerTimeSlice=10",
 		"PartitionName=gang Nodes=ALL OverSubscribe=FORCE:2")
 	must(t, progtest.Programs(t.Context(), "../../../..", c.Dir))
 	must(t, os.WriteFile(filepath.Join(c.Dir, "pause"), []byte(pause), 0o755))
+	must(t, os.WriteFile(filepath.Join(c.Dir, "ssh"), []byte("#!/bin/sh\necho system ssh $*\n"), 0o755))
 	stories := []slurmtest.Story{
 		{Name: "habits", Nodes: 3, Tell: keepsHabits},
 		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
+		{Name: "own-output", Nodes: 2, Tell: readsOwnOutput},
 		{Name: "signals", Nodes: 2, Tell: getsSignals},
 		{Name: "suspended-one-node", Nodes: 1, Tell: isSuspended},
 		{Name: "suspended", Nodes: 3, Tell: isSuspended},
@@ -62,7 +64,7 @@ func keepsHabits(t *testing.T, c *slurmtest.Cluster) {
 		t.Errorf("exit code %s after %s restarts", job["ExitCode"], job["Restarts"])
 	}
 	said := wantOutput(t, c, "out", "2 2 2 1(x2)\nunfinished line\nout 1\nerr 1\nout 2\nerr 2\nout 3\nerr 3\n"+
-		read(t, c, "token")+numbers.String()+"named\nnamed\nadopted\n2 0027 1000 RUNNING\nlast\n")
+		read(t, c, "token")+numbers.String()+"named\nnamed\nsystem ssh archive.invalid store\nadopted\n2 0027 1000 RUNNING\nlast\n")
 	if !strings.Contains(said, "from checkpoint") || !strings.Contains(said, "1 recovery") {
 		t.Errorf("no restart, or no recovery:\n%s", said)
 	}
@@ -95,6 +97,15 @@ done
 	for task := range 3 {
 		wantOutput(t, c, fmt.Sprint("count.", task), strings.Repeat("x\n", rounds()))
 	}
+}
+
+// readsOwnOutput: what a script has printed is in the job's output file by its next line.
+func readsOwnOutput(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"lam", "sbatch"}, `#!/bin/bash
+for i in {1..20}; do echo printed; mapfile lines <out; echo "read ${lines[-1]%?}" >>out; done
+`, "--nodes=2", "--output=out")
+	c.Await(id, limit, "COMPLETED")
+	wantOutput(t, c, "out", strings.Repeat("printed\nread printed\n", 20))
 }
 
 // getsSignals: scancel reaches the script, and the tasks on another node.
@@ -187,9 +198,8 @@ func wantOutput(t *testing.T, c *slurmtest.Cluster, name, want string) (said str
 			got.WriteString(line)
 		}
 	}
-	t.Log(said)
 	if got.String() != want {
-		t.Errorf("%s: %.2000s", name, progtest.Difference(want, got.String()))
+		t.Errorf("%s has %d bytes, want %d: %s\n%s", name, got.Len(), len(want), progtest.Difference(want, got.String()), said)
 	}
 	return said
 }

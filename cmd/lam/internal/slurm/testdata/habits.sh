@@ -21,6 +21,7 @@ pause second
 for node in "${nodes[@]}"; do
 	[ "$(ssh -n "$node" 'echo $(hostname) $SLURMD_NODENAME')" = "$node $node" ] && echo named
 done
+ssh archive.invalid store
 kill -KILL "$(cat orphan)" && ssh -n "${nodes[1]}" 'kill -0 $(cat $TMPDIR/orphan)' && echo adopted
 read -r line
 echo "$line $(umask) $(ulimit -n) $(squeue -h -j "$SLURM_JOB_ID" -o %T)"

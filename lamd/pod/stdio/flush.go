@@ -1,0 +1,46 @@
+package stdio
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// FlushSocket is where ServeFlushes listens, in the pod's network namespace.
+const FlushSocket = "@lampause-flush"
+
+// flushWait bounds a flush. The reader acknowledges nothing while a batch job stores a checkpoint.
+const flushWait = time.Second
+
+// ServeFlushes closes each connection to FlushSocket once the reader has the output so far, until ctx ends.
+func (s *Streams) ServeFlushes(ctx context.Context) error {
+	l, err := new(net.ListenConfig).Listen(ctx, "unix", FlushSocket)
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { l.Close() })()
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		s.out.awaitAcks(s.out.written(), flushWait)
+		conn.Close()
+	}
+}
+
+// written returns how much running ranks have written, including what is still in their pipes.
+func (o *outputs) written() map[streamKey]int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	at := map[streamKey]int64{}
+	for k, s := range o.streams {
+		queued := 0
+		_ = s.raw.Control(func(fd uintptr) { queued, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) }) // fails when the pod ends
+		at[k] = s.size + int64(len(s.held)+queued-s.peeked)
+	}
+	return at
+}
