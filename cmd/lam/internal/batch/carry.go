@@ -311,13 +311,14 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.sayUnsaid(); c.step.begun {
-		c.observe(ctx, minCopyTime) // what the rollback has changed
-	}
 	c.start = time.Now()
 	c.began = c.start
 	c.step.Record.Runs, c.step.Record.Unfit = append(c.step.Record.Runs, run), nil
-	return errors.Join(c.streams.started(), c.step.Save())
+	err = errors.Join(c.streams.started(), c.step.Save())
+	if c.sayUnsaid(); c.step.begun {
+		c.observe(ctx, minCopyTime) // what the rollback has changed
+	}
+	return err
 }
 
 // goOn restarts the program from its newest image and returns that epoch, or starts it from the beginning.

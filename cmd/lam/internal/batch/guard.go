@@ -217,7 +217,7 @@ func (c *carrier) exit(ctx context.Context) error {
 		if c.step.Record.Status != nil || !hasBytes(c.step.recordFile()) {
 			return h.Finish(ctx)
 		}
-		return h.Suspend(ctx, len(c.step.Record.Marks) > 0 && (c.outlook.Fate != Running || c.due))
+		return h.Suspend(ctx, len(c.step.Record.Marks) > 0, c.outlook.Fate != Running || c.due)
 	})
 	if err != nil && !errors.As(err, &Refusal{}) {
 		c.Say(err.Error()) // the next run takes this one for killed

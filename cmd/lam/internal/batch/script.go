@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/step/site"
+	slurmsite "github.com/lampause/lampause/cmd/lam/internal/step/site"
 	"github.com/lampause/lampause/internal/wait"
 )
 
@@ -84,7 +84,7 @@ func (s *Slurm) SiteVariable(ctx context.Context, say func(string)) string {
 	if err != nil {
 		say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
 	}
-	return site.Variable(config)
+	return slurmsite.Variable(config)
 }
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.

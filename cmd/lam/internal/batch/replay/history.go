@@ -147,6 +147,7 @@ type History struct {
 	outputs   map[string]bool // as Script.Outputs
 	now       int64           // by the file system's clock
 	age       time.Duration   // of the script then
+	live      bool            // the step's program is running
 	conflicts []job.Conflict
 	restored  []string
 }

@@ -140,6 +140,7 @@ func (h *History) record(rest author, trapped bool) error {
 		case c.step != "":
 			h.add(c, byProgram)
 		case c.file != nil && (h.is(c.file.Step, stored) || trapped && !c.now.exists()), h.rec.Again && !output: // to be put back
+		case h.live && rest == byOthers && c.file != nil && !output: // the program may be ahead of its log
 		case rest != byOthers:
 			h.add(c, rest).Output = output
 			h.noteLine(c)
@@ -179,6 +180,11 @@ func (h *History) Observe(ctx context.Context, resumable bool) error {
 	if s := h.rec.Steps[h.call.Step]; s != nil {
 		s.Resumable = resumable
 	}
+	h.live = true
+	return h.recordAndCopy(ctx)
+}
+
+func (h *History) recordAndCopy(ctx context.Context) error {
 	err := h.record(h.duringStep(), false)
 	h.copyLatest(ctx, maxCopy, copyBudget)
 	return err
@@ -194,7 +200,7 @@ func (h *History) Finish(ctx context.Context) error {
 	}
 	h.checkLines()
 	h.rec.Again = false
-	if err := h.Observe(ctx, true); err != nil {
+	if err := h.recordAndCopy(ctx); err != nil {
 		return err
 	}
 	s.Phase, s.End, h.rec.Gap = finished, h.rec.Event, true
@@ -202,15 +208,16 @@ func (h *History) Finish(ctx context.Context) error {
 }
 
 // Suspend records the files when the run ends, and guards them until the next one. The step's program must
-// have stopped. signalled says that the script has been told to end.
+// have stopped. resumable is as for Observe; signalled says that the script has been told to end.
 //
 // Expected errors: those of the file system.
-func (h *History) Suspend(ctx context.Context, signalled bool) error {
+func (h *History) Suspend(ctx context.Context, resumable, signalled bool) error {
 	if h.is(h.call.Step, running) {
-		if err := h.record(h.duringStep(), signalled && h.rec.Traps); err != nil {
+		if err := h.record(h.duringStep(), resumable && signalled && h.rec.Traps); err != nil {
 			return err
 		}
-		h.rec.Steps[h.call.Step].Phase = stored
+		s := h.rec.Steps[h.call.Step]
+		s.Phase, s.Resumable = stored, resumable
 	}
 	h.pin()
 	if err := h.Save(); err != nil { // the run may be killed during the copies

@@ -101,7 +101,7 @@ func (s *story) play(event string) {
 	case "checkpoint":
 		s.call(rest, func(h *History, ctx context.Context) error { return h.Observe(ctx, true) })
 	case "suspend":
-		s.call(rest, func(h *History, ctx context.Context) error { return h.Suspend(ctx, true) })
+		s.call(rest, func(h *History, ctx context.Context) error { return h.Suspend(ctx, true, true) })
 	case "write", "remove": // STEP FILE
 		step, name, _ := strings.Cut(rest, " ")
 		log, path := writelog.Create(WriteLog(s.top+"/store", step)), filepath.Join(s.work, name)
@@ -150,6 +150,8 @@ func TestStories(t *testing.T) {
 		"damaged copy":            b + "echo c | tee ../store/copies/*, run, echo x >OUT, begin b, refused OUT",
 		"consumed input":          "echo 1 >in, begin b, remove b in, suspend b, run, echo 1 >in, begin b, test ! -e in",
 		"killed":                  "begin b, write b old, checkpoint b, remove b old, write b new, run, touch other, begin b, test ! -e old, is new b",
+		"killed when resuming":    b + "run, begin b, write b new, run, rm new, begin b, refused new",
+		"ahead of its log":        a + "begin b, : >OUT, checkpoint b, write b OUT, suspend b, run, repeat a, is OUT a",
 		"killed and spoiled":      "begin b, checkpoint b, write b OUT, run, echo x >OUT, begin b, refused OUT, run, begin b, refused OUT, run keep, begin b, is OUT x",
 		"killed between steps":    a + "mv OUT first, run, repeat a, mv OUT first, begin b, is first a, test ! -e OUT",
 		"killed after a line":     "echo 0 >>table, " + a + "echo 1 >>table, run, repeat a, refused table, is table 0 1",
