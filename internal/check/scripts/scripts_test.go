@@ -65,7 +65,8 @@ func (s script) undisturbed(t *testing.T, c *slurmtest.Cluster) result {
 	return want
 }
 
-var resumed = regexp.MustCompile(`lam: run \d+.* from checkpoint \d+`)
+// resumed also matches a script that reached its end on a spare after its batch host had died.
+var resumed = regexp.MustCompile(`lam: run \d+.* (from checkpoint \d+|had ended after its script was lost)`)
 
 func (s script) equalUnderSbatch(t *testing.T, c *slurmtest.Cluster) {
 	want := s.undisturbed(t, c)
