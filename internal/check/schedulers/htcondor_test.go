@@ -121,5 +121,5 @@ func TestHTCondor(t *testing.T) {
 			s.condorEnd(78)
 			s.wantMessage("can call lam only once")
 		},
-	}, "exit-code", "soft-kill")
+	}, "in-place", "soft-kill")
 }
