@@ -22,8 +22,8 @@ func TestShortLimit(t *testing.T) {
 	})
 }
 
-// TestSlowLastCheckpoint: a job that has to exit for its next run does so before its limit.
-func TestSlowLastCheckpoint(t *testing.T) {
+// TestExitBeforeLimit: a job that has to exit for its next run does so before its limit.
+func TestExitBeforeLimit(t *testing.T) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
