@@ -104,7 +104,7 @@ func (r *runner) runScript(ctx context.Context, script, role string) {
 		return
 	}
 	cmd := exec.CommandContext(ctx, script, r.options.Program...)
-	cmd.Env = append(os.Environ(), "SLURM_SCRIPT_CONTEXT="+role)
+	cmd.Env = slices.Concat(os.Environ(), node.Environ(r.plan.stepVariables()), []string{"SLURM_SCRIPT_CONTEXT=" + role})
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		complain("%v", err)
