@@ -29,7 +29,7 @@ lam srun in place of srun, or before the program:
 
 The program is checkpointed periodically and before the time limit. The job is then
 requeued, and the program resumes when the script reaches this line again. On several
-nodes it also survives the loss of a node. See docs/slurm.md.
+nodes it also survives the loss of a node. See docs/lam-srun.md.
 
 Options of srun:
 They keep their meaning, on one node and on several. docs/srun.md lists those that are
