@@ -1,8 +1,11 @@
 package step
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"syscall"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/cmd/lam/internal/step/node"
@@ -20,6 +23,9 @@ func (p *Plan) startMPI(ctx context.Context, launches []*node.Launch) (*mpi.Job,
 			s.Commands = append(s.Commands, t.Argv)
 		}
 	}
+	if p.Job.isRolledBack() && cmp.Or(s.Type, s.SiteType) == "pmi2" { // its aborts would end with 137
+		s.Type, s.SiteType = "", ""
+	}
 	s.Commands = slices.CompactFunc(s.Commands, slices.Equal)
 	job, err := mpi.Start(ctx, s)
 	if err != nil {
@@ -28,7 +34,7 @@ func (p *Plan) startMPI(ctx context.Context, launches []*node.Launch) (*mpi.Job,
 	for i, l := range launches {
 		l.MPI = job.Setups[i]
 		rankenv.ForTask(l.Env, p.Job.inPod)
-		if p.Job.soleID != "" && p.Job.inPod {
+		if p.Job.isRolledBack() {
 			addRankVariables(l, p.Layout.Tasks())
 		}
 	}
@@ -38,6 +44,9 @@ func (p *Plan) startMPI(ctx context.Context, launches []*node.Launch) (*mpi.Job,
 func (m *monitor) relayMPI(e event) {
 	if e.mpi == nil {
 		return
+	}
+	if m.killed = m.killed || e.mpi.Killed && !m.ending; m.job.isRolledBack() {
+		m.dieIfKilled()
 	}
 	from := slices.IndexFunc(m.conns, func(c *node.Conn) bool { return c.Host == e.host })
 	if answer := m.ranks.Receive(from, e.mpi); answer != nil {
@@ -55,7 +64,7 @@ func (m *monitor) abort(a mpi.Abort) {
 	}
 }
 
-// endMPI returns the code of an abort, 0 if there was none.
+// endMPI returns the exit status of an aborted step, 0 if the tasks decide it.
 func (m *monitor) endMPI() int {
 	m.ranks.Close(m.ending)
 	select {
@@ -64,6 +73,13 @@ func (m *monitor) endMPI() int {
 			return a.Code
 		}
 	default:
+	}
+	if m.job.isRolledBack() && m.ending && m.abortCode == 0 {
+		own := maps.Clone(m.ended)
+		maps.DeleteFunc(own, func(_ int, status syscall.WaitStatus) bool { return status.Signal() == syscall.SIGKILL })
+		if len(own) < len(m.ended) {
+			return cmp.Or(exitStatus(own), 128+int(syscall.SIGTERM))
+		}
 	}
 	return m.abortCode
 }

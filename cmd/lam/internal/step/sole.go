@@ -36,6 +36,10 @@ func (s soleStep) Reserve(_ context.Context, request layout.Request, _ func()) (
 // Close implements reserver.
 func (soleStep) Close() error { return nil }
 
+// isRolledBack reports whether this is lam srun on several nodes, where exit status 137 starts a recovery. Tasks
+// that srun has killed itself must not cause one.
+func (j *Job) isRolledBack() bool { return j.soleID != "" && j.inPod }
+
 // dieIfKilled passes on a SIGKILL that came from outside, as for lack of memory: lam srun then keeps the checkpoints.
 func (m *monitor) dieIfKilled() {
 	if m.job.soleID != "" && (m.killed || m.abortCode == 128+int(syscall.SIGKILL)) {

@@ -29,6 +29,8 @@ type Library struct {
 	file     string // that is linked with it
 	direct   bool   // that file is a task's program
 	doubtful bool   // the task may never load it, or may bring its own launcher
+
+	mpichVersion string // of PMI, if MPICH needs another than 1
 }
 
 // NeedsPMIx reports whether even a single task needs a PMIx server: under Slurm, Open MPI 4 does not start without.
@@ -137,18 +139,18 @@ func (d *detector) find(word string) string {
 }
 
 func (d *detector) classify(path string, direct bool) {
-	search, protocol := lookup(d.env, "LD_LIBRARY_PATH"), PMI1
+	search, protocol, version := lookup(d.env, "LD_LIBRARY_PATH"), PMI1, ""
 	switch {
 	case mpilib.File(path, search) != "":
 		protocol = PMIx
 	case mpilib.MPICH(path, search) == "":
 		return
 	case mpilib.Links(path, search, "libpmix.so"):
-		protocol = PMIx
+		protocol, version = PMIx, "x"
 	case mpilib.Links(path, search, "libpmi2.so"):
 		protocol = PMI2
 	}
 	if protocol > d.found.Protocol {
-		d.found = Library{Protocol: protocol, file: path, direct: direct}
+		d.found = Library{Protocol: protocol, file: path, direct: direct, mpichVersion: version}
 	}
 }

@@ -56,6 +56,7 @@ type Message struct {
 	Barrier *pmi.Barrier // a node's arrival, or the completion
 	Abort   *Abort
 	Lost    *Abort // a task has failed between MPI_Init and MPI_Finalize
+	Killed  bool   // a task has died of SIGKILL
 	Left    bool   // all tasks of the node have ended
 }
 
@@ -109,7 +110,7 @@ func Start(ctx context.Context, s Step) (*Job, error) {
 		return nil, err
 	}
 	if j.server != nil || s.size() > 1 {
-		j.addPMIx()
+		j.addPMIx(library)
 	}
 	return j, nil
 }
@@ -145,10 +146,11 @@ func (j *Job) describe(s Step) {
 	}
 }
 
-func (j *Job) addPMIx() {
+func (j *Job) addPMIx(library Library) {
 	for _, setup := range j.Setups {
 		for rank, env := range setup.Env {
-			if j.server == nil { // a namespace without a rank makes MPI_Init fail, where it would make a singleton
+			env["MPIR_CVAR_PMI_VERSION"] = cmp.Or(library.mpichVersion, "1") // MPICH 5 does not choose between two protocols
+			if j.server == nil {                                             // a namespace without a rank makes MPI_Init fail, where it would make a singleton
 				env["PMIX_NAMESPACE"] = "no-launcher-of-Open-MPI-in-PATH"
 				continue
 			}

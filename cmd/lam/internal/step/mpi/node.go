@@ -95,6 +95,9 @@ func (n *Node) Ended(rank int, status syscall.WaitStatus) {
 	if n == nil {
 		return
 	}
+	if status.Signal() == syscall.SIGKILL { // before the others fail for it
+		n.send(&Message{Killed: true})
+	}
 	if status != 0 && n.setup.Size > 1 && n.server.Phases()[job.Rank(rank)] == pmi.InMPI {
 		lost := &Abort{Reason: fmt.Sprintf("task %d has failed before MPI_Finalize", rank), Code: status.ExitStatus()}
 		if status.Signaled() {
