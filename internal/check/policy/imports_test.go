@@ -97,7 +97,7 @@ func layers() []struct {
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
 			"internal/kernel/filesys", "cmd/lam/internal/batch", "job", "image", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
-			"internal/engine/undo", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths",
+			"internal/engine/undo", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "cmd/lam/internal/step", "internal/rankenv",
 		}, "steps and clusters in an allocation; knows no flags"},
 		{"cmd/lam/internal/solo", []string{
 			"internal/cpus", "internal/engine",

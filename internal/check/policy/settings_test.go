@@ -27,6 +27,9 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_SCRIPT_PID":     "set for a protected script",
 		"LAM_KERNEL_WITHOUT": "for tests",
 		"LAM_STEP_DIR":       "set for the srun stand-in",
+		"LAM_STEP_ID":        "set for the srun stand-in",
+		"LAM_SRUN":           "set for the program of lam srun",
+		"LAM_SRUN_RANKS":     "set for the step of lam srun",
 		"LAM_STEP_SITE":      "set for the srun stand-in",
 		"LAM_LOG_LEVEL":      "for debugging",
 	})

@@ -21,6 +21,7 @@ const (
 	PMI1
 	PMI2
 	PMIx
+	cray // not served
 )
 
 // Library is what the commands of a step reveal about their MPI.
@@ -138,11 +139,15 @@ func (d *detector) find(word string) string {
 	return ""
 }
 
+var crayLibrary = regexp.MustCompile(`/libmpi(fort)?_(cray|gnu|intel|aocc|amd|nvidia)[_0-9]*\.so`)
+
 func (d *detector) classify(path string, direct bool) {
 	search, protocol, version := lookup(d.env, "LD_LIBRARY_PATH"), PMI1, ""
 	switch {
 	case mpilib.File(path, search) != "":
 		protocol = PMIx
+	case direct && slices.ContainsFunc(mpilib.Needed(path, d.dir, search), crayLibrary.MatchString):
+		protocol = cray
 	case mpilib.MPICH(path, search) == "":
 		return
 	case mpilib.Links(path, search, "libpmix.so"):

@@ -83,7 +83,7 @@ type Job struct {
 
 // Start prepares the MPI job, before any task runs.
 //
-// Expected errors: one for users, if the type is unknown, or a program needs a PMIx server and none starts.
+// Expected errors: one for users, if the type or the MPI is not supported, or a program needs a PMIx server and none starts.
 func Start(ctx context.Context, s Step) (*Job, error) {
 	if err := CheckType(s.Type); err != nil {
 		return nil, err
@@ -96,6 +96,9 @@ func Start(ctx context.Context, s Step) (*Job, error) {
 		return j, nil
 	}
 	library := Detect(ctx, s.Commands, s.Dir, s.Env)
+	if library.Protocol == cray {
+		return nil, fmt.Errorf("%s uses Cray MPICH, which is not supported: build it with MPICH or Open MPI", library.file)
+	}
 	// Without a plugin, copies of a program behind a wrapper are independent, unless they load Slurm's own
 	// PMI library, as Intel MPI does.
 	if j.kind == "none" && !library.direct && !library.NeedsPMIx() && lookup(s.Env, "I_MPI_ROOT") == "" {

@@ -28,6 +28,9 @@ echo cmd=init pmi_version=2 pmi_subversion=0 >&$PMI_FD; read -ru$PMI_FD
 ask "cmd=fullinit;pmirank=$PMI_RANK;"; ask "cmd=kvs-put;key=k$PMI_RANK;value=a;; b=$PMI_RANK;"; ask "cmd=kvs-fence;"
 ask "cmd=kvs-get;key=k$((1 - PMI_RANK));"; echo "$PMI_RANK ${reply#*found=}"; ask "cmd=finalize;"`
 
+const crayProgram = `gcc -shared -xc /dev/null -o libmpi_gnu_123.so.12
+echo 'int main() {}' | gcc -xc - -o cray -Wl,--no-as-needed,./libmpi_gnu_123.so.12`
+
 type start struct {
 	name, command, output string
 	code                  int
@@ -57,6 +60,7 @@ func TestStart(t *testing.T) {
 		{"no plugin", "$SRUN --mpi=none ./ranks.mpich", singletons, 0},
 		{"farm at a site without a plugin", "LAM_STEP_SITE=MpiDefault=none $SRUN env ./ranks.mpich", singletons, 0},
 		{"unknown plugin", "$SRUN --mpi=pmi3 echo", "", 1},
+		{"Cray MPICH", crayProgram + "; $SRUN ./cray 2>&1 | grep -o 'Cray MPICH'", "Cray MPICH\n", 0},
 		{"no MPI installed", "PATH= $SRUN /bin/sh -c 'echo $PMI_RANK'", "0\n1\n", 0},
 		{"failure without MPI", "$SRUN sh -c 'echo $PMIX_RANK; exit $((3 * SLURM_PROCID))'", "0\n1\n", 3},
 		{"abort under pmi2", "$SRUN --mpi=pmi2 ./ranks.mpich abort 7", "", 137},

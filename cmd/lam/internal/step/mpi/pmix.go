@@ -152,6 +152,9 @@ func (p *pmixServer) follow(output io.ReadCloser, size int, ready chan<- struct{
 	defer close(p.ended)
 	const keptLines = 100
 	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if strings.Contains(lines.Text(), ": Forwarding signal ") { // SIGCONT, after every suspension
+			continue
+		}
 		if len(p.places) == size && !p.stopped.Load() { // ranks may send it their error messages
 			fmt.Fprintln(os.Stderr, lines.Text())
 		}

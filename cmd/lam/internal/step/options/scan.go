@@ -48,6 +48,7 @@ func Scan(args []string, extra ...Syntax) (given []Given, program []string, err 
 // UnknownError is the name of a long option that is not known.
 type UnknownError string
 
+// Error implements error.
 func (e UnknownError) Error() string { return fmt.Sprintf("unknown option %q", "--"+string(e)) }
 
 // Word returns the option as one word.
