@@ -149,6 +149,8 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply
 	switch {
 	case len(s.procs.Exits()) > len(s.exits.All()):
 		return podapi.PhaseReply{}, fmt.Errorf("a rank is ending: %w", podapi.ErrRetry)
+	case s.kept.Load() == nil && s.procs.Starting():
+		return podapi.PhaseReply{}, fmt.Errorf("the tasks are starting: %w", podapi.ErrRetry)
 	case s.consent.Unasked(): // the leader is about to learn of the program
 		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
 	}

@@ -24,6 +24,7 @@ type calm struct {
 	ended time.Time // when the last end was noticed
 	since time.Time // of the first refusal since a commit that found calm
 	found bool      // the last check found calm
+	asked time.Time // of the first call of Starting
 }
 
 // look takes the current processes and reports whether a checkpoint may be taken.
@@ -56,6 +57,17 @@ func (p *Processes) Calm() error {
 		return nil
 	}
 	return fmt.Errorf("a process of the job has just ended, and its launcher may be ending the others")
+}
+
+// startTime is what a script or the srun stand-in gets to start its tasks, as on one node.
+const startTime = 2 * time.Second
+
+// Starting reports whether it is too early for the checkpoint of --preflight, which would not yet hold the tasks.
+func (p *Processes) Starting() bool {
+	if p.calm.asked.IsZero() {
+		p.calm.asked = time.Now()
+	}
+	return p.cfg.Spec.Preflight && len(p.cfg.Spec.Hostnames) > 0 && time.Since(p.calm.asked) < startTime
 }
 
 // Committed records that a checkpoint succeeded, and returns how much run time the ranks lost to it
