@@ -288,6 +288,8 @@ func parsePart(name string) (kind uint32, id uint64, epoch job.Epoch, ok bool) {
 		kind = kindProcess
 	case 'o':
 		kind = kindObject
+	case 's':
+		kind = kindScratch
 	case 'u':
 		kind = kindInputs
 	default:

@@ -83,6 +83,7 @@ const (
 	kindProcess = 1
 	kindObject  = 2
 	kindInputs  = 3
+	kindScratch = 4
 
 	// maxRunPages bounds the pages of a run with data, hence the memory a
 	// reader needs for one run: 1 MB.
@@ -117,6 +118,9 @@ type partID struct {
 }
 
 func (p partID) name() string {
+	if p.kind == kindScratch {
+		return partName('s', int(p.id), p.Epoch)
+	}
 	if p.kind == kindInputs {
 		return partName('u', int(p.id), p.Epoch)
 	}

@@ -112,6 +112,9 @@ func (p *PageWriter) choose(kept []Run) (index []int, segs []segment) {
 	slices.SortStableFunc(order, func(a, b int) int {
 		return cmp.Compare(live[b]*files[a].tail.ownPages, live[a]*files[b].tail.ownPages)
 	})
+	if p.part.kind == kindScratch && dead <= files[0].tail.dataPages { // at most too many: write the smallest again
+		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(live[b], live[a]) })
+	}
 	for n := len(order); n > maxSegments-1 || dead > files[0].tail.dataPages; n = len(order) {
 		worst := order[n-1]
 		dead -= files[worst].tail.ownPages - live[worst]

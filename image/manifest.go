@@ -115,8 +115,16 @@ type Place struct {
 	Mode   uint32 `json:"mode"` // st_mode: type and permissions
 	UID    uint32 `json:"uid"`
 	GID    uint32 `json:"gid"`
-	Object int    `json:"object,omitempty"` // contents of a file; 0: too large to keep
+	Object int    `json:"object,omitempty"` // contents of a file, unless Data has them; neither: too large to keep
 	Link   string `json:"link,omitempty"`   // where a symbolic link leads to
+
+	// These are set for the scratch files of a job.
+	Data    uint64    `json:"data,omitempty"`     // address of the contents in Reader.Scratch; hard links have the same
+	Size    int64     `json:"size,omitempty"`     // of those, in bytes
+	Times   *[2]int64 `json:"times_ns,omitempty"` // of access and modification
+	Created bool      `json:"created,omitempty"`  // the job made or wrote it, in a directory that is not private
+	Whole   bool      `json:"whole,omitempty"`    // it also made all entries of this directory
+	ID      string    `json:"id,omitempty"`       // tells a directory from one with its path on another node
 }
 
 // ProcessFile returns the name of the page file that epoch e wrote of process
@@ -218,6 +226,9 @@ func (m *Manifest) Validate() error {
 	for _, p := range m.Places {
 		if p.Object < 0 || p.Object > len(m.Objects) {
 			return fmt.Errorf("%w: %s: no object %d", ErrCorrupt, p.Path, p.Object)
+		}
+		if p.Size < 0 || p.Data%pageSize != 0 || p.Data >= 1<<62 {
+			return fmt.Errorf("%w: %s: %d bytes at %x", ErrCorrupt, p.Path, p.Size, p.Data)
 		}
 	}
 	for i := range m.Objects {

@@ -143,11 +143,12 @@ func (p *PageReader) Overlapping(start, end uint64) []Run {
 func (p *PageReader) ReadAt(addr uint64, dst []byte) error {
 	clear(dst)
 	end := addr + uint64(len(dst))
-	buf := make([]byte, MaxRunBytes)
+	var buf []byte
 	for _, r := range p.Overlapping(addr, end) {
 		if r.Zero {
 			continue
 		}
+		buf = slices.Grow(buf[:0], r.Len())[:r.Len()]
 		if err := p.ReadRun(r, buf); err != nil {
 			return err
 		}

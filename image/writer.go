@@ -193,6 +193,9 @@ func (m *Manifest) checkFiles() error {
 	if _, has := m.Files[inputs]; has || slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.Copy != 0 }) {
 		want[inputs] = true
 	}
+	if slices.ContainsFunc(m.Places, func(p Place) bool { return p.Data != 0 }) {
+		want[scratchPart(m.Identity).name()] = true
+	}
 	for n := range want {
 		if _, ok := m.Files[n]; !ok {
 			return fmt.Errorf("%w: no file %s", ErrIncomplete, n)

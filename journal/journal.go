@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
@@ -53,6 +54,7 @@ type Journal struct {
 	writes lazyWriteLog
 
 	outsideNames outsideNames
+	scratch      *scratchdir.Names // nil without TrackScratch
 
 	cfg     Config
 	disk    disk
@@ -63,6 +65,8 @@ type Journal struct {
 
 	onConflict job.OnConflict  // of the last RollBack
 	settled    map[string]bool // likewise
+
+	changedScratch []string // likewise
 
 	// Calls hold mu for reading; operations that need all processes frozen hold it for writing.
 	mu       sync.RWMutex
@@ -228,7 +232,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 			return nil, err
 		}
 	}
-	j.settled = map[string]bool{}
+	j.settled, j.changedScratch = map[string]bool{}, nil
 	for _, v := range j.volumes { // first: a playback would look like a change by somebody else
 		more, err := v.backOutside(ctx, to)
 		if notes = append(notes, more...); err != nil {

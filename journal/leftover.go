@@ -93,6 +93,7 @@ func (j *Journal) MakeOutside(name string, call func() error) error {
 	}
 	err := call()
 	if err == nil {
+		j.noteScratch(name, opMade, 0)
 		j.logOutside(name, outsideEvent{Op: opMade})
 	}
 	return err

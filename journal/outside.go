@@ -25,13 +25,19 @@ const (
 	OutsideReplace = OutsideChange(opReplace) // empty the file, or put a new one at the name
 	OutsideRemove  = OutsideChange(opRemove)  // remove the name
 	OutsideMove    = OutsideChange(opMove)    // rename the file
+
+	OutsideAttributes = OutsideChange(opScratch) // change mode or times, which only scratch files get back
 )
 
 // NoteOutside logs a change for which another method has returned ErrOutside. name is absolute, and
 // has no links.
 func (j *Journal) NoteOutside(name string, c OutsideChange) {
-	if j.LogsOutside(name) {
+	j.noteScratch(name, outsideOp(c), 0)
+	if c != OutsideAttributes && j.LogsOutside(name) {
 		j.logOutside(name, outsideEvent{Op: outsideOp(c)})
+	}
+	if c == OutsideRemove && j.scratch != nil {
+		j.scratch.Remove(name)
 	}
 }
 
@@ -40,6 +46,7 @@ func (j *Journal) NoteOutside(name string, c OutsideChange) {
 //
 // Expected errors: ErrOutside, when the program is to make the call itself; those of openat(2).
 func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announce bool) (int, error) {
+	j.noteScratch(name, opOpen, flags)
 	if !j.LogsOutside(name) || flags&(unix.O_ACCMODE|unix.O_TRUNC) == 0 && !exclusive(flags) {
 		return -1, ErrOutside
 	}
@@ -118,11 +125,14 @@ func (t *outsideTally) follow(ev *outsideEvent) {
 
 func (j *Journal) logOutside(name string, ev outsideEvent) {
 	v := j.volumes[0]
-	j.outsideNames.note(name, &ev)
+	if j.scratch == nil || !j.scratch.Has(name) {
+		j.outsideNames.note(name, &ev)
+	}
 	v.logOutsideName(name, &ev)
 	if v.hasLogged(name, &ev) {
 		return
 	}
+	ev.Scratch = j.scratchClass(name)
 	ev = ev.about(name) // without a lock: that file system may hang
 	v.keepFormer(&ev)
 	j.mu.RLock()
@@ -134,6 +144,10 @@ func (j *Journal) logOutside(name string, ev outsideEvent) {
 func (ev *outsideEvent) about(name string) outsideEvent {
 	full := examineOutside(name)
 	full.Op, full.Flags, full.Blind, full.At, full.N = ev.Op, ev.Flags, ev.Blind, ev.At, ev.N
+	if full.Scratch = ev.Scratch; ev.Op == opMove {
+		st, err := os.Lstat(name)
+		full.IsDir = err == nil && st.IsDir()
+	}
 	if ev.Op == opView || ev.Op == opOpen && ev.Flags&unix.O_APPEND == 0 {
 		full.Sum = full.checksum()
 	}
@@ -205,7 +219,7 @@ func (j *Journal) holdOutside(w Writer, late bool) {
 	if !j.LogsOutside(name) && (!j.concerns(name) || !late && !w.Imaged) {
 		return
 	}
-	v, ev := j.volumes[0], outsideEvent{Op: opHold, Blind: !w.Announced}
+	v, ev := j.volumes[0], outsideEvent{Op: opHold, Blind: !w.Announced, Scratch: j.scratchClass(name)}
 	if j.LogsOutside(name) {
 		j.outsideNames.note(name, &ev)
 	}

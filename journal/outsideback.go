@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
@@ -38,7 +39,7 @@ type outsideLogs struct {
 func (l *outsideLogs) index(ev *outsideEvent, here bool) {
 	name := string(ev.Path)
 	if _, seen := l.old[name]; !seen {
-		l.old[name] = ev.File.Size > 0 && ev.Op != opMade && ev.Link == nil && (ev.Former == nil || !here)
+		l.old[name] = ev.File.Size > 0 && ev.Scratch != scratchdir.Stored && ev.Op != opMade && ev.Link == nil && (ev.Former == nil || !here)
 	}
 	if ev.Op == opMade {
 		l.madeAs[ev.File.ID] = name
@@ -85,7 +86,7 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		f, dir := files[name], files[path.Dir(name)]
-		f.madeAs, f.inNewDir = logs.madeAs[f.now.File.ID], dir != nil && dir.isNew()
+		f.madeAs, f.inNewDir = logs.madeAs[f.now.File.ID], dir != nil && dir.isNew() || f.scratch == scratchdir.Fresh && f.first.Size == 0
 		if f.now.File.ID == anyID && f.madeAs != "" {
 			f.madeAs = name
 		}
@@ -163,6 +164,9 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		return nil, err
 	}
 	store, rest := v.asideStore(), logs.elsewhere
+	if err := v.settleScratch(logs, to, store); err != nil {
+		return nil, err
+	}
 	notes = v.recheckOutside(logs.files)
 	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
 		return !v.inTempDir(string(f.now.Path)) && !v.notedSince(to, f.first.ID) && (f.restoreRemoved() || f.restoreLink(store))
@@ -172,7 +176,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	// The same if the original was on another node, or its journal has given it up. A copy will do then.
 	needsCopy := logs.removed || slices.ContainsFunc(v.j.volumes, func(v *volume) bool { return v.gaveUpSince(to) })
 	keep := func(f *outsideFile) bool {
-		return moved || v.notedSince(to, f.now.File.ID) || v.inTempDir(string(f.now.Path))
+		return moved || v.notedSince(to, f.now.File.ID) || f.scratch == scratchdir.Other && v.inTempDir(string(f.now.Path))
 	}
 	for _, f := range logs.files {
 		if err := ctx.Err(); err != nil {
@@ -187,7 +191,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		if err != nil {
 			return notes, err
 		}
-		if outcome.Note.Text != "" && !v.inTempDir(string(outcome.Path)) {
+		if outcome.Note.Text != "" && (f.scratch != scratchdir.Other || !v.inTempDir(string(outcome.Path))) {
 			notes = append(notes, outcome.Note)
 		}
 		if f.held && (f.late || outcome.Op == opSettled) {

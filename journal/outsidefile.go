@@ -1,8 +1,11 @@
 package journal
 
 import (
+	"cmp"
+
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
@@ -22,6 +25,10 @@ type outsideFile struct {
 	madeAs  string         // the path of the opMade of what is here now
 	note    job.Note       // of an earlier rollback
 
+	scratch  scratchdir.Class // at the epoch
+	touched  [2]int64         // outsideEvent.At of the first and the last opScratch
+	movedDir bool             // a directory has left the path
+
 	held, imaged, late bool // at the epoch
 	settled            bool // by an earlier rollback: the length in the image may be out of date
 	positioned         bool // opened without O_APPEND
@@ -38,6 +45,10 @@ type outsideFile struct {
 
 // add takes the next event. atEpoch says that it is in the log of the epoch that the job returns to.
 func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
+	if f.base.Op == "" || ev.Op == opHold && ev.Scratch == scratchdir.Other { // the latter: another pod has it open
+		f.scratch = ev.Scratch
+	}
+	f.movedDir = f.movedDir || ev.IsDir
 	if f.base.Op == "" && ev.Op != opMade {
 		f.first, f.link = ev.File, ev.Link
 	}
@@ -82,6 +93,8 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		if atEpoch { // a rollback to a later epoch has left what the job wrote before that
 			f.settled, f.first, f.base, f.end = true, ev.File, ev, ev.File.Size
 		}
+	case opScratch:
+		f.touched = [2]int64{cmp.Or(f.touched[0], ev.At), ev.At}
 	case opStopped:
 		f.stop = &ev.File
 	default: // opBlind, or that of a later release

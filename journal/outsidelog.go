@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
@@ -51,6 +52,7 @@ const (
 	opReplace   outsideOp = "replace"   // empty the file, or put a new one at the name
 	opRemove    outsideOp = "remove"
 	opMove      outsideOp = "move"
+	opScratch   outsideOp = "scratch" // change a scratch file in a way that has no other event, at the Unix time At
 )
 
 // What has happened.
@@ -74,6 +76,9 @@ type outsideEvent struct {
 	At    int64        `json:"at,omitempty"`
 	N     int64        `json:"n,omitempty"`
 	Note  job.Note     `json:"note,omitzero"`
+
+	Scratch scratchdir.Class `json:"scratch,omitempty"`
+	IsDir   bool             `json:"is_dir,omitempty"` // of opMove
 
 	Former []byte `json:"former,omitempty"`  // the contents; see keepFormer
 	Link   []byte `json:"link,omitempty"`    // in their place: the target of a symbolic link

@@ -57,7 +57,8 @@ func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest
 	}
 	carried := carriedFiles(m)
 	return p, m.CheckFilesExcept(root, func(path string) bool {
-		return inputs[path] || later(path) || carried[path] != 0 && isMissing(root, path)
+		_, stored := carried[path]
+		return inputs[path] || later(path) || stored && isMissing(root, path)
 	})
 }
 
@@ -65,7 +66,7 @@ func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest
 func (p *inputPlan) harmless(cfg *Config, in *image.Input, what change) bool {
 	switch {
 	case what == removed: // buildPlaces makes it
-		return slices.ContainsFunc(p.m.Places, func(at image.Place) bool { return at.Path == in.Path && at.Object != 0 })
+		return slices.ContainsFunc(p.m.Places, func(at image.Place) bool { return at.Path == in.Path && at.Stored() })
 	case in.Private:
 	case in.Writable: // the file policy decides about what the job has added to a copy
 		return what == unchanged || what == extended && in.Copy == 0 || cfg.Files == job.FilesSeek || cfg.Files == job.FilesVerify

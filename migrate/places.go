@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,17 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/process"
 )
 
 // On another machine the temporary directories are empty. What the processes had in them is recreated before
 // it is opened, and only if it is missing: on the same machine, files stay as their program left them.
 
-// carriedFiles returns the objects of the files that buildPlaces can recreate, by path.
+// carriedFiles returns the files that buildPlaces can recreate, by path, with their objects or 0.
 func carriedFiles(m *image.Manifest) map[string]int {
 	all := map[string]int{}
 	for _, at := range m.Places {
-		if at.Object != 0 {
+		if at.Stored() {
 			all[at.Path] = at.Object
 		}
 	}
@@ -31,23 +33,32 @@ func isMissing(root, path string) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EACCES)
 }
 
-// buildPlaces makes the directories, FIFOs and empty files that are missing.
-func (b *builder) buildPlaces() error {
-	names := map[int]string{} // of files, by object: the first of several
+// buildPlaces makes the directories, FIFOs and files that are missing. Those of objects are still empty.
+func (b *builder) buildPlaces(ctx context.Context) error {
+	if err := b.planScratch(ctx); err != nil {
+		return err
+	}
+	names := map[[2]uint64]string{} // of files, by their contents: one of several
+	for _, at := range b.m.Places {
+		if at.Data != 0 && !isMissing(b.root, at.Path) {
+			names[[2]uint64{0, at.Data}] = at.Path
+		}
+	}
 	for i := range b.m.Places {
 		at := &b.m.Places[i]
-		made, err := b.makePlace(at, names[at.Object])
-		if at.Object != 0 && names[at.Object] == "" {
-			names[at.Object] = at.Path
+		contents := [2]uint64{uint64(at.Object), at.Data}
+		made, err := b.makePlace(at, names[contents])
+		if at.Stored() && names[contents] == "" {
+			names[contents] = at.Path
 		}
 		if made {
-			b.places = append(b.places, at)
+			b.places, b.restored[at.Path] = append(b.places, at), true
 		}
 		if err != nil {
 			return fmt.Errorf("make %s: %w", at.Path, err)
 		}
 	}
-	return nil
+	return b.fillScratch(ctx)
 }
 
 // makePlace creates a place if nothing has its name. Other users have no access until finishPlaces.
@@ -62,7 +73,7 @@ func (b *builder) makePlace(at *image.Place, first string) (made bool, err error
 		if !errors.Is(err, unix.ENOENT) {
 			return err
 		}
-		if at.Mode&unix.S_IFMT == unix.S_IFREG && at.Object == 0 {
+		if at.Mode&unix.S_IFMT == unix.S_IFREG && !at.Stored() {
 			return fmt.Errorf("%w: it is missing, and was too large for the image", image.ErrMismatch)
 		}
 		err = process.MakePlace(b.openPath, dir, name, at, first)
@@ -72,17 +83,23 @@ func (b *builder) makePlace(at *image.Place, first string) (made bool, err error
 	return made, err
 }
 
-// placed reports whether the file of a path was missing.
-func (b *builder) placed(path string) bool {
-	return slices.ContainsFunc(b.places, func(at *image.Place) bool { return at.Path == path })
+// placed reports whether the file of a path comes from the image.
+func (b *builder) placed(path string) bool { return b.restored[path] }
+
+func (b *builder) setPlace(at *image.Place) error {
+	return process.InPlace(b.openPath, at.Path, func(dir int, name string) error {
+		return errors.Join(process.SetPlace(dir, name, at), scratch.SetTimes(dir, name, at))
+	})
 }
 
-// finishPlaces gives what was made its owner and permissions, once everything in
+// finishPlaces gives what was made its owner, permissions and times, once everything in
 // it is there.
 func (b *builder) finishPlaces() error {
-	for _, at := range slices.Backward(b.places) {
-		err := process.InPlace(b.openPath, at.Path, func(dir int, name string) error { return process.SetPlace(dir, name, at) })
-		if err != nil {
+	for _, at := range slices.Backward(b.m.Places) {
+		if !b.placed(at.Path) || at.Data != 0 {
+			continue
+		}
+		if err := b.setPlace(&at); err != nil {
 			return fmt.Errorf("owner and permissions of %s: %w", at.Path, err)
 		}
 	}

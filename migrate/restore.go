@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/container"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -52,6 +53,8 @@ type Config struct {
 	OnConflict job.OnConflict
 	// Exempt selects files that are taken as they are: see job.Exempt.
 	Exempt []string
+	// Scratch says which existing scratch files are the job's to overwrite. Nil: only missing ones are restored.
+	Scratch *scratch.Tracker
 	// Ahead is set if the files are not yet restored to the epoch.
 	Ahead *Ahead
 }
@@ -98,7 +101,7 @@ func Restore(ctx context.Context, cfg Config, r *image.Reader) (*Restored, error
 	if cfg.Workers < 1 {
 		cfg.Workers = 4
 	}
-	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}}
+	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}, restored: map[string]bool{}}
 	run := b.run
 	if cfg.Ahead != nil {
 		run = b.runAhead
@@ -122,9 +125,10 @@ type builder struct {
 
 	copies map[int]*image.Input // objects of m that stand for inputs
 
-	places   []*image.Place // what was missing, as it was made
-	sysv     image.SysV     // what was made of Manifest.SysV
-	objects  []*os.File     // by index of Manifest.Objects
+	places   []*image.Place  // what was missing, as it was made
+	restored map[string]bool // their paths, and those of the scratch files that are overwritten
+	sysv     image.SysV      // what was made of Manifest.SysV
+	objects  []*os.File      // by index of Manifest.Objects
 	descs    *process.Descriptions
 	vdso     []byte       // of the image's kernel, if it differs from this kernel's
 	readOnly map[int]bool // objects that are executed
@@ -167,7 +171,7 @@ func (b *builder) run(ctx context.Context) (err error) {
 			b.removePlaces()
 		}
 	}()
-	if err := b.buildPlaces(); err != nil {
+	if err := b.buildPlaces(ctx); err != nil {
 		return err
 	}
 	if err := b.buildObjects(ctx); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -54,6 +55,8 @@ type Config struct {
 	// Whole keeps the files in Own whatever their size; otherwise image.SpareLimit applies to them too.
 	// It also keeps the other temporary files that are open for writing, which nobody else could provide.
 	Whole bool
+	// Scratch, with Whole, names further files that are kept. It may be nil.
+	Scratch *scratch.Tracker
 	// Durable lists directories that a restart will find although they are below Temporary: Whole leaves them out.
 	Durable []string
 
@@ -148,7 +151,7 @@ type External struct {
 type Report struct {
 	Marks     []stream.Mark      // TCP ends: Freeze, CaptureSend, CaptureRecv, Stop
 	TimesMS   map[string]float64 // parts of the step
-	Bytes     int64              // Freeze: anonymous and shared memory; CaptureRecv: memory kept of the epoch; Rollback: memory put back
+	Bytes     int64              // Freeze: anonymous and shared memory; CaptureRecv: memory and scratch files kept of the epoch; Rollback: memory put back
 	Copied    int64              // CaptureRecv: memory copied for it, the rest had not changed
 	Backing   string             // CaptureRecv: how the memory was kept, and why
 	Held      bool               // CaptureRecv: nothing was copied: Write before Resume; Resume: the ranks linger

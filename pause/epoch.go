@@ -38,6 +38,7 @@ func (s *keptEpoch) release() {
 	buffers := s.Memory.Release()
 	free := func() {
 		buffers()
+		s.Scratch.Close()
 		closeImage(s.reader)
 	}
 	s.mu.Lock()
@@ -86,17 +87,21 @@ func (p *Pod) commit() {
 	}
 	p.committed.release()
 	p.thrift.committed()
+	p.cfg.Scratch.Commit(p.tentative.Scratch)
 	p.committed, p.tentative = p.tentative, nil
 	p.state.Committed, p.state.Tentative, p.state.Written = p.committed.epoch, 0, false
 }
 
 // adopt takes over a pod that was rebuilt from an image.
-func (p *Pod) adopt(a args) error {
+func (p *Pod) adopt(ctx context.Context, a args) error {
 	rec := a.record
 	if rec == nil && p.cfg.Streams != nil {
 		rec = stream.FromDescriptions(a.reader.Manifest().Descriptions)
 	}
 	snap, err := snapshot.Adopt(p.tree, a.reader, rec, a.record != nil)
+	if err == nil {
+		snap.Scratch, err = p.cfg.Scratch.Adopt(ctx, snap.Root(), a.reader, a.record != nil)
+	}
 	if err != nil {
 		return err
 	}
@@ -109,6 +114,7 @@ func (p *Pod) adopt(a args) error {
 func (p *Pod) DistrustImage() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.cfg.Scratch.Commit(nil)
 	if p.committed != nil {
 		p.committed.damaged = true
 	}

@@ -14,9 +14,13 @@ func (c *Config) memoryOptions() memory.Options {
 }
 
 func (c *Config) snapshotOptions(lean bool) snapshot.Options {
-	return snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Whole: c.Whole, Lean: lean}
+	o := snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Lean: lean}
+	if c.Whole {
+		o.Scratch = c.Scratch
+	}
+	return o
 }
 
 func (c *Config) rollbackOptions() rollback.Options {
-	return rollback.Options{Files: c.Files, Own: c.Own, Undone: c.Undone, Permit: c.Permit, Guard: c.Guard, Undo: c.Undo, FilesFreed: c.undoesFirst()}
+	return rollback.Options{Files: c.Files, Own: c.Own, Scratch: c.Scratch, Undone: c.Undone, Permit: c.Permit, Guard: c.Guard, Undo: c.Undo, FilesFreed: c.undoesFirst()}
 }

@@ -46,7 +46,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	}
 	mem, resident := p.pool.Begin()
 	p.tentative = &keptEpoch{Snapshot: &snapshot.Snapshot{Tree: p.tree, Memory: mem}, epoch: e.Epoch}
-	r.Marks, r.Bytes = p.marks(), resident
+	r.Marks, r.Bytes = p.marks(), resident+p.cfg.Scratch.Effort()
 	return nil
 }
 
@@ -82,6 +82,7 @@ func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 	if r.Bytes, r.Copied, r.Backing, err = p.tentative.Memory.Wait(); err != nil {
 		return err
 	}
+	r.Bytes += p.tentative.Scratch.Bytes()
 	r.TimesMS["copy"] = timing.MS(time.Since(begin))
 	if why := p.tentative.Memory.Held(); why != "" {
 		r.Held, r.Backing = true, "held: "+why

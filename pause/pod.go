@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -48,6 +49,9 @@ type Pod struct {
 
 // New returns a pod without ranks.
 func New(cfg Config) *Pod {
+	if cfg.Scratch == nil {
+		cfg.Scratch = &scratch.Tracker{}
+	}
 	procs := tree.New(cfg.Sys, cfg.Fatal)
 	return &Pod{
 		cfg: cfg, open: (*image.JobDir).Open, create: (*image.JobDir).Create, writeDue: 30 * time.Second, state: State{Phase: Running},

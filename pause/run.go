@@ -88,7 +88,7 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 	case ActRelease:
 		return p.release(ctx, r)
 	case ActAdopt:
-		return p.adopt(a)
+		return p.adopt(ctx, a)
 	case ActDropTentative:
 		p.dropTentative()
 	case ActCommit:

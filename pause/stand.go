@@ -74,6 +74,6 @@ func (p *Pod) lingered(ctx context.Context) error {
 	}
 	stood := time.Since(p.lingering)
 	p.lingering = time.Time{}
-	p.cfg.Log.Info().Float64("stood_ms", timing.MS(stood)).Msg("the ranks waited for their image, as memory is short")
+	p.cfg.Log.Info().Float64("stood_ms", timing.MS(stood)).Msg("the ranks waited for their image")
 	return p.cfg.Lingered(ctx, stood)
 }

@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/snapshot"
@@ -26,7 +28,7 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 	context.AfterFunc(ctx, func() { p.stopWaiting(snap, true) }) // store may hang with the disk
 	written, err := p.store(ctx, snap, x, dir, o)
 	var r *image.Reader
-	if needsImage := snap.Memory.EndWrite(); needsImage && err == nil {
+	if needsImage := snap.Memory.EndWrite() || !snap.Scratch.Empty(); needsImage && err == nil {
 		r, err = p.open(dir, epoch, p.cfg.Pod)
 	}
 	defer func() { closeImage(r) }() // after the unlock
@@ -67,13 +69,16 @@ func (p *Pod) store(ctx context.Context, snap *keptEpoch, x Extra, dir *image.Jo
 		return job.Written{}, err
 	}
 	inc, base := p.increment(snap)
-	if base == 0 && p.cfg.ReuseInputs && o.Compression == image.CompressNone {
+	if base = cmp.Or(base, snap.Scratch.Base()); base == 0 && p.cfg.ReuseInputs && o.Compression == image.CompressNone {
 		base = inputs.EpochWithCopies(ctx, dir, id)
 	}
 	written, err := snap.Store(ctx, p.files, inc, func(m *image.Manifest) (*image.Writer, func() error, error) {
 		m.Node, m.Stdio, m.PMI, m.CPUs = p.cfg.Node, x.Stdio, x.PMI, x.CPUs
 		return p.beginImage(dir, id, o, base)
 	})
+	if errors.Is(err, scratch.ErrChanged) {
+		err = &Refusal{Retry: true, Obstacles: []string{err.Error()}}
+	}
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		p.files.Tighten()
 	}

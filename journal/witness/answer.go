@@ -152,6 +152,7 @@ func (r *request) finish(fd int, err error) {
 	case err == nil && fd != none:
 		r.give(fd)
 	case err == nil:
+		r.noteMovedOut()
 		r.complete(0)
 	case errors.As(err, &errno) && r.err == nil:
 		r.complete(errno)

@@ -3,13 +3,14 @@ package witness
 import (
 	"fmt"
 
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
 // Op is what is asked of the witness of a pod.
 type Op string
 
-// The ops are the methods of journal.Journal, except for Stop, Watch and Opened.
+// The ops are the methods of journal.Journal, except for Stop, Watch, Opened and Scratch.
 const (
 	Open    Op = "open"    // cover Dirs under Key, maybe Shared; the calls are announced from then on. Before any process is started
 	Start   Op = "start"   // epoch 0, before any process is started; the next Begin or Back reports a failure
@@ -27,6 +28,8 @@ const (
 
 	Watch  Op = "watch"  // replaces the Watched of Open
 	Opened Op = "opened" // which of those the processes have opened for reading
+
+	Scratch Op = "scratch" // lists the scratch files that the job has created, or with Scratch resets that list
 )
 
 // Order is a request to the witness of a pod.
@@ -49,6 +52,9 @@ type Order struct {
 	Watched    []string       `json:"watched,omitempty"`           // Open, Watch: paths; at Open they imply Reads
 	Relayed    []string       `json:"relayed,omitempty"`           // Open: base names of files to which the processes' output is relayed; imply Reads
 	Relay      string         `json:"relay,omitempty"`             // Open: unix socket that closes a connection when those files are up to date
+
+	Scope   *scratchdir.Scope `json:"scope,omitempty"` // Open: where scratch files are recorded; nil: nowhere
+	Scratch scratchdir.Paths  `json:"scratch,omitempty"`
 }
 
 // Writer is a descriptor that is open for writing at an epoch.
@@ -90,6 +96,8 @@ type Answer struct {
 	Findings []job.Note `json:"findings,omitempty"`
 	// Written is journal.Journal.TakeOutside after Begin.
 	Written map[string]bool `json:"written,omitempty"`
+	// Scratch is the list of that op, or journal.Journal.ChangedScratch after Back.
+	Scratch scratchdir.Paths `json:"scratch,omitempty"`
 	// Settled is journal.Journal.Settled after Back.
 	Settled map[string]bool `json:"settled,omitempty"`
 }

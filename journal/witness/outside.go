@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -158,6 +159,7 @@ func (e end) kind() uint32 {
 // noteOutside logs what a call that the program makes itself does outside of the job's directories. Unless it
 // is only noted, an open has been through openOutside.
 func (r *request) noteOutside(onlyNoted bool) {
+	r.noteScratch()
 	for i, at := range r.names {
 		what := calls[r.NR].change
 		if what == journal.Contents && (onlyNoted || r.NR == unix.SYS_TRUNCATE) {
@@ -202,6 +204,9 @@ func (r *request) tell(at journal.At) {
 	}
 	e, err := r.follow(at)
 	if err != nil || !r.files.LogsOutside(path.Join(e.path, e.name)) {
+		return
+	}
+	if r.scratch != nil && r.scratch.Class(path.Join(e.path, e.name)) != scratchdir.Other {
 		return
 	}
 	var st unix.Stat_t

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/internal/sigtrace"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -36,6 +37,8 @@ type Witness struct {
 	relay   string
 	turns   *turns
 	repeats repeats
+	scratch *scratchdir.Names // nil if they are not recorded
+	covered []string          // Order.Dirs, with scratch
 
 	seen   map[int32]onSeen // by the number of the call
 	moving moving
@@ -124,6 +127,10 @@ func (w *Witness) open(o Order) (err error) {
 	if err == nil {
 		w.files = j
 	}
+	if err == nil && o.Scope != nil {
+		w.scratch, w.covered = scratchdir.NewNames(*o.Scope, o.Dirs[0]), o.Dirs
+		j.TrackScratch(w.scratch)
+	}
 	close(begin)
 	if err == nil {
 		go w.turns.watch() // ends with the process
@@ -137,12 +144,18 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		return a, fmt.Errorf("%w: nobody asked for it", ErrNone)
 	}
 	switch o.Op {
+	case Scratch:
+		a.Scratch = w.scratchOrder(o)
 	case Begin:
+		if w.scratch != nil {
+			w.scratch.Checkpoint()
+		}
 		a.Notes, err = w.files.Begin(ctx, o.Epoch, o.Oldest, Writers("/proc", o.Writers))
 		a.Wrote, a.Written = w.files.Wrote(0), w.files.TakeOutside()
 		var unseen []string
 		a.Outside, unseen = w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
+		w.omitScratch(&a)
 	case Start:
 		if err := w.files.Start(ctx); err != nil {
 			w.outside.add(&w.outside.unseen, err.Error())
@@ -157,7 +170,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Wrote = w.files.Wrote(o.Epoch)
 		a.Findings, err = w.files.RollBack(ctx, o.Epoch, o.Claim, o.OnConflict)
 		a.Notes = job.Texts(a.Findings)
-		a.Settled = w.files.Settled()
+		a.Settled, a.Scratch = w.files.Settled(), scratchdir.Encode(w.files.ChangedScratch())
 		_, unseen := w.outside.take()
 		a.Notes = append(a.Notes, unseen...)
 	case Refresh:

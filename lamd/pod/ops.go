@@ -250,6 +250,7 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	}
 	w = image.Brief(w)
 	w.Stay = s.stay
+	w.Stay.Notes = slices.Concat(w.Stay.Notes, s.scratch.Warnings())
 	if err := s.checkImage(ctx, e, &w); err != nil {
 		return podapi.PhaseReply{}, err
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -50,16 +52,17 @@ type supervisor struct {
 	link   *network.Link
 	engine *engine.Engine
 
-	mpi    *mpi.Library
-	stdio  *stdio.Streams
-	events *record.Events
-	exits  *record.Exits
-	phases *phase.Machine
-	lease  *lease.Keeper
-	procs  *launch.Processes
-	files  *files.Files
-	shield *network.Shield
-	watch  *network.Watch
+	mpi     *mpi.Library
+	stdio   *stdio.Streams
+	events  *record.Events
+	exits   *record.Exits
+	phases  *phase.Machine
+	lease   *lease.Keeper
+	procs   *launch.Processes
+	files   *files.Files
+	scratch *scratch.Tracker
+	shield  *network.Shield
+	watch   *network.Watch
 
 	consent *consent.Programs
 
@@ -118,9 +121,10 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	s.watch = network.NewWatch(s.link, func(silence podapi.Silence) {
 		s.events.Add(podapi.Event{Kind: record.Silent, Silence: &silence})
 	}, s.log)
+	scope := files.ScratchScope(&spec.Spec)
 	s.procs = launch.New(launch.Config{
 		Spec: &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
-		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec), Hears: consent.Name, Log: s.log,
+		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: consent.Name, Log: s.log,
 		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue,
 	})
 	s.files = files.New(files.Config{
@@ -128,6 +132,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 		Replaces: spec.Restore, FromStart: spec.StartsAgain, Overdue: s.overdue, Settled: filepath.Join(dir, podapi.Settled),
 		Overrun: func(o job.Overrun) { s.events.Add(podapi.Event{Kind: record.Overrun, Overrun: &o}) },
 	})
+	s.scratch = s.files.TrackScratch(scope)
 	if err := s.makeParts(); err != nil {
 		return nil, err
 	}
@@ -135,11 +140,11 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 }
 
 // filesOf returns the files that are rolled back with the job.
-func (s *supervisor) filesOf(spec *podapi.PodSpec) launch.Files {
+func (s *supervisor) filesOf(spec *podapi.PodSpec, scope *scratchdir.Scope) launch.Files {
 	f := undo.FilesOf(&spec.Spec)
 	return launch.Files{
 		Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareAtLaunch,
-		Relayed: s.scriptOutputs(), Relay: stdio.FlushSocket,
+		Relayed: s.scriptOutputs(), Relay: stdio.FlushSocket, Scratch: scope,
 	}
 }
 
@@ -192,6 +197,7 @@ func (s *supervisor) makeParts() error {
 	}
 	s.engine, err = engine.New(engine.Config{
 		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Hosts: s.link, Log: s.log,
+		Scratch: s.scratch,
 	})
 	if err != nil {
 		return err

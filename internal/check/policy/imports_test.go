@@ -65,7 +65,9 @@ func layers() []struct {
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
 		{"scheduler", []string{"job", "internal/usertext", "internal/apierror", "internal/podapi", "internal/control", "internal/host/statefile", "internal/trust"}, "a sibling"},
 		{"pmi", []string{"job", "internal/host/statefile"}, "a sibling"},
-		{"journal", []string{"job", "internal/writelog", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/host/statefile", "internal/syspath"}, "a sibling"},
+		{"internal/scratchdir", []string{"job", "internal/kernel/filesys"}, "which node-local files are a job's"},
+		{"internal/state/scratch", []string{"job", "image", "internal/kernel", "internal/scratchdir", "internal/state/fdkind"}, "their contents in images"},
+		{"journal", []string{"internal/scratchdir", "job", "internal/writelog", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/sigtrace", "internal/host/statefile", "internal/syspath"}, "a sibling"},
 		{"internal/state/container", []string{"job", "image", "internal/kernel", "internal/proc"}, "namespaces inside a pod"},
 		{"internal/state/fdkind", []string{"internal/state/container", "job", "image", "internal/kernel", "internal/proc", "internal/stream", "internal/syspath"}, "one file for each kind of descriptor"},
 		{"process", []string{"internal/state/fdkind", "internal/xsave", "job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/host/limits"}, "what the kernel keeps of a process"},
@@ -91,8 +93,9 @@ func layers() []struct {
 		{"internal/startfiles", []string{"job", "image", "internal/mpilib", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/writelog", nil, "a leaf"},
-		{"cmd/lam/internal/batch", []string{"internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
+		{"cmd/lam/internal/batch", []string{"internal/scratchdir", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
+			"internal/scratchdir",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
@@ -100,7 +103,7 @@ func layers() []struct {
 			"internal/engine/undo", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "cmd/lam/internal/step", "internal/rankenv",
 		}, "steps and clusters in an allocation; knows no flags"},
 		{"cmd/lam/internal/solo", []string{
-			"internal/cpus", "internal/engine",
+			"internal/cpus", "internal/engine", "internal/scratchdir", "internal/state/scratch",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/batch", "internal/kernel",
 			"internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/host/statefile", "internal/stream", "internal/syspath",
 		}, "one program without a cluster; knows no command line and no daemon"},
@@ -113,6 +116,7 @@ func layers() []struct {
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/doctor", []string{"job", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
+			"internal/scratchdir", "internal/state/scratch",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/host/limits", "internal/host/logfile",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",

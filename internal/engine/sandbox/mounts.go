@@ -23,18 +23,23 @@ func (s *Spec) mount() (err error) {
 			return err
 		}
 	}
-	var source *os.File // opened before /dev/shm covers it
-	if s.Bind.Source != "" {
-		if source, err = os.OpenFile(s.Bind.Source, unix.O_PATH|unix.O_DIRECTORY, 0); err != nil {
-			return fmt.Errorf("mount %s: %w", s.Bind.Target, err)
+	sources := make([]*os.File, len(s.Binds)) // opened before a mount covers them
+	for i, b := range s.Binds {
+		if b.Source == "" {
+			continue
 		}
-		defer source.Close()
+		if sources[i], err = os.OpenFile(b.Source, unix.O_PATH|unix.O_DIRECTORY, 0); err != nil {
+			return fmt.Errorf("mount %s: %w", b.Target, err)
+		}
+		defer sources[i].Close()
 	}
 	if s.Host != nil {
 		err = s.Host.mount()
 	}
-	if err == nil && source != nil {
-		err = s.Bind.mount(source)
+	for i, b := range s.Binds {
+		if err == nil && sources[i] != nil {
+			err = b.mount(sources[i])
+		}
 	}
 	if err != nil {
 		return err

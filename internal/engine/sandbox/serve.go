@@ -19,8 +19,8 @@ const socketFD, specFD = 3, 4
 
 // Spec says how init sets up its namespaces. With the zero value only /proc differs from the node's file tree.
 type Spec struct {
-	Host *Host // nil: the processes see the node
-	Bind Bind
+	Host  *Host // nil: the processes see the node
+	Binds []Bind
 	// Covers show files in the place of others. A target that this node lacks is skipped.
 	Covers []Bind
 	// Confine keeps the programs from gaining capabilities, even as root.

@@ -28,6 +28,7 @@ type placeholders struct {
 	m       *image.Manifest
 	own     []string
 	entries map[string]*entry
+	lacking map[string]bool // places that were too large for the image
 }
 
 type entry struct {
@@ -40,7 +41,10 @@ type entry struct {
 // newPlaceholders lists the placeholders of m, opens the programs among them, and removes from m what only
 // the real files could satisfy. The directories own get none: the image has to bring their contents.
 func newPlaceholders(m *image.Manifest, own []string) *placeholders {
-	t := &placeholders{m: m, own: own, entries: map[string]*entry{}}
+	t := &placeholders{m: m, own: own, entries: map[string]*entry{}, lacking: map[string]bool{}}
+	for _, at := range m.Places {
+		t.lacking[at.Path] = at.Mode&unix.S_IFMT == unix.S_IFREG && !at.Stored()
+	}
 	m.Inputs, m.Dirs = nil, nil
 	t.addProgram(arch.Loader)
 	for i := range m.Objects {
@@ -57,6 +61,7 @@ func newPlaceholders(m *image.Manifest, own []string) *placeholders {
 	for _, at := range m.Places {
 		t.add(at.Path, at.Mode&unix.S_IFMT)
 	}
+	hollowScratch(m)
 	for _, dir := range append(t.directories(), "/tmp") {
 		t.add(dir, unix.S_IFDIR)
 	}
@@ -64,6 +69,27 @@ func newPlaceholders(m *image.Manifest, own []string) *placeholders {
 		claimFiles(m)
 	}
 	return t
+}
+
+// hollowScratch turns the scratch files that no process maps into holes: the trial's file tree is in memory.
+func hollowScratch(m *image.Manifest) {
+	const unused = 1 << 61 // the image has no pages from this address on
+	paths, mapped := map[string]bool{}, map[uint64]bool{}
+	for i := range m.Processes {
+		for _, v := range m.Processes[i].Maps {
+			if v.File != nil {
+				paths[v.File.Path] = true
+			}
+		}
+	}
+	for _, at := range m.Places {
+		mapped[at.Data] = mapped[at.Data] || paths[at.Path]
+	}
+	for i := range m.Places {
+		if at := &m.Places[i]; at.Data != 0 && !mapped[at.Data] {
+			at.Data |= unused
+		}
+	}
 }
 
 // add returns the entry of a path; one that is not created if the path gets no placeholder.
@@ -77,9 +103,7 @@ func (t *placeholders) add(path string, kind uint32) *entry {
 
 func (t *placeholders) replaces(path string) bool {
 	if job.Within(path, t.own) {
-		return slices.ContainsFunc(t.m.Places, func(at image.Place) bool {
-			return at.Path == path && at.Mode&unix.S_IFMT == unix.S_IFREG && at.Object == 0 // too large for the image
-		})
+		return t.lacking[path]
 	}
 	return filepath.IsAbs(path) && !job.Within(path, []string{"/proc"})
 }

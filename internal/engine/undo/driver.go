@@ -88,6 +88,7 @@ type Driver struct {
 
 	restored atomic.Pointer[[]string]        // journal.RestoredDirs; set before back
 	settled  atomic.Pointer[map[string]bool] // of the last rollback
+	scratch  atomic.Pointer[map[string]bool] // likewise: see ChangedScratch
 }
 
 func (d *Driver) ask(ctx context.Context, o witness.Order) (witness.Answer, error) {
@@ -176,6 +177,7 @@ func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	}
 	d.restored.Store(new(journal.RestoredDirs(d.Files)))
 	d.settled.Store(&a.Settled)
+	d.scratch.Store(setOf(a.Scratch))
 	d.back.Store(true)
 	d.used.Store(true)
 	return typed(a), nil

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
 
@@ -22,7 +23,8 @@ type OutsideFile struct {
 	Written int64  `json:"written_ns"`
 }
 
-// Directories are lost as a whole, so a few files of each suffice. They are examined while the job is frozen.
+// All files on a node's own disks are recorded. On other file systems, which are slower and rarely lost, a few of
+// each directory suffice. They are examined while the job is frozen.
 const (
 	samplesPerDir  = 4
 	mostSamples    = 64
@@ -83,9 +85,13 @@ func interleave(paths []string, shared int) (out []string) {
 
 // sample describes some of the files that are not open. left is paths without those that it found removed.
 func sample(root string, paths []string, open map[string]bool) (files []OutsideFile, left []string) {
-	inDir := map[string]int{}
+	inDir, local := map[string]int{}, map[string]bool{}
 	for _, path := range paths {
-		if dir := filepath.Dir(path); !open[path] && inDir[dir] < samplesPerDir && len(files) < mostSamples {
+		dir := filepath.Dir(path)
+		if _, known := local[dir]; !known {
+			local[dir] = isLocal(root, dir, local)
+		}
+		if !open[path] && (local[dir] || inDir[dir] < samplesPerDir && len(files) < mostSamples) {
 			f, ok := describeOutside(root, path)
 			if !ok {
 				continue
@@ -96,6 +102,16 @@ func sample(root string, paths []string, open map[string]bool) (files []OutsideF
 		left = append(left, path)
 	}
 	return files, left
+}
+
+// isLocal reports whether dir is on a node's own disk. To spare file servers, a directory counts as remote if its
+// parent is known to be.
+func isLocal(root, dir string, known map[string]bool) bool {
+	parent := filepath.Dir(dir)
+	if _, seen := known[parent]; !seen {
+		known[parent] = filesys.KindAt(root + parent).Local()
+	}
+	return (known[parent] || strings.Count(dir, "/") < 3) && filesys.KindAt(root+dir).Local()
 }
 
 func describeOutside(root, path string) (f OutsideFile, regular bool) {
@@ -111,7 +127,7 @@ func describeOutside(root, path string) (f OutsideFile, regular bool) {
 	return f, true
 }
 
-// Outside returns a sample of such files as of the last Begin.
+// Outside returns such files as of the last Begin.
 func (d *Driver) Outside() []OutsideFile { return d.outside }
 
 // InheritOutside takes the Outside of an epoch, once the processes are rebuilt from it, and names the files that
@@ -129,7 +145,7 @@ func (d *Driver) InheritOutside(before []OutsideFile) (notes []job.Note) {
 		}
 		if lost && !job.Exempt(was.Path, d.Files.Exempt) {
 			notes = append(notes, job.Notef(job.NoteFile, "%s, which the job wrote before the checkpoint, was lost with its node or allocation "+
-				"(checkpoints hold the program's own $TMPDIR; --files-exempt names files that do not matter)", was.Path))
+				"(checkpoints hold only the files that it created in scratch space; --files-exempt names files that do not matter)", was.Path))
 		}
 	}
 	return notes

@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -36,6 +37,7 @@ type Config struct {
 	Lingered  func(ctx context.Context, stood time.Duration) error // as in pause.Config
 	Guard     func() process.Guard                                 // likewise
 	Undone    func(path string) bool                               // likewise
+	Scratch   *scratch.Tracker                                     // likewise
 	Overdue   func() bool                                          // the lease ran out so long ago that the pod may have been replaced
 	Hosts     stream.Hosts                                         // for a job whose connections are promoted
 	Log       zerolog.Logger
@@ -117,7 +119,7 @@ func New(cfg Config) (*Engine, error) {
 		pod: checkpoint.NewPod(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
-			Temporary: []string{private}, Own: []string{private}, Lingered: cfg.Lingered,
+			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered,
 			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		}, true),

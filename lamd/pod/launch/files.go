@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -20,8 +21,9 @@ type Files struct {
 	Shared bool     // the job has other pods
 	Start  bool     // they can be rolled back to how they are before the ranks start
 
-	Exempt     []string // as in journal.Config
-	AsideLimit int64    // likewise
+	Exempt     []string          // as in journal.Config
+	AsideLimit int64             // likewise
+	Scratch    *scratchdir.Scope // as for undo.WithScratch
 
 	Relayed []string // as in witness.Order
 	Relay   string
@@ -46,7 +48,7 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 		o.Relayed, o.Relay = f.Relayed, f.Relay
 		return p.init.Files(ctx, o)
 	}
-	err := undo.Open(ctx, open, journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
+	err := undo.Open(ctx, undo.WithScratch(open, f.Scratch), journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
 	if err == nil && f.Start {
 		if _, err = p.init.Files(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
 			return initFailure(err)

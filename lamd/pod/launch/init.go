@@ -55,7 +55,7 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: true}
 	init, err := sandbox.Launch(ctx, sandbox.Config{
-		Spec: sandbox.Spec{Host: host, Bind: sandbox.Bind{Source: p.cfg.TmpDir, Target: podTmp}, Covers: p.covers(), Confine: true},
+		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Confine: true},
 		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone,
 	})
 	if err != nil {

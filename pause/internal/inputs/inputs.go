@@ -91,6 +91,11 @@ func listInputs(m *image.Manifest, own []string) []*inputFile {
 			delete(all, m.Objects[i].Name)
 		}
 	}
+	for i := range m.Places {
+		if at := &m.Places[i]; at.Created && at.Stored() {
+			delete(all, at.Path)
+		}
+	}
 	maps.DeleteFunc(all, func(path string, _ *inputFile) bool {
 		return !read[path] || image.ContainerOnly(path) || syspath.OfMachine(path) || job.Within(path, own)
 	})

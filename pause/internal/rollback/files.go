@@ -29,7 +29,7 @@ type filePlan struct {
 // epoch returns the descriptors of the snapshot, and those of its processes that are alive.
 func (rb *Rollback) epoch() *fdkind.Epoch {
 	e := &fdkind.Epoch{Descs: rb.snap.Shared.Descriptions, Root: rb.snap.Root(), Files: rb.cfg.Files}
-	e.WillBeBack = func(path string) bool { return rb.cfg.Undo != nil && rb.undone(path) }
+	e.WillBeBack = func(path string) bool { return rb.fromImage(path) || rb.cfg.Undo != nil && rb.undone(path) }
 	e.Settled = func(path string) bool { return rb.guard().Settles(path, rb.undone(path)) }
 	for _, c := range rb.snap.Procs {
 		if q := rb.group.Known(c.PID); q != nil {
@@ -39,8 +39,10 @@ func (rb *Rollback) epoch() *fdkind.Epoch {
 	return e
 }
 
-// undone reports whether the file at path was restored by the caller (Config.Undone).
-func (rb *Rollback) undone(path string) bool { return rb.cfg.Undone != nil && rb.cfg.Undone(path) }
+// undone reports whether the file at path was restored by the caller (Config.Undone), or is a scratch file.
+func (rb *Rollback) undone(path string) bool {
+	return rb.fromImage(path) || rb.cfg.Undone != nil && rb.cfg.Undone(path)
+}
 
 func (rb *Rollback) guard() *process.Guard {
 	var g process.Guard
@@ -58,6 +60,9 @@ func (rb *Rollback) planFiles(live *fdtable.Table) *filePlan {
 	}
 	pl.Plan = live.Plan(rb.epoch(), pl.ours, pl.keeps)
 	kept := map[string]bool{}
+	for path := range rb.places {
+		kept[path] = rb.fromImage(path)
+	}
 	for _, o := range rb.snap.Objects {
 		kept[o.Name] = true
 	}

@@ -1,6 +1,7 @@
 package rollback
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/snapshot"
@@ -25,30 +27,36 @@ type ownNames struct {
 	root  string
 	snap  *snapshot.Snapshot
 	have  map[string]unix.Stat_t
-	where map[fdkind.FileKey]string // a name of each regular file that is there
+	where map[fdkind.FileKey]string  // a name of each regular file that is there
+	made  map[*fdkind.FileKey]string // and of each recreated one, which may have got the inode number of another
 }
 
 // rollBackNames makes what is missing in the directories of Options.Own, and removes what the epoch did not
 // have. An existing file keeps its inode, whatever its current name; contents are restored with the
-// other objects. A missing file that a process had open is left to the code that reopens it.
-func rollBackNames(own snapshot.Dirs, root string, snap *snapshot.Snapshot) error {
-	n := &ownNames{root, snap, map[string]unix.Stat_t{}, map[fdkind.FileKey]string{}}
-	if n.root == "" || len(own) == 0 {
-		return nil
-	}
-	err := own.Walk(n.root, func(path string, st *unix.Stat_t) {
+// other objects. A missing file that a process had open is left to the code that reopens it. wanted has
+// the places to restore, which may be elsewhere too.
+func rollBackNames(own snapshot.Dirs, wanted map[string]bool, root string, snap *snapshot.Snapshot) error {
+	n := &ownNames{root, snap, map[string]unix.Stat_t{}, map[fdkind.FileKey]string{}, map[*fdkind.FileKey]string{}}
+	found := func(path string, st *unix.Stat_t) {
 		n.have[path] = *st
 		if st.Mode&unix.S_IFMT == unix.S_IFREG {
 			n.where[fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}] = path
 		}
-	})
+	}
+	err := own.Walk(n.root, found)
 	if err != nil {
 		return err
 	}
-	wanted := map[string]bool{}
 	for i := range snap.Shared.Places {
-		if at := &snap.Shared.Places[i]; own.Contain(at.Path) {
-			wanted[at.Path] = true
+		var st unix.Stat_t
+		if at := &snap.Shared.Places[i]; at.Created && unix.Lstat(root+at.Path, &st) == nil {
+			if found(at.Path, &st); at.Data != 0 && wanted[at.Path] { // the journal has removed what cannot be reused
+				*snap.Inode(at) = fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
+			}
+		}
+	}
+	for i := range snap.Shared.Places {
+		if at := &snap.Shared.Places[i]; wanted[at.Path] {
 			if err := n.rollBack(at); err != nil {
 				return fmt.Errorf("%s: %w", at.Path, err)
 			}
@@ -81,7 +89,7 @@ func (n *ownNames) open(path string, flags int, mode uint32) (int, error) {
 func (n *ownNames) rollBack(at *image.Place) error {
 	st, there := n.have[at.Path]
 	same := there && st.Mode&unix.S_IFMT == at.Mode&unix.S_IFMT
-	o := &object.Object{} // of a regular file
+	key := cmp.Or(n.snap.Inode(at), &fdkind.FileKey{})
 	switch kind := at.Mode & unix.S_IFMT; {
 	case kind == unix.S_IFLNK && same:
 		link, err := os.Readlink(n.root + at.Path)
@@ -91,9 +99,8 @@ func (n *ownNames) rollBack(at *image.Place) error {
 		same = link == at.Link
 	case kind == unix.S_IFSOCK && !same:
 		return errors.New("the socket has lost this name since the epoch")
-	case at.Object != 0:
-		o = n.snap.Objects[at.Object-1]
-		same = same && o.Key == fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
+	case at.Stored():
+		same = same && *key == fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 	}
 	if same {
 		return nil
@@ -103,16 +110,16 @@ func (n *ownNames) rollBack(at *image.Place) error {
 			return err
 		}
 	}
-	first := n.where[o.Key]
+	first := cmp.Or(n.made[key], n.where[*key])
 	if at.Object != 0 && first == "" && holds(n.snap, at.Object) {
 		return nil
 	}
 	return process.InPlace(n.open, at.Path, func(dir int, name string) error {
 		err := process.MakePlace(n.open, dir, name, at, first)
-		if err == nil && at.Object != 0 && first == "" {
+		if err == nil && at.Stored() && first == "" {
 			err = unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
-			o.Key = fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
-			n.where[o.Key] = at.Path
+			*key = fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
+			n.made[key] = at.Path
 		}
 		return err
 	})
@@ -133,16 +140,16 @@ func (n *ownNames) moveAside(path string) error {
 	return err
 }
 
-// finishNames restores owner and permissions of everything in the directories of Options.Own, once the
+// finishNames restores owner, permissions and times of the wanted places, once the
 // files have their contents. It is an error if a file that processes hold has lost its name since the
 // epoch: it cannot get the name back.
-func finishNames(own snapshot.Dirs, root string, pl *filePlan) error {
-	if root == "" || len(own) == 0 {
+func finishNames(wanted map[string]bool, root string, pl *filePlan) error {
+	if root == "" {
 		return nil
 	}
 	open := func(path string, flags int, mode uint32) (int, error) { return image.OpenPath(root, path, flags, mode) }
 	for i, d := range pl.Descs {
-		if !fdkind.IsNamed(d.Want) || pl.ours.FD(i+1) < 0 || !own.Contain(d.Want.Path) {
+		if !fdkind.IsNamed(d.Want) || pl.ours.FD(i+1) < 0 || !wanted[d.Want.Path] {
 			continue
 		}
 		var st unix.Stat_t
@@ -154,16 +161,17 @@ func finishNames(own snapshot.Dirs, root string, pl *filePlan) error {
 		}
 	}
 	for _, at := range slices.Backward(pl.snap.Shared.Places) {
-		if !own.Contain(at.Path) {
+		if !wanted[at.Path] {
 			continue
 		}
-		if at.Object != 0 {
-			key := pl.snap.Objects[at.Object-1].Key
+		if key := pl.snap.Inode(&at); key != nil {
 			if !object.Leads(root, at.Path, &unix.Stat_t{Dev: key.Dev, Ino: key.Ino}) {
 				return fmt.Errorf("%s has lost its name since the epoch", at.Path)
 			}
 		}
-		err := process.InPlace(open, at.Path, func(dir int, name string) error { return process.SetPlace(dir, name, &at) })
+		err := process.InPlace(open, at.Path, func(dir int, name string) error {
+			return errors.Join(process.SetPlace(dir, name, &at), scratch.SetTimes(dir, name, &at))
+		})
 		if err != nil {
 			return fmt.Errorf("owner and permissions of %s: %w", at.Path, err)
 		}

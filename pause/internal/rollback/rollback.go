@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -35,7 +36,8 @@ type Options struct {
 	Guard  func() process.Guard
 	Undo   func(ctx context.Context) error
 
-	FilesFreed bool // the caller has called Tree.FreeFiles
+	Scratch    *scratch.Tracker // may be nil
+	FilesFreed bool             // the caller has called Tree.FreeFiles
 }
 
 // Result is the outcome of Run.
@@ -54,6 +56,7 @@ type Rollback struct {
 	mapped *inputs.Cache
 	snap   *snapshot.Snapshot
 	lost   *losses
+	places map[string]bool    // those that are rolled back, since Clear
 	jobs   []*processRollback // one for each process, since plan
 	live   *fdtable.Table     // what the processes have open now; nil for Load
 }
@@ -68,6 +71,7 @@ func New(snap *snapshot.Snapshot, pool *memory.Pool, mapped *inputs.Cache, o Opt
 //
 // Expected errors: *tree.Refusal, when nothing was touched; ErrLost.
 func (rb *Rollback) Clear(ctx context.Context) (lost []job.Rank, _ error) {
+	rb.selectPlaces()
 	if err := rb.checkBack(ctx); err != nil {
 		return rb.lost.ranks, err
 	}
@@ -84,7 +88,7 @@ func (rb *Rollback) Clear(ctx context.Context) (lost []job.Rank, _ error) {
 	if err := errors.Join(rb.endStrangers(ctx), rb.forgetEnded(ctx)); err != nil {
 		return rb.lost.ranks, err
 	}
-	if err := rollBackNames(rb.cfg.Own, rb.snap.Root(), rb.snap); err != nil {
+	if err := rb.rollBackScratch(ctx); err != nil {
 		rb.lost.all(rb.snap, err)
 	}
 	rb.followNames()

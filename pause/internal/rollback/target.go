@@ -96,7 +96,7 @@ func (t *survivors) FinishObjects(ctx context.Context) error {
 	if err := rb.rollBackObjects(ctx, t.plan); err != nil || len(rb.lost.ranks) > 0 {
 		return err
 	}
-	return finishNames(rb.cfg.Own, rb.snap.Root(), t.plan)
+	return finishNames(rb.places, rb.snap.Root(), t.plan)
 }
 
 func (t *survivors) FinishProcesses(ctx context.Context) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/timing"
@@ -21,8 +22,8 @@ import (
 type Options struct {
 	Files                   job.FilePolicy
 	Temporary, Own, Durable Dirs
-	Whole                   bool
-	Lean                    bool // see memory.Epoch.Start
+	Scratch                 *scratch.Tracker // nil without pause.Config.Whole
+	Lean                    bool             // see memory.Epoch.Start
 }
 
 // CaptureSend captures everything but receive queues; memory is still being

@@ -14,14 +14,14 @@ import (
 )
 
 // objectsOfDescriptions makes objects of the open files that have no name, or that live in memory only.
-func objectsOfDescriptions(t *fdtable.Table, add func(fdkind.FileKey, image.Object) int) {
-	for _, d := range t.Descs {
+func (pc *podCapture) objectsOfDescriptions() {
+	for _, d := range pc.files.Descs {
 		o, objectOf := d.Holders[0], fdkind.Of(&d.Description).Object
 		if objectOf == nil {
 			continue
 		}
-		if kind, name := objectOf(d, o); kind != "" {
-			d.Object = add(o.Key(), image.Object{Kind: kind, Name: name, Size: o.Stat.Size, Mode: o.Stat.Mode & 0o7777})
+		if kind, name := objectOf(d, o); kind != "" && (kind != image.ObjectShm || !pc.isPlainScratch(name, o)) {
+			d.Object = pc.add(o.Key(), image.Object{Kind: kind, Name: name, Size: o.Stat.Size, Mode: o.Stat.Mode & 0o7777})
 		}
 	}
 }

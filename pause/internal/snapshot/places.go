@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,7 +18,7 @@ import (
 
 // capturePlaces notes what the processes use in temporary directories: files,
 // FIFOs, and all directories above them and above sockets.
-func (pc *podCapture) capturePlaces() error {
+func (pc *podCapture) capturePlaces(ctx context.Context) error {
 	root := pc.snap.Root()
 	if root == "" {
 		return nil // all processes have ended: no file will be opened
@@ -57,6 +58,11 @@ func (pc *podCapture) capturePlaces() error {
 	if err := pc.cfg.Own.Walk(root, func(path string, _ *unix.Stat_t) { places[path] = true }); err != nil {
 		return err
 	}
+	if pc.cfg.Scratch != nil {
+		if err := pc.findScratch(ctx, root, places); err != nil {
+			return err
+		}
+	}
 	return pc.notePlaces(root, places)
 }
 
@@ -74,16 +80,16 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		at := image.Place{Path: path, Mode: st.Mode, UID: st.Uid, GID: st.Gid}
+		key := fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
+		if pc.cfg.Scratch != nil {
+			pc.describeScratch(root, &at, &st, leased[key])
+		}
 		switch st.Mode & unix.S_IFMT {
 		case unix.S_IFDIR, unix.S_IFIFO, unix.S_IFSOCK:
 		case unix.S_IFREG:
-			key := fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 			at.Object = pc.byKey[key]
-			whole := pc.cfg.Whole && (pc.cfg.Own.Contain(path) || pc.isScratch(path))
-			if size := st.Blocks * 512; at.Object == 0 && !leased[key] && (whole || size <= left) {
-				if !whole {
-					left -= size
-				}
+			if size := st.Blocks * 512; !at.Stored() && at.Times == nil && !leased[key] && size <= left {
+				left -= size
 				at.Object = pc.add(key, image.Object{Kind: image.ObjectSpare, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
 			}
 		case unix.S_IFLNK:
@@ -96,9 +102,4 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 		pc.snap.Shared.Places = append(pc.snap.Shared.Places, at)
 	}
 	return nil
-}
-
-// isScratch reports whether the processes are writing to a temporary file that another machine would lack.
-func (pc *podCapture) isScratch(path string) bool {
-	return !pc.cfg.Durable.Contain(path) && slices.ContainsFunc(pc.files.Descs, func(d *fdkind.Description) bool { return d.Path == path && d.Writable() })
 }

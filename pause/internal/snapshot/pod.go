@@ -27,6 +27,9 @@ type podCapture struct {
 	snap  *Snapshot
 	files *fdtable.Table
 	byKey map[fdkind.FileKey]int // numbers of the objects found so far
+
+	scratch map[string]bool         // as from scratch.Tracker.Paths
+	writing map[fdkind.FileKey]bool // files that are open for writing
 }
 
 // run completes the snapshot, whose processes are captured.
@@ -36,6 +39,9 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timi
 		return err
 	}
 	if err := pc.keepObjects(ctx); err != nil {
+		return err
+	}
+	if err := pc.keepScratch(ctx); err != nil {
 		return err
 	}
 	times["objects"] = timing.MS(time.Since(begin))
@@ -62,7 +68,7 @@ func (pc *podCapture) add(key fdkind.FileKey, o image.Object) int {
 
 // findObjects finds the objects of the pod and numbers them. The first use of a file decides its kind.
 func (pc *podCapture) findObjects(ctx context.Context) (err error) {
-	objectsOfDescriptions(pc.files, pc.add)
+	pc.objectsOfDescriptions()
 	if pc.cfg.Files == job.FilesSave {
 		if err := keepFiles(pc.files, pc.snap.Root(), pc.add); err != nil {
 			return err
@@ -83,7 +89,7 @@ func (pc *podCapture) findObjects(ctx context.Context) (err error) {
 	if pc.snap.Shared.Queues, pc.snap.Shared.Deleted, err = pc.files.CaptureShared(pc.snap.images()); err != nil {
 		return err
 	}
-	return pc.capturePlaces()
+	return pc.capturePlaces(ctx)
 }
 
 // addMapped gives a mapping its object, if its contents are shared and have to be kept.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -25,6 +26,7 @@ type Snapshot struct {
 
 	Procs   []*Process
 	Objects []*object.Object
+	Scratch *scratch.Set   // may be nil
 	Shared  image.Manifest // descriptions, places and all else but processes, objects and inputs
 	Record  *stream.Record // nil without TCP
 	paired  bool           // Record was completed by Pair

@@ -40,6 +40,7 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 	eg, ectx := errgroup.WithContext(ctx)
 	eg.SetLimit(2) // the ranks need the cores
 	eg.Go(func() error { return files.Record(ectx, s.liveRoot(), m, w) })
+	eg.Go(func() error { return s.Scratch.Store(ectx, s.liveRoot(), w) })
 	for _, c := range s.Procs {
 		eg.Go(func() error {
 			return c.Pages.Store(ectx, inc.same[c.PID], func() (*image.PageWriter, error) { return w.Process(c.Image.PID) })
@@ -107,6 +108,7 @@ func (s *Snapshot) undisturbed() error {
 // Settle releases memory that the image r now holds: all of it, or only what was never copied. From then
 // on a rollback reads it from the image.
 func (s *Snapshot) Settle(r *image.Reader, all bool) error {
+	s.Scratch.Settle(r)
 	for _, c := range s.Procs {
 		pr, err := r.Process(c.Image.PID)
 		if err != nil {

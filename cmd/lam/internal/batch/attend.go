@@ -102,6 +102,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 				}
 			}
 			now.end()
+			c.recordResults(ctx)
 			return c.over(ctx, e)
 		case s := <-c.Signals:
 			release := c.streams.inherited.holdEnds()
@@ -135,7 +136,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 func (c *carrier) wait(now *saving) time.Duration {
 	if now.done == nil {
 		wait, _ := c.next()
-		return wait
+		return min(wait, c.untilMeasuring())
 	}
 	if left := c.left(); (now.last || c.outlook.Fate == Ending || c.rules.apply()) && !c.requeued && left != Unlimited {
 		return max(tryAgain, left-c.requeueTime())
@@ -151,7 +152,11 @@ func (c *carrier) act(ctx context.Context, now *saving) {
 		c.insist(ctx)
 		return
 	}
-	_, last := c.next()
+	wait, last := c.next()
+	if wait > 0 && c.untilMeasuring() == 0 {
+		c.measure(ctx)
+		return
+	}
 	if c.outdated(last) {
 		c.ask(ctx)
 		return
@@ -238,7 +243,7 @@ func (c *carrier) requeueTime() time.Duration { return reserve/2 + requeueCalls*
 func (c *carrier) next() (wait time.Duration, last bool) {
 	p := pace{
 		interval: c.Interval, before: c.Margin, left: c.left(), since: time.Since(c.began), took: c.took,
-		asked: c.wanted, fails: c.fails, latency: c.latency, preflight: c.unproven,
+		asked: c.wanted, fails: c.fails, latency: c.latency, preflight: c.unproven, extra: c.extraTime(),
 	}
 	if c.due {
 		return p.again(), true
@@ -319,6 +324,7 @@ func (c *carrier) judge(r saved) bool {
 		c.fails, c.told, c.took = 0, "", r.Took
 	}
 	c.exact = r.last
+	c.backlog.saved(r.Saved)
 	if c.unproven = false; r.Rebuilt {
 		c.tell("--preflight: checkpoint %d was taken and rebuilt", r.Epoch)
 	}
@@ -328,7 +334,7 @@ func (c *carrier) judge(r saved) bool {
 			c.Say(n)
 		}
 	}
-	if c.saves++; c.saves == 1 && !r.last {
+	if c.saves++; !r.last {
 		c.warn()
 	}
 	if r.last {
@@ -344,9 +350,10 @@ func (c *carrier) judge(r saved) bool {
 	return true
 }
 
-// warn says after the first checkpoint what cannot be promised.
+// warn says what cannot be promised, after the first checkpoint that shows it.
 func (c *carrier) warn() {
-	if g := c.outlook.Grace; g > 0 && c.took > g {
+	if g := c.outlook.Grace; g > 0 && c.took > g && !c.slow {
+		c.slow = true
 		c.Say(fmt.Sprintf("a checkpoint takes %v, and whoever preempts the job gives it %v: then it goes on from the last one before, at most %v earlier",
 			c.took.Round(time.Second), g, max(c.Interval, most*c.took).Round(time.Second)))
 	}

@@ -165,7 +165,8 @@ func (cfg *Config) find(ctx context.Context) (*Step, error) {
 	} else if ok && f.owner == ofCall {
 		into = f.path
 	}
-	s, err := l.Claim(ctx, cfg.Name, cfg.Program, into, func(where string) {
+	call, into := cfg.firstCall(l, into)
+	s, err := l.Claim(ctx, cfg.Name, call, into, func(where string) {
 		cfg.Say("waiting: the program still runs " + where)
 	})
 	if err == nil && len(s.beside) > 0 {
@@ -222,7 +223,8 @@ type carrier struct {
 	images  *image.JobDir
 	watched scriptSignals
 	covers  []Mount
-	moved   MovedDir // for a restart
+	moved   MovedDirs // for a restart
+	backlog backlog
 
 	start    time.Time     // of the program in this run
 	earlier  time.Duration // how long it ran in earlier runs
@@ -260,6 +262,7 @@ type carrier struct {
 	exact    bool   // the last checkpoint has ended the program
 
 	unrestored bool // the engine failed to restart it
+	slow       bool // the user was told that checkpoints outlast the grace time
 	unproven   bool // Preflight awaits its checkpoint
 }
 
@@ -284,6 +287,9 @@ func (c *carrier) openStreams(ctx context.Context, from *Mark, writes bool) erro
 // repeat replays the output of a program that ended in an earlier run, and returns its status.
 func (c *carrier) repeat(ctx context.Context) (unix.WaitStatus, error) {
 	end, status := c.step.Record.End, unix.WaitStatus(*c.step.Record.Status)
+	if err := c.checkResults(); err != nil {
+		return status, err
+	}
 	if err := c.openStreams(ctx, &end, false); err != nil {
 		return status, err
 	}
@@ -386,6 +392,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	}
 	c.report(doubled)
 	if c.Cluster {
+		c.warnOfLocalDir()
 		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {
 		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
@@ -453,7 +460,7 @@ func (r *Record) exact(e job.Epoch) bool {
 func (c *carrier) around() Around {
 	return Around{
 		Stdio: c.streams.program, Inherited: c.streams.inherited.program, Covers: c.covers, Script: c.Script != nil,
-		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Step: c.step.Dir, OnConflict: c.OnConflict,
+		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Scratch: c.step.Record.Scratch.Scope, Step: c.step.Dir, OnConflict: c.OnConflict,
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -49,8 +50,10 @@ type Around struct {
 	// Temp is a directory of this node that nobody else uses. What is in it belongs to
 	// the program, and to its images. Empty with Config.Cluster.
 	Temp string
-	// Moved is Temp or its parent, if a restart cannot have that directory at its old path.
-	Moved MovedDir
+	// Scratch says which other files on this node belong to the images. Unused with Config.Cluster.
+	Scratch scratchdir.Scope
+	// Moved are the directories of Temp and Scratch that a restart cannot have at their old paths.
+	Moved MovedDirs
 	// Outside is the value that Hooks.Outside got at the epoch of a restart.
 	Outside []undo.OutsideFile
 	// Step is the directory of what is stored of the program.
@@ -122,7 +125,7 @@ type Saved struct {
 	Epoch job.Epoch
 	Stall time.Duration  // how long the program was frozen
 	Took  time.Duration  // in all
-	Bytes int64          // memory of the program
+	Bytes int64          // memory and scratch files of the program
 	New   int64          // bytes that were written for it, manifests and copies of inputs included
 	Notes []string       // files that are not rolled back to it, and why, one line each
 	Files journal.Config // those that are, if the engine chose them; else those of Around

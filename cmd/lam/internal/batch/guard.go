@@ -70,12 +70,12 @@ func (c *carrier) replayCall() replay.Call {
 	l, temp := c.step.ledger, c.siteTemp()
 	covered := c.step.Record.Files
 	if !c.step.begun { // Cover follows links, which would trip the history's decoys
-		covered, _ = Cover(c.Program.Dir, c.Scope.Dirs...)
+		covered, _ = Cover(c.journalDir(), c.Scope.Dirs...)
 	}
 	call := replay.Call{
 		Store: l.replayDir(), Run: l.job.Run, Step: c.step.Name, Command: c.step.command, Script: c.Shell,
 		Dirs: slices.Clone(covered.Dirs), Dir: resolved(c.Program.Dir),
-		Exempt: slices.Concat(c.Scope.Exempt, covered.Exempt, []string{".lam", "slurm-[0-9]*.out*", filepath.Dir(l.replayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
+		Exempt: slices.Concat(c.Scope.Exempt, covered.Exempt, c.scratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", filepath.Dir(l.replayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
 		Apply:  c.step.apply, CopyTime: maxCopyTime,
 	}
 	if store := resolved(c.Dir); !job.Within(resolved(c.Program.Dir), []string{store}) {
@@ -137,7 +137,7 @@ func (c *carrier) enter(ctx context.Context) error {
 	if c.step.Record.Status != nil {
 		return c.withHistory(ctx, (*replay.History).Repeat)
 	}
-	replaced := c.step.begun && c.step.beforeID != c.step.Record.DirID
+	replaced := c.step.begun && c.step.beforeID != c.step.Record.DirID && !c.worksInScratch()
 	if replaced && c.step.beforeID != "" {
 		old := finddir.Near("", resolved(c.Program.Dir), func(dir string) bool { return dirID(dir) == c.step.beforeID })
 		if replaced = old == ""; !replaced && c.OnConflict != job.ConflictKeep { // the program would resume there, without its script

@@ -118,7 +118,7 @@ func (c *carrier) openSandbox() error {
 		return StopError{err}
 	}
 	if origin != s.dir {
-		c.moved = MovedDir{Old: origin, New: s.dir}
+		c.moved = MovedDirs{{Old: origin, New: s.dir}}
 	}
 	c.Dir, c.Name = s.path(stateName), "program" // its command line may have the path of the sandbox
 	c.Shell = nil                                // the archive undoes the lines that a script repeats

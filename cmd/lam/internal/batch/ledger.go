@@ -125,7 +125,8 @@ type Record struct {
 	Cluster bool               `json:"cluster,omitempty"`  // as in Config
 	Late    *Late              `json:"late,omitempty"`     // nil unless it has ended without its script
 
-	TempAt string `json:"temp_at,omitempty"` // where Temp really is in the last run, if not at that path
+	TempAt  string  `json:"temp_at,omitempty"` // where Temp really is in the last run, if not at that path
+	Scratch Scratch `json:"scratch,omitzero"`
 
 	Findings []job.Note `json:"findings,omitempty"` // of all its restarts, for job.Verdict
 	Aside    []string   `json:"aside,omitempty"`    // stores of data that was set aside; they outlive Files

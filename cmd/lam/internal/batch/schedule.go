@@ -9,6 +9,7 @@ type pace struct {
 	left     time.Duration // until the run ends
 	since    time.Duration // since the last checkpoint began, or the program
 	took     time.Duration // the last one, from its start until it was durable; 0 for none yet
+	extra    time.Duration // how much longer the next one may take, for new scratch files
 	latency  time.Duration // of the slowest answer of the batch system
 	asked    bool          // the program wants one now
 	fails    int           // how many failed since the last one
@@ -41,9 +42,9 @@ func (p *pace) passed(d time.Duration) {
 // twice the duration of the previous checkpoint, as storage is slower at some times.
 func (p pace) margin() time.Duration {
 	if p.before > 0 {
-		return p.before
+		return max(p.before, 2*p.extra)
 	}
-	asking := reserve + (1+requeueCalls)*p.latency
+	asking := reserve + (1+requeueCalls)*p.latency + 2*p.extra
 	if p.took == 0 { // not measured yet: a quarter of what is left, if that is little
 		return asking + min(firstAfter, p.left/4)
 	}

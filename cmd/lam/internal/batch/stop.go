@@ -198,7 +198,7 @@ func (c *carrier) checkRecognised(ctx context.Context) error {
 // checkSameDir refuses a named call in another directory than that of its program, unless that was renamed.
 func (c *carrier) checkSameDir() error {
 	was := c.step.before
-	if resolved(was.Dir) == resolved(c.Program.Dir) {
+	if resolved(c.movedScratch(c.step.Record.Scratch.Called).path(was.Dir)) == resolved(c.Program.Dir) {
 		return nil
 	}
 	if id := c.step.beforeID; id == "" || id == dirID(c.Program.Dir) || c.OnConflict == job.ConflictKeep || c.Afresh {

@@ -66,13 +66,12 @@ func TestLostBetweenAllocations(t *testing.T) {
 		first, second, text string
 		code                int
 	}{
-		"closed file":       {`$LAM sh -c 'echo 1 >$LOCAL/new; mv $LOCAL/new $LOCAL/sum; gate 1; cat $LOCAL/sum; true'`, "", "/sum, which the job wrote", job.ExitInternal},
-		"staged again":      {`echo 1 >$LOCAL/sum; $LAM sh -c 'echo 2 >>$LOCAL/sum; gate 1'`, "", "/sum, which the job wrote", job.ExitInternal},
-		"working directory": {`cd $TMPDIR; $LAM --lam-dir ~/store gate 1`, "", "lam batch bash SCRIPT", job.ExitConflict},
-		"no redirection":    {reads + " 3< <(seq 3)", reads, "/dev/fd/3 is not open", job.ExitConflict},
-		"other pipe":        {reads + " 3< <(seq 3)", reads + " 3< <(seq 2 4)", "does not begin with", job.ExitConflict},
-		"other file":        {"seq 3 >~/in;" + reads + " 3<~/in", "seq 2 4 >~/in;" + reads + " 3<~/in", "at descriptor 3", job.ExitConflict},
-		"pipe cut short":    {`$LAM sh -c 'cat <&3; gate 1' 3< <(seq 2)`, `$LAM sh -c 'cat <&3; gate 1' 3< <(seq 3)`, "its writer was killed", job.ExitConflict},
+		"file of the script": {`D=$TMPDIR; unset TMPDIR LOCAL; echo 1 >$D/sum; D=$D $LAM sh -c 'echo 2 >>$D/sum; gate 1'`, "", "/sum, which the job wrote", job.ExitInternal},
+		"earlier step":       {`export PBS_O_WORKDIR=$PWD; cd $TMPDIR; $LAM touch sum && $LAM gate 1`, "", "/sum is no longer", job.ExitConflict},
+		"no redirection":     {reads + " 3< <(seq 3)", reads, "/dev/fd/3 is not open", job.ExitConflict},
+		"other pipe":         {reads + " 3< <(seq 3)", reads + " 3< <(seq 2 4)", "does not begin with", job.ExitConflict},
+		"other file":         {"seq 3 >~/in;" + reads + " 3<~/in", "seq 2 4 >~/in;" + reads + " 3<~/in", "at descriptor 3", job.ExitConflict},
+		"pipe cut short":     {`$LAM sh -c 'cat <&3; gate 1' 3< <(seq 2)`, `$LAM sh -c 'cat <&3; gate 1' 3< <(seq 3)`, "its writer was killed", job.ExitConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := newSiteJob(t, bin, c.first)

@@ -15,21 +15,35 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
 // Sites give each run its own $TMPDIR, and remove it afterwards. A restarted program still has the first
 // run's path in its memory, so the engine mounts this run's directory there.
 
-// MovedDir is a directory that the program knows as Old, and that is at New in this run. The zero value is none.
+// MovedDir is a directory that the program knows as Old, and that is at New in this run.
 type MovedDir struct{ Old, New string }
 
-// apply returns m with the paths that its files have outside of the program's namespaces.
-func (d MovedDir) apply(m *image.Manifest) *image.Manifest {
-	if d.Old == "" {
-		return m
+// MovedDirs are all of them.
+type MovedDirs []MovedDir
+
+// path returns the path that a file of the program has outside of its namespaces.
+func (all MovedDirs) path(path string) string {
+	for _, d := range all {
+		if job.Within(path, []string{d.Old}) {
+			return d.New + path[len(d.Old):]
+		}
 	}
-	return m.Renamed(d.Old, d.New)
+	return path
+}
+
+// apply returns m with the paths that its files have outside of the program's namespaces.
+func (all MovedDirs) apply(m *image.Manifest) *image.Manifest {
+	for _, d := range all {
+		m = m.Renamed(d.Old, d.New)
+	}
+	return m
 }
 
 // siteTemp returns the temporary directory of this run. It has no symbolic links, like all paths of an image.
@@ -54,17 +68,23 @@ func resolved(path string) string {
 
 func writable(dir string) bool { return unix.Access(dir, unix.W_OK|unix.X_OK) == nil }
 
-// makeTemp gives the program a TMPDIR of its own, below the usual one, so that only
-// its own files are carried to other nodes.
+// makeTemp gives the program a TMPDIR of its own, below the usual one, unless it shares that with the script.
 func (c *carrier) makeTemp() error {
 	sum := sha256.Sum256([]byte(c.step.Dir))
-	dir := filepath.Join(c.siteTemp(), "lam-"+hex.EncodeToString(sum[:4]))
+	parent, scratch := c.siteTemp(), &c.step.Record.Scratch
+	if c.planScratch(); scratch.Shared && writable("/tmp") { // scripts copy and remove all of $TMPDIR
+		parent = resolved("/tmp")
+	}
+	dir := filepath.Join(parent, "lam-"+hex.EncodeToString(sum[:4]))
 	if err := errors.Join(removeAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return fmt.Errorf("a place for temporary files: %w", err)
 	}
-	c.step.Record.Temp, c.step.Record.TempAt = dir, ""
+	c.step.Record.Temp, c.step.Record.TempAt, scratch.Scope.Private = dir, "", dir
 	if s := c.rules.sandbox; s != nil && job.Within(resolved(os.TempDir()), []string{s.dir}) {
 		return nil // all of the sandbox travels, and output is expected there
+	}
+	if scratch.Shared {
+		return nil
 	}
 	c.Program.Env = append(slices.DeleteFunc(slices.Clone(c.Program.Env), func(v string) bool { return strings.HasPrefix(v, "TMPDIR=") }), "TMPDIR="+dir)
 	return nil
@@ -73,17 +93,25 @@ func (c *carrier) makeTemp() error {
 // placeTemp decides where a restart recreates the program's TMPDIR, and removes what earlier runs left there.
 func (c *carrier) placeTemp() error {
 	r := &c.step.Record
+	if r.Scratch.Scope.Private == "" { // of an earlier release
+		r.Scratch.Scope = scratchdir.Scope{Home: homeDir(), Private: r.Temp}
+	}
 	_ = r.removeTemp() //nolint:errcheck // it may be out of reach now; what matters is removed below
 	was, now := filepath.Dir(r.Temp), c.siteTemp()
 	r.TempAt = filepath.Join(now, filepath.Base(r.Temp))
+	c.moved = append(c.moved, slices.DeleteFunc(c.movedScratch(r.Scratch.Scope.Named), func(d MovedDir) bool {
+		return !vacated(d.Old) && !r.Scratch.Staged && !slices.Contains(r.Scratch.Scope.PerJob, d.Old)
+	})...)
 	switch {
 	case c.rules.sandbox != nil: // it has moved as a whole
+	case c.moved.path(was) != was:
+		r.TempAt = c.moved.path(r.Temp)
 	case was != now && vacated(was): // the program also finds what the script has staged again
-		c.moved = MovedDir{Old: was, New: now}
+		c.moved = slices.Insert(c.moved, 0, MovedDir{Old: was, New: now})
 	case writable(was):
 		r.TempAt = ""
 	default:
-		c.moved = MovedDir{Old: r.Temp, New: r.TempAt}
+		c.moved = slices.Insert(c.moved, 0, MovedDir{Old: r.Temp, New: r.TempAt})
 		return errors.Join(r.removeTemp(), os.Mkdir(r.TempAt, 0o700))
 	}
 	return r.removeTemp()
@@ -105,7 +133,7 @@ func vacated(dir string) bool {
 func (r *Record) removeTemp() error { return removeAll(cmp.Or(r.TempAt, r.Temp)) }
 
 // lostWithTemp reports whether old is this call, checkpointed in a working directory that was part of an
-// earlier run's $TMPDIR.
+// earlier run's $TMPDIR, by a release that did not store such a directory.
 func (c *carrier) lostWithTemp(old *Step) bool {
 	r := &old.Record
 	was, now := filepath.Dir(r.Temp), c.siteTemp()

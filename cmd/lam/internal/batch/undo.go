@@ -44,7 +44,7 @@ func (c *carrier) cover() {
 	if err := c.step.Record.final(); err != nil {
 		c.Say("journals of files stay for a while: " + err.Error())
 	}
-	dir := c.Program.Dir
+	dir := c.journalDir()
 	if c.rules.sandbox != nil { // its archive takes the place of a journal
 		if len(c.Scope.Dirs) == 0 {
 			return

@@ -22,6 +22,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
@@ -38,6 +39,7 @@ type carried struct {
 	inner, pid int
 	pod        *pause.Pod
 	files      *undo.Driver
+	scratch    *scratch.Tracker
 	temp       string    // belongs to the images
 	newest     job.Epoch // that a run may resume from
 	changed    []string  // as in job.StartDir
@@ -67,7 +69,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if a.StartDir != nil {
 		changed = a.StartDir.Changed
 	}
-	files, none, err := watch(ctx, n, a.Files, changed...) // the first checkpoint says if there is no witness
+	files, none, err := watch(ctx, n, a.Files, &a.Scratch, changed...) // the first checkpoint says if there is no witness
 	if err == nil && none == nil && a.Covered != nil {
 		err = a.Covered(ctx, a.Files)
 	}
@@ -138,7 +140,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	how := migrate.Config{Files: job.FilesTruncate, Undone: files.Undone, Guard: files.Guard, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
-	how.OnConflict, how.Exempt = a.OnConflict, a.Files.Exempt
+	how.OnConflict, how.Exempt, how.Scratch = a.OnConflict, a.Files.Exempt, trackScratch(files, &a)
 	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, extrasOf(&a))
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Close())
@@ -149,6 +151,9 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	requests, _, deaf := hear(a)
 	if deaf != nil {
 		stay = append(stay, job.Note{Kind: job.NoteInfo, Text: deaf.Error()})
+	}
+	if err == nil {
+		_, err = c.scratch.Adopt(ctx, procfs.Root(n.PID()), img, true)
 	}
 	var late []string
 	if err == nil {
@@ -163,7 +168,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 
 // rollBackFiles starts the witness in n, and restores the files to their state at an epoch.
 func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch.Around) (*undo.Driver, []job.Note, error) {
-	files, _, err := watch(ctx, n, a.Files)
+	files, _, err := watch(ctx, n, a.Files, &a.Scratch)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -180,7 +185,8 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch
 // newCarried makes the pod of a program that does not run yet.
 func newCarried(n *sandbox.Sandbox, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
-	if a.Moved.Old != "" {
+	c.scratch = trackScratch(files, &a)
+	if len(a.Moved) > 0 {
 		files.Root = procfs.Root(n.PID())
 	}
 	for i, f := range a.Stdio {
@@ -206,7 +212,7 @@ func newCarried(n *sandbox.Sandbox, files *undo.Driver, inner, pid int, a batch.
 }
 
 func (c *carried) outsiders() Outsiders {
-	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root}
+	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch}
 }
 
 // Wait implements batch.Program. Processes that still read the program's output may finish.
@@ -292,12 +298,14 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 		return batch.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
 	}
 	oldest := c.newest // two images are kept
-	c.newest = k.Epoch
+	if c.newest = k.Epoch; last {
+		c.vacate(images)
+	}
 	if err := c.files.Drop(ctx, oldest); err != nil && !last { // with last, its init may be gone
 		stay = append(stay, "old journals of files stay: "+err.Error())
 	}
 	return batch.Saved{
-		Notes: append(stay, k.Notes...), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
+		Notes: slices.Concat(stay, k.Notes, c.scratch.Warnings()), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
 		Rebuilt: k.Rebuilt,
 	}, nil
 }

@@ -99,13 +99,13 @@ func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, 
 	defer func() {
 		c.Notes = slices.Concat(c.Notes, notes, c.part.end(ctx, err == nil && (c.Kill || c.Stop)))
 	}()
-	for begin := time.Now(); ; c.Epoch++ { // an abandoned checkpoint has used up its number
+	for begin, first := time.Now(), c.Epoch; ; c.Epoch++ { // an abandoned checkpoint has used up its number
 		err := store(ctx, pod, d, c, extra, o)
 		if err == nil {
 			return nil
 		}
 		err = explain(err)
-		if !checkpoint.Transient(err) || time.Since(begin) > passLimit {
+		if !checkpoint.Transient(err) || time.Since(begin) > passLimit && (c.Epoch > first || c.WriteMS == 0) { // writing may take longer than that
 			return err
 		}
 		if !wait.Sleep(ctx, passSlice) {

@@ -85,7 +85,7 @@ func (c *covered) start(ctx context.Context, root int) (n *sandbox.Sandbox, none
 	if n, err = StartNamespace(ctx, sandbox.Spec{}, filesEnv+"="+string(text)); err != nil {
 		return nil, nil, err
 	}
-	files, none, err := watch(ctx, n, c.Files)
+	files, none, err := watch(ctx, n, c.Files, nil)
 	switch {
 	case err != nil:
 		return nil, nil, errors.Join(err, n.Close())

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
@@ -24,7 +25,8 @@ type Outsiders struct {
 	// unattended sets Servers and Whole of pause.Config, as in a cluster. A refusal would cost a batch job its
 	// work, whereas the user of `lam proc` can name the descriptor or bring the file along.
 	unattended bool
-	durable    []string // as in pause.Config
+	durable    []string         // as in pause.Config
+	scratch    *scratch.Tracker // as in pause.Config
 }
 
 // extraName returns the name in an image of the external descriptor num.

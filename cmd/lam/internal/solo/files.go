@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -29,11 +30,11 @@ import (
 // without a witness; none then says why.
 //
 // Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
-func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, watched ...string) (d *undo.Driver, none, err error) {
+func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, scope *scratchdir.Scope, watched ...string) (d *undo.Driver, none, err error) {
 	ctx, cancel := wait.WithTimeout(ctx, filesLimit)
 	defer cancel()
 	d = &undo.Driver{Files: files, Witness: n.Files}
-	if err = undo.Open(ctx, n.Files, files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
+	if err = undo.Open(ctx, undo.WithScratch(n.Files, scope), files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
 		d.Witness = undo.Absent(err)
 		return d, err, nil
 	}
@@ -97,7 +98,7 @@ func filesAgain(ctx context.Context, m *image.Manifest, o *RestartOptions) (*pro
 // removal is no conflict.
 func recreated(m *image.Manifest, own []string) (missing []string) {
 	for _, at := range m.Places {
-		if !job.Within(at.Path, own) || at.Mode&unix.S_IFMT != unix.S_IFREG || at.Object == 0 {
+		if !job.Within(at.Path, own) || at.Mode&unix.S_IFMT != unix.S_IFREG || !at.Stored() {
 			continue
 		}
 		if _, err := os.Lstat(at.Path); errors.Is(err, fs.ErrNotExist) {

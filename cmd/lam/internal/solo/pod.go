@@ -34,7 +34,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	started, _ := procfs.Started(pid) // setRanks reports a process that cannot be inspected
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
-		Durable: extra.durable, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: started,
+		Durable: extra.durable, Scratch: extra.scratch, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: started,
 	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack

@@ -50,7 +50,7 @@ func nodeBound(m *image.Manifest, own, durable []string) []string {
 	const named = 3
 	var paths []string
 	for _, at := range m.Places {
-		if at.Mode&unix.S_IFMT == unix.S_IFREG && at.Object == 0 && (job.Within(at.Path, own) || !job.Within(at.Path, durable)) {
+		if at.Mode&unix.S_IFMT == unix.S_IFREG && !at.Stored() && (job.Within(at.Path, own) || !job.Within(at.Path, durable)) {
 			paths = append(paths, at.Path)
 		}
 	}

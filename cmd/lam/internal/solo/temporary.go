@@ -49,13 +49,15 @@ func localParents(root string, dirs []string) (local []string) {
 	return local
 }
 
-// namespaceWith is StartNamespace for a program that has to find a moved directory at its old path.
-func namespaceWith(ctx context.Context, moved batch.MovedDir, spec sandbox.Spec) (*sandbox.Sandbox, error) {
-	if moved.Old == "" {
+// namespaceWith is StartNamespace for a program that has to find moved directories at their old paths.
+func namespaceWith(ctx context.Context, moved batch.MovedDirs, spec sandbox.Spec) (*sandbox.Sandbox, error) {
+	if len(moved) == 0 {
 		return StartNamespace(ctx, spec)
 	}
-	spec.Bind = sandbox.Bind{Source: moved.New, Target: moved.Old}
-	n, err := StartNamespace(ctx, spec, "TMPDIR="+moved.Old)
+	for _, d := range moved {
+		spec.Binds = append(spec.Binds, sandbox.Bind{Source: d.New, Target: d.Old})
+	}
+	n, err := StartNamespace(ctx, spec, "TMPDIR="+moved[0].Old)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the program's temporary directory: %w", image.ErrMismatch, err)
 	}

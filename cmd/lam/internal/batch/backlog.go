@@ -1,0 +1,75 @@
+package batch
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lampause/lampause/job"
+)
+
+const (
+	// assumedRate is how fast checkpoints are taken to be stored until a large one was timed, in bytes per second.
+	assumedRate = 50 << 20
+	// largeCheckpoint is the size from which the duration of a checkpoint shows that rate, in bytes.
+	largeCheckpoint = 64 << 20
+)
+
+// backlog estimates how much longer than the previous one the next checkpoint will take, because of the scratch
+// files that the program has written since.
+type backlog struct {
+	bytes    int64
+	rate     float64 // 0 until it is measured
+	measured time.Time
+	slowest  time.Duration // of the checkpoints of this run
+	warned   bool
+}
+
+func (b *backlog) duration() time.Duration {
+	rate := b.rate
+	if rate == 0 {
+		rate = assumedRate
+	}
+	return time.Duration(float64(b.bytes) / rate * float64(time.Second))
+}
+
+func (b *backlog) saved(s Saved) {
+	if b.bytes, b.slowest = 0, max(b.slowest, s.Took); s.New >= largeCheckpoint && s.Took > 0 {
+		b.rate = float64(s.New) / s.Took.Seconds()
+	}
+}
+
+// extraTime is pace.extra. The scratch files of other nodes cannot be measured from here, so the slowest
+// checkpoint stands in for them.
+func (c *carrier) extraTime() time.Duration {
+	if c.Cluster {
+		return max(0, c.backlog.slowest-c.took)
+	}
+	return c.backlog.duration()
+}
+
+// untilMeasuring returns the time until the backlog is measured again: the nearer the end, the more often.
+func (c *carrier) untilMeasuring() time.Duration {
+	if _, ok := c.program.(Scratcher); !ok || c.due || c.left() == Unlimited {
+		return Unlimited
+	}
+	return max(0, max(tryAgain, c.left()/20)-time.Since(c.backlog.measured))
+}
+
+// measure renews the backlog, and warns once if the time that the last checkpoint gets is too short for it.
+func (c *carrier) measure(ctx context.Context) {
+	b := &c.backlog
+	ctx, cancel := context.WithTimeout(ctx, tryAgain)
+	defer cancel()
+	if p, ok := c.program.(Scratcher); ok {
+		if bytes, err := p.UnsavedScratch(ctx); err == nil {
+			b.bytes = bytes
+		}
+	}
+	b.measured = time.Now()
+	if need := b.duration(); !b.warned && c.Margin > 0 && need > c.Margin {
+		b.warned = true
+		c.Say(fmt.Sprintf("%s of new scratch files need about %v to be stored, more than the margin of %v: the last checkpoint will begin earlier",
+			job.SizeText(b.bytes), need.Round(time.Second), c.Margin))
+	}
+}

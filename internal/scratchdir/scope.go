@@ -1,0 +1,138 @@
+// Package scratchdir decides which files on a node's own disks are a job's scratch files, which move with its
+// checkpoints. A [Scope] says where they can be, and [Names] records which ones the job has made there.
+// Package internal/state/scratch stores and restores them.
+package scratchdir
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/job"
+)
+
+// Scope describes the scratch space of a job. All paths are absolute and have no symbolic links.
+type Scope struct {
+	JobID string `json:"job_id,omitempty"` // of the batch system
+	Home  string `json:"home,omitempty"`
+
+	// Named has the user's local directories that variables such as TMPDIR point to, by variable.
+	Named map[string]string `json:"named,omitempty"`
+	// PerJob are directories that no other job uses. They move with all their contents.
+	PerJob []string `json:"per_job,omitempty"`
+	// Private is the directory that lampause made for the program. It moves too, and needs no record of names.
+	Private string `json:"private,omitempty"`
+}
+
+var (
+	scratchVariable = regexp.MustCompile(`TMP|TEMP(DIR)?$|SCRATCH|SCRDIR|JOBFS|^LOCAL(DIR)?$`)
+	scratchPath     = regexp.MustCompile(`^/(var/tmp|dev/shm|[^/]*(tmp|scratch|local)[^/]*)(/|$)`)
+	randomName      = regexp.MustCompile(`^tmp\w{6,}$|[._-][[:alnum:]]{6,}$`)
+)
+
+// Find returns the scope of a program with the environment env and the working directory work, which may be "".
+// Nothing that contains the home directory, the submit directory or one of durable is scratch space.
+func Find(env []string, work string, durable ...string) Scope {
+	vars := map[string]string{}
+	for _, v := range env {
+		name, value, _ := strings.Cut(v, "=")
+		vars[name] = value
+	}
+	s := Scope{Home: resolve(vars["HOME"]), Named: map[string]string{}}
+	s.JobID, _, _ = strings.Cut(cmp.Or(vars["SLURM_JOB_ID"], vars["PBS_JOBID"], vars["LSB_JOBID"], vars["JOB_ID"]), ".")
+	work, submit := resolve(work), SubmitDir(env)
+	durable = slices.DeleteFunc(append([]string{s.Home, submit}, durable...), func(dir string) bool { return dir == "" })
+	usable := func(dir string) bool {
+		return isUsersLocalDir(dir) && !slices.ContainsFunc(durable, func(d string) bool { return within(d, dir) })
+	}
+	for name, value := range vars {
+		if !scratchVariable.MatchString(name) || strings.HasPrefix(name, "LAM_") {
+			continue
+		}
+		switch dir := resolve(value); {
+		case !usable(dir):
+		case name == "SLURM_TMPDIR", name == "PBS_JOBFS", s.hasJobID(filepath.Base(dir)), s.hasJobID(filepath.Base(filepath.Dir(dir))):
+			s.Named[name], s.PerJob = dir, append(s.PerJob, dir)
+		case name == "TMPDIR" && within(work, dir):
+			s.Named[name], s.PerJob = dir, append(s.PerJob, work)
+		case name == "TMPDIR", !job.Within(dir, durable):
+			s.Named[name] = dir
+		}
+	}
+	for dir := work; scratchPath.MatchString(dir) && !job.Within(dir, durable); dir = filepath.Dir(dir) {
+		if s.hasJobID(filepath.Base(dir)) && usable(dir) {
+			s.PerJob = append(s.PerJob, dir)
+			break
+		}
+	}
+	slices.Sort(s.PerJob)
+	s.PerJob = slices.Compact(s.PerJob)
+	return s
+}
+
+// SubmitDir returns the directory from which the batch job was submitted, or "".
+func SubmitDir(env []string) string {
+	for _, v := range env {
+		switch name, dir, _ := strings.Cut(v, "="); name {
+		case "SLURM_SUBMIT_DIR", "PBS_O_WORKDIR", "SGE_O_WORKDIR", "LS_SUBCWD":
+			return resolve(dir)
+		}
+	}
+	return ""
+}
+
+// resolve returns an absolute path without its symbolic links, and "" if there is no such path.
+func resolve(path string) string {
+	if !filepath.IsAbs(path) {
+		return ""
+	}
+	plain, _ := filepath.EvalSymlinks(path)
+	return plain
+}
+
+func within(path, dir string) bool { return len(dir) > 1 && job.Within(path, []string{dir}) }
+
+func isUsersLocalDir(dir string) bool {
+	var st unix.Stat_t
+	return len(dir) > 1 && unix.Stat(dir, &st) == nil && st.Mode&(unix.S_IFMT|unix.S_ISVTX) == unix.S_IFDIR &&
+		int(st.Uid) == os.Geteuid() && filesys.KindAt(dir).Local()
+}
+
+func (s *Scope) hasJobID(name string) bool {
+	words := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune("._-", r) })
+	return s.JobID != "" && (slices.Contains(words, s.JobID) || slices.Contains(words, "job"+s.JobID))
+}
+
+// Unique reports whether no other job would use a name that this job has created with the given mode: it has
+// the job's id, or looks as if mktemp chose it.
+func (s *Scope) Unique(path string, mode uint32) bool {
+	name := filepath.Base(path)
+	return s.hasJobID(name) || mode&0o077 == 0 && randomName.MatchString(name) && (strings.HasPrefix(name, "tmp") || name != strings.ToLower(name))
+}
+
+// Temporary reports whether path is in a directory that exists for temporary files, to judge by its name.
+func (s *Scope) Temporary(path string) bool {
+	return s.Assigned(path) || scratchPath.MatchString(path) && !within(path, s.Home)
+}
+
+// Assigned reports whether path is in a directory that the site or the script has given to the job.
+func (s *Scope) Assigned(path string) bool {
+	return job.Within(path, s.PerJob) || job.Within(path, slices.Collect(maps.Values(s.Named)))
+}
+
+// Contains reports whether path is in scratch space, for a job whose own directory is work.
+func (s *Scope) Contains(path, work string) bool {
+	if within(path, s.Private) || within(path, s.Home) && !s.Assigned(path) {
+		return false
+	}
+	kind := filesys.KindAt(filepath.Dir(path))
+	// On a workstation all disks are local, and most of them hold results.
+	return kind.Local() && (s.Temporary(path) || kind.InMemory() && !within(path, "/dev") || !filesys.KindAt(work).Local())
+}

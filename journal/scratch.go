@@ -1,0 +1,144 @@
+package journal
+
+import (
+	"os"
+	"path"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/job"
+)
+
+// The images of a job hold the scratch files that it has created. The logs of outside files say which of them
+// the job has changed since an epoch, and a rollback leaves those to the engine.
+
+// TrackScratch makes the journal record scratch files in names. Call it before the first process starts.
+func (j *Journal) TrackScratch(names *scratchdir.Names) { j.scratch = names }
+
+// ChangedScratch returns the scratch files that the last RollBack has left to be restored from the image.
+func (j *Journal) ChangedScratch() []string {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	return j.changedScratch
+}
+
+func (j *Journal) scratchClass(name string) scratchdir.Class {
+	if j.scratch == nil {
+		return scratchdir.Other
+	}
+	return j.scratch.Class(name)
+}
+
+// noteScratch records a change before it is logged. flags are those of opOpen.
+func (j *Journal) noteScratch(name string, op outsideOp, flags int) {
+	if j.scratch == nil || len(j.volumes) == 0 || j.concerns(name) && !j.inOtherMount(path.Dir(name)) || job.Exempt(name, j.cfg.Exempt) {
+		return
+	}
+	switch {
+	case op == opOpen && exclusive(flags) && unix.Access(name, unix.F_OK) == nil: // the call fails
+		return
+	case op == opReplace, op == opMade, op == opOpen && flags&unix.O_TRUNC != 0:
+		j.scratch.Create(name)
+	case op == opBlind, op == opOpen && flags&(unix.O_ACCMODE|unix.O_CREAT) != 0:
+		j.scratch.Write(name, op == opBlind || flags&unix.O_CREAT != 0)
+	}
+	if class := j.scratch.Class(name); class == scratchdir.Stored && op == opScratch || class != scratchdir.Other && aside.Disposable(name) {
+		ev := outsideEvent{Op: opScratch, At: time.Now().Unix(), Scratch: class}
+		if st, err := os.Lstat(name); op == opMove && err == nil && st.IsDir() { // that is not rolled back, and has to be named
+			ev.Op = opMove
+		}
+		if v := j.volumes[0]; !v.hasLogged(name, &ev) {
+			ev = ev.about(name)
+			j.mu.RLock()
+			defer j.mu.RUnlock()
+			v.addOutside(ev)
+		}
+	}
+}
+
+// largestScratchCopy is the size up to which a scratch file is set aside before the image overwrites it, in bytes.
+const largestScratchCopy = 16 << 20
+
+// settleScratch takes the scratch files that need no further thought out of logs: those that the image of epoch
+// to restores, and disposable ones.
+func (v *volume) settleScratch(logs *outsideLogs, to job.Epoch, store *aside.Store) (err error) {
+	slices.Reverse(logs.files) // directories after what is in them
+	defer func() { slices.Reverse(logs.files) }()
+	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
+		name := string(f.now.Path)
+		if err != nil || !v.imageRestores(f) {
+			if f.scratch == scratchdir.Fresh && aside.Disposable(name) {
+				f.removeDisposable(store)
+			} else if f.scratch == scratchdir.Fresh && f.made && f.first.ID == "" && v.onlyWriter(f) {
+				f.replace() // however it was written, the job makes it again
+				f.inPlace = false
+			}
+			return f.scratch != scratchdir.Other && aside.Disposable(name) && !f.movedDir
+		}
+		err = f.releaseToImage(store)
+		v.j.changedScratch = append(v.j.changedScratch, name)
+		again := f.now // for other nodes and later attempts
+		again.Op, again.Scratch = opScratch, scratchdir.Stored
+		logs.elsewhere[to] = append(logs.elsewhere[to], again)
+		return true
+	})
+	return err
+}
+
+// imageRestores reports whether f is left to the image.
+func (v *volume) imageRestores(f *outsideFile) bool {
+	if f.scratch != scratchdir.Stored || f.late || f.named() || f.movedDir {
+		return false
+	}
+	return f.now.File.ID == "" || v.onlyWriter(f)
+}
+
+// onlyWriter reports whether nothing says that others have changed f.
+func (v *volume) onlyWriter(f *outsideFile) bool {
+	_, alone := fresh(v.place.fd, outsideShared+string(handleID(f.now.Path)))
+	grown := f.wrote && f.counted() && f.now.File.Size > f.end
+	return !f.foreign && !grown && !f.changedSinceStop() && alone != nil
+}
+
+// releaseToImage sets a changed file aside, in case it has had an unseen writer, and removes what the job has put
+// in the place of the epoch's file.
+func (f *outsideFile) releaseToImage(store *aside.Store) error {
+	name := string(f.now.Path)
+	st, err := os.Lstat(name)
+	if err != nil || st.IsDir() || f.now.File == f.first {
+		return nil //nolint:nilerr // it is gone
+	}
+	c := aside.Change{Path: name, Do: func() error { return nil }}
+	if f.replaced && f.now.File.ID != f.first.ID {
+		c.Removes, c.Do = true, func() error { return os.Remove(name) }
+	}
+	if !st.Mode().IsRegular() || !c.Removes && (st.Size() > largestScratchCopy || aside.Disposable(name)) {
+		c.Writer = aside.Job
+	}
+	_, err = store.Apply(c)
+	return err
+}
+
+// removeDisposable removes a name that the job has created since the epoch where changes are not logged, as in
+// /dev/shm. A file that was born later is somebody else's, and one that may be older is set aside.
+func (f *outsideFile) removeDisposable(store *aside.Store) {
+	const slack = 2 // seconds between the record and the call
+	name := string(f.now.Path)
+	var st unix.Statx_t
+	if f.first.ID != "" || unix.Statx(unix.AT_FDCWD, name, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE|unix.STATX_BTIME, &st) != nil {
+		return
+	}
+	c := aside.Change{Path: name, Removes: true, Do: func() error { return os.Remove(name) }}
+	born := st.Mask&unix.STATX_BTIME != 0
+	if born && st.Btime.Sec > f.touched[1]+slack {
+		return
+	}
+	if born && st.Btime.Sec >= f.touched[0]-slack || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		c.Writer = aside.Job
+	}
+	_, _ = store.Apply(c) // a directory with the files of others stays
+}

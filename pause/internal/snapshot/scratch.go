@@ -1,0 +1,110 @@
+package snapshot
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/pause/internal/object"
+)
+
+// findScratch adds the job's scratch files outside of Options.Own to places, with the directories above them.
+func (pc *podCapture) findScratch(ctx context.Context, root string, places map[string]bool) (err error) {
+	pc.snap.Scratch, pc.writing = pc.cfg.Scratch.Begin(), map[fdkind.FileKey]bool{}
+	for _, d := range pc.files.Descs {
+		if d.Kind == image.FDFile && d.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+			pc.writing[d.Holders[0].Key()] = true
+		}
+	}
+	if pc.scratch, err = pc.cfg.Scratch.Paths(ctx, root); err != nil {
+		return err
+	}
+	for path := range pc.scratch {
+		// A directory above it may have been replaced by a symbolic link.
+		fd, err := image.OpenPath(root, path, unix.O_PATH|unix.O_NOFOLLOW, 0)
+		if err != nil {
+			if delete(pc.scratch, path); !fdkind.IsGone(err) {
+				pc.cfg.Scratch.Warn(path, err.Error())
+			}
+			continue
+		}
+		unix.Close(fd)
+		for ; path != "/"; path = filepath.Dir(path) {
+			places[path] = true
+		}
+	}
+	return nil
+}
+
+// describeScratch completes a place, and adds a regular file that is no object to the snapshot's scratch files.
+func (pc *podCapture) describeScratch(root string, at *image.Place, st *unix.Stat_t, leased bool) {
+	kind, key, own := st.Mode&unix.S_IFMT, fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}, pc.cfg.Own.Contain(at.Path)
+	created, listed := pc.scratch[at.Path]
+	if kind == unix.S_IFDIR && !own {
+		at.ID = scratch.DirID(root + at.Path)
+	}
+	if !own && !listed && (!pc.writing[key] || pc.cfg.Durable.Contain(at.Path)) {
+		return
+	}
+	at.Created, at.Times = created, &[2]int64{st.Atim.Nano(), st.Mtim.Nano()}
+	var names [1024]byte
+	if n, err := unix.Llistxattr(root+at.Path, names[:]); err == nil && bytes.Contains(names[:n], []byte("user.")) {
+		pc.cfg.Scratch.Warn(at.Path, "extended attributes are not stored")
+	}
+	switch {
+	case kind == unix.S_IFCHR, kind == unix.S_IFBLK:
+		pc.cfg.Scratch.Warn(at.Path, "it is a device")
+	case kind == unix.S_IFDIR && created:
+		entries, err := os.ReadDir(root + at.Path)
+		at.Whole = err == nil && !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !pc.scratch[at.Path+"/"+e.Name()] })
+	case kind != unix.S_IFREG, pc.byKey[key] != 0:
+	case leased:
+		pc.cfg.Scratch.Warn(at.Path, "the job has a lease on it")
+	case int(st.Uid) != os.Geteuid() && unix.Faccessat(unix.AT_FDCWD, root+at.Path, unix.R_OK, unix.AT_EACCESS) != nil:
+		pc.cfg.Scratch.Warn(at.Path, "it cannot be read")
+	default:
+		at.Size, at.Data = st.Size, pc.snap.Scratch.Add(root, at.Path, st, pc.writing[key])
+	}
+}
+
+// isPlainScratch reports whether an open file below /dev/shm is stored like a closed one, not as shared memory.
+func (pc *podCapture) isPlainScratch(path string, o *fdkind.Descriptor) bool {
+	mapped := func(c *Process) bool {
+		return slices.ContainsFunc(c.Image.Maps, func(v image.Mapping) bool {
+			return v.Shared && v.File != nil && v.File.Ino == o.Stat.Ino
+		})
+	}
+	return pc.cfg.Scratch != nil && pc.cfg.Own.Contain(path) && !slices.ContainsFunc(pc.snap.Procs, mapped) && object.Leads(pc.snap.Root(), path, &o.Stat)
+}
+
+// keepScratch preserves the contents of the scratch files until the image is written.
+func (pc *podCapture) keepScratch(ctx context.Context) error {
+	s := pc.snap
+	if s.Scratch == nil {
+		return nil
+	}
+	hold, err := s.Scratch.Capture(ctx, s.Root(), s.Memory.Held() != "")
+	if hold != "" {
+		s.Memory.Hold(hold)
+	}
+	return err
+}
+
+// Inode returns the inode of a regular file whose contents the snapshot has, and nil for other places. A rollback
+// that recreates the file updates it.
+func (s *Snapshot) Inode(at *image.Place) *fdkind.FileKey {
+	switch {
+	case at.Object != 0:
+		return &s.Objects[at.Object-1].Key
+	case at.Data != 0:
+		return s.Scratch.Key(at.Data)
+	}
+	return nil
+}
