@@ -1,6 +1,7 @@
 package rankenv
 
 import (
+	"os"
 	"slices"
 	"strings"
 
@@ -41,9 +42,20 @@ func (v vars) selectOpenMPI(t Target) {
 	v.restrict("mtl", "ofi,psm,psm2,mxm,portals4")
 	v.restrict("osc", "ucx,portals4")
 	v.restrict("smsc", "xpmem,knem")
-	v.oneOf("OMPI_MCA_btl_vader_single_copy_mechanism", "cma", "emulated", "none")
+	// Open MPI 4 aborts if it is told to use CMA between containers; by itself it falls back to copying.
+	if key := "OMPI_MCA_btl_vader_single_copy_mechanism"; v[key] != "" || hasCopyDevice() {
+		v.oneOf(key, "cma", "emulated", "none")
+	}
 	// The selection of coll stays: it decides the order of reductions, and so the last digits of results.
 	v["OMPI_MCA_coll_hcoll_enable"], v["OMPI_MCA_coll_ucc_enable"] = "0", "0"
+}
+
+// hasCopyDevice reports whether this node has a device for copying between processes.
+func hasCopyDevice() bool {
+	return slices.ContainsFunc([]string{"/dev/xpmem", "/dev/knem"}, func(path string) bool {
+		_, err := os.Stat(path)
+		return err == nil
+	})
 }
 
 // restrict makes the selection of an MCA framework leave out the components in devices and admit the needed
