@@ -64,7 +64,6 @@ type FileServer struct {
 	PPID     int      `json:"ppid"`
 	OwnGroup bool     `json:"own_group,omitempty"` // it leads a process group
 	Exe      string   `json:"exe"`
-	Dir      string   `json:"dir"`
 	Args     []string `json:"args"`
 	Env      []string `json:"env"`
 	FDs      []FD     `json:"fds"` // those that it was started with
@@ -108,7 +107,7 @@ func (m *Manifest) containerNames() (all []*string) {
 			all = append(all, &v.Files[i].Path)
 		}
 		if s := v.Server; s != nil {
-			all = append(all, &s.Exe, &s.Dir)
+			all = append(all, &s.Exe)
 			for _, words := range [][]string{s.Args, s.Env} {
 				for i := range words {
 					all = append(all, &words[i])
@@ -136,7 +135,9 @@ func (m *Manifest) containerNames() (all []*string) {
 func (m *Manifest) validateContainers() error {
 	unknown := func(id int) bool { return id < 0 || id > len(m.Containers) }
 	if slices.ContainsFunc(m.Processes, func(p Process) bool { return unknown(p.Container) }) ||
-		slices.ContainsFunc(m.Descriptions, func(d Description) bool { return unknown(d.Container) || d.Container != 0 && d.File == nil }) {
+		slices.ContainsFunc(m.Descriptions, func(d Description) bool {
+			return unknown(d.Container) || d.Container != 0 && d.File == nil && d.Kind != FDNamespace
+		}) {
 		return fmt.Errorf("%w: a container is missing", ErrCorrupt)
 	}
 	for i, c := range m.Containers {

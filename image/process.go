@@ -271,7 +271,7 @@ type Description struct {
 	Terminal *Terminal   `json:"terminal,omitempty"` // of external ones, and of masters
 	Pty      *PtyEnd     `json:"pty,omitempty"`
 
-	Container int `json:"container,omitempty"` // 1-based index into Manifest.Containers: File.Inside is opened there
+	Container int `json:"container,omitempty"` // 1-based index into Manifest.Containers: it is opened there
 }
 
 // FileState is a regular file behind a description.

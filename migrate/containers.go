@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"slices"
 
@@ -69,14 +68,17 @@ func (b *builder) openAsObject(path string, write bool) (int, error) {
 	return len(b.objects), nil
 }
 
-// openInContainer opens description id through the mounts of its container.
-func (b *builder) openInContainer(id int, d *image.Description) error {
-	if err := b.out.containers.CheckFile(d.Container, &d.File.MappedFile); err != nil {
-		return err
+// openInContainer opens description id, which is a file or a namespace of its container.
+func (b *builder) openInContainer(id int, d *image.Description) (err error) {
+	c := &b.out.containers
+	var fd int
+	if d.Kind == image.FDNamespace {
+		fd, err = unix.Open(c.Namespace(d.Container, d.Path), d.OpenFlags(), 0)
+	} else if err = c.CheckFile(d.Container, &d.File.MappedFile); err == nil {
+		fd, err = process.OpenNoted(c.Root(d.Container), d.File.Inside, d.OpenFlags(), 0)
 	}
-	fd, err := process.OpenNoted(b.out.containers.Root(d.Container), d.File.Inside, d.OpenFlags(), 0)
 	if err != nil {
-		return fmt.Errorf("in its container: %w", err)
+		return err
 	}
 	b.descs.Keep(id, fd)
 	return b.descs.Reset(id)

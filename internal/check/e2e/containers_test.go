@@ -144,7 +144,8 @@ func TestOwnMountsResume(t *testing.T) {
 	asUsers(t, func(t *testing.T, u user) {
 		f := &frontEnd{stoppedJob: newStoppedJob(prepare(t, u)), batch: true}
 		f.launch("unshare", "-Urm", "sh", "-ec", gates+`to=$(printf 'a \377'); mkdir from "$to" memory alias; mount -n --bind from "$to"
-			mount -n -t tmpfs none memory; mkdir memory/d; mount -n --bind memory/d alias; echo 1 >alias/f; cd "$to"; echo 1 >f; gate a
+			mount -n -t tmpfs none memory; mkdir memory/d; mount -n --bind memory/d alias; echo 1 >alias/f; cd "$to"; echo 1 >f
+			exec 3</proc/self/ns/mnt; gate a; test /proc/self/fd/3 -ef /proc/self/ns/mnt
 			echo 2 >>f; echo 2 >>../alias/f; gate b; cat ../memory/d/f; id -u`)
 		if out := f.interrupt(0); !strings.HasSuffix(out, "at b\n1\n2\n0\n") {
 			t.Errorf("the program printed:\n%s", out)

@@ -1,6 +1,9 @@
 package procfs
 
-import "math"
+import (
+	"fmt"
+	"math"
+)
 
 // IDMap maps the user or group ids of a user namespace to those of its parent. Source: user_namespaces(7).
 type IDMap []struct{ Inside, Outside, Count int }
@@ -10,6 +13,16 @@ func UIDMap(pid int) (IDMap, error) { return parsed(pid, "uid_map", parseIDMap) 
 
 // GIDMap reads /proc/PID/gid_map.
 func GIDMap(pid int) (IDMap, error) { return parsed(pid, "gid_map", parseIDMap) }
+
+// MapSelf returns what an unprivileged process writes, in this order, to map its user and group in the
+// namespace that it has created.
+func MapSelf(uid, outerUID, gid, outerGID int) []struct{ Path, Text string } {
+	return []struct{ Path, Text string }{
+		{"/proc/self/uid_map", fmt.Sprintln(uid, outerUID, 1)},
+		{"/proc/self/setgroups", "deny"},
+		{"/proc/self/gid_map", fmt.Sprintln(gid, outerGID, 1)},
+	}
+}
 
 func parseIDMap(text []byte) (IDMap, error) {
 	n, err := numbers(string(text))

@@ -78,7 +78,7 @@ func TestParseFDInfo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &FDInfo{Flags: unix.O_CLOEXEC | unix.O_RDWR, Ino: 1038, Epoll: []EpollTarget{
+	want := &FDInfo{Flags: unix.O_CLOEXEC | unix.O_RDWR, Ino: 1038, MountID: 15, Epoll: []EpollTarget{
 		{FD: 8, Events: 0x19, Data: 0x7f12deadbeef, Ino: 0x1b, Dev: 9},
 		{FD: 9, Events: 0x40000001, Data: 3, Pos: 12, Ino: 0x40e, Dev: 15},
 	}}

@@ -47,6 +47,11 @@ func (b *Builder) Build(ctx context.Context) error {
 // Root returns the file tree of container id.
 func (b *Builder) Root(id int) string { return procfs.Path(b.members(id)[0].Frozen.PID, "root") }
 
+// Namespace returns the path of a namespace of container id.
+func (b *Builder) Namespace(id int, kind string) string {
+	return procfs.Path(b.members(id)[0].Frozen.PID, "ns/"+kind)
+}
+
 func (b *Builder) members(id int) []Member {
 	return slices.DeleteFunc(slices.Clone(b.Members), func(p Member) bool { return p.Image.Container != id })
 }
@@ -94,7 +99,7 @@ func (b *Builder) join(ctx context.Context, f *proc.Frozen, id int) error {
 
 // enter moves f into one namespace of container id.
 func (b *Builder) enter(ctx context.Context, f *proc.Frozen, id int, kind string) error {
-	ns, err := os.Open(procfs.Path(b.members(id)[0].Frozen.PID, "ns/"+kind))
+	ns, err := os.Open(b.Namespace(id, kind))
 	if err != nil {
 		return err
 	}
@@ -116,10 +121,12 @@ func unshare(ctx context.Context, f *proc.Frozen, c *image.Container) error {
 		return err
 	}
 	// The process writes its own maps, which tells the file journal that there are containers.
-	return errors.Join(
-		f.WriteFile(ctx, "/proc/self/uid_map", fmt.Sprintln(c.UID, uid.Ret, 1)),
-		f.WriteFile(ctx, "/proc/self/setgroups", "deny"),
-		f.WriteFile(ctx, "/proc/self/gid_map", fmt.Sprintln(c.GID, gid.Ret, 1)))
+	for _, w := range procfs.MapSelf(c.UID, int(uid.Ret), c.GID, int(gid.Ret)) {
+		if err := f.WriteFile(ctx, w.Path, w.Text); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // keepCapabilities lets the capabilities of f survive execve(2). The restart drops those that it did not have.

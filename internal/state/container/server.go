@@ -74,11 +74,10 @@ func describeServer(p Process, args []string) (*Server, error) {
 	}
 	im := &image.FileServer{PID: own.Inner(), PPID: parent.Inner(), OwnGroup: own.InnerGroup() == own.Inner(), Args: args}
 	s := &Server{Process: p, Image: im}
-	var errs [4]error
+	var errs [3]error
 	im.Exe, errs[0] = os.Readlink(procfs.Path(p.PID, "exe"))
-	im.Dir, errs[1] = os.Readlink(procfs.Path(p.PID, "cwd"))
-	im.Env, errs[2] = procfs.Environ(p.PID)
-	s.FDs, errs[3] = procfs.FDs(p.PID)
+	im.Env, errs[1] = procfs.Environ(p.PID)
+	s.FDs, errs[2] = procfs.FDs(p.PID)
 	im.Exe = strings.TrimSuffix(im.Exe, deletedSuffix) // an upgraded one will do
 	s.FDs = slices.DeleteFunc(s.FDs, func(fd int) bool { return fd > 2 && !slices.Contains(args, "/proc/self/fd/"+strconv.Itoa(fd)) })
 	if err := errors.Join(errs[:]...); err != nil || slices.ContainsFunc(s.FDs, func(fd int) bool { return fd > 2 }) {
@@ -137,7 +136,6 @@ func (b *Builder) execServer(ctx context.Context, f *proc.Frozen, s *image.FileS
 	for i, fd := range numbers {
 		calls.Call(unix.SYS_DUP3, uint64(free+i), uint64(fd), 0)
 	}
-	calls.Call(unix.SYS_CHDIR, calls.String(s.Dir))
 	if s.OwnGroup {
 		calls.Call(unix.SYS_SETPGID, 0, 0)
 	}

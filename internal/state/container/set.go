@@ -40,7 +40,7 @@ func refuse(pid int, format string, a ...any) error {
 }
 
 func inTransition(pid int) error {
-	return &Obstacle{PID: pid, Text: "its container is starting or ending", Retry: true}
+	return &Obstacle{PID: pid, Text: "its container is starting or ending, or is an instance (also --sharens), which is not supported", Retry: true}
 }
 
 // Set is the containers of a pod's frozen processes. The zero value has none.
@@ -113,6 +113,11 @@ func Survey(outer int, procs, servers []Process) (Set, error) {
 
 // Of returns the number of the container of a process, 0 for none.
 func (s *Set) Of(pid int) int { return s.of[pid] }
+
+// Namespace returns the container that has created a namespace such as "mnt:[4026532175]", 0 for none.
+func (s *Set) Namespace(link string) int {
+	return max(0, slices.IndexFunc(s.views, func(v *view) bool { return v.user == link || v.mnt == link }))
+}
 
 // add finds the container of p. A mount namespace without a user namespace is root's, and does not count.
 func (s *Set) add(p Process) error {

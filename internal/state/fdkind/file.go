@@ -19,10 +19,9 @@ var fileKind = Kind{
 	Survey:  func(t *Inventory) error { return errors.Join(checkDirs(t), checkProcFiles(t)) },
 	Match:   func(_ *Inventory, o *Descriptor) (bool, error) { return isFile(o), nil },
 	Capture: captureNamed, Object: fileObject, CheckRollback: checkFiles, Reusable: sameFile,
-	Named:  func(d *image.Description) bool { return !d.File.Deleted },
-	Paths:  ownPath,
-	Late:   func(d *image.Description) bool { return ofProcess(d) || d.Container != 0 },
-	Create: openFile, Reset: resetFile, Verify: verifyOffset,
+	Named: func(d *image.Description) bool { return !d.File.Deleted },
+	Paths: ownPath,
+	Late:  ofProcess, Create: openFile, Reset: resetFile, Verify: verifyOffset,
 	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
 		d.Flags &^= unix.O_DIRECT // tmpfs refuses it before Linux 6.6
 		if d.Object != 0 {

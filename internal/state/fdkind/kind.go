@@ -86,8 +86,8 @@ func Of(d *image.Description) *Kind {
 // IsNamed asks Kind.Named.
 func IsNamed(d *image.Description) bool { return Of(d).Named != nil && Of(d).Named(d) }
 
-// IsLate asks Kind.Late.
-func IsLate(d *image.Description) bool { return Of(d).Late != nil && Of(d).Late(d) }
+// IsLate asks Kind.Late. Containers, too, exist only once there are processes.
+func IsLate(d *image.Description) bool { return d.Container != 0 || Of(d).Late != nil && Of(d).Late(d) }
 
 // Socket is our duplicate of a socket, and the arguments that socket(2) had.
 type Socket struct{ FD, Domain, Type, Protocol int }

@@ -12,10 +12,13 @@ import (
 )
 
 var namespaceKind = Kind{
-	Name:  image.FDNamespace,
-	Match: func(_ *Inventory, o *Descriptor) (bool, error) { return isFile(o) && ownNamespace(o) != "", nil },
-	Capture: func(_ *Inventory, d *Description, o *Descriptor) error {
-		d.Path = ownNamespace(o)
+	Name: image.FDNamespace,
+	Match: func(t *Inventory, o *Descriptor) (bool, error) {
+		return isFile(o) && (ownNamespace(o) != "" || t.Containers.Namespace(o.Link) != 0), nil
+	},
+	Capture: func(t *Inventory, d *Description, o *Descriptor) error {
+		d.Path, _, _ = strings.Cut(o.Link, ":")
+		d.Container = t.Containers.Namespace(o.Link)
 		return nil
 	},
 	Create: openNamespace,

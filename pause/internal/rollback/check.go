@@ -22,7 +22,7 @@ func (rb *Rollback) checkBack(ctx context.Context) error {
 	if rb.hasContainers() {
 		no := &tree.Refusal{Obstacles: []string{"processes in containers cannot be rolled back in place, only restarted from their checkpoint"}}
 		rb.lost.all(rb.snap, no)
-		return errors.Join(rb.lost.err(), no)
+		return rb.lost.err()
 	}
 	err := fdtable.Check(rb.epoch(), rb.group.PIDs())
 	if no := new(tree.Refusal); err != nil && !errors.As(err, &no) {
