@@ -108,6 +108,10 @@ func (c *conductor) stageEmpty(p job.PodIndex) {
 	})
 }
 
+// rollbackTries is the attempt of a recovery from which a failed rollback has all pods rebuilt: the others
+// are likely to fail, too, as ranks in containers do.
+const rollbackTries = 3
+
 // lose asks for a recovery that counts pod p among the lost.
 func (c *conductor) lose(p job.PodIndex, move bool, what string, f *apierror.Error) {
 	r := scheduler.Recover{Pods: []job.PodIndex{p}, Why: scheduler.WhyRedo, Cause: fmt.Sprintf("%s: %s: %s", what, c.podText(p), f.Text)}
@@ -118,6 +122,8 @@ func (c *conductor) lose(p job.PodIndex, move bool, what string, f *apierror.Err
 	// the attempts of the recovery.
 	if c.j.Spec.Script != nil && !c.rec.r.IsLost(p) {
 		r.Pods, r.Cause = c.pods(), "the script cannot be rolled back in place, and is rebuilt on all nodes"
+	} else if what == "rollback" && c.rec.r.Tries >= rollbackTries {
+		r.Pods = c.pods()
 	}
 	c.redo(r)
 }

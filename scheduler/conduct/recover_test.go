@@ -356,3 +356,16 @@ func TestScriptIsRebuiltAtOnce(t *testing.T) {
 		t.Errorf("proposed: %+v", s.said)
 	}
 }
+
+func TestRollbacksThatKeepFailingRebuildAllPods(t *testing.T) {
+	for tries, want := range map[int]int{rollbackTries - 1: 1, rollbackTries: 2} {
+		s := newStepped(t, 1, nil)
+		s.lose()
+		s.said, s.l.jobs[1].rec.r.Tries = nil, tries
+		s.answer(Done{}, "stop 0")
+		s.answer(Done{Reply: &podapi.PhaseReply{LostRanks: []job.Rank{0}}}, "rollback 0")
+		if len(s.said) != 1 || s.said[0].Recover == nil || len(s.said[0].Recover.Pods) != want {
+			t.Errorf("attempt %d proposes %+v", tries, s.said)
+		}
+	}
+}
