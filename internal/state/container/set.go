@@ -145,6 +145,10 @@ func (s *Set) add(p Process) error {
 
 // checkIsolation refuses the other kinds of namespaces, and names the options that create them.
 func checkIsolation(pid, outer int) error {
+	clock, _ := os.Readlink(procfs.Path(pid, "ns/time")) // some kernels have neither link
+	if next, _ := os.Readlink(procfs.Path(pid, "ns/time_for_children")); next != clock {
+		return refuse(pid, "a time namespace of its own is not supported")
+	}
 	for _, ns := range []struct{ kind, options string }{
 		{"pid", "--pid, --containall or --compat, and not as an instance"},
 		{"ipc", "--ipc"},
