@@ -47,7 +47,6 @@ func TestScratchMovesWithTheJob(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			node, runs := nodeDir(t, c.parent), 0
 			j := newSiteJob(t, bin, "export NODE="+node+"; "+c.script)
-			j.lam += " --requeue false" // a refused restart ends at once
 			j.prolog = func(string) {
 				if runs++; runs != 2 {
 					return
