@@ -61,7 +61,7 @@ func TestOnSlurm(t *testing.T) {
 			story("inherited", inherited), onTwoNodes(story("nodes-signals", signals)), onTwoNodes(story("nodes-successor", successor)),
 			onTwoNodes(story("nodes-srun", anySrun)), onTwoNodes(story("nodes-own-requeue", ownRequeue)), onTwoNodes(story("nodes-grace", grace)))
 	}
-	run(t, slurmtest.StartSite(t, 5, "KillWait=60", "PrologFlags=Alloc", "PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=3600"), stories...)
+	run(t, slurmtest.StartSite(t, 5, "KillWait=60", "PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=3600"), stories...)
 }
 
 // TestAllProcessesSignalled runs where Slurm sends SIGTERM to every process of a job.
