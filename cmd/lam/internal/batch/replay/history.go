@@ -198,7 +198,7 @@ func (h *History) Save() error {
 	return h.pruneCopies()
 }
 
-// Remove deletes a history with its copies and links.
+// Remove deletes a history with its copies and links, except for what keepLatest saves.
 //
 // Expected errors: statefile.ErrNewer; those of the file system.
 func Remove(store string) error {
@@ -208,6 +208,11 @@ func Remove(store string) error {
 	}
 	if string(rec.Store) == store { // else they belong to the original of a copied directory
 		for _, f := range rec.Files {
+			if rec.Again && f.Rewound {
+				if err := f.keepLatest(store); err != nil {
+					return err
+				}
+			}
 			f.release()
 		}
 	}

@@ -113,6 +113,8 @@ func (s *story) play(event string) {
 		}
 		log.Close()
 		s.tick()
+	case "sweep":
+		formattest.Must(s.t, Remove(s.top+"/store"))
 	case "refused":
 		if got := strings.Join(s.conflicts, " "); got != rest {
 			s.t.Fatalf("conflicts %q, want %q", got, rest)
@@ -141,6 +143,9 @@ func TestStories(t *testing.T) {
 		"crowded":                 "crowded, echo 1 >other, " + a + "cp OUT first, " + b + "run, echo 2 >>other, repeat a, cp OUT first, begin b, is first a, is OUT b, is other 1 2",
 		"crowded and in doubt":    "crowded, " + a + "echo 1 >f, " + b + "run, repeat a, echo 2 >f, begin b, refused f, is f 2, grep -rx 1 ../aside",
 		"disk of an earlier node": "mkdir ../disk; echo old >../disk/OUT; sleep 0.05, " + b + "mv ../work ../gone; mv ../disk ../work, run, begin b, refused OUT",
+		"swept while rewound":     a + "begin b, write b OUT, finish b, run, repeat a, sweep, is OUT a, is OUT.latest-* b",
+		"swept, only a copy":      a + b + "run, echo x >OUT, repeat a, sweep, is OUT.latest-* b",
+		"swept after resuming":    a + b + "run, repeat a, begin b, sweep, test $(ls) = OUT",
 		"host file":               "echo n1 >hosts, " + b + "run, echo n2 >hosts, begin b, is hosts n2",
 		"odd name":                "begin b, write b x\xff\n y, suspend b, run, rm x*, begin b, is x* b",
 		"outside":                 "begin b, write b ../far, suspend b, run, echo >../far, begin b, is ../far b",

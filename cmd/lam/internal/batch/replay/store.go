@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -29,7 +30,9 @@ const (
 	copyChunk     = 16 << 20
 )
 
-func (h *History) copyPath(sum string) string { return filepath.Join(h.call.Store, "copies", sum) }
+const copiesName = "copies"
+
+func (h *History) copyPath(sum string) string { return filepath.Join(h.call.Store, copiesName, sum) }
 
 // sumOf identifies the first bytes of a file; "" if they cannot be read.
 func sumOf(path string, size int64) string {
@@ -192,6 +195,28 @@ func (h *History) lockUncopied() {
 			h.Notes = append(h.Notes, fmt.Sprintf("%s is too large to copy, and read-only until the job resumes, as the script would overwrite it; lam sbatch avoids that", f.Path))
 		}
 	}
+}
+
+// keepLatest saves the latest version of a rewound file beside it. A script that ends among its repeated lines leaves
+// that version nowhere else. The file itself may have a new user by now, and stays as it is.
+func (f *file) keepLatest(store string) error {
+	path, v := string(f.Path), f.latest()
+	if now, err := examine(path); err != nil || !v.regular() || v.matches(path, now) {
+		return err
+	}
+	to := path + ".latest-" + strings.ToLower(rand.Text()[:8])
+	var err error
+	if pin, ok := f.pinned(v); ok && pin.same(v.state) {
+		err = os.Link(string(f.Pin), to)
+	} else if v.Sum != "" {
+		if err = overwrite(context.Background(), to, filepath.Join(store, copiesName, v.Sum), v.Size); err != nil {
+			_ = os.Remove(to) // it is incomplete
+		}
+	}
+	if errors.Is(err, os.ErrNotExist) { // the user has removed the directory
+		return nil
+	}
+	return err
 }
 
 // release undoes pin and lockUncopied.
