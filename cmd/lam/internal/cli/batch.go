@@ -300,7 +300,7 @@ func (o *batchOptions) directory(s batch.System, wd string) (string, error) {
 
 // stopScript ends the script that has called us, and then this command, with an exit code.
 func stopScript(ctx context.Context, code int) error {
-	solo.Terminate(ctx, batch.FindShell(os.Getpid()).Callers, code)
+	solo.Terminate(ctx, batch.FindShell(os.Getpid()).Shells(), code)
 	return ended(code)
 }
 

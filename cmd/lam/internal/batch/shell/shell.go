@@ -42,7 +42,7 @@ func Find(command int, variables []string) Script {
 		st, err := procfs.ReadStat(pid)
 		env, _ := procfs.Environ(pid) // unreadable in the batch system's daemon
 		// A job may run inside another one, whose script has only the outer job's variable.
-		if err != nil || st.Session != own.Session || !sameJob(env, ids, variables) {
+		if err != nil || st.Session != own.Session || !sameJob(env, ids, variables) || interactive(pid) {
 			break
 		}
 		s.Callers, pid = slices.Insert(s.Callers, 0, pid), st.PPid
