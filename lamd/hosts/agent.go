@@ -51,7 +51,7 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 			a.leaving = true
 			_ = json.NewEncoder(out).Encode(answer{Lam: Protocol, Told: true}) // the caller may be gone
 		case <-look.C:
-			if a.heir != nil && a.succeed(ctx) {
+			if a.succeed(ctx) {
 				return 0
 			}
 		case next, more := <-requests:
@@ -64,7 +64,7 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 			if !more {
 				requests, a.cut = nil, time.Now()
 			}
-			r = next
+			r, a.idleLooks = next, 0
 		}
 		if a.leaving && !a.cut.IsZero() {
 			look.Reset(pollEvery)
@@ -123,7 +123,9 @@ type agent struct {
 	cut     time.Time // when the conversation broke off, if it did
 	leaving bool      // the batch system wants the node to end
 
-	unanswered int // questions in a row that the cluster has not answered
+	unanswered int      // questions in a row that the cluster has not answered
+	idleLooks  int      // since the last request
+	stalled    []string // as in lookOrder
 
 	trial trial.Host
 }
@@ -143,7 +145,7 @@ func (a *agent) undo() {
 func (a *agent) do(ctx context.Context, r request) (any, error) {
 	switch r.Do {
 	case doLook:
-		return with(r, func(o lookOrder) (Facts, error) { return a.look(ctx, o) })
+		return with(r, func(o lookOrder) (Facts, error) { a.stalled = o.Stalled; return a.look(ctx, o) })
 	case doExamine:
 		return with(r, func(o examineOrder) ([]doctor.Result, error) { return examineHere(ctx, o), nil })
 	case doTry:

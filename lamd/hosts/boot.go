@@ -81,6 +81,8 @@ type boot struct {
 	speed job.Speed // of the network between the hosts
 	roll  *roll     // of the cluster that the hosts are to join, nil for a new one
 
+	stalled []string // as in lookOrder
+
 	saying sync.Mutex // serialises o.Say
 }
 
@@ -231,7 +233,7 @@ func (b *boot) call(ctx context.Context, h *host) error {
 		return err
 	}
 	h.s.told = b.o.Told
-	return h.s.ask(ctx, doLook, lookOrder{b.o.RuntimeDir, b.o.StateDir}, &h.facts)
+	return h.s.ask(ctx, doLook, lookOrder{b.o.RuntimeDir, b.o.StateDir, b.stalled}, &h.facts)
 }
 
 // lowSpace is the free space below which a disk counts as full: the log and the first images would not fit.

@@ -29,6 +29,7 @@ type Held struct {
 // Expected errors: those of Boot.
 func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 	b := newBoot(o)
+	b.stalled = heir.NoMajority
 	_, err := b.bringUp(ctx)
 	if err == nil {
 		err = b.each(func(h *host) error { return h.s.ask(ctx, doHeir, heir, nil) })
@@ -95,6 +96,9 @@ const (
 // succeed checks whether the caller is gone, and if so acts as the heir when it is this
 // node's turn. It reports whether this node is to end.
 func (a *agent) succeed(ctx context.Context) (over bool) {
+	if a.heir == nil {
+		return a.bootAbandoned(ctx)
+	}
 	if a.host.Ended() {
 		return true
 	}
@@ -132,6 +136,18 @@ func (a *agent) abandoned(ctx context.Context, answered bool) bool {
 		return false
 	}
 	return exec.CommandContext(ctx, a.heir.NoMajority[0], a.heir.NoMajority[1:]...).Run() == nil
+}
+
+// stalledLooks is more looks than any stage of a boot may take.
+const stalledLooks = int(lookMax/lookEvery) + 2
+
+// bootAbandoned is abandoned for the time before the heir is known. If the caller's host dies then, its
+// requests just stop.
+func (a *agent) bootAbandoned(ctx context.Context) bool {
+	if a.idleLooks++; len(a.stalled) == 0 || a.leaving || a.idleLooks%stalledLooks != 0 {
+		return false
+	}
+	return exec.CommandContext(ctx, a.stalled[0], a.stalled[1:]...).Run() == nil
 }
 
 // turn reports whether this node is to be the heir, because no living node precedes it, or

@@ -44,3 +44,17 @@ func TestTurn(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledBootEndsIfTheCallerIsLost(t *testing.T) {
+	for _, c := range []struct {
+		command []string
+		ends    bool
+	}{{nil, false}, {[]string{"false"}, false}, {[]string{"true"}, true}} {
+		a := &agent{stalled: c.command}
+		for look := 1; look <= stalledLooks; look++ {
+			if over := a.succeed(t.Context()); over != (c.ends && look == stalledLooks) {
+				t.Errorf("%v: at look %d the node ends: %v", c.command, look, over)
+			}
+		}
+	}
+}

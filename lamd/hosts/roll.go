@@ -55,7 +55,7 @@ func (r *roll) names() []job.NodeID {
 // Expected errors: the machine has no such disk.
 func stateHere(o Options) (paths.Dirs, error) {
 	f := Facts{UID: os.Geteuid()}
-	if err := f.place(lookOrder{o.RuntimeDir, o.StateDir}); err != nil {
+	if err := f.place(lookOrder{RuntimeDir: o.RuntimeDir, StateDir: o.StateDir}); err != nil {
 		return f.Dirs, err
 	}
 	if len(f.Notes) > 0 {

@@ -48,6 +48,8 @@ type answer struct {
 type lookOrder struct {
 	RuntimeDir string `json:"runtime_dir,omitempty"`
 	StateDir   string `json:"state_dir,omitempty"`
+
+	Stalled []string `json:"stalled,omitempty"` // Heir.NoMajority, for a boot that does not go on
 }
 
 // haltOrder is for directories that look returned.
