@@ -31,8 +31,8 @@ const (
 	perTask = "mem-bind mem_bind ntasks-per-socket gpus-per-task ntasks-per-gpu gpu-bind "
 	// reserving decide what a step of Slurm holds, and how it is listed.
 	reserving = "mem mem-per-cpu overlap immediate job-name quiet "
-	// needless are refused in scripts, but lam srun has always accepted them.
-	needless = "constraint resv-ports send-libs "
+	// essential decide what runs. container-image is of the plugin Pyxis.
+	essential = "container container-image test-only het-group pack-group "
 )
 
 func among(names string) func(string) bool {
@@ -88,7 +88,7 @@ func (a *Allocation) Tasks(ctx context.Context, c batch.Command, spares int, fla
 		return nil, err
 	}
 	t.site = strings.Replace(t.site, "MpiDefault=none", "", 1) // on several nodes, tasks have always had PMI
-	t.args = c.Words(func(name string) bool { return !among(needless)(name) })
+	t.args = c.Words(func(name string) bool { return !needless(name) })
 	if err := t.plan(t.Cluster.view.environ(os.Environ())); err != nil {
 		return nil, err
 	}
@@ -101,8 +101,14 @@ func forSlurmOnly(name string) bool {
 	return !options.Followed(name) && !among(standInOnly+perTask)(name)
 }
 
+// needless reports whether, on several nodes, an option is dropped with a warning. Scripts refuse these, such as
+// those for GPUs and of the site's plugins, but lam srun has always accepted them.
+func needless(name string) bool {
+	return !options.Followed(name) && !options.Ignored(name) && !among(standInOnly+essential)(name)
+}
+
 func (t *Tasks) plan(env []string) (err error) {
-	if t.job, err = step.ReadJob(append(env, t.site)); err != nil {
+	if t.job, err = step.ReadJob(append(env, t.site, rankenv.SrunVariable+"=1")); err != nil {
 		return err
 	}
 	t.args = slices.Concat(t.args, []string{"--"}, t.command.Program)
@@ -205,7 +211,7 @@ func (t *Tasks) Step(ctx context.Context, quiet bool) []string {
 
 // warn names the options without effect that no stand-in will name.
 func (t *Tasks) warn() {
-	for _, word := range t.command.Words(among(needless)) {
+	for _, word := range t.command.Words(needless) {
 		t.a.Note("on several nodes %s has no effect", word)
 	}
 	if t.asRanks {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step/site"
+	"github.com/lampause/lampause/internal/rankenv"
 )
 
 // Options is what a call of srun asks for. A zero value means that the option was not given.
@@ -85,9 +86,7 @@ func Parse(args []string, getenv func(string) string) (*Options, error) {
 	}
 	for _, g := range given {
 		r := table[slices.IndexFunc(table, func(r row) bool { return r.syntax.Name() == g.Name })]
-		if err := r.set(g.Value); errors.Is(err, errTuning) {
-			o.Warnings = slices.Compact(append(o.Warnings, fmt.Sprintf("--%s %v", g.Name, err)))
-		} else if err != nil {
+		if err := o.set(r, g.Value, getenv); err != nil {
 			return nil, fmt.Errorf("option --%s: %w", g.Name, err)
 		}
 	}
@@ -95,6 +94,20 @@ func Parse(args []string, getenv func(string) string) (*Options, error) {
 		return nil, err
 	}
 	return o, nil
+}
+
+// set stores the value of an option, or warns that it has no effect. lam srun has always accepted devices.
+func (o *Options) set(r row, value string, getenv func(string) string) error {
+	err := r.set(value)
+	switch {
+	case errors.Is(err, errTuning):
+	case errors.As(err, new(resourceError)) && getenv(rankenv.SrunVariable) != "":
+		err = fmt.Errorf("is %w", err)
+	default:
+		return err
+	}
+	o.Warnings = slices.Compact(append(o.Warnings, fmt.Sprintf("--%s %v", r.syntax.Name(), err)))
+	return nil
 }
 
 // canonical maps the old spellings of an option to today's.
@@ -117,7 +130,7 @@ func (o *Options) readVariables(r row, getenv func(string) string, config site.C
 		case variable == "SRUN_CPUS_PER_TASK" && len(config) > 0 && !config.Before(24, 11):
 			continue
 		}
-		if err := r.set(value); err != nil {
+		if err := o.set(r, value, getenv); err != nil {
 			return fmt.Errorf("variable %s (--%s): %w", variable, name, err)
 		}
 		o.typed[name] = false

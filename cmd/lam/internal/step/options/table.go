@@ -43,6 +43,11 @@ func Followed(name string) bool {
 	return slices.ContainsFunc(append(o.placementRows(), o.taskRows()...), func(r row) bool { return r.syntax.Name() == name })
 }
 
+// Ignored reports whether the stand-in accepts an option that it does not follow.
+func Ignored(name string) bool {
+	return slices.ContainsFunc(append(tuningRows(), idleRows()...), func(r row) bool { return r.syntax.Name() == name })
+}
+
 func (o *Options) placementRows() []row {
 	return []row{
 		{"ntasks,n=", "SLURM_NPROCS SLURM_NTASKS", number(&o.Tasks, 1)},
@@ -160,11 +165,14 @@ func refuse(why string) setter {
 	return func(string) error { return errors.New("not supported under lampause: " + why) }
 }
 
+// resourceError refuses something that tasks may not need, such as a GPU.
+type resourceError struct{ error }
+
 func refuseUnlessOff(why string) setter {
 	return func(value string) error {
 		for part := range strings.SplitSeq(strings.ToLower(value), ",") {
 			if !slices.Contains([]string{"none", "no", "n", "0"}, part) && !strings.HasSuffix(part, ":0") {
-				return refuse(why)(value)
+				return resourceError{refuse(why)(value)}
 			}
 		}
 		return nil

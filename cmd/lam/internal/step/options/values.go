@@ -143,18 +143,15 @@ func (o *Options) setNodes(value string) error {
 	return number(&o.MaxNodes, o.MinNodes)(cmp.Or(most, least))
 }
 
-func (o *Options) setTaskResources(value string) error {
+func (o *Options) setTaskResources(value string) (refused error) {
 	for part := range strings.SplitSeq(strings.ReplaceAll(value, "=", ":"), ",") {
-		set := refuseUnlessOff("only cpu=N can be followed")
-		count, isCPU := strings.CutPrefix(part, "cpu:")
-		if isCPU {
-			set = number(&o.CPUsPerTask, 1)
-		}
-		if err := set(count); err != nil {
+		if count, isCPU := strings.CutPrefix(part, "cpu:"); !isCPU {
+			refused = cmp.Or(refused, refuseUnlessOff("only cpu=N can be followed")(part))
+		} else if err := number(&o.CPUsPerTask, 1)(count); err != nil {
 			return err
 		}
 	}
-	return nil
+	return refused
 }
 
 func (o *Options) setExclusive(value string) error {
