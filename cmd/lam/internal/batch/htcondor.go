@@ -23,6 +23,9 @@ func (ad classAd) text(name string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(ad[name], `"`), `"`), `\"`, `"`)
 }
 
+// id returns the name of the job. The time of submission tells the jobs of several access points apart.
+func (ad classAd) id() string { return jobID(ad["ClusterId"] + "." + ad["ProcId"] + "-" + ad["QDate"]) }
+
 // files returns the names that the files of list attributes have in the sandbox.
 func (ad classAd) files(attributes ...string) (names []string) {
 	for _, attribute := range attributes {
@@ -58,7 +61,7 @@ func detectHTCondor(_ context.Context, d *described) System {
 	}
 	h.rules.nodes, _ = strconv.Atoi(d.getenv("_CONDOR_NPROCS"))
 	if h.inScratch = job.Within(resolved(wd), []string{h.scratch}); h.inScratch && h.rules.ExitCode != 0 {
-		h.rules.sandbox = &condorSandbox{dir: h.scratch, ad: ad, run: d.session}
+		h.rules.sandbox = &condorSandbox{dir: h.scratch, ad: ad, run: d.session, inherits: d.getenv(jobVariable) != ""}
 	}
 	d.s.setDefaults(10*time.Minute, unix.SIGTERM, cmp.Or(SignalNamed(ad.text("KillSig")), unix.SIGTERM)) // the default of MachineMaxVacateTime
 	return h
@@ -72,9 +75,9 @@ func (h *htcondor) Home() string {
 	return ""
 }
 
-// Job implements System. The time of submission tells the jobs of several access points apart.
+// Job implements System.
 func (h *htcondor) Job(context.Context) (Job, error) {
-	j := h.job(jobID(h.ad["ClusterId"]+"."+h.ad["ProcId"]+"-"+h.ad["QDate"]), "")
+	j := h.job(h.ad.id(), "")
 	j.outputKeys = map[string]string{}
 	for _, o := range j.Outputs {
 		if name, ok := strings.CutPrefix(o.Path, h.scratch+"/"); ok {

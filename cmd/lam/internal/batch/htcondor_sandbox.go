@@ -23,6 +23,8 @@ type condorSandbox struct {
 	dir string
 	ad  classAd
 	run string // as in Job
+
+	inherits bool // the user asks for the checkpoints of another job
 }
 
 // Names in the sandbox.
@@ -85,13 +87,14 @@ func (s *condorSandbox) open() (origin string, err error) {
 		if _, err = os.Lstat(s.path(archiveName)); errors.Is(err, fs.ErrNotExist) {
 			err = removeAll(s.path(stateName))
 		} else {
-			err = s.tree().Restore(s.path(archiveName))
+			err = s.restore()
 		}
 	}
 	if err != nil {
 		return "", fmt.Errorf("restore the sandbox from %s: %w", archiveName, err)
 	}
-	if err := errors.Join(os.MkdirAll(s.path(stateName), 0o700), os.WriteFile(s.path(lastRunName), []byte(s.run), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(s.path(stateName), 0o700), os.WriteFile(s.path(lastRunName), []byte(s.run), 0o600),
+		os.WriteFile(s.path(s.ownerName()), nil, 0o600)); err != nil {
 		return "", err
 	}
 	text, err := os.ReadFile(s.path(originName))
@@ -99,6 +102,21 @@ func (s *condorSandbox) open() (origin string, err error) {
 		return s.dir, os.WriteFile(s.path(originName), []byte(s.dir), 0o600)
 	}
 	return string(text), err
+}
+
+// ownerName returns the name of the file that marks an archive as this job's.
+func (s *condorSandbox) ownerName() string { return stateName + "/owner-" + s.ad.id() }
+
+// restore unpacks the archive. One that came with the input files would replace them by those of an older job.
+func (s *condorSandbox) restore() error {
+	ours, err := archive.Has(s.path(archiveName), s.ownerName())
+	if err != nil {
+		return err
+	}
+	if !ours && !s.inherits {
+		return Unsuitable{errors.New("it is the checkpoint of another job: remove it from the input files")}
+	}
+	return s.tree().Restore(s.path(archiveName))
 }
 
 // Unsuitable is a job that cannot be protected as it was submitted.

@@ -42,6 +42,12 @@ func (t Tree) Restore(path string) error {
 	return err
 }
 
+// Has reports whether the archive at path has an entry.
+func Has(path, name string) (found bool, err error) {
+	err = each(path, func(h *tar.Header, _ io.Reader) error { found = found || h.Name == name; return nil })
+	return found, err
+}
+
 // each visits the entries of an archive.
 func each(path string, visit func(*tar.Header, io.Reader) error) error {
 	f, err := os.Open(path)
