@@ -21,6 +21,7 @@ import (
 // Scope describes the scratch space of a job. All paths are absolute and have no symbolic links.
 type Scope struct {
 	JobID string `json:"job_id,omitempty"` // of the batch system
+	Task  string `json:"task,omitempty"`   // of an array whose other tasks use JobID too
 	Home  string `json:"home,omitempty"`
 
 	// Named has the user's local directories that variables such as TMPDIR point to, by variable.
@@ -34,7 +35,9 @@ type Scope struct {
 var (
 	scratchVariable = regexp.MustCompile(`TMP|TEMP(DIR)?$|SCRATCH|SCRDIR|JOBFS|^LOCAL(DIR)?$`)
 	scratchPath     = regexp.MustCompile(`^/(var/tmp|dev/shm|[^/]*(tmp|scratch|local)[^/]*)(/|$)`)
-	randomName      = regexp.MustCompile(`^tmp\w{6,}$|[._-][[:alnum:]]{6,}$`)
+	randomName      = regexp.MustCompile(`^tmp\.[[:alnum:]]{10}$|^tmp\w{8}$`)
+	randomSuffix    = regexp.MustCompile(`(?:^tmp|[._-])[[:alnum:]]([[:alnum:]]{5,})$`)
+	serialNumber    = regexp.MustCompile(`[0-9]{5}|^[0-9.]+$`)
 )
 
 // Find returns the scope of a program with the environment env and the working directory work, which may be "".
@@ -47,6 +50,10 @@ func Find(env []string, work string, durable ...string) Scope {
 	}
 	s := Scope{Home: resolve(vars["HOME"]), Named: map[string]string{}}
 	s.JobID, _, _ = strings.Cut(cmp.Or(vars["SLURM_JOB_ID"], vars["PBS_JOBID"], vars["LSB_JOBID"], vars["JOB_ID"]), ".")
+	s.Task = arrayTask(vars)
+	ours := func(dir string) bool { // under Slurm the id is also this task's own
+		return s.hasJobID(filepath.Base(dir)) && (vars["SLURM_JOB_ID"] != "" || s.hasTask(filepath.Base(dir)))
+	}
 	work, submit := resolve(work), SubmitDir(env)
 	durable = slices.DeleteFunc(append([]string{s.Home, submit}, durable...), func(dir string) bool { return dir == "" })
 	usable := func(dir string) bool {
@@ -58,16 +65,16 @@ func Find(env []string, work string, durable ...string) Scope {
 		}
 		switch dir := resolve(value); {
 		case !usable(dir):
-		case name == "SLURM_TMPDIR", name == "PBS_JOBFS", s.hasJobID(filepath.Base(dir)), s.hasJobID(filepath.Base(filepath.Dir(dir))):
+		case name == "SLURM_TMPDIR", name == "PBS_JOBFS", ours(dir), ours(filepath.Dir(dir)):
 			s.Named[name], s.PerJob = dir, append(s.PerJob, dir)
-		case name == "TMPDIR" && within(work, dir):
+		case name == "TMPDIR" && within(work, dir) && isGenerated(dir, vars["USER"]) && !s.hasJobID(filepath.Base(dir)):
 			s.Named[name], s.PerJob = dir, append(s.PerJob, work)
 		case name == "TMPDIR", !job.Within(dir, durable):
 			s.Named[name] = dir
 		}
 	}
 	for dir := work; scratchPath.MatchString(dir) && !job.Within(dir, durable); dir = filepath.Dir(dir) {
-		if s.hasJobID(filepath.Base(dir)) && usable(dir) {
+		if ours(dir) && usable(dir) {
 			s.PerJob = append(s.PerJob, dir)
 			break
 		}
@@ -75,6 +82,30 @@ func Find(env []string, work string, durable ...string) Scope {
 	slices.Sort(s.PerJob)
 	s.PerJob = slices.Compact(s.PerJob)
 	return s
+}
+
+// arrayTask returns Scope.Task. Slurm gives the id of an array to one of its tasks, other systems to all.
+func arrayTask(vars map[string]string) string {
+	if id := vars["SLURM_JOB_ID"]; id != "" && id == vars["SLURM_ARRAY_JOB_ID"] {
+		return vars["SLURM_ARRAY_TASK_ID"]
+	}
+	if task := cmp.Or(vars["SGE_TASK_ID"], vars["LSB_JOBINDEX"]); task != "undefined" && task != "0" {
+		return task
+	}
+	return ""
+}
+
+// isGenerated reports whether a directory that the user owns seems to be made for one job, unlike /scratch/$USER.
+func isGenerated(dir, user string) bool {
+	name := filepath.Base(dir)
+	return dir == "/tmp" || name != user && (serialNumber.MatchString(name) || isRandom(name))
+}
+
+// isRandom reports whether a name looks as if mktemp chose it.
+func isRandom(name string) bool {
+	m := randomSuffix.FindStringSubmatch(name)
+	return randomName.MatchString(name) && strings.ContainsAny(name, ".0123456789") ||
+		m != nil && m[1] != strings.ToLower(m[1]) && m[1] != strings.ToUpper(m[1])
 }
 
 // SubmitDir returns the directory from which the batch job was submitted, or "".
@@ -105,8 +136,18 @@ func isUsersLocalDir(dir string) bool {
 		int(st.Uid) == os.Geteuid() && filesys.KindAt(dir).Local()
 }
 
+func wordsOf(name string) []string {
+	return strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune("._-", r) })
+}
+
+// hasTask reports whether a name with the job's id is not that of the whole array.
+func (s *Scope) hasTask(name string) bool {
+	words := wordsOf(name)
+	return s.Task == "" || slices.Contains(words[slices.Index(words, s.JobID)+1:], s.Task)
+}
+
 func (s *Scope) hasJobID(name string) bool {
-	words := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune("._-", r) })
+	words := wordsOf(name)
 	return s.JobID != "" && (slices.Contains(words, s.JobID) || slices.Contains(words, "job"+s.JobID))
 }
 
@@ -114,7 +155,14 @@ func (s *Scope) hasJobID(name string) bool {
 // the job's id, or looks as if mktemp chose it.
 func (s *Scope) Unique(path string, mode uint32) bool {
 	name := filepath.Base(path)
-	return s.hasJobID(name) || mode&0o077 == 0 && randomName.MatchString(name) && (strings.HasPrefix(name, "tmp") || name != strings.ToLower(name))
+	return s.hasJobID(name) && s.hasTask(name) || mode&0o077 == 0 && isRandom(name)
+}
+
+// Removable reports whether a name that the job has created may be removed while the job waits for its next run.
+// Disks like /scratch are left alone: on a workstation they hold results, and that run may never come.
+func (s *Scope) Removable(path string, mode uint32) bool {
+	temporary := job.Within(path, []string{"/tmp", "/var/tmp", "/dev/shm"}) && s.Temporary(path)
+	return s.JobID != "" && (temporary || job.Within(path, s.PerJob)) && s.Unique(path, mode)
 }
 
 // Temporary reports whether path is in a directory that exists for temporary files, to judge by its name.

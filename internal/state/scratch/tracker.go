@@ -19,6 +19,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -149,6 +150,9 @@ func (t *Tracker) Unsaved(ctx context.Context, root string) (bytes int64, err er
 	return bytes, err
 }
 
+// mpiSegment matches the shared memory of MPI libraries. Other jobs may use any other, such as a lock or a cache.
+var mpiSegment = regexp.MustCompile(`^/dev/shm/((vader|sm)_segment\.|osc_(sm|rdma)\.|open_mpi\.|mpich_shar_|mpich_shm_|ucx_shm_|Intel_MPI_)`)
+
 // Vacate removes from this node what the job will not find here again, after its last checkpoint m has ended it:
 // the segments of its MPI and, in a batch job, the temporary files that no other job can know of. Files that have
 // changed since stay.
@@ -156,9 +160,8 @@ func (t *Tracker) Vacate(m *image.Manifest) {
 	base, unique := t.committed(), map[string]bool{}
 	for i := range m.Places {
 		at := &m.Places[i]
-		segment := at.Object != 0 && m.Objects[at.Object-1].Kind == image.ObjectShm && at.Mode&0o007 == 0
-		temporary := t.Scope.JobID != "" && t.Scope.Temporary(at.Path) && t.Scope.Unique(at.Path, at.Mode)
-		unique[at.Path] = at.Created && (segment || temporary || unique[filepath.Dir(at.Path)])
+		segment := at.Object != 0 && m.Objects[at.Object-1].Kind == image.ObjectShm && mpiSegment.MatchString(at.Path)
+		unique[at.Path] = at.Created && (segment || t.Scope.Removable(at.Path, at.Mode) || unique[filepath.Dir(at.Path)])
 	}
 	for _, at := range slices.Backward(m.Places) {
 		var st unix.Stat_t
