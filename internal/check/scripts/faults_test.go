@@ -1,6 +1,7 @@
 package scripts
 
 import (
+	"bytes"
 	"crypto/rand"
 	"os"
 	"path/filepath"
@@ -40,12 +41,23 @@ func (r *run) suffer(faults []fault) int {
 			r.c.Until(r.id, limit, "requeued", func(now map[string]string) bool {
 				return ended(now) || now["Restarts"] != job["Restarts"] && now["JobState"] != "COMPLETING"
 			})
+			r.logOutput()
 		}
 		must(r.t, os.Remove(link))
 	}
 	r.c.Until(r.id, limit, "over", ended)
 	release()
 	return len(faults)
+}
+
+// logOutput logs the messages of a run, which the next one may roll back.
+func (r *run) logOutput() {
+	files, _ := filepath.Glob(r.dir + "/slurm-*.out") // the pattern is good
+	for _, name := range files {
+		if text, err := os.ReadFile(name); err == nil {
+			r.t.Logf("a run has ended:\n%s", bytes.Join(message.FindAll(text, -1), nil))
+		}
+	}
 }
 
 // inject causes a fault. The job's first node stays unavailable until release.
