@@ -51,8 +51,9 @@ func Find(env []string, work string, durable ...string) Scope {
 	s := Scope{Home: resolve(vars["HOME"]), Named: map[string]string{}}
 	s.JobID, _, _ = strings.Cut(cmp.Or(vars["SLURM_JOB_ID"], vars["PBS_JOBID"], vars["LSB_JOBID"], vars["JOB_ID"]), ".")
 	s.Task = arrayTask(vars)
-	ours := func(dir string) bool { // under Slurm the id is also this task's own
-		return s.hasJobID(filepath.Base(dir)) && (vars["SLURM_JOB_ID"] != "" || s.hasTask(filepath.Base(dir)))
+	ours := func(dir string) bool {
+		ofProlog := vars["SLURM_JOB_ID"] != "" && within(resolve(vars["TMPDIR"]), dir) // it runs for each task
+		return s.hasJobID(filepath.Base(dir)) && (ofProlog || s.hasTask(filepath.Base(dir)))
 	}
 	work, submit := resolve(work), SubmitDir(env)
 	durable = slices.DeleteFunc(append([]string{s.Home, submit}, durable...), func(dir string) bool { return dir == "" })

@@ -23,6 +23,19 @@ func TestSharedDirectoryIsNotPerJob(t *testing.T) {
 	}
 }
 
+func TestDirectoryOfAnArrayIsShared(t *testing.T) {
+	dir := t.TempDir() + "/4711"
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{"SCRATCH": false, "TMPDIR": true} {
+		s := Find([]string{"SLURM_JOB_ID=4711", "SLURM_ARRAY_JOB_ID=4711", "SLURM_ARRAY_TASK_ID=3", name + "=" + dir}, dir)
+		if got := len(s.PerJob) > 0; got != want {
+			t.Errorf("$%s belongs to one task: %v, want %v", name, got, want)
+		}
+	}
+}
+
 func TestOnlyPrivateTemporaryNamesAreRemovable(t *testing.T) {
 	const plain, array = "SLURM_JOB_ID=7", "SLURM_JOB_ID=7 SLURM_ARRAY_JOB_ID=7 SLURM_ARRAY_TASK_ID=3"
 	for _, c := range []struct {
