@@ -299,7 +299,8 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 			return c.step.Save()
 		},
 	})
-	s.Took = min(s.Took, took()) // a suspension must not widen the interval and the margin
+	// A suspension must not widen the interval and the margin; 0 would mean that nothing was measured.
+	s.Took = min(s.Took, max(took(), time.Millisecond))
 	return saved{Saved: s, last: last, err: err}
 }
 
