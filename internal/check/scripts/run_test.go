@@ -76,8 +76,9 @@ func (r *run) prepare(s script) {
 const firstJob = "FirstJobId=20000000"
 
 var (
-	jobID   = regexp.MustCompile(`20000\d{3}`)
-	message = regexp.MustCompile(`(?m)^(lam|srun|slurmstepd\S*): .*\n(  .*\n)*`)
+	jobID = regexp.MustCompile(`20000\d{3}`)
+	// Slurm sends SIGCONT to all processes before it ends a run, and Open MPI's launcher reports that.
+	message = regexp.MustCompile(`(?m)^(lam|srun|slurmstepd\S*): .*\n(  .*\n)*|^mpirun.openmpi: Forwarding signal 18 to job\n`)
 )
 
 // collect reads the job's directory.
