@@ -61,7 +61,7 @@ func TestConflictIsNotRequeued(t *testing.T) {
 
 func TestSrunKeepsFileOptions(t *testing.T) {
 	c, err := ParseSrun(strings.Fields("--files-exempt *.log --files-dir out -n1 --keep-changed ./a"))
-	if got := fmt.Sprint(c.Own, c.Options, c.Program); err != nil || got != "[--files-exempt *.log --files-dir out --keep-changed] [-n1] [./a]" {
+	if got := fmt.Sprint(c.Own, c.Options, c.Program); err != nil || got != "[--files-exempt *.log --files-dir out --keep-changed] [{ntasks 1 [-n1]}] [./a]" {
 		t.Errorf("%s, %v", got, err)
 	}
 }
