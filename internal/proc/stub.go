@@ -267,9 +267,29 @@ func (f *Frozen) load(th *Thread, r *kernel.Regs) error {
 	return f.sys.SetRegs(th.TID, r)
 }
 
-// wait waits for th's next stop. Events are returned; a SIGSTOP that came in
-// between is noted, to be sent again when th is released.
+// wait waits for a stop of th, which runs injected code, at which no SIGTRAP is left pending.
+//
+// SIGCONT, a group stop and Interrupt each cause an EventStop, which the kernel reports before any
+// signal, even if the code has finished and raised its SIGTRAP. That signal would kill the program
+// after the thaw, so th is resumed to take it, which executes no instruction. Source: get_signal in
+// kernel/signal.c.
 func (f *Frozen) wait(th *Thread, deadline time.Time) (unix.WaitStatus, error) {
+	for range maxStops {
+		ws, err := f.nextStop(th, deadline)
+		if err != nil || int(ws)>>16 != kernel.EventStop || !aboutToTrap(th) {
+			return ws, err
+		}
+		if err := twice(func() error { return f.sys.Cont(th.TID, 0) }); err != nil {
+			return ws, err
+		}
+		th.running = true
+	}
+	return 0, kernel.ErrTimeout
+}
+
+// nextStop waits for th's next stop. Events are returned; a SIGSTOP that came in
+// between is noted, to be sent again when th is released.
+func (f *Frozen) nextStop(th *Thread, deadline time.Time) (unix.WaitStatus, error) {
 	ws, err := f.sys.WaitStop(th.TID, deadline)
 	if err != nil {
 		if errors.Is(err, kernel.ErrGone) {

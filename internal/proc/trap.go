@@ -20,6 +20,12 @@ func (f *Frozen) ignoresTrap() bool {
 	return err == nil && st.SigIgn&sigTrapBit != 0
 }
 
+// aboutToTrap reports whether th has a SIGTRAP pending that it does not block.
+func aboutToTrap(th *Thread) bool {
+	st, err := procfs.ReadStatus(th.TID)
+	return err == nil && st.SigPnd&^st.SigBlk&sigTrapBit != 0
+}
+
 // advance resumes th, which is at or in a system call, until its next stop. That is just after the
 // call, unless SIGTRAP is ignored: then the entry of the call is a stop of its own.
 func (f *Frozen) advance(th *Thread, ignored bool) error {

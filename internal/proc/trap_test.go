@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
@@ -44,6 +46,57 @@ func TestIgnoredTrapStaysIgnored(t *testing.T) {
 				t.Fatalf("call %d (%s): SIGTRAP is not ignored any more", n, hit)
 			}
 		}
+	}
+	p.finish()
+}
+
+// TestContinuedDuringLastCall has SIGCONT arrive during the last injected call before a thaw.
+func TestContinuedDuringLastCall(t *testing.T) {
+	p := start(t, build(t, "count"))
+	tr, ctx := newTracer(t, nil), testCtx(t)
+	f, err := tr.Freeze(ctx, p.pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(f.Prepare(ctx), f.Settle(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	ret, err := onThread(tr, func() (int64, error) {
+		return f.step(ctx, f.Leader(), unix.SYS_KILL, uint64(f.PID), uint64(unix.SIGCONT))
+	})
+	if err := errors.Join(err, f.Thaw(ctx)); err != nil || ret != 0 {
+		t.Fatalf("kill returned %d, %v", ret, err)
+	}
+	p.finish()
+}
+
+// TestContinuedDuringExec has SIGCONT arrive before the step out of execve.
+func TestContinuedDuringExec(t *testing.T) {
+	path := build(t, "count")
+	p := start(t, path)
+	armed := false
+	tr := newTracer(t, func(op string, pid int) unix.Errno {
+		if armed && op == "ptrace singlestep" {
+			armed = false
+			if err := unix.Kill(pid, unix.SIGCONT); err != nil {
+				t.Error(err)
+			}
+		}
+		return 0
+	})
+	ctx := testCtx(t)
+	f, err := tr.Freeze(ctx, p.pid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	child, err := f.CloneProcess(ctx, CloneArgs{Flags: unix.CLONE_PARENT})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = child.Prepare(ctx)
+	armed = true
+	if err := errors.Join(err, child.Exec(ctx, path, []string{path}, nil), child.Prepare(ctx), child.Kill(), f.Thaw(ctx)); err != nil {
+		t.Fatal(err)
 	}
 	p.finish()
 }
