@@ -71,6 +71,8 @@ type Daemon struct {
 	node   *node.Node
 	quorum *quorum.Quorum
 	relay  *relay.Relay
+
+	storing storeRequests
 }
 
 // Run runs a node's daemon until ctx ends. A node that the others declared
@@ -211,7 +213,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 		Rest:    d.lull.Rest,
 		Late:    d.member.Late,
 		Lead:    func(ctx context.Context, term uint64) { d.lead.Run(ctx, term) },
-		Idle:    func(ctx context.Context) bool { return d.lead.Idle(ctx) },
+		Idle:    func(ctx context.Context) bool { return d.lead.Idle(ctx) && d.storing.none() },
 		Silence: func(ctx context.Context, n job.NodeID) (time.Duration, error) { return quorum.Silence(ctx, d.peers, n) },
 	})
 	if err != nil {
@@ -275,6 +277,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 		Images: d.stores, Acked: d.stores.Acked, Earlier: d.stores.Earlier, DropEnded: d.stores.DropEnded, Conflicts: leftover.Conflicts,
 		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile, PodRange: d.cfg.PodRange,
 	}).Handler()
+	handlers = d.storing.count(handlers)
 	tcp := http.NewServeMux()
 	d.node.Routes(tcp)
 	d.images.Routes(tcp)

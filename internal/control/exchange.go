@@ -32,6 +32,8 @@ func (c *Client) Get(ctx context.Context, path string, stream bool) (*http.Respo
 	return nil, apierror.New(apierror.Unavailable, "%w in %s: %v", ErrNoDaemon, c.where, err)
 }
 
+var errLost = errors.New("lost the lamd")
+
 // ask sends r to one lamd. An error that forbids asking another is a
 // *stopError: the server's own, or one after which it is not known whether a
 // request that must not be repeated arrived.
@@ -47,7 +49,7 @@ func (c *Client) ask(ctx context.Context, socket string, r request) (*http.Respo
 	if err != nil {
 		_ = conn.Close()
 		if !r.again {
-			return nil, &stopError{apierror.New(apierror.Internal, "lost the lamd during %s %s: it may have been done: %w", r.method, r.path, err)}
+			return nil, &stopError{apierror.New(apierror.Internal, "%w during %s %s: it may have been done: %w", errLost, r.method, r.path, err)}
 		}
 		return nil, err
 	}

@@ -2,11 +2,15 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
+	"time"
 
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -27,14 +31,27 @@ type Shared struct {
 //
 // Expected errors: *apierror.Error, naming node and cause; dir then has what it had.
 func (c *Client) CheckpointTo(ctx context.Context, id job.ID, dir string) (Checkpointed, error) {
-	return c.store(ctx, id, "/checkpoint", dir)
+	return c.store(ctx, id, "/checkpoint?", dir)
 }
 
-// VacateTo is CheckpointTo, and ends the job then, with job.ExitCheckpoint.
+// VacateTo is CheckpointTo, and ends the job then, with job.ExitCheckpoint. If the leader changes meanwhile,
+// it asks the next one.
 //
-// Expected errors: as CheckpointTo; the job runs on.
+// Expected errors: as CheckpointTo; the job runs on, unless the cluster has stopped answering.
 func (c *Client) VacateTo(ctx context.Context, id job.ID, dir string) (Checkpointed, error) {
-	return c.store(ctx, id, "/vacate", dir)
+	const minRepeats = 2 // one checkpoint may take longer than retryFor
+	done, err := c.store(ctx, id, "/vacate?", dir)
+	deadline := time.Now().Add(retryFor)
+	for n := 0; leaderLost(err) && (n < minRepeats || time.Now().Before(deadline)) && wait.Sleep(ctx, retryPause); n++ {
+		done, err = c.store(ctx, id, "/vacate?again=1&", dir)
+	}
+	return done, err
+}
+
+// leaderLost reports whether a request got no answer from the leader, in a cluster that can elect another.
+func leaderLost(err error) bool {
+	var e *apierror.Error
+	return errors.Is(err, errLost) || errors.As(err, &e) && e.Code == apierror.Unavailable && !e.Tell && !errors.Is(err, ErrNoDaemon)
 }
 
 func (c *Client) store(ctx context.Context, id job.ID, verb, dir string) (Checkpointed, error) {
@@ -42,7 +59,7 @@ func (c *Client) store(ctx context.Context, id job.ID, verb, dir string) (Checkp
 	if err := os.MkdirAll(dir, 0o700); err != nil { // no node makes it: it may lack the file system
 		return done, fmt.Errorf("directory for checkpoints: %w", err)
 	}
-	err := c.call(ctx, request{method: http.MethodPost, path: jobPath(id, verb+"?to="+url.QueryEscape(dir))}, &done)
+	err := c.call(ctx, request{method: http.MethodPost, path: jobPath(id, verb+"to="+url.QueryEscape(dir))}, &done)
 	return done, err
 }
 

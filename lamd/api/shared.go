@@ -55,33 +55,6 @@ func orInternal(c apierror.Code) apierror.Code {
 	return c
 }
 
-// vacate ends a job with a checkpoint, which ?to=DIR stores in a shared directory first.
-func (a *API) vacate(r *http.Request) (any, error) {
-	dir := r.URL.Query().Get("to")
-	if _, j, err := a.find(r); dir == "" || err != nil || j.State.Final() { // the verb reports these cases
-		done, err := a.verb(conduct.Verb{Kind: conduct.VerbVacate})(r)
-		if err == nil && j != nil {
-			a.awaitStop(r.Context(), j.ID)
-		}
-		return done, err
-	}
-	done, err := a.saved(r, dir, conduct.VerbSave)
-	if err != nil {
-		return nil, err
-	}
-	_, j, err := a.find(r)
-	if err != nil {
-		return nil, err
-	}
-	err = a.cfg.Apply(r.Context(), scheduler.Command{End: &scheduler.End{
-		Job: j.ID, Code: job.ExitCheckpoint, Keep: true, Reason: fmt.Sprintf("vacated; `lam restart %s` goes on from epoch %d", dir, done.Epoch),
-	}})
-	if err == nil && a.awaitRetired(r.Context(), j.ID) == nil {
-		_ = a.cfg.Images.Release(r.Context(), dir, j, true) // on failure the directory is updated some seconds later
-	}
-	return done, err
-}
-
 // restartFrom starts the job whose checkpoints are in a shared directory. The job gets a
 // new number, because its old number may belong to another job in this cluster.
 func (a *API) restartFrom(r *http.Request) (any, error) {

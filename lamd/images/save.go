@@ -121,6 +121,9 @@ func (v *saving) done(ctx context.Context) error {
 // undo removes what did not become whole. While the directory may have the epoch, the log says
 // so, too.
 func (v *saving) undo(ctx context.Context) error {
+	if _, leads := v.Term(); !leads { // it could remove what the next leader is storing
+		return nodeapi.ErrNotLeading
+	}
 	_, err := v.do(ctx, v.nodes, claimMax, v.request(nodeapi.SharedClaim))
 	if err != nil && v.sealed {
 		return err

@@ -1,0 +1,96 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/scheduler/conduct"
+)
+
+// faultyVacate is conductor, images and log of a vacate in which one step fails once.
+type faultyVacate struct {
+	leads
+	Images
+	w      *world
+	step   string
+	err    error // nil cuts the connection, as Proxy does
+	failed atomic.Bool
+	epochs atomic.Uint32
+}
+
+func (f *faultyVacate) at(step string) error {
+	if step != f.step || f.failed.Swap(true) {
+		return nil
+	}
+	if f.err == nil {
+		panic(http.ErrAbortHandler)
+	}
+	return f.err
+}
+
+func (f *faultyVacate) Verb(context.Context, conduct.Verb) (conduct.Answer, error) {
+	return conduct.Answer{Epoch: job.Epoch(f.epochs.Add(1))}, f.at("checkpoint")
+}
+
+func (f *faultyVacate) Save(_ context.Context, _ job.ID, e job.Epoch, dir string) (int64, error) {
+	f.w.change(func(_ *scheduler.State, j *scheduler.Job) {
+		j.Shared = &scheduler.Shared{Dir: dir, Epochs: []job.Epoch{e}}
+	})
+	return 0, f.at("save")
+}
+
+func (f *faultyVacate) apply(_ context.Context, c scheduler.Command) error {
+	if err := f.at("before the end"); err != nil {
+		return err
+	}
+	f.w.change(func(_ *scheduler.State, j *scheduler.Job) {
+		j.State, j.Reason, j.Retired = job.Failed, c.End.Reason, true
+	})
+	return f.at("after the end")
+}
+
+func (f *faultyVacate) Release(context.Context, string, *scheduler.Job, bool) error {
+	return f.at("release")
+}
+
+func TestVacateSurvivesAChangeOfLeader(t *testing.T) {
+	for _, c := range []struct {
+		step string
+		err  error
+		want job.Epoch // 0: it fails, and the job runs on
+	}{
+		{"checkpoint", nodeapi.ErrNotLeading, 2},
+		{"save", &scheduler.ErrNotLeader{}, 2},
+		{"before the end", &scheduler.ErrNotLeader{}, 2},
+		{"after the end", scheduler.ErrUnknownOutcome, 1},
+		{"release", nil, 1},
+		{"save", apierror.New(apierror.NoSpace, "full"), 0},
+	} {
+		t.Run(c.step, func(t *testing.T) {
+			w, dir := newWorld(), t.TempDir()
+			w.change(func(_ *scheduler.State, j *scheduler.Job) { j.Spec.UID = uint32(os.Getuid()) })
+			f := &faultyVacate{leads: 1, w: w, step: c.step, err: c.err}
+			a := w.api(t, nil)
+			a.cfg.Lead, a.cfg.Images, a.cfg.Apply = f, f, f.apply
+			client := serve(t, a).client
+			if _, err := client.Jobs(t.Context()); err != nil { // waits for the socket
+				t.Fatal(err)
+			}
+			done, err := client.VacateTo(t.Context(), 7, dir)
+			ended := w.state().Jobs[7].State.Final()
+			if done.Epoch != c.want || ended != (err == nil) || !f.failed.Load() {
+				t.Fatalf("epoch %d, want %d; ended: %v; %v", done.Epoch, c.want, ended, err)
+			}
+			if _, err := client.VacateTo(t.Context(), 7, dir); ended != (err != nil) {
+				t.Errorf("a new request; ended: %v; %v", ended, err)
+			}
+		})
+	}
+}
