@@ -185,8 +185,11 @@ func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script
 func newScriptHelpers() []*cobra.Command {
 	return []*cobra.Command{{
 		Use: script.StartCommand + " DIR COMMAND...", Short: "Become a protected script",
-		Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
-		RunE: func(_ *cobra.Command, args []string) error {
+		Hidden: true, DisableFlagParsing: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) < 2 {
+				return cmd.Help()
+			}
 			err, code := script.Start(args[0], args[1:]), syscall.ENOENT
 			errors.As(err, &code)
 			return WithExit(int(code), err) // Slurm also ends with the errno
@@ -195,6 +198,9 @@ func newScriptHelpers() []*cobra.Command {
 		Use: script.StandInCommand + " COMMAND...", Short: "Run in the place of a command of Slurm",
 		Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "--help" {
+				return cmd.Help()
+			}
 			lam, err := os.Executable()
 			if err != nil {
 				return err
