@@ -61,7 +61,8 @@ ConstrainRAMSpace=yes
 `
 
 // epilog ends and removes what a job has left on a node, and notes what that was: what the last
-// one left of a user's jobs that share the node. Those may be about to start, or to end.
+// one left of a user's jobs that share the node. Those may be about to start, or to end. Programs
+// may leave files in the job's own $TMPDIR, as they do without lampause; lampause may not.
 const epilog = `#!/bin/bash
 PATH=DIR/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export SLURM_CONF=DIR/slurm.conf
@@ -71,7 +72,8 @@ found=$(
 	ps -eo args= | grep '^slurmstepd: ' | grep -qvF "[$SLURM_JOB_ID." && exit
 	ps -o args= -U "$SLURM_JOB_UID"
 	pkill -KILL -U "$SLURM_JOB_UID"
-	find /tmp /dev/shm -xdev -mindepth 1 -user "$SLURM_JOB_UID" -not -path 'TOP*' -not -regex '/tmp/scratch/[^/]*' -print -delete
+	find /tmp /dev/shm -xdev -mindepth 1 -user "$SLURM_JOB_UID" -not -path 'TOP*' \
+		\( -not -path '/tmp/scratch/*' -o -path '*lam*' \) -print -delete
 )
 rm -rf /tmp/scratch/"$SLURM_JOB_ID".*
 echo -n "$found" >>DIR/left.$SLURM_JOB_ID.$(hostname)
