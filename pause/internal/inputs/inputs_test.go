@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -69,7 +70,7 @@ func TestEndedWhileWritten(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- cmd.Wait() }()
 		for len(ended) == 0 {
-			if _, err := new(Cache).get(cmd.Process.Pid, path); err != nil {
+			if _, err := new(Cache).get(procfs.Root(cmd.Process.Pid), path); err != nil {
 				t.Fatal(err)
 			}
 		}
