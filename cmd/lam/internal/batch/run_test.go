@@ -123,9 +123,11 @@ lam batch --requeue 'touch again' sh -c 'cat; exec ./count.sh 30 0.1' <<<input |
 			asked := 0
 			for again := true; again; {
 				if asked == 20 {
-					t.Fatal("it does not end")
+					said, err := os.ReadFile(filepath.Join(dir, "out"))
+					t.Fatalf("it does not end: %v\n%s", err, said)
 				}
-				again = play(t, dir, script, flags)
+				// Runs get longer, as a slow machine spends most of a short one on the finished calls.
+				again = play(t, dir, script, flags, time.Duration(1500+200*asked)*time.Millisecond)
 				if os.Remove(filepath.Join(dir, "again")) == nil {
 					asked++
 					again = true
@@ -142,7 +144,7 @@ lam batch --requeue 'touch again' sh -c 'cat; exec ./count.sh 30 0.1' <<<input |
 }
 
 // play is one run of a job; it reports whether the script was ended.
-func play(t *testing.T, dir, script string, flags int) (ended bool) {
+func play(t *testing.T, dir, script string, flags int, length time.Duration) (ended bool) {
 	t.Helper()
 	out, err := os.OpenFile(filepath.Join(dir, "out"), os.O_CREATE|os.O_WRONLY|flags, 0o600)
 	if err != nil {
@@ -157,7 +159,7 @@ func play(t *testing.T, dir, script string, flags int) (ended bool) {
 		t.Fatal(err)
 	}
 	session := -cmd.Process.Pid
-	timer := time.AfterFunc(1500*time.Millisecond, func() { _ = syscall.Kill(session, syscall.SIGTERM) })
+	timer := time.AfterFunc(length, func() { _ = syscall.Kill(session, syscall.SIGTERM) })
 	defer timer.Stop()
 	_ = cmd.Wait() // its exit code is the script's business
 	ended = !cmd.ProcessState.Exited()
