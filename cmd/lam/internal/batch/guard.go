@@ -151,14 +151,14 @@ func (c *carrier) enter(ctx context.Context) error {
 		c.OnConflict = job.ConflictRefuse
 	}
 	if c.entered = err == nil; c.entered && replaced {
-		return c.withHistory(ctx, c.renewJournal)
+		return c.withHistory(ctx, func(h *replay.History, _ context.Context) error { return c.renewJournal(h) })
 	}
 	return err
 }
 
 // renewJournal replaces the journal of a directory that the script has removed and made again. It has nothing to
 // roll back if the program has not run since its checkpoint; otherwise it stays, and refuses the restart.
-func (c *carrier) renewJournal(h *replay.History, _ context.Context) error {
+func (c *carrier) renewJournal(h *replay.History) error {
 	r := &c.step.Record
 	epochs, err := c.step.Newest()
 	if len(epochs) == 0 || r.Cluster || len(r.Files.Dirs) == 0 || !r.exact(epochs[0]) || !h.Intact() {

@@ -116,8 +116,9 @@ func (c *carrier) stop(ctx context.Context, why error) error {
 
 // restoreOutput gives the call's output, which the script has emptied, what the program has printed so far.
 func (c *carrier) restoreOutput(ctx context.Context) error {
-	mark, err := &c.step.Record.End, error(nil)
+	mark := &c.step.Record.End
 	if c.step.Record.Status == nil {
+		var err error
 		if mark, err = c.step.newestMark(); mark == nil {
 			return err
 		}

@@ -17,7 +17,7 @@ import (
 // IDVariable makes the stand-in the whole protected program, as under lam srun, and gives its step a number.
 const IDVariable = "LAM_STEP_ID"
 
-// RankFlag, before the options of srun, makes "lam step" one task of the step: the rank that a pod has started.
+// RankFlag before the options of srun makes "lam step" one task of the step: the rank that a pod has started.
 const RankFlag = "--lam-rank"
 
 // soleStep takes the place of the registry when no other step can exist.
