@@ -62,11 +62,12 @@ func vacateReason(dir string, e job.Epoch) string {
 
 // vacatedTo returns the checkpoint with which storeAndEnd has ended a job; epoch 0 if it has not.
 func vacatedTo(j *scheduler.Job, dir string) (done control.Checkpointed) {
-	if !j.State.Final() || j.Shared == nil {
+	vacated := j.State.Final() && !j.Own && j.ExitCode != nil && *j.ExitCode == job.ExitCheckpoint
+	if !vacated || j.Shared == nil || j.Shared.Dir != dir || len(j.Epochs) == 0 {
 		return done
 	}
 	for _, e := range j.Shared.Epochs {
-		if j.Reason == vacateReason(dir, e) {
+		if e == j.Epochs[len(j.Epochs)-1].Epoch { // an older one may be from before the request
 			done = control.Checkpointed{Epoch: e, Dir: dir}
 		}
 	}

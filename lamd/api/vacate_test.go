@@ -41,6 +41,7 @@ func (f *faultyVacate) Verb(context.Context, conduct.Verb) (conduct.Answer, erro
 
 func (f *faultyVacate) Save(_ context.Context, _ job.ID, e job.Epoch, dir string) (int64, error) {
 	f.w.change(func(_ *scheduler.State, j *scheduler.Job) {
+		j.Epochs = []scheduler.Epoch{{Epoch: e}}
 		j.Shared = &scheduler.Shared{Dir: dir, Epochs: []job.Epoch{e}}
 	})
 	return 0, f.at("save")
@@ -51,7 +52,7 @@ func (f *faultyVacate) apply(_ context.Context, c scheduler.Command) error {
 		return err
 	}
 	f.w.change(func(_ *scheduler.State, j *scheduler.Job) {
-		j.State, j.Reason, j.Retired = job.Failed, c.End.Reason, true
+		j.State, j.ExitCode, j.Retired = job.Failed, &c.End.Code, true
 	})
 	return f.at("after the end")
 }
