@@ -30,6 +30,7 @@ var cases = []guestCase{
 	{name: "files", sources: []string{"testdata/churn.c"}},
 	{name: "cgroup", sources: []string{"testdata/churn.c"}},
 	{name: "autofs", cpus: []string{"max", "max"}, modules: "autofs4", install: installAutofs},
+	{name: "containers", modules: "nfsd nfsv4 overlay", install: installNFS},
 }
 
 // pauseTests builds the tests of package pause.

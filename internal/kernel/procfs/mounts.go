@@ -1,6 +1,9 @@
 package procfs
 
-import "strings"
+import (
+	"path"
+	"strings"
+)
 
 // Mount is a line of proc_pid_mountinfo(5). Paths are unescaped; options are separated by commas.
 type Mount struct {
@@ -31,12 +34,17 @@ func ParseMounts(text []byte) (all []Mount) {
 		major, minor, _ := strings.Cut(at[2], ":")
 		_, group, _ := strings.Cut(left, " shared:")
 		group, _, _ = strings.Cut(group, " ")
-		all = append(all, Mount{
+		m := Mount{
 			ID: int(number(at[0], 10)), Parent: int(number(at[1], 10)), PeerGroup: int(number(group, 10)),
 			Major: number(major, 10), Minor: number(minor, 10),
 			Root: unescape(at[3]), Point: unescape(at[4]), Options: at[5],
 			Type: fs[0], Source: unescape(fs[1]), SuperOptions: fs[2],
-		})
+		}
+		// NFS gives "/" as the root of every mount, also of a bind mount, and the real one after the server's name.
+		if _, dir, ok := strings.Cut(m.Source, ":/"); ok && m.Root == "/" && (m.Type == "nfs" || m.Type == "nfs4") {
+			m.Root = path.Join("/", dir)
+		}
+		all = append(all, m)
 	}
 	return all
 }

@@ -80,6 +80,9 @@ func (d *differ) describe(m *procfs.Mount, inherited string, step *image.Mount) 
 		if m.Type == "proc" && d.parent.lacks(step.Source) {
 			return nil // of a process that has ended
 		}
+		if otherDirectory(d.parent.root()+step.Source, d.view.root()+m.Point) {
+			return refuse(d.view.pid, "the source of mount %s in its container was not found: it is not %s", m.Point, step.Source)
+		}
 		step.Kind, d.origin[m.ID] = image.MountBind, step.Source
 		source := d.set.podPath(m, m.Point)
 		if image.ContainerOnly(source) && strings.HasPrefix(m.Type, "fuse") { // it admits no process from outside, unlike an overlay on top
@@ -143,6 +146,14 @@ func (d *differ) checkLayers(m *procfs.Mount) error {
 // keepsRoot reports whether the container has the root directory of its parent. Otherwise the paths in it
 // are not valid while it is built.
 func (d *differ) keepsRoot() bool { return d.origin[d.view.mounts.At("/").ID] == "/" }
+
+// otherDirectory reports whether two paths are known to lead to different directories. It asks no file server.
+func otherDirectory(a, b string) bool {
+	const how = unix.AT_STATX_DONT_SYNC | unix.AT_NO_AUTOMOUNT
+	var x, y unix.Statx_t
+	return unix.Statx(unix.AT_FDCWD, a, how, unix.STATX_INO, &x) == nil && unix.Statx(unix.AT_FDCWD, b, how, unix.STATX_TYPE|unix.STATX_INO, &y) == nil &&
+		y.Mode&unix.S_IFMT == unix.S_IFDIR && x.Ino != y.Ino
+}
 
 func (v *view) lacks(name string) bool {
 	return errors.Is(unix.Access(v.root()+name, unix.F_OK), unix.ENOENT)

@@ -13,6 +13,10 @@ import (
 
 const deletedSuffix = " (deleted)"
 
+// xinoBits are the upper bits in which an overlay may add its layer to an inode number. Before Linux 6.8 the list of
+// mappings lacks them.
+const xinoBits = 12
+
 // podPath returns the path that an image has for the file name on mount m.
 func (s *Set) podPath(m *procfs.Mount, name string) string {
 	return cmp.Or(s.views[0].mounts.Locate(m, name), image.ContainerPrefix+name)
@@ -52,7 +56,10 @@ func (s *Set) OpenFile(mountID int, name string, st *unix.Stat_t) (path string, 
 // of an overlay differ between stat(2) and the list of mappings.
 func (v *view) stat(name string, ino uint64) *unix.Stat_t {
 	var st unix.Stat_t
-	if unix.Lstat(v.root()+name, &st) != nil || st.Ino != ino {
+	if unix.Lstat(v.root()+name, &st) != nil {
+		return nil
+	}
+	if m := v.mounts.At(name); st.Ino != ino && (m == nil || m.Type != "overlay" || (st.Ino^ino)<<xinoBits != 0) {
 		return nil
 	}
 	return &st

@@ -20,3 +20,9 @@ func installAutofs(t *testing.T, root string) []string {
 	command(t, nil, "bash", "-ec", script, software.Debian12.Programs(t, "", "autofs"), root)
 	return nil
 }
+
+// installNFS returns the programs of an NFS server.
+func installNFS(t *testing.T, _ string) []string {
+	dir := software.Debian12.Unpack(t, "nfs-kernel-server")
+	return []string{dir + "/usr/sbin/rpc.nfsd", dir + "/usr/sbin/rpc.mountd", dir + "/usr/sbin/exportfs"}
+}
