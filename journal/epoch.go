@@ -34,6 +34,7 @@ type epoch struct {
 	copied  int64                    // see mayCopy
 
 	copiedOutside int64 // see reserveOutside
+	contained     bool  // opContained is logged
 
 	untracked bool                   // the file tracked is missing
 	watches   map[fileID]*closeWatch // of the files that this node alone has open for writing

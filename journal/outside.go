@@ -41,6 +41,29 @@ func (j *Journal) NoteOutside(name string, c OutsideChange) {
 	}
 }
 
+// NoteInContainer logs a change that no rollback can undo, as the file has a path only inside a container. The
+// first one of each epoch is named.
+func (j *Journal) NoteInContainer(name string) {
+	if len(j.volumes) == 0 || aside.Disposable(name) || job.Exempt(name, j.cfg.Exempt) {
+		return
+	}
+	ev := outsideEvent{Op: opContained, Note: job.Notef(job.NoteFile,
+		"%s was changed in a container's writable overlay or image after the checkpoint, and is not rolled back: use --bind", name)}
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	v := j.volumes[0]
+	_ = v.apart(func(e *epoch) error { // it reports its own failure
+		if e == nil || e.contained {
+			return nil
+		}
+		e.contained = true
+		if err := v.withRoom(func() error { return v.appendEvents(outsideLog(e.n), ev) }); err != nil {
+			e.warn(handleID([]byte(name)), ev.Note.Text)
+		}
+		return nil
+	})
+}
+
 // OpenOutside follows an Open of a regular file that has returned ErrOutside; name is as for NoteOutside.
 // With announce, the caller treats the descriptor as one of OpenAnnounced.
 //

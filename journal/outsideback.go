@@ -33,6 +33,7 @@ type outsideLogs struct {
 	old       map[string]bool              // by path: the job found data there that this node cannot restore
 	madeAs    map[fileID]string            // the paths of opMade
 	removed   bool                         // on some node, the job may have removed data of the epoch
+	notes     []job.Note                   // of opContained
 }
 
 // index takes what an event says about other paths than its own. here says that this node sees the file.
@@ -61,6 +62,10 @@ func (v *volume) readOutside(from job.Epoch) (*outsideLogs, error) {
 		}
 		logs.elsewhere[n] = nil
 		for _, ev := range events {
+			if ev.Op == opContained {
+				logs.elsewhere[n], logs.notes = append(logs.elsewhere[n], ev), append(logs.notes, ev.Note)
+				continue
+			}
 			name := string(ev.Path)
 			if files[name] == nil {
 				files[name] = &outsideFile{now: examineOutside(name)}
@@ -167,7 +172,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	if err := v.settleScratch(logs, to, store); err != nil {
 		return nil, err
 	}
-	notes = v.recheckOutside(logs.files)
+	notes = append(logs.notes, v.recheckOutside(logs.files)...)
 	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
 		return !v.inTempDir(string(f.now.Path)) && !v.notedSince(to, f.first.ID) && (f.restoreRemoved() || f.restoreLink(store))
 	})

@@ -52,7 +52,8 @@ const (
 	opReplace   outsideOp = "replace"   // empty the file, or put a new one at the name
 	opRemove    outsideOp = "remove"
 	opMove      outsideOp = "move"
-	opScratch   outsideOp = "scratch" // change a scratch file in a way that has no other event, at the Unix time At
+	opScratch   outsideOp = "scratch"   // change a scratch file in a way that has no other event, at the Unix time At
+	opContained outsideOp = "contained" // change a file that has a path only in a container; the event has just a Note
 )
 
 // What has happened.

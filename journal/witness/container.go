@@ -3,6 +3,7 @@ package witness
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"path"
 	"strconv"
 	"strings"
@@ -74,6 +75,10 @@ func (r *request) nameForInit(at journal.At) (string, error) {
 		return "", errKernel
 	}
 	name, err := r.pathForInit(dir)
+	fails := r.change == journal.Removal && missing != nil || r.change == journal.Naming && missing == nil // as in mkdir -p
+	if errors.Is(err, errKernel) && !r.onlyReads() && !fails && r.outlivesContainer(dir) {
+		r.files.NoteInContainer(r.linkOf(unix.AT_FDCWD, procfs.OwnFD(dir)) + rest)
+	}
 	if name == "/" {
 		rest = strings.TrimPrefix(rest, "/")
 	}
@@ -143,7 +148,7 @@ func (r *request) takesIDs() bool {
 
 // pathForInit returns the path of a file that was opened through the mounts of the caller or of init.
 //
-// Expected errors: errKernel if it has none; those of reading /proc.
+// Expected errors: errKernel if it has none; those of reading /proc; one if the mount tables lead to another file.
 func (r *request) pathForInit(fd int) (string, error) {
 	name := r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd))
 	if !path.IsAbs(name) {
@@ -157,13 +162,36 @@ func (r *request) pathForInit(fd int) (string, error) {
 	if err := errors.Join(err, err2); err != nil {
 		return "", err
 	}
-	if m := procfs.MountTable(theirs).ByID(mountOf(fd)); m != nil {
-		// Another process may be replacing the file, so only a deleted one is compared.
-		if name = procfs.MountTable(ours).Locate(m, name); name != "" && (!strings.HasSuffix(name, " (deleted)") || leadsTo(name, fd)) {
-			return name, nil
-		}
+	m := procfs.MountTable(theirs).ByID(mountOf(fd))
+	if m == nil {
+		return "", errKernel
 	}
-	return "", errKernel
+	switch here := procfs.MountTable(ours).Locate(m, name); {
+	case here != "" && leadsTo(here, fd):
+		return here, nil
+	case here == "", strings.HasSuffix(here, " (deleted)"):
+		return "", errKernel
+	case r.isSourceOf(procfs.MountTable(ours).Locate(m, m.Point), m): // another process is replacing the file
+		return here, nil
+	}
+	return "", fmt.Errorf("%s in its container was not found on the node", name)
+}
+
+// isSourceOf reports whether init's path name leads to the root of one of the caller's mounts.
+func (r *request) isSourceOf(name string, m *procfs.Mount) bool {
+	root, err := r.of(int(r.TID), "root")
+	if err == nil {
+		root, err = r.openPath(root, "."+m.Point, unix.O_NOFOLLOW)
+	}
+	return err == nil && name != "" && leadsTo(name, root)
+}
+
+// outlivesContainer reports whether changes to a file that only the caller's container has are stored on a disk, as
+// in an overlay or an image. Apptainer's --writable-tmpfs is an overlay in memory.
+func (r *request) outlivesContainer(fd int) bool {
+	mounts, _ := procfs.Mounts(int(r.TID)) // it has ended
+	m := procfs.MountTable(mounts).ByID(mountOf(fd))
+	return m != nil && (m.Type == "overlay" && !strings.Contains(m.SuperOptions, "/session/tmpfs/") || strings.HasPrefix(m.Type, "fuse"))
 }
 
 // fileForInit returns a descriptor of the same file that has init's path, by which the journal knows files;
