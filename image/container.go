@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/job"
 )
 
 // Container is a user namespace, a mount namespace or both, which processes have created inside their pod.
@@ -95,6 +97,39 @@ func (m *Manifest) cloneContainers() {
 		v.Files, v.Server = slices.Clone(v.Files), clone(v.Server)
 		if s := v.Server; s != nil {
 			s.Args, s.Env = slices.Clone(s.Args), slices.Clone(s.Env)
+		}
+	}
+}
+
+// renameInside follows the renaming of a directory of the pod in the paths that are valid inside containers.
+func (m *Manifest) renameInside(from, to string) {
+	way, err := filepath.Rel(from, to)
+	follow := func(path string, inside *string) {
+		if err != nil || !job.Within(path, []string{from}) {
+			return
+		}
+		rest := path[len(from):]
+		dir, ok := strings.CutSuffix(*inside, rest)
+		bound := func(v *Mount) bool { // a mount point keeps its name when its source is renamed
+			return job.Within(v.Point, []string{dir}) && job.Within(*inside, []string{v.Point})
+		}
+		if ok && dir != "" && !slices.ContainsFunc(m.mounts(), bound) {
+			*inside = filepath.Join(dir, way) + rest
+		}
+	}
+	for i := range m.Processes {
+		p := &m.Processes[i]
+		follow(p.Cwd, &p.CwdInside)
+		follow(p.Exe.Path, &p.Exe.Inside)
+		for k := range p.Maps {
+			if f := p.Maps[k].File; f != nil {
+				follow(f.Path, &f.Inside)
+			}
+		}
+	}
+	for i := range m.Descriptions {
+		if f := m.Descriptions[i].File; f != nil {
+			follow(f.Path, &f.Inside)
 		}
 	}
 }

@@ -39,6 +39,7 @@ func clone[T any](p *T) *T {
 // Renamed returns a copy of m in which all that was in the directory from is in the directory to.
 func (m *Manifest) Renamed(from, to string) *Manifest {
 	c := m.CloneFiles()
+	c.renameInside(from, to)
 	for _, path := range c.paths() {
 		if job.Within(*path, []string{from}) {
 			*path = to + (*path)[len(from):]

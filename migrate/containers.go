@@ -1,7 +1,9 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"slices"
 
@@ -22,7 +24,35 @@ func (b *builder) buildContainers(ctx context.Context, procs []*rebuilt) error {
 	for _, p := range procs {
 		c.Members = append(c.Members, container.Member{Image: p.img, Frozen: p.f})
 	}
-	return c.Build(ctx)
+	if err := c.Build(ctx); err != nil {
+		return err
+	}
+	for _, p := range procs {
+		if err := b.checkReaches(p.img.Container, p.img.Cwd, p.img.CwdInside); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkReaches refuses a path in a container that no longer leads to the pod's file, as after that was moved out
+// of a bound directory.
+//
+// Expected errors: image.ErrMismatch.
+func (b *builder) checkReaches(id int, path, inside string) error {
+	if id == 0 || image.ContainerOnly(path) {
+		return nil
+	}
+	var want, got unix.Stat_t
+	if unix.Lstat(b.root+path, &want) == nil && (unix.Lstat(b.out.containers.Root(id)+inside, &got) != nil || got.Ino != want.Ino) {
+		return fmt.Errorf("%w: %s is no longer at %s in its container; move it back", image.ErrMismatch, path, inside)
+	}
+	return nil
+}
+
+// checkInside refuses a file of container id that is not the one of the checkpoint.
+func (b *builder) checkInside(id int, f *image.MappedFile) error {
+	return cmp.Or(b.out.containers.CheckFile(id, f), b.checkReaches(id, f.Path, f.Inside))
 }
 
 // asSeenInside returns p with the paths by which the process itself finds its program and mapped files. Those
@@ -37,7 +67,7 @@ func (b *builder) asSeenInside(p *image.Process) (*image.Process, error) {
 		case f.Inside == "":
 			*object, err = b.openAsObject(f.Path, write)
 		default:
-			err = b.out.containers.CheckFile(p.Container, f)
+			err = b.checkInside(p.Container, f)
 			f.Path = f.Inside
 		}
 		return err
@@ -74,7 +104,7 @@ func (b *builder) openInContainer(id int, d *image.Description) (err error) {
 	var fd int
 	if d.Kind == image.FDNamespace {
 		fd, err = unix.Open(c.Namespace(d.Container, d.Path), d.OpenFlags(), 0)
-	} else if err = c.CheckFile(d.Container, &d.File.MappedFile); err == nil {
+	} else if err = b.checkInside(d.Container, &d.File.MappedFile); err == nil {
 		fd, err = process.OpenNoted(c.Root(d.Container), d.File.Inside, d.OpenFlags(), 0)
 	}
 	if err != nil {

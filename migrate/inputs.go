@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -38,6 +39,8 @@ type inputPlan struct {
 func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest, pending func(string) bool) (*inputPlan, error) {
 	m, renamed := process.FollowDirs(root, m, pending)
 	p := &inputPlan{m: m.CloneFiles(), copies: map[int]*image.Input{}, notes: renamed, differs: len(renamed) > 0}
+	groups, _ := procfs.Read(procfs.Self, "cgroup") // the processes inherit ours, if there are any
+	p.differs = followCgroups(root, p.m, procfs.ParseCgroups(string(groups))) || p.differs
 	later := func(path string) bool { return pending != nil && pending(path) }
 	inputs := map[string]bool{}
 	for i := range m.Inputs {
@@ -109,7 +112,9 @@ func copyWillDo(on job.OnConflict, in *image.Input, what change) bool {
 func (p *inputPlan) accept(now *image.MappedFile) {
 	for i := range p.m.Descriptions {
 		if d := &p.m.Descriptions[i]; d.File != nil && d.Object == 0 && d.Path == now.Path {
+			inside := d.File.Inside
 			d.File.MappedFile, d.File.Stamp = *now, nil
+			d.File.Inside = inside
 		}
 	}
 }

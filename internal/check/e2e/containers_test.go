@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/software"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/job"
 )
 
 // makeImage builds ~/image from the machine's own programs, those in its arguments, and their libraries.
@@ -152,6 +153,34 @@ func TestOwnMountsResume(t *testing.T) {
 		}
 		f.has("from/f", "1\n2\n")
 	})
+}
+
+// The user renames the directory in which a contained program works, and starts anew under the old name.
+func TestContainerFollowsRenamedDirectory(t *testing.T) {
+	tier.Cluster(t)
+	users := usersHere(t)
+	f := &frontEnd{stoppedJob: newStoppedJob(prepare(t, users[len(users)-1])), batch: true}
+	f.launch("unshare", "-Urm", "sh", "-ec", gates+`mkdir -p data/run inside; mount -n --bind data inside; cd inside/run
+		echo 1 >in; exec 3<in; gate a; cat <&3 >out; pwd -P`)
+	f.checkpoint()
+	f.must("/bin/sh", "-ec", `cd "$0"/data; mv run old; mkdir run; echo 2 | tee run/in >run/out`, f.work)
+	if f.line = slices.Insert(f.line, 2, "--keep-changed"); !strings.HasSuffix(f.finish("a", 0), "/inside/old\n") {
+		t.Errorf("the program printed:\n%s", f.run.out.String())
+	}
+	f.has("data/old/out", "1\n")
+	f.has("data/run/out", "2\n")
+}
+
+// The container runs between two checkpoints, so none of them refuses its overlay.
+func TestChangeInOverlayIsNamed(t *testing.T) {
+	tier.Cluster(t)
+	users := usersHere(t)
+	f := &frontEnd{stoppedJob: newStoppedJob(prepare(t, users[len(users)-1])), batch: true}
+	f.launch("sh", "-ec", gates+`mkdir lower upper work root; gate a
+		unshare -Urm sh -ec 'mount -n -t overlay -o lowerdir=lower,upperdir=upper,workdir=work,userxattr none root; echo 1 >>root/log'
+		chmod -R u+rwx work; gate b`)
+	f.interrupt(job.ExitInternal)
+	f.says("root/log was changed in a container's writable overlay")
 }
 
 func TestUnsupportedContainerRunsOn(t *testing.T) {

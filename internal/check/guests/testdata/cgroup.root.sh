@@ -7,3 +7,4 @@ for run in 1 2; do
 	echo 256 >/sys/fs/cgroup/run$run/pids.max
 done
 chown -R user /sys/fs/cgroup
+chmod u+w /sys/fs/cgroup

@@ -1,7 +1,9 @@
 # A job is suspended by the freezer, stored, and continued in another control group.
 groups=/sys/fs/cgroup
+# Like Go's runtime, the program keeps a file of its group open.
+program='exec churn /data/gate quiet 9</sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max'
 start() {
-	sh -c "echo 0 >$groups/$1/cgroup.procs; exec lam batch churn /data/gate quiet" &
+	sh -c "echo 0 >$groups/$1/cgroup.procs; exec lam batch sh -c '$program'" &
 	lam=$!
 }
 lines() { cat log 2>/dev/null | wc -l; }
@@ -36,8 +38,10 @@ advance
 kill -TERM $lam
 wait $lam || [ $? = 75 ]
 grep -x 'populated 0' $groups/run1/cgroup.events
+rmdir $groups/run1
 start run2
 advance
+[ "$(readlink "/proc/$(pidof churn)/fd/9")" = $groups/run2/memory.max ]
 grep -x 0::/run2 "/proc/$(pidof churn)/cgroup"
 touch /data/gate
 wait $lam
