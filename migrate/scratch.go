@@ -16,7 +16,7 @@ import (
 )
 
 // planScratch decides about the names that the job created and that exist on this node. It refuses a file that
-// may be somebody else's before it changes anything.
+// may be somebody else's before it changes any but the job's own leftovers.
 //
 // Expected errors: image.ErrMismatch.
 func (b *builder) planScratch(ctx context.Context) error {
@@ -27,7 +27,18 @@ func (b *builder) planScratch(ctx context.Context) error {
 	files := &scratch.Restorer{Root: b.root, Pages: b.r.Scratch()}
 	staged, sameDir := slices.Concat(t.Scope.PerJob, t.Staged), map[string]bool{}
 	inUse, linked := b.changedScratch()
+	left, err := t.Reclaim(ctx, b.m)
+	if err != nil {
+		return err
+	}
 	var stale []string
+	switch {
+	case len(left.Doubtful) == 0, b.cfg.OnConflict == job.ConflictKeep:
+	case b.cfg.OnConflict == job.ConflictSetAside:
+		stale = left.Doubtful
+	default:
+		return fmt.Errorf("%w: an interrupted run of the job may have left %s on this node (remove it, or pass --keep-changed)", image.ErrMismatch, left.Doubtful[0])
+	}
 	for i := range b.m.Places {
 		at := &b.m.Places[i]
 		if at.ID != "" {
@@ -37,7 +48,7 @@ func (b *builder) planScratch(ctx context.Context) error {
 			continue
 		}
 		switch {
-		case job.Within(at.Path, staged), b.restored[at.Path]:
+		case job.Within(at.Path, staged), b.restored[at.Path], left.Outdated[at.Path]:
 			b.restored[at.Path] = true
 		case linked[at.Data], inUse[at.Path]:
 		case sameDir[at.Path], sameDir[filepath.Dir(at.Path)]: // the journal has dealt with it

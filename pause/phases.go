@@ -176,6 +176,7 @@ func (p *Pod) Close() error {
 	p.committed = nil
 	p.tree.Close()
 	p.pool.Close()
+	p.cfg.Scratch.Close()
 	return err
 }
 

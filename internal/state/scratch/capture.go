@@ -43,6 +43,8 @@ type Set struct {
 	epoch job.Epoch         // since Settle
 	pages *image.PageReader // likewise; nil without files
 
+	manifest *image.Manifest // from Settle until Tracker.Commit
+
 	base     *Set // until Settle
 	next     uint64
 	spoolAll bool
@@ -178,7 +180,7 @@ func (s *Set) Base() job.Epoch {
 // Settle gives s its image, which has to be open for RollBack. s may be nil.
 func (s *Set) Settle(r *image.Reader) {
 	if s != nil && s.pages == nil {
-		s.epoch, s.pages, s.base = r.Manifest().Epoch, r.Scratch(), nil
+		s.epoch, s.pages, s.manifest, s.base = r.Manifest().Epoch, r.Scratch(), r.Manifest(), nil
 		s.Close()
 	}
 }

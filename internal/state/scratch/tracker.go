@@ -46,6 +46,7 @@ type Journal interface {
 // that a checkpoint gives it. It is safe for concurrent use.
 type Tracker struct {
 	Scope   scratchdir.Scope
+	Owner   string   // tells the programs of one batch job apart
 	Exempt  []string // patterns for job.Exempt
 	Staged  []string // directories that the script has filled again in this run, besides Scope.PerJob
 	Journal Journal  // may be nil
@@ -56,6 +57,9 @@ type Tracker struct {
 	base     *Set // of the committed epoch; nil if there is none to build on
 	spoolAll bool // a file has changed before it was read
 	notes    []string
+
+	record     record
+	recordFile *os.File // locked; nil while there is nothing to record
 }
 
 // Paths lists the scratch files in the file tree root, apart from Scope.Private, with true for those that the
@@ -116,7 +120,10 @@ func (t *Tracker) Warnings() []string {
 func (t *Tracker) Commit(s *Set) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.base = s
+	if t.base = s; s != nil && s.manifest != nil {
+		t.recordNames(s.manifest)
+		s.manifest = nil
+	}
 }
 
 func (t *Tracker) committed() *Set {

@@ -1,6 +1,7 @@
 package files
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/lampause/lampause/internal/scratchdir"
@@ -23,5 +24,6 @@ func ScratchScope(spec *job.Spec) (s scratchdir.Scope) {
 
 // TrackScratch returns the tracker of the pod's node-local files.
 func (f *Files) TrackScratch(s scratchdir.Scope) *scratch.Tracker {
-	return &scratch.Tracker{Scope: s, Exempt: f.cfg.Spec.FilesExempt, Journal: &f.driver}
+	spec := f.cfg.Spec
+	return &scratch.Tracker{Scope: s, Owner: fmt.Sprint(spec.Dir, spec.Argv), Exempt: spec.FilesExempt, Journal: &f.driver}
 }

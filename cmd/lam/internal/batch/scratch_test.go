@@ -1,7 +1,10 @@
 package batch_test
 
 import (
+	"context"
+	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"syscall"
@@ -9,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/job"
 )
 
 // nodeDir returns a directory like /tmp below parent.
@@ -59,6 +63,64 @@ func TestScratchMovesWithTheJob(t *testing.T) {
 			j.threeRuns(syscall.SIGKILL)
 		})
 	}
+}
+
+// The third run is on the node of the first, which still has the files of that time.
+func TestScratchOnAnEarlierNode(t *testing.T) {
+	tier.Site(t)
+	bin := siteTools(t)
+	const script = `$LAM sh -c 'mkdir $N/w $N/w/d; cd $N/w; echo 1 | tee state old d/f >../top; ln -s old link; cd /; gate 1
+		cd $N/w; echo 2 | tee -a state ../top >new; rm -r old d; ln -sf new link; cd /; gate 2
+		cd $N; ls . w; cat top w/*; rm -r top w'`
+	start := func(t *testing.T) (j *siteJob, node string) {
+		node, aside, runs := nodeDir(t, "/tmp"), t.TempDir(), 0
+		j = newSiteJob(t, bin, "N="+node+" "+script)
+		j.prolog = func(string) {
+			if runs++; runs == 2 {
+				formattest.Must(t, os.Rename(node, aside+"/first"), os.Mkdir(node, 0o777), os.Chmod(node, 0o777|os.ModeSticky))
+				moveRecord(t, "/var/tmp", aside, node)
+			} else if runs == 3 {
+				formattest.Must(t, os.RemoveAll(node), os.Rename(aside+"/first", node))
+				moveRecord(t, aside, "/var/tmp", node)
+			}
+		}
+		t.Cleanup(func() { moveRecord(t, "/var/tmp", aside, node) })
+		return j, node
+	}
+	t.Run("stopped", func(t *testing.T) {
+		j, node := start(t)
+		j.threeRuns(syscall.SIGTERM)
+		if moveRecord(t, "/var/tmp", t.TempDir(), node) {
+			t.Error("the record of the node's files is left")
+		}
+	})
+	t.Run("changed meanwhile", func(t *testing.T) {
+		j, node := start(t)
+		j.run(1, syscall.SIGTERM)
+		formattest.Write(t, node+"/w/old", "theirs")
+		j.run(2, syscall.SIGTERM)
+		j.prolog("")
+		j.prolog = nil
+		formattest.Write(t, node+"/top", "theirs")
+		j.lam += " --requeue false" // it would try another node
+		j.wantEnd(1, "another file in the place of the job's scratch file "+node+"/top")
+		wantOutput(t, node+"/w/old", "theirs")
+		wantOutput(t, node+"/top", "theirs")
+	})
+}
+
+// moveRecord moves the record that a job keeps of its files in dir, and reports whether there was one.
+func moveRecord(t *testing.T, from, to, dir string) (found bool) {
+	t.Helper()
+	names, _ := filepath.Glob(from + "/.lampause.scratch-*") // the pattern is good
+	for _, name := range names {
+		var r struct{ Names []struct{ Path []byte } }
+		if text, _ := os.ReadFile(name); json.Unmarshal(text, &r) == nil && len(r.Names) > 0 && job.Within(string(r.Names[0].Path), []string{dir}) {
+			found = true
+			formattest.Must(t, exec.CommandContext(context.Background(), "mv", name, to).Run())
+		}
+	}
+	return found
 }
 
 func TestScratchIsStoredOnceForAllRuns(t *testing.T) {

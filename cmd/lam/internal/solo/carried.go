@@ -86,7 +86,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
 	}
-	c, err := newCarried(n, files, started.Inner, started.Outer, a)
+	c, err := newCarried(n, files, trackScratch(files, &a), started.Inner, started.Outer, a)
 	if err = errors.Join(err, started.Pidfd.Close()); err == nil {
 		err = c.Signal(unix.SIGCONT)
 	}
@@ -143,10 +143,11 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	how.OnConflict, how.Exempt, how.Scratch = a.OnConflict, a.Files.Exempt, trackScratch(files, &a)
 	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, extrasOf(&a))
 	if err != nil {
+		how.Scratch.Close()
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	root := img.Manifest().Ranks[0]
-	c, err := newCarried(n, files, root, built.PIDs()[root], a)
+	c, err := newCarried(n, files, how.Scratch, root, built.PIDs()[root], a)
 	stay = append(stay, files.InheritOutside(a.Outside)...)
 	requests, _, deaf := hear(a)
 	if deaf != nil {
@@ -183,9 +184,8 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch
 }
 
 // newCarried makes the pod of a program that does not run yet.
-func newCarried(n *sandbox.Sandbox, files *undo.Driver, inner, pid int, a batch.Around) (*carried, error) {
-	c := &carried{ns: n, temp: a.Temp, files: files, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
-	c.scratch = trackScratch(files, &a)
+func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a batch.Around) (*carried, error) {
+	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
 	if len(a.Moved) > 0 {
 		files.Root = procfs.Root(n.PID())
 	}
@@ -220,6 +220,9 @@ func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	status, err := c.ns.Wait(ctx, c.inner)
 	if err != nil || status.Signaled() {
 		return status, err
+	}
+	if status == 0 {
+		c.scratch.Finish()
 	}
 	return status, awaitReaders(c.ns.PID(), func(d time.Duration) bool { return wait.Sleep(ctx, d) })
 }

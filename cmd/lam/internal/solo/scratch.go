@@ -11,7 +11,7 @@ import (
 
 // trackScratch returns the tracker of a batch program's node-local files.
 func trackScratch(files *undo.Driver, a *batch.Around) *scratch.Tracker {
-	t := &scratch.Tracker{Scope: a.Scratch, Exempt: a.Files.Exempt, Journal: files}
+	t := &scratch.Tracker{Scope: a.Scratch, Owner: a.Step, Exempt: a.Files.Exempt, Journal: files}
 	for _, d := range a.Moved {
 		t.Staged = append(t.Staged, d.Old)
 	}
