@@ -77,6 +77,17 @@ func TestHTCondor(t *testing.T) {
 			s.wantResults("", "")
 			s.want("files", s.sh("ls -A | xargs"), "closed.log early err inputs job.sh open.log out work.sh")
 		},
+		"no-checkpoint": func(s *story) { // the eviction transfers the files as they are
+			s.script("#!/bin/bash", `eval "$(lam protect)"`, "BODY")
+			s.condorSubmit(withTransfer, "when_to_transfer_output = ON_EXIT_OR_EVICT", "kill_sig = SIGKILL")
+			s.reach(1)
+			s.sh("condor_vacate_job " + s.id)
+			s.until("grep 'was evicted' $GATES/log")
+			s.open(1, 2)
+			s.condorEnd(3)
+			s.wantResults("", "")
+			s.wantClean()
+		},
 		"lam-travels": func(s *story) {
 			s.script()
 			s.condorSubmit(withTransfer, "when_to_transfer_output = ON_EXIT_OR_EVICT", "kill_sig = SIGUSR1", "executable = ../bin/lam",

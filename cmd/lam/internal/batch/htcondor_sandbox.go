@@ -143,18 +143,43 @@ func (c *carrier) openSandbox() error {
 	return nil
 }
 
+// pack replaces the archive.
+func (s *condorSandbox) pack() error {
+	defer os.Remove(s.path(partialName))
+	if err := s.tree().Write(s.path(partialName)); err != nil {
+		return err
+	}
+	return os.Rename(s.path(partialName), s.path(archiveName))
+}
+
+// packStart writes the archive of a program that is about to start, if an eviction would carry its files into the
+// next run with or without a checkpoint.
+func (c *carrier) packStart() error {
+	s := c.rules.sandbox
+	if s == nil || s.ad.text("WhenToTransferOutput") != "ON_EXIT_OR_EVICT" && s.ad["TransferCheckpoint"] != "" {
+		return nil
+	}
+	err := c.step.Save()
+	if err == nil {
+		err = s.pack()
+	}
+	if err != nil {
+		return StopError{Unsuitable{fmt.Errorf("the sandbox cannot be stored; check request_disk: %w", err)}}
+	}
+	return nil
+}
+
 // packSandbox writes the archive, unless the program has changed files since its newest checkpoint.
 func (c *carrier) packSandbox() {
 	s := c.rules.sandbox
 	if s == nil || !c.exact && c.step.Record.Status == nil {
 		return
 	}
-	err := errors.Join(c.step.Keep(1), c.step.Save(), s.tree().Write(s.path(partialName)))
+	err := errors.Join(c.step.Keep(1), c.step.Save())
 	if err == nil {
-		err = os.Rename(s.path(partialName), s.path(archiveName))
+		err = s.pack()
 	}
 	if err != nil {
-		os.Remove(s.path(partialName))
 		c.Say("this checkpoint stays on this machine; check request_disk: " + err.Error())
 	}
 	if err != nil || c.rules.Leader == os.Getpid() && c.Script != nil { // else the lines before lam run again first
