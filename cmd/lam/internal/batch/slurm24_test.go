@@ -27,6 +27,8 @@ func TestSlurm24(t *testing.T) {
 	}
 	if !tier.Sampled() { // on one node, an MPI that the last checkpoint ends cannot remove its files
 		stories = append(stories,
+			slurmtest.Story{Name: "doctor", Nodes: 1, Tell: consultsDoctor},
+			slurmtest.Story{Name: "script-preflight", Nodes: 1, Tell: scriptFailsPreflight},
 			slurmtest.Story{Name: "gromacs-one-node", Nodes: 1, Tell: gromacsCrossesLimit, Leaves: `/dev/shm/vader_segment.*`},
 			slurmtest.Story{Name: "mpich5-one-node", Nodes: 1, Tell: mpich5CrossesLimit, Leaves: `/dev/shm/mpich_shm_.*|/tmp/hydra_hwloc_.*`})
 	}
@@ -46,6 +48,23 @@ cat want got
 		t.Errorf("a false alarm:\n%s", said)
 	}
 	wantOutput(t, filepath.Join(c.Dir, "out"), strings.Repeat("2\n", 4+4+2))
+}
+
+// consultsDoctor: lam doctor passes as a step of a job.
+func consultsDoctor(t *testing.T, c *slurmtest.Cluster) {
+	id := c.Submit("#!/bin/bash\n#SBATCH --ntasks=2\nsrun -n1 -c2 lam doctor; echo end $? after $SECONDS s\n", "--output=out")
+	said := says(t, c, id, "COMPLETED")
+	if t.Log(said); !strings.Contains(said, "end 0 ") {
+		t.Error("lam doctor has failed")
+	}
+}
+
+// scriptFailsPreflight: a script that cannot be restored ends at once.
+func scriptFailsPreflight(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"lam", "sbatch", "--preflight"}, "#!/bin/sh\n"+unrestorable+"; exec sleep 1000\n", "--output=out")
+	if said := says(t, c, id, "COMPLETED", "FAILED"); c.Job(id)["ExitCode"] != "64:0" || !strings.Contains(said, "trial restore failed") {
+		t.Errorf("exit code %s:\n%s", c.Job(id)["ExitCode"], said)
+	}
 }
 
 // awaitOpen are shell commands that end in the run after that of shortRuns in which they began.
