@@ -85,8 +85,10 @@ func (s script) equalUnderSbatch(t *testing.T, c *slurmtest.Cluster) {
 	}
 }
 
-// harmless are scripts whose repeated lines change nothing, so that lam srun has no reason to stop.
-var harmless = []string{"serial", "markers", "modules", "array", "hybrid", "mpi4py", "nodes-farm", "nodes-wrapper", "nodes-spare-openmpi"}
+// harmless are scripts whose repeated lines lam srun can undo, so that it has no reason to stop.
+var harmless = []string{
+	"serial", "markers", "modules", "array", "hybrid", "mpi4py", "nodes-farm", "nodes-wrapper", "nodes-spare-openmpi", "skip-existing", "cleanup-trap",
+}
 
 func (s script) equalOrStopsUnderSrun(t *testing.T, c *slurmtest.Cluster) {
 	want := s.undisturbed(t, c)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/sitetest"
@@ -105,6 +106,7 @@ func (j *siteJob) run(gate int, signal syscall.Signal) int {
 		t.Fatal(err)
 	}
 	kill()
+	time.Sleep(5 * shell.Tick) // only the times of files tell this run's changes from those of the next
 	if left, _ := filepath.Glob(session.TmpDir + "/lam-*"); len(left) > 0 && signal != syscall.SIGKILL {
 		t.Errorf("left on the node: %q\n%s", left, &j.said)
 	}

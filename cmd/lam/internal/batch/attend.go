@@ -226,6 +226,7 @@ func (c *carrier) learn(o Outlook) {
 		c.deaf = err == nil && !does
 	}
 	c.outlook, c.asked = o, time.Now()
+	c.resumes.Store(o.Fate == Ending || o.Fate == Returning)
 }
 
 // left is the time until the run ends, as far as it is known.

@@ -48,6 +48,9 @@ type Config struct {
 	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
 	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
 	Preflight  bool           // end the program at once unless its first checkpoint can be taken and restored
+
+	// HoldTerm keeps SIGTERM from some shells while ending is true, until release. It may be nil.
+	HoldTerm func(shells []int, ending func() bool) (release func())
 }
 
 // Launch returns what is started for the program of a job's n-th call. If it is nil, that is the program itself.
@@ -79,6 +82,7 @@ func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 		return 0, err
 	}
 	defer unwatch()
+	defer c.holdTraps()()
 	status, err := c.carry(ctx)
 	if err = c.conclude(ctx, status, err); c.step != nil {
 		if err == nil {
@@ -255,6 +259,7 @@ type carrier struct {
 	unsaid  []string       // its notes
 
 	suspended atomic.Bool // between SIGTSTP and SIGCONT
+	resumes   atomic.Bool // the run is ending, and another will follow
 
 	retries  bool // the script has lost its nodes, and gets another run even without a checkpoint
 	rules    Rules
@@ -396,7 +401,9 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {
 		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
-		err = c.makeTemp()
+		if err = c.makeTemp(); err == nil {
+			err = c.packStart()
+		}
 	}
 	if err == nil {
 		c.cover()

@@ -269,7 +269,7 @@ func (c *carrier) leave(ctx context.Context) (unix.WaitStatus, error) {
 // again has the job run again.
 func (c *carrier) again(ctx context.Context) (unix.WaitStatus, error) {
 	if c.step.Record.Status == nil {
-		c.postNotice()
+		c.prepareNextRun(ctx)
 	}
 	if err := c.awaitOthers(ctx); err != nil {
 		c.Say("programs beside this one: " + err.Error())

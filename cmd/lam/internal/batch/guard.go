@@ -73,8 +73,9 @@ func (c *carrier) replayCall() replay.Call {
 		covered, _ = Cover(c.journalDir(), c.Scope.Dirs...)
 	}
 	call := replay.Call{
-		Store: l.replayDir(), Run: l.job.Run, Step: c.step.Name, Command: c.step.command, Script: c.Shell,
-		Dirs: slices.Clone(covered.Dirs), Dir: resolved(c.Program.Dir),
+		Store: l.replayDir(), Run: l.job.Run, Step: c.step.Name, Command: c.step.command, Script: c.Shell, Source: c.Shell.Source(),
+		Redirected: []string{target(os.Getpid(), int(c.Stdio[1].Fd())), target(os.Getpid(), int(c.Stdio[2].Fd()))},
+		Dirs:       slices.Clone(covered.Dirs), Dir: resolved(c.Program.Dir),
 		Exempt: slices.Concat(c.Scope.Exempt, covered.Exempt, c.scratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", filepath.Dir(l.replayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
 		Apply:  c.step.apply, CopyTime: maxCopyTime,
 	}
@@ -189,14 +190,37 @@ func (c *carrier) copyTime() time.Duration {
 
 // observe records the files of the running program.
 func (c *carrier) observe(ctx context.Context, limit time.Duration) {
+	maySkip := false
 	err := c.withHistory(ctx, func(h *replay.History, ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
+		defer func() { maySkip = h.MaySkip() }()
 		return h.Observe(ctx, len(c.step.Record.Marks) > 0)
 	})
 	if err != nil && ctx.Err() == nil {
 		c.Say(err.Error())
 	}
+	if maySkip {
+		c.postNotice()
+	}
+}
+
+// holdTraps keeps the script's traps from running at the end of a run before the program and its files are safe.
+// Where lam ends the script itself, no trap runs.
+func (c *carrier) holdTraps() (release func()) {
+	if c.HoldTerm == nil || c.Shell == nil || c.Script != nil || c.rules.apply() {
+		return func() {}
+	}
+	return c.HoldTerm(c.Shell.Trapping(), c.resumes.Load)
+}
+
+// prepareNextRun sees to it that the script's next run calls the interrupted step again, or leaves a notice.
+func (c *carrier) prepareNextRun(ctx context.Context) {
+	c.postNotice()
+	if err := c.withHistory(ctx, (*replay.History).Withhold); err != nil {
+		c.Say(err.Error())
+	}
+	c.sayUnsaid()
 }
 
 // exit records the files once the program has ended or stopped. It may be called again.

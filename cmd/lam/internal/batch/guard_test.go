@@ -60,6 +60,10 @@ func TestRepeatedLinesAreUndone(t *testing.T) {
 	scripts := [][2]string{
 		{"fresh start", `rm -f dump.* OUT; echo 5 >state; echo begun >>log; $LAM solve a 1 b 2`},
 		{"sweep", eachStep + `echo $i >INPUT; $LAM solve; cp OUT OUT.$i; grep E OUT >>table; all="$all $(tail -n1 history)"; done; echo $all`},
+		{"skips what exists", `[ -e OUT ] || $LAM solve a 1 b 2; cat OUT`},
+		{"trap on exit", `trap '[ -e ~/gates/open.2 ] || rm -f OUT dump.* state history' EXIT; $LAM solve a 1 b 2`},
+		{"skips by output", eachStep + `log=log.$i; [ -s "$log" ] && continue; $LAM solve $i >$log; done; cat log.*`},
+		{"restart logic", `if ls dump.* >/dev/null 2>&1; then $LAM solve z; else $LAM solve a 1 b 2; fi`},
 		{"new directory", `rm -rf run; mkdir run; cd run; $LAM solve a; mv OUT ../first; $LAM solve 1 b 2`},
 		{"markers", eachStep + `[ -e done.$i ] || { $LAM solve $i && cp OUT OUT.$i && echo $i >>table && touch done.$i; } || exit; done`},
 		{"moved and packed", `set -e; mkdir -p res; ` + eachStep + `$LAM solve $i; mv OUT res/$i; gzip -n dump.$i; done`},
@@ -71,7 +75,7 @@ func TestRepeatedLinesAreUndone(t *testing.T) {
 		{"backup", `[ -e OUT ] && mv OUT OUT.old; $LAM solve 1 2`},
 		{"large and unread", eachStep + large + `; done; head -n1 large; rm large`},
 	}
-	for _, s := range tier.Pick(scripts, scripts[:3]) {
+	for _, s := range tier.Pick(scripts, scripts[:4]) {
 		t.Run(s[0], func(t *testing.T) {
 			newSolverJob(t, bin, s[1]).threeRuns(syscall.SIGTERM)
 		})
@@ -92,7 +96,7 @@ func TestScriptIsStopped(t *testing.T) {
 		{"large and read", eachStep + large + `; read x <large; done`, "", "work/large ", "head -n1 large", "1\n"},
 		{"same command skipped", eachStep + `[ -e OUT.$i ] || { echo $i >INPUT; $LAM solve; cp OUT OUT.$i; }; done`, "", "work/INPUT ", "ls OUT*", "OUT\nOUT.a\nOUT.b\n"},
 		{"renamed directory", `[ -d run ] && mv run old; mkdir run; cd run; $LAM solve 1`, "", "was renamed to", "cat old/history", "1\n"},
-		{"another branch", `[ -e state ] && cp state start; $LAM solve 1 >log`, "", "work/start ", "head -n1 log", "at 1\n"},
+		{"another branch", `cp state start 2>/dev/null; $LAM solve 1 >log`, "", "work/start ", "head -n1 log", "at 1\n"},
 	}
 	for _, c := range tier.Pick(cases, cases[:2]) {
 		t.Run(c.name, func(t *testing.T) {
@@ -136,4 +140,15 @@ func TestScriptFailsBeforeItsCall(t *testing.T) {
 	if got := j.sh("test ! -e ../out.unfinished; cat run/history"); got != "1\na\n" {
 		t.Errorf("history %q", got)
 	}
+}
+
+// A SIGTERM that does not end the run reaches the script's trap while the program runs, as other signals do.
+func TestTrapsRunWhileTheRunGoesOn(t *testing.T) {
+	tier.Site(t)
+	j := newSolverJob(t, solverTools(t), `trap 'echo usr1 >&2; touch $GATES/usr1' USR1; trap 'echo term >&2; touch $GATES/open.1' TERM
+		$LAM solve 1 & lam=$!
+		await() { until [ -e $GATES/$1 ]; do sleep 0.05; done; }
+		(await reached.1; kill -USR1 $$; await usr1; kill -TERM $$) &
+		until wait $lam; do :; done; grep TracerPid /proc/$$/status >&2`)
+	j.wantEnd(0, "usr1\nterm\nTracerPid:\t0\n")
 }

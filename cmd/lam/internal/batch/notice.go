@@ -7,11 +7,12 @@ import (
 )
 
 // The next run may empty the job's output and then end before it calls lam, as with mkdir under set -e. So a notice
-// beside that output says what is unfinished, until the script calls the step again.
+// beside that output says what is unfinished, until the script calls the step again. It is there while the program runs
+// if the script may skip the call after a crash.
 
 const (
 	noticeSuffix = ".unfinished"
-	noticeStart  = "lam: the job has been interrupted in: "
+	noticeStart  = "lam: this command has not finished: "
 )
 
 // postNotice writes the notice. Nothing depends on it.
@@ -30,7 +31,7 @@ func (c *carrier) postNotice() {
 	defer f.Close()
 	c.step.Record.Notice = f.Name()
 	_, _ = f.WriteString(noticeStart + strings.Join(c.Program.Argv, " ") + `
-  This file is removed when the script reaches that command again. If the job has ended instead,
+  This file is removed when that command resumes or ends. If the job has ended instead,
   its results are incomplete: the script started from its first line, and failed or skipped the command.
   Use lam sbatch, which runs each line once, or correct the script` + j.goOn() + "\n")
 	_ = c.step.Save()

@@ -7,11 +7,11 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
@@ -27,7 +27,7 @@ func (a *App) exitJob(ctx context.Context, rules batch.Rules, code int) error {
 	if memory, err := os.Open(procfs.Path(rules.Leader, "mem")); err == nil { // it takes the same right as tracing
 		memory.Close()
 	} else if rules.ExitCode != 0 {
-		if !slices.ContainsFunc(callers, func(pid int) bool { return !passesStatus(shellText(pid)) }) {
+		if !slices.ContainsFunc(callers, func(pid int) bool { return !passesStatus(shell.Text(pid)) }) {
 			return ended(code)
 		}
 		a.note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
@@ -36,22 +36,6 @@ func (a *App) exitJob(ctx context.Context, rules batch.Rules, code int) error {
 	slices.Reverse(callers)
 	solo.Terminate(ctx, callers, code)
 	return ended(code)
-}
-
-// shellText returns the commands of a shell: its script, or the argument of -c.
-func shellText(pid int) string {
-	line, _ := procfs.Read(pid, "cmdline") // then it has ended
-	if _, rest, ok := strings.Cut(string(line), "\x00-c\x00"); ok {
-		text, _, _ := strings.Cut(rest, "\x00")
-		return text
-	}
-	for _, fd := range []int{255, 10} { // of bash and dash
-		if st, err := os.Stat(procfs.FDPath(pid, fd)); err == nil && st.Mode().IsRegular() {
-			text, _ := os.ReadFile(procfs.FDPath(pid, fd))
-			return string(text)
-		}
-	}
-	return ""
 }
 
 var (

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
@@ -33,6 +34,9 @@ type Call struct {
 	Run, Step string
 	Command   string // equal for steps that only their order tells apart
 	Script    Script
+	Source    shell.Source // of Script, which may end before the call does
+	// Redirected are the files of the call's standard output and error.
+	Redirected []string
 
 	Dir    string   // the working directory
 	Dirs   []string // that are searched for changes
@@ -71,14 +75,15 @@ type file struct {
 	Path     []byte    `json:"path"` // need not be UTF-8
 	Versions []version `json:"versions"`
 
-	Step    string `json:"step,omitempty"`    // the last one whose program wrote it
-	Output  bool   `json:"output,omitempty"`  // the script has had it open during a step
-	Pin     []byte `json:"pin,omitempty"`     // a hard link to the latest version, between runs
-	Locked  bool   `json:"locked,omitempty"`  // write permission is withdrawn, between runs
-	Rewound bool   `json:"rewound,omitempty"` // an older version is in its place
-	Decoy   bool   `json:"decoy,omitempty"`   // see History.placeDecoy
-	Doubt   string `json:"doubt,omitempty"`   // a conflict that only the user can resolve
-	Exact   bool   `json:"exact,omitempty"`   // with Doubt: no program has changed it since its latest version
+	Step     string `json:"step,omitempty"`     // the last one whose program wrote it
+	Output   bool   `json:"output,omitempty"`   // the script has had it open during a step
+	Pin      []byte `json:"pin,omitempty"`      // a hard link to the latest version, between runs
+	Locked   bool   `json:"locked,omitempty"`   // write permission is withdrawn, between runs
+	Rewound  bool   `json:"rewound,omitempty"`  // an older version is in its place
+	Withheld bool   `json:"withheld,omitempty"` // see History.Withhold
+	Decoy    bool   `json:"decoy,omitempty"`    // see History.placeDecoy
+	Doubt    string `json:"doubt,omitempty"`    // a conflict that only the user can resolve
+	Exact    bool   `json:"exact,omitempty"`    // with Doubt: no program has changed it since its latest version
 }
 
 func (f *file) latest() *version { return &f.Versions[len(f.Versions)-1] }
@@ -114,6 +119,9 @@ type step struct {
 	End        int    `json:"end,omitempty"`
 	Concurrent bool   `json:"concurrent,omitempty"` // it has run beside another step
 	Resumable  bool   `json:"resumable,omitempty"`  // it has had a checkpoint
+
+	Present map[uint64]bool `json:"present,omitempty"` // hashes of the paths that the script tests for, and that existed at Begin
+	Listed  bool            `json:"listed,omitempty"`  // Present is complete
 }
 
 // record is the stored form of a History.
@@ -208,7 +216,8 @@ func Remove(store string) error {
 	}
 	if string(rec.Store) == store { // else they belong to the original of a copied directory
 		for _, f := range rec.Files {
-			if rec.Again && f.Rewound {
+			withheld := f.Withheld
+			if f.giveBack(); (rec.Again || withheld) && f.Rewound {
 				if err := f.keepLatest(store); err != nil {
 					return err
 				}

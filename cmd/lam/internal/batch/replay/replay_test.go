@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/writelog"
@@ -26,6 +27,7 @@ type story struct {
 	choice         job.OnConflict
 	copyTime       time.Duration
 	conflicts      []string
+	source         shell.Source
 }
 
 func (s *story) Idle() bool               { return false }
@@ -64,7 +66,7 @@ func (s *story) sh(command string) {
 func (s *story) call(step string, do func(*History, context.Context) error) {
 	s.t.Helper()
 	h, err := Open(Call{
-		Store: s.top + "/store", Run: fmt.Sprint(s.run), Step: step, Command: step[:1], Script: s, Dir: s.work, Dirs: []string{s.work},
+		Store: s.top + "/store", Run: fmt.Sprint(s.run), Step: step, Command: step[:1], Script: s, Source: s.source, Dir: s.work, Dirs: []string{s.work},
 		Follows: func(string) bool { return true }, Crowded: func(string) bool { return s.crowded },
 		Apply: (&aside.Store{Dir: s.top + "/aside"}).Apply, OnConflict: s.choice, CopyTime: s.copyTime,
 	})
@@ -88,6 +90,10 @@ func (s *story) play(event string) {
 		s.run, s.start, s.choice = s.run+1, s.tick(), job.OnConflict(rest)
 	case "traps":
 		s.traps = true
+	case "source":
+		s.source = shell.Source(rest)
+	case "withhold":
+		s.call(rest, (*History).Withhold)
 	case "crowded":
 		s.crowded = true
 	case "hurry":
@@ -129,6 +135,7 @@ func TestStories(t *testing.T) {
 	const (
 		a = "begin a, write a OUT, finish a, "
 		b = "begin b, write b OUT, suspend b, "
+		w = "source [ -e OUT ], " + b + "withhold b, "
 	)
 	for name, events := range map[string]string{
 		"trap removes":            "traps, " + a + "cp OUT first, " + b + "rm *, run, begin b, is OUT b, is first a",
@@ -162,6 +169,14 @@ func TestStories(t *testing.T) {
 		"killed after a line":     "echo 0 >>table, " + a + "echo 1 >>table, run, repeat a, refused table, is table 0 1",
 		"skipped and spoiled":     a + "run, echo x >OUT, begin b, refused OUT, is OUT a",
 		"marker of equal calls":   "begin a1, finish a1, touch done.1, begin a2, suspend a2, run, repeat a1, refused done.1",
+		"tested":                  "source test -e OUT, begin a, finish a, " + w + "test ! -e OUT, run, repeat a, test ! -e OUT, begin b, is OUT b, test $(ls -A) = OUT, test $(stat -c %h OUT) = 1",
+		"tested, but older":       "echo old >OUT, " + w + "is OUT b",
+		"tested, of a done step":  "source [ -e OUT ], " + a + "begin b, suspend b, withhold b, is OUT a",
+		"tested and made again":   w + "run, echo new >OUT, begin b, is OUT b, test $(ls -A) = OUT, grep -rx new ../aside",
+		"tested and edited":       w + "echo mine >" + WithheldDir + "/OUT, run, begin b, is OUT b, grep -rx mine ../aside",
+		"tested and swept":        w + "sweep, is OUT b, test $(ls -A) = OUT",
+		"tested, swept, replaced": w + "echo new >OUT, sweep, is OUT new, is OUT.latest-* b",
+		"killed after a new line": "source echo >>table, " + a + "echo 1 >>table; echo 1 >other, run, repeat a, refused table, is table 1",
 		"concurrent":              "begin a, begin b, write a A, write b B, suspend a, suspend b, run, rm A, begin a, checkpoint a, echo x >B, begin b, is A a, is B b",
 		"concurrent line":         "begin a, begin b, finish a, echo a >>table, suspend b, run, begin b, repeat a, echo a >>table, finish b, refused table",
 	} {

@@ -37,6 +37,9 @@ func (f *file) known(now state) bool {
 // restore gives a file the contents of one of its versions, if that is the job's to do, or else reports a conflict.
 func (h *History) restore(ctx context.Context, f *file, v *version) {
 	path := string(f.Path)
+	if v == f.latest() {
+		f.giveBack()
+	}
 	if appends, open := h.outputs[path]; open && !appends || h.exempt(path) && !f.Rewound { // its writer starts over
 		return
 	}

@@ -39,8 +39,9 @@ func (h *History) arrive(ctx context.Context) error {
 		return err
 	}
 	h.rec.Event++
+	appended := h.call.Source.Appended()
 	for _, c := range changes {
-		h.recordBetweenRuns(c, trapped)
+		h.recordBetweenRuns(c, trapped, appended.Match(c.path))
 	}
 	for _, name := range h.stepsIn(running) {
 		h.rec.Steps[name].Phase = stored
@@ -68,7 +69,8 @@ func slack(dir string) time.Duration {
 }
 
 // recordBetweenRuns attributes a change that the first call of a run finds. Steps that still count as running were killed.
-func (h *History) recordBetweenRuns(c change, trapped bool) {
+// appended says that the script may append to the file.
+func (h *History) recordBetweenRuns(c change, trapped, appended bool) {
 	at, f := changedAt(c.path, c.now), c.file
 	inThisRun := at >= h.rec.Start
 	killed := len(h.stepsIn(running)) > 0
@@ -89,6 +91,8 @@ func (h *History) recordBetweenRuns(c change, trapped bool) {
 		if !f.known(c.now) {
 			h.doubt(c, "was changed after the last step of the previous run, by the script or by somebody else")
 		}
+	case f == nil && h.rec.Gap && appended && c.now.regular() && c.now.Size > 0:
+		h.doubt(c, "was written after the last step of the previous run, and the script would append to it again")
 	default:
 		h.add(c, byOthers)
 	}
@@ -207,6 +211,7 @@ func (h *History) beginNew(ctx context.Context) error {
 	}
 	err := h.record(by, false)
 	h.rec.Steps[h.call.Step] = &step{Command: h.call.Command, Phase: running, Begin: h.rec.Event}
+	h.noteTested(h.rec.Steps[h.call.Step])
 	h.copyLatest(ctx, maxCopy, copyBudget)
 	return err
 }
@@ -285,12 +290,17 @@ func (h *History) release() {
 }
 
 func (h *History) noteRestored(how string) {
-	const named = 5
-	if n := len(h.restored); n > named {
-		h.restored = append(h.restored[:named], fmt.Sprintf("and %d more", n-named))
-	}
 	if len(h.restored) > 0 {
-		h.Notes = append(h.Notes, "put files back "+how+": "+strings.Join(h.restored, ", "))
+		h.Notes = append(h.Notes, "put files back "+how+": "+listOf(h.restored))
 	}
 	h.restored = nil
+}
+
+// listOf names the first few paths.
+func listOf(paths []string) string {
+	const named = 5
+	if n := len(paths); n > named {
+		return fmt.Sprintf("%s, and %d more", strings.Join(paths[:named], ", "), n-named)
+	}
+	return strings.Join(paths, ", ")
 }

@@ -88,13 +88,29 @@ func (h *History) exempt(path string) bool {
 }
 
 // search returns the user's unrecorded files and directories that have changed since a time, or were moved with
-// their directory. Upper levels and the program's own directory come first.
+// their directory.
 func (h *History) search(since int64) map[string]state {
 	recorded := map[uint64]state{}
 	for _, f := range h.files {
 		recorded[f.latest().Inode] = f.latest().state
 	}
-	found, visited := map[string]state{}, map[string]bool{}
+	found := map[string]state{}
+	h.walk(func(path string) {
+		if h.files[path] != nil {
+			return
+		}
+		s, err := examine(path)
+		if err == nil && s.exists() && s.uid == os.Geteuid() && (s.changed >= since || s.regular() && s.same(recorded[s.Inode])) {
+			found[path] = s
+		}
+	})
+	return found
+}
+
+// walk visits the paths in the job's directories, and reports whether its bounds have let it see all. Upper levels and
+// the program's own directory come first.
+func (h *History) walk(visit func(path string)) (complete bool) {
+	visited := map[string]bool{}
 	deadline, left := time.Now().Add(searchTime), maxFiles
 	for queue := slices.Clone(h.dirs); len(queue) > 0; queue = queue[1:] {
 		if visited[queue[0]] {
@@ -104,23 +120,29 @@ func (h *History) search(since int64) map[string]state {
 		entries, _ := os.ReadDir(queue[0]) // gone, or not ours
 		for _, e := range entries {
 			if left--; left < 0 || time.Now().After(deadline) {
-				return found
+				return false
 			}
 			path := filepath.Join(queue[0], e.Name())
-			if e.IsDir() && (e.Name()[0] == '.' || aside.Disposable(e.Name())) || h.exempt(path) {
+			if e.IsDir() && passedOver(e.Name()) || h.exempt(path) {
 				continue
 			}
 			if e.IsDir() {
 				queue = append(queue, path)
 			}
-			if h.files[path] != nil {
-				continue
-			}
-			s, err := examine(path)
-			if err == nil && s.exists() && s.uid == os.Geteuid() && (s.changed >= since || s.regular() && s.same(recorded[s.Inode])) {
-				found[path] = s
-			}
+			visit(path)
 		}
 	}
-	return found
+	return true
+}
+
+func passedOver(dirName string) bool { return dirName[0] == '.' || aside.Disposable(dirName) }
+
+// searches reports whether walk would visit a path.
+func (h *History) searches(path string) bool {
+	for dir := filepath.Dir(path); !slices.Contains(h.dirs, dir); dir = filepath.Dir(dir) {
+		if dir == "/" || passedOver(filepath.Base(dir)) {
+			return false
+		}
+	}
+	return !h.exempt(path)
 }

@@ -219,8 +219,9 @@ func (f *file) keepLatest(store string) error {
 	return err
 }
 
-// release undoes pin and lockUncopied.
+// release undoes pin, lockUncopied and Withhold.
 func (f *file) release() {
+	f.giveBack()
 	if pin := string(f.Pin); pin != "" {
 		if f.Locked {
 			_ = unix.Chmod(pin, f.latest().Mode&0o7777) // it may be gone

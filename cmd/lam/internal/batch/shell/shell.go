@@ -89,11 +89,16 @@ func (s Script) Idle() bool {
 }
 
 // Traps reports whether the script handles SIGTERM. Shells also do so for a trap on EXIT.
-func (s Script) Traps() bool {
-	return slices.ContainsFunc(s.Callers, func(pid int) bool {
-		st, err := procfs.ReadStatus(pid)
-		return err == nil && st.SigCgt&(1<<(unix.SIGTERM-1)) != 0
-	})
+func (s Script) Traps() bool { return slices.ContainsFunc(s.Callers, traps) }
+
+// Trapping returns the Shells that handle SIGTERM.
+func (s Script) Trapping() []int {
+	return slices.DeleteFunc(slices.Clone(s.Shells()), func(pid int) bool { return !isShell(pid) || !traps(pid) })
+}
+
+func traps(pid int) bool {
+	st, err := procfs.ReadStatus(pid)
+	return err == nil && st.SigCgt&(1<<(unix.SIGTERM-1)) != 0
 }
 
 // processes lists the script and its descendants, without the protected programs.
