@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/cmd/lam/internal/batch/archive"
 	"github.com/lampause/lampause/job"
 )
@@ -59,6 +61,8 @@ func (s *condorSandbox) tree() archive.Tree {
 	}
 }
 
+var errSecondCall = errors.New(`a job with file transfer can call lam only once: protect its whole script with eval "$(lam protect)"`)
+
 // check refuses a submit file with which results would be lost or repeated.
 func (s *condorSandbox) check() error {
 	list := "TransferCheckpoint"
@@ -72,7 +76,7 @@ func (s *condorSandbox) check() error {
 	case s.ad["StreamOut"] == "true" || s.ad["StreamErr"] == "true":
 		return errors.New("streamed output cannot be rolled back: remove stream_output and stream_error from the submit file")
 	case string(last) == s.run:
-		return errors.New(`a job with file transfer can call lam only once: protect its whole script with eval "$(lam protect)"`)
+		return errSecondCall
 	}
 	return nil
 }
@@ -80,6 +84,14 @@ func (s *condorSandbox) check() error {
 // open brings the sandbox to the state of the newest checkpoint, and returns the path by which the program
 // knows it.
 func (s *condorSandbox) open() (origin string, err error) {
+	dir, err := os.Open(s.dir)
+	if err != nil {
+		return "", err
+	}
+	defer dir.Close()
+	if errors.Is(unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) { // another call is restoring it
+		return "", Unsuitable{errSecondCall}
+	}
 	if err := s.check(); err != nil {
 		return "", Unsuitable{err}
 	}

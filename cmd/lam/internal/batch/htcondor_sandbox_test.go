@@ -1,7 +1,10 @@
 package batch
 
 import (
+	"errors"
 	"os"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/formattest"
@@ -20,5 +23,23 @@ func TestArchiveOfAnotherJobIsRefused(t *testing.T) {
 		if got, err := os.ReadFile(next.path("input")); string(got) != want || (refused == nil) != (cluster == "1") {
 			t.Errorf("job %s has the input %q, want %q: %v, %v", cluster, got, want, refused, err)
 		}
+	}
+}
+
+func TestOneOfConcurrentCallsGetsTheSandbox(t *testing.T) {
+	s := &condorSandbox{dir: t.TempDir(), ad: classAd{"ClusterId": "1"}, run: "a"}
+	var calls sync.WaitGroup
+	var opened atomic.Int32
+	for range 8 {
+		calls.Go(func() {
+			if _, err := s.open(); err == nil {
+				opened.Add(1)
+			} else if !errors.As(err, &Unsuitable{}) {
+				t.Error(err)
+			}
+		})
+	}
+	if calls.Wait(); opened.Load() != 1 {
+		t.Errorf("%d calls have the sandbox", opened.Load())
 	}
 }
