@@ -49,7 +49,7 @@ func (c *Client) StoredJobs(ctx context.Context) (jobs []Job, err error) {
 //
 // Expected errors: *apierror.Error.
 func (c *Client) Sweep(ctx context.Context) error {
-	return c.call(ctx, request{method: http.MethodPost, path: "/v1/sweep"}, nil)
+	return c.command(ctx, "/v1/sweep", nil)
 }
 
 // Job describes one job.
@@ -148,7 +148,7 @@ func (c *Client) Submit(ctx context.Context, spec job.Spec) (job.ID, error) {
 // Expected errors: *apierror.Error.
 func (c *Client) Checkpoint(ctx context.Context, id job.ID) (Checkpointed, error) {
 	var done Checkpointed
-	err := c.call(ctx, request{method: http.MethodPost, path: jobPath(id, "/checkpoint")}, &done)
+	err := c.command(ctx, jobPath(id, "/checkpoint"), &done)
 	return done, err
 }
 

@@ -352,3 +352,22 @@ func FuzzParseCursor(f *testing.F) {
 		}
 	})
 }
+
+// A checkpoint that a change of leader cuts off is ordered again; one that is refused is not.
+func TestCheckpointAcrossLeaders(t *testing.T) {
+	for code, want := range map[apierror.Code]int32{apierror.Unavailable: 2, apierror.Refused: 1} {
+		dir := controltest.Runtime(t)
+		var asked atomic.Int32
+		controltest.Serve(t, dir, "n1", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if asked.Add(1) == 1 {
+				apierror.Write(w, apierror.New(code, "not here"))
+				return
+			}
+			controltest.JSON(w, control.Checkpointed{Epoch: 3})
+		}))
+		done, err := client(dir).Checkpoint(t.Context(), 1)
+		if asked.Load() != want || (err == nil && done.Epoch == 3) != (want == 2) {
+			t.Errorf("%s: asked %d times, want %d: %+v, %v", code, asked.Load(), want, done, err)
+		}
+	}
+}

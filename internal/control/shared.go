@@ -2,15 +2,11 @@ package control
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
-	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -30,28 +26,25 @@ type Shared struct {
 // directory dir, too, which is made if it is missing. The job runs on, whatever comes of it.
 //
 // Expected errors: *apierror.Error, naming node and cause; dir then has what it had.
-func (c *Client) CheckpointTo(ctx context.Context, id job.ID, dir string) (Checkpointed, error) {
-	return c.store(ctx, id, "/checkpoint?", dir)
-}
-
-// VacateTo is CheckpointTo, and ends the job then, with job.ExitCheckpoint. If the leader changes meanwhile,
-// it asks the next one.
-//
-// Expected errors: as CheckpointTo; the job runs on, unless the cluster has stopped answering.
-func (c *Client) VacateTo(ctx context.Context, id job.ID, dir string) (Checkpointed, error) {
-	const minRepeats = 2 // one checkpoint may take longer than retryFor
-	done, err := c.store(ctx, id, "/vacate?", dir)
-	deadline := time.Now().Add(retryFor)
-	for n := 0; leaderLost(err) && (n < minRepeats || time.Now().Before(deadline)) && wait.Sleep(ctx, retryPause); n++ {
-		done, err = c.store(ctx, id, "/vacate?again=1&", dir)
-	}
+func (c *Client) CheckpointTo(ctx context.Context, id job.ID, dir string) (done Checkpointed, err error) {
+	err = acrossLeaders(ctx, func() (err error) {
+		done, err = c.store(ctx, id, "/checkpoint?", dir)
+		return err
+	})
 	return done, err
 }
 
-// leaderLost reports whether a request got no answer from the leader, in a cluster that can elect another.
-func leaderLost(err error) bool {
-	var e *apierror.Error
-	return errors.Is(err, errLost) || errors.As(err, &e) && e.Code == apierror.Unavailable && !e.Tell && !errors.Is(err, ErrNoDaemon)
+// VacateTo is CheckpointTo, and ends the job then, with job.ExitCheckpoint.
+//
+// Expected errors: as CheckpointTo; the job runs on, unless the cluster has stopped answering.
+func (c *Client) VacateTo(ctx context.Context, id job.ID, dir string) (done Checkpointed, err error) {
+	verb := "/vacate?"
+	err = acrossLeaders(ctx, func() (err error) {
+		done, err = c.store(ctx, id, verb, dir)
+		verb = "/vacate?again=1&"
+		return err
+	})
+	return done, err
 }
 
 func (c *Client) store(ctx context.Context, id job.ID, verb, dir string) (Checkpointed, error) {
@@ -77,5 +70,5 @@ func (c *Client) RestartFrom(ctx context.Context, from Shared) (s Submitted, err
 //
 // Expected errors: *apierror.Error; ErrNoDaemon.
 func (c *Client) Release(ctx context.Context) error {
-	return c.call(ctx, request{method: http.MethodPost, path: "/v1/release"}, nil)
+	return c.command(ctx, "/v1/release", nil)
 }
