@@ -36,7 +36,8 @@ static struct sockaddr_in address(const char *ip, int port)
 static int at(const char *ip, int port, int type)
 {
 	const struct sockaddr_in a = address(ip, port);
-	const int fd = socket(AF_INET, type, 0);
+	const int fd = socket(AF_INET, type, 0), reuse = type == SOCK_STREAM; /* an earlier test has had the port */
+	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &reuse, sizeof reuse);
 	if (bind(fd, (const struct sockaddr *)&a, sizeof a) != 0)
 		die("bind");
 	return fd;
@@ -45,9 +46,9 @@ static int at(const char *ip, int port, int type)
 /* child forks a process that ends with this one. */
 static int child(void)
 {
-	const pid_t pid = fork();
-	if (pid == 0)
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
+	const pid_t parent = getpid(), pid = fork();
+	if (pid == 0 && (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent))
+		_exit(1);
 	return pid == 0;
 }
 
