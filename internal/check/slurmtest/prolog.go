@@ -15,9 +15,13 @@ rm -rf /tmp/scratch/"$SLURM_JOB_ID".*
 install -d -m 700 -o "$SLURM_JOB_UID" "/tmp/scratch/$SLURM_JOB_ID.$run"
 `
 
-// taskProlog makes that directory the job's $TMPDIR.
+// taskProlog makes that directory the job's $TMPDIR. After an early requeue, slurmd 22.05 does not wait for the prolog.
 const taskProlog = `#!/bin/bash
 PATH=/usr/bin:/bin
+for _ in {1..50}; do
+	[[ ${SLURM_RESTART_COUNT:-0} = 0 || -O /tmp/scratch/$SLURM_JOB_ID.$SLURM_RESTART_COUNT ]] && break
+	sleep 0.1
+done
 for dir in /tmp/scratch/"$SLURM_JOB_ID".*; do
 	[ ! -d "$dir" ] || echo "export TMPDIR=$dir"
 done

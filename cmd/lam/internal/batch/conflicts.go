@@ -21,7 +21,11 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
 	if r.Marks[e].Temp && r.Temp != "" {
-		if err := c.placeTemp(); err != nil {
+		err := c.placeTemp()
+		if err == nil {
+			err = c.replaceMissing()
+		}
+		if err != nil {
 			return false, fmt.Errorf("a place for temporary files: %w", err)
 		}
 	}

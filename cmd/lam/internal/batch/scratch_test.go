@@ -43,6 +43,8 @@ func TestScratchMovesWithTheJob(t *testing.T) {
 		"private":       {"/tmp", `unset LOCAL; $LAM sh -c 'cd $TMPDIR && exec bash $BIN/scratch.sh'`},
 		"other variable": {"/tmp", `export SLURM_TMPDIR=$TMPDIR; unset TMPDIR LOCAL
 			$LAM sh -c 'cd $SLURM_TMPDIR && exec bash $BIN/scratch.sh'`},
+		"not in every run": {"/tmp", `[ -e $GATES/open.1 ] || export SLURM_TMPDIR=$TMPDIR; unset TMPDIR LOCAL
+			$LAM sh -c 'cd ${SLURM_TMPDIR:-$(mktemp -d -p $NODE)} && exec bash $BIN/scratch.sh'`},
 		"staged": {"/tmp", `export PBS_O_WORKDIR=$PWD; echo 1 >$TMPDIR/in; cd $TMPDIR
 			$LAM sh -c 'echo 2 >>$TMPDIR/in; mkdir w; cd w; bash $BIN/scratch.sh; cat $0' $TMPDIR/in && cp in w/log $PBS_O_WORKDIR`},
 		"staged with output": {"/tmp", `export PBS_O_WORKDIR=$PWD; cd $TMPDIR

@@ -62,7 +62,7 @@ func crossesLimits(t *testing.T, c *slurmtest.Cluster) {
 		"--partition=short", "--time=1", "--output=long")
 	count := tier.Pick(20, 5)
 	tasks := c.Submit("#!/bin/bash\nlam srun count.sh $((100 + SLURM_ARRAY_TASK_ID)) 0.1 >tasks.$SLURM_ARRAY_TASK_ID\n",
-		"--partition=many", fmt.Sprint("--array=0-", count-1), "--nodelist="+c.Nodes[4], "--mem=200", "--output=/dev/null")
+		"--partition=many", fmt.Sprint("--array=0-", count-1), "--nodelist="+c.Nodes[4], "--mem=200", "--output=said.%a")
 	dropped := c.Submit("#!/bin/bash\nlam srun --lam-dir=dropped count.sh 10000 0.1\n", "--output=dropped.out")
 	beside := c.Submit(`#!/bin/bash
 for i in 30 40; do lam srun -n1 --exact --mem=300 count.sh $i 0.1 > beside.$i & done; wait
@@ -113,7 +113,10 @@ for i in 31 41; do lam srun count.sh $i 0.1 > beside.$i & done; wait # Slurm run
 		wantOutput(t, filepath.Join(c.Dir, fmt.Sprintf("beside.%d", steps)), counted(t, steps))
 	}
 	for i := range count {
-		c.Await(fmt.Sprintf("%s_%d", tasks, i), limit, "FAILED")
+		if code := c.Await(fmt.Sprintf("%s_%d", tasks, i), limit, "FAILED")["ExitCode"]; code != "3:0" {
+			said, err := os.ReadFile(filepath.Join(c.Dir, fmt.Sprint("said.", i)))
+			t.Errorf("task %d ends with %s: %v\n%s", i, code, err, said)
+		}
 		wantOutput(t, filepath.Join(c.Dir, fmt.Sprintf("tasks.%d", i)), counted(t, 100+i))
 	}
 }

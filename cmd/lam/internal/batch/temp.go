@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
@@ -117,6 +118,23 @@ func (c *carrier) placeTemp() error {
 	return r.removeTemp()
 }
 
+// replaceMissing gives the program a directory beside its private one for each per-job directory that this run
+// neither has nor can make, as on a node without such a disk.
+func (c *carrier) replaceMissing() error {
+	r := &c.step.Record
+	for i, dir := range r.Scratch.Scope.PerJob {
+		if above, _, err := filesys.Nearest(dir); c.moved.path(dir) != dir || err == nil && writable(above) {
+			continue
+		}
+		other := fmt.Sprint(cmp.Or(r.TempAt, r.Temp), ".", i)
+		if err := os.MkdirAll(other, 0o700); err != nil {
+			return err
+		}
+		c.moved = append(c.moved, MovedDir{Old: dir, New: other})
+	}
+	return nil
+}
+
 // vacated reports whether a mount on dir would hide nothing: it is out of reach, or empty and not shared.
 func vacated(dir string) bool {
 	f, err := os.Open(dir)
@@ -129,8 +147,18 @@ func vacated(dir string) bool {
 	return err == nil && st.Mode()&os.ModeSticky == 0 && errors.Is(end, io.EOF)
 }
 
-// removeTemp removes the program's TMPDIR from this node.
-func (r *Record) removeTemp() error { return removeAll(cmp.Or(r.TempAt, r.Temp)) }
+// removeTemp removes the program's TMPDIR from this node, and the directories of replaceMissing.
+func (r *Record) removeTemp() error {
+	dir := cmp.Or(r.TempAt, r.Temp)
+	if dir == "" {
+		return nil
+	}
+	err := removeAll(dir)
+	for i := range r.Scratch.Scope.PerJob {
+		err = errors.Join(err, removeAll(fmt.Sprint(dir, ".", i)))
+	}
+	return err
+}
 
 // lostWithTemp reports whether old is this call, checkpointed in a working directory that was part of an
 // earlier run's $TMPDIR, by a release that did not store such a directory.
