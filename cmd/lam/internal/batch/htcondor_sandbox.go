@@ -27,6 +27,8 @@ type condorSandbox struct {
 	run string // as in Job
 
 	inherits bool // the user asks for the checkpoints of another job
+
+	arrived map[string]int64 // the Unix times of the results that HTCondor has brought from an earlier run
 }
 
 // Names in the sandbox.
@@ -128,7 +130,26 @@ func (s *condorSandbox) restore() error {
 	if !ours && !s.inherits {
 		return Unsuitable{errors.New("it is the checkpoint of another job: remove it from the input files")}
 	}
-	return s.tree().Restore(s.path(archiveName))
+	tree := s.tree()
+	entries, err := os.ReadDir(s.dir)
+	s.arrived = map[string]int64{}
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && !tree.Skip(e.Name()) && !slices.Contains(tree.KeepTime, e.Name()) {
+			s.arrived[e.Name()] = info.ModTime().Unix()
+		}
+	}
+	return errors.Join(err, tree.Restore(s.path(archiveName)))
+}
+
+// markResults has HTCondor send back the results of earlier runs. It leaves out a file whose time, in whole seconds,
+// is still that of its arrival.
+func (s *condorSandbox) markResults() (err error) {
+	for name, second := range s.arrived {
+		if info, serr := os.Lstat(s.path(name)); serr == nil && info.Mode().IsRegular() && info.ModTime().Unix() == second {
+			err = errors.Join(err, os.Chtimes(s.path(name), time.Time{}, info.ModTime().Add(-time.Second)))
+		}
+	}
+	return err
 }
 
 // Unsuitable is a job that cannot be protected as it was submitted.
@@ -209,5 +230,5 @@ func (c *carrier) closeSandbox() error {
 	if c.rules.Leader == os.Getpid() {
 		state = s.path(stateName)
 	}
-	return errors.Join(removeAll(s.path(archiveName)), removeAll(state))
+	return errors.Join(s.markResults(), removeAll(s.path(archiveName)), removeAll(state))
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
 )
@@ -41,5 +42,23 @@ func TestOneOfConcurrentCallsGetsTheSandbox(t *testing.T) {
 	}
 	if calls.Wait(); opened.Load() != 1 {
 		t.Errorf("%d calls have the sandbox", opened.Load())
+	}
+}
+
+// The next run gets a result in the second in which it was written.
+func TestEarlierResultsCountAsChanged(t *testing.T) {
+	ad, arrival := classAd{"ClusterId": "1", "TransferInput": `"input"`}, time.Unix(1e9, 0)
+	first, next := &condorSandbox{dir: t.TempDir(), ad: ad, run: "a"}, &condorSandbox{dir: t.TempDir(), ad: ad, run: "b"}
+	for _, path := range []string{first.path("input"), first.path("result"), next.path("input"), next.path("result")} {
+		formattest.Must(t, os.WriteFile(path, []byte("x"), 0o644), os.Chtimes(path, arrival, arrival))
+	}
+	_, err := first.open()
+	formattest.Must(t, err, first.tree().Write(next.path(archiveName)))
+	_, err = next.open()
+	formattest.Must(t, err, next.markResults())
+	for name, sent := range map[string]bool{"input": false, "result": true} {
+		if info, err := os.Stat(next.path(name)); err != nil || info.ModTime().Equal(arrival) == sent {
+			t.Errorf("%s should be sent back: %v; %v", name, sent, err)
+		}
 	}
 }
