@@ -67,13 +67,14 @@ func (c *carrier) withHistory(ctx context.Context, change func(*replay.History, 
 
 // replayCall describes the call, except for Crowded and OnConflict. The program must not have started.
 func (c *carrier) replayCall() replay.Call {
-	l, temp := c.step.ledger, c.siteTemp()
+	l, temp, source := c.step.ledger, c.siteTemp(), c.Shell.Source()
 	covered := c.step.Record.Files
 	if !c.step.begun { // Cover follows links, which would trip the history's decoys
 		covered, _ = Cover(c.journalDir(), c.Scope.Dirs...)
 	}
 	call := replay.Call{
-		Store: l.replayDir(), Run: l.job.Run, Step: c.step.Name, Command: c.step.command, Script: c.Shell, Source: c.Shell.Source(),
+		Store: l.replayDir(), Run: l.job.Run, Step: c.step.Name, Command: c.step.command, Script: c.Shell,
+		Guards: source.Guards(c.Program.Argv[0]), Appended: source.Appended(),
 		Redirected: []string{target(os.Getpid(), int(c.Stdio[1].Fd())), target(os.Getpid(), int(c.Stdio[2].Fd()))},
 		Dirs:       slices.Clone(covered.Dirs), Dir: resolved(c.Program.Dir),
 		Exempt: slices.Concat(c.Scope.Exempt, covered.Exempt, c.scratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", filepath.Dir(l.replayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),

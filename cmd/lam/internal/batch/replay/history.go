@@ -34,7 +34,8 @@ type Call struct {
 	Run, Step string
 	Command   string // equal for steps that only their order tells apart
 	Script    Script
-	Source    shell.Source // of Script, which may end before the call does
+	// Guards and Appended are those of the script's shell.Source.
+	Guards, Appended shell.Patterns
 	// Redirected are the files of the call's standard output and error.
 	Redirected []string
 

@@ -39,9 +39,8 @@ func (h *History) arrive(ctx context.Context) error {
 		return err
 	}
 	h.rec.Event++
-	appended := h.call.Source.Appended()
 	for _, c := range changes {
-		h.recordBetweenRuns(c, trapped, appended.Match(c.path))
+		h.recordBetweenRuns(c, trapped)
 	}
 	for _, name := range h.stepsIn(running) {
 		h.rec.Steps[name].Phase = stored
@@ -69,8 +68,7 @@ func slack(dir string) time.Duration {
 }
 
 // recordBetweenRuns attributes a change that the first call of a run finds. Steps that still count as running were killed.
-// appended says that the script may append to the file.
-func (h *History) recordBetweenRuns(c change, trapped, appended bool) {
+func (h *History) recordBetweenRuns(c change, trapped bool) {
 	at, f := changedAt(c.path, c.now), c.file
 	inThisRun := at >= h.rec.Start
 	killed := len(h.stepsIn(running)) > 0
@@ -91,7 +89,7 @@ func (h *History) recordBetweenRuns(c change, trapped, appended bool) {
 		if !f.known(c.now) {
 			h.doubt(c, "was changed after the last step of the previous run, by the script or by somebody else")
 		}
-	case f == nil && h.rec.Gap && appended && c.now.regular() && c.now.Size > 0:
+	case f == nil && h.rec.Gap && h.call.Appended.Match(c.path) && c.now.regular() && c.now.Size > 0:
 		h.doubt(c, "was written after the last step of the previous run, and the script would append to it again")
 	default:
 		h.add(c, byOthers)

@@ -21,7 +21,7 @@ func (f *file) withheldPath() string {
 
 // noteTested records which of the files that the script tests for exist when a step begins.
 func (h *History) noteTested(s *step) {
-	tested := h.call.Source.Tested()
+	tested := h.call.Guards
 	if len(tested) == 0 {
 		return
 	}
@@ -45,7 +45,7 @@ func (h *History) tested() (all []*file) {
 	if s == nil || !s.Listed {
 		return nil
 	}
-	tested := h.call.Source.Tested()
+	tested := h.call.Guards
 	for _, f := range h.sorted() {
 		path := string(f.Path)
 		redirected := slices.Contains(h.call.Redirected, path) && !h.outputs[path]

@@ -54,18 +54,53 @@ var (
 	assignment = regexp.MustCompile(`(?m)(?:^|[\s;])(\w+)=` + word)
 	variable   = regexp.MustCompile(`\$\{[^}]*\}|\$\([^)]*\)|\$\w+|\{[^}]*\}`)
 	appending  = regexp.MustCompile(`(?:>>|\btee\s+(?:-a|--append)\s)\s*` + word)
+	function   = regexp.MustCompile(`(\w+)\s*\(\)\s*[{(]|\b(?:function|def)\s+(\w+)`)
+	condition  = regexp.MustCompile(`\b(if|elif|while|until)\b`)
+	// Other words, and the ends of lines that continue, are matched so that no part of them counts.
+	structure = regexp.MustCompile(`(?:\\|&&|\|)[ \t]*\n|[{};\n]|[\w./$-]+`)
 	// The tests of sh and csh, listings, and those of Python.
 	existence = regexp.MustCompile(`(?:\[|\btest|\(|!|&&|\|\||\s-[ao])\s*-[efsr]\s+` + word + `|` + word + `\s+-[no]t\s+` + word +
 		`|\b(?:ls|compgen)(?:\s+-\w+)*[ \t]+` + word + `|\b(?:exists|isfile|glob)\(f?` + word + `|\bPath\(f?` + word + `\)\.(?:exists|is_file)`)
 )
 
-// Tested returns patterns for the names of the files whose existence or age the script asks for.
-func (s Source) Tested() Patterns { return s.names(existence) }
+// Guards returns patterns for the names of the files whose existence or age may decide whether the script calls a
+// program.
+func (s Source) Guards(program string) Patterns {
+	words := []string{"lam", "continue", "break", "return", "exit", "exec", "goto", regexp.QuoteMeta(path.Base(program))}
+	for _, m := range function.FindAllStringSubmatch(string(s), -1) {
+		words = append(words, m[1]+m[2])
+	}
+	decides, err := regexp.Compile(`\b(` + strings.Join(words, "|") + `)\b`) // a name need not be UTF-8
+	return s.names(existence, func(at int) bool { return err != nil || decides.MatchString(s.governedBy(at)) })
+}
+
+// governedBy returns the rest of the list or of the compound command whose condition is at an offset.
+func (s Source) governedBy(at int) string {
+	before, rest := string(s[:at]), string(s[at:])
+	depth := 0
+	if condition.MatchString(before[strings.LastIndexAny(before, ";\n")+1:]) {
+		depth = 1
+	}
+	for _, m := range structure.FindAllStringIndex(rest, -1) {
+		switch rest[m[0]:m[1]] {
+		case "if", "while", "until", "for", "case", "{":
+			depth++
+		case "fi", "endif", "done", "esac", "}":
+			depth--
+		case ";", "\n":
+			if depth <= 0 {
+				return rest[:m[0]]
+			}
+		}
+	}
+	return rest // a block of Python has no closing word
+}
 
 // Appended returns patterns for the names of the files that the script appends to.
-func (s Source) Appended() Patterns { return s.names(appending) }
+func (s Source) Appended() Patterns { return s.names(appending, func(int) bool { return true }) }
 
-func (s Source) names(use *regexp.Regexp) (all Patterns) {
+// names returns patterns for the words that use captures, in those of its matches whose offset counts.
+func (s Source) names(use *regexp.Regexp, counts func(at int) bool) (all Patterns) {
 	values := map[string]string{}
 	for _, m := range assignment.FindAllStringSubmatch(string(s), -1) {
 		if _, again := values[m[1]]; again {
@@ -73,9 +108,12 @@ func (s Source) names(use *regexp.Regexp) (all Patterns) {
 		}
 		values[m[1]] = m[2]
 	}
-	for _, m := range use.FindAllStringSubmatch(string(s), -1) {
-		for _, name := range slices.DeleteFunc(m[1:], func(w string) bool { return w == "" }) {
-			name = variable.ReplaceAllStringFunc(name, func(v string) string {
+	for _, m := range use.FindAllStringSubmatchIndex(string(s), -1) {
+		for i := 2; i < len(m); i += 2 {
+			if m[i] < 0 || !counts(m[i]) {
+				continue
+			}
+			name := variable.ReplaceAllStringFunc(string(s[m[i]:m[i+1]]), func(v string) string {
 				if value, ok := values[strings.Trim(v, "${}")]; ok {
 					return variable.ReplaceAllString(value, "*")
 				}
