@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -53,6 +54,8 @@ var build = sync.OnceValue(func() built { //nolint:gochecknoglobals // computed 
 })
 
 func TestMain(m *testing.M) {
+	// Some tests move their thread to other namespaces. It must not be the main thread, which /proc/PID stands for.
+	runtime.LockOSThread()
 	var err error
 	if site, err = sitetest.Enter(context.Background()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
