@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -118,12 +119,13 @@ func (c *carrier) placeTemp() error {
 	return r.removeTemp()
 }
 
-// replaceMissing gives the program a directory beside its private one for each per-job directory that this run
-// neither has nor can make, as on a node without such a disk.
+// replaceMissing gives the program a directory beside its private one for each per-job directory that a variable
+// had named, and that this run neither has nor can make, as on a node without such a disk. Others may hold results.
 func (c *carrier) replaceMissing() error {
 	r := &c.step.Record
+	named := slices.Collect(maps.Values(r.Scratch.Scope.Named))
 	for i, dir := range r.Scratch.Scope.PerJob {
-		if above, _, err := filesys.Nearest(dir); c.moved.path(dir) != dir || err == nil && writable(above) {
+		if above, _, err := filesys.Nearest(dir); !slices.Contains(named, dir) || c.moved.path(dir) != dir || err == nil && writable(above) {
 			continue
 		}
 		other := fmt.Sprint(cmp.Or(r.TempAt, r.Temp), ".", i)

@@ -21,13 +21,12 @@ func (f *file) withheldPath() string {
 
 // noteTested records which of the files that the script tests for exist when a step begins.
 func (h *History) noteTested(s *step) {
-	tested := h.call.Guards
-	if len(tested) == 0 {
+	if len(h.call.Guards) == 0 {
 		return
 	}
 	present := map[uint64]bool{}
 	complete := h.walk(func(path string) {
-		if !tested.Match(path) {
+		if !h.call.Guards.Match(path) {
 			return
 		}
 		if now, _ := examine(path); !h.isOpen(path) || now.Size > 0 { // else the call's redirection has just made it
@@ -45,11 +44,10 @@ func (h *History) tested() (all []*file) {
 	if s == nil || !s.Listed {
 		return nil
 	}
-	tested := h.call.Guards
 	for _, f := range h.sorted() {
 		path := string(f.Path)
 		redirected := slices.Contains(h.call.Redirected, path) && !h.outputs[path]
-		if (f.Step == h.call.Step || redirected) && f.latest().regular() && !s.Present[hashOf(path)] && tested.Match(path) && h.searches(path) {
+		if (f.Step == h.call.Step || redirected) && f.latest().regular() && !s.Present[hashOf(path)] && h.call.Guards.Match(path) && h.searches(path) {
 			all = append(all, f)
 		}
 	}
