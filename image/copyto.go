@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 )
 
@@ -41,9 +42,12 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 	if err != nil {
 		return 0, fmt.Errorf("copy image: %w", err)
 	}
+	_, task := meter.Begin(ctx, meter.Store, r.MissingBytes())
+	defer task.End(&err)
 	// The manifest comes first; after it, files that are already there no longer count as missing.
 	for left := r.Missing(); len(left) > 0; left = r.Missing() {
-		if err := r.File(ctx, left[0], files[left[0]]); err != nil {
+		task.Left(r.MissingBytes())
+		if err := r.File(ctx, left[0], task.Reader(files[left[0]])); err != nil {
 			return copied, errors.Join(err, r.Abort())
 		}
 		copied += list[left[0]].Size

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 )
 
@@ -119,7 +120,7 @@ func hashFile(ctx context.Context, f *os.File, workers int) (job.File, error) {
 			}
 			h := sha256.New()
 			part := io.NewSectionReader(f, int64(i)*pieceBytes, pieceBytes)
-			if _, err := io.CopyBuffer(h, struct{ io.Reader }{part}, make([]byte, 256<<10)); err != nil {
+			if _, err := io.CopyBuffer(h, struct{ io.Reader }{meter.From(ctx).Reader(part)}, make([]byte, 256<<10)); err != nil {
 				return err
 			}
 			sums[i] = (*[sha256.Size]byte)(h.Sum(nil))

@@ -12,6 +12,8 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/lampause/lampause/internal/meter"
 )
 
 func leUint64(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
@@ -163,6 +165,7 @@ func (p *pageFile) verify(ctx context.Context, workers int) error {
 		if r.Zero || r.seg != 0 {
 			return nil
 		}
+		defer meter.From(ctx).Add(r.Len())
 		return p.readRun(r, buf[:r.Len()])
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"sort"
+
+	"github.com/lampause/lampause/internal/meter"
 )
 
 // PageReader reads the memory of one process or object at one epoch, which may be spread over
@@ -123,6 +125,7 @@ func (p *PageReader) EachOf(ctx context.Context, workers int, runs []Run, fn fun
 		if err := p.files[r.seg].readRun(r, data); err != nil {
 			return err
 		}
+		defer meter.From(ctx).Add(len(data))
 		return fn(*r, data)
 	})
 }

@@ -98,6 +98,7 @@ func (p *PageWriter) Write(addr uint64, data []byte) error {
 	for len(data) > 0 && p.err == nil {
 		n, zero := span(data)
 		p.w.due.Add(-int64(n))
+		p.w.task.Add(n)
 		if zero {
 			p.WriteZero(addr, n/pageSize)
 		} else {

@@ -204,7 +204,9 @@ func (r *Reader) partNamed(name string) (*PageReader, error) {
 // not use.
 //
 // Expected errors: ErrCorrupt, those of reading, ctx's.
-func (r *Reader) Verify(ctx context.Context, workers int) error {
+func (r *Reader) Verify(ctx context.Context, workers int) (err error) {
+	ctx, task := beginVerify(ctx, r.files())
+	defer task.End(&err)
 	for _, f := range r.files() {
 		if err := f.verify(ctx, workers); err != nil {
 			return fmt.Errorf("image %s: %w", r.dir.Name(), err)
@@ -226,7 +228,9 @@ func (r *Reader) files() []*pageFile {
 // file with the manifest.
 //
 // Expected errors: ErrCorrupt, those of reading, ctx's.
-func (r *Reader) VerifyDigests(ctx context.Context) error {
+func (r *Reader) VerifyDigests(ctx context.Context) (err error) {
+	ctx, task := beginVerify(ctx, r.files())
+	defer task.End(&err)
 	for _, p := range r.files() {
 		got, err := hashFile(ctx, p.f, digestWorkers)
 		if err != nil {

@@ -21,17 +21,22 @@ type fileVersion struct {
 // Verify checks the page files of r that the last successful call has not seen.
 //
 // Expected errors: those of Reader.Verify.
-func (v *Verifier) Verify(ctx context.Context, r *Reader, workers int) error {
+func (v *Verifier) Verify(ctx context.Context, r *Reader, workers int) (err error) {
 	intact := map[fileVersion]bool{}
+	var unseen []*pageFile
 	for _, f := range r.files() {
 		st, err := f.f.Stat()
 		if err != nil {
 			return err
 		}
 		version := fileVersion{f.tailSum, st.ModTime().UnixNano()}
-		if intact[version] = true; v.intact[version] {
-			continue
+		if intact[version] = true; !v.intact[version] {
+			unseen = append(unseen, f)
 		}
+	}
+	ctx, task := beginVerify(ctx, unseen)
+	defer task.End(&err)
+	for _, f := range unseen {
 		if err := f.verify(ctx, workers); err != nil {
 			return fmt.Errorf("image %s: %w", r.dir.Name(), err)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 )
 
@@ -31,6 +32,7 @@ type Writer struct {
 
 	base *Reader      // image that pages are taken over from; nil for none
 	due  atomic.Int64 // bytes of Reserve that are still to come
+	task *meter.Task  // may be nil
 
 	mu    sync.Mutex
 	files map[string]job.File // also those shared with base

@@ -28,6 +28,7 @@ import (
 	"github.com/lampause/lampause/internal/host/logfile"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -165,10 +166,10 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 	if d.images, err = images.Open(cfg.Node, cfg.StateDir, d.peers, component(log, "images")); err != nil {
 		return nil, fmt.Errorf("lamd: %w", err)
 	}
-	d.images.Exe, d.images.Memory = cfg.Exe, pause.Memory
+	d.images.Exe, d.images.Memory, d.images.Board = cfg.Exe, pause.Memory, &meter.Board{}
 	d.node = node.New(node.Config{
 		Node: cfg.Node, Boot: cfg.Boot, Dir: cfg.RuntimeDir, Tmp: cmp.Or(cfg.TmpDir, filepath.Join(cfg.RuntimeDir, "tmp")), Images: d.images.Dir, Leader: d.leader, Orphan: cfg.Orphan,
-		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led, Unsettled: cfg.unsettled,
+		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led, Unsettled: cfg.unsettled, Board: d.images.Board,
 		Starter: pod.Starter{Exe: cfg.Exe}, Linker: linker{cfg.Network.settle(), cfg.Addr}, Log: log,
 	})
 	if cfg.Identity != nil { // the nodes of a local cluster share one machine

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/internal/state/scratch"
@@ -97,7 +98,9 @@ type rebuilt struct {
 // Expected errors: those of image.Reader.Verify, *job.ConflictError, image.ErrMismatch (files,
 // host), *kernel.Error (EEXIST: a pid is taken; EPERM: the seed lacks the
 // capability), kernel.ErrGone, ErrAhead, those of Sources and of ctx.
-func Restore(ctx context.Context, cfg Config, r *image.Reader) (*Restored, error) {
+func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err error) {
+	ctx, task := meter.Begin(ctx, meter.Load, r.MemoryBytes())
+	defer task.End(&err)
 	if cfg.Workers < 1 {
 		cfg.Workers = 4
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -27,6 +28,7 @@ const checkMax = 20 * time.Second
 // Expected errors: those of this node's store. If no holder could supply the image, the
 // reply says so.
 func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyReply, error) {
+	ctx = k.Board.Attach(ctx, meter.Subject{Job: r.Job, Pod: r.Pod, Epoch: r.Epoch})
 	var out nodeapi.CopyReply
 	unlock, err := k.copying.Lock(ctx, imageKey{r.Job, r.Epoch, r.Pod})
 	if err != nil {
@@ -193,7 +195,13 @@ func (k *Keeper) askDamaged(ctx context.Context, node job.NodeID, r nodeapi.Copy
 }
 
 // fetch takes the missing files from one holder.
-func (k *Keeper) fetch(ctx context.Context, recv *image.Receiver, from job.NodeID, r nodeapi.CopyRequest) error {
+func (k *Keeper) fetch(ctx context.Context, recv *image.Receiver, from job.NodeID, r nodeapi.CopyRequest) (err error) {
+	stage := meter.Copy
+	if r.Urgent {
+		stage = meter.Fetch
+	}
+	_, task := meter.Begin(ctx, stage, recv.MissingBytes())
+	defer task.End(&err)
 	// The manifest comes first; files that this node turns out to have are no longer missing.
 	for left := recv.Missing(); len(left) > 0; left = recv.Missing() {
 		name := left[0]
@@ -201,7 +209,8 @@ func (k *Keeper) fetch(ctx context.Context, recv *image.Receiver, from job.NodeI
 		if err != nil {
 			return err
 		}
-		err = recv.File(ctx, name, body)
+		task.Left(recv.MissingBytes())
+		err = recv.File(ctx, name, task.Reader(body))
 		if cerr := body.Close(); err == nil {
 			err = cerr
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/keylock"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -37,6 +38,7 @@ type Peers interface {
 type Keeper struct {
 	Exe    string       // program with OwnerMain, default /proc/self/exe. Set before use
 	Memory image.Memory // what images may take where they are in memory; nil for all. Likewise
+	Board  *meter.Board // gets the progress of copies; may be nil. Likewise
 
 	// Idle reports whether no rank wants the cores and the memory of this machine. Copies stay
 	// in the page cache then, as a recovery is likely to read them here. nil: never. Likewise.

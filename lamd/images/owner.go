@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -83,8 +84,12 @@ func serveOwner(ctx context.Context, r nodeapi.SharedRequest, out io.Writer) err
 		_, err = io.Copy(out, f)
 		return err
 	}
+	stop := func() {}
+	if r.Op == nodeapi.SharedSave {
+		ctx, stop = meter.Forward(ctx, out)
+	}
 	reply, err := inShared(ctx, dir, r)
-	if err != nil {
+	if stop(); err != nil {
 		return err
 	}
 	return json.NewEncoder(out).Encode(reply)

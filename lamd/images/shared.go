@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -41,7 +42,8 @@ func (k *Keeper) Shared(ctx context.Context, r nodeapi.SharedRequest) (nodeapi.S
 	if err != nil {
 		return out, err
 	}
-	answer, err := io.ReadAll(io.LimitReader(p, nodeapi.MaxBody)) // the job's owner controls this output
+	ctx = k.Board.Attach(ctx, meter.Subject{Job: r.Job, Pod: r.Pod, Epoch: r.Epoch})
+	answer, err := io.ReadAll(meter.Skim(ctx, io.LimitReader(p, nodeapi.MaxBody))) // the job's owner controls this output
 	if err = errors.Join(err, p.Close()); err != nil {
 		return out, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -26,7 +27,8 @@ type agent struct {
 	boot   job.Boot
 	pods   *pods
 	leader *nodeapi.Leader
-	stuck  func() bool // as in Config
+	stuck  func() bool  // as in Config
+	board  *meter.Board // likewise
 	lull   *lull.Lull
 	led    *lull.Lull
 	log    zerolog.Logger
@@ -220,6 +222,7 @@ func (a *agent) renewOnce(ctx context.Context, all []*localPod) (stale []*localP
 	for _, p := range all {
 		ask.Pods = append(ask.Pods, nodeapi.PodKey{Job: p.id.Job, Pod: p.id.Pod, Built: p.spec.Incarnation})
 	}
+	ask.Readings = readingsOf(a.board, all)
 	var grant nodeapi.LeaseGrant
 	asking, cancel := context.WithTimeout(ctx, nodeapi.LeaseTimeout)
 	defer cancel()
@@ -260,7 +263,7 @@ func (a *agent) passOn(ctx context.Context, grant nodeapi.LeaseGrant, sent int64
 				p.leased.Store(sent)
 			}
 			calls.Go(func() {
-				errs[i] = p.call(ctx, http.MethodPost, podapi.PathLease, l, nil)
+				errs[i] = p.renew(ctx, l)
 				p.heard(errs[i])
 			})
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -37,7 +38,8 @@ type Config struct {
 	Lull   *lull.Lull    // set after every request for leases: the cluster has no job
 	Led    *lull.Lull    // likewise: that, or this node's leases were renewed
 
-	Unsettled *Unsettled // of all lives of the node; nil: nobody asks
+	Board     *meter.Board // progress of the daemon's own work, for the leader; may be nil
+	Unsettled *Unsettled   // of all lives of the node; nil: nobody asks
 
 	Starter Starter
 	Linker  Linker
@@ -71,7 +73,7 @@ func New(cfg Config) *Node {
 		case <-n.over: // the next daemon adopts it
 		}
 	}
-	n.agent = &agent{node: cfg.Node, boot: cfg.Boot, pods: n.pods, leader: cfg.Leader, stuck: cfg.Stuck, lull: cfg.Lull, led: cfg.Led, soon: make(chan struct{}, 1), log: log("agent")}
+	n.agent = &agent{node: cfg.Node, boot: cfg.Boot, pods: n.pods, leader: cfg.Leader, stuck: cfg.Stuck, board: cfg.Board, lull: cfg.Lull, led: cfg.Led, soon: make(chan struct{}, 1), log: log("agent")}
 	return n
 }
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -86,6 +87,8 @@ type localPod struct {
 	deaf   atomic.Int32 // renewals in a row that the supervisor did not answer
 	leased atomic.Int64 // when its newest lease was asked for, by nodeapi.BootTime
 	judged bool         // see pods.judge. Guarded by pods.busy
+
+	readings atomic.Pointer[[]meter.Reading] // from the answer to the last renewal
 }
 
 func newPods(dir string, s Starter, l Linker, log zerolog.Logger) *pods {

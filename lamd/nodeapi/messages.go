@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -107,6 +108,8 @@ type LeaseAsk struct {
 	Pods []PodKey   `json:"pods"`
 
 	Stuck bool `json:"stuck,omitempty"` // the disk of the node's log does not take writes: it cannot vote
+
+	Readings []meter.Reading `json:"readings,omitempty"` // progress of the node and its pods
 }
 
 // LeaseGrant lists the pods whose leases are renewed; the others run out. Stale pods no

@@ -154,6 +154,10 @@ func (s *supervisor) postLease(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.lease.Renew(time.Duration(l.SentNS), time.Duration(l.TTLMS)*time.Millisecond)
+	if all := s.board.Readings(); len(all) > 0 {
+		answerJSON(w, all)
+		return
+	}
 	w.WriteHeader(http.StatusNoContent)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/checkpoint"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -25,6 +26,7 @@ import (
 // and PMI together.
 func (s *supervisor) Do(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	start := time.Now()
+	ctx = s.board.Attach(ctx, meter.Subject{Epoch: q.Epoch})
 	reply, err := s.dispatch(ctx, q)
 	if reply.TimesMS == nil {
 		reply.TimesMS = map[string]float64{}
@@ -58,7 +60,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpStop:
 		r, err = s.stop(ctx)
 	case podapi.OpLoad:
-		s.engine.Load(q.Epoch, s.procs.Launched)
+		s.engine.Load(ctx, q.Epoch, s.procs.Launched)
 	case podapi.OpInputs:
 		if err = s.procs.Launched(ctx); err == nil {
 			err = s.engine.CheckInputs(ctx, q.Epoch, q.OnConflict, s.procs.InitPID())

@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/host/logfile"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/internal/scratchdir"
@@ -65,6 +66,7 @@ type supervisor struct {
 	watch   *network.Watch
 
 	consent *consent.Programs
+	board   meter.Board // progress of ops
 
 	end context.CancelCauseFunc
 

@@ -78,6 +78,7 @@ func layers() []struct {
 		{"internal/host/limits", []string{"job"}, "a leaf"},
 		{"internal/xsave", nil, "a leaf"},
 		{"internal/wait", nil, "a leaf"},
+		{"internal/meter", []string{"job"}, "counts bytes"},
 		{"internal/finddir", nil, "a leaf"},
 		{"internal/host/logfile", nil, "a leaf"},
 		{"lamd/internal/keylock", nil, "a leaf"},
@@ -185,6 +186,9 @@ func forbidden(from, to string) string {
 func outOfLayer(from, to string) string {
 	if to == "internal/wait" && !underAny(from, []string{"job", "internal/kernel"}) {
 		return "" // an extension of the standard library
+	}
+	if to == "internal/meter" && !underAny(from, []string{"job", "internal/kernel", "internal/wait"}) {
+		return "" // wherever bytes are moved
 	}
 	placed := underAny(from, tops())
 	for _, l := range layers() {

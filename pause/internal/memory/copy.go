@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/timing"
 )
@@ -130,6 +131,7 @@ func (c *Copy) Store(ctx context.Context, same []kernel.Range, open func() (*ima
 		if left = Keep(pw, c.Ranges(), same); len(left) == 0 {
 			return nil
 		}
+		meter.From(ctx).Grow(kernel.Total(kernel.Intersect(left, kernel.Joined(same)))) // unchanged, and not worth sharing
 	}
 	if src, ok := c.pages.(*source); ok {
 		return src.store(ctx, left, pw)

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/inputs"
 )
@@ -37,6 +38,9 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 	if err := w.Reserve(inc.bytes(s)); err != nil {
 		return job.Written{}, err
 	}
+	ctx, task := meter.Begin(ctx, meter.Write, inc.bytes(s))
+	defer task.End(&err)
+	w.Meter(ctx)
 	eg, ectx := errgroup.WithContext(ctx)
 	eg.SetLimit(2) // the ranks need the cores
 	eg.Go(func() error { return files.Record(ectx, s.liveRoot(), m, w) })
