@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-//go:embed nas/*.c nas/*.h mpi/*.c mpi/*.sh
+//go:embed nas/*.c nas/*.h mpi/*.c mpi/*.h mpi/*.sh
 var sources embed.FS
 
 // Kernels are the NAS kernels of this package and Classes their sizes, small
@@ -33,6 +33,9 @@ const Ballast = "ballast"
 // Trips is the name of the program that measures how long messages take between two
 // ranks (bench/mpi/trips.c).
 const Trips = "trips"
+
+// The programs of SpeedParts, each in bench/mpi/NAME.c.
+const heap, churn, scribe = "heap", "churn", "scribe"
 
 // Build compiles programs ("ep.S", "cg.B", Ballast, Trips) with the compiler of MPICH to
 // dir/NAME; dir must exist. A program that is there already is compiled again, which
@@ -95,8 +98,8 @@ func scripts(dir string) error {
 
 func compile(ctx context.Context, mpicc, src, dir, name string) error {
 	args := []string{"-O3", "-std=gnu11", "-o", filepath.Join(dir, name)}
-	if name == Ballast || name == Trips {
-		args = append(args, name+".c")
+	if slices.Contains([]string{Ballast, Trips, heap, churn, scribe}, name) {
+		args = append(args, "-Wl,--as-needed", name+".c") // not all of them call MPI
 	} else {
 		kernel, class, ok := strings.Cut(name, ".")
 		if !ok || len(class) != 1 || !strings.Contains(Classes, class) || !hasWord(Kernels, kernel) {

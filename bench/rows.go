@@ -29,14 +29,12 @@ const (
 // machine its medians lay within 2 %.
 const noise = 0.02
 
-// Bars, in the unit of their rows; stall and recovery at 500 MB on 4 ranks.
+// Bars, in the unit of their rows. Those of SpeedParts are in speed.go.
 const (
 	launchBar   = 300.0
 	ratioBar    = 1.00 + noise
 	nearBar     = 1.10
 	overheadBar = 1.02
-	stallBar    = 30.0
-	pauseBar    = 150.0
 	silentBar   = 1300.0
 	rebootBar   = 0.2
 	quietBar    = 0.3
@@ -77,7 +75,7 @@ func (r Result) Rows() []Row {
 	}
 	r.recoveryRows(&l)
 	l.sizes(r.Sizes)
-	return l.list
+	return append(l.list, r.speed...)
 }
 
 // compared adds what was measured in all ways, and the ratios of the medians.
@@ -101,7 +99,7 @@ func (l *rows) compared(c Comparison) {
 // recoveryRows adds what checkpoints and losses cost.
 func (r Result) recoveryRows(l *rows) {
 	if s := r.Stall; s != nil {
-		l.judge(fmt.Sprintf("stall of a checkpoint of %d MB", s.MB), "ms", s.Parts["stall_ms"], stallBar, "<= 30 at 500 MB", "")
+		l.add(fmt.Sprintf("stall of a checkpoint of %d MB", s.MB), "ms", s.Parts["stall_ms"], "")
 		l.parts(s.Parts, "stall_ms")
 	}
 	if c := r.Recovery; c != nil {
@@ -109,7 +107,7 @@ func (r Result) recoveryRows(l *rows) {
 		if !c.Equal {
 			note = "DIGESTS DIFFER"
 		}
-		l.judge(fmt.Sprintf("recovery at %d MB without detection and fence", c.MB), "ms", c.PauseMS, pauseBar, "<= 150 at 500 MB", note)
+		l.add(fmt.Sprintf("recovery at %d MB without detection and fence", c.MB), "ms", c.PauseMS, note)
 		if !c.Equal {
 			l.list[len(l.list)-1].Verdict = Missed
 		}

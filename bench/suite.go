@@ -21,11 +21,14 @@ import (
 type Suite struct {
 	Lam     string // the lam program; lamd stands next to it
 	Ranks   int    // a power of two, not more than the cores; 0: as many as possible, at most 4
-	Rounds  int    // pairs per comparison and repetitions of a recovery; 0: 5
+	Rounds  int    // pairs per comparison and repetitions of a recovery; 0: 5, and 3 in SpeedParts
 	MB      int    // memory of all ranks together for stall and recovery, in MB; 0: 500
 	Kernels []string
-	Parts   []string // of AllParts; empty: all
+	Parts   []string // of AllParts and SpeedParts; empty: all
 	Log     zerolog.Logger
+
+	SizesMB     []int  // memory of a rank in SpeedParts; empty: 250 and 2500
+	BaselineLam string // the lam program of Baseline; "": there is none to compare with
 
 	dir     string
 	cluster *Cluster
@@ -37,7 +40,7 @@ type Suite struct {
 // all the time, mg large ones, ep hardly any.
 const DefaultKernels = "cg.A cg.B mg.A ep.A"
 
-// AllParts names the parts of a Suite, in the order in which they run.
+// AllParts names the parts of a Suite that come before SpeedParts, in the order in which they run.
 const AllParts = "launch near far overhead stall recovery restart nodes"
 
 // Result is what a Suite measured. Absent parts were not asked for.
@@ -51,6 +54,8 @@ type Result struct {
 	Recovery *Recovery    `json:"recovery,omitempty"`
 	Restart  *Restart     `json:"restart,omitempty"`
 	Sizes    []Size       `json:"sizes,omitempty"`
+
+	speed []Row // of SpeedParts
 }
 
 // Overhead compares runs with and without checkpoints, in seconds.
@@ -97,6 +102,7 @@ type Restart struct {
 //
 // Expected errors: ErrTooFewCores; mpich.ErrMissing; those of the commands.
 func (s *Suite) Run(ctx context.Context) (Result, error) {
+	fast := &speed{Suite: s, rounds: cmp.Or(s.Rounds, 3), broken: map[string]string{}}
 	if err := s.complete(); err != nil {
 		return Result{}, err
 	}
@@ -106,33 +112,46 @@ func (s *Suite) Run(ctx context.Context) (Result, error) {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	s.dir = dir
+	if err := fast.check(); err != nil {
+		return Result{}, err
+	}
 	s.result = Result{Machine: ThisMachine(), Ranks: s.Ranks}
 	if s.result.Machine.Busy() {
 		s.Log.Warn().Float64("load", s.result.Machine.Load).Msg("the machine is not quiet; the figures will be worse than they could be")
 	}
-	if err := Build(ctx, dir, Ballast); err != nil {
-		return s.result, err
+	if err = s.runShared(ctx); err == nil {
+		err = fast.measure(ctx)
+		s.result.speed = fast.list
+	}
+	return s.result, err
+}
+
+// runShared measures those of AllParts that are asked for, which share one cluster.
+func (s *Suite) runShared(ctx context.Context) (err error) {
+	names := s.wanted(AllParts)
+	if len(names) == 0 {
+		return nil
+	}
+	if err := Build(ctx, s.dir, Ballast); err != nil {
+		return err
 	}
 	// One node per rank and a spare: at least three, to agree on a loss.
-	s.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: dir, Nodes: max(2, s.Ranks), Spares: 1, Slots: 1})
+	s.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: max(2, s.Ranks), Spares: 1, Slots: 1})
 	if err != nil {
-		return s.result, err
+		return err
 	}
 	defer func() {
 		if err := s.cluster.Halt(ctx); err != nil {
 			s.Log.Error().Err(err).Msg("cluster not ended")
 		}
 	}()
-	for name := range strings.FieldsSeq(AllParts) {
-		if len(s.Parts) > 0 && !slices.Contains(s.Parts, name) {
-			continue
-		}
+	for _, name := range names {
 		s.Log.Info().Str("part", name).Msg("measuring")
 		if err := s.part(name)(ctx); err != nil {
-			return s.result, fmt.Errorf("bench: %s: %w", name, err)
+			return fmt.Errorf("bench: %s: %w", name, err)
 		}
 	}
-	return s.result, nil
+	return nil
 }
 
 func (s *Suite) part(name string) func(context.Context) error {
@@ -170,9 +189,21 @@ func (s *Suite) complete() error {
 		s.Kernels = strings.Fields(DefaultKernels)
 	}
 	for _, p := range s.Parts {
-		if !hasWord(AllParts, p) {
-			return fmt.Errorf("bench: part %q: not one of %s", p, AllParts)
+		if known := AllParts + " " + SpeedParts + " speed"; !hasWord(known, p) {
+			return fmt.Errorf("bench: part %q: not one of %s", p, known)
 		}
+	}
+	if len(s.SizesMB) == 0 {
+		s.SizesMB = []int{250, 2500}
+	}
+	if least, most := slices.Min(s.SizesMB), slices.Max(s.SizesMB); least < 10 || most > megabyte {
+		return fmt.Errorf("bench: sizes %v: each must be from 10 to %d MB", s.SizesMB, megabyte)
+	}
+	if s.Rounds < 0 {
+		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
+	}
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap")) > 0 {
+		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil
 }

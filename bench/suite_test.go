@@ -206,7 +206,7 @@ func TestVerdicts(t *testing.T) {
 		got = append(got, x.Verdict)
 	}
 	// A recovery with other digests is none, however fast.
-	if d := cmp.Diff([]string{Met, Missed}, got); d != "" {
+	if d := cmp.Diff([]string{"", Missed}, got); d != "" {
 		t.Error(d)
 	}
 }

@@ -72,7 +72,9 @@ func writeMarkdown(w io.Writer, r Result) error {
 		if s.N > 1 {
 			value += fmt.Sprintf(" (%s to %s, %d)", figure(s.Min), figure(s.Max), s.N)
 		}
-		if x.Note != "" {
+		if s.N == 0 && x.Note != "" {
+			value = x.Note
+		} else if x.Note != "" {
 			value += "; " + x.Note
 		}
 		verdict := x.Verdict

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -29,10 +30,21 @@ func run() int {
 	var kernels, parts, out, format string
 	flag.StringVar(&s.Lam, "lam", filepath.Join(os.Getenv("LAM_BIN"), "lam"), "the lam program (default: in $LAM_BIN, else bin/lam)")
 	flag.IntVar(&s.Ranks, "ranks", 0, "number of ranks (default: the cores, at most 4)")
-	flag.IntVar(&s.Rounds, "rounds", 5, "repetitions")
+	flag.IntVar(&s.Rounds, "rounds", 0, "repetitions (default: 5, and 3 in the parts of speed)")
+	flag.Func("sizes", "memory of a rank in the parts of speed, a list of `MB` (default 250,2500)", func(list string) error {
+		for _, word := range words(list) {
+			mb, err := strconv.Atoi(word)
+			if err != nil {
+				return fmt.Errorf("%q is no number of megabytes", word)
+			}
+			s.SizesMB = append(s.SizesMB, mb)
+		}
+		return nil
+	})
+	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of commit "+bench.Baseline+", for the part cpu (default: built from git, once)")
 	flag.IntVar(&s.MB, "mb", 500, "memory of all ranks together for stall and recovery, MB")
 	flag.StringVar(&kernels, "kernels", bench.DefaultKernels, "NAS kernels that are compared")
-	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" (default: all)")
+	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" speed, which is "+bench.SpeedParts+" (default: all)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()
@@ -64,6 +76,19 @@ func words(list string) []string {
 func measure(ctx context.Context, s *bench.Suite, format, out string) error {
 	if err := bench.Write(io.Discard, bench.Result{}, format); err != nil { // before all the work
 		return err
+	}
+	var err error
+	if s.BaselineLam != "" {
+		if s.BaselineLam, err = filepath.Abs(s.BaselineLam); err == nil {
+			_, err = os.Stat(s.BaselineLam)
+		}
+		if err != nil {
+			return fmt.Errorf("-baseline: %w", err)
+		}
+	} else if s.Wants("cpu") {
+		if s.BaselineLam, err = baseline(ctx, s); err != nil {
+			s.Log.Warn().Err(err).Msg("no programs of " + bench.Baseline + "; a shallow clone needs git fetch --unshallow")
+		}
 	}
 	result, failed := s.Run(ctx)
 	if result.Ranks == 0 {

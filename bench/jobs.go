@@ -1,0 +1,244 @@
+package bench
+
+// The parts of SpeedParts that measure jobs on a cluster.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// rollback compares rollbacks in place after few changes and after many. The rank that is lost is
+// tiny, and files are not rolled back, or memory would be restored unseen during the wait for the fence.
+func (s *speed) rollback(ctx context.Context, mb int) error {
+	timed := func(percent int, ms *Sample) turn {
+		l := load{mb: mb, percent: percent, secondMB: 1, flags: []string{"--files", "seek"}}
+		return s.churning(l, func(ctx context.Context, j *churning) error {
+			if err := j.protect(ctx); err != nil {
+				return err
+			}
+			n, err := j.nodeOf(ctx, 1)
+			if err != nil {
+				return err
+			}
+			bill, _, err := j.lose(ctx, n)
+			if err == nil && bill["rollback"] == 0 {
+				err = fmt.Errorf("no rank was rolled back in place: %v", bill)
+			}
+			ms.Add(bill["rollback"])
+			return err
+		})
+	}
+	var few, all Sample
+	if err := s.inTurns(ctx, timed(1, &few), timed(100, &all)); err != nil {
+		return err
+	}
+	s.add(fmt.Sprintf("rollback of %d MB, 1 %% changed", mb), "ms", few, "as lam job reports it")
+	s.add("  all changed", "ms", all, "")
+	s.ratio("ratio", few, all, rollbackBar)
+	return nil
+}
+
+// inARow is the number of checkpoints among which the worst stall is looked for.
+const inARow = 10
+
+// stalls takes checkpoints one after the other, each with all memory changed.
+func (s *speed) stalls(ctx context.Context, mb int) error {
+	var worst, reported, durable, lost, size Sample
+	err := s.inTurns(ctx, s.churning(load{mb: mb, percent: 100}, func(ctx context.Context, j *churning) error {
+		pace, err := j.pace(ctx)
+		if err != nil {
+			return err
+		}
+		var seen, told []float64
+		for range inARow {
+			began := time.Now()
+			done, took, all, err := j.timedCheckpoint(ctx)
+			if err != nil {
+				return err
+			}
+			longest, _ := all.pauses(began)
+			seen, told = append(seen, Millis(longest)), append(told, done.StallMS)
+			durable.Add(took.Seconds())
+			lost.Add(all.lost(began, pace))
+			size.Add(float64(done.Bytes) / megabyte / float64(2*mb))
+		}
+		worst.Add(slices.Max(seen))
+		reported.Add(slices.Max(told))
+		return nil
+	}))
+	if err != nil {
+		return err
+	}
+	s.judge(fmt.Sprintf("stall at %d MB a rank, worst of %d", mb, inARow), "ms", worst, worstStallMS, fmt.Sprintf("<= %g", worstStallMS), "as the program sees it")
+	s.add("  as lam checkpoint reports it", "ms", reported, "")
+	s.add("  a checkpoint until committed", "s", durable, "two ranks, two replicas")
+	s.add("  run time that it costs in all", "s", lost, "")
+	s.add("  its size / the ranks' memory", "", size, "")
+	return nil
+}
+
+// spare compares the recovery from a power-off with that of a job with a tenth of the memory.
+func (s *speed) spare(ctx context.Context, mb int) error {
+	type times struct{ stood, total Sample }
+	timed := func(mb int, t *times) turn {
+		return s.churning(load{mb: mb, percent: 100}, func(ctx context.Context, j *churning) error {
+			if err := j.protect(ctx); err != nil {
+				return err
+			}
+			n, err := j.follower(ctx)
+			if err != nil {
+				return err
+			}
+			bill, stood, err := j.lose(ctx, n)
+			t.stood.Add(stood.Seconds())
+			t.total.Add(bill["total"] / 1000)
+			return err
+		})
+	}
+	var large, small times
+	if err := s.inTurns(ctx, timed(mb, &large), timed(mb/10, &small)); err != nil {
+		return err
+	}
+	tenth := fmt.Sprintf("  at %d MB", mb/10)
+	s.add(fmt.Sprintf("recovery on a spare at %d MB a rank", mb), "s", large.stood, "as the program sees it")
+	s.add(tenth, "s", small.stood, "")
+	s.ratio("ratio", large.stood, small.stood, spareBar)
+	s.add("  without detection", "s", large.total, "as lam job reports it")
+	s.add(tenth, "s", small.total, "")
+	s.ratio("ratio", large.total, small.total, spareBar)
+	return nil
+}
+
+// move drains a node of a protected job, with little of the memory changing and with all.
+func (s *speed) move(ctx context.Context, mb int) error {
+	type times struct{ void, lost, command Sample }
+	timed := func(percent int, t *times) turn {
+		return s.churning(load{mb: mb, percent: percent}, func(ctx context.Context, j *churning) error {
+			if err := j.protect(ctx); err != nil {
+				return err
+			}
+			n, err := j.nodeOf(ctx, 1) // rank 0 tells the times, and must lose no line
+			if err != nil {
+				return err
+			}
+			pace, err := j.pace(ctx)
+			if err != nil {
+				return err
+			}
+			began := time.Now()
+			took, all, err := j.drain(ctx, n)
+			if err != nil {
+				return err
+			}
+			_, void := all.kept().pauses(began)
+			t.void.Add(void.Seconds())
+			t.lost.Add(all.lost(began, pace))
+			t.command.Add(took.Seconds())
+			return nil
+		})
+	}
+	var calm, busy times
+	var tcp Sample
+	if err := s.inTurns(ctx, timed(5, &calm), timed(100, &busy), func(ctx context.Context, _ string) error {
+		took, err := transferSeconds(ctx, mb)
+		tcp.Add(took)
+		return err
+	}); err != nil {
+		return err
+	}
+	const what = "pauses and repeated work"
+	beside := func(t times) {
+		s.add("  run time that it costs in all", "s", t.lost, "with the slower steps meanwhile")
+		s.add("  lam drain returns after", "s", t.command, "")
+	}
+	s.judge(fmt.Sprintf("move of %d MB, 5 %% changing", mb), "s", calm.void, calmMoveS, fmt.Sprintf("<= %g", calmMoveS), what)
+	beside(calm)
+	s.add(fmt.Sprintf("move of %d MB, all changing", mb), "s", busy.void, what)
+	s.add("  plain TCP transfer", "s", tcp, "")
+	s.ratio("ratio", busy.void, tcp, busyMoveBar)
+	beside(busy)
+	return nil
+}
+
+// Settings of the part "files".
+const smallWrites, newFiles = 100_000, 10_000
+
+// files compares file operations under mpirun's defaults with those of the program alone.
+func (s *speed) files(ctx context.Context, _ int) error {
+	type times struct{ writes, files Sample }
+	words := []string{s.path(scribe), strconv.Itoa(smallWrites), strconv.Itoa(newFiles)}
+	read := func(t *times, r *Run, err error) error {
+		if err != nil {
+			return err
+		}
+		o, err := Good(r.Wait())
+		if err != nil {
+			return err
+		}
+		var writes, files float64
+		if _, err := fmt.Sscanf(o.Stdout, "# writes %f files %f", &writes, &files); err != nil {
+			return fmt.Errorf("%w: %q", errNoTime, o.Stdout)
+		}
+		t.writes.Add(writes)
+		t.files.Add(files)
+		return nil
+	}
+	var ours, plain times
+	err := s.inTurns(ctx, s.onCluster("", func(ctx context.Context, c *Cluster, work string) error {
+		r, err := c.Start(ctx, scribe, nil, append([]string{"-n", "1", "-wdir", work}, words...)...)
+		return read(&ours, r, err)
+	}), func(ctx context.Context, dir string) error {
+		r, err := StartIn(ctx, dir, nil, words...)
+		return read(&plain, r, err)
+	})
+	if err != nil {
+		return err
+	}
+	s.add(fmt.Sprintf("%d small writes to a file opened for update", smallWrites), "s", ours.writes, "")
+	s.add("  plain", "s", plain.writes, "")
+	s.ratio("ratio", ours.writes, plain.writes, filesBar)
+	s.add(fmt.Sprintf("creating %d files", newFiles), "s", ours.files, "")
+	s.add("  plain", "s", plain.files, "")
+	s.ratio("ratio", ours.files, plain.files, filesBar)
+	return nil
+}
+
+// tapSeconds is how long messages are timed: long enough for a job's connections to be promoted.
+const tapSeconds = "5"
+
+// tap compares small messages on the network of hosts without root, under mpirun's defaults, with
+// MPICH's own launcher. Its loopback link is as fast as the links of a local cluster's nodes.
+func (s *speed) tap(ctx context.Context, _ int) error {
+	read := func(us *Sample, o Outcome, err error) error {
+		found := figures(Trips, o)
+		if err == nil && len(found) == 0 {
+			err = errNoTime
+		}
+		if err == nil {
+			us.Add(found[0].value)
+		}
+		return err
+	}
+	var ours, plain Sample
+	err := s.inTurns(ctx, s.onCluster("tap", func(ctx context.Context, c *Cluster, work string) error {
+		r, err := c.Start(ctx, Trips, nil, "-n", "2", "-ppn", "1", "-wdir", work, s.path(Trips), tapSeconds)
+		if err != nil {
+			return err
+		}
+		o, err := Good(r.Wait())
+		return read(&ours, o, err)
+	}), func(ctx context.Context, _ string) error {
+		o, err := s.runLoop(ctx, 2, s.path(Trips), tapSeconds)
+		return read(&plain, o, err)
+	})
+	if err != nil {
+		return err
+	}
+	s.add("8 bytes one way on a tap network, by default", "us", ours, "")
+	s.add("  mpiexec.hydra over loopback", "us", plain, "")
+	s.ratio("ratio", ours, plain, tapBar)
+	return nil
+}

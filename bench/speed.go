@@ -1,0 +1,190 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+)
+
+// SpeedParts names the parts of a Suite that compare programs of real size with what the disk and
+// the network can do. They run after AllParts, in this order. The part "speed" is all of them.
+const SpeedParts = "durable cpu cold rollback stalls spare move files tap"
+
+// Targets of SpeedParts: ratios, unless they have a unit.
+const (
+	durableBar   = 1.15
+	cpuBar       = 0.25
+	coldBar      = 1.2
+	rollbackBar  = 0.1
+	worstStallMS = 300.0
+	spareBar     = 2.0
+	calmMoveS    = 1.0
+	busyMoveBar  = 1.3
+	filesBar     = 3.0
+	tapBar       = 1.1
+)
+
+// speed is the measurement of SpeedParts. Every run has its own program and cluster, so that none
+// finds the memory, the images or the caches of another.
+type speed struct {
+	*Suite
+	rows
+	rounds int
+	broken map[string]string // other checkpointers that do not run here, and why
+}
+
+// speedPart is one of SpeedParts.
+type speedPart struct {
+	run  func(ctx context.Context, mb int) error
+	once bool // only for the largest size
+
+	// What it needs, in multiples of a rank's memory. A rank has two copies beside it; each of three
+	// epochs is on two nodes.
+	memory, disk int
+}
+
+func (s *speed) parts() map[string]speedPart {
+	return map[string]speedPart{
+		"durable":  {run: s.durable, memory: 3, disk: 2},
+		"cpu":      {run: s.cpu, memory: 3, disk: 2},
+		"cold":     {run: s.cold, memory: 3, disk: 2},
+		"rollback": {run: s.rollback, memory: 4, disk: 4},
+		"stalls":   {run: s.stalls, memory: 6, disk: 13},
+		"spare":    {run: s.spare, once: true, memory: 6, disk: 7},
+		"move":     {run: s.move, memory: 6, disk: 11},
+		"files":    {run: s.files, once: true},
+		"tap":      {run: s.tap, once: true},
+	}
+}
+
+// Wants reports whether a part is among those that Run measures.
+func (s *Suite) Wants(part string) bool {
+	return len(s.Parts) == 0 || slices.Contains(s.Parts, part) || slices.Contains(s.Parts, "speed") && hasWord(SpeedParts, part)
+}
+
+// wanted returns those of some parts that are asked for.
+func (s *Suite) wanted(parts string) []string {
+	return slices.DeleteFunc(strings.Fields(parts), func(p string) bool { return !s.Wants(p) })
+}
+
+// room is what a machine has free, in MB.
+type room struct {
+	dir          string
+	memory, disk int
+	inMemory     bool // dir is on no disk
+}
+
+func roomAt(dir string) (room, error) {
+	fs, err := filesys.Stat(dir)
+	if err != nil {
+		return room{}, err
+	}
+	text, err := os.ReadFile("/proc/meminfo")
+	kib, _ := procfs.Counter(text, "MemAvailable:")
+	return room{dir: dir, memory: int(kib >> 10), disk: int(fs.Free >> 20), inMemory: fs.Kind.InMemory()}, err
+}
+
+// fits refuses a part that would measure a lack of memory, or fill the disk.
+func (r room) fits(name string, p speedPart, mb int) error {
+	switch {
+	case p.disk > 0 && r.inMemory:
+		return fmt.Errorf("part %s needs a disk, but %s is in memory: set TMPDIR to a directory on a disk", name, r.dir)
+	case p.memory*mb > r.memory:
+		return fmt.Errorf("part %s needs %d MB of memory at %d MB a rank, and %d are available: choose -sizes up to %d",
+			name, p.memory*mb, mb, r.memory, r.memory/p.memory)
+	case p.disk*mb > r.disk:
+		return fmt.Errorf("part %s needs %d MB in %s at %d MB a rank, and %d are free: set TMPDIR, or choose -sizes up to %d",
+			name, p.disk*mb, r.dir, mb, r.disk, r.disk/p.disk)
+	}
+	return nil
+}
+
+// check refuses, before any work, what the machine has no room for.
+func (s *speed) check() error {
+	r, err := roomAt(s.dir)
+	for _, name := range s.wanted(SpeedParts) {
+		err = cmp.Or(err, r.fits(name, s.parts()[name], slices.Max(s.SizesMB)))
+	}
+	if err != nil {
+		return fmt.Errorf("bench: %w", err)
+	}
+	return nil
+}
+
+// measure runs the parts that are asked for. One that fails does not keep the others from running.
+func (s *speed) measure(ctx context.Context) error {
+	names := s.wanted(SpeedParts)
+	if len(names) == 0 {
+		return nil
+	}
+	if err := Build(ctx, s.dir, heap, churn, scribe, Trips); err != nil {
+		return err
+	}
+	var errs []error
+	for _, name := range names {
+		p, sizes := s.parts()[name], s.SizesMB
+		if p.once {
+			sizes = []int{slices.Max(sizes)}
+		}
+		for _, mb := range sizes {
+			began := time.Now()
+			s.Log.Info().Str("part", name).Int("mb", mb).Msg("measuring")
+			if err := p.run(ctx, mb); err != nil {
+				errs = append(errs, fmt.Errorf("bench: %s, %d MB: %w", name, mb, err))
+				s.add(fmt.Sprintf("%s, %d MB", name, mb), "", Sample{}, "FAILED")
+			}
+			if ctx.Err() != nil {
+				return errors.Join(errs...)
+			}
+			s.Log.Info().Str("part", name).Stringer("took", time.Since(began).Round(100*time.Millisecond)).Msg("done")
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// turn is one run of a comparison. It has an empty directory to itself.
+type turn func(ctx context.Context, dir string) error
+
+// turnLimit ends a run that hangs.
+const turnLimit = 30 * time.Minute
+
+// inTurns does each run once in every round; the first changes from round to round.
+func (s *speed) inTurns(ctx context.Context, turns ...turn) error {
+	for round := range s.rounds {
+		for i := range turns {
+			if err := s.take(ctx, turns[(i+round)%len(turns)]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *speed) take(ctx context.Context, t turn) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, turnLimit, fmt.Errorf("no end after %v", turnLimit))
+	defer cancel()
+	dir, err := os.MkdirTemp(s.dir, "")
+	if err != nil {
+		return err
+	}
+	// The disk is not to be busy with this run's deletions during the next.
+	return errors.Join(t(ctx, dir), os.RemoveAll(dir), syncPath(s.dir))
+}
+
+// ratio adds a row that divides two samples round by round; with a bar, their median shall be at most that.
+func (l *rows) ratio(name string, ours, theirs Sample, bar float64) {
+	ratios := Summarize(Ratios(ours.Values, theirs.Values))
+	if bar == 0 || ratios.N == 0 {
+		l.add("  "+name, "", ratios, "")
+		return
+	}
+	l.judge("  "+name, "", ratios, bar, fmt.Sprintf("<= %g", bar), "")
+}
