@@ -106,6 +106,9 @@ func (l *Lead) lease(ctx context.Context, ask nodeapi.LeaseAsk) (nodeapi.LeaseGr
 	if l.cfg.Stuck != nil {
 		l.cfg.Stuck(ask.Node, ask.Stuck)
 	}
+	for _, ev := range t.progress.hear(l.cfg.Scheduler.State(), ask.Node, ask.Readings) {
+		t.event(ev)
+	}
 	t.event(rollCall(ask)) // first: a node that counts as heard has said which pods it lacks
 	ok, err := t.renew(ctx, scheduler.NodeRef{Node: ask.Node, Boot: ask.Boot})
 	if err != nil {

@@ -27,6 +27,7 @@ type term struct {
 	drop   func(conduct.Drop)
 
 	roll     roll
+	progress progress
 	contacts *contacts
 	clock    wakeClock
 

@@ -43,6 +43,8 @@ type checkpoint struct {
 	copies   int64  // memory that copies take on all nodes
 	promoted int    // ends of connections that are on the hosts' own network
 	verbs    []Verb // waiting for this checkpoint
+
+	disks disks
 }
 
 // schedule says when checkpoints begin.

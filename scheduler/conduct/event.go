@@ -17,7 +17,7 @@ type Ref uint64
 type Ticket uint64
 
 // Event is something that a Leader is told: Committed, Tick, Done, Suspect,
-// Cleared, Evidence, Former, Unsaved, PodReport, PodGone, RollCall, Verb or Barrier.
+// Cleared, Evidence, Former, Unsaved, PodReport, PodGone, RollCall, Advanced, Verb or Barrier.
 type Event interface{ event() }
 
 // Committed brings the replicated state after the newest applied entry. It is
@@ -117,6 +117,14 @@ type PodAt struct {
 	Built job.Incarnation
 }
 
+// Advanced says that Node has written, received or checked more of a pod's image: its disk does not hang.
+type Advanced struct {
+	Job   job.ID
+	Epoch job.Epoch
+	Pod   job.PodIndex
+	Node  job.NodeID
+}
+
 // VerbKind is what a user asks of a job.
 type VerbKind string
 
@@ -162,5 +170,6 @@ func (Evidence) event()  {}
 func (PodReport) event() {}
 func (PodGone) event()   {}
 func (RollCall) event()  {}
+func (Advanced) event()  {}
 func (Verb) event()      {}
 func (Barrier) event()   {}

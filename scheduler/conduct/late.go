@@ -8,27 +8,61 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-// lateAfter is how long images may take to reach the disks before the user is warned that the job has no new
-// checkpoint. Large images get three times as long as the previous ones took.
+// lateAfter is how long a disk may make no progress with an image before the user is warned that the job has
+// no new checkpoint. Large images get three times as long as the previous ones took.
 const lateAfter = 30 * time.Second
+
+// disks is what is known of the disks that take the images of a checkpoint.
+type disks struct {
+	moved map[diskWork]time.Duration // when each last made progress
+	calm  time.Duration              // all have begun or made progress since then
+}
+
+// diskWork is an image on its way to the disk of a node.
+type diskWork struct {
+	pod  job.PodIndex
+	node job.NodeID
+}
+
+// since returns when a disk was last known to work on an image that it began at the given time.
+func (d *disks) since(w diskWork, begun time.Duration) time.Duration { return max(begun, d.moved[w]) }
+
+// advanced notes that a disk works, however slowly.
+func (c *conductor) advanced(ev Advanced) {
+	r := c.ckpt
+	if r == nil || r.epoch != ev.Epoch {
+		return
+	}
+	if r.disks.moved == nil {
+		r.disks.moved = map[diskWork]time.Duration{}
+	}
+	r.disks.moved[diskWork{ev.Pod, ev.Node}] = c.l.now
+}
 
 // lateAt returns when the next disk becomes late with an image of the checkpoint under way, 0 for never.
 // While no disk can be late yet, it returns the earliest possible time, which avoids a scan of all pods.
 func (c *conductor) lateAt() time.Duration {
-	if r := c.ckpt; r != nil && r.left > 0 && c.l.now < r.wrote+c.latest() {
-		return r.wrote + c.latest()
+	r := c.ckpt
+	if r == nil || r.left == 0 {
+		return 0
 	}
-	if node, since := c.slowest(); node != "" {
-		return since + c.latest()
+	if at := max(r.wrote, r.disks.calm) + c.latest(); c.l.now < at {
+		return at
 	}
-	return 0
+	node, _, since := c.slowest()
+	if node == "" {
+		return 0
+	}
+	r.disks.calm = since
+	return since + c.latest()
 }
 
 // lateRate is the rate at which no image is late, in bytes a second: that of gigabit Ethernet. A late copy is
 // sent to another node as well, which would only slow down one that is merely large.
 const lateRate = 100 << 20
 
-// latest is how long a disk may take for an image of the checkpoint under way.
+// latest is how long a disk may make no progress with an image of the checkpoint under way. It grows with
+// the image, as some steps report none, such as the final sync.
 func (c *conductor) latest() time.Duration {
 	return max(lateAfter, 3*c.writing, time.Duration(c.ckpt.kept/lateRate)*time.Second)
 }
@@ -42,8 +76,8 @@ func (c *conductor) tellLate() {
 	}
 	r := c.ckpt
 	if !r.late {
-		node, since := c.slowest()
-		cmd := scheduler.Late{Job: c.id, Epoch: r.epoch, Reason: fmt.Sprintf("the disk of %s has been writing its image for %v, and may hang", node, (c.l.now - since).Round(time.Second))}
+		node, begun, _ := c.slowest()
+		cmd := scheduler.Late{Job: c.id, Epoch: r.epoch, Reason: fmt.Sprintf("the disk of %s has been writing its image for %v, and may hang", node, (c.l.now - begun).Round(time.Second))}
 		c.l.propose(r.scope, scheduler.Command{Late: &cmd}, func(Done) {})
 	}
 	r.late = true
@@ -53,7 +87,7 @@ func (c *conductor) tellLate() {
 			continue
 		}
 		for i := range im.copying {
-			if cp := &im.copying[i]; !cp.late && cp.begun+c.latest() <= c.l.now {
+			if cp := &im.copying[i]; !cp.late && r.disks.since(diskWork{im.pod, cp.to}, cp.begun)+c.latest() <= c.l.now {
 				cp.late = true
 				c.late[cp.to] = c.l.now + c.l.cfg.CopyMax
 			}
@@ -70,26 +104,28 @@ func (c *conductor) lateUntil(n job.NodeID) time.Duration {
 	return 0
 }
 
-// slowest returns the node whose disk has been writing an image of the checkpoint under way for the longest
-// time, and since when. It skips nodes that are already known to be late.
-func (c *conductor) slowest() (node job.NodeID, since time.Duration) {
+// slowest returns the node whose disk has made no progress with an image of the checkpoint under way for the
+// longest time, when it began that image, and since when. It skips nodes that are already known to be late.
+func (c *conductor) slowest() (node job.NodeID, begun, since time.Duration) {
 	r := c.ckpt
-	if r == nil || r.left == 0 {
-		return "", 0
+	consider := func(w diskWork, at time.Duration) {
+		if last := r.disks.since(w, at); node == "" || last < since {
+			node, begun, since = w.node, at, last
+		}
 	}
-	for p := range c.j.Pods {
-		im := r.images[job.PodIndex(p)]
+	for i, p := range c.j.Pods {
+		im := r.images[job.PodIndex(i)]
 		if im == nil && !r.late {
-			return c.j.Pods[p].Node, r.wrote
+			consider(diskWork{job.PodIndex(i), p.Node}, r.wrote)
 		}
 		if im == nil || im.done {
 			continue
 		}
 		for _, cp := range im.copying {
-			if !cp.late && (node == "" || cp.begun < since) {
-				node, since = cp.to, cp.begun
+			if !cp.late {
+				consider(diskWork{im.pod, cp.to}, cp.begun)
 			}
 		}
 	}
-	return node, since
+	return node, begun, since
 }

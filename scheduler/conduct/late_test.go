@@ -137,3 +137,34 @@ func TestTimeForMuchMemory(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestDiskThatIsMerelySlow is not reported, and no other node gets its copy, as long as it makes progress.
+func TestDiskThatIsMerelySlow(t *testing.T) {
+	s := newStepped(t, 1, func(sp *job.Spec) { sp.CkptInterval = time.Hour })
+	wrote := Done{Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}}}
+	s.checkpoint()
+	for _, op := range stall {
+		s.answer(Done{}, bothOps[op]...)
+	}
+	s.answer(wrote, "write 1")
+	s.answer(Done{}, "copy 1")
+	advance := func(node job.NodeID) {
+		s.until(s.now + lateAfter - time.Second)
+		s.tell(Advanced{Job: s.job().ID, Epoch: s.job().Tentative.Epoch, Pod: 0, Node: node})
+	}
+	for range 4 {
+		advance("n1")
+	}
+	s.answer(wrote, "write 0")
+	for range 4 {
+		advance("n3")
+	}
+	if copies := len(s.open); copies != 1 || s.job().Exposed() != "" {
+		t.Fatalf("%d copies of 1 image; %s", copies, s.job().Exposed())
+	}
+	advance("n1") // another disk
+	s.until(s.now + time.Second)
+	if got, want := s.job().Exposed(), "the disk of n3 has been writing its image for 2m26s, and may hang"; got != want || len(s.open) != 2 {
+		t.Errorf("%d copies; %q, want %q", len(s.open), got, want)
+	}
+}

@@ -80,6 +80,10 @@ func (l *Leader) Step(now time.Duration, ev Event) []Action {
 		for _, id := range l.ids {
 			l.jobs[id].rollCall(ev)
 		}
+	case Advanced:
+		if c := l.jobs[ev.Job]; c != nil {
+			c.advanced(ev)
+		}
 	case Verb:
 		l.verb(ev)
 	case Barrier:
