@@ -274,7 +274,7 @@ func (d *Daemon) alive() []job.NodeID {
 // serve runs both servers.
 func (d *Daemon) serve(ctx context.Context) error {
 	handlers := api.New(api.Config{
-		State: d.sched.State, Changed: d.news.after, Apply: d.lead.Apply, Lead: d.lead, Raft: d.quorum.Roles, Absent: d.member.Absent,
+		State: d.sched.State, Changed: d.news.after, Apply: d.lead.Apply, Lead: d.lead, Raft: d.quorum.Roles, Absent: d.member.Absent, Readings: d.lead.Readings,
 		Images: d.stores, Acked: d.stores.Acked, Earlier: d.stores.Earlier, DropEnded: d.stores.DropEnded, Conflicts: leftover.Conflicts,
 		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile, PodRange: d.cfg.PodRange,
 	}).Handler()

@@ -191,3 +191,19 @@ func (b *Board) Readings() (all []Reading) {
 	}
 	return all
 }
+
+// Sum adds up the readings of each stage, in the order of Stages.
+func Sum(all []Reading) (sums []Reading) {
+	for _, stage := range Stages() {
+		sum := Reading{Stage: stage}
+		for _, r := range all {
+			if r.Stage == stage {
+				sum.Done, sum.Total = sum.Done+r.Done, sum.Total+r.Total
+			}
+		}
+		if sum.Total > 0 {
+			sums = append(sums, sum)
+		}
+	}
+	return sums
+}

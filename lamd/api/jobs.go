@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -59,6 +60,9 @@ type Config struct {
 
 	PodRange job.PodRange // of new jobs
 
+	// Readings returns the progress of the nodes with a job.
+	Readings func(*scheduler.Job) []meter.Reading
+
 	// Conflicts lists the files that keep a job from being restarted at an epoch. If it is nil, only the pods check.
 	Conflicts func(context.Context, *job.Spec, job.Epoch) ([]job.Conflict, error)
 	// Acked returns how much output had been read at the newest epoch of a job, whose images are in the
@@ -85,6 +89,7 @@ func (a *API) Handler() http.Handler {
 	mux := http.NewServeMux()
 	get(mux, "GET /v1/nodes", a.nodes)
 	get(mux, "GET /v1/spares", a.spares)
+	get(mux, "GET /v1/progress", a.progress)
 	get(mux, "GET /v1/jobs", a.jobs)
 	get(mux, "GET /v1/stored", a.storedJobs)
 	get(mux, "GET /v1/jobs/{job}", a.job)

@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/config"
 	"github.com/lampause/lampause/internal/control"
@@ -42,6 +43,8 @@ type App struct {
 	Color  bool   // Stdout is a terminal that wants colours
 
 	Terminal bool // Stdout is a terminal
+
+	line *progress.Line // of Stderr; nil unless that is a terminal
 }
 
 // New returns the App of this process: its streams, its environment and configuration
@@ -51,6 +54,7 @@ func New() *App {
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: paths.OSEnv(), Format: formatTable,
 		Terminal: isTerminal(os.Stdout),
 		Color:    isTerminal(os.Stdout) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
+		line:     progress.On(os.Stderr, os.Getenv("TERM")),
 	}
 	set, err := config.Load(os.Getenv)
 	if err != nil {

@@ -52,7 +52,7 @@ func newDrain(a *App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done, err := c.Drain(cmd.Context(), order)
+			done, err := a.drain(cmd.Context(), c, order)
 			if err != nil {
 				return err
 			}

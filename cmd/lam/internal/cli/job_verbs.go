@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,8 +48,9 @@ func newCheckpoint(a *App) *cobra.Command {
 				if to != "" {
 					return a.store(cmd, id, to, c.CheckpointTo)
 				}
+				stop := a.showProgress(cmd.Context(), awaited{job: id})
 				done, err := c.Checkpoint(cmd.Context(), id)
-				if err != nil {
+				if stop(); err != nil {
 					return err
 				}
 				if a.Format == formatJSON {
@@ -68,8 +70,9 @@ func (a *App) store(cmd *cobra.Command, id job.ID, dir string, do func(context.C
 	if err != nil {
 		return fmt.Errorf("--to: %w", err)
 	}
+	stop := a.showProgress(cmd.Context(), awaited{job: id, stores: true})
 	done, err := do(cmd.Context(), id, dir)
-	if err != nil {
+	if stop(); err != nil {
 		return err
 	}
 	if a.Format == formatJSON {
@@ -91,7 +94,10 @@ cluster, restart it by DIR.
 
 If somebody has changed the job's files since it stopped, the command lists them and
 ends with 65. The checkpoint stays usable: repeat the command with --keep-changed or
---set-aside-changed.`
+--set-aside-changed.
+
+On a terminal the command shows its progress, and returns when the ranks run; Ctrl-C
+ends only the wait. Elsewhere it returns after 10 seconds at most.`
 
 func newRestart(a *App) *cobra.Command {
 	var attach bool
@@ -106,6 +112,7 @@ func newRestart(a *App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			is, err := a.restart(cmd.Context(), args[0], noSpare, on)
 			if err == nil && !attach {
+				a.watchRestart(cmd.Context(), is.Job)
 				err = a.awaitRefusal(cmd.Context(), is.Job)
 			}
 			if err != nil {
@@ -130,6 +137,9 @@ func newRestart(a *App) *cobra.Command {
 			mpirun.RestartedUnread(dirs, is.Job, printed, unread)
 			switch {
 			case attach:
+				if a.watchRestart(cmd.Context(), is.Job); cmd.Context().Err() != nil {
+					return WithExit(128+int(syscall.SIGINT), fmt.Errorf("job %v goes on restarting: `lam attach %[1]v` shows its output, `lam kill %[1]v` ends it", is.Job))
+				}
 				return a.attach(cmd.Context(), is.Job, mpirun.AttachOptions{})
 			case a.Format == formatJSON:
 				return a.emitJSON(control.Submitted{Job: is.Job, Normal: is.Normal})
@@ -276,12 +286,14 @@ func newVacate(a *App) *cobra.Command {
 "lam restart" resumes the job. --to works as for "lam checkpoint"; if storing fails, the
 job runs on.`)
 	cmd.Flags().StringVar(&to, "to", "", "also store the checkpoint in `DIR`, which all nodes must see")
-	plain := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if to == "" {
-			return plain(cmd, args)
-		}
-		return a.withJob(args[0], func(c *control.Client, id job.ID) error { return a.store(cmd, id, to, c.VacateTo) })
+		return a.withJob(args[0], func(c *control.Client, id job.ID) error {
+			if to != "" {
+				return a.store(cmd, id, to, c.VacateTo)
+			}
+			defer a.showProgress(cmd.Context(), awaited{job: id})()
+			return c.Do(cmd.Context(), id, control.Vacate)
+		})
 	}
 	return cmd
 }

@@ -51,5 +51,5 @@ func line(w io.Writer, header, cells []string) {
 
 // note prints a line for people, on stderr, where it disturbs no listing.
 func (a *App) note(format string, args ...any) {
-	_, _ = fmt.Fprintf(a.Stderr, "lam: "+format+"\n", args...)
+	a.line.Aside(func() { fmt.Fprintf(a.Stderr, "lam: "+format+"\n", args...) })
 }

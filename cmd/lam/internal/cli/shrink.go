@@ -42,7 +42,7 @@ func newShrink(a *App) *cobra.Command {
 			if err := a.mayLeave(order.Nodes, nodes); err != nil {
 				return err
 			}
-			done, err := c.Drain(cmd.Context(), order)
+			done, err := a.drain(cmd.Context(), c, order)
 			if err == nil {
 				err = a.showDrained(order, done)
 			}

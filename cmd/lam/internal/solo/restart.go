@@ -43,6 +43,7 @@ type RestartOptions struct {
 	OnConflict job.OnConflict
 	PIDFile    string
 	Extra      []string
+	Built      func() // called before the processes get the terminal and run; may be nil
 }
 
 // RunAgain rebuilds the processes of the image that arg names, calls started, and supervises them until
@@ -93,6 +94,9 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	}
 	defer func() { err = errors.Join(err, built.Close()) }()
 	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: built.TimesMS()}
+	if o.Built != nil {
+		o.Built()
+	}
 	back, resized := terminal(m)
 	defer back()
 	front := foregroundOf(m, built.PIDs(), root)

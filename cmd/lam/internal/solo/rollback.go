@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
@@ -57,6 +58,8 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	defer func() { err = errors.Join(err, way.Close()) }()
 	way.aim(state, job.ConflictLeave)
 	written := img.Written()
+	ctx, task := meter.Begin(ctx, meter.Load, img.MemoryBytes())
+	defer task.End(&err)
 	pod, err := podOf(ctx, pid, img, way, extra)
 	if err != nil {
 		return nil, errors.Join(err, img.Close())

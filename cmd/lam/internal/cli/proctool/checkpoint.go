@@ -63,8 +63,9 @@ func newCheckpoint() *cobra.Command {
 					return usage("--own %s: the images are in it", own[i])
 				}
 			}
-			c, err := solo.TakeCheckpoint(cmd.Context(), &Checkpoint{PID: solo.ProgramOf(pid), Dir: out, Patience: patience, Kill: kill, Stop: stop, Preflight: preflight}, files, nums, own, o)
-			if err != nil {
+			ctx, hide := status(cmd).ShowOwn(cmd.Context(), "checkpoint")
+			c, err := solo.TakeCheckpoint(ctx, &Checkpoint{PID: solo.ProgramOf(pid), Dir: out, Patience: patience, Kill: kill, Stop: stop, Preflight: preflight}, files, nums, own, o)
+			if hide(); err != nil {
 				return err
 			}
 			if !wantsJSON(cmd) {

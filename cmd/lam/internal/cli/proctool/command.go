@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/engine/sandbox"
@@ -124,4 +126,12 @@ func PrintJSON(w io.Writer, v any) error {
 		return fmt.Errorf("print: %w", err)
 	}
 	return nil
+}
+
+// status returns the line for progress, nil if none is wanted.
+func status(cmd *cobra.Command) *progress.Line {
+	if wantsJSON(cmd) {
+		return nil
+	}
+	return progress.On(cmd.ErrOrStderr(), os.Getenv("TERM"))
 }

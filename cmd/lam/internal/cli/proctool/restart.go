@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/meter"
 )
 
 func newRestart() *cobra.Command {
@@ -42,21 +43,22 @@ rollback is refused until the next checkpoint.`,
 				return detached(cmd, args[0], &o)
 			}
 			reported := false
-			err := solo.RunAgain(context.WithoutCancel(cmd.Context()), args[0], &o.RestartOptions, func(r *Restart) error {
+			ctx := o.showProgress(context.WithoutCancel(cmd.Context()), cmd)
+			err := solo.RunAgain(ctx, args[0], &o.RestartOptions, func(r *Restart) error {
 				reported = true
 				if o.reportFD > 0 {
-					return reportTo(o.reportFD, r)
+					return reportTo(o.report, r)
 				}
 				if !wantsJSON(cmd) {
 					return warn(cmd, r.Notes)
 				}
 				return PrintJSON(cmd.ErrOrStderr(), r)
 			})
-			if !reported {
+			if o.Built(); !reported {
 				err = fileflags.Explain(err, "To start afresh instead, use lam proc run.")
 			}
 			if err != nil && !reported && o.reportFD > 0 {
-				return errors.Join(tell(o.reportFD, err), &apierror.Exit{Code: apierror.ExitCode(err)})
+				return errors.Join(tell(o.report, err), &apierror.Exit{Code: apierror.ExitCode(err)})
 			}
 			return err
 		},
@@ -70,24 +72,40 @@ rollback is refused until the next checkpoint.`,
 	f.StringArrayVar(&o.Extra, "extra-file", nil, "what replaces a descriptor that came from outside: `FD=PATH`, or FD=&N for lam's own (repeatable)")
 	f.IntVar(&o.reportFD, "report-fd", 0, "descriptor to write the report to, as JSON")
 	_ = f.MarkHidden("report-fd") //nolint:errcheck // the flag exists
+	f.BoolVar(&o.forward, "report-progress", false, "send progress ahead of that report")
+	_ = f.MarkHidden("report-progress") //nolint:errcheck // likewise
 	return cmd
 }
 
 // restartOptions are the flags of restart.
 type restartOptions struct {
 	solo.RestartOptions
-	reportFD int // of the command that runs us detached
+	reportFD int      // of the command that runs us detached
+	report   *os.File // that descriptor
+	forward  bool     // that command shows our progress
+}
+
+// showProgress shows the progress of the work of the returned context until o.Built is called. A detached
+// restart leaves that to the command that runs it.
+func (o *restartOptions) showProgress(ctx context.Context, cmd *cobra.Command) context.Context {
+	if o.reportFD > 0 {
+		o.report = os.NewFile(uintptr(o.reportFD), "report")
+	}
+	if o.forward {
+		ctx, o.Built = meter.Forward(ctx, o.report)
+	} else {
+		ctx, o.Built = status(cmd).ShowOwn(ctx, "restart")
+	}
+	return ctx
 }
 
 // reportTo prints the report for the command that runs us and closes its pipe.
-func reportTo(fd int, r *Restart) error {
-	f := os.NewFile(uintptr(fd), "report")
+func reportTo(f *os.File, r *Restart) error {
 	return errors.Join(PrintJSON(f, r), f.Close())
 }
 
 // tell hands an error to the command that runs us, instead of a report.
-func tell(fd int, err error) error {
-	f := os.NewFile(uintptr(fd), "report")
+func tell(f *os.File, err error) error {
 	_, werr := fmt.Fprintln(f, err)
 	return errors.Join(werr, f.Close())
 }
@@ -107,6 +125,10 @@ func detached(cmd *cobra.Command, arg string, o *restartOptions) error {
 	const reportFD = 3
 	args := []string{"proc", "restart", "--files", o.Files, "--pid-file", o.PIDFile, "--report-fd", strconv.Itoa(reportFD)}
 	args = slices.Concat(args, fileflags.ScopeArgs(o.Scope), fileflags.ChoiceArgs(o.OnConflict))
+	line := status(cmd)
+	if line != nil {
+		args = append(args, "--report-progress")
+	}
 	for _, e := range o.Extra {
 		if strings.Contains(e, "=&") {
 			return errors.Join(usage("--extra-file %s: a detached restart has no descriptors of its caller; name a path", e), w.Close())
@@ -126,8 +148,9 @@ func detached(cmd *cobra.Command, arg string, o *restartOptions) error {
 	if err = errors.Join(err, w.Close()); err != nil {
 		return fmt.Errorf("restart: %w", err)
 	}
-	text, got, err := firstDocument(r)
-	if err != nil {
+	ctx, hide := line.ShowOwn(cmd.Context(), "restart")
+	text, got, err := firstDocument(meter.Skim(ctx, r))
+	if hide(); err != nil {
 		return endedEarly(c, text, err)
 	}
 	if err := c.Process.Release(); err != nil {

@@ -37,8 +37,9 @@ func newRollback() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r, err := solo.RollBack(cmd.Context(), solo.ProgramOf(pid), args[0], files, nums)
-			if err != nil {
+			ctx, hide := status(cmd).ShowOwn(cmd.Context(), "rollback")
+			r, err := solo.RollBack(ctx, solo.ProgramOf(pid), args[0], files, nums)
+			if hide(); err != nil {
 				return err
 			}
 			if !wantsJSON(cmd) {

@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+)
+
+// awaited is the work of a cluster for which a command waits.
+type awaited struct {
+	job    job.ID
+	nodes  []job.NodeID // instead of job: those that are drained
+	stores bool         // the checkpoint also goes to a shared directory
+}
+
+// status returns the line for progress, nil if none is wanted.
+func (a *App) status() *progress.Line {
+	if a.Format == formatJSON {
+		return nil
+	}
+	return a.line
+}
+
+// showProgress shows the progress of w until stop is called.
+func (a *App) showProgress(ctx context.Context, w awaited) (stop func()) {
+	d, err := a.Dirs()
+	if err != nil {
+		return func() {}
+	}
+	c := d.Client() // without notices: the command's own request brings them
+	title := "job " + w.job.String()
+	if w.job == 0 {
+		title = "drain " + foldNodes(w.nodes)
+	}
+	return a.status().Show(ctx, title, func(ctx context.Context) ([]meter.Reading, bool) {
+		p, err := c.Progress(ctx, w.job, w.nodes)
+		return w.stages(p), err == nil
+	})
+}
+
+// stages adds to the cluster's answer what only this command knows to be ahead.
+func (w awaited) stages(p control.Progress) (all []meter.Reading) {
+	for _, s := range p.Steps {
+		all = append(all, meter.Reading{Stage: meter.Stage(s.Stage), Done: s.Done, Total: s.Total})
+	}
+	find := func(stage meter.Stage) int {
+		return slices.IndexFunc(all, func(r meter.Reading) bool { return r.Stage == stage })
+	}
+	if written := find(meter.Write); w.stores && written >= 0 && find(meter.Store) < 0 {
+		all = append(all, meter.Reading{Stage: meter.Store, Total: all[written].Total})
+	}
+	return all
+}
+
+// drain gives the order, and shows its progress.
+func (a *App) drain(ctx context.Context, c *control.Client, order control.Drain) (control.Drained, error) {
+	defer a.showProgress(ctx, awaited{nodes: order.Nodes})()
+	return c.Drain(ctx, order)
+}
+
+// watchRestart shows the progress of a restarted job until its ranks run, or it ends or waits for a spare.
+// Where nobody would see that, it returns at once.
+func (a *App) watchRestart(ctx context.Context, id job.ID) {
+	c, err := a.Client()
+	if err != nil {
+		return
+	}
+	defer a.showProgress(ctx, awaited{job: id})()
+	for a.status().Visible() {
+		if p, err := c.Progress(ctx, id, nil); err != nil || !p.Recovering || !wait.Sleep(ctx, 100*time.Millisecond) {
+			return
+		}
+	}
+}
