@@ -49,6 +49,8 @@ func (c *Case) figures() []figure {
 		{"run time, lampause", "s", c.LamS},
 		{"lampause / own launcher", "", c.Ratio()},
 		{"cost of a checkpoint", "s", c.CostS},
+		{"checkpoint until committed", "s", c.DurableS},
+		{"ranks held up", "ms", c.HeldMS},
 		{"stall", "ms", c.StallMS},
 		{"first image", "MB", c.FirstMB},
 		{"next image", "MB", c.NextMB},

@@ -50,6 +50,11 @@ type Case struct {
 	CostS       bench.Sample `json:"cost_s,omitzero"`
 	CostPercent bench.Sample `json:"cost_percent,omitzero"`
 
+	// DurableS is the time from its order until it is committed. HeldMS is the stall, plus the most that
+	// a rank waited for a core until then; it is known on a local cluster only.
+	DurableS bench.Sample `json:"durable_s,omitzero"`
+	HeldMS   bench.Sample `json:"held_ms,omitzero"`
+
 	StallMS bench.Sample `json:"stall_ms,omitzero"` // how long ranks were frozen for it
 	FirstMB bench.Sample `json:"first_mb,omitzero"` // its images, of all ranks together
 	NextMB  bench.Sample `json:"next_mb,omitzero"`  // what a second one writes, a tenth of the run after a first
@@ -108,7 +113,9 @@ func parse(text []byte) (Result, error) {
 	}
 	for _, c := range r.Cases {
 		// Recompute from the values, so that a run can be deleted from the file without updating the summaries.
-		for _, s := range []*bench.Sample{&c.PlainS, &c.LamS, &c.CostS, &c.CostPercent, &c.StallMS, &c.FirstMB, &c.NextMB, &c.PauseMS, &c.RestartMS, &c.RebootMS} {
+		for _, s := range []*bench.Sample{
+			&c.PlainS, &c.LamS, &c.CostS, &c.CostPercent, &c.DurableS, &c.HeldMS, &c.StallMS, &c.FirstMB, &c.NextMB, &c.PauseMS, &c.RestartMS, &c.RebootMS,
+		} {
 			*s = bench.Summarize(s.Values)
 		}
 		for phase, s := range c.Recovery {

@@ -191,15 +191,23 @@ func (t *trial) oneCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done, err := t.checkpointAt(ctx, j, t.early())
+	_ = j.RunFor(ctx, t.early()-time.Since(j.Began)) // the checkpoint fails likewise
+	before, began := t.site.Waits(ctx, t.path), time.Now()
+	done, err := t.site.Checkpoint(ctx, j.ID)
 	if err != nil {
 		return t.cutShort(ctx, j, "one checkpoint", err)
 	}
+	durable := time.Since(began)
+	waited, known := t.site.Waits(ctx, t.path).Since(before)
 	o, err := j.Wait()
 	if _, err := verified(o, err); err != nil {
 		return err
 	}
 	t.with = o.Elapsed
+	t.DurableS.Add(durable.Seconds())
+	if known {
+		t.HeldMS.Add(done.StallMS + bench.Millis(waited))
+	}
 	t.StallMS.Add(done.StallMS)
 	t.FirstMB.Add(float64(done.Bytes) / 1e6)
 	return nil

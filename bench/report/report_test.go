@@ -18,7 +18,7 @@ func measured(program string, mb float64) *eval.Case {
 	return &eval.Case{
 		Program: program, MPI: "MPICH", Nodes: 2, Ranks: 2,
 		PlainS: of(10, 20), LamS: of(10.1, 20.6), CostS: of(cost, cost), CostPercent: of(2, 2), StallMS: of(20, 30), FirstMB: of(mb, mb), NextMB: of(1, 3),
-		PauseMS: of(100, 100), RestartMS: of(400, 400), RebootMS: of(1600, 1600),
+		HeldMS: of(200, 220), DurableS: of(1, 2), PauseMS: of(100, 100), RestartMS: of(400, 400), RebootMS: of(1600, 1600),
 		Recovery: map[string]bench.Sample{"detect": of(500, 700), "rollback": of(50, 50), "restore": of(80, 80), "fence": of(0, 200), "total": of(100, 300)},
 	}
 }
@@ -57,6 +57,7 @@ func TestReport(t *testing.T) {
 	}
 	for _, want := range []string{
 		"| cg.B on 2 | 15.0 | 15.4 | 2.00 ± 12.7 | 0.30 ± 0 | 2.00 ± 0 |",
+		"| cg.B on 2 | 25.0 | 210 | 1.50 | 0.30 ± 0 |",
 		"The fitted line for 2 nodes: 0.10 s, and 2.00 s for each GB of a node's image. It explains 100 %",
 		"| ep.B on 2 | 100 | 400 | 2000 | 0.25 | 0.05 |",
 		"| ft.B on 2 | 600 | - | - | 50.0 | 80.0 | - | - | 100 | 800 |",

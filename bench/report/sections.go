@@ -17,7 +17,7 @@ type cases []*eval.Case
 
 func sections(r eval.Result) []section {
 	ran := cases(slices.DeleteFunc(slices.Clone(r.Cases), func(c *eval.Case) bool { return c.LamS.N == 0 }))
-	out := []section{head(r), ran.overhead(), ran.costBySize(), ran.images(), ran.pauseOrRestart(), ran.phases()}
+	out := []section{head(r), ran.overhead(), ran.costInAll(), ran.costBySize(), ran.images(), ran.pauseOrRestart(), ran.phases()}
 	if missing := Missing(r); len(missing) > 0 {
 		out = append(out, section{Title: "Not measured", List: missing})
 	}
@@ -51,8 +51,8 @@ func head(r eval.Result) section {
 
 // Summary has the main figures of every case in one line.
 func Summary(r eval.Result) Table {
-	return cases(r.Cases).table("own launcher s|lampause s|checkpoint s|stall ms|image MB|pause ms|restart ms|new runtime ms", func(c *eval.Case) []string {
-		return medians(c.PlainS, c.LamS, c.CostS, c.StallMS, c.FirstMB, c.PauseMS, c.RestartMS, c.RebootMS)
+	return cases(r.Cases).table("own launcher s|lampause s|checkpoint in all s|held up ms|stall ms|image MB|pause ms|restart ms|new runtime ms", func(c *eval.Case) []string {
+		return medians(c.PlainS, c.LamS, c.CostS, c.HeldMS, c.StallMS, c.FirstMB, c.PauseMS, c.RestartMS, c.RebootMS)
 	})
 }
 
@@ -92,6 +92,18 @@ func (cs cases) overhead() section {
 			cs.series("one checkpoint against none", teal, func(c *eval.Case) bench.Sample { return c.CostPercent })),
 		Table: cs.table("own launcher s|lampause s|longer by %|one checkpoint s|one checkpoint %", func(c *eval.Case) []string {
 			return append(medians(c.PlainS, c.LamS), mean(slower(c)), mean(c.CostS), mean(c.CostPercent))
+		}),
+	}
+}
+
+func (cs cases) costInAll() section {
+	return section{
+		Title: "What a checkpoint costs in all",
+		Text: []string{"The ranks are frozen for the stall, and then share their cores with the writing and sending of images until the checkpoint is committed. " +
+			"They are held up for the stall and for the most that one of them waits for a core meanwhile, which is known on a local cluster only. " +
+			"The cost in all is what the checkpoint adds to a whole run: it includes page faults, cold caches and ranks that wait for each other, but also the noise of two runs."},
+		Table: cs.table("stall ms|held up ms|until committed s|in all s", func(c *eval.Case) []string {
+			return append(medians(c.StallMS, c.HeldMS, c.DurableS), mean(c.CostS))
 		}),
 	}
 }

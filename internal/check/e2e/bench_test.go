@@ -40,7 +40,7 @@ func TestEvaluationOnHosts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c := r.Cases[0]; len(r.Cases) != 1 || c.Nodes != 2 || c.PlainS.N != 1 || c.PauseMS.N != 1 || c.RebootMS.N != 1 || !strings.HasPrefix(r.Cluster, "hosts") {
+		if c := r.Cases[0]; len(r.Cases) != 1 || c.Nodes != 2 || c.PlainS.N != 1 || c.DurableS.N != 1 || c.PauseMS.N != 1 || c.RebootMS.N != 1 || !strings.HasPrefix(r.Cluster, "hosts") {
 			t.Errorf("on %s: %+v", r.Cluster, c)
 		}
 		if nodes := m.must("lam", "nodes"); strings.Count(nodes, "alive") != 3 {
