@@ -50,9 +50,9 @@ func rivals() []checkpointer {
 	// DMTCP's coordinator ends with its last program.
 	const coordinator = "--new-coordinator --coord-port 0"
 	return []checkpointer{{
-		name: criuName,
-		store: func(pid string) []string { return []string{"criu", "dump", "--tree", pid, "--images-dir", imageDir} },
-		goOn:  []string{"--leave-running"},
+		name:    criuName,
+		store:   func(pid string) []string { return []string{"criu", "dump", "--tree", pid, "--images-dir", imageDir} },
+		goOn:    []string{"--leave-running"},
 		restart: []string{"criu", "restore", "--images-dir", imageDir},
 	}, {
 		name:    "DMTCP",

@@ -42,7 +42,8 @@ type load struct {
 type churning struct {
 	*Cluster
 	load
-	run *Run
+	run    *Run
+	stored time.Duration // what the checkpoint of protect took
 }
 
 // churning makes a turn of what is done to such a job.
@@ -109,9 +110,11 @@ const (
 // protect takes a checkpoint, and waits until the job is protected and the spare has done whatever it
 // does with new images, as it has for most of an interval. Then the ranks change their memory.
 func (j *churning) protect(ctx context.Context) error {
+	began := time.Now()
 	if _, err := j.Checkpoint(ctx, j.run.ID); err != nil {
 		return err
 	}
+	j.stored = time.Since(began)
 	ctx, cancel := context.WithTimeoutCause(ctx, settleLimit,
 		fmt.Errorf("%v after a checkpoint, the job is not protected or the spare is still busy", settleLimit))
 	defer cancel()

@@ -1,6 +1,6 @@
 // Package bench holds the programs that lampause is shown and measured with,
 // and what runs and times them: the eight NAS programs in C and MPI (bench/nas), a program with a chosen
-// memory size and dirty rate and one that times messages (bench/mpi), a
+// memory size and dirty rate, others that time messages, files and their own pauses (bench/mpi), a
 // Cluster, the own launchers of MPICH and Open MPI (Library), and statistics. Suite
 // compares the runtime with its performance targets (./run bench); the packages below are
 // lam bench.

@@ -44,10 +44,12 @@ func (s *speed) rollback(ctx context.Context, mb int) error {
 // inARow is the number of checkpoints among which the worst stall is looked for.
 const inARow = 10
 
-// stalls takes checkpoints one after the other, each with all memory changed.
+// stalls takes checkpoints one after the other, each with all memory changed. They have no second
+// replica, which begins after the stall and would double the time on the one disk of a local cluster.
 func (s *speed) stalls(ctx context.Context, mb int) error {
 	var worst, reported, durable, lost, size Sample
-	err := s.inTurns(ctx, s.churning(load{mb: mb, percent: 100}, func(ctx context.Context, j *churning) error {
+	l := load{mb: mb, percent: 100, flags: []string{"--replicas", "1"}}
+	err := s.inTurns(ctx, s.churning(l, func(ctx context.Context, j *churning) error {
 		pace, err := j.pace(ctx)
 		if err != nil {
 			return err
@@ -74,7 +76,7 @@ func (s *speed) stalls(ctx context.Context, mb int) error {
 	}
 	s.judge(fmt.Sprintf("stall at %d MB a rank, worst of %d", mb, inARow), "ms", worst, worstStallMS, fmt.Sprintf("<= %g", worstStallMS), "as the program sees it")
 	s.add("  as lam checkpoint reports it", "ms", reported, "")
-	s.add("  a checkpoint until committed", "s", durable, "two ranks, two replicas")
+	s.add("  a checkpoint until committed", "s", durable, "two ranks, one replica")
 	s.add("  run time that it costs in all", "s", lost, "")
 	s.add("  its size / the ranks' memory", "", size, "")
 	return nil
@@ -82,7 +84,7 @@ func (s *speed) stalls(ctx context.Context, mb int) error {
 
 // spare compares the recovery from a power-off with that of a job with a tenth of the memory.
 func (s *speed) spare(ctx context.Context, mb int) error {
-	type times struct{ stood, total Sample }
+	type times struct{ stood, total, stored Sample }
 	timed := func(mb int, t *times) turn {
 		return s.churning(load{mb: mb, percent: 100}, func(ctx context.Context, j *churning) error {
 			if err := j.protect(ctx); err != nil {
@@ -93,6 +95,7 @@ func (s *speed) spare(ctx context.Context, mb int) error {
 				return err
 			}
 			bill, stood, err := j.lose(ctx, n)
+			t.stored.Add(j.stored.Seconds())
 			t.stood.Add(stood.Seconds())
 			t.total.Add(bill["total"] / 1000)
 			return err
@@ -109,6 +112,7 @@ func (s *speed) spare(ctx context.Context, mb int) error {
 	s.add("  without detection", "s", large.total, "as lam job reports it")
 	s.add(tenth, "s", small.total, "")
 	s.ratio("ratio", large.total, small.total, spareBar)
+	s.add("  the checkpoint before, until committed", "s", large.stored, "two ranks, two replicas")
 	return nil
 }
 

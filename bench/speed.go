@@ -46,8 +46,8 @@ type speedPart struct {
 	run  func(ctx context.Context, mb int) error
 	once bool // only for the largest size
 
-	// What it needs, in multiples of a rank's memory. A rank has two copies beside it; each of three
-	// epochs is on two nodes.
+	// What it needs, in multiples of a rank's memory. A rank has two copies beside it, and two or
+	// three epochs on the disk.
 	memory, disk int
 }
 
@@ -57,7 +57,7 @@ func (s *speed) parts() map[string]speedPart {
 		"cpu":      {run: s.cpu, memory: 3, disk: 2},
 		"cold":     {run: s.cold, memory: 3, disk: 2},
 		"rollback": {run: s.rollback, memory: 4, disk: 4},
-		"stalls":   {run: s.stalls, memory: 6, disk: 13},
+		"stalls":   {run: s.stalls, memory: 6, disk: 7},
 		"spare":    {run: s.spare, once: true, memory: 6, disk: 7},
 		"move":     {run: s.move, memory: 6, disk: 11},
 		"files":    {run: s.files, once: true},
@@ -136,15 +136,19 @@ func (s *speed) measure(ctx context.Context) error {
 		}
 		for _, mb := range sizes {
 			began := time.Now()
-			s.Log.Info().Str("part", name).Int("mb", mb).Msg("measuring")
+			what := name
+			if p.memory > 0 {
+				what = fmt.Sprintf("%s, %d MB", name, mb)
+			}
+			s.Log.Info().Str("part", what).Msg("measuring")
 			if err := p.run(ctx, mb); err != nil {
-				errs = append(errs, fmt.Errorf("bench: %s, %d MB: %w", name, mb, err))
-				s.add(fmt.Sprintf("%s, %d MB", name, mb), "", Sample{}, "FAILED")
+				errs = append(errs, fmt.Errorf("bench: %s: %w", what, err))
+				s.add(what, "", Sample{}, "FAILED")
 			}
 			if ctx.Err() != nil {
 				return errors.Join(errs...)
 			}
-			s.Log.Info().Str("part", name).Stringer("took", time.Since(began).Round(100*time.Millisecond)).Msg("done")
+			s.Log.Info().Str("part", what).Stringer("took", time.Since(began).Round(100*time.Millisecond)).Msg("done")
 		}
 	}
 	return errors.Join(errs...)
