@@ -13,7 +13,8 @@ import (
 // rollback compares rollbacks in place after few changes and after many. The rank that is lost is
 // tiny, and files are not rolled back, or memory would be restored unseen during the wait for the fence.
 func (s *speed) rollback(ctx context.Context, mb int) error {
-	timed := func(percent int, ms *Sample) turn {
+	type times struct{ whole, pages Sample }
+	timed := func(percent int, t *times) turn {
 		l := load{mb: mb, percent: percent, secondMB: 1, flags: []string{"--files", "seek"}}
 		return s.churning(l, func(ctx context.Context, j *churning) error {
 			if err := j.protect(ctx); err != nil {
@@ -27,17 +28,19 @@ func (s *speed) rollback(ctx context.Context, mb int) error {
 			if err == nil && bill["rollback"] == 0 {
 				err = fmt.Errorf("no rank was rolled back in place: %v", bill)
 			}
-			ms.Add(bill["rollback"])
+			t.whole.Add(bill["rollback"])
+			t.pages.Add(bill["pages"])
 			return err
 		})
 	}
-	var few, all Sample
+	var few, all times
 	if err := s.inTurns(ctx, timed(1, &few), timed(100, &all)); err != nil {
 		return err
 	}
-	s.add(fmt.Sprintf("rollback of %d MB, 1 %% changed", mb), "ms", few, "as lam job reports it")
-	s.add("  all changed", "ms", all, "")
-	s.ratio("ratio", few, all, rollbackBar)
+	s.add(fmt.Sprintf("rollback of %d MB, 1 %% changed", mb), "ms", few.whole, "as lam job reports it")
+	s.add("  all changed", "ms", all.whole, "")
+	s.ratio("ratio", few.whole, all.whole, rollbackBar)
+	s.ratio("ratio of copying the pages alone", few.pages, all.pages, 0)
 	return nil
 }
 
