@@ -160,7 +160,7 @@ func BenchmarkVerify(b *testing.B) {
 	d := testDir(b)
 	mem := pages(1, benchPages, 0)
 	benchWrite(b, d, 1, Options{}, 0, mem, 0)
-	for _, how := range []string{"xxh3", "sha256"} {
+	for _, how := range []string{"xxh3", "digests"} {
 		b.Run(how, func(b *testing.B) {
 			b.SetBytes(int64(len(mem)))
 			for b.Loop() {

@@ -1,13 +1,18 @@
 package image
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"lukechampine.com/blake3"
+
+	"github.com/lampause/lampause/job"
 )
 
 // TestSettle writes two images of the same memory, one of them from a buffer that
@@ -43,7 +48,7 @@ func TestSettle(t *testing.T) {
 			if err := p.Close(); err != nil {
 				t.Fatal(err)
 			}
-			sums[k] = w.files[ProcessFile(1, testID.Epoch)].SHA256
+			sums[k] = w.files[ProcessFile(1, testID.Epoch)].BLAKE3
 			if err := w.Abort(); err != nil {
 				t.Fatal(err)
 			}
@@ -54,8 +59,7 @@ func TestSettle(t *testing.T) {
 	}
 }
 
-// TestDigests: what is computed while bytes come in pieces of any size is what
-// is read from the file, and what the definition says.
+// TestDigests: both kinds of digests are what their definitions say.
 func TestDigests(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 5))
 	for _, size := range []int{0, 1, pieceBytes - 1, pieceBytes, pieceBytes + 1, 2*pieceBytes + 7} {
@@ -63,26 +67,12 @@ func TestDigests(t *testing.T) {
 		for i := 0; i < size; i += 1 + rnd.IntN(999) {
 			data[i] = byte(rnd.Uint32())
 		}
-		h := newPieceHasher()
-		for rest := data; len(rest) > 0; {
-			n := min(len(rest), rnd.IntN(2<<20))
-			part := bytes.Clone(rest[:n])
-			h.write([][]byte{part[:n/2], part[n/2:]})
-			if rnd.IntN(2) == 0 { // the memory is ours again
-				h.settle()
-				clear(part)
-			}
-			rest = rest[n:]
-		}
-		got := h.sum()
 		outer := sha256.New()
-		for rest := data; len(rest) > 0; rest = rest[min(len(rest), pieceBytes):] {
-			s := sha256.Sum256(rest[:min(len(rest), pieceBytes)])
+		for piece := range slices.Chunk(data, pieceBytes) {
+			s := sha256.Sum256(piece)
 			outer.Write(s[:])
 		}
-		if want := hex.EncodeToString(outer.Sum(nil)); got != want {
-			t.Errorf("%d bytes: %s, want %s", size, got, want)
-		}
+		whole := blake3.Sum256(data)
 		path := filepath.Join(t.TempDir(), "f")
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
@@ -91,10 +81,40 @@ func TestDigests(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		read, err := hashFile(t.Context(), f, 3)
-		if err != nil || read.SHA256 != got || read.Size != int64(size) {
-			t.Errorf("%d bytes: read %+v (%v), want %s", size, read, err, got)
+		for _, want := range []job.File{
+			{Size: int64(size), SHA256: hex.EncodeToString(outer.Sum(nil))},
+			{Size: int64(size), BLAKE3: hex.EncodeToString(whole[:])},
+		} {
+			if got, err := hashLike(t.Context(), f, want); err != nil || got != want {
+				t.Errorf("read %+v (%v), want %+v", got, err, want)
+			}
 		}
 		_ = f.Close()
+	}
+}
+
+// TestDigestFields: sha256 holds nothing but a SHA-256, and blake3 is that of the whole file.
+func TestDigestFields(t *testing.T) {
+	w := writeTest(t, testDir(t), testID, Options{Direct: true}, 1)
+	for name, got := range w.Files {
+		data, err := os.ReadFile(filepath.Join(w.Dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := job.File{Size: int64(len(data)), BLAKE3: fmt.Sprintf("%x", blake3.Sum256(data))}
+		if name == ManifestName {
+			want = job.File{Size: want.Size, SHA256: fmt.Sprintf("%x", sha256.Sum256(data))}
+		}
+		if got != want {
+			t.Errorf("%s: %+v, want %+v", name, got, want)
+		}
+	}
+}
+
+// TestListDigestOfOlderImages: the logs and COMMITTED records of releases have digests of this form.
+func TestListDigestOfOlderImages(t *testing.T) {
+	got := listDigest(map[string]job.File{"p1-1.pages": {Size: 9, SHA256: "b"}, ManifestName: {Size: 7, SHA256: "a"}})
+	if want := fmt.Sprintf("%x", sha256.Sum256([]byte("manifest 7 a\np1-1.pages 9 b\n"))); got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -74,20 +75,18 @@ func aligned(size int) ([]byte, error) {
 	return b, nil
 }
 
-// travelBytes is how much of a file is sent or received at a time: a multiple of the page
-// size, enough to keep a disk busy, and little enough to stay in the cache of a core.
-const travelBytes = 1 << 20
-
 // Send writes a file of JobDir.OpenFile to w, and leaves nothing of it in the page cache.
 //
 // Expected errors: those of the file system and of w.
 func Send(w io.Writer, file *os.File) error {
-	buf, err := aligned(travelBytes)
+	st, err := file.Stat()
 	if err != nil {
 		return err
 	}
 	f := directFile{File: file}
 	f.direct(true)
-	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{&f}, buf) // hides ReadFrom and WriteTo
-	return errors.Join(err, unix.Munmap(buf))
+	return relay(context.Background(), &f, st.Size(), func(b []byte) error {
+		_, err := w.Write(b)
+		return err
+	})
 }

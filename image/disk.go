@@ -308,11 +308,15 @@ func parseNumber(s string, bits int) (uint64, bool) {
 }
 
 // listDigest returns the digest of a set of files: SHA-256 over their sorted
-// lines "NAME SIZE SHA256\n".
+// lines "NAME SIZE SHA256\n", with " blake3:BLAKE3" before the newline for a file that has one.
 func listDigest(files map[string]job.File) string {
 	h := sha256.New()
 	for _, n := range slices.Sorted(maps.Keys(files)) {
-		fmt.Fprintf(h, "%s %d %s\n", n, files[n].Size, files[n].SHA256)
+		digest := files[n].SHA256
+		if files[n].BLAKE3 != "" {
+			digest += " blake3:" + files[n].BLAKE3
+		}
+		fmt.Fprintf(h, "%s %d %s\n", n, files[n].Size, digest)
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }

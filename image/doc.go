@@ -32,12 +32,13 @@
 //     without reading any other epoch;
 //   - removing an epoch takes nothing from the others: the file system counts
 //     the links, and a crash cannot make the count wrong;
-//   - nothing has to be merged. When the shared files of an epoch would hold
-//     more unneeded pages than its base has pages, or be more than eight per
-//     process, the pages of the least used files are written again. So the files
-//     of an epoch are at most about twice as large as a whole image;
+//   - nothing has to be merged. The pages of the least used files are written again
+//     when less than a quarter of a file is needed, or the shared files of an epoch would
+//     hold more unneeded pages than its base has pages, or be more than eight per
+//     process. So the files of an epoch are at most about twice as large as a whole
+//     image, and no larger than one if nearly everything changed;
 //   - a node that receives an epoch links what it has, by name, size and
-//     SHA-256, and is sent the rest, which may be everything.
+//     digest, and is sent the rest, which may be everything.
 //
 // The caller alone knows which pages are unchanged (pause tracks writes). The first
 // epoch, and one whose base cannot be read, is written whole. Where links are refused,
@@ -57,15 +58,14 @@
 //	XXH3 of index   segments, runs, sums           the same
 //	XXH3 of trailer trailer and header, thereby    that the file is the one of that epoch, pod and
 //	                index, thereby all pages       process, and the very one that the manifest means (Tails)
-//	SHA-256 (of     a whole file                   also against intent, as the log has the listDigest
-//	4 MB pieces)
-//	listDigest      names, sizes, SHA-256s         identity of an image; SetDigest that of an epoch
+//	digest          a whole file (digest.go)       also against intent, as the log has the listDigest
+//	listDigest      names, sizes, digests          identity of an image; SetDigest that of an epoch
 //
-// Every byte is hashed by XXH3 and SHA-256 while it is written, and by XXH3 when it
+// Every byte is hashed by XXH3 and BLAKE3 while it is written, and by XXH3 when it
 // is received. A received manifest must have the SHA-256 that the log says; it
 // vouches for the trailers, and they for the rest. Reader.Verify checks all XXH3 at
 // memory speed, before a recovery touches anything. Reader.VerifyDigests checks all
-// SHA-256, before a restart of all ranks, when none is left to vouch for the images.
+// digests, before a restart of all ranks, when none is left to vouch for the images.
 //
 // # Concurrency
 //

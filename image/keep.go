@@ -48,8 +48,8 @@ func (w *Writer) baseOf(part partID) *PageReader {
 //
 // It returns the spans, ascending, that the caller has to write all the same. These
 // are pages that the base does not have, and pages of base files that are not worth
-// sharing: the files that are shared hold no more unneeded pages than the base has
-// pages, and there are at most eight files per process.
+// sharing: a quarter of each shared file is needed, together they hold no more unneeded
+// pages than the base has pages, and there are at most eight files per process.
 func (p *PageWriter) Keep(spans []Span) []Span {
 	if p.base == nil {
 		return spans
@@ -91,6 +91,10 @@ func (p *PageReader) within(spans []Span) (kept []Run, rest []Span) {
 	return kept, rest
 }
 
+// leastInUse is the inverse of the share of a file that must be needed for it to be linked. To write the rest
+// again costs a third of what was written to replace the other pages, at most.
+const leastInUse = 4
+
 // choose decides which files of the base are shared, and links them. It returns the
 // new number of every base file, 0 for one that is not shared, and the segments.
 func (p *PageWriter) choose(kept []Run) (index []int, segs []segment) {
@@ -104,7 +108,7 @@ func (p *PageWriter) choose(kept []Run) (index []int, segs []segment) {
 	var order []int // files worth sharing, those with the largest part in use first
 	var dead uint64 // pages in them that are not needed
 	for i, f := range files {
-		if live[i] > 0 {
+		if live[i] > 0 && live[i]*leastInUse >= f.tail.ownPages {
 			order = append(order, i)
 			dead += f.tail.ownPages - live[i]
 		}

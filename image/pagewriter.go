@@ -2,6 +2,7 @@ package image
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -38,12 +39,12 @@ const maxIovecs = 1024
 
 // PageWriter writes one page file. It is used by one goroutine at a time.
 //
-// Memory given to Write is not copied: it is hashed by other goroutines and
-// written in large pieces, so it must stay as it is until Settle or Close returns.
+// Memory given to Write is not copied: it is written in large pieces, in the background, so it
+// must stay as it is until Settle or Close returns, or the result of a later Flush.
 type PageWriter struct {
 	w    *Writer
 	part partID
-	f    directFile
+	out  spool
 	enc  *zstd.Encoder
 
 	base      *PageReader // nil without one
@@ -59,13 +60,13 @@ type PageWriter struct {
 	zeroPages uint64
 	ownPages  uint64
 
-	hasher *pieceHasher
+	hash   fileHash
 	err    error
 	closed bool
 }
 
 func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, error) {
-	p := &PageWriter{w: w, part: part, f: directFile{File: f}, hasher: newPieceHasher()}
+	p := &PageWriter{w: w, part: part, out: spool{f: directFile{File: f}, name: part.name()}, hash: newFileHash()}
 	if o.Compression == CompressZstd {
 		enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 		if err != nil {
@@ -79,11 +80,10 @@ func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, 
 	}
 	copy(header, encodeHeader(part, o.Compression))
 	p.headerSum = leUint64(header[headerSize-8:])
-	p.f.direct(o.Direct && o.Compression == CompressNone)
+	p.out.f.direct(o.Direct && o.Compression == CompressNone)
 	p.queue(header)
-	p.flush() // the header page belongs to this function
-	p.hasher.write([][]byte{bytes.Clone(header)})
-	return p, errors.Join(p.err, unix.Munmap(header))
+	err = p.Settle() // the header page belongs to this function
+	return p, errors.Join(err, unix.Munmap(header))
 }
 
 // Write adds memory that begins at addr of the process (or offset of the
@@ -174,7 +174,7 @@ func (p *PageWriter) store(data []byte) {
 	last.stored += uint32(len(out)) //nolint:gosec // at most 1 MB
 	p.queue(out)
 	if p.pendBytes >= flushBytes || len(p.pending) >= maxIovecs {
-		p.flushHashed()
+		p.flush()
 	}
 }
 
@@ -198,75 +198,56 @@ func (p *PageWriter) compress(data []byte) []byte {
 // seal ends the open run.
 func (p *PageWriter) seal() { p.open = false }
 
+// queue adds b to what is pending, joined to the bytes before it if it follows them in memory.
 func (p *PageWriter) queue(b []byte) {
-	p.pending = append(p.pending, b)
+	if n := len(p.pending) - 1; n >= 0 && follows(p.pending[n], b) {
+		p.pending[n] = p.pending[n][:len(p.pending[n])+len(b)]
+	} else {
+		p.pending = append(p.pending, b)
+	}
 	p.pendBytes += len(b)
 	p.end += int64(len(b))
 }
 
-// flushHashed writes what is pending and hands it to the hasher.
-func (p *PageWriter) flushHashed() {
-	bufs := p.pending
-	p.flush()
-	if p.err == nil && len(bufs) > 0 {
-		p.hasher.write(bufs)
-	}
+// follows reports whether b is the continuation of a within its capacity.
+func follows(a, b []byte) bool {
+	return len(b) > 0 && cap(a)-len(a) >= len(b) && &a[:len(a)+1][len(a)] == &b[0]
 }
 
-// flush writes what is pending.
+// flush starts to write what is pending, and hashes it meanwhile. When it returns, no earlier write is under way.
 func (p *PageWriter) flush() {
-	bufs := p.pending
+	bufs, before := p.pending, p.out.last
 	p.pending, p.pendBytes = nil, 0
 	if p.err != nil || len(bufs) == 0 {
 		return
 	}
-	err := p.w.step.before("write " + p.part.name())
-	if err == nil {
-		err = p.w.roomInMemory(p.end - p.off)
+	more := p.end - p.off + before.unwritten()
+	p.err = p.w.step.before("write " + p.part.name())
+	if p.err == nil {
+		p.err = p.w.roomInMemory(more)
 	}
-	if err == nil && p.w.opts.Modest {
-		err = room(p.f.File, p.end-p.off, nil)
+	if p.err == nil && p.w.opts.Modest {
+		p.err = room(p.out.f.File, more, nil)
 	}
-	if err != nil {
-		p.err = err
+	if p.err != nil {
 		return
 	}
-	if p.err = p.pwritev(bufs); p.err == nil {
-		p.off = p.end
+	p.out.add(bufs, p.off, p.end)
+	p.off = p.end
+	for _, b := range bufs {
+		p.hash.write(b)
 	}
+	p.err = before.wait()
 }
 
-// pwritev writes all of bufs at p.off; when the kernel refuses direct writing
-// (EINVAL) it goes on without.
-func (p *PageWriter) pwritev(bufs [][]byte) error {
-	off := p.off
-	rest := append([][]byte(nil), bufs...)
-	for len(rest) > 0 {
-		n, err := unix.Pwritev(int(p.f.Fd()), rest, off)
-		switch {
-		case errors.Is(err, unix.EINTR), p.f.refused(err):
-			continue
-		case err != nil:
-			return fmt.Errorf("write %s at %d: %w", p.part.name(), off, err)
-		case n == 0:
-			return fmt.Errorf("write %s at %d: %w", p.part.name(), off, unix.ENOSPC)
-		}
-		off += int64(n)
-		rest = advance(rest, n)
-	}
-	return nil
-}
-
-// advance drops the first n bytes of bufs.
-func advance(bufs [][]byte, n int) [][]byte {
-	for len(bufs) > 0 && n >= len(bufs[0]) {
-		n -= len(bufs[0])
-		bufs = bufs[1:]
-	}
-	if n > 0 {
-		bufs[0] = bufs[0][n:]
-	}
-	return bufs
+// Flush is Settle in two parts: the memory given to Write so far is the caller's again when wait has
+// returned. More may be written in between, which keeps the disk busy.
+//
+// Expected errors of wait: as Write.
+func (p *PageWriter) Flush() (wait func() error) {
+	p.flush()
+	last, err := p.out.last, p.err
+	return func() error { return cmp.Or(err, last.wait()) }
 }
 
 // Settle waits until all that was given to Write is written and hashed: the
@@ -274,8 +255,7 @@ func advance(bufs [][]byte, n int) [][]byte {
 //
 // Expected errors: as Write.
 func (p *PageWriter) Settle() error {
-	p.flushHashed()
-	p.hasher.settle()
+	p.err = p.Flush()()
 	return p.err
 }
 
@@ -289,8 +269,8 @@ func (p *PageWriter) Close() error {
 	}
 	p.closed = true
 	p.seal()
-	p.flushHashed()
-	p.f.direct(false)
+	p.err = p.Settle()
+	p.out.f.direct(false)
 	index := encodeIndex(p.segs, p.runs)
 	t := trailer{
 		indexOff: p.end, segments: uint64(len(p.segs)), runs: uint64(len(p.runs)), indexSum: xxh3.Hash(index),
@@ -298,17 +278,16 @@ func (p *PageWriter) Close() error {
 	}
 	end := t.encode(p.headerSum)
 	p.queue(append(index, end...))
-	p.flushHashed()
-	digest := p.hasher.sum()
+	p.err = p.Settle()
 	if p.enc != nil {
 		p.err = errors.Join(p.err, p.enc.Close())
 	}
 	if p.err == nil {
-		p.err = syncFile(p.f.File, p.part.name(), p.w.step)
+		p.err = syncFile(p.out.f.File, p.part.name(), p.w.step)
 	}
-	if err := p.f.Close(); err != nil && p.err == nil {
+	if err := p.out.f.Close(); err != nil && p.err == nil {
 		p.err = fmt.Errorf("close %s: %w", p.part.name(), err)
 	}
-	p.w.finished(p, job.File{Size: p.end, SHA256: digest}, leUint64(end[trailerSize-8:]))
+	p.w.finished(p, job.File{Size: p.end, BLAKE3: p.hash.digest()}, leUint64(end[trailerSize-8:]))
 	return p.err
 }

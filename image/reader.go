@@ -204,10 +204,25 @@ func (r *Reader) partNamed(name string) (*PageReader, error) {
 // not use.
 //
 // Expected errors: ErrCorrupt, those of reading, ctx's.
-func (r *Reader) Verify(ctx context.Context, workers int) (err error) {
-	ctx, task := beginVerify(ctx, r.files())
+func (r *Reader) Verify(ctx context.Context, workers int) error {
+	return r.verifyFiles(ctx, r.files(), workers)
+}
+
+// VerifyRest is Verify for a caller that has read all runs of all processes, and so checked them.
+//
+// Expected errors: as Verify.
+func (r *Reader) VerifyRest(ctx context.Context, workers int) error {
+	read := func(f *pageFile) bool { return f.part.kind == kindProcess && f.part.Epoch == r.manifest.Epoch }
+	return r.verifyFiles(ctx, slices.DeleteFunc(r.files(), read), workers)
+}
+
+func (r *Reader) verifyFiles(ctx context.Context, files []*pageFile, workers int) (err error) {
+	if len(files) == 0 {
+		return nil
+	}
+	ctx, task := beginVerify(ctx, files)
 	defer task.End(&err)
-	for _, f := range r.files() {
+	for _, f := range files {
 		if err := f.verify(ctx, workers); err != nil {
 			return fmt.Errorf("image %s: %w", r.dir.Name(), err)
 		}
@@ -224,7 +239,7 @@ func (r *Reader) files() []*pageFile {
 	return out
 }
 
-// VerifyDigests reads the whole image once and compares the SHA-256 of every
+// VerifyDigests reads the whole image once and compares the digest of every
 // file with the manifest.
 //
 // Expected errors: ErrCorrupt, those of reading, ctx's.
@@ -232,20 +247,17 @@ func (r *Reader) VerifyDigests(ctx context.Context) (err error) {
 	ctx, task := beginVerify(ctx, r.files())
 	defer task.End(&err)
 	for _, p := range r.files() {
-		got, err := hashFile(ctx, p.f, digestWorkers)
+		listed := r.manifest.Files[p.part.name()]
+		got, err := hashLike(ctx, p.f, listed)
 		if err != nil {
 			return fmt.Errorf("image %s: %s: %w", r.dir.Name(), p.part.name(), err)
 		}
-		if got != r.manifest.Files[p.part.name()] {
-			return fmt.Errorf("image %s: %w: SHA-256 of %s", r.dir.Name(), ErrCorrupt, p.part.name())
+		if got != listed {
+			return fmt.Errorf("image %s: %w: digest of %s", r.dir.Name(), ErrCorrupt, p.part.name())
 		}
 	}
 	return nil
 }
-
-// digestWorkers is how many pieces VerifyDigests hashes at a time: a restart waits for
-// it.
-const digestWorkers = 4
 
 // Written describes the files of the image, as its writer did. It does not
 // read page files; their digests are the manifest's.

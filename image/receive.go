@@ -271,51 +271,37 @@ const roomBytes = 4 << 20
 // take writes exactly size bytes of src to f and passes them to see in pieces of travelBytes, the
 // last one being shorter.
 func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader, see func([]byte)) error {
-	buf, err := aligned(int(min(travelBytes, size+1)))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Munmap(buf) }() // cannot fail for a mapping of ours
 	out := directFile{File: f}
 	out.direct(r.direct && size > travelBytes)
 	var n int64
-	for {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
+	err := relay(ctx, src, size, func(b []byte) error {
 		if r.modest && n%roomBytes == 0 { // other files are written meanwhile
 			if err := room(f, size-n, r.memory); err != nil {
 				return err
 			}
 		}
-		k, err := io.ReadFull(src, buf)
-		if n += int64(k); n > size {
+		if n += int64(len(b)); n > size {
 			return fmt.Errorf("%w: more than %d bytes", ErrCorrupt, size)
 		}
 		if see != nil {
-			see(buf[:k])
+			see(b)
 		}
-		if stepErr := r.step.before("write " + name); stepErr != nil {
-			return stepErr
-		}
-		if _, err := out.Write(buf[:k]); err != nil {
+		if err := r.step.before("write " + name); err != nil {
 			return err
 		}
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			break
-		}
-		if err != nil {
+		if _, err := out.Write(b); err != nil {
 			return err
 		}
 		// Keep dirty pages few, so that the log's own syncs do not wait for ours.
-		if n%(16<<20) < int64(k) {
+		if n%(16<<20) < int64(len(b)) {
 			_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE) //nolint:errcheck // a hint
 		}
-	}
-	if n != size {
+		return nil
+	})
+	if err == nil && n != size {
 		return fmt.Errorf("%w: %d bytes, want %d", ErrCorrupt, n, size)
 	}
-	return nil
+	return err
 }
 
 // Commit gives the image its name, durably, once all files arrived and the

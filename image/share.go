@@ -43,7 +43,7 @@ func (r *Receiver) lookAround(d *JobDir) {
 func apart(a, b job.Epoch) job.Epoch { return max(a, b) - min(a, b) }
 
 // shareAll links the files that images of other epochs here share with m: those
-// of the same name, size and SHA-256. They were checked when they came. What
+// of the same name, size and digest. They were checked when they came. What
 // cannot be shared, for whatever reason, is received.
 func (r *Receiver) shareAll(ctx context.Context, m *Manifest) {
 	for _, dir := range r.others {
@@ -59,7 +59,7 @@ func (r *Receiver) shareAll(ctx context.Context, m *Manifest) {
 			r.mu.Lock()
 			got := r.got[name]
 			r.mu.Unlock()
-			if got || m.Files[name] != f || m.Tails[name] != other.Tails[name] || f.SHA256 == "" {
+			if got || m.Files[name] != f || m.Tails[name] != other.Tails[name] || f.SHA256+f.BLAKE3 == "" {
 				continue
 			}
 			if r.shareOne(ctx, dir, name, m) == nil {

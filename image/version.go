@@ -11,11 +11,12 @@ import (
 const (
 	// Version of the format that this package writes. A new field needs no new version, because
 	// Decode refuses what it does not know; a new meaning of an old field does.
-	Version = 3
+	Version = 4
 
 	// oldestVersion is the oldest format that is read. It must not rise: programs outlive an
 	// upgrade, and a test restarts images of the release before (cmd/lam/internal/cli/proctool). Version 3
 	// differs from it only by its number, which keeps out the programs that ignored unknown fields.
+	// Version 4 has another digest for page files: see digest.go.
 	oldestVersion = 2
 )
 

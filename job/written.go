@@ -34,9 +34,11 @@ type Outside struct {
 	To   netip.AddrPort `json:"to"`
 }
 
-// File is the size and SHA-256 (hex) of one image file; that of a page file is
-// the SHA-256 of the SHA-256s of its pieces of 4 MB.
+// File is the size and the digest (hex) of one image file. A page file of format version 4 or later has
+// its BLAKE3, and no SHA256; an older one has the SHA-256 of the SHA-256s of its pieces of 4 MB. A
+// manifest has its plain SHA-256.
 type File struct {
 	Size   int64  `json:"size"`
 	SHA256 string `json:"sha256"`
+	BLAKE3 string `json:"blake3,omitempty"`
 }

@@ -283,6 +283,7 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"github.com/hashicorp/raft", []string{"scheduler"}},
 		{"go.etcd.io/bbolt", []string{"scheduler"}},
 		{"github.com/zeebo/xxh3", []string{"image", "internal/stream", "mpirun"}},
+		{"lukechampine.com/blake3", []string{"image"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
 		{"github.com/spf13/cobra", []string{"cmd/lam/internal/cli", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,9 +39,13 @@ type source struct {
 // errPassed means that memory was not read in time.
 var errPassed = errors.New("what was to be written is not there any more")
 
-// sourceBytes is how much of a source is read at a time. Two such buffers are in
-// use for each file of an image that is being written, and two files at a time.
-const sourceBytes = 8 << 20
+// sourceBytes is how much of a source is read at a time. sourceBuffers such buffers are in use for each
+// file of an image that is being written, and two files at a time: one is filled, one is hashed and written,
+// and one may still be on its way to the disk.
+const (
+	sourceBytes   = 4 << 20
+	sourceBuffers = 3
+)
 
 func (s *source) ranges() []kernel.Range { return s.runs }
 
@@ -59,17 +64,19 @@ func (s *source) free() {
 
 // each reads one piece at a time, whatever workers says.
 func (s *source) each(ctx context.Context, _ int, within []kernel.Range, fn func(addr uint64, data []byte) error) error {
-	return s.batches(ctx, within, func(b *batch) error { return b.each(fn) })
+	return s.batches(ctx, within, func(b *batch) (func() error, error) { return func() error { return nil }, b.each(fn) })
 }
 
 // store writes the parts that lie in within to an image and frees each at once: the program can write
 // to a page that the forked copy has dropped without another copy. So store can be called only once.
 func (s *source) store(ctx context.Context, within []kernel.Range, pw *image.PageWriter) error {
-	err := s.batches(ctx, within, func(b *batch) error {
-		if err := errors.Join(b.each(pw.Write), pw.Settle()); err != nil {
-			return err
+	err := s.batches(ctx, within, func(b *batch) (func() error, error) {
+		err := b.each(pw.Write)
+		written := pw.Flush()
+		if err == nil {
+			err = s.dropped(ctx, b.ranges)
 		}
-		return s.dropped(ctx, b.ranges)
+		return written, err
 	})
 	if err == nil && s.drop != nil {
 		s.free() // it still has the pages that lie outside of within
@@ -116,8 +123,8 @@ func (b *batch) each(fn func(addr uint64, data []byte) error) error {
 }
 
 // batches reads the memory that lies in within and passes it to fn. One batch is read while fn works on
-// the one before; its buffer is used again when fn returns.
-func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*batch) error) error {
+// the one before. Its buffer is used again when unused has returned, which is called after fn of the next.
+func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*batch) (unused func() error, err error)) error {
 	if s.spent.Load() {
 		return errPassed
 	}
@@ -134,7 +141,7 @@ func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*ba
 		list = append(kernel.Intersect(list, s.apart.runs), kernel.Subtract(list, s.apart.runs)...)
 	}
 	units := cut(list, sourceBytes)
-	empty, full := make(chan []byte, 2), make(chan *batch)
+	empty, full := make(chan []byte, sourceBuffers), make(chan *batch)
 	for range min(len(units), cap(empty)) {
 		buf, err := newBuffer(int(min(kernel.Total(list), sourceBytes))) // not of the heap, where it would linger
 		if err != nil {
@@ -164,12 +171,19 @@ func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*ba
 		}
 		return nil
 	})
-	eg.Go(func() error {
+	eg.Go(func() (err error) {
+		recycle := func() error { return nil }
+		defer func() { err = cmp.Or(err, recycle()) }()
 		for b := range full {
-			if err := fn(b); err != nil {
+			unused, err := fn(b)
+			err = cmp.Or(err, recycle())
+			recycle = func() error {
+				defer func() { empty <- b.buf }() // there is room for all
+				return unused()
+			}
+			if err != nil {
 				return err
 			}
-			empty <- b.buf // there is room for both
 		}
 		return nil
 	})
