@@ -21,6 +21,13 @@ const (
 	// considered: a third of the 30 ms that a whole stall should take.
 	stallGoal = 10 * time.Millisecond
 
+	// stallMost is how long copying may stall the ranks even where it is cheaper than a fork in all, or
+	// takes less memory.
+	stallMost = 100 * time.Millisecond
+
+	// tightRoom is the least room for a tight fork: what the program can write before copying begins.
+	tightRoom = int64(doubling * graceOfPeers / time.Second)
+
 	// afterShare and afterMost bound how much more the writes after a fork may
 	// cost the program than a copy in the stall: one part in afterShare of the
 	// time between two checkpoints, and no more than afterMost, which is less than
@@ -58,13 +65,14 @@ type outlook struct {
 type choice struct {
 	fork   bool
 	disk   bool // the fork is read by the image alone
+	tight  bool // there is no room for the fork beside its copy: see copyTight
 	reason string
 }
 
 // decide chooses the backing of one process. Copying is better when little changed, because it costs
 // the program nothing afterwards. Beyond stallGoal it chooses a fork, which stalls only for the copy of
 // the page tables, unless there is no memory for two versions of every page or writes after an earlier
-// fork cost the program too much.
+// fork cost the program too much. Beyond stallMost neither counts.
 func decide(mode string, o outlook) choice {
 	seconds := func(bytes int64, rate float64) time.Duration {
 		return time.Duration(float64(bytes) / rate * float64(time.Second))
@@ -76,6 +84,8 @@ func decide(mode string, o outlook) choice {
 		return choice{reason: "configured"}
 	case o.reaper:
 		return choice{reason: "the program reaps orphans, and would see a fork"}
+	case o.room < o.present && mode != backingDisk && stall > max(stallMost, forking) && o.room >= tightRoom:
+		return choice{fork: true, tight: true, reason: fmt.Sprintf("%d MB changed, to copy them would stall for %.1f ms; memory is short", mb, msec)}
 	case o.room < o.present:
 		return choice{reason: fmt.Sprintf("the memory budget has %d MB left, a fork may need %d", o.room>>20, o.present>>20)}
 	case mode == backingFork, mode == backingDisk:
@@ -84,7 +94,7 @@ func decide(mode string, o outlook) choice {
 		return choice{reason: fmt.Sprintf("%d MB changed, copied in %.1f ms", mb, msec)}
 	case forking >= stall:
 		return choice{reason: fmt.Sprintf("%d MB changed, copied in %.1f ms; to fork %d MB takes as long", mb, msec, o.present>>20)}
-	case o.since > 0 && o.after-stall > min(o.since/afterShare, afterMost):
+	case o.since > 0 && stall <= stallMost && o.after-stall > min(o.since/afterShare, afterMost):
 		return choice{reason: fmt.Sprintf("writes after a fork cost the program %.0f of the %.0f ms between checkpoints", timing.MS(o.after), timing.MS(o.since))}
 	}
 	return choice{fork: true, reason: fmt.Sprintf("%d MB changed, to copy them would stall for %.1f ms", mb, msec)}

@@ -157,7 +157,38 @@ func copyChild(ctx context.Context, c *Copy) (err error) {
 	if err := checkInherited(c.child, c.later); err != nil {
 		return err
 	}
+	if c.choice.tight {
+		return copyTight(ctx, c, m)
+	}
 	return copyForced(ctx, c.child, m, kernel.Intersect(m.runs, c.later), 1)
+}
+
+// tightBytes is how much copyTight copies before the child drops it.
+const tightBytes = 32 << 20
+
+// copyTight copies from the child so that each page takes memory in the child or in m, never in both: m gives
+// up the outdated pages first, and the child drops those that are copied. The price is that the kernel has
+// to clear the pages of m again.
+func copyTight(ctx context.Context, c *Copy, m *ramCopy) error {
+	wanted := kernel.Intersect(m.runs, c.later)
+	for _, r := range wanted {
+		if err := unix.Madvise(m.view(r), unix.MADV_DONTNEED); err != nil {
+			return fmt.Errorf("free outdated pages: %w", err)
+		}
+	}
+	inherited := kernel.Subtract(kernel.Joined(slices.Clone(m.runs)), c.apart)
+	var from uint64
+	for _, unit := range cut(wanted, tightBytes) {
+		if err := copyForced(ctx, c.child, m, unit, 1); err != nil {
+			return err
+		}
+		done := kernel.Range{Start: from, End: unit[len(unit)-1].End}
+		if err := advise(ctx, c.child, kernel.Intersect(inherited, []kernel.Range{done}), unix.MADV_DONTNEED); err != nil {
+			return gone(err)
+		}
+		from = done.End
+	}
+	return nil
 }
 
 // checkInherited checks that the child has all memory that is to be copied from
