@@ -115,7 +115,7 @@ func (p *PageReader) Each(ctx context.Context, workers int, fn func(r Run, data 
 	return p.EachOf(ctx, workers, p.runs, fn)
 }
 
-// EachOf is Each for some of Runs.
+// EachOf is Each for some of Runs, or the result of Within.
 func (p *PageReader) EachOf(ctx context.Context, workers int, runs []Run, fn func(r Run, data []byte) error) error {
 	return eachRun(ctx, workers, runs, func(r *Run, buf []byte) error {
 		if r.Zero {
@@ -136,6 +136,21 @@ func (p *PageReader) Overlapping(start, end uint64) []Run {
 	var out []Run
 	for ; i < len(p.byAddr) && p.runs[p.byAddr[i]].Addr < end; i++ {
 		out = append(out, p.runs[p.byAddr[i]])
+	}
+	return out
+}
+
+// Within returns runs that hold the pages of the ascending spans, and as few others as the format allows.
+func (p *PageReader) Within(spans []Span) []Run {
+	var out []Run
+	for _, s := range spans {
+		for _, r := range p.Overlapping(s.Start, s.End) {
+			if r.Zero || int(r.stored) == r.Len() {
+				out = append(out, r.cut(max(r.Addr, s.Start), min(r.End(), s.End)))
+			} else if n := len(out); n == 0 || out[n-1].Addr != r.Addr {
+				out = append(out, r)
+			}
+		}
 	}
 	return out
 }

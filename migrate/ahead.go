@@ -20,7 +20,7 @@ import (
 type Ahead struct {
 	// Await returns when the files are restored. It is called once at most, before Config.Sources.
 	Await func(context.Context) error
-	// Private is a directory that only the pod uses. Before Await nothing else is written.
+	// Private is a directory that only the pod uses, if any. Before Await nothing else is written.
 	Private string
 	// Covered reports whether a file is about to be restored. Such a file must not be opened for writing
 	// meanwhile.
@@ -30,7 +30,7 @@ type Ahead struct {
 // suits reports whether the processes of m can be built without writing to a file outside the pod's private
 // directory, and without descriptors: a session gets its terminal before its members are forked.
 func (a *Ahead) suits(m *image.Manifest) bool {
-	own := func(path string) bool { return job.Within(path, []string{a.Private}) }
+	own := func(path string) bool { return a.Private != "" && job.Within(path, []string{a.Private}) }
 	for i := range m.Objects {
 		o := &m.Objects[i]
 		if o.Kind != image.ObjectAnon && o.Kind != image.ObjectMemfd && o.Kind != image.ObjectSysV && !own(o.Name) {

@@ -146,12 +146,8 @@ func Keep(pw *image.PageWriter, all, same []kernel.Range) []kernel.Range {
 		return all
 	}
 	same = kernel.Joined(same)
-	spans := make([]image.Span, len(same))
-	for i, r := range same {
-		spans[i] = image.Span{Start: r.Start, End: r.End}
-	}
 	var again []kernel.Range
-	for _, s := range pw.Keep(spans) {
+	for _, s := range pw.Keep(spans(same)) {
 		again = append(again, kernel.Range{Start: s.Start, End: s.End})
 	}
 	return kernel.Subtract(all, kernel.Subtract(same, again))

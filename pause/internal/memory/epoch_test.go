@@ -126,6 +126,24 @@ func TestRestore(t *testing.T) {
 	}
 }
 
+// TestTightFork: the fork gives up what is copied, and the copy is that of the epoch.
+func TestTightFork(t *testing.T) {
+	ctx, p := t.Context(), start(t, nil, Options{Backing: backingFork}, "passes", "40", "1")
+	_, c, _ := p.capture()
+	array := slices.MaxFunc(c.Ranges(), func(a, b kernel.Range) int { return cmp.Compare(a.Len(), b.Len()) })
+	want := make([]byte, array.Len())
+	must(t, p.freeze().Frozen.ReadForce(array.Start, want))
+	p.tell(unix.SIGUSR1)
+	must(t, copyTight(ctx, c, c.inRAM()))
+	if !bytes.Equal(c.inRAM().view(array), want) {
+		t.Error("the copy is not the memory of the epoch")
+	}
+	st, err := procfs.ReadStatus(c.child.PID)
+	if must(t, err); st.RSSAnon > 4<<20 {
+		t.Errorf("the fork still has %d bytes", st.RSSAnon)
+	}
+}
+
 // TestObjectOverBudget: an object without room stays in place only if it cannot change there.
 func TestObjectOverBudget(t *testing.T) {
 	for _, w := range []Writers{Anyone, PodOnly, Immutable} {

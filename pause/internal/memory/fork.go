@@ -176,7 +176,7 @@ func copyTight(ctx context.Context, c *Copy, m *ramCopy) error {
 			return fmt.Errorf("free outdated pages: %w", err)
 		}
 	}
-	inherited := kernel.Subtract(kernel.Joined(slices.Clone(m.runs)), c.apart)
+	inherited := kernel.Subtract(kernel.Joined(m.runs), c.apart)
 	var from uint64
 	for _, unit := range cut(wanted, tightBytes) {
 		if err := copyForced(ctx, c.child, m, unit, 1); err != nil {

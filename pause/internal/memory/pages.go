@@ -129,10 +129,7 @@ func (s *stored) ranges() []kernel.Range { return s.list }
 func (s *stored) each(ctx context.Context, workers int, within []kernel.Range, fn func(addr uint64, data []byte) error) error {
 	runs := s.r.Runs()
 	if within != nil {
-		runs = slices.DeleteFunc(slices.Clone(runs), func(r image.Run) bool {
-			i := sort.Search(len(within), func(i int) bool { return within[i].End > r.Addr })
-			return i == len(within) || within[i].Start >= r.End()
-		})
+		runs = s.r.Within(spans(within))
 	}
 	zero := make([]byte, image.MaxRunBytes)
 	return s.r.EachOf(ctx, workers, runs, func(r image.Run, data []byte) error {
@@ -256,6 +253,14 @@ func cut(ranges []kernel.Range, size uint64) [][]kernel.Range {
 		units = append(units, unit)
 	}
 	return units
+}
+
+func spans(list []kernel.Range) []image.Span {
+	out := make([]image.Span, len(list))
+	for i, r := range list {
+		out[i] = image.Span(r)
+	}
+	return out
 }
 
 // imageRanges converts list to the range type of images.

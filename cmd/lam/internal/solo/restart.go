@@ -13,15 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -135,52 +131,6 @@ func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
 		return nil, errors.Join(err, part.Close())
 	}
 	return part.end(limit, false), nil
-}
-
-// rebuildWith is Rebuild for processes whose files are restored first.
-func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
-	if way.Plays() { // a damaged image must not cost the files their newest state
-		if err := img.Verify(ctx, Workers); err != nil {
-			return nil, err
-		}
-	}
-	if err := way.CheckInputs(ctx, img.Manifest(), way.policy, way.choice); err != nil {
-		return nil, err
-	}
-	if err := way.rollBack(ctx); err != nil {
-		return nil, err
-	}
-	how := migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard, OnConflict: way.choice, Exempt: way.Files.Exempt}
-	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, extra)
-	if err == nil {
-		way.notes = append(way.notes, built.Notes()...)
-		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))
-		if err = errors.Join(way.restored(ctx), way.program.Log.add(findings)); err != nil {
-			err = errors.Join(err, built.Close())
-		}
-	}
-	return built, err
-}
-
-// Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
-func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (_ *Rebuilt, err error) {
-	written := img.Written()
-	ctx, cancel := wait.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+cfg.AwaitLocks)
-	defer cancel()
-	cfg.Sys, cfg.Log, cfg.Workers, cfg.Sources = sys, logTo(), Workers, outside{extra}
-	usable, err := cpus.Usable()
-	if err != nil {
-		return nil, err
-	}
-	moveThreads(img.Manifest(), usable)
-	r := &Rebuilt{}
-	if err = r.Connect(ctx, stream.NewTree(sys, logTo()), img.Manifest(), 0); err == nil {
-		err = r.Build(ctx, seeding{n}, img, cfg)
-	}
-	if err != nil {
-		return nil, errors.Join(err, r.Close())
-	}
-	return r, nil
 }
 
 // seeding is a namespace as a restart.Init.

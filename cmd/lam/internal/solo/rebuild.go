@@ -1,0 +1,137 @@
+package solo
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/migrate"
+)
+
+// rebuilder builds the processes of an image in a namespace.
+type rebuilder struct {
+	in  *sandbox.Sandbox
+	img *image.Reader
+	cfg migrate.Config
+}
+
+func newRebuilder(sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (*rebuilder, error) {
+	cfg.Sys, cfg.Log, cfg.Workers, cfg.Sources = sys, logTo(), Workers, outside{extra}
+	usable, err := cpus.Usable()
+	if err != nil {
+		return nil, err
+	}
+	moveThreads(img.Manifest(), usable)
+	return &rebuilder{in: n, img: img, cfg: cfg}, nil
+}
+
+// Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
+func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (*Rebuilt, error) {
+	b, err := newRebuilder(sys, n, img, cfg, extra)
+	if err != nil {
+		return nil, err
+	}
+	return b.build(ctx)
+}
+
+// rebuildWith is Rebuild for processes whose files are restored, too. A damaged image must not cost the
+// files their newest state, so they come after all of it is read.
+func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
+	how := migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard, OnConflict: way.choice, Exempt: way.Files.Exempt, Verified: true}
+	b, err := newRebuilder(kernel.New(nil), n, img, how, extra)
+	if err != nil {
+		return nil, err
+	}
+	covered := func(path string) bool { return job.Within(path, way.Files.Dirs) }
+	built, err := b.buildAround(ctx, covered, func() error {
+		if err := way.CheckInputs(ctx, img.Manifest(), way.policy, way.choice); err != nil {
+			return err
+		}
+		return way.rollBack(ctx)
+	})
+	if err == nil {
+		way.notes = append(way.notes, built.Notes()...)
+		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))
+		if err = errors.Join(way.restored(ctx), way.program.Log.add(findings)); err != nil {
+			err = errors.Join(err, built.Close())
+		}
+	}
+	return built, err
+}
+
+// limit bounds one attempt.
+func (b *rebuilder) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	written := b.img.Written()
+	return wait.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+b.cfg.AwaitLocks)
+}
+
+func (b *rebuilder) connect(ctx context.Context, r *Rebuilt) error {
+	return r.Connect(ctx, stream.NewTree(b.cfg.Sys, logTo()), b.img.Manifest(), 0)
+}
+
+// build makes the processes, once their files are as they were.
+func (b *rebuilder) build(ctx context.Context) (*Rebuilt, error) {
+	ctx, cancel := b.limit(ctx)
+	defer cancel()
+	r := &Rebuilt{}
+	err := b.connect(ctx, r)
+	if err == nil {
+		err = r.Build(ctx, seeding{b.in}, b.img, b.cfg)
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+// buildAround makes the processes, and calls restoreFiles when the whole image has been checked. Where they can be
+// built ahead of their files, loading their memory is that check, and the image is read once.
+func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) bool, restoreFiles func() error) (*Rebuilt, error) {
+	var tried bool
+	var failed error // of check or restoreFiles, which a second attempt does not cure
+	files := func(check func(context.Context, int) error) error {
+		if !tried {
+			if tried, failed = true, check(ctx, Workers); failed == nil {
+				failed = restoreFiles()
+			}
+		}
+		return failed
+	}
+	r, cfg := &Rebuilt{}, b.cfg
+	attempt, cancel := b.limit(ctx)
+	defer cancel()
+	cfg.Ahead = &migrate.Ahead{Covered: covered, Await: func(attempt context.Context) error {
+		if err := errors.Join(files(b.img.VerifyRest), attempt.Err()); err != nil { // the files may take all its time
+			return err
+		}
+		return b.connect(attempt, r)
+	}}
+	err := r.Build(attempt, seeding{b.in}, b.img, cfg)
+	if err == nil {
+		return r, nil
+	}
+	left := r.Close()
+	switch {
+	case failed != nil:
+		return nil, errors.Join(failed, left)
+	case left != nil || !errors.Is(err, migrate.ErrAhead):
+		return nil, errors.Join(err, left)
+	}
+	for _, pid := range r.Seeds { // the next seeds need their numbers
+		if err := proc.AwaitReaped(ctx, pid); err != nil {
+			return nil, err
+		}
+	}
+	if err := files(b.img.Verify); err != nil {
+		return nil, err
+	}
+	return b.build(ctx)
+}
