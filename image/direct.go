@@ -79,14 +79,7 @@ func aligned(size int) ([]byte, error) {
 //
 // Expected errors: those of the file system and of w.
 func Send(w io.Writer, file *os.File) error {
-	st, err := file.Stat()
-	if err != nil {
-		return err
-	}
 	f := directFile{File: file}
 	f.direct(true)
-	return relay(context.Background(), &f, st.Size(), func(b []byte) error {
-		_, err := w.Write(b)
-		return err
-	})
+	return relayAll(context.Background(), &f, writeTo(w))
 }

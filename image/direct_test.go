@@ -38,7 +38,8 @@ func TestDirectTravel(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := Receiver{direct: true}
-		if err := errors.Join(r.take(t.Context(), out, "file", int64(size), bytes.NewReader(data), nil), out.Close()); err != nil {
+		_, err = r.take(t.Context(), out, "file", int64(size), bytes.NewReader(data))
+		if err := errors.Join(err, out.Close()); err != nil {
 			t.Fatalf("%d bytes: %v", size, err)
 		}
 		in, err := os.Open(path)

@@ -486,3 +486,21 @@ func TestOldVersion(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestNearlyAllChanged: a few unchanged pages do not make an epoch carry the file of the one before.
+func TestNearlyAllChanged(t *testing.T) {
+	d, m, changed := testDir(t), model{}, map[uint64]bool{}
+	for i := range uint64(100) {
+		m[testBase+i*pageSize], changed[testBase+i*pageSize] = pages(i, 1, 0), i >= 5
+	}
+	first, err := grow(d, testID, 0, m, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	next := testID
+	next.Epoch++
+	second, err := grow(d, next, testID.Epoch, m, changed)
+	if err = errors.Join(err, checkModel(d, next.Epoch, next.Pod, m)); err != nil || second.Size() > first.Size()+pageSize {
+		t.Errorf("%d bytes after %d: %v", second.Size(), first.Size(), err)
+	}
+}

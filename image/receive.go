@@ -12,8 +12,6 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/job"
 )
 
@@ -34,6 +32,8 @@ type Receiver struct {
 	modest  bool       // as in Options
 	memory  Memory     // likewise
 	direct  bool       // likewise
+
+	prefetched *Prefetched // nil for none
 
 	mu       sync.Mutex
 	manifest *Manifest           // nil before it arrived
@@ -158,7 +158,7 @@ func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
 	if m == nil && name != ManifestName {
 		return fmt.Errorf("receive %s: %w: the manifest comes first", name, ErrIncomplete)
 	}
-	part := name + ".part"
+	part := partialName(name)
 	if err := unlinkBeneath(r.dir, part, 0); err != nil {
 		return fmt.Errorf("receive: %w", err)
 	}
@@ -184,16 +184,20 @@ func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
 	}
 	r.mu.Unlock()
 	if name == ManifestName {
+		r.takePrefetched(ctx, m)
 		r.shareAll(ctx, m)
 	}
 	return nil
 }
 
+// partialName is the name of a file until it is checked.
+func partialName(name string) string { return name + ".part" }
+
 // takeManifest stores and checks the manifest: it must be the one that was
 // announced, of the right image, and list the files that were announced.
 func (r *Receiver) takeManifest(ctx context.Context, f *os.File, want job.File, src io.Reader) (*Manifest, error) {
 	var all bytes.Buffer
-	if err := r.take(ctx, f, ManifestName, want.Size, io.TeeReader(src, &all), nil); err != nil {
+	if _, err := r.take(ctx, f, ManifestName, want.Size, io.TeeReader(src, &all)); err != nil {
 		return nil, err
 	}
 	if got := digestOf(all.Bytes()); got != want {
@@ -219,89 +223,53 @@ func (r *Receiver) takeManifest(ctx context.Context, f *os.File, want job.File, 
 	return m, syncFile(f, ManifestName, r.step)
 }
 
-// takePages stores and checks a page file. Pages are hashed as they come, and
-// compared with the index that comes after them.
+// takePages stores and checks a page file.
 func (r *Receiver) takePages(ctx context.Context, f *os.File, name string, m *Manifest, src io.Reader) error {
-	var sums []uint64 // of the pages of the file, the header included
-	err := r.take(ctx, f, name, m.Files[name].Size, src, func(b []byte) {
-		for ; len(b) >= pageSize; b = b[pageSize:] {
-			sums = append(sums, pageSum(b[:pageSize]))
-		}
-	})
+	in, err := r.take(ctx, f, name, m.Files[name].Size, src)
 	if err != nil {
 		return err
 	}
-	p, err := openListed(r.dir, name+".part", name, m)
+	return r.checkPages(ctx, in, name, m)
+}
+
+// checkPages checks and syncs a page file that has arrived whole, and has its partialName.
+func (r *Receiver) checkPages(ctx context.Context, in *incoming, name string, m *Manifest) error {
+	p, err := openListed(r.dir, partialName(name), name, m)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = p.close() }() // read only
-	if err := p.match(ctx, sums); err != nil {
+	if err := p.match(ctx, in.sums); err != nil {
 		return err
 	}
-	return syncFile(f, name, r.step)
-}
-
-// match compares the pages of a file that were hashed while it was written with
-// its index. A compressed file is read again.
-func (p *pageFile) match(ctx context.Context, sums []uint64) error {
-	if p.comp != CompressNone {
-		return p.verify(ctx, 1)
-	}
-	_, runs, err := p.index()
-	if err != nil {
-		return err
-	}
-	for i := range runs {
-		r := &runs[i]
-		if r.Zero || r.seg != 0 {
-			continue
-		}
-		first := int(r.offset / pageSize)
-		if !slices.Equal(r.sums, sums[first:first+len(r.sums)]) {
-			return fmt.Errorf("%w: %s: checksum of the run at %x", ErrCorrupt, p.part.name(), r.Addr)
-		}
-	}
-	return nil
+	return syncFile(in.out.File, name, r.step)
 }
 
 // roomBytes is how much is received between checks that there is room for the rest.
 const roomBytes = 4 << 20
 
-// take writes exactly size bytes of src to f and passes them to see in pieces of travelBytes, the
-// last one being shorter.
-func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader, see func([]byte)) error {
-	out := directFile{File: f}
-	out.direct(r.direct && size > travelBytes)
-	var n int64
-	err := relay(ctx, src, size, func(b []byte) error {
-		if r.modest && n%roomBytes == 0 { // other files are written meanwhile
-			if err := room(f, size-n, r.memory); err != nil {
+// take writes exactly size bytes of src to f.
+func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader) (*incoming, error) {
+	in := &incoming{out: directFile{File: f}}
+	in.out.direct(r.direct && size > travelBytes)
+	err := relayAll(ctx, src, func(b []byte) error {
+		if r.modest && in.size%roomBytes == 0 { // other files are written meanwhile
+			if err := room(f, size-in.size, r.memory); err != nil {
 				return err
 			}
 		}
-		if n += int64(len(b)); n > size {
+		if in.size+int64(len(b)) > size {
 			return fmt.Errorf("%w: more than %d bytes", ErrCorrupt, size)
-		}
-		if see != nil {
-			see(b)
 		}
 		if err := r.step.before("write " + name); err != nil {
 			return err
 		}
-		if _, err := out.Write(b); err != nil {
-			return err
-		}
-		// Keep dirty pages few, so that the log's own syncs do not wait for ours.
-		if n%(16<<20) < int64(len(b)) {
-			_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE) //nolint:errcheck // a hint
-		}
-		return nil
+		return in.add(b)
 	})
-	if err == nil && n != size {
-		return fmt.Errorf("%w: %d bytes, want %d", ErrCorrupt, n, size)
+	if err == nil && in.size != size {
+		err = fmt.Errorf("%w: %d bytes, want %d", ErrCorrupt, in.size, size)
 	}
-	return err
+	return in, err
 }
 
 // Commit gives the image its name, durably, once all files arrived and the

@@ -15,33 +15,43 @@ const travelBytes = 1 << 20
 // relayBuffers is how many pieces are under way: one is read, one is used, and the rest evens out their pace.
 const relayBuffers = 4
 
-// relay passes all of src to use, in pieces of travelBytes of which only the last is shorter, so that disk and
-// network work at the same time. The pieces are aligned for O_DIRECT. expect is the likely length of src.
-//
-// src is read by the caller's goroutine and use is called by another; both have ended when relay returns.
-func relay(ctx context.Context, src io.Reader, expect int64, use func([]byte) error) error {
-	size, count := travelBytes, relayBuffers
-	if expect < travelBytes {
-		size, count = int(expect)/pageSize*pageSize+pageSize, 1
-	}
-	mem, err := aligned(size * count)
+// relay has the buffers in which bytes go between disk and network, so that both work at the same time.
+// They are aligned for O_DIRECT, and take no memory before they are used.
+type relay struct{ mem []byte }
+
+func newRelay() (relay, error) {
+	mem, err := aligned(relayBuffers * travelBytes)
+	return relay{mem}, err
+}
+
+func (r relay) close() { _ = unix.Munmap(r.mem) } // cannot fail for a mapping of ours
+
+// relayAll is pass with buffers of its own.
+func relayAll(ctx context.Context, src io.Reader, use func([]byte) error) error {
+	r, err := newRelay()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = unix.Munmap(mem) }() // cannot fail for a mapping of ours
-	empty, full := make(chan []byte, count), make(chan []byte, count)
-	for i := range count {
-		empty <- mem[i*size : (i+1)*size]
+	defer r.close()
+	return r.pass(ctx, src, use)
+}
+
+// pass gives all of src to use, in pieces of travelBytes of which only the last is shorter. src is read by
+// the caller's goroutine and use is called by another; both have ended when pass returns.
+func (r relay) pass(ctx context.Context, src io.Reader, use func([]byte) error) (err error) {
+	empty, full := make(chan []byte, relayBuffers), make(chan []byte, relayBuffers)
+	for i := range relayBuffers {
+		empty <- r.mem[i*travelBytes : (i+1)*travelBytes]
 	}
-	var unused error
+	var refused error
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for b := range full {
-			if unused = use(b); unused != nil {
+			if refused = use(b); refused != nil {
 				return
 			}
-			empty <- b[:size]
+			empty <- b[:travelBytes]
 		}
 	}()
 	for err == nil {
@@ -52,12 +62,12 @@ func relay(ctx context.Context, src io.Reader, expect int64, use func([]byte) er
 				full <- b[:n]
 			}
 		case <-done:
-			return unused
+			return refused
 		}
 	}
 	close(full)
-	if <-done; unused != nil || errors.Is(err, io.EOF) {
-		return unused
+	if <-done; refused != nil || errors.Is(err, io.EOF) {
+		return refused
 	}
 	return err
 }
@@ -72,4 +82,12 @@ func fill(ctx context.Context, src io.Reader, b []byte) (int, error) {
 		err = io.EOF
 	}
 	return n, err
+}
+
+// writeTo returns the use of a relay that writes to w.
+func writeTo(w io.Writer) func([]byte) error {
+	return func(b []byte) error {
+		_, err := w.Write(b)
+		return err
+	}
 }

@@ -90,7 +90,7 @@ func TestRoomInMemory(t *testing.T) {
 		return limit, limit, nil
 	}}
 	const size = 3 * roomBytes
-	err = r.take(t.Context(), f, "part", size, io.LimitReader(rand.Reader, size), nil)
+	_, err = r.take(t.Context(), f, "part", size, io.LimitReader(rand.Reader, size))
 	refused("received beside another one", to, err)
 	if err := f.Close(); err != nil {
 		t.Error(err)

@@ -57,12 +57,15 @@ func CreateAt(path string, id Identity, o Options) (*Writer, error) {
 	return w, nil
 }
 
+// tmpName is the name of an image while it is written.
+func tmpName(name string) string { return "." + name + ".tmp" }
+
 // newWriter begins image name in parent, and takes ownership of parent unless it fails.
 func newWriter(parent *os.File, name string, id Identity, o Options, step stepper) (*Writer, error) {
 	if err := unix.Faccessat(int(parent.Fd()), name, unix.F_OK, unix.AT_SYMLINK_NOFOLLOW); err == nil {
 		return nil, ErrExists
 	}
-	tmp := "." + name + ".tmp"
+	tmp := tmpName(name)
 	if err := removeTree(parent, tmp, 0, step); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 )
@@ -45,13 +46,25 @@ func (a *Ahead) suits(m *image.Manifest) bool {
 	return len(m.Containers) == 0 && !slices.ContainsFunc(m.Places, func(at image.Place) bool { return !own(at.Path) })
 }
 
+// toWrite returns the manifest without the temporary files that the restore finds and leaves alone.
+func (b *builder) toWrite() *image.Manifest {
+	if b.cfg.Scratch != nil || len(b.cfg.Seeds) == 0 {
+		return b.m
+	}
+	there := func(path string) bool { return !isMissing(procfs.Root(b.cfg.Seeds[0]), path) }
+	m := *b.m
+	m.Places = slices.DeleteFunc(slices.Clone(m.Places), func(at image.Place) bool { return there(at.Path) })
+	m.Objects = slices.DeleteFunc(slices.Clone(m.Objects), func(o image.Object) bool { return o.Kind == image.ObjectSpare && there(o.Name) })
+	return &m
+}
+
 // ErrAhead wraps a failure that occurred before the files were restored, or because they changed
 // meanwhile. The attempt leaves nothing behind, and another without Config.Ahead may succeed.
 var ErrAhead = errors.New("not possible before the files are back")
 
 // runAhead is run with Config.Ahead.
 func (b *builder) runAhead(ctx context.Context) error {
-	if !b.cfg.Ahead.suits(b.m) {
+	if !b.cfg.Ahead.suits(b.toWrite()) {
 		return fmt.Errorf("%w: the processes need a terminal, a container, or files of others to write to", ErrAhead)
 	}
 	b.ahead = true

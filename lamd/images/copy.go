@@ -35,6 +35,8 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 		return out, fmt.Errorf("copy image: %w", err)
 	}
 	defer unlock()
+	prefetched := k.prefetched.take(imageKey{r.Job, r.Epoch, r.Pod})
+	defer prefetched.Close()
 	dir, err := k.store.CreateJob(r.Job, int(r.UID), int(r.GID))
 	if err != nil {
 		return out, err
@@ -47,7 +49,8 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 	if !r.Urgent {
 		recv.Modest(k.Memory)
 	}
-	if !r.Urgent && (k.Idle == nil || !k.Idle()) {
+	recv.Use(prefetched)
+	if !r.Urgent && k.bypassCache() {
 		recv.Direct()
 	}
 	var errs []error

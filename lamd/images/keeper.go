@@ -57,6 +57,8 @@ type Keeper struct {
 	beating  keylock.Locks[job.ID]   // a hung file server blocks one process per job, not one per beat
 	removing keylock.Locks[job.ID]   // a repeated drop of a whole job waits for the first one
 	dropping sync.Mutex              // held while images are deleted
+
+	prefetched prefetches
 }
 
 // imageKey names a pod's image.
@@ -86,11 +88,13 @@ func (k *Keeper) Close() error { return k.store.Close() }
 // Routes registers what other nodes ask for.
 func (k *Keeper) Routes(mux *http.ServeMux) {
 	nodeapi.Answer(mux, "POST /v1/node/copy", k.Copy)
+	nodeapi.Handle(mux, "POST /v1/node/prefetch", k.Prefetch)
 	nodeapi.Answer(mux, "POST /v1/node/check", k.Check)
 	nodeapi.Handle(mux, "POST /v1/node/seal", k.Seal)
 	nodeapi.Handle(mux, "POST /v1/node/drop", k.Drop)
 	nodeapi.Answer(mux, "POST /v1/node/shared", k.Shared)
 	mux.HandleFunc("GET /v1/images/{job}/{epoch}/{pod}/{file}", k.serveImage)
+	mux.HandleFunc("GET /v1/images/{job}/{epoch}/{pod}", k.serveGrowing)
 	mux.HandleFunc("GET /v1/node/images", k.serveInventory)
 	mux.HandleFunc("GET /v1/node/images/{job}", k.held)
 }

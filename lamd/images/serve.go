@@ -90,21 +90,27 @@ func (k *Keeper) serveImage(w http.ResponseWriter, r *http.Request) {
 }
 
 func (k *Keeper) openImage(r *http.Request) (*os.File, error) {
-	id, err := job.ParseID(r.PathValue("job"))
-	if err != nil {
-		return nil, apierror.New(apierror.Malformed, "%w", err)
-	}
-	epoch, err1 := strconv.ParseUint(r.PathValue("epoch"), 10, 64)
-	pod, err2 := strconv.ParseUint(r.PathValue("pod"), 10, 31)
-	if err1 != nil || err2 != nil {
-		return nil, apierror.New(apierror.Malformed, "image path: %s", r.URL.Path)
-	}
-	dir, err := k.store.Job(id)
+	dir, key, err := k.imageOf(r)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = dir.Close() }()
-	return dir.OpenFile(job.Epoch(epoch), job.PodIndex(pod), r.PathValue("file"))
+	return dir.OpenFile(key.epoch, key.pod, r.PathValue("file"))
+}
+
+// imageOf parses the path of an image, and opens the directory of its job.
+func (k *Keeper) imageOf(r *http.Request) (*image.JobDir, imageKey, error) {
+	id, err := job.ParseID(r.PathValue("job"))
+	if err != nil {
+		return nil, imageKey{}, apierror.New(apierror.Malformed, "%w", err)
+	}
+	epoch, err1 := strconv.ParseUint(r.PathValue("epoch"), 10, 64)
+	pod, err2 := strconv.ParseUint(r.PathValue("pod"), 10, 31)
+	if err1 != nil || err2 != nil {
+		return nil, imageKey{}, apierror.New(apierror.Malformed, "image path: %s", r.URL.Path)
+	}
+	dir, err := k.store.Job(id)
+	return dir, imageKey{id, job.Epoch(epoch), job.PodIndex(pod)}, err
 }
 
 // held lists the committed epochs of a job in this node's store.

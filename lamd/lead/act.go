@@ -179,6 +179,14 @@ func (a *actor) pullBarriers(ctx context.Context, act conduct.PullBarriers) cond
 	return conduct.Done{Ref: act.Ref, Failure: failure(err), Barriers: out}
 }
 
+// prefetch is not answered: the copy that follows fetches whatever is missing.
+func (a *actor) prefetch(ctx context.Context, act conduct.Prefetch) error {
+	ctx, cancel := context.WithTimeout(ctx, act.Timeout)
+	defer cancel()
+	r := nodeapi.PrefetchRequest{Job: act.Job, Epoch: act.Epoch, Pod: act.Pod, From: act.From, Owner: nodeapi.Owner{UID: act.UID, GID: act.GID}}
+	return a.peers.Call(ctx, act.To, http.MethodPost, "/v1/node/prefetch", r, nil)
+}
+
 // drop is not answered: what is missed is swept later.
 func (a *actor) drop(ctx context.Context, act conduct.Drop) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.ShortMax)

@@ -166,6 +166,8 @@ func (t *term) carryOut(ctx context.Context, jobs *sync.WaitGroup, acts []conduc
 			}
 		case conduct.Drop:
 			jobs.Go(func() { t.drop(act) })
+		case conduct.Prefetch:
+			jobs.Go(func() { t.log.Debug().Err(t.actor.prefetch(ctx, act)).Msg("prefetch of an image has ended") })
 		default:
 			jobs.Go(func() { t.perform(ctx, act) })
 		}

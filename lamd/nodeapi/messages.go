@@ -39,7 +39,19 @@ type CopyRequest struct {
 	From    []job.NodeID `json:"from"`
 	Written job.Written  `json:"written"`
 	Urgent  bool         `json:"urgent"`
-	Digests bool         `json:"digests,omitempty"` // the image is compared with its SHA-256s, not only its XXH3s
+	Digests bool         `json:"digests,omitempty"` // the image is compared with its digests, not only its XXH3s
+	Owner
+}
+
+// PrefetchBytes is the memory of a pod from which a PrefetchRequest saves more time than it costs.
+const PrefetchBytes = 64 << 20
+
+// PrefetchRequest asks a node to receive the pages of an image while From writes them. A CopyRequest follows.
+type PrefetchRequest struct {
+	Job   job.ID       `json:"job"`
+	Epoch job.Epoch    `json:"epoch"`
+	Pod   job.PodIndex `json:"pod"`
+	From  job.NodeID   `json:"from"`
 	Owner
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // Action is something for the driver to do: Propose, StartPod, KillPod, Call,
-// Copy, Seal, Drop, PullBarriers, AskSilence, Answer or BarrierAnswer. Actions of one Step may
+// Copy, Prefetch, Seal, Drop, PullBarriers, AskSilence, Answer or BarrierAnswer. Actions of one Step may
 // be carried out in parallel, in any order.
 type Action interface{ action() }
 
@@ -78,8 +78,19 @@ type Copy struct {
 	GID     uint32
 	Groups  []uint32
 	Urgent  bool
-	Digests bool // check by SHA-256, as no rank survived to vouch for the images
+	Digests bool // check the digests, as no rank survived to vouch for the images
 	Timeout time.Duration
+}
+
+// Prefetch lets node To receive the pages of an image while From writes them, ahead of a Copy. It is
+// not answered, and nothing depends on it.
+type Prefetch struct {
+	Job      job.ID
+	Epoch    job.Epoch
+	Pod      job.PodIndex
+	From, To job.NodeID
+	UID, GID uint32 // owner of the job
+	Timeout  time.Duration
 }
 
 // Seal makes a holder write the COMMITTED record of an epoch beside the
@@ -148,6 +159,7 @@ func (KillPod) action()       {}
 func (Call) action()          {}
 func (Copy) action()          {}
 func (Seal) action()          {}
+func (Prefetch) action()      {}
 func (Drop) action()          {}
 func (PullBarriers) action()  {}
 func (AskSilence) action()    {}

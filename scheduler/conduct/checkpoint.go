@@ -217,7 +217,9 @@ func (c *conductor) resume(r *checkpoint) {
 // write stores the images; each is replicated as soon as it is written.
 func (c *conductor) write(r *checkpoint) {
 	r.wrote, r.left = c.l.now, len(c.j.Pods)
-	c.step(r, podapi.OpWrite, c.l.cfg.WriteMax+job.ReadingMax(r.kept), nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
+	limit := c.l.cfg.WriteMax + job.ReadingMax(r.kept)
+	c.prefetch(r, limit)
+	c.step(r, podapi.OpWrite, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if rep.Written == nil {
 			c.failCheckpoint(r, fmt.Sprintf("write: %s: the reply does not list what was written", c.podText(p)), false)
 			return

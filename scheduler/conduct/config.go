@@ -55,6 +55,9 @@ type Config struct {
 	CkptRetry    time.Duration // after an abandoned checkpoint, doubling up to CkptRetryMax; default 500 ms
 	CkptRetryMax time.Duration // default 30 s
 
+	// PrefetchBytes is the memory of a pod from which replicas are sent while images are written; default: never.
+	PrefetchBytes int64
+
 	// Deprecated: Set CkptRetry and CkptRetryMax. These fields are used only where those are zero.
 	RoundRetry, RoundRetryMax time.Duration
 }

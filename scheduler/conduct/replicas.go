@@ -74,6 +74,23 @@ func (c *conductor) targets(p job.PodIndex) iter.Seq[job.NodeID] {
 	}
 }
 
+// prefetch has the first targets of each pod receive its image while it is written. Ranks that wait for their
+// images need the disks for that.
+func (c *conductor) prefetch(r *checkpoint, limit time.Duration) {
+	if from := c.l.cfg.PrefetchBytes; from == 0 || r.kept < from || r.held {
+		return
+	}
+	for i := range c.j.Pods {
+		p, left := job.PodIndex(i), c.j.Spec.Replicas-1
+		for to := range c.targets(p) {
+			if left--; left < 0 {
+				break
+			}
+			c.l.emit(Prefetch{Job: c.id, Epoch: r.epoch, Pod: p, From: c.j.Pods[p].Node, To: to, UID: c.j.Spec.UID, GID: c.j.Spec.GID, Timeout: limit})
+		}
+	}
+}
+
 // replicate copies an image until Spec.Replicas undrained nodes hold it, or all of them when there are fewer.
 // A failed copy goes to another node; when none is left the checkpoint is abandoned.
 func (c *conductor) replicate(r *checkpoint, im *imageCopies) {

@@ -1,0 +1,30 @@
+package conduct
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/job"
+)
+
+// TestPrefetch: large images start for the nodes of their replicas as soon as they are being written.
+func TestPrefetch(t *testing.T) {
+	for bytes, want := range map[int64][]job.NodeID{99: nil, 100: {"n3", "n2", "n3", "n1"}} { // as in TestCopies
+		s := newStepped(t, 1, func(sp *job.Spec) { sp.Replicas = 3 })
+		s.l.cfg.PrefetchBytes = 100
+		s.checkpoint()
+		for _, op := range stall {
+			s.answer(Done{Reply: &podapi.PhaseReply{Bytes: bytes}}, bothOps[op]...)
+		}
+		var got []job.NodeID
+		for _, a := range actionsOf[Prefetch](s.acts) {
+			if got = append(got, a.To); a.From != s.job().Pods[a.Pod].Node || a.Epoch != 2 {
+				t.Errorf("%+v", a)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%d bytes: to %v, want %v", bytes, got, want)
+		}
+	}
+}
