@@ -66,6 +66,13 @@ func (in *Sandbox) Files(ctx context.Context, o witness.Order) (witness.Answer, 
 	return witness.Ask(ctx, in, o)
 }
 
+// Forget drops the exits that nobody has waited for, so that Wait is not misled when their pids are used again.
+func (in *Sandbox) Forget() {
+	in.exits.mu.Lock()
+	defer in.exits.mu.Unlock()
+	clear(in.exits.status)
+}
+
 // Wait waits until the process with the given pid inside has ended, and
 // returns its wait status. It also knows processes that were cloned into the
 // namespace as children of init.

@@ -3,22 +3,53 @@ package solo
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
 
+// seeding is a namespace as a restart.Init.
+type seeding struct {
+	*sandbox.Sandbox
+	seeds []int // by their pids inside
+}
+
+// Start implements restart.Init. A program that lam did not start may have pids below FirstPID.
+func (n *seeding) Start(ctx context.Context, s pid1.Spec, files ...*os.File) (pid1.Process, error) {
+	s.PID = max(FirstPID, s.PID)
+	p, err := n.Sandbox.Start(ctx, s, files...)
+	if err == nil {
+		n.seeds = append(n.seeds, p.Inner)
+	}
+	return p, err
+}
+
+// reset prepares another attempt, whose processes get the same pids. The seeds are the last to end.
+func (n *seeding) reset(ctx context.Context) error {
+	ctx, cancel := wait.WithTimeout(ctx, opLimit)
+	defer cancel()
+	for _, pid := range n.seeds {
+		if _, err := n.Wait(ctx, pid); err != nil {
+			return err
+		}
+	}
+	n.seeds = nil
+	n.Forget()
+	return nil
+}
+
 // rebuilder builds the processes of an image in a namespace.
 type rebuilder struct {
-	in  *sandbox.Sandbox
+	in  *seeding
 	img *image.Reader
 	cfg migrate.Config
 }
@@ -30,7 +61,7 @@ func newRebuilder(sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg mi
 		return nil, err
 	}
 	moveThreads(img.Manifest(), usable)
-	return &rebuilder{in: n, img: img, cfg: cfg}, nil
+	return &rebuilder{in: &seeding{Sandbox: n}, img: img, cfg: cfg}, nil
 }
 
 // Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
@@ -84,7 +115,7 @@ func (b *rebuilder) build(ctx context.Context) (*Rebuilt, error) {
 	r := &Rebuilt{}
 	err := b.connect(ctx, r)
 	if err == nil {
-		err = r.Build(ctx, seeding{b.in}, b.img, b.cfg)
+		err = r.Build(ctx, b.in, b.img, b.cfg)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -114,7 +145,7 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 		}
 		return b.connect(attempt, r)
 	}}
-	err := r.Build(attempt, seeding{b.in}, b.img, cfg)
+	err := r.Build(attempt, b.in, b.img, cfg)
 	if err == nil {
 		return r, nil
 	}
@@ -125,10 +156,8 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 	case left != nil || !errors.Is(err, migrate.ErrAhead):
 		return nil, errors.Join(err, left)
 	}
-	for _, pid := range r.Seeds { // the next seeds need their numbers
-		if err := proc.AwaitReaped(ctx, pid); err != nil {
-			return nil, err
-		}
+	if err := b.in.reset(ctx); err != nil {
+		return nil, err
 	}
 	if err := files(b.img.Verify); err != nil {
 		return nil, err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"os/signal"
 	"slices"
 	"time"
@@ -14,8 +13,6 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
@@ -131,15 +128,6 @@ func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
 		return nil, errors.Join(err, part.Close())
 	}
 	return part.end(limit, false), nil
-}
-
-// seeding is a namespace as a restart.Init.
-type seeding struct{ *sandbox.Sandbox }
-
-// Start implements restart.Init. A program that lam did not start may have pids below FirstPID.
-func (n seeding) Start(ctx context.Context, s pid1.Spec, files ...*os.File) (pid1.Process, error) {
-	s.PID = max(FirstPID, s.PID)
-	return n.Sandbox.Start(ctx, s, files...)
 }
 
 // outside gives our own standard streams to the processes, and the files that the user has named.
