@@ -25,6 +25,8 @@ type Backing struct {
 	// VDSO is the vdso of the kernel that the program ran on, if this kernel's differs: the program
 	// keeps addresses of its functions.
 	VDSO []byte
+	// Cache may be nil.
+	Cache *MapCache
 }
 
 // Layout changes the mappings of a frozen process to those of want. It writes no memory: new
@@ -47,7 +49,7 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		if uint64(brk.Ret) != want.MM.Brk {
 			return fmt.Errorf("brk is %x, want %x", brk.Ret, want.MM.Brk)
 		}
-		live, err := f.SMaps()
+		live, err := from.Cache.read(f)
 		if err != nil {
 			return err
 		}
@@ -58,6 +60,7 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		if err != nil || len(steps) == 0 {
 			return err
 		}
+		from.Cache.outdate()
 		if err = remap(ctx, f, steps, from, true); !hasVDSO(want) { // injection may have used code that is unmapped now
 			err = errors.Join(err, f.VDSOMoved())
 		}

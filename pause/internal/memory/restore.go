@@ -1,12 +1,14 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
@@ -32,9 +34,16 @@ func (r *Restore) Write(ctx context.Context, workers int) error {
 	return r.from.each(ctx, workers, r.Ranges, r.Target.Write)
 }
 
+// Frozen is what the steps of a rollback have learnt and done since a process was frozen.
+type Frozen struct {
+	Maps   process.MapCache
+	Loaded []kernel.Range // what an earlier Restore has written
+}
+
 // Restore drops the pages of p that c does not have, and finds those that must be written. p has the
-// mappings of im. loaded is what an earlier Restore has written since p was frozen.
-func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, c *Copy, loaded []kernel.Range) (*Restore, error) {
+// mappings of im. since may be nil.
+func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, c *Copy, since *Frozen) (*Restore, error) {
+	since = cmp.Or(since, &Frozen{})
 	q := g.space(p)
 	mem, err := process.NewMemory(q.Frozen, im, q.Kin)
 	if err != nil {
@@ -57,22 +66,23 @@ func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, 
 	if err := mem.Guard(ctx, imageRanges(live.guards), im.Guards); err != nil {
 		return nil, err
 	}
-	lazy, err := q.lazilyFreed(kept)
+	lazy, err := q.lazilyFreed(kept, since.Maps.Seen())
 	if err != nil {
 		return nil, err
 	}
 	mem.Overwrite(lazy)
-	within := kernel.Subtract(kernel.Joined(append(lazy, q.changed(c, live)...)), kernel.Intersect(loaded, live.present))
+	within := kernel.Subtract(kernel.Joined(append(lazy, q.changed(c, live)...)), kernel.Intersect(since.Loaded, live.present))
 	return &Restore{Ranges: within, Target: mem, from: c.pages}, nil
 }
 
 // lazilyFreed returns the kept pages that the program may have given up with MADV_FREE. They look unchanged,
 // but the kernel may discard them until they are written again. It only counts them for each mapping, and
-// the most recent ones merely as clean.
-func (q *space) lazilyFreed(kept []kernel.Range) ([]kernel.Range, error) {
-	maps, err := q.Frozen.SMaps()
-	if err != nil {
-		return nil, err
+// the most recent ones merely as clean. maps are its smaps at any time since it was frozen; nil: they are read.
+func (q *space) lazilyFreed(kept []kernel.Range, maps []procfs.Map) (_ []kernel.Range, err error) {
+	if maps == nil {
+		if maps, err = q.Frozen.SMaps(); err != nil {
+			return nil, err
+		}
 	}
 	var lazy, clean []kernel.Range
 	for i := range maps {

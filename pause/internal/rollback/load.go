@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/process"
 )
 
-// Loaded is the memory that Load has restored, by pid.
-type Loaded map[int][]kernel.Range
+// Loaded is what Load has done, by pid.
+type Loaded map[int]memory.Frozen
 
 // Load restores threads, mappings and anonymous pages ahead of Run, except in processes that share a mapping of
 // a covered file. The result is valid after an error too.
@@ -40,7 +40,7 @@ func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (L
 	})
 	for _, j := range rb.jobs {
 		if !rb.lost.has(j.c.Rank) {
-			loaded[j.c.PID] = j.written
+			loaded[j.c.PID] = memory.Frozen{Maps: j.since.Maps, Loaded: j.written}
 		}
 	}
 	return loaded, rb.lost.err()

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -28,7 +29,7 @@ type processRollback struct {
 	times timing.Parts
 	notes []job.Note // what is not as it was
 
-	loaded  []kernel.Range // what Load has written
+	since   memory.Frozen  // from Load, if there was one
 	written []kernel.Range // what this one writes
 
 	filling errgroup.Group // memory that is being written; it has times until waitPages
@@ -43,7 +44,7 @@ func (u *processRollback) layout(ctx context.Context) error {
 		if err := process.EndThreads(ctx, f, &u.c.Image); err != nil {
 			return fmt.Errorf("end threads: %w", err)
 		}
-		if err := process.Layout(ctx, f, &u.c.Image, process.Backing{File: u.sameFile, Object: u.object}); err != nil {
+		if err := process.Layout(ctx, f, &u.c.Image, process.Backing{File: u.sameFile, Object: u.object, Cache: &u.since.Maps}); err != nil {
 			return fmt.Errorf("mappings: %w", err)
 		}
 		return nil
@@ -62,7 +63,7 @@ func (u *processRollback) layout(ctx context.Context) error {
 // memory drops the pages that did not exist at the epoch and starts to write those that did.
 func (u *processRollback) memory(ctx context.Context) error {
 	begin := time.Now()
-	r, err := u.rb.pool.Restore(ctx, u.p, &u.c.Image, u.c.Pages, u.loaded)
+	r, err := u.rb.pool.Restore(ctx, u.p, &u.c.Image, u.c.Pages, &u.since)
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, 
 	begin := time.Now()
 	wg.Go(func() { back, err = connections() })
 	rb.each(func(j *processRollback) error {
-		j.loaded = ahead[j.c.PID]
+		j.since = ahead[j.c.PID]
 		return j.layout(ctx)
 	})
 	wg.Wait()
