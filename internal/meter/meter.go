@@ -59,13 +59,13 @@ type Reading struct {
 	Ended bool   `json:"ended,omitempty"`
 }
 
-// linger is how long a task is listed after its end: longer than the time between two requests for leases.
+// linger is how long a task is listed as ended: longer than the time between two requests for leases.
 const linger = 5 * time.Second
 
 // Board holds the tasks of a process: for each pod and stage the newest. The zero value is ready. It is safe
 // for concurrent use.
 type Board struct {
-	mu    sync.Mutex // guards tasks, and ended of each
+	mu    sync.Mutex // guards tasks, and ended and seen of each
 	tasks []*Task
 }
 
@@ -74,7 +74,8 @@ type Task struct {
 	board       *Board
 	is          Reading // without the counts
 	done, total atomic.Int64
-	ended       time.Time
+	ended       bool
+	seen        time.Time // when it was first listed as ended
 }
 
 type (
@@ -146,7 +147,7 @@ func (t *Task) end(complete bool) {
 	b := t.board
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if t.ended = time.Now(); !complete {
+	if t.ended = true; !complete {
 		b.tasks = slices.DeleteFunc(b.tasks, func(o *Task) bool { return o == t })
 	}
 }
@@ -179,11 +180,14 @@ func (b *Board) Readings() (all []Reading) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tasks = slices.DeleteFunc(b.tasks, func(t *Task) bool {
-		return !t.ended.IsZero() && time.Since(t.ended) > linger
+		return !t.seen.IsZero() && time.Since(t.seen) > linger
 	})
 	for _, t := range b.tasks {
+		if t.ended && t.seen.IsZero() {
+			t.seen = time.Now()
+		}
 		r := t.is
-		r.Done, r.Ended = t.done.Load(), !t.ended.IsZero()
+		r.Done, r.Ended = t.done.Load(), t.ended
 		if r.Total = r.Done; !r.Ended {
 			r.Total = max(r.Done, t.total.Load())
 		}
