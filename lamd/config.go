@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/lamd/health"
 	"github.com/lampause/lampause/lamd/node"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -45,6 +46,8 @@ type Config struct {
 	Fence []string
 
 	Orphan time.Duration // how long pods wait for a cluster that is out of reach; 0 = lease.Orphan
+
+	health health.Check // of this node
 
 	hangGrace time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
 
@@ -94,6 +97,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("state directory %q: not an absolute path", c.StateDir)
 	case c.hangGrace < 0:
 		return fmt.Errorf("hang grace %v: negative", c.hangGrace)
+	case c.health.Validate() != nil:
+		return c.health.Validate()
 	case c.Orphan < 0:
 		return fmt.Errorf("orphan %v: negative", c.Orphan)
 	case c.PodRange.Validate() != nil:

@@ -138,6 +138,7 @@ func runOnce(ctx context.Context, cfg Config, log zerolog.Logger) error {
 	g.Go(func() error { return d.node.Run(ctx) })
 	g.Go(func() error { return d.images.Sweep(ctx, d.sched.State) })
 	g.Go(func() error { return d.stores.Beat(ctx) })
+	g.Go(func() error { d.watchHealth(ctx); return nil })
 	g.Go(func() error { return logfile.Bound(ctx, log) })
 	err = g.Wait()
 	d.lull.Set(false) // the next life of the node does not begin at rest
@@ -260,6 +261,14 @@ func (s samePort) Dial(ctx context.Context, address string, timeout time.Duratio
 
 func component(log zerolog.Logger, name string) zerolog.Logger {
 	return log.With().Str("component", name).Logger()
+}
+
+// watchHealth runs the node's health check, if it has one, until ctx ends.
+func (d *Daemon) watchHealth(ctx context.Context) {
+	tell := func(ctx context.Context, h scheduler.Health) error {
+		return d.leader.Call(ctx, nodeapi.PathHealth, h, nil)
+	}
+	d.cfg.health.Watch(ctx, scheduler.NodeRef{Node: d.cfg.Node, Boot: d.cfg.Boot}, tell, component(d.log, "health"))
 }
 
 // alive lists the nodes that the log counts on.

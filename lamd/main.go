@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/keep"
 	"github.com/lampause/lampause/lamd/member"
+	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/pod/lease"
 	"github.com/lampause/lampause/membership"
 )
@@ -109,6 +110,9 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.StringVar((*string)(&cfg.PodRange), "pod-range", "", "addresses for pods, a /16 for each job; default "+job.DefaultPodRange)
 	fs.IntVar(&cfg.Port, "port", membership.DefaultPort, "first of the four ports of this node, the same on all nodes; others than the usual ones need --network tap or macvlan")
 	fs.StringVar(&fence, "fence-with", "", "command that gets the name of a dead node as its last argument, and ends with 0 once that node is certainly off (power switch, IPMI): ranks come back sooner")
+	fs.StringVar(&cfg.health.Command, "health", "", "shell command that checks this node, which is drained while it fails")
+	fs.DurationVar(&cfg.health.Interval, "health-interval", nodeapi.HealthInterval, "pause between two health checks")
+	fs.DurationVar(&cfg.health.Timeout, "health-timeout", nodeapi.HealthTimeout, "a health check that takes longer is killed, and has failed")
 	fs.DurationVar(&cfg.Orphan, "orphan", lease.Orphan, "how long pods stand still without their cluster before they end")
 	fs.DurationVar(&cfg.hangGrace, "hang-grace", 0, "how long another daemon may be stopped before its node counts as dead (default: a few seconds)")
 	fs.StringVar(&speed, "tcp", "", "what TCP does between the hosts, such as \""+job.Speed{LatencyUS: 12, Mbits: 9400}.String()+"\"; for people who ask")

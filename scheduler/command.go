@@ -13,6 +13,7 @@ type Command struct {
 	Join        *Join        `json:"join,omitempty"`
 	Leave       *Leave       `json:"leave,omitempty"`
 	Drain       *Drain       `json:"drain,omitempty"`
+	Health      *Health      `json:"health,omitempty"`
 	DeclareDead *DeclareDead `json:"declare_dead,omitempty"`
 
 	Submit  *Submit  `json:"submit,omitempty"`

@@ -10,7 +10,10 @@ import (
 
 // drain marks nodes as drained, or clears the mark. What they hold stays there until a Recover with
 // WhyDrained is proposed. Jobs that cannot leave are reported.
-func (t *txn) drain(c *Drain) *apierror.Error {
+func (t *txn) drain(c *Drain) *apierror.Error { return t.mark(c, false) }
+
+// mark is drain for a user or, with byHealth, for the nodes' health checks.
+func (t *txn) mark(c *Drain, byHealth bool) *apierror.Error {
 	var marked []job.NodeID
 	for _, id := range c.Nodes {
 		n, ok := t.s.Nodes[id]
@@ -19,19 +22,25 @@ func (t *txn) drain(c *Drain) *apierror.Error {
 			return refuse(apierror.NoSuch, job.ExitUsage, "there is no node %q: `lam nodes` lists them", id)
 		case c.Due != 0 && (n.FreeBy == 0 || n.FreeBy > c.Due): // the drain was cancelled or postponed
 			continue
-		case n.Drained == !c.Off && n.FreeBy == c.By:
+		case !byHealth && n.Drained && n.FreeBy == 0 && n.Unhealthy != "" && !t.s.HealthIgnored: // only who holds it changes
+			n.ByHealth = c.Off
+			t.s.Nodes[id] = n
+			continue
+		case n.Drained == !c.Off && n.FreeBy == c.By && !n.ByHealth:
 			continue
 		}
 		e := Event{Name: "node.drained", Node: id}
 		switch {
 		case c.Off:
 			e.Name = "node.undrained"
-		case c.Due != 0:
+		case c.Due != 0, byHealth && n.Drained:
 			e.Name = "node.due"
+		case byHealth:
+			e.Data = map[string]any{"reason": n.Unhealthy}
 		case c.By != 0:
 			e.Data = map[string]any{"by": clockText(c.By)}
 		}
-		n.Drained, n.FreeBy = !c.Off, c.By
+		n.Drained, n.FreeBy, n.ByHealth = !c.Off, c.By, byHealth && !n.Drained
 		t.s.Nodes[id] = n
 		t.event(e)
 		marked = append(marked, id)

@@ -137,6 +137,9 @@ func (s *State) rooms(spec *job.Spec) ([]room, *apierror.Error) {
 		if h.Spare {
 			continue
 		}
+		if n.ByHealth {
+			return nil, refuse(apierror.NoRoom, job.ExitNoNodes, "node %s is drained, as it fails its health check (%s): leave it out", n.ID, n.Unhealthy)
+		}
 		if n.Drained {
 			return nil, refuse(apierror.NoRoom, job.ExitNoNodes, "node %s is drained: leave it out, or take it back with `lam drain --off %s`", n.ID, n.ID)
 		}

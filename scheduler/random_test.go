@@ -104,6 +104,9 @@ func (h *history) step() error {
 	if err := Check(next); err != nil {
 		return err
 	}
+	if err := healthHolds(next); err != nil {
+		return err
+	}
 	if old == nil {
 		return nil
 	}
@@ -227,6 +230,11 @@ func (h *history) command() Command {
 		return Command{Drain: d}
 	} else if r < 20 {
 		return Command{Join: h.join()}
+	} else if r < 24 && len(alive) > 0 {
+		n := alive[h.rnd.IntN(len(alive))]
+		c := []Health{{}, {Mending: true}, {Unhealthy: "sick"}, {Unhealthy: "worse"}, {Unchecked: "missing"}}[h.rnd.IntN(5)]
+		c.Node = NodeRef{Node: n.ID, Boot: n.Boot}
+		return Command{Health: &c}
 	}
 	return h.jobCommand(h.st.Jobs[ids[h.rnd.IntN(len(ids))]])
 }
@@ -317,4 +325,22 @@ func (h *history) commit(j *Job, inc job.Incarnation) *Commit {
 		c.Images = append(c.Images, im)
 	}
 	return c
+}
+
+// healthHolds checks that health checks have drained exactly the unhealthy nodes, and never most nodes.
+func healthHolds(s *State) error {
+	out := 0
+	for _, n := range s.AliveNodes() {
+		unfit := n.Unhealthy != "" && !s.HealthIgnored
+		if unfit && !n.Mending && (!n.Drained || n.FreeBy != 0) || n.ByHealth && !unfit {
+			return fmt.Errorf("node %+v, checks ignored: %t", n, s.HealthIgnored)
+		}
+		if n.ByHealth {
+			out++
+		}
+	}
+	if open := len(s.OpenNodes()); out > open {
+		return fmt.Errorf("health checks have drained %d nodes and left %d", out, open)
+	}
+	return nil
 }

@@ -269,6 +269,9 @@ func parse(t *testing.T, words []string) Command {
 			c.Nodes = append(c.Nodes, job.NodeID(p))
 		}
 		return Command{Drain: c}
+	case "health":
+		node := NodeRef{Node: job.NodeID(pos[0]), Boot: job.Boot(a.num("boot", 1))}
+		return Command{Health: &Health{Node: node, Unhealthy: a.str("unhealthy", ""), Unchecked: a.str("unchecked", ""), Mending: a.num("mending", 0) == 1}}
 	case "dead":
 		c := &DeclareDead{DetectMS: 1000, Source: a.str("source", "gossip")}
 		for _, p := range pos {

@@ -22,6 +22,8 @@ type State struct {
 	Events    []Event           `json:"events"`   // the newest maxEvents, ascending Seq
 	LastSeq   uint64            `json:"last_seq"` // Seq of the newest event
 	Keys      map[string]job.ID `json:"keys"`     // Submit.Key of the jobs still known
+
+	HealthIgnored bool `json:"health_ignored,omitempty"` // most nodes fail their health checks, and none is drained for it
 }
 
 // NodeState is the state of a node according to the log.
@@ -56,6 +58,11 @@ type Node struct {
 	State   NodeState  `json:"state"`
 	Drained bool       `json:"drained,omitempty"` // gets nothing new, see Drain
 	FreeBy  int64      `json:"free_by,omitempty"` // of a drained node: Drain.By, 0 once its ranks have to leave
+
+	Unhealthy string `json:"unhealthy,omitempty"` // see Health
+	Unchecked string `json:"unchecked,omitempty"` // likewise
+	Mending   bool   `json:"mending,omitempty"`   // likewise
+	ByHealth  bool   `json:"by_health,omitempty"` // it is drained only because it is unhealthy
 
 	Machine *job.Machine `json:"machine,omitempty"` // what it offers to programs; nil = not known
 	Network string       `json:"network,omitempty"` // kind of the links of its pods; "" = not known

@@ -27,6 +27,9 @@ func Step(s *State, index uint64, c Command) (*State, []Action) {
 		n.Index = index
 		return n, []Action{{Kind: ActRefuse, Refusal: r}}
 	}
+	if c.Health != nil || c.Drain != nil || c.Join != nil || c.Leave != nil || c.DeclareDead != nil {
+		t.followHealth()
+	}
 	t.yield()
 	t.s.Index = index
 	if err := Check(t.s); err != nil {
@@ -55,6 +58,8 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return t.leave(c.Leave)
 	case c.Drain != nil:
 		return t.drain(c.Drain)
+	case c.Health != nil:
+		return t.health(c.Health)
 	case c.DeclareDead != nil:
 		return t.declareDead(c.DeclareDead)
 	case c.Submit != nil:

@@ -35,6 +35,7 @@ func (t *txn) join(c *Join) *apierror.Error {
 	}
 	if known && (old.State != Left || !c.Fresh) { // otherwise a node could never leave for good
 		n.Role, n.Drained, n.FreeBy = old.Role, old.Drained, old.FreeBy
+		n.Unhealthy, n.Unchecked, n.Mending, n.ByHealth = old.Unhealthy, old.Unchecked, old.Mending, old.ByHealth
 	}
 	t.s.Nodes[c.Node] = n
 	t.s.LastJob = max(t.s.LastJob, c.LastJob)

@@ -55,6 +55,9 @@ type Node struct {
 	Drained bool         `json:"drained,omitempty"`
 	FreeBy  time.Time    `json:"free_by,omitzero"` // when the ranks of a drained node will have left it
 	Old     bool         `json:"old,omitempty"`    // set by the client: nobody leads, this is what one lamd knew last
+
+	Unhealthy string `json:"unhealthy,omitempty"` // why it fails its health check
+	Unchecked string `json:"unchecked,omitempty"` // why that check cannot be run
 }
 
 // Job is a line of `lam jobs`.

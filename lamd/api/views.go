@@ -20,7 +20,7 @@ func nodesView(st *scheduler.State, suspects map[job.NodeID]bool, raft map[job.N
 		v := control.Node{
 			Node: n.ID, Addr: n.Addr, State: string(n.State), Role: string(n.Role),
 			Slots: n.Slots, Boot: n.Boot, Raft: raft[n.ID], Ranks: []string{}, Jobs: []job.ID{}, Unfit: st.MisfitsOf(n),
-			Drained: n.Drained, FreeBy: wall(n.FreeBy),
+			Drained: n.Drained, FreeBy: wall(n.FreeBy), Unhealthy: n.Unhealthy, Unchecked: n.Unchecked,
 		}
 		if n.State == scheduler.Alive && suspects[n.ID] {
 			v.State = "suspect"

@@ -18,6 +18,7 @@ func (l *Lead) Routes(mux *http.ServeMux) {
 	nodeapi.Handle(mux, "POST /v1/report", l.report)
 	nodeapi.Handle(mux, "POST /v1/join", l.join)
 	nodeapi.Handle(mux, "POST /v1/leave", l.leave)
+	nodeapi.Handle(mux, "POST "+nodeapi.PathHealth, l.health)
 	nodeapi.Answer(mux, "POST /v1/anew", l.anew)
 	nodeapi.Answer(mux, "POST /v1/lease", l.lease)
 	nodeapi.Answer(mux, "POST /v1/former", l.serveFormer)

@@ -43,6 +43,7 @@ type Options struct {
 	Wait    time.Duration
 
 	PodRange job.PodRange // addresses for pods
+	More     []string     // further arguments of each daemon
 }
 
 // DefaultWait is how long Boot waits for all nodes to be alive.
@@ -89,6 +90,7 @@ func (o *Options) complete() error {
 		}
 		o.Daemon = append(o.Daemon, "--pod-range", string(o.PodRange))
 	}
+	o.Daemon = append(o.Daemon, o.More...)
 	all := names(o.Nodes, o.Spares)
 	if err := o.Dirs.CheckSockets(all[len(all)-1]); err != nil {
 		return refuse(job.ExitConfig, "%w", err)

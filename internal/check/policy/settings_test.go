@@ -20,6 +20,7 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_PBS_CHAIN":      "set for a successor job",
 		"LAM_BIN":            "for tests and benchmarks",
 		"LAM_HOSTFILE":       "set for the ranks",
+		"LAM_NODE":           "set for a health check",
 		"LAM_SCRIPT":         "set for a protected script",
 		"LAM_SCRIPT_CHANGES": "set for a protected script",
 		"LAM_SCRIPT_DIR":     "set for a protected script",

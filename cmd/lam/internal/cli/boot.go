@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,12 @@ This machine:
 of namespaces with its own address and lamd. Clusters with different LAM_RUNTIME_DIR
 run side by side.
 
+Health checks:
+--health runs on every node, with your rights and the node's name in $LAM_NODE. If it
+ends with an error or takes too long, the node is drained, and the first line of its
+output is the reason. Three passes in a row take the node back. No node is drained for
+a check that cannot be run, or that fails on more than half of the nodes.
+
 Networks:
   vxlan    default for root on hosts; works across routers and in clouds
   tap      default for other users; slower, as a process relays the frames
@@ -43,6 +50,7 @@ func newBoot(a *App) *cobra.Command {
 	var subnet, daemon, network, fence, metrics, pods string
 	var wait, orphan time.Duration
 	var on hostFlags
+	var health healthFlags
 	cmd := &cobra.Command{
 		Use:     "boot {--hostfile FILE | -H HOST,... | --local N} [--spares S]",
 		Short:   "Start a cluster",
@@ -51,6 +59,10 @@ func newBoot(a *App) *cobra.Command {
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			podRange, err := a.podRange(pods)
+			if err != nil {
+				return err
+			}
+			check, err := health.daemonArgs(cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -64,14 +76,14 @@ func newBoot(a *App) *cobra.Command {
 					return err
 				}
 				o.Spares, o.Slots, o.Wait, o.Daemon = spares, slots, wait, strings.Fields(daemon)
-				o.Network, o.Daemon = network, append(o.Daemon, podRangeArgs(podRange)...)
+				o.Network, o.Daemon = network, slices.Concat(o.Daemon, podRangeArgs(podRange), check)
 				return a.bootHosts(cmd, o, metrics)
 			case fence != "" || orphan != 0 || metrics != "":
 				return usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
 			case !here:
 				return usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
 			}
-			o := local.Options{Nodes: nodes, Spares: spares, Slots: slots, MTU: mtu, Network: network, Wait: wait, PodRange: podRange}
+			o := local.Options{Nodes: nodes, Spares: spares, Slots: slots, MTU: mtu, Network: network, Wait: wait, PodRange: podRange, More: check}
 			if subnet != "" {
 				p, err := netip.ParsePrefix(subnet)
 				if err != nil {
@@ -90,6 +102,7 @@ func newBoot(a *App) *cobra.Command {
 	f.IntVar(&spares, "spares", 0, "number of spare nodes: the last hosts, or extra nodes with --local")
 	f.IntVar(&slots, "slots", 0, "ranks that fit on a node (default: the number of cores)")
 	on.add(f)
+	health.add(f)
 	f.DurationVar(&wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
 	f.StringVar(&subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
 	f.StringVar(&pods, "pod-range", "", "`NET` for the ranks' addresses, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")

@@ -56,6 +56,9 @@ func newDrain(a *App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if off {
+				a.noteUnhealthy(cmd.Context(), c, order.Nodes)
+			}
 			return a.showDrained(order, done)
 		},
 	}

@@ -22,7 +22,8 @@ Columns:
   BOOT            increases with each boot of the node
   RAFT            leader, voter or nonvoter; a quorum is a majority of those that vote
   CANNOT REPLACE  nodes whose ranks this spare cannot run, and why
-  FREE BY         the deadline of "lam drain --by"`
+  FREE BY         the deadline of "lam drain --by"
+  HEALTH          why the check of "lam boot --health" fails, or cannot be run`
 
 func newNodes(a *App) *cobra.Command {
 	return listing(a, &cobra.Command{
@@ -68,6 +69,10 @@ func (a *App) showNodes(nodes []control.Node) error {
 	if dated {
 		header = append(header, "FREE BY")
 	}
+	ailing := slices.ContainsFunc(nodes, func(n control.Node) bool { return healthText(n) != "" })
+	if ailing {
+		header = append(header, "HEALTH")
+	}
 	rows := make([][]string, 0, len(nodes))
 	for _, n := range nodes {
 		jobs := make([]string, 0, len(n.Jobs))
@@ -89,6 +94,9 @@ func (a *App) showNodes(nodes []control.Node) error {
 			row = append(row, "")
 		} else if dated {
 			row = append(row, n.FreeBy.Local().Format("2006-01-02T15:04"))
+		}
+		if ailing {
+			row = append(row, healthText(n))
 		}
 		rows = append(rows, row)
 	}
