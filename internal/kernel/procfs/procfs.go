@@ -6,7 +6,6 @@
 package procfs
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
@@ -170,18 +169,17 @@ func Environ(pid int) ([]string, error) {
 
 // lines calls fn with "Key" and trimmed "value" of each "Key:\tvalue" line.
 func lines(text []byte, fn func(key, value string) error) error {
-	sc := bufio.NewScanner(bytes.NewReader(text))
-	sc.Buffer(nil, 1<<20)
-	for sc.Scan() {
-		key, value, ok := strings.Cut(sc.Text(), ":")
+	for line := range bytes.Lines(text) {
+		line := strings.TrimSuffix(string(line), "\n")
+		key, value, ok := strings.Cut(line, ":")
 		if !ok {
 			continue
 		}
 		if err := fn(key, strings.TrimSpace(value)); err != nil {
-			return fmt.Errorf("line %q: %w", sc.Text(), err)
+			return fmt.Errorf("line %q: %w", line, err)
 		}
 	}
-	return sc.Err()
+	return nil
 }
 
 // number parses a field that the kernel always writes as a number.
