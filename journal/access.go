@@ -91,27 +91,13 @@ func (v *volume) readAccess(dir int, journal string, id fileID) access {
 func (e *epoch) access(id fileID) access { return e.v.readAccess(e.dir.fd, ".", id) }
 
 func (e *epoch) setAccess(id fileID, a access) {
-	if e.v.lockless.Load() || e.held || e.rewrite(record(accesses, id), a.String()) != nil {
+	write := e.rewrite
+	if a.closed() { // it was open
+		write = e.overwrite
+	}
+	if e.v.lockless.Load() || e.held || write(record(accesses, id), a.String()) != nil {
 		e.untrack()
 	}
-}
-
-// rewrite makes a record, or replaces it in one step.
-func (e *epoch) rewrite(rec, text string) error {
-	d := e.v.j.disk
-	err := d.symlink(text, e.dir.fd, rec)
-	if !errors.Is(err, unix.EEXIST) {
-		e.v.added.add(0, 1)
-		return err
-	}
-	tmp := copying + "/" + strings.ReplaceAll(rec, "/", ".")
-	if err = d.symlink(text, e.dir.fd, tmp); errors.Is(err, unix.EEXIST) && d.unlink(e.dir.fd, tmp) == nil {
-		err = d.symlink(text, e.dir.fd, tmp) // a node died between the two steps
-	}
-	if err != nil {
-		return err
-	}
-	return d.rename(e.dir.fd, tmp, e.dir.fd, rec, 0)
 }
 
 func (e *epoch) tracks() bool { return e != nil && !e.untracked }

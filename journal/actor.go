@@ -162,12 +162,19 @@ func (a *Actor) patch(f *os.File) {
 	block := a.j.cfg.Block
 	at, b := a.rnd.Int64N(3*fewBlocks*block), bytes.Repeat([]byte{byte(a.rnd.UintN(256))}, 1+a.rnd.IntN(int(4*block))) //nolint:gosec // a byte
 	if a.rnd.IntN(10) == 0 {
-		if a.j.NoteWrite(int(f.Fd()), at, ToEnd) == nil {
+		if a.announce(f, at, ToEnd) {
 			_ = f.Truncate(at)
 		}
-	} else if a.j.NoteWrite(int(f.Fd()), at, int64(len(b))) == nil {
+	} else if a.announce(f, at, int64(len(b))) {
 		_, _ = f.WriteAt(b, at)
 	}
+}
+
+// announce notes a change as the witness does, and reports whether it may be made.
+func (a *Actor) announce(f *os.File, at, n int64) bool {
+	fd := int(f.Fd())
+	noted, _ := a.j.IsNoted(At{Dir: unix.AT_FDCWD, Name: procfs.OwnFD(fd)}, func() (int64, int64, error) { return at, n, nil })
+	return noted || a.j.NoteWrite(fd, at, n) == nil
 }
 
 // mayKeep closes a file, or leaves it open.

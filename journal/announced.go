@@ -46,7 +46,8 @@ func (p *parts) lacks(block, at, n int64) (i, end int64) {
 // Expected errors: ErrOutside, and those of a look-up.
 func (j *Journal) NoteWrite(fd int, at, n int64) error {
 	v, id, err := j.volumeOf(fd)
-	j.writeOutside(fd, v, opWrite, at, n)
+	name, _ := pathOf(fd) // else it is neither covered nor logged
+	j.writeOutside(name, v, opWrite, at, n)
 	if err != nil {
 		return err
 	}
@@ -57,6 +58,9 @@ func (j *Journal) NoteWrite(fd int, at, n int64) error {
 			return err
 		})
 	}
+	if err == nil {
+		v.spareLog(fd, id, name)
+	}
 	return err
 }
 
@@ -65,7 +69,8 @@ func (j *Journal) NoteWrite(fd int, at, n int64) error {
 // Expected errors: as NoteWrite.
 func (j *Journal) NoteUnannounced(fd int) error {
 	v, id, err := j.volumeOf(fd)
-	j.writeOutside(fd, v, opBlind, 0, 0)
+	name, _ := pathOf(fd) // as in NoteWrite
+	j.writeOutside(name, v, opBlind, 0, 0)
 	if err != nil || v.isKept(id, 0, ToEnd) {
 		return err
 	}
@@ -92,7 +97,7 @@ func (v *volume) isKept(id fileID, at, n int64) bool {
 	defer v.j.mu.RUnlock()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.lock == nil || isRetired(v.lock, unix.AT_STATX_DONT_SYNC) {
+	if !v.isCurrent() {
 		return false
 	}
 	if v.e == nil {

@@ -2,7 +2,6 @@ package journal
 
 import (
 	"encoding/binary"
-	"os"
 	"sync"
 	"time"
 
@@ -18,8 +17,8 @@ const mostWatches = 512
 
 // closeEvents is the inotify instance of a volume. Guarded by volume.mu.
 type closeEvents struct {
-	file    *os.File
 	fd      int
+	stop    int                 // an eventfd that ends awaitCloses
 	watches map[int]*closeWatch // by watch descriptor
 	buf     []byte
 }
@@ -96,26 +95,37 @@ func (v *volume) closeEvents() *closeEvents {
 	if err != nil {
 		return nil
 	}
-	c := &closeEvents{file: os.NewFile(uintptr(fd), "inotify"), fd: fd, watches: map[int]*closeWatch{}, buf: make([]byte, 4096)}
+	stop, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
+	if err != nil {
+		_ = unix.Close(fd)
+		return nil
+	}
+	c := &closeEvents{fd: fd, stop: stop, watches: map[int]*closeWatch{}, buf: make([]byte, 4096)}
 	v.closes = c
-	v.j.closing.Go(func() { v.awaitCloses(c.file) })
+	v.j.closing.Go(func() { v.awaitCloses(c) })
 	return c
 }
 
-// awaitCloses records closes as they happen, until events is closed. It rests between rounds, so that a
-// program that opens one file again and again costs few records.
-func (v *volume) awaitCloses(events *os.File) {
-	conn, err := events.SyscallConn()
-	for err == nil {
-		err = conn.Read(func(fd uintptr) bool {
-			n, _ := unix.IoctlGetInt(int(fd), unix.TIOCINQ) // FIONREAD
-			return n > 0
-		})
+// awaitCloses records closes as they happen, until c is ended. It rests between rounds, so that a
+// program that opens one file again and again costs few records. The runtime's poller would wake
+// a thread for each event meanwhile.
+func (v *volume) awaitCloses(c *closeEvents) {
+	for {
+		ready := []unix.PollFd{{Fd: int32(c.fd), Events: unix.POLLIN}, {Fd: int32(c.stop), Events: unix.POLLIN}}
+		if _, err := unix.Poll(ready, -1); err == nil && ready[1].Revents != 0 {
+			_, _ = unix.Close(c.fd), unix.Close(c.stop)
+			return
+		}
 		v.j.mu.RLock()
 		v.recordCloses()
 		v.j.mu.RUnlock()
 		time.Sleep(5 * time.Millisecond)
 	}
+}
+
+// end makes awaitCloses close the instance and return.
+func (c *closeEvents) end() {
+	_, _ = unix.Write(c.stop, binary.NativeEndian.AppendUint64(nil, 1)) // the counter is far from full
 }
 
 // read counts the queued events, and reports whether none was lost.

@@ -170,7 +170,7 @@ func (e *epoch) remember(rec string) {
 
 // note makes a record, unless there is one.
 func (e *epoch) note(rec, text string) error {
-	err := e.v.j.disk.symlink(text, e.dir.fd, rec)
+	err := e.put(rec, text)
 	if err != nil && err != unix.EEXIST {
 		return err
 	}
@@ -209,7 +209,7 @@ func (e *epoch) isFresh(d folder) (bool, error) {
 // a file of the epoch, and a file without one is newer.
 func (e *epoch) touch(d folder, name string) error {
 	rec := nameRecord(d.id, name)
-	if e.has(rec) {
+	if !e.fresh[d.id] && e.has(rec) {
 		return nil
 	}
 	fresh, err := e.isFresh(d)

@@ -63,10 +63,15 @@ func identify(dir int, name string) (fileID, int, error) {
 		return nothing, 0, nil
 	case err != nil:
 		return nothing, 0, err
-	case id.Handle == nil:
-		return fileID(fmt.Sprintf("%x.%x.%x", id.Ino, id.Birth.Sec, id.Birth.Nsec)), id.Mount, nil
 	}
-	return handleID(id.Handle), id.Mount, nil
+	return idOf(id), id.Mount, nil
+}
+
+func idOf(id filesys.Identity) fileID {
+	if id.Handle == nil {
+		return fileID(fmt.Sprintf("%x.%x.%x", id.Ino, id.Birth.Sec, id.Birth.Nsec))
+	}
+	return handleID(id.Handle)
 }
 
 var errOverlay = errors.New("this overlay file system takes a file for another one once it was changed " +

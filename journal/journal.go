@@ -284,7 +284,7 @@ func (j *Journal) Close() error {
 	for _, v := range j.volumes {
 		v.forget()
 		if v.closes != nil {
-			_ = v.closes.file.Close()
+			v.closes.end()
 			v.closes = nil
 		}
 		_ = v.log.Close()

@@ -115,13 +115,19 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 			return -1, err
 		}
 	}
-	return s.openTracked(e, f, flags, mode, deferred)
+	fd, err := s.openTracked(e, f, flags, mode, deferred)
+	if err == nil && announced && f.id == nothing {
+		e.created(fd)
+	}
+	return fd, err
 }
 
 // openTracked opens a file, and records that the job can write to it. f is what the name led to before.
 func (s *spot) openTracked(e *epoch, f file, flags int, mode uint32, deferred bool) (int, error) {
 	empty := f.id == nothing || flags&unix.O_TRUNC != 0
-	e.readEvents()
+	if f.id != nothing {
+		e.readEvents()
+	}
 	idle := !empty && flags&unix.O_APPEND != 0 && e.tracks() && e.watches[f.id] == nil && e.access(f.id).state == accessNone
 	alone := f.is(unix.S_IFREG) && e.opening(s, f.id, !empty && !deferred)
 	fd, err := openFile(s.dir.fd, s.call, flags, mode)

@@ -41,7 +41,7 @@ func (e *epoch) takeBack(err error) {
 func (e *epoch) touchNew(d folder, name string) error {
 	dir := record(made, d.id)
 	rec := dir + "/" + veil(name)
-	if e.has(rec) {
+	if e.noted[rec] { // else noteFree finds out
 		return nil
 	}
 	f, err := look(d.fd, name)
@@ -59,7 +59,7 @@ func (e *epoch) touchNew(d folder, name string) error {
 
 // noteFree makes the record of a free name. takeBack leaves a record that another node made.
 func (e *epoch) noteFree(rec string, d folder, name string) error {
-	err := e.v.j.disk.symlink(string(nothing), e.dir.fd, rec)
+	err := e.put(rec, string(nothing))
 	if err == nil {
 		e.v.added.add(0, 1)
 		e.free = append(e.free, freeName{rec, d.fd, name})

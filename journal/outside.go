@@ -101,14 +101,14 @@ func (j *Journal) LogsOutside(name string) bool {
 }
 
 // writeOutside logs an announced change, if its file is outside. v is the volume of its mount, or nil.
-func (j *Journal) writeOutside(fd int, v *volume, op outsideOp, at, n int64) {
+func (j *Journal) writeOutside(name string, v *volume, op outsideOp, at, n int64) {
 	switch {
 	case n == ToEnd:
 		op, n = opCut, 0
 	case op == opWrite && n == 0 && at != 0:
 		return
 	}
-	if name, err := pathOf(fd); err == nil && (v == nil || !v.covers(name)) && j.LogsOutside(name) {
+	if (v == nil || !v.covers(name)) && j.LogsOutside(name) {
 		j.logOutside(name, outsideEvent{Op: op, At: at, N: n})
 	}
 }
@@ -183,7 +183,7 @@ func (v *volume) hasLogged(name string, ev *outsideEvent) bool {
 	defer v.j.mu.RUnlock()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.lock == nil || isRetired(v.lock, unix.AT_STATX_DONT_SYNC) {
+	if !v.isCurrent() {
 		return false
 	}
 	if v.e == nil {

@@ -60,6 +60,7 @@ type volume struct {
 	advice   []string            // those of losses that name no file
 	closes   *closeEvents        // nil until a file is watched
 	deferred map[fileID]bool     // files of the epoch that are noted at their first write
+	unlogged map[fileID]bool     // see spareLog
 	appended map[fileID]appended // since other jobs were told
 	log      *os.File            // this process's writtenLog
 	logged   map[string]bool     // what is in it
@@ -349,7 +350,7 @@ func (v *volume) forget() {
 	} else if v.lock != nil {
 		_ = v.lock.Close()
 	}
-	v.e, v.known, v.lock = nil, false, nil
+	v.e, v.known, v.lock, v.unlogged = nil, false, nil, nil
 }
 
 // newest returns the journal in which changes are noted, nil when there is none.

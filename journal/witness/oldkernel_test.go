@@ -27,6 +27,7 @@ func TestInterruptibleCalls(t *testing.T) {
 		t.Run("once", TestOnce)
 		t.Run("freezes", TestSignalsAcrossFreezes)
 		t.Run("writes", TestWaysToWrite)
+		t.Run("epochs", TestUpdatesAcrossEpochs)
 		t.Run("reads", TestReadsGoOn)
 	}
 }

@@ -205,13 +205,14 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 // work answers calls on a thread of its own.
 func (w *Witness) work(ready chan<- error, begin <-chan struct{}) {
 	runtime.LockOSThread() // for ever: the thread ends with the goroutine
-	x := worker{Witness: w}
+	x := worker{Witness: w, peeks: peeks{}}
 	ready <- x.prepare()
 	<-begin
 	if w.files == nil {
 		return
 	}
 	for {
+		x.peeks.dropAll()
 		w.turns.take()
 		for mine := true; mine; {
 			r := request{worker: &x}

@@ -22,6 +22,7 @@ type worker struct {
 	sys    *kernel.Sys
 	self   person // the same as the processes that init starts
 	view   view   // of the file tree
+	peeks  peeks
 	buf    [16 << 10]byte
 }
 
@@ -52,16 +53,11 @@ func (w *worker) prepare() error {
 }
 
 func (w *worker) person(tid int) (p person, err error) {
-	fd, err := unix.Open(procfs.Path(tid, "status"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	status, err := w.peek(tid, "status")
 	if err != nil {
 		return p, err
 	}
-	defer func() { _ = unix.Close(fd) }() // read only
-	n, err := unix.Read(fd, w.buf[:])
-	if err != nil {
-		return p, err
-	}
-	return personOf(w.buf[:n])
+	return personOf(status)
 }
 
 func viewOf(tid int) (v view, err error) {

@@ -79,18 +79,46 @@ func (r *request) noteSeen() bool {
 	if !ok || !isSeen(r.arg(c.arg)) || r.NR == unix.SYS_FCNTL && r.arg(1) == unix.F_SETFL {
 		return false
 	}
-	at, n, err := int64(0), int64(0), errAll
-	if c.part != nil {
-		at, n, err = c.part(r)
+	number := r.arg(c.arg)
+	if c.part == nil {
+		r.noteAll(int(r.TID), number)
+		return true
 	}
-	switch {
+	part := once(func() (int64, int64, error) { return c.part(r) })
+	if r.isNoted(number, part) {
+		return true
+	}
+	switch at, n, err := part(); {
 	case errors.Is(err, errHarmless):
 	case err != nil:
-		r.noteAll(int(r.TID), r.arg(c.arg))
+		r.noteAll(int(r.TID), number)
 	default:
-		r.onOpen(int(r.TID), r.arg(c.arg), func(fd int) error { return r.files.NoteWrite(fd, at, n) })
+		r.onOpen(int(r.TID), number, func(fd int) error { return r.files.NoteWrite(fd, at, n) })
 	}
 	return true
+}
+
+// once repeats the first result of part: atPosition reports the writes of ended threads only once.
+func once(part func() (at, n int64, err error)) func() (at, n int64, err error) {
+	var at, n int64
+	var err error
+	known := false
+	return func() (int64, int64, error) {
+		if !known {
+			at, n, err = part()
+			known = true
+		}
+		return at, n, err
+	}
+}
+
+// isNoted reports whether the journal has all that a call may change through a descriptor.
+func (r *request) isNoted(number int, part func() (at, n int64, err error)) (noted bool) {
+	err := r.inTable(func(dir int) (err error) {
+		noted, err = r.files.IsNoted(journal.At{Dir: dir, Name: strconv.Itoa(number)}, part)
+		return err
+	})
+	return noted && err == nil
 }
 
 // noteAll saves the whole file behind a descriptor of a process, if the descriptor is writable.
@@ -98,14 +126,6 @@ func (r *request) noteAll(pid, number int) {
 	if info, err := r.info(pid, number); err != nil || info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
 		r.onOpen(pid, number, r.files.NoteUnannounced)
 	}
-}
-
-func (r *request) info(pid, fd int) (info *procfs.FDInfo, err error) {
-	err = r.rights.asInit(func() (err error) {
-		info, err = procfs.ReadFDInfo(pid, fd)
-		return err
-	})
-	return info, err
 }
 
 // onOpen calls note for the file behind a descriptor of a process.
@@ -293,26 +313,16 @@ func suits(flags int) bool {
 // giveSeen gives the caller a descriptor whose writes are announced. It returns none when
 // there is no such number, or the caller may count on the lowest.
 func (r *request) giveSeen(fd int, cloexec bool) int {
-	free := func(n int) bool {
-		var st unix.Stat_t
-		err := r.rights.asInit(func() error { return unix.Lstat(procfs.FDPath(int(r.TID), n), &st) })
-		return errors.Is(err, unix.ENOENT)
-	}
-	// Standard streams rely on the lowest number. With few numbers left, another thread may get ours.
-	if free(0) || free(1) || free(2) || r.crowded() {
+	if r.crowded() { // another thread may get our number
 		return none
 	}
 	r.giving.Lock()
 	defer r.giving.Unlock()
-	for n := firstSeen; n <= lastSeen; n++ {
-		if free(n) {
-			if r.calls.GiveAs(r.ID, fd, n, cloexec) != nil { // above its limit
-				return none
-			}
-			return n
-		}
+	n := r.freeSeen()
+	if n == none || r.calls.GiveAs(r.ID, fd, n, cloexec) != nil { // above its limit
+		return none
 	}
-	return none
+	return n
 }
 
 // crowded reports whether the caller has so many descriptors that the lowest free number may soon
@@ -320,18 +330,4 @@ func (r *request) giveSeen(fd int, cloexec bool) int {
 func (r *request) crowded() bool {
 	n, err := r.descriptors()
 	return err != nil || n >= firstSeen-32
-}
-
-// descriptors counts the caller's descriptors.
-func (r *request) descriptors() (int64, error) {
-	var table unix.Stat_t
-	err := r.rights.asInit(func() error {
-		if err := unix.Stat(procfs.Path(int(r.TID), "fd"), &table); err != nil || table.Size > 0 {
-			return err
-		}
-		all, err := procfs.FDs(int(r.TID)) // before Linux 6.2 the size does not tell
-		table.Size = int64(len(all))
-		return err
-	})
-	return table.Size, err
 }

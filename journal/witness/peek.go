@@ -1,0 +1,124 @@
+package witness
+
+import (
+	"errors"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
+)
+
+// peeks are the entries of /proc that a worker keeps open, as finding one takes longer than reading it. An open
+// entry shows the present state of its thread. Once that has ended it only fails, even if the id is used again.
+type peeks map[entry]int
+
+// entry is a file or directory in /proc/TID.
+type entry struct {
+	tid  int
+	name string
+}
+
+// mostPeeks bounds what a worker takes of init's descriptors.
+const mostPeeks = 64
+
+// use calls look with a descriptor of an entry. If look fails with one that was kept, it is called again.
+func (p peeks) use(e entry, flags int, look func(fd int) error) error {
+	if fd, kept := p[e]; kept {
+		if look(fd) == nil {
+			return nil
+		}
+		p.drop(e)
+	}
+	fd, err := unix.Open(procfs.Path(e.tid, e.name), flags|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	for other := range p {
+		if len(p) < mostPeeks {
+			break
+		}
+		p.drop(other)
+	}
+	p[e] = fd
+	return look(fd)
+}
+
+func (p peeks) drop(e entry) {
+	_ = unix.Close(p[e]) // read only
+	delete(p, e)
+}
+
+func (p peeks) dropAll() {
+	for e := range p {
+		p.drop(e)
+	}
+}
+
+// peek reads a file in /proc/TID, as far as the worker's buffer goes. The text is valid until that is used again.
+func (w *worker) peek(tid int, name string) (text []byte, err error) {
+	err = w.peeks.use(entry{tid, name}, unix.O_RDONLY, func(fd int) error {
+		n, err := unix.Pread(fd, w.buf[:], 0)
+		text = w.buf[:max(n, 0)]
+		return err
+	})
+	return text, err
+}
+
+// inTable calls look with the directory of the caller's descriptors, maybe several times. Nothing is found in
+// that of an ended thread, so look must fail unless it finds something.
+func (r *request) inTable(look func(dir int) error) error {
+	return r.rights.asInit(func() error { return r.peeks.use(entry{int(r.TID), "fd"}, unix.O_PATH, look) })
+}
+
+func (r *request) info(pid, fd int) (info *procfs.FDInfo, err error) {
+	err = r.rights.asInit(func() error {
+		text, err := r.peek(pid, "fdinfo/"+strconv.Itoa(fd))
+		switch {
+		case err != nil:
+		case len(text) > len(r.buf)/8: // long ones, as with many locks, come in parts
+			info, err = procfs.ReadFDInfo(pid, fd)
+		default:
+			info, err = procfs.ParseFDInfo(text)
+		}
+		return err
+	})
+	return info, err
+}
+
+// descriptors counts the caller's descriptors.
+func (r *request) descriptors() (n int64, err error) {
+	err = r.inTable(func(dir int) error {
+		var table unix.Stat_t
+		err := unix.Fstat(dir, &table)
+		if n = table.Size; err != nil || n > 0 {
+			return err
+		}
+		all, err := procfs.FDs(int(r.TID)) // before Linux 6.2 the size does not tell
+		n = int64(len(all))
+		return err
+	})
+	return n, err
+}
+
+// freeSeen returns the lowest free number whose writes are announced. It returns none if there is no such number,
+// or a standard stream is closed: programs reopen those by taking the lowest number.
+func (r *request) freeSeen() int {
+	number := none
+	_ = r.inTable(func(dir int) error { // else there is none
+		taken := func(n int) error {
+			var st unix.Stat_t
+			return unix.Fstatat(dir, strconv.Itoa(n), &st, unix.AT_SYMLINK_NOFOLLOW)
+		}
+		if err := errors.Join(taken(0), taken(1), taken(2)); err != nil {
+			return err
+		}
+		for n := firstSeen; n <= lastSeen && number == none; n++ {
+			if errors.Is(taken(n), unix.ENOENT) {
+				number = n
+			}
+		}
+		return nil
+	})
+	return number
+}
