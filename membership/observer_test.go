@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -20,5 +21,20 @@ func TestObserver(t *testing.T) {
 	}
 	if want := []string{"n3 suspect", "n3 dead"}; !slices.Equal(got, want) {
 		t.Errorf("events %q, want %q", got, want)
+	}
+}
+
+// A tick looks at the members in doubt, however many others there are.
+func TestTicksLookAtSuspectsOnly(t *testing.T) {
+	for _, n := range []int{8, 4096} {
+		var nodes []job.NodeID
+		for i := range n {
+			nodes = append(nodes, job.NodeID(fmt.Sprint("n", i)))
+		}
+		o := NewObserver("n0", nodes)
+		o.Report(time.Second, Evidence{Node: "n5", Source: SourcePod})
+		if o.Tick(time.Second); len(o.table.watched) != 1 {
+			t.Errorf("%d of %d members are looked at", len(o.table.watched), n)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -15,6 +16,10 @@ type table struct {
 	tun   Tuning
 	self  job.NodeID
 	peers map[job.NodeID]*peer // the newest boot of every node, also of dead ones
+
+	// watched has every row that is not calm, by node name. Ticks and verdicts look at these alone, so that
+	// their cost does not grow with the cluster.
+	watched []*peer
 
 	lastTick time.Duration
 	stallEnd time.Duration // end of the newest stall, here or of the network: probes sent before prove nothing
@@ -69,6 +74,36 @@ type peer struct {
 	rejoinPause time.Duration
 }
 
+// calm reports whether p is alive and nothing is to be done about it.
+func (p *peer) calm() bool { return p.state == Alive && !p.doubt && !p.probing }
+
+// watch is called after a change that may have ended the calm of p.
+func (t *table) watch(p *peer) {
+	i, found := slices.BinarySearchFunc(t.watched, p, func(a, b *peer) int { return cmp.Compare(a.meta.Node, b.meta.Node) })
+	if !found && !p.calm() {
+		t.watched = slices.Insert(t.watched, i, p)
+	}
+}
+
+// others counts the rows of other nodes that pass; all calm ones must.
+func (t *table) others(pass func(*peer) bool) int {
+	n := len(t.peers)
+	if t.peers[t.self] != nil {
+		n--
+	}
+	return n - t.count(func(p *peer) bool { return !pass(p) })
+}
+
+// count counts the rows of other nodes that pass; no calm one may.
+func (t *table) count(pass func(*peer) bool) (n int) {
+	for _, p := range t.watched {
+		if p.meta.Node != t.self && pass(p) {
+			n++
+		}
+	}
+	return n
+}
+
 // reach is the outcome of a probe.
 type reach int
 
@@ -100,6 +135,7 @@ func newTable(self job.NodeID, tun Tuning) *table {
 // nothing: after a stall of this process the caller passes all inputs, then calls tick, and only then drain.
 func (t *table) drain(now time.Duration) wishes {
 	t.settle(now)
+	t.watched = slices.DeleteFunc(t.watched, (*peer).calm)
 	out := t.out
 	t.out = wishes{}
 	return out
@@ -313,7 +349,7 @@ func (t *table) probed(now time.Duration, g target, r reach) {
 // due returns when tick next has work to do; ok is false if it has none before another input. The table then
 // does not mistake a gap longer than tickEvery for a stall.
 func (t *table) due(now time.Duration) (at time.Duration, ok bool) {
-	for _, p := range t.peers {
+	for _, p := range t.watched {
 		switch {
 		case p.doubt || p.probing || p.state == Dead && now-p.doubtAt <= longAgo:
 			if t.lastTick == 0 {
@@ -342,7 +378,7 @@ func (t *table) tick(now time.Duration) {
 	if stalled {
 		t.stallEnd = now
 	}
-	for _, p := range t.sorted() {
+	for _, p := range t.watched {
 		if p.doubt && stalled {
 			p.fails = 0
 			p.doubtAt += gap
@@ -376,6 +412,7 @@ func (t *table) accuse(now time.Duration, p *peer, s Source) {
 // accuseAnew puts p in doubt, whatever was known of it.
 func (t *table) accuseAnew(now time.Duration, p *peer, s Source) {
 	p.doubt, p.doubtAt, p.accuser, p.again = true, now, s, false
+	t.watch(p)
 	p.fails, p.hostUp, p.seconds, p.nextTell = 0, false, nil, 0
 	if !p.probing && !p.operator {
 		t.probe(now, p)
@@ -393,6 +430,7 @@ func (t *table) clear(now time.Duration, p *peer, s Source, newer bool) {
 		t.forgive(now)
 	}
 	p.doubt = p.gossip // keep probing until memberlist considers it alive, too
+	t.watch(p)
 	p.doubtAt = now
 	p.fails, p.hostUp, p.seconds, p.nextTell = 0, false, nil, 0
 	p.nextProbe = now + t.tun.ProbeEvery
@@ -405,7 +443,7 @@ func (t *table) clear(now time.Duration, p *peer, s Source, newer bool) {
 // reached, and now the first of them is back.
 func (t *table) forgive(now time.Duration) {
 	t.stallEnd = now
-	for _, p := range t.peers {
+	for _, p := range t.watched {
 		if p.doubt && !p.operator {
 			p.fails, p.nextProbe = 0, now
 		}
@@ -421,6 +459,7 @@ func (t *table) probe(now time.Duration, p *peer) {
 // enter changes the state of p and adds the event.
 func (t *table) enter(now time.Duration, p *peer, k Kind, s Source) {
 	p.state, p.source = k, s
+	t.watch(p)
 	ev := Event{
 		Kind: k, Node: p.meta.Node, Boot: p.meta.Boot, Session: p.meta.Session,
 		Addr: p.addr, Meta: p.meta, Source: s,

@@ -34,13 +34,9 @@ func (t *table) verdict(now time.Duration, p *peer, isolated, returning bool) (S
 
 // seconded reports whether enough other members cannot reach p either: two, or one if there is only one.
 func (t *table) seconded(now time.Duration, p *peer) bool {
-	witnesses, n := 0, 0
-	for name, w := range t.peers {
-		if name == t.self || w == p || w.state != Alive {
-			continue
-		}
-		witnesses++
-		if at, ok := p.seconds[name]; ok && now-at <= tellLasts {
+	witnesses, n := t.others(func(w *peer) bool { return w != p && w.state == Alive }), 0
+	for name, at := range p.seconds {
+		if w := t.peers[name]; name != t.self && w != p && w.state == Alive && now-at <= tellLasts {
 			n++
 		}
 	}
@@ -55,35 +51,22 @@ func (p *peer) decider() Source {
 	return p.accuser
 }
 
+// unreached reports whether not even the host of p has answered our probes.
+func (p *peer) unreached() bool { return p.doubt && p.fails > 0 && !p.hostUp }
+
 // isolated reports whether more than half of the other members cannot be
 // reached from here. With one other member there is nobody to compare with.
 func (t *table) isolated() bool {
-	others, lost := 0, 0
-	for n, p := range t.peers {
-		if n == t.self || p.state == Dead || p.state == Left {
-			continue
-		}
-		others++
-		if p.doubt && p.fails > 0 && !p.hostUp {
-			lost++
-		}
-	}
+	present := func(p *peer) bool { return p.state != Dead && p.state != Left }
+	others, lost := t.others(present), t.count(func(p *peer) bool { return present(p) && p.unreached() })
 	return others > 1 && 2*lost > others
 }
 
 // mostAway reports whether more than half of the other members are unreachable or considered dead. Unlike
 // isolated, it counts verdicts reached during the outage, but not those older than longAgo.
 func (t *table) mostAway(now time.Duration) bool {
-	others, away := 0, 0
-	for n, p := range t.peers {
-		if n == t.self || p.state == Left || p.state == Dead && now-p.doubtAt > longAgo {
-			continue
-		}
-		others++
-		if p.state == Dead || p.doubt && p.fails > 0 && !p.hostUp {
-			away++
-		}
-	}
+	counts := func(p *peer) bool { return p.state != Left && (p.state != Dead || now-p.doubtAt <= longAgo) }
+	others, away := t.others(counts), t.count(func(p *peer) bool { return counts(p) && (p.state == Dead || p.unreached()) })
 	return 2*away > others
 }
 
@@ -99,13 +82,13 @@ func (t *table) settle(now time.Duration) {
 	var due []*peer
 	var sources []Source
 	undecided := false
-	for _, p := range t.sorted() {
+	for _, p := range t.watched {
 		s, ok := t.verdict(now, p, isolated, returning)
 		switch {
 		case ok:
 			due = append(due, p)
 			sources = append(sources, s)
-		case p.doubt && p.fails > 0 && !p.hostUp && p.state == Suspect:
+		case p.unreached() && p.state == Suspect:
 			undecided = true
 		}
 	}
