@@ -65,7 +65,7 @@ func NewPeers(known map[job.NodeID]netip.Addr, self *trust.Identity) *Peers {
 		DialContext:         p.dial,
 		MaxIdleConnsPerHost: 16,
 		IdleConnTimeout:     30 * time.Second,
-		WriteBufferSize:     1 << 20,
+		WriteBufferSize:     16 << 10, // for each connection, and a leader has some to every node
 		ReadBufferSize:      64 << 10, // a body of an image is read past it, in larger pieces
 		DisableCompression:  true,
 	}, CheckRedirect: func(*http.Request, []*http.Request) error {

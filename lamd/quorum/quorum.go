@@ -3,6 +3,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -46,6 +47,7 @@ type Quorum struct {
 
 	mu   sync.Mutex // guards below
 	last job.NodeID // leader that another node named
+	told job.NodeID // the node that named one most recently
 }
 
 // New returns a Quorum. Run must follow.
@@ -53,8 +55,18 @@ func New(cfg Config) *Quorum { return &Quorum{cfg: cfg} }
 
 // Routes registers what other nodes ask.
 func (q *Quorum) Routes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/leader", func(w http.ResponseWriter, _ *http.Request) { nodeapi.WriteJSON(w, q.cfg.Raft.Leader().Node) })
+	mux.HandleFunc("GET /v1/leader", func(w http.ResponseWriter, _ *http.Request) { nodeapi.WriteJSON(w, q.vouched()) })
 	mux.HandleFunc("GET /v1/silence", func(w http.ResponseWriter, _ *http.Request) { nodeapi.WriteJSON(w, q.cfg.Raft.Silence()) })
+}
+
+// vouched returns the leader that raft names, or else the one that answers this node; "" for none.
+func (q *Quorum) vouched() job.NodeID {
+	if id := q.cfg.Raft.Leader().Node; id != "" || q.cfg.Led.Age() == 0 {
+		return id
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.last
 }
 
 // Leader returns the node that leads, as far as this one knows.
@@ -111,14 +123,22 @@ func Silence(ctx context.Context, peers *nodeapi.Peers, node job.NodeID) (d time
 // Ask returns the first answer of another node that names a leader, "" without one.
 func Ask(ctx context.Context, peers *nodeapi.Peers, self job.NodeID) job.NodeID {
 	others := slices.DeleteFunc(peers.Known(), func(n job.NodeID) bool { return n == self })
-	return askEach(ctx, peers, others, len(others))
+	id, _ := askEach(ctx, peers, others, len(others))
+	return id
 }
 
 // unlikelyMax is how many probably absent nodes one pass waits for. Most of a cluster may
 // still be without power, and the leader is elected meanwhile.
 const unlikelyMax = 2
 
-// ask is like Ask; it begins with the nodes that gossip finds alive, except a doubted one.
+// A pass asks the first nodes, which vote unless they were replaced, and a few others by chance. If each node
+// asked all others while there is no leader, the load could keep the voters from electing one.
+const (
+	askFirst    = 6
+	askByChance = 2
+)
+
+// ask is like Ask for some of the nodes. It begins with those that gossip finds alive, except a doubted one.
 func (q *Quorum) ask(ctx context.Context, doubted job.NodeID) job.NodeID {
 	var likely, unlikely []job.NodeID
 	gossip := q.cfg.Absent()
@@ -132,22 +152,39 @@ func (q *Quorum) ask(ctx context.Context, doubted job.NodeID) job.NodeID {
 		}
 	}
 	slices.SortStableFunc(likely, func(a, b job.NodeID) int { return len(a) - len(b) }) // n2 before n10: the first ones vote
-	if id := askEach(ctx, q.cfg.Peers, likely, len(likely)); id != "" {
-		return id
+	q.mu.Lock()
+	told := q.told
+	q.mu.Unlock()
+	if i := slices.Index(likely, told); i >= askFirst {
+		likely = slices.Insert(slices.Delete(likely, i, i+1), askFirst-1, told)
 	}
-	rand.Shuffle(len(unlikely), func(i, j int) { unlikely[i], unlikely[j] = unlikely[j], unlikely[i] })
-	return askEach(ctx, q.cfg.Peers, unlikely, unlikelyMax)
+	first := min(askFirst, len(likely))
+	likely = append(likely[:first:first], some(likely[first:], askByChance)...)
+	id, by := askEach(ctx, q.cfg.Peers, likely, len(likely))
+	if id == "" {
+		id, by = askEach(ctx, q.cfg.Peers, some(unlikely, askFirst), unlikelyMax)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.told = cmp.Or(by, told)
+	return id
+}
+
+// some shuffles nodes, and returns at most n of them.
+func some(nodes []job.NodeID, n int) []job.NodeID {
+	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	return nodes[:min(n, len(nodes))]
 }
 
 // askEach asks one after the other until a leader is named, or the given number of nodes have not answered.
-func askEach(ctx context.Context, peers *nodeapi.Peers, nodes []job.NodeID, silent int) job.NodeID {
+func askEach(ctx context.Context, peers *nodeapi.Peers, nodes []job.NodeID, silent int) (leader, by job.NodeID) {
 	for _, n := range nodes {
 		var id job.NodeID
 		call, cancel := context.WithTimeout(ctx, nodeapi.LeaseTimeout)
 		err := peers.Call(call, n, http.MethodGet, "/v1/leader", nil, &id)
 		cancel()
 		if err == nil && id != "" {
-			return id
+			return id, n
 		}
 		if err != nil {
 			silent--
@@ -156,7 +193,7 @@ func askEach(ctx context.Context, peers *nodeapi.Peers, nodes []job.NodeID, sile
 			break
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // voters lists the voting nodes, as far as they are known.

@@ -152,3 +152,48 @@ func TestNobodyLeads(t *testing.T) {
 		}
 	}
 }
+
+// Without a leader a node asks as few others in a large cluster as in a smaller one. Yet it finds the only
+// node that knows, and then keeps asking that one.
+func TestAsksFewOfMany(t *testing.T) {
+	for _, size := range []int{12, 48} {
+		var asked atomic.Int64
+		var elected atomic.Bool
+		nodes, gossip := lamdtest.Nodes{}, map[job.NodeID]bool{}
+		for i := 1; i <= size; i++ {
+			id := job.NodeID(fmt.Sprint("n", i))
+			gossip[id], nodes[id] = false, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				var leader job.NodeID
+				if asked.Add(1); i == size && elected.Load() {
+					leader = id
+				}
+				nodeapi.WriteJSON(w, leader)
+			})
+		}
+		q := New(Config{Self: "n1", Peers: lamdtest.Peers(t, nodes), Absent: func() map[job.NodeID]bool { return gossip }})
+		ctx := lamdtest.Context(t)
+		if id := q.ask(ctx, ""); id != "" || asked.Load() != askFirst+askByChance {
+			t.Errorf("%d nodes: %q after %d questions", size, id, asked.Load())
+		}
+		elected.Store(true)
+		for q.ask(ctx, "") == "" && ctx.Err() == nil {
+			asked.Store(0)
+		}
+		for range 3 {
+			if q.ask(ctx, "") == "" {
+				t.Errorf("%d nodes: the leader was not found again", size)
+			}
+		}
+	}
+}
+
+// A node that does not vote passes on its leader only while that answers.
+func TestVouchesForALeaderThatAnswers(t *testing.T) {
+	var led lull.Lull
+	q := New(Config{Self: "n9", Raft: raft{}, Led: &led})
+	q.last = "n1"
+	silent := q.vouched()
+	if led.Set(true); silent != "" || q.vouched() != "n1" {
+		t.Errorf("it names %q while the leader is silent, and %q while it answers", silent, q.vouched())
+	}
+}
