@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -36,33 +37,58 @@ const commonMin = 32
 
 // pack makes the payload out of asks, of which there is at least one.
 func pack(asks []nodeapi.Ask) (json.RawMessage, error) {
-	l := load{Parts: map[job.NodeID]json.RawMessage{}}
+	l, err := loadOf(asks)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(l)
+}
+
+// Weigh returns how many bytes of asks are in every message of their tree, and how many more there are on
+// average for each node behind the receiver. It is for simulations.
+//
+// Expected errors: a body cannot be encoded.
+func Weigh(asks []nodeapi.Ask) (common, each int, err error) {
+	l, err := loadOf(asks)
+	if err != nil {
+		return 0, 0, err
+	}
+	const quotes = len(`"":,`)
+	for name, v := range l.Common {
+		common += len(name) + quotes + len(v)
+	}
+	for node, v := range l.Parts {
+		each += 2*(len(node)+quotes) + len(v) // the view names it, too
+	}
+	return common, each / len(l.Parts), nil
+}
+
+func loadOf(asks []nodeapi.Ask) (l load, err error) {
+	l.Parts = map[job.NodeID]json.RawMessage{}
 	parts := map[job.NodeID][]part{}
 	var p part
 	for i, a := range asks {
 		// Bodies that share their large fields are compared in no time; encoding each would
 		// grow with the square of the job.
 		if i == 0 || !reflect.DeepEqual(a.Body, asks[i-1].Body) {
-			var err error
-			if p, err = l.partOf(a.Body); err != nil {
-				return nil, err
+			if p, err = l.partOf(a.Body, asks[0].Body); err != nil {
+				return l, err
 			}
 		}
 		p.Ref, p.Pod, p.Kind = a.Ref, a.Pod, a.Kind
 		parts[a.Node] = append(parts[a.Node], p)
 	}
 	for node, of := range parts {
-		b, err := json.Marshal(of)
-		if err != nil {
-			return nil, fmt.Errorf("encode ops: %w", err)
+		if l.Parts[node], err = json.Marshal(of); err != nil {
+			return l, fmt.Errorf("encode ops: %w", err)
 		}
-		l.Parts[node] = b
 	}
-	return json.Marshal(l)
+	return l, nil
 }
 
 // partOf returns a part with a body, less the fields that the load has. It takes those from the first body.
-func (l *load) partOf(body any) (p part, err error) {
+func (l *load) partOf(body, first any) (p part, err error) {
+	body, p.Common = l.without(body, first)
 	fields, err := fieldsOf(body)
 	if err != nil {
 		return p, err
@@ -70,6 +96,9 @@ func (l *load) partOf(body any) (p part, err error) {
 	if l.Common == nil {
 		l.Common = maps.Clone(fields)
 		maps.DeleteFunc(l.Common, func(_ string, v json.RawMessage) bool { return len(v) < commonMin })
+	}
+	for _, name := range p.Common {
+		delete(fields, name)
 	}
 	for name, v := range l.Common {
 		if bytes.Equal(fields[name], v) {
@@ -82,6 +111,25 @@ func (l *load) partOf(body any) (p part, err error) {
 		return p, fmt.Errorf("encode ops: %w", err)
 	}
 	return p, nil
+}
+
+// without empties the fields of a struct that the load has from the first body, so that they are not encoded
+// again, and returns their names.
+func (l *load) without(body, first any) (rest any, names []string) {
+	v, f := reflect.ValueOf(body), reflect.ValueOf(first)
+	if len(l.Common) == 0 || v.Kind() != reflect.Struct || v.Type() != f.Type() {
+		return body, nil
+	}
+	out := reflect.New(v.Type()).Elem()
+	out.Set(v)
+	for i := range v.NumField() {
+		name, _, _ := strings.Cut(v.Type().Field(i).Tag.Get("json"), ",")
+		if l.Common[name] != nil && reflect.DeepEqual(v.Field(i).Interface(), f.Field(i).Interface()) {
+			out.Field(i).SetZero()
+			names = append(names, name)
+		}
+	}
+	return out.Interface(), names
 }
 
 // fieldsOf returns the fields of a body as they travel.
@@ -100,9 +148,9 @@ func fieldsOf(body any) (map[string]json.RawMessage, error) {
 // unpack returns what a node is asked for, with whole bodies; nothing when
 // it only relays.
 func unpack(payload json.RawMessage, node job.NodeID) ([]part, error) {
-	var l load
-	if err := json.Unmarshal(payload, &l); err != nil {
-		return nil, fmt.Errorf("message of the tree: %w", err)
+	l, err := decode(payload)
+	if err != nil {
+		return nil, err
 	}
 	mine, ok := l.Parts[node]
 	if !ok {
@@ -144,20 +192,29 @@ func (p *part) complete(common map[string]json.RawMessage) error {
 	return nil
 }
 
-// prune keeps the parts of the nodes in a message's interval.
-func prune(m tree.Message) (json.RawMessage, error) {
-	var l load
-	if err := json.Unmarshal(m.Payload, &l); err != nil {
-		return nil, fmt.Errorf("message of the tree: %w", err)
-	}
-	all := l.Parts
-	l.Parts = make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)
-	root := max(slices.Index(m.View.Nodes, m.Root), 0)
-	for i := m.Lo; i < m.Hi; i++ {
-		n := m.View.Nodes[(root+i)%len(m.View.Nodes)]
-		if part, ok := all[n]; ok {
-			l.Parts[n] = part
+// narrow returns a message that names only the nodes of its interval, and has only their parts of l. Their tree
+// keeps its shape, with the receiver as its root.
+func (l *load) narrow(m tree.Message) (tree.Message, error) {
+	all, root := m.View.Nodes, max(slices.Index(m.View.Nodes, m.Root), 0)
+	share := load{Common: l.Common, Parts: make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)}
+	nodes := make([]job.NodeID, m.Hi-m.Lo)
+	for i := range nodes {
+		nodes[i] = all[(root+m.Lo+i)%len(all)]
+		if part, ok := l.Parts[nodes[i]]; ok {
+			share.Parts[nodes[i]] = part
 		}
 	}
-	return json.Marshal(l)
+	m.View.Nodes, m.Root, m.Lo, m.Hi, m.Skip = nodes, nodes[0], 0, len(nodes), nil // those skipped come before Lo
+	var err error
+	m.Payload, err = json.Marshal(share)
+	return m, err
+}
+
+// decode reads a payload.
+func decode(payload json.RawMessage) (*load, error) {
+	var l load
+	if err := json.Unmarshal(payload, &l); err != nil {
+		return nil, fmt.Errorf("message of the tree: %w", err)
+	}
+	return &l, nil
 }

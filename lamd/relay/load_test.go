@@ -4,10 +4,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/rs/zerolog"
+
+	"github.com/lampause/lampause/lamd/lamdtest"
+	"github.com/lampause/lampause/membership/tree"
 )
 
 // counted is a body that counts how often it is encoded.
@@ -37,5 +42,44 @@ func TestEqualBodiesAreEncodedOnce(t *testing.T) {
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%s: %v %s", a.Node, err, diff)
 		}
+	}
+}
+
+// TestCommonFieldsAreEncodedOnce, although each body has others of its own.
+func TestCommonFieldsAreEncodedOnce(t *testing.T) {
+	type body struct {
+		Own  int      `json:"own"`
+		Book *counted `json:"book,omitempty"`
+	}
+	times, asks := 0, freezes(40, time.Second)
+	book := &counted{strings.Repeat("x", commonMin), &times}
+	for i := range asks {
+		asks[i].Body = body{i, book}
+	}
+	payload, err := pack(asks)
+	if err != nil || times != 1 {
+		t.Fatalf("encoded %d times: %v", times, err)
+	}
+	for i, a := range asks {
+		got, err := unpack(payload, a.Node)
+		if want := fmt.Sprintf(`{"book":{"text":%q},"own":%d}`, book.text, i); err != nil || string(got[0].Body) != want {
+			t.Errorf("%s: %s, %v", a.Node, got[0].Body, err)
+		}
+	}
+}
+
+// TestBytesOfABarrier: a node's share of them does not grow with a tree of the same depth.
+func TestBytesOfABarrier(t *testing.T) {
+	each := func(n int) float64 {
+		f, asks := newForest(n, tree.Arity, zerolog.Nop()), freezes(n, lamdtest.Patience)
+		for node, failure := range outcomes(t, asks, f.all[nodeName(0)].Call(t.Context(), asks)) {
+			if failure != nil {
+				t.Fatal(node, failure)
+			}
+		}
+		return float64(f.bytes) / float64(n)
+	}
+	if few, many := each(32), each(256); many > 1.2*few {
+		t.Errorf("%.0f bytes for each of 32 nodes, %.0f for each of 256", few, many)
 	}
 }

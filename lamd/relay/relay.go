@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -153,7 +154,7 @@ func (r *Relay) broadcast(ctx context.Context, asks []nodeapi.Ask) (tree.Reply, 
 		return tree.Reply{}, err
 	}
 	v := tree.View{Nodes: nodes, Arity: r.Width()}
-	return tree.Broadcast(ctx, r, r.own, v, r.self, r.last.Add(1), asksKind, payload)
+	return tree.Broadcast(ctx, r.hop(payload), r.own, v, r.self, r.last.Add(1), asksKind, payload)
 }
 
 // pass works on a message of another node: it does this node's part, passes the
@@ -161,7 +162,7 @@ func (r *Relay) broadcast(ctx context.Context, asks []nodeapi.Ask) (tree.Reply, 
 func (r *Relay) pass(ctx context.Context, in request) (tree.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(in.TimeoutMS)*time.Millisecond)
 	defer cancel()
-	return tree.Relay(ctx, r, r.own, r.self, in.Message)
+	return tree.Relay(ctx, r.hop(in.Message.Payload), r.own, r.self, in.Message)
 }
 
 // hopReserve is how much earlier a node's subtree must have answered than the
@@ -169,8 +170,23 @@ func (r *Relay) pass(ctx context.Context, in request) (tree.Reply, error) {
 // hop takes a tenth of the time that is left at most.
 const hopReserve = 200 * time.Millisecond
 
+// hop passes one message on. It decodes the payload once for all children.
+type hop struct {
+	*Relay
+	load func() (*load, error)
+}
+
+func (r *Relay) hop(payload json.RawMessage) hop {
+	return hop{r, sync.OnceValues(func() (*load, error) { return decode(payload) })}
+}
+
 // Send implements tree.Sender. The receiver gets only what its interval needs.
 func (r *Relay) Send(ctx context.Context, to job.NodeID, m tree.Message) (tree.Reply, error) {
+	return r.hop(m.Payload).Send(ctx, to, m)
+}
+
+// Send implements tree.Sender.
+func (r hop) Send(ctx context.Context, to job.NodeID, m tree.Message) (tree.Reply, error) {
 	if err := ctx.Err(); err != nil {
 		return tree.Reply{}, err
 	}
@@ -180,8 +196,11 @@ func (r *Relay) Send(ctx context.Context, to job.NodeID, m tree.Message) (tree.R
 	}
 	left := time.Until(at)
 	left -= min(hopReserve, left/10)
-	var err error
-	if m.Payload, err = prune(m); err != nil {
+	l, err := r.load()
+	if err == nil {
+		m, err = l.narrow(m)
+	}
+	if err != nil {
 		return tree.Reply{}, err
 	}
 	reply, err := r.link.send(ctx, to, request{Message: m, TimeoutMS: left.Milliseconds()})

@@ -37,6 +37,7 @@ type forest struct {
 	mu    sync.Mutex // guards below
 	asked map[job.NodeID]int
 	heard map[job.NodeID]int // largest number of parts in a message
+	bytes int                // of all messages
 }
 
 // member is one node's link and performer.
@@ -55,7 +56,12 @@ func (m member) send(ctx context.Context, to job.NodeID, in request) (tree.Reply
 	if err := json.Unmarshal(in.Message.Payload, &l); err != nil {
 		return tree.Reply{}, err
 	}
+	sent, err := json.Marshal(in)
+	if err != nil {
+		return tree.Reply{}, err
+	}
 	m.f.mu.Lock()
+	m.f.bytes += len(sent)
 	m.f.heard[to] = max(m.f.heard[to], len(l.Parts))
 	m.f.mu.Unlock()
 	return m.f.all[to].pass(ctx, in)
@@ -360,7 +366,11 @@ func TestCommonPartsTravelOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := tree.Message{Root: "n00", View: tree.View{Nodes: append([]job.NodeID{"n00"}, namesBut(20, "n00")...)}, Lo: 5, Hi: 9, Payload: payload}
-	if m.Payload, err = prune(m); err != nil {
+	l, err := decode(payload)
+	if err == nil {
+		m, err = l.narrow(m)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	for i, a := range asks {
