@@ -18,12 +18,20 @@ type Machine struct {
 	// Kernel names the running kernel: nodes with the same one share its processors, as
 	// those of a local cluster do. Empty: not known.
 	Kernel string `json:"kernel,omitempty"`
+	// Cores is how many processors the node may use; 0: not known.
+	Cores int `json:"cores,omitempty"`
 	// RDMA lists links by which programs could talk without TCP, for people. Ranks cannot.
 	RDMA []string `json:"rdma,omitempty"`
 	TCP  Speed    `json:"tcp,omitzero"` // between the hosts, as lam boot has measured it
 	// Limits are those of the daemon, above which ranks can have none. What is left out is
 	// unlimited, or not known.
 	Limits Limits `json:"limits,omitempty"`
+}
+
+// Crowded reports whether so many nodes on this one machine have to spare its cores.
+func (m *Machine) Crowded(nodes int) bool {
+	const few, perCore = 16, 10
+	return nodes > max(few, perCore*m.Cores)
 }
 
 // Lacks says what prevents a program that ran on machine had from continuing on m, "" when nothing does. A

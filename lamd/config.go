@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 
@@ -174,8 +175,19 @@ func gossipOf(c Config, rest func(context.Context) bool, log zerolog.Logger) mem
 		},
 		Rest: rest, Log: log, Tuning: membership.Tuning{HangGrace: c.hangGrace},
 	}
+	if c.crowded() {
+		// Members that wait for a core would accuse each other, which takes more of the cores. The leader still
+		// finds a lost node with pods at once, as its requests for leases cease.
+		m.Tuning.ProbeInterval, m.Tuning.ProbeTimeout, m.Tuning.GossipInterval = time.Second, 300*time.Millisecond, 500*time.Millisecond
+		m.Tuning.SuspicionMult, m.Tuning.DialTimeout = 1, m.Tuning.ProbeTimeout // a probe that outlasts its dial proves nothing
+	}
 	if c.Identity != nil {
 		m.Cluster, m.SecretKey = c.Identity.Cluster, c.Identity.Gossip
 	}
 	return m
+}
+
+// crowded reports whether the node is one of so many in a local cluster that it has to spare the cores.
+func (c Config) crowded() bool {
+	return c.Identity == nil && (&job.Machine{Cores: runtime.NumCPU()}).Crowded(len(c.Peers))
 }

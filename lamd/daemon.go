@@ -182,7 +182,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 	if machine.Sockets, err = cpus.Sockets(); err != nil {
 		log.Warn().Err(err).Msg("ranks cannot be bound or counted by socket here")
 	}
-	machine.RDMA, machine.TCP = nodelink.RDMA(), cfg.TCP
+	machine.RDMA, machine.TCP, machine.Cores = nodelink.RDMA(), cfg.TCP, runtime.NumCPU()
 	if machine.Limits, err = limits.Own(ctx); err != nil {
 		log.Warn().Err(err).Msg("nobody is told when ranks get lower limits here")
 	}

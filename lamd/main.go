@@ -46,6 +46,9 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	if cfg.crowded() {
+		runtime.GOMAXPROCS(1)
+	}
 	cfg.resting = narrow(runtime.GOMAXPROCS(0))
 	err = Run(ctx, cfg, log)
 	var order halted

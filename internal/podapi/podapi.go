@@ -63,6 +63,8 @@ type PodSpec struct {
 	// LamdSocket is lamd's socket, for PathBarrier; empty for DIR/../../lamd.sock.
 	LamdSocket string `json:"lamd_socket,omitempty"`
 
+	Crowded bool `json:"crowded,omitempty"` // the node shares its cores with very many others, see job.Machine.Crowded
+
 	StartsAgain  bool `json:"starts_again,omitempty"`  // until its first commit, a loss starts the job again: all input is kept
 	JournalStart bool `json:"journal_start,omitempty"` // begin the files' journal of epoch 0, unless another pod has
 	EmptyInput   bool `json:"empty_input,omitempty"`   // the job starts again, and its input had ended without a byte
@@ -119,6 +121,7 @@ type PhaseRequest struct {
 	Peers      json.RawMessage    `json:"peers,omitempty"` // Resume: the other ends of this pod's connections, as stream.Match returned them
 	Lost       []job.PodIndex     `json:"lost,omitempty"`  // Rollback: pods that are rebuilt
 	Book       []job.PodAddress   `json:"book,omitempty"`  // Rollback, Restore: the new address book
+	Moved      []job.PodAddress   `json:"moved,omitempty"` // Rollback: in place of Book, its lines that have changed
 	Placement  []job.PodPlacement `json:"placement,omitempty"`
 	SetDigest  string             `json:"set_digest,omitempty"` // Commit
 	RaftIndex  uint64             `json:"raft_index,omitempty"` // Commit
@@ -144,6 +147,7 @@ type PhaseReply struct {
 	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit: how much run time the ranks lost to the checkpoint after the stall
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
 	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what was not restored, such as overwritten files
+	BookSum   string             `json:"book_sum,omitempty"`   // Stop: of the pod's address book, see BookSum
 	Wrote     bool               `json:"wrote,omitempty"`      // Files: the journals know of files that ranks write
 }
 

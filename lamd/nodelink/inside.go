@@ -185,6 +185,16 @@ func neighbours(link netlink.Link, self job.PodAddress, book []job.PodAddress) e
 	if err := forward(link, self, book); err != nil {
 		return err
 	}
+	have, err := netlink.NeighList(link.Attrs().Index, unix.AF_INET)
+	if err != nil {
+		return fmt.Errorf("nodelink: neighbours: %w", err)
+	}
+	known := make(map[string]string, len(have)) // a recovery changes few, and each change takes a lock of the whole kernel
+	for _, n := range have {
+		if n.State&netlink.NUD_PERMANENT != 0 {
+			known[n.IP.String()] = n.HardwareAddr.String()
+		}
+	}
 	wanted := make(map[string]bool, len(book))
 	for _, p := range book {
 		if p.Pod == self.Pod {
@@ -194,6 +204,9 @@ func neighbours(link netlink.Link, self job.PodAddress, book []job.PodAddress) e
 		if err != nil {
 			return fmt.Errorf("nodelink: pod %d: %w", p.Pod, err)
 		}
+		if wanted[p.IP.String()] = true; known[p.IP.String()] == mac.String() {
+			continue
+		}
 		err = netlink.NeighSet(&netlink.Neigh{
 			LinkIndex: link.Attrs().Index, Family: unix.AF_INET, State: netlink.NUD_PERMANENT,
 			IP: p.IP.AsSlice(), HardwareAddr: mac,
@@ -201,11 +214,6 @@ func neighbours(link netlink.Link, self job.PodAddress, book []job.PodAddress) e
 		if err != nil {
 			return fmt.Errorf("nodelink: neighbour %v is %v: %w", p.IP, mac, err)
 		}
-		wanted[p.IP.String()] = true
-	}
-	have, err := netlink.NeighList(link.Attrs().Index, unix.AF_INET)
-	if err != nil {
-		return fmt.Errorf("nodelink: neighbours: %w", err)
 	}
 	for _, n := range have {
 		if n.State&netlink.NUD_PERMANENT == 0 || wanted[n.IP.String()] {

@@ -58,7 +58,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpAbandon:
 		err = s.GiveUp(ctx, q.Epoch)
 	case podapi.OpStop:
-		r, err = s.stop(ctx)
+		r, err = s.stop(ctx, q)
 	case podapi.OpLoad:
 		s.engine.Load(ctx, q.Epoch, s.procs.Launched)
 	case podapi.OpInputs:
@@ -298,7 +298,7 @@ func (s *supervisor) Renamed(h podapi.Header) {
 
 // stop freezes the ranks of a survivor. Ranks that a user suspended are continued first: their
 // memory is rolled back anyway, and they are stopped again after the release.
-func (s *supervisor) stop(ctx context.Context) (podapi.PhaseReply, error) {
+func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
@@ -311,6 +311,7 @@ func (s *supervisor) stop(ctx context.Context) (podapi.PhaseReply, error) {
 	}
 	s.standStill()
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
+	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
 	if err := s.files.Flush(ctx); err != nil {
 		return r, err
 	}
@@ -349,7 +350,7 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 		// A pod is rebuilt as a whole: its processes share one pid namespace.
 		return podapi.PhaseReply{LostRanks: s.spec.Placement.Ranks}, fmt.Errorf("ranks %v have ended since epoch %d", gone, q.Epoch)
 	}
-	if err := s.link.Move(q.Book); err != nil {
+	if err := s.link.Move(q.NewBook(s.link.Book())); err != nil {
 		return podapi.PhaseReply{}, err
 	}
 	if err := s.files.Refresh(ctx); err != nil {

@@ -161,10 +161,13 @@ func (s *supervisor) scriptOutputs() []string {
 // hostsOf lists the pods of a job as its programs see them.
 func hostsOf(spec *podapi.PodSpec) []remote.Host {
 	var out []remote.Host
+	rooms := make(map[job.PodIndex]int, len(spec.Layout))
+	for _, p := range spec.Layout {
+		rooms[p.Pod] = p.Room
+	}
 	for _, a := range spec.Book {
-		i := slices.IndexFunc(spec.Layout, func(p job.PodPlacement) bool { return p.Pod == a.Pod })
-		if i >= 0 {
-			out = append(out, remote.Host{Name: a.Hostname, IP: a.IP, Slots: spec.Layout[i].Room})
+		if room, ok := rooms[a.Pod]; ok {
+			out = append(out, remote.Host{Name: a.Hostname, IP: a.IP, Slots: room})
 		}
 	}
 	return out

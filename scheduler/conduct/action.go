@@ -96,6 +96,7 @@ type Prefetch struct {
 // Seal makes a holder write the COMMITTED record of an epoch beside the
 // images, with everything that a fresh cluster needs to restart the job. Job
 // is the replicated record (immutable); Pods are the images held there.
+// In a large job, the driver gives most holders a brief record.
 type Seal struct {
 	Ref     Ref
 	Node    job.NodeID

@@ -12,7 +12,10 @@ import (
 
 // scope groups the requests of a phase, so that they can be dropped together.
 // Answers that come after its end are ignored.
-type scope struct{ over bool }
+type scope struct {
+	over bool
+	turns
+}
 
 // call is a request in flight, or waiting to be repeated.
 type call struct {
@@ -21,6 +24,7 @@ type call struct {
 	scope   *scope
 	make    func(ref Ref, timeout time.Duration) Action
 	done    func(Done)
+	limit   time.Duration // from the first try to until
 	until   time.Duration // no repetition that would begin later than this; 0 = repeat for ever
 	each    time.Duration // time-out of one try
 	late    time.Duration // in flight: taken as unreachable when no answer came by then
@@ -39,13 +43,22 @@ const slack = time.Second
 // first. An action that cannot be delivered is repeated for at most limit (0 = for ever). The parameter each
 // bounds a single try.
 func (l *Leader) request(s *scope, limit, each time.Duration, mk func(Ref, time.Duration) Action, done func(Done)) *call {
-	c := &call{scope: s, make: mk, done: done, each: each}
-	if limit > 0 {
-		c.until = l.now + limit
+	c := &call{scope: s, make: mk, done: done, limit: limit, each: each}
+	if l.atOnce > 0 && takesTurns(mk(0, each)) {
+		l.enqueue(c)
+	} else {
+		l.begin(c)
+	}
+	return c
+}
+
+// begin makes the first try of a request.
+func (l *Leader) begin(c *call) {
+	if c.limit > 0 {
+		c.until = l.now + c.limit
 	}
 	l.send(c)
 	c.first = c.ref
-	return c
 }
 
 func (l *Leader) send(c *call) {

@@ -125,9 +125,13 @@ func (c *conductor) committed(j *scheduler.Job) {
 // remember keeps what a later record may have dropped.
 func (c *conductor) remember() {
 	if r := c.j.Recovery; r != nil {
+		listed := map[scheduler.OldPod]bool{}
+		for _, o := range c.places {
+			listed[o] = true
+		}
 		for _, o := range r.Old {
-			if !slices.Contains(c.places, o) {
-				c.places = append(c.places, o)
+			if !listed[o] {
+				c.places, listed[o] = append(c.places, o), true
 			}
 		}
 	}
@@ -251,7 +255,7 @@ func (c *conductor) podSpec(p job.PodIndex, restore bool) podapi.PodSpec {
 	return podapi.PodSpec{
 		Header: c.header(c.attempt), Spec: c.j.Spec, Node: c.j.Pods[p].Node, Boot: c.j.Pods[p].Boot,
 		Placement: c.layout[p], Book: c.book, Layout: c.layout,
-		Restore: restore, LeaseMS: c.l.cfg.Lease.Milliseconds(),
+		Restore: restore, LeaseMS: c.l.cfg.Lease.Milliseconds(), Crowded: c.l.atOnce > 0,
 		StartsAgain: c.j.StartsAgain(), JournalStart: c.j.StartsAgain() && (!restore || c.j.Recovery.Launching),
 		EmptyInput: again && c.j.Input.Empty, NeedsInput: again && !c.j.Input.Empty,
 	}

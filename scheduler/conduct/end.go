@@ -49,9 +49,10 @@ func (c *conductor) end(rec *recovery) {
 		}
 	}
 	var last []scheduler.OldPod
+	listed := map[scheduler.OldPod]bool{}
 	for _, o := range c.places {
-		if c.l.st.IsAlive(o.Place) && !slices.Contains(last, o) {
-			last = append(last, o)
+		if c.l.st.IsAlive(o.Place) && !listed[o] {
+			last, listed[o] = append(last, o), true
 		}
 	}
 	c.closing.left = len(last)

@@ -15,48 +15,17 @@ func (c *conductor) launch() {
 	c.attempt = c.l.attempt
 	pods := c.pods()
 	left := len(pods)
-	waiting := pods
-	var next func()
-	next = func() {
-		if len(waiting) == 0 {
-			return
-		}
-		p := waiting[0]
-		waiting = waiting[1:]
+	for _, p := range pods {
 		c.startPod(p, false, c.l.cfg.StartMax, func(d Done) {
 			if d.Failure != nil {
 				c.launchFailed(p, d.Failure)
 				return
 			}
-			next()
 			if left--; left == 0 {
 				c.l.propose(c.scope, scheduler.Command{Started: &scheduler.Started{Job: c.id, Incarnation: c.inc}}, func(Done) {})
 			}
 		})
 	}
-	for range c.startsAtOnce() {
-		next()
-	}
-}
-
-// The nodes of a local cluster share the cores of one machine. If very many of them built their pods at once,
-// the leader would get too little processor time to keep its leadership.
-const (
-	crowd     = 16 // nodes on one machine
-	crowdWave = 2  // ... with more nodes than that, pods are built this many at a time
-)
-
-// startsAtOnce returns how many pods of a new job are started without waiting for others.
-func (c *conductor) startsAtOnce() int {
-	sharing := map[string]int{}
-	for _, n := range c.l.st.AliveNodes() {
-		if m := n.Machine; m != nil && m.Kernel != "" {
-			if sharing[m.Kernel]++; sharing[m.Kernel] > crowd {
-				return crowdWave
-			}
-		}
-	}
-	return len(c.j.Pods)
 }
 
 func (c *conductor) startPod(p job.PodIndex, restore bool, limit time.Duration, done func(Done)) {

@@ -23,7 +23,9 @@ type Leader struct {
 	jobs    map[job.ID]*conductor
 	ids     []job.ID // of jobs, ascending
 	calls   map[Ref]*call
-	alarms  alarms // of calls
+	alarms  alarms   // of calls
+	atOnce  int      // see turnsAtOnce
+	paced   []*scope // those with requests that wait for their turn
 	lastRef Ref
 	attempt uint64        // numbers checkpoints and recoveries of this term
 	decided time.Duration // when the newest DeclareDead or Recover was proposed
@@ -104,12 +106,14 @@ func (l *Leader) tick() {
 			c.tick()
 		}
 	}
+	l.tickTurns()
 }
 
 // Next returns when a Tick is due; ok is false when none is.
 func (l *Leader) Next() (at time.Duration, ok bool) {
 	var d deadline
 	l.nextCall(&d)
+	l.nextTurn(&d)
 	l.guard.next(&d)
 	for _, c := range l.jobs {
 		c.next(&d)
@@ -142,6 +146,7 @@ func (l *Leader) committed(st *scheduler.State) {
 	for i, n := range l.open {
 		l.openAt[n.ID] = i + 1
 	}
+	l.atOnce = turnsAtOnce(st)
 	l.guard.committed()
 	for _, id := range st.JobIDs() {
 		j := st.Jobs[id]

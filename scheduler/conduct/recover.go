@@ -31,6 +31,7 @@ type recovery struct {
 	freeing  time.Duration             // how long the kernel may take to free the memory of the largest pod
 	killed   map[scheduler.OldPod]bool // old builds on living nodes that are gone
 	building map[job.PodIndex]bool     // supervisors asked for
+	books    map[job.PodIndex]string   // PhaseReply.BookSum of the survivors
 	files    filesStep
 	ready    []job.PodIndex // lost pods to restore once the files are back
 	left     int            // pods that are not whole yet
@@ -59,7 +60,7 @@ func (c *conductor) recover(adopted bool) {
 	c.attempt = c.l.attempt
 	r := &recovery{
 		r: c.j.Recovery, begun: c.l.now, killed: map[scheduler.OldPod]bool{},
-		building: map[job.PodIndex]bool{}, left: len(c.j.Pods), ms: map[string]float64{},
+		building: map[job.PodIndex]bool{}, books: map[job.PodIndex]string{}, left: len(c.j.Pods), ms: map[string]float64{},
 	}
 	r.files = filesStep{done: !c.j.Spec.Undoes(), unbuilt: len(r.r.Lost)}
 	r.files.unchecked = r.r.OnConflict != job.ConflictLeave && r.r.Epoch > 0 && len(r.r.Lost) > 0
@@ -150,10 +151,12 @@ func (c *conductor) survivors() []job.PodIndex {
 // still waits for a node. stopped is called in between.
 func (c *conductor) stopSurvivors(stopped func()) {
 	r := c.rec
-	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Lost = r.r.LostPods() }
+	lost := r.r.LostPods()
+	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Lost = lost }
 	stop := c.recoveryPhase(podapi.OpStop, fill)
 	stop.limit += r.freeing // it ends the forks of a checkpoint under way
 	c.all(stop, c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
+		r.books[p] = rep.BookSum
 		if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "stop", &apierror.Error{Text: fmt.Sprintf("ranks %v are lost", rep.LostRanks)})
 		}
@@ -174,10 +177,7 @@ func (c *conductor) stopSurvivors(stopped func()) {
 
 func (c *conductor) rollback() {
 	r := c.rec
-	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
-		q.Lost, q.Book, q.Placement = r.r.LostPods(), c.book, c.layout
-	}
-	c.all(c.returnPhase(podapi.OpRollback, fill), c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
+	c.all(c.returnPhase(podapi.OpRollback, c.tellBook()), c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "rollback", &apierror.Error{Text: fmt.Sprintf("ranks %v could not be put back", rep.LostRanks)})
 			return

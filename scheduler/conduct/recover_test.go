@@ -252,6 +252,18 @@ func TestWhatPodsAreTold(t *testing.T) {
 	}
 }
 
+// A survivor that has the other lines of the address book gets only those of the lost pods.
+func TestSurvivorsGetWhatHasMoved(t *testing.T) {
+	s := newStepped(t, 1, nil)
+	old := s.st.Book(s.job())
+	s.lose()
+	s.answer(Done{Reply: &podapi.PhaseReply{BookSum: podapi.BookSum(old, []job.PodIndex{1})}}, "stop 0")
+	q := s.find("rollback 0").(Call).Request //nolint:errcheck,forcetypeassert // by its name
+	if len(q.Book)+len(q.Placement) != 0 || len(q.Moved) != 1 || !slices.Equal(q.NewBook(old), s.st.Book(s.job())) {
+		t.Errorf("rollback: %+v", q)
+	}
+}
+
 // TestLaunchFailures: how a job ends whose pods cannot be started.
 func TestLaunchFailures(t *testing.T) {
 	for name, c := range map[string]struct {

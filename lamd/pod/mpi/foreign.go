@@ -34,6 +34,13 @@ const (
 	lookShare = 100 // checks may use 1/lookShare of a core
 )
 
+// On a crowded machine these shares would add up to whole cores. There only the first pods of a job check that
+// often, which is enough as ranks mostly do the same; the others do so once they have seen the library.
+const (
+	eagerPods   = 4
+	crowdedLook = 2 * time.Second
+)
+
 // watchForeign looks for ranks that use Open MPI, until all ranks have spoken to the
 // PMI server. It reports them again after a recovery, which makes earlier events
 // void.
@@ -45,6 +52,10 @@ func (l *Library) watchForeign(ctx context.Context) error {
 	defer runtime.UnlockOSThread()
 	told := map[job.Rank]job.Incarnation{}
 	look := mpiLook{flags: map[string]initFlag{}, sys: kernel.New(nil)}
+	least := lookAfter
+	if p := l.cfg.Pod; p.Crowded && p.Placement.Pod >= eagerPods {
+		least = crowdedLook
+	}
 	for wait := lookAfter; ; {
 		select {
 		case <-ctx.Done():
@@ -68,7 +79,7 @@ func (l *Library) watchForeign(ctx context.Context) error {
 				l.unserved(r, "Open MPI ("+lib+")")
 			}
 			if wait = lookAfter; !loaded {
-				wait = max(wait, lookShare*(threadTime()-began))
+				wait = max(least, lookShare*(threadTime()-began))
 			}
 			break // one is enough: the ranks of a job mostly do the same
 		}

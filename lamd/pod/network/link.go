@@ -123,6 +123,12 @@ func (l *Link) place() (self job.PodAddress, book []job.PodAddress, state int) {
 	return l.self, l.book, l.state
 }
 
+// Book returns the address book, which the caller must not change.
+func (l *Link) Book() []job.PodAddress {
+	_, book, _ := l.place()
+	return book
+}
+
 // Join implements stream.Hosts.
 //
 // Expected errors: those of frames.Keeper; one that says that the link is not a TAP link (other
