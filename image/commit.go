@@ -32,6 +32,18 @@ type Commit struct {
 	SetDigest string                  `json:"set_digest"` // SetDigest(Pods)
 	Pods      map[job.PodIndex]string `json:"pods"`       // Written.Digest by pod, all pods of the job
 	Record    json.RawMessage         `json:"record"`     // the job record, opaque here
+
+	// Brief says that Pods and Record are left out. They grow with the job, so only some nodes of a large one
+	// keep them.
+	Brief bool `json:"brief,omitempty"`
+}
+
+// consistent reports whether c agrees with itself.
+func (c *Commit) consistent() bool {
+	if c.Brief {
+		return c.SetDigest != "" && len(c.Pods) == 0
+	}
+	return c.SetDigest == SetDigest(c.Pods)
 }
 
 // SetDigest returns the digest of a whole epoch from those of its pods.
@@ -45,14 +57,14 @@ func SetDigest(pods map[job.PodIndex]string) string {
 
 // MarkCommitted makes the COMMITTED record of c.Epoch, durably. The epoch must be stored here at
 // least in part. Repeating it is harmless; a newer record of the same images, by its RaftIndex,
-// replaces the one that is there.
+// replaces the one that is there. A whole record replaces a brief one, and a brief one replaces none.
 //
 // Expected errors: ErrCorrupt when c contradicts itself or the record that is
 // there, ErrVersion when that is of another version, fs.ErrNotExist without images,
 // those of the file system.
 func (d *JobDir) MarkCommitted(c Commit) error {
 	c.Version = Version
-	if c.Job != d.id || c.SetDigest != SetDigest(c.Pods) {
+	if c.Job != d.id || !c.consistent() {
 		return fmt.Errorf("%w: commit of job %d epoch %d does not match its digests", ErrCorrupt, c.Job, c.Epoch)
 	}
 	if old, err := d.Committed(c.Epoch); errors.Is(err, ErrVersion) {
@@ -61,7 +73,7 @@ func (d *JobDir) MarkCommitted(c Commit) error {
 		if old.SetDigest != c.SetDigest {
 			return fmt.Errorf("%w: job %d epoch %d is committed with other digests", ErrCorrupt, c.Job, c.Epoch)
 		}
-		if old.RaftIndex >= c.RaftIndex {
+		if c.Brief || !old.Brief && old.RaftIndex >= c.RaftIndex {
 			return nil
 		}
 	}
@@ -132,7 +144,7 @@ func parseCommit(b []byte) (Commit, error) {
 	if err := checkVersion("COMMITTED record", c.Version); err != nil {
 		return Commit{}, err
 	}
-	if c.SetDigest != SetDigest(c.Pods) {
+	if !c.consistent() {
 		return Commit{}, fmt.Errorf("%w: digests of the COMMITTED record", ErrCorrupt)
 	}
 	return c, nil

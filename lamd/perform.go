@@ -36,6 +36,8 @@ func (d *Daemon) perform(ctx context.Context, kind nodeapi.Kind, id job.PodID, b
 			return nil, apierror.New(apierror.Malformed, "copy: %w", err)
 		}
 		return orNothing(d.images.Copy(ctx, in))
+	case nodeapi.Met:
+		return carryOut(ctx, body, func(_ context.Context, x nodeapi.Exchange) error { return d.node.Met(id, x) })
 	case nodeapi.Barriers:
 		return orNothing(d.node.Barriers(ctx, id))
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -134,9 +135,14 @@ func (s *Stores) withRecords(ctx context.Context, id job.ID, held map[job.NodeID
 // Expected errors: apierror.NoSuch, naming what is missing.
 func assemble(held map[job.NodeID][]nodeapi.HeldEpoch, id job.ID, want job.Epoch) (scheduler.Job, error) {
 	var commits []image.Commit
+	why := fmt.Sprintf("no committed image of job %d on any living node", id)
 	for _, hs := range held {
 		for _, h := range hs {
-			if want == 0 || h.Commit.Epoch == want {
+			switch {
+			case want != 0 && h.Commit.Epoch != want:
+			case h.Commit.Brief:
+				why = fmt.Sprintf("job %d: the nodes with the images of its first ranks are missing", id)
+			default:
 				commits = append(commits, h.Commit)
 			}
 		}
@@ -146,7 +152,6 @@ func assemble(held map[job.NodeID][]nodeapi.HeldEpoch, id job.ID, want job.Epoch
 	slices.SortFunc(commits, func(x, y image.Commit) int {
 		return cmp.Or(cmp.Compare(y.Epoch, x.Epoch), cmp.Compare(y.RaftIndex, x.RaftIndex), cmp.Compare(x.SetDigest, y.SetDigest))
 	})
-	why := fmt.Sprintf("no committed image of job %d on any living node", id)
 	for i, c := range commits {
 		if i > 0 && c.Epoch == commits[i-1].Epoch && c.SetDigest == commits[i-1].SetDigest {
 			continue
@@ -210,6 +215,9 @@ func lastLife(j *scheduler.Job, held map[job.NodeID][]nodeapi.HeldEpoch) (string
 	read := map[string]scheduler.Job{} // most nodes have the same records
 	for _, hs := range held {
 		for _, h := range hs {
+			if h.Commit.Brief {
+				continue
+			}
 			o, ok := read[string(h.Commit.Record)]
 			if !ok {
 				if json.Unmarshal(h.Commit.Record, &o) != nil {
@@ -233,7 +241,7 @@ func lastLife(j *scheduler.Job, held map[job.NodeID][]nodeapi.HeldEpoch) (string
 func storedBefore(j *scheduler.Job, e *scheduler.Epoch, held map[job.NodeID][]nodeapi.HeldEpoch) *scheduler.Epoch {
 	for _, hs := range held {
 		for _, h := range hs {
-			if j.Shared == nil || h.Commit.Epoch >= e.Epoch || !slices.Contains(j.Shared.Epochs, h.Commit.Epoch) {
+			if j.Shared == nil || h.Commit.Brief || h.Commit.Epoch >= e.Epoch || !slices.Contains(j.Shared.Epochs, h.Commit.Epoch) {
 				continue
 			}
 			if whole := wholeEpoch(h.Commit, len(e.Images), held); whole != nil {
@@ -280,9 +288,10 @@ func ownedBy(s *job.Spec, c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoc
 // heldImages returns e, which c committed, with the nodes that hold its images.
 func heldImages(e scheduler.Epoch, c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) (scheduler.Epoch, error) {
 	e.Images = slices.Clone(e.Images)
+	by := holders(c, held)
 	for i := range e.Images {
 		im := &e.Images[i]
-		im.Holders = holders(c, im.Pod, held)
+		im.Holders = by[im.Pod]
 		if len(im.Holders) == 0 {
 			return e, fmt.Errorf("job %d epoch %d: no intact image for ranks %v", c.Job, c.Epoch, im.Written.Ranks)
 		}
@@ -294,7 +303,7 @@ func heldImages(e scheduler.Epoch, c image.Commit, held map[job.NodeID][]nodeapi
 func commitOf(e scheduler.Epoch, held map[job.NodeID][]nodeapi.HeldEpoch) (image.Commit, bool) {
 	for _, hs := range held {
 		for _, h := range hs {
-			if h.Commit.Epoch == e.Epoch && h.Commit.SetDigest == e.SetDigest {
+			if h.Commit.Epoch == e.Epoch && h.Commit.SetDigest == e.SetDigest && !h.Commit.Brief {
 				return h.Commit, true
 			}
 		}
@@ -302,16 +311,20 @@ func commitOf(e scheduler.Epoch, held map[job.NodeID][]nodeapi.HeldEpoch) (image
 	return image.Commit{}, false
 }
 
-// holders lists the nodes that hold exactly the image of a pod that c committed.
-func holders(c image.Commit, pod job.PodIndex, held map[job.NodeID][]nodeapi.HeldEpoch) []job.NodeID {
-	var out []job.NodeID
-	for node, hs := range held {
-		for _, h := range hs {
-			if h.Commit.Epoch == c.Epoch && h.Commit.SetDigest == c.SetDigest && h.Pods[pod] == c.Pods[pod] && c.Pods[pod] != "" {
-				out = append(out, node)
+// holders lists for each pod the nodes that hold exactly the image that c committed.
+func holders(c image.Commit, held map[job.NodeID][]nodeapi.HeldEpoch) map[job.PodIndex][]job.NodeID {
+	out := map[job.PodIndex][]job.NodeID{}
+	for _, node := range slices.Sorted(maps.Keys(held)) {
+		for _, h := range held[node] {
+			if h.Commit.Epoch != c.Epoch || h.Commit.SetDigest != c.SetDigest {
+				continue
+			}
+			for pod, digest := range h.Pods {
+				if digest != "" && digest == c.Pods[pod] {
+					out[pod] = append(out[pod], node)
+				}
 			}
 		}
 	}
-	slices.Sort(out)
 	return out
 }

@@ -60,6 +60,10 @@ func TestAssemble(t *testing.T) {
 	forged.Commit.Record = lamdtest.JSON(t, scheduler.Job{ID: 7, Spec: job.Spec{Groups: []uint32{0}}, Epochs: recordOf(t, forged).Epochs})
 	stolen := heldOf(t, 3, "a", 0, 1)
 	stolen.UID++
+	brief := func(h nodeapi.HeldEpoch) nodeapi.HeldEpoch {
+		h.Commit.Brief, h.Commit.Pods, h.Commit.Record, h.Commit.RaftIndex = true, nil, json.RawMessage("null"), 99
+		return h
+	}
 	for name, c := range map[string]struct {
 		held  map[job.NodeID][]nodeapi.HeldEpoch
 		want  job.Epoch // asked for
@@ -68,6 +72,11 @@ func TestAssemble(t *testing.T) {
 		say   string
 	}{
 		"nothing": {say: "no committed image of job 7"},
+		"one node has the record": {
+			held:  map[job.NodeID][]nodeapi.HeldEpoch{"n1": {brief(heldOf(t, 3, "a", 1))}, "n2": {heldOf(t, 3, "a", 0)}},
+			epoch: 3, by: [][]job.NodeID{{"n2"}, {"n1"}},
+		},
+		"no node has the record": {held: map[job.NodeID][]nodeapi.HeldEpoch{"n1": {brief(heldOf(t, 3, "a", 1))}}, say: "first ranks are missing"},
 		"one node": {
 			held: map[job.NodeID][]nodeapi.HeldEpoch{"n1": {heldOf(t, 3, "a", 0, 1)}}, epoch: 3, by: [][]job.NodeID{{"n1"}, {"n1"}},
 		},

@@ -23,9 +23,10 @@ type saving struct {
 	job    *scheduler.Job
 	e      *scheduler.Epoch
 	dir    string
-	nodes  []job.NodeID // that hold images of it
-	before []job.Epoch  // what the directory had
-	sealed bool         // as far as is known, other clusters may restart it
+	nodes  []job.NodeID                  // that hold images of it
+	held   map[job.NodeID][]job.PodIndex // ... and which
+	before []job.Epoch                   // what the directory had
+	sealed bool                          // as far as is known, other clusters may restart it
 }
 
 // Save stores a committed epoch of a job in a shared directory as well, and then removes
@@ -46,8 +47,13 @@ func (s *Stores) Save(ctx context.Context, id job.ID, epoch job.Epoch, dir strin
 	if v.e == nil {
 		return 0, apierror.New(apierror.Stale, "newer epochs replaced %d before it was there: try again", epoch)
 	}
+	v.held = map[job.NodeID][]job.PodIndex{}
 	for _, im := range v.e.Images {
-		v.nodes = append(v.nodes, slices.DeleteFunc(slices.Clone(im.Holders), func(n job.NodeID) bool { return slices.Contains(v.nodes, n) })...)
+		for _, n := range im.Holders {
+			if v.held[n] = append(v.held[n], im.Pod); len(v.held[n]) == 1 {
+				v.nodes = append(v.nodes, n)
+			}
+		}
 	}
 	if err := v.claim(ctx); err != nil {
 		return 0, err
@@ -165,7 +171,7 @@ func (v *saving) request(op nodeapi.SharedOp) nodeapi.SharedRequest {
 	return r
 }
 
-// tellNodes writes the directory into the epoch's record on its nodes, before other
+// tellNodes writes the directory into the epoch's record on the nodes that keep it, before other
 // clusters can restart the job from there. Records of later epochs name it anyway.
 func (v *saving) tellNodes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, nodeapi.ShortMax)
@@ -178,6 +184,9 @@ func (v *saving) tellNodes(ctx context.Context) {
 	c, err := nodeapi.Sealed(j, *v.e)
 	c.RaftIndex = st.Index
 	nodeapi.AtMost(askAtOnce, len(v.nodes), func(i int) {
+		if !nodeapi.KeepsRecord(*v.e, v.held[v.nodes[i]]) {
+			return
+		}
 		err := err
 		if err == nil {
 			err = v.Peers.Call(ctx, v.nodes[i], http.MethodPost, "/v1/node/seal", nodeapi.SealRequest{Commit: c}, nil)

@@ -27,7 +27,11 @@ func askOf(act conduct.Action) (nodeapi.Ask, bool) {
 		return newAsk(a.Ref, a.To, job.PodID{Job: a.Job, Pod: a.Pod}, a.Timeout, nodeapi.Copy, copyOf(a), ""), a.Urgent
 	case conduct.Seal:
 		r, err := sealOf(a)
-		return newAsk(a.Ref, a.Node, job.PodID{Job: a.Job.ID}, a.Timeout, nodeapi.Seal, r, ""), err == nil
+		step := ""
+		if r.Commit.Brief { // apart from the large ones, which would travel with them
+			step = "brief"
+		}
+		return newAsk(a.Ref, a.Node, job.PodID{Job: a.Job.ID}, a.Timeout, nodeapi.Seal, r, step), err == nil
 	case conduct.PullBarriers:
 		return newAsk(a.Ref, a.Node, job.PodID{Job: a.Job, Pod: a.Pod}, a.Timeout, nodeapi.Barriers, struct{}{}, ""), true
 	}
@@ -35,7 +39,7 @@ func askOf(act conduct.Action) (nodeapi.Ask, bool) {
 }
 
 // asker is askOf for the actions of one step. The COMMITTED record of an epoch grows with the job
-// and is the same for all holders: it is encoded once, and their asks share it.
+// and is the same for all that keep it: it is encoded once, and their asks share it.
 type asker struct {
 	seal conduct.Seal // the last one
 	ask  nodeapi.Ask  // ... and what became of it
@@ -43,6 +47,7 @@ type asker struct {
 
 func (k *asker) of(act conduct.Action) (nodeapi.Ask, bool) {
 	s, seal := act.(conduct.Seal)
+	seal = seal && nodeapi.KeepsRecord(s.Epoch, s.Pods)
 	if seal && s.Job == k.seal.Job && s.Epoch.Epoch == k.seal.Epoch.Epoch {
 		return newAsk(s.Ref, s.Node, k.ask.Pod, s.Timeout, nodeapi.Seal, k.ask.Body, ""), true
 	}
@@ -70,6 +75,9 @@ func copyOf(a conduct.Copy) nodeapi.CopyRequest {
 
 // sealOf is the request that a Seal stands for.
 func sealOf(a conduct.Seal) (nodeapi.SealRequest, error) {
+	if !nodeapi.KeepsRecord(a.Epoch, a.Pods) {
+		return nodeapi.SealRequest{Commit: nodeapi.Briefly(a.Job, a.Epoch)}, nil
+	}
 	c, err := nodeapi.Sealed(a.Job, a.Epoch)
 	return nodeapi.SealRequest{Commit: c}, err
 }

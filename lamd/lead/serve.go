@@ -173,10 +173,10 @@ func belongs(j *scheduler.Job, k nodeapi.PodKey, ask nodeapi.LeaseAsk) bool {
 }
 
 // barrier waits until every pod of the job has arrived.
-func (l *Lead) barrier(ctx context.Context, f podapi.Barrier) (podapi.BarrierReply, error) {
+func (l *Lead) barrier(ctx context.Context, f podapi.Barrier) (nodeapi.BarrierAnswer, error) {
 	t := l.term()
 	if t == nil {
-		return podapi.BarrierReply{}, nodeapi.ErrNotLeading
+		return nodeapi.BarrierAnswer{}, nodeapi.ErrNotLeading
 	}
 	return t.barrier(ctx, f)
 }

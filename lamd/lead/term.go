@@ -10,8 +10,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -37,7 +35,7 @@ type term struct {
 	mu      sync.Mutex // guards all below
 	queue   []func(*conduct.Leader) []conduct.Action
 	ended   bool
-	tickets map[conduct.Ticket]chan<- any // conduct.Answer or conduct.BarrierAnswer; capacity 1
+	tickets map[conduct.Ticket]chan<- any // conduct.Answer or meeting; capacity 1
 	last    conduct.Ticket
 }
 
@@ -161,8 +159,10 @@ func (t *term) carryOut(ctx context.Context, jobs *sync.WaitGroup, acts []conduc
 		case conduct.Answer:
 			t.settle(act.Ticket, act)
 		case conduct.BarrierAnswer:
-			for _, id := range act.Tickets {
-				t.settle(id, act)
+			if t.actor.spreads(act) {
+				jobs.Go(func() { t.meet(t.actor.spread(ctx, t.number, act)) })
+			} else {
+				t.meet(meeting{BarrierAnswer: act})
 			}
 		case conduct.Drop:
 			jobs.Go(func() { t.drop(act) })
@@ -273,22 +273,6 @@ func (t *term) verb(ctx context.Context, v conduct.Verb) (conduct.Answer, error)
 		return ans, f.WithExit(cmp.Or(f.Exit, job.ExitInternal))
 	}
 	return ans, nil
-}
-
-// barrier waits until every pod of the job has arrived.
-func (t *term) barrier(ctx context.Context, f podapi.Barrier) (podapi.BarrierReply, error) {
-	a, err := t.ask(ctx, func(id conduct.Ticket) conduct.Event { return conduct.Barrier{Ticket: id, Barrier: f} })
-	if err != nil {
-		return podapi.BarrierReply{}, err
-	}
-	ans, ok := a.(conduct.BarrierAnswer)
-	if !ok {
-		return podapi.BarrierReply{}, fmt.Errorf("answer of type %T to a barrier", a)
-	}
-	if ans.Stale {
-		return podapi.BarrierReply{}, apierror.New(apierror.Stale, "barrier of an older incarnation")
-	}
-	return ans.Reply, nil
 }
 
 // look has the core answer a question between two steps.

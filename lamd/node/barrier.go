@@ -35,12 +35,39 @@ func (n *Node) RelayBarrier(w http.ResponseWriter, r *http.Request) {
 		apierror.Write(w, err)
 		return
 	}
-	var out podapi.BarrierReply
+	var out nodeapi.BarrierAnswer
 	if err := n.cfg.Leader.Call(r.Context(), "/v1/fence", json.RawMessage(body), &out); err != nil {
 		apierror.Write(w, err)
 		return
 	}
-	nodeapi.WriteJSON(w, out)
+	if out.Sent == "" {
+		nodeapi.WriteJSON(w, out.BarrierReply)
+		return
+	}
+	if p, ok := n.pods.get(job.PodID{Job: f.Job, Pod: f.Pod}); ok {
+		if x := p.exchange.Load(); x != nil && x.Name == out.Sent {
+			p.exchange.CompareAndSwap(x, nil)
+			nodeapi.WriteJSON(w, struct {
+				podapi.BarrierReply
+				Puts json.RawMessage `json:"puts"`
+			}{out.BarrierReply, x.Puts})
+			return
+		}
+	}
+	// The supervisor asks again, and then gets an answer of its own.
+	apierror.Write(w, apierror.New(apierror.Unavailable, "barrier %d: its data are no longer on this node", f.Seq))
+}
+
+// Met keeps the data of a PMI barrier for a pod that waits there.
+//
+// Expected errors: apierror.NoSuch.
+func (n *Node) Met(id job.PodID, x nodeapi.Exchange) error {
+	p, ok := n.pods.get(id)
+	if !ok {
+		return apierror.New(apierror.NoSuch, "no pod %v", id)
+	}
+	p.exchange.Store(&x)
+	return nil
 }
 
 // mayBarrier checks the caller that posts a barrier: it must be the job's owner or the user

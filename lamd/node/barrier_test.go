@@ -76,3 +76,27 @@ func TestWhoMayPostABarrier(t *testing.T) {
 		})
 	}
 }
+
+// A supervisor gets the data that came through the tree with the leader's answer. Without them it must ask again.
+func TestBarrierWithDataSentBefore(t *testing.T) {
+	mux := http.NewServeMux()
+	nodeapi.Answer(mux, "POST /v1/fence", func(_ context.Context, f podapi.Barrier) (nodeapi.BarrierAnswer, error) {
+		return nodeapi.BarrierAnswer{BarrierReply: podapi.BarrierReply{Seq: f.Seq}, Sent: "2.1"}, nil
+	})
+	id, m := job.PodID{Job: 7}, newPods(t.TempDir(), nil, nil, zerolog.Nop())
+	m.all[id] = &localPod{id: id, spec: podapi.PodSpec{Header: podapi.Header{Job: 7}}}
+	lead := &nodeapi.Leader{Who: lamdtest.Leading("n1").Who, Peers: lamdtest.Peers(t, lamdtest.Nodes{"n1": mux})}
+	n := &Node{cfg: Config{Leader: lead}, pods: m, agent: &agent{node: "n1", pods: m, log: zerolog.Nop()}}
+	for name, want := range map[string]int{"1.1": http.StatusServiceUnavailable, "2.1": http.StatusOK} {
+		if err := n.Met(id, nodeapi.Exchange{Name: name, Puts: []byte(`{"k":"v"}`)}); err != nil {
+			t.Fatal(err)
+		}
+		r := httptest.NewRequest(http.MethodPost, podapi.PathBarrier, bytes.NewReader(lamdtest.JSON(t, podapi.Barrier{Header: podapi.Header{Job: 7}, Seq: 3})))
+		w := httptest.NewRecorder()
+		n.RelayBarrier(w, r.WithContext(control.WithCaller(r.Context(), control.Caller{UID: uint32(os.Getuid())})))
+		var got podapi.BarrierReply
+		if lamdtest.Parse(t, w.Body.Bytes(), &got); w.Code != want || want == http.StatusOK && (got.Seq != 3 || got.Puts["k"] != "v") {
+			t.Errorf("with the data of %s: status %d, %s", name, w.Code, w.Body)
+		}
+	}
+}

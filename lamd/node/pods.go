@@ -75,18 +75,19 @@ type pods struct {
 // localPod is a supervisor of this node. Once it is in the manager, only procs, net and the
 // fields from ending on change.
 type localPod struct {
-	id     job.PodID
-	dir    string
-	spec   podapi.PodSpec
-	procs  []process // supervisor, pod-init; empty when not known. Guarded by pods.busy
-	net    *os.File  // network namespace of the pod, nil when not known. Guarded by pods.busy
-	client *http.Client
-	done   context.Context //nolint:containedctx // ends when the pod was taken out of the manager
-	cancel context.CancelFunc
-	ending atomic.Bool  // a stale or deaf pod is being ended
-	deaf   atomic.Int32 // renewals in a row that the supervisor did not answer
-	leased atomic.Int64 // when its newest lease was asked for, by nodeapi.BootTime
-	judged bool         // see pods.judge. Guarded by pods.busy
+	id       job.PodID
+	dir      string
+	spec     podapi.PodSpec
+	procs    []process // supervisor, pod-init; empty when not known. Guarded by pods.busy
+	net      *os.File  // network namespace of the pod, nil when not known. Guarded by pods.busy
+	client   *http.Client
+	done     context.Context //nolint:containedctx // ends when the pod was taken out of the manager
+	cancel   context.CancelFunc
+	ending   atomic.Bool                      // a stale or deaf pod is being ended
+	deaf     atomic.Int32                     // renewals in a row that the supervisor did not answer
+	leased   atomic.Int64                     // when its newest lease was asked for, by nodeapi.BootTime
+	exchange atomic.Pointer[nodeapi.Exchange] // the newest, until the supervisor gets it
+	judged   bool                             // see pods.judge. Guarded by pods.busy
 
 	readings atomic.Pointer[[]meter.Reading] // from the answer to the last renewal
 }

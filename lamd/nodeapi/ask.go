@@ -19,13 +19,14 @@ const (
 	Copy     Kind = "copy"   // CopyRequest -> CopyReply
 	Seal     Kind = "seal"   // SealRequest
 	Barriers Kind = "fences" // nothing -> []podapi.Barrier
+	Met      Kind = "met"    // Exchange
 )
 
 // Ask is a request to one node, among requests to many.
 type Ask struct {
 	Ref     uint64 // distinguishes it from the others
 	Node    job.NodeID
-	Pod     job.PodID // the pod concerned; Phase and Barriers use its number
+	Pod     job.PodID // the pod concerned; Phase, Barriers and Met use its number
 	Kind    Kind
 	Step    string // of a Phase: its op. Asks that travel together have the same
 	Body    any

@@ -27,5 +27,5 @@
 //	POST /v1/anew                  job.NodeID -> scheduler.Seat, of a node without a log
 //	POST /v1/report                PodReport
 //	POST /v1/lease                 LeaseAsk -> LeaseGrant
-//	POST /v1/fence                 podapi.Barrier -> podapi.BarrierReply
+//	POST /v1/fence                 podapi.Barrier -> BarrierAnswer
 package nodeapi

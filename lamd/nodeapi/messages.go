@@ -1,6 +1,7 @@
 package nodeapi
 
 import (
+	"encoding/json"
 	"slices"
 
 	"github.com/lampause/lampause/image"
@@ -111,6 +112,19 @@ type PodReport struct {
 	Built job.Incarnation `json:"built"`          // incarnation in which the pod was built
 	Gone  bool            `json:"gone,omitempty"` // no process of the pod is left
 	Event *podapi.Event   `json:"event,omitempty"`
+}
+
+// Exchange is what the pods of a job have put at a PMI barrier. It grows with the job, so in a large one it
+// reaches the nodes through the tree, before the leader answers their arrivals.
+type Exchange struct {
+	Name string          `json:"name"` // unique in the cluster
+	Puts json.RawMessage `json:"puts"` // podapi.BarrierReply.Puts
+}
+
+// BarrierAnswer is the leader's answer to an arrival at a PMI barrier.
+type BarrierAnswer struct {
+	podapi.BarrierReply
+	Sent string `json:"sent,omitempty"` // in place of Puts: the name of the Exchange that the node has for the pod
 }
 
 // LeaseAsk asks the leader to renew the leases of a node's pods.
