@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/relay"
 	"github.com/lampause/lampause/membership/tree"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -31,7 +32,7 @@ type ask struct {
 
 // askOf says what an action asks of a node. Ops that are in no bill cost as much as the emptiest
 // one that is; to kill no pod and to drop images costs a node nothing.
-func askOf(act conduct.Action) ask {
+func (s *sim) askOf(act conduct.Action) ask {
 	const least = string(podapi.OpCaptureRecv)
 	itself := func() any { return act }
 	switch a := act.(type) {
@@ -41,11 +42,16 @@ func askOf(act conduct.Action) ask {
 		switch a.Request.Op {
 		case podapi.OpWrite:
 			q.direct, q.reply.Written = true, written(a)
+		case podapi.OpStop:
+			q.reply.BookSum = s.bookSum(a.Request.Lost)
 		case podapi.OpCommit, podapi.OpAbandon, podapi.OpLoad:
 			q.work = least
 		}
 		return q
 	case conduct.StartPod:
+		if !a.Spec.Restore {
+			s.book = a.Spec.Book
+		}
 		return ask{kind: workStart, ref: a.Ref, node: a.Node, limit: a.Timeout, work: workStart, body: func() any { return a.Spec }}
 	case conduct.KillPod:
 		return ask{kind: "kill", ref: a.Ref, node: a.Node, limit: a.Timeout, body: itself}
@@ -59,14 +65,28 @@ func askOf(act conduct.Action) ask {
 		}
 		return q
 	case conduct.Seal:
-		return ask{kind: "seal", ref: a.Ref, node: a.Node, limit: a.Timeout, work: workLog, body: func() any {
-			record, _ := nodeapi.Sealed(a.Job, a.Epoch) // a job can always be encoded
-			return record
+		q := ask{kind: "seal", ref: a.Ref, node: a.Node, limit: a.Timeout, work: workLog, body: func() any {
+			return nodeapi.SealRequest{Commit: nodeapi.Briefly(a.Job, a.Epoch)}
 		}}
+		if nodeapi.KeepsRecord(a.Epoch, a.Pods) {
+			q.kind, q.body = "record", func() any {
+				record, _ := nodeapi.Sealed(a.Job, a.Epoch) // a job can always be encoded
+				return nodeapi.SealRequest{Commit: record}
+			}
+		}
+		return q
 	case conduct.Drop:
 		return ask{kind: "drop", node: a.Node, direct: true, body: itself}
 	}
 	return ask{}
+}
+
+// bookSum is what the survivors of the one loss say of the address book with which they were started.
+func (s *sim) bookSum(lost []job.PodIndex) string {
+	if s.sum == "" {
+		s.sum = podapi.BookSum(s.book, lost)
+	}
+	return s.sum
 }
 
 // written describes an image at the same length as a pod with one small rank does.
@@ -95,18 +115,18 @@ func (s *sim) carryOut(acts []conduct.Action) {
 		case conduct.Answer:
 			s.answer = &a
 		default:
-			if q := askOf(a); q.kind != "" {
+			if q := s.askOf(a); q.kind != "" {
 				groups[q.kind] = append(groups[q.kind], q)
 			}
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(groups)) {
 		asks := groups[kind]
-		bytes := size(asks[0].body()) // the others differ by digits
 		if !asks[0].direct && len(asks) > tree.Arity {
-			s.relay(asks, bytes)
+			s.relay(asks)
 			continue
 		}
+		bytes := size(asks[0].body()) // the others differ by digits
 		for _, q := range asks {
 			done := s.begin(q)
 			s.send(s.leader, s.hosts[q.node], bytes, func() {
@@ -157,31 +177,31 @@ func (s *sim) perform(q ask, then func(reply int)) {
 	s.carry(s.hosts[q.source], h, s.model.ImageBytes, work)
 }
 
-// What lamd/relay adds to the body that all nodes have in common, about, in bytes.
-const (
-	nameBytes   = 8   // for each node of the tree, in every message
-	partBytes   = 140 // for each node behind the receiver
-	answerBytes = 50  // to each answer
-)
+// answerBytes is about what lamd/relay adds to each answer.
+const answerBytes = 50
 
 // trip is a message on its way through the tree.
 type trip struct {
 	children map[job.NodeID][]job.NodeID
 	asks     map[job.NodeID]ask
 	common   int // bytes in every message
+	each     int // ... and for each node that it is for
 }
 
 // relay sends requests along the tree of their nodes. The conductor gets all answers at the end.
-func (s *sim) relay(asks []ask, bytes int) {
-	t := trip{children: map[job.NodeID][]job.NodeID{}, asks: map[job.NodeID]ask{}, common: bytes + nameBytes*len(asks)}
+func (s *sim) relay(asks []ask) {
+	t := trip{children: map[job.NodeID][]job.NodeID{}, asks: map[job.NodeID]ask{}}
 	nodes := []job.NodeID{s.leader.id}
 	var dones []func()
+	var packed []nodeapi.Ask
 	for _, q := range asks {
 		t.asks[q.node], dones = q, append(dones, s.begin(q))
+		packed = append(packed, nodeapi.Ask{Ref: uint64(q.ref), Node: q.node, Pod: job.PodID{Job: theJob}, Kind: nodeapi.Phase, Body: q.body()})
 		if q.node != s.leader.id {
 			nodes = append(nodes, q.node)
 		}
 	}
+	timed(&s.busy, func() { t.common, t.each, _ = relay.Weigh(packed) }) // all of these types travel as JSON
 	slices.Sort(nodes[1:])
 	shape, _ := tree.New(tree.View{Nodes: nodes}, s.leader.id) // the root is the first of them
 	for _, n := range nodes {
@@ -199,7 +219,7 @@ func (s *sim) relay(asks []ask, bytes int) {
 
 // bytes is the size of the message that n gets.
 func (t trip) bytes(n job.NodeID) int {
-	sum := t.common + partBytes
+	sum := t.common + t.each
 	for _, c := range t.children[n] {
 		sum += t.bytes(c) - t.common
 	}
@@ -207,7 +227,7 @@ func (t trip) bytes(n job.NodeID) int {
 }
 
 // pass has h pass a message on and do its own part; then gets the size of all answers. Beyond
-// what any message costs, the relay decodes it for each child and encodes that one's share, and
+// what any message costs, the relay decodes it once and encodes each child's share, and
 // decodes it and puts the request together for the node itself.
 func (s *sim) pass(t trip, h *host, then func(reply int)) {
 	gathered, got := 0, t.bytes(h.id)
@@ -216,12 +236,16 @@ func (s *sim) pass(t trip, h *host, then func(reply int)) {
 		gathered += reply
 		done()
 	}
-	for _, c := range t.children[h.id] {
-		child, share := s.hosts[c], t.bytes(c)
-		s.compute(h, s.coding(got+share), func() {
-			s.send(h, child, share, func() {
-				s.pass(t, child, func(reply int) { s.send(child, h, reply, func() { gather(reply) }) })
-			})
+	if children := t.children[h.id]; len(children) > 0 {
+		s.compute(h, s.coding(got), func() {
+			for _, c := range children {
+				child, share := s.hosts[c], t.bytes(c)
+				s.compute(h, s.coding(share), func() {
+					s.send(h, child, share, func() {
+						s.pass(t, child, func(reply int) { s.send(child, h, reply, func() { gather(reply) }) })
+					})
+				})
+			}
 		})
 	}
 	q, asked := t.asks[h.id]

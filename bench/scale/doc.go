@@ -9,10 +9,12 @@
 //     time limits (scheduler/conduct): they decide who is asked what, and when;
 //   - the shape of the tree along which the leader asks (membership/tree);
 //   - the leader's table of evidence about other nodes (membership.Observer);
-//   - the sizes of requests, replies and entries of the log, which are encoded for that.
+//   - the sizes of requests, replies and entries of the log, which are encoded for that; how the
+//     requests to many nodes are packed (lamd/relay), and which nodes keep an epoch's record.
 //
 // Modelled, by Model: latency and bandwidth, which are assumptions; processor time for each message
-// and each byte of JSON; an entry of the log; what a node takes for each request. Which requests
+// and each byte of JSON; an entry of the log; what a node takes for each request; the way of the
+// requests for leases, five a second from each node, which compete with all that. Which requests
 // go through the tree is written again here after lamd/lead. The time that the real cores take
 // is measured beside (Result.Cores), and is not part of the virtual time.
 //
@@ -24,6 +26,5 @@
 //   - nodes that are slower than others, for the slowest of which every barrier waits; switches,
 //     lost packets, TLS; work of a pod that grows with the job, such as its table of neighbours.
 //   - that threads take turns: work keeps a core until it is done, so a short one may wait for long.
-//   - the cost of carrying requests for leases, five a second from each node. The conductor gets them.
-//   - the joining of the nodes, what it costs to encode the starts of all pods, and the loss of the leader.
+//   - the joining of the nodes, and the loss of the leader.
 package scale

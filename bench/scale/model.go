@@ -47,6 +47,8 @@ type Figures map[string]float64
 
 // What reports show of Figures.
 const (
+	Launch   = "launch"   // from the submission until all pods run; simulated only
+	Lease    = "lease"    // the slowest request for a lease, in the whole story; simulated only
 	Barrier  = "copy"     // a call to all pods and their answers: capture-recv, in which these have nothing to do
 	Stall    = "stall"    // ranks are frozen for a checkpoint
 	Commit   = "commit"   // from the request for a checkpoint until it is in the log

@@ -86,6 +86,8 @@ type host struct {
 type Traffic struct {
 	Messages int `json:"messages"`
 	Bytes    int `json:"bytes"`
+
+	AllBytes int `json:"all_bytes,omitempty"` // of the requests and answers between any two nodes
 }
 
 // network carries messages between hosts and has them work, as a Model says.
@@ -115,11 +117,19 @@ func (n *network) coding(bytes int) time.Duration {
 
 // send carries a message of JSON. A lost host gets none.
 func (n *network) send(from, to *host, bytes int, then func()) {
-	each := duration(n.model.MessageUS, time.Microsecond) + n.coding(bytes)
+	if from != to {
+		n.traffic.AllBytes += bytes + envelope
+	}
 	if from != to && (from == n.leader || to == n.leader) {
 		n.traffic.Messages++
 		n.traffic.Bytes += bytes + envelope
 	}
+	n.deliver(from, to, bytes, then)
+}
+
+// deliver is send for a message that is not counted.
+func (n *network) deliver(from, to *host, bytes int, then func()) {
+	each := duration(n.model.MessageUS, time.Microsecond) + n.coding(bytes)
 	n.compute(from, each, func() {
 		n.carry(from, to, bytes+envelope, func() { n.compute(to, each, then) })
 	})

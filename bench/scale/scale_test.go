@@ -122,3 +122,22 @@ func TestNothingGrowsWithTheSquare(t *testing.T) {
 		t.Errorf("four times the nodes take %.1f times the memory", ratio)
 	}
 }
+
+// TestBytesGrowWithTheNodes, and not with their square, over all links of trees of the same depth.
+func TestBytesGrowWithTheNodes(t *testing.T) {
+	few, many := simulate(t, known(), 32, 1), simulate(t, known(), 256, 1)
+	for what, of := range map[string][2]Traffic{"checkpoint": {few.Checkpoint, many.Checkpoint}, "recovery": {few.Recovery, many.Recovery}} {
+		if ratio := float64(of[1].AllBytes) / float64(of[0].AllBytes); !(ratio < 12) {
+			t.Errorf("%s: eight times the nodes send %.1f times the bytes", what, ratio)
+		}
+	}
+}
+
+// TestLeasesWaitForOtherWork at the leader.
+func TestLeasesWaitForOtherWork(t *testing.T) {
+	m := known()
+	m.Cores, m.Work["freeze"] = 1, Cost{CPUMS: 900}
+	if r := simulate(t, m, 2, 1); !slices.Equal(r.Late, []string{Lease}) {
+		t.Errorf("late: %v", r.Late)
+	}
+}

@@ -51,6 +51,10 @@ type sim struct {
 	timer    time.Duration // when the core gets its next Tick
 	heard    map[job.NodeID]time.Duration
 
+	book    []job.PodAddress // with which the pods were started
+	sum     string           // see bookSum
+	slowest time.Duration    // of the requests for leases
+
 	open      int             // requests and proposals on their way
 	answer    *conduct.Answer // to the newest request for a checkpoint
 	committed map[string]any  // what the log says of the newest one
@@ -78,6 +82,7 @@ func Simulate(ctx context.Context, m Model, nodes int, seed uint64) (Result, err
 	s := newSim(m, nodes)
 	s.propose(0, scheduler.Command{Submit: &scheduler.Submit{Key: "k", Spec: spec(nodes)}})
 	err := s.until(ctx, "start", func() bool { return s.open == 0 })
+	launch := s.now - time.Second
 	var commit, sealed time.Duration
 	for i := 0; i < checkpoints && err == nil; i++ {
 		var c, q time.Duration
@@ -94,6 +99,7 @@ func Simulate(ctx context.Context, m Model, nodes int, seed uint64) (Result, err
 	j := s.state.Jobs[theJob]
 	f := figuresOf(s.committed, j.Bills[0].MS)
 	f[Commit], f[Sealed], f[Detect] = millis(commit), millis(sealed), millis(detect)
+	f[Launch], f[Lease] = millis(launch), millis(s.slowest)
 	s.result.MS, s.result.Spare = f, j.Pods[j.Bills[0].Pods[0]].Node
 	s.result.Cores.SecondMS = millis(s.idle) / (s.now - time.Second).Seconds()
 	return s.result, nil
@@ -104,6 +110,9 @@ func newSim(m Model, nodes int) *sim {
 	s.state = &scheduler.State{Nodes: map[job.NodeID]scheduler.Node{}}
 	// Every image in the job's record repeats its machine, which is as long as a real one here.
 	machine := &job.Machine{Arch: "x86_64", PageSize: 4096}
+	if m.Shared {
+		machine.Kernel, machine.Cores = "shared", m.Cores
+	}
 	for i := range 90 {
 		machine.CPU = append(machine.CPU, fmt.Sprintf("flag%03d", i))
 	}
@@ -125,6 +134,11 @@ func newSim(m Model, nodes int) *sim {
 	s.core = conduct.NewLeader(conduct.Config{Pair: unconnected}, 1, s.now)
 	s.observer = membership.NewObserver(s.leader.id, names)
 	s.every(s.now, nodeapi.LeaseRenew, func() { timed(&s.idle, s.leases) })
+	if !m.Shared { // else the cost is in the measured work
+		for i, h := range s.order[:nodes] {
+			s.every(s.now+nodeapi.LeaseRenew*time.Duration(i)/time.Duration(nodes), nodeapi.LeaseRenew, func() { s.carryLease(h) })
+		}
+	}
 	s.every(s.now, membership.ObserveEvery, s.observe)
 	return s
 }
@@ -240,6 +254,31 @@ func (s *sim) leases() {
 			s.at(s.now, func() { s.carryOut(acts) })
 		}
 	}
+}
+
+// A request for one lease and its answer have about leaseBytes each. The leader answers after the next
+// confirmation by the voters, for which it asks every confirmEvery.
+const (
+	leaseBytes   = 100
+	confirmEvery = 20 * time.Millisecond
+)
+
+// carryLease takes a request for leases to the leader and the answer back, among all other work.
+func (s *sim) carryLease(h *host) {
+	if h.lost {
+		return
+	}
+	sent := s.now
+	s.deliver(h, s.leader, leaseBytes, func() {
+		confirmed := s.now.Truncate(confirmEvery) + confirmEvery + duration(2*(s.model.LatencyUS+2*s.model.MessageUS), time.Microsecond)
+		s.at(confirmed, func() {
+			s.deliver(s.leader, h, leaseBytes, func() {
+				if s.slowest = max(s.slowest, s.now-sent); s.slowest > nodeapi.LeaseTimeout {
+					s.late(Lease)
+				}
+			})
+		})
+	})
 }
 
 // silenceMax is how long lamd/lead lets a node ask for no lease before it has it examined.

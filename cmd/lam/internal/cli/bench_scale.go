@@ -50,12 +50,14 @@ are the cost of coordination alone.
 
 Columns:
   HOPS      from the leader to the farthest node
+  LAUNCH    from the submission until all pods run
   BARRIER   an empty call to all pods
   STALL     ranks are frozen for a checkpoint
   COMMIT    from the request until the checkpoint is in the log
   SEALED    until all nodes know of it
   DETECT    from a loss until it is in the log, without gossip
   RECOVERY  from then until all ranks run, without the wait for fencing
+  LEASE     the slowest renewal; 500 ms are allowed
   LEADER    its messages and bytes, without leases
   TOO LATE  requests that timed out`
 
@@ -166,7 +168,7 @@ func (b *benchScale) print(r scaleReport) error {
 		{
 			fmt.Sprintf("SIMULATION, times in ms. Assumed: %g us one way, %g Gbit/s, %d cores on each host.\nMeasured: %.0f us for a message and %.1f ns for a byte at each end, %s of image for each node.",
 				m.LatencyUS, m.Gbits, m.Cores, m.MessageUS, m.ByteNS, job.SizeText(int64(m.ImageBytes))),
-			"NODES,HOPS,BARRIER,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEADER: CHECKPOINT,RECOVERY,TOO LATE", simulated,
+			"NODES,HOPS,LAUNCH,BARRIER,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEASE,LEADER: CHECKPOINT,RECOVERY,TOO LATE", simulated,
 		},
 		{fmt.Sprintf("\nThe fit: measured / simulated, in ms, with all nodes on %d cores.", r.Measured.Cores), "NODES,BARRIER,STALL,COMMIT,DETECT,RECOVERY", fit},
 		{"\nMeasured on this machine: processor time of the leader's real code, in ms. It comes on top.", "NODES,CHECKPOINT,RECOVERY,EVERY SECOND", cores},
@@ -181,9 +183,9 @@ func (b *benchScale) print(r scaleReport) error {
 func simulatedRow(s scale.Result) []string {
 	row := []string{strconv.Itoa(s.Nodes), strconv.Itoa(max(s.Depth, 1))}
 	if s.MS == nil {
-		return append(row, "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
+		return append(row, "", "", "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
 	}
-	for _, name := range []string{scale.Barrier, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery} {
+	for _, name := range []string{scale.Launch, scale.Barrier, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery, scale.Lease} {
 		row = append(row, tenths(s.MS[name]))
 	}
 	for _, t := range []scale.Traffic{s.Checkpoint, s.Recovery} {
