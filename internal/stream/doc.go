@@ -69,7 +69,7 @@
 // Repair mode is not permitted on a host socket, so its send queue cannot be copied; its bytes are
 // only counted. Usually all have reached the receiver, which copies them. If not, the receiver reads
 // them out and returns them to the sender, which keeps a copy and writes them again. The buffers are
-// sized so that they fit. Promotion works the same way, with the captured bytes and a new
+// sized, or grow, so that they fit. Promotion works the same way, with the captured bytes and a new
 // connection. The two pods agree on either operation between themselves, while their processes are
 // frozen. A pod that cannot finish what it has agreed to is torn (ErrTorn): its processes must not
 // go on, so that neither end ever reads a wrong byte.

@@ -43,13 +43,16 @@ func promoting(t testing.TB, room int, ps []*party) *labHosts {
 }
 
 func (h *labHosts) serve(p *party, room int) {
-	s, err := p.s.Over(h)
+	s, err := p.s.Over(h, nil)
 	must(h.t, err)
 	if p.s = s; room > 0 {
-		s.promoted.room = min(room, s.promoted.room)
+		s.promoted.room, s.promoted.receiveMost = min(room, s.promoted.room), min(room, s.promoted.receiveMost)
 	}
 	h.t.Cleanup(func() { must(h.t, s.promoted.giveUp()) })
 }
+
+// shallow keeps the receive buffers of the hosts from growing, so that no connection is deep.
+func (h *labHosts) shallow() { h.stage.ns.sysctl(h.t, "ipv4/tcp_rmem", "4096 131072 1048576") }
 
 // Join implements Hosts.
 func (h *labHosts) Join(_ context.Context, _ netip.Addr, name string) (int, error) {

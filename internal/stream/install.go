@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -46,11 +45,14 @@ type Registration struct {
 // registration does not exist). The descriptors are then partly replaced; the call
 // can be repeated.
 func Install(ctx context.Context, f *proc.Frozen, items []Item) error {
-	for chunk := range slices.Chunk(items, kernel.MaxSendFDs) {
-		in := &installer{f: f, items: chunk}
+	for len(items) > 0 {
+		free, _ := freeFDs(f.PID) // two carry the others, each of which may have to step aside
+		n := min(len(items), kernel.MaxSendFDs, max((free-2)/2, 1))
+		in := &installer{f: f, items: items[:n]}
 		if err := in.run(ctx); err != nil {
-			return fmt.Errorf("stream: install %d descriptors in process %d: %w", len(chunk), f.PID, err)
+			return fmt.Errorf("stream: install %d descriptors in process %d: %w", n, f.PID, err)
 		}
+		items = items[n:]
 	}
 	return nil
 }

@@ -26,7 +26,8 @@ type Hosts interface {
 
 // The room of a promoted connection is the largest send buffer that both hosts permit, as getsockopt
 // reports it. A process gets a quarter of that for sending and half for receiving, so that
-// everything it can have in flight fits again after it was taken out.
+// everything it can have in flight fits again after it was taken out. That is little under the usual
+// limits, so connections are deep (deep.go) where both hosts permit it; their room counts as roomMost.
 const (
 	roomLeast = 400 << 10 // bytes; the kernel's default permits a little more
 	roomMost  = 2 << 20   // bytes; what is in flight must fit the buffers of pods, too
@@ -36,14 +37,26 @@ const (
 // not read. It counts an eighth of room for the receiver, which in fact takes more.
 func holds(room int) int { return room + room/8 }
 
+// Keys of the options that a host socket gets for its own sake.
+const (
+	optSndBuf    = sockopt.SndBuf
+	optRcvBuf    = sockopt.RcvBuf
+	optNotSent   = "notsent_lowat"
+	optKeepAlive = "keepalive"
+)
+
 // promotions are the promoted connections of a pod. A nil value has none, and makes none.
 type promotions struct {
-	sys   *kernel.Sys
-	hosts Hosts
-	room  int // that this host permits; 0: too little
+	sys         *kernel.Sys
+	hosts       Hosts
+	only        func(pid int) bool // see Over
+	room        int                // that this host permits; 0: too little
+	receiveMost int                // the largest receive buffer that SO_RCVBUF gives
+	most        int                // connections
 
 	mu       sync.Mutex // guards below, and what changes in a promotion
 	byCookie map[uint64]*promotion
+	rests    map[netip.Addr]rest
 	guarding bool
 }
 
@@ -52,7 +65,9 @@ type promotion struct {
 	was            image.TCPEnd // the pod's socket, without its bytes
 	local, remote  netip.AddrPort
 	room           int
-	sent, received uint32 // what the kernel had counted before the first byte of the stream
+	deep           bool
+	ours           map[string]int // options that the program has not set, as getsockopt reports them
+	sent, received uint32         // what the kernel had counted before the first byte of the stream
 
 	place int    // socket of the pod that keeps the addresses from being used again; -1 for none
 	guard int    // duplicate of the socket; -1 for none
@@ -60,17 +75,20 @@ type promotion struct {
 	slots []Slot // where processes had it when they were last frozen
 }
 
-// Over returns Streams that can promote connections.
+// Over returns Streams that can promote connections: all, or those whose processes only accepts.
 //
 // Expected errors: kernel errors with EMFILE.
-func (s *Streams) Over(hosts Hosts) (*Streams, error) {
+func (s *Streams) Over(hosts Hosts, only func(pid int) bool) (*Streams, error) {
 	snd, err := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_SNDBUF, roomMost)
-	rcv, rcvErr := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_RCVBUF, roomMost)
+	rcv, rcvErr := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_RCVBUF, maxQueue)
 	if err := errors.Join(err, rcvErr); err != nil {
 		return nil, fmt.Errorf("stream: limits of buffers: %w", err)
 	}
 	o := *s
-	o.promoted = &promotions{sys: s.sys, hosts: hosts, room: min(snd, 2*rcv), byCookie: map[uint64]*promotion{}}
+	o.promoted = &promotions{
+		sys: s.sys, hosts: hosts, only: only, room: min(snd, 2*rcv), receiveMost: rcv, most: promotedMost,
+		byCookie: map[uint64]*promotion{}, rests: map[netip.Addr]rest{},
+	}
 	if o.promoted.room < roomLeast {
 		s.log.Warn().Int("size_bytes", o.promoted.room).Msg("no connection is promoted: net.core.wmem_max or rmem_max is too small")
 		o.promoted.room = 0
@@ -122,7 +140,7 @@ func (e *end) nameAsBefore() {
 }
 
 // describe converts t, which was read from the host socket, into the description of a pod socket. It
-// keeps only the buffer sizes that the program has set since the promotion.
+// keeps only the buffer sizes and options that the program has set.
 func (p *promotion) describe(t *image.TCPEnd) {
 	if p == nil {
 		return
@@ -131,17 +149,19 @@ func (p *promotion) describe(t *image.TCPEnd) {
 	t.MSS, t.MaxWindow, t.SndWScale, t.RcvWScale = w.MSS, w.MaxWindow, w.SndWScale, w.RcvWScale
 	t.SACK, t.Timestamps, t.Congestion = w.SACK, w.Timestamps, w.Congestion
 	t.Options = maps.Clone(t.Options)
-	ours := func(name string, size, lock int) {
-		if t.Options[name] != size&^1 { // the kernel doubles half of it
-			return
+	if p.deep && t.Options[sockopt.BufLock]&unix.SOCK_SNDBUF_LOCK == 0 { // the host has tuned it
+		t.Options[optSndBuf] = w.Options[optSndBuf]
+	}
+	locks := map[string]int{optSndBuf: unix.SOCK_SNDBUF_LOCK, optRcvBuf: unix.SOCK_RCVBUF_LOCK}
+	for name, value := range p.ours {
+		if t.Options[name] != value {
+			continue
 		}
 		t.Options[name] = w.Options[name]
 		if _, known := t.Options[sockopt.BufLock]; known {
-			t.Options[sockopt.BufLock] &^= lock
+			t.Options[sockopt.BufLock] &^= locks[name]
 		}
 	}
-	ours(sockopt.SndBuf, p.room/4, unix.SOCK_SNDBUF_LOCK)
-	ours(sockopt.RcvBuf, p.room/2, unix.SOCK_RCVBUF_LOCK)
 }
 
 // countSent is captureSend for a promoted end.
@@ -240,6 +260,7 @@ func (t *promotions) giveUp() error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	clear(t.rests) // pods may be on other hosts from here on
 	var errs []error
 	for _, p := range t.byCookie {
 		errs = append(errs, t.drop(&p.place), t.drop(&p.guard))

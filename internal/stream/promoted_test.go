@@ -82,9 +82,16 @@ func TestPromotedUnderLoad(t *testing.T) {
 // TestPromotedAndFull captures a promoted connection again and again whose buffers are full both
 // ways, and get fuller if they can.
 func TestPromotedAndFull(t *testing.T) {
-	for _, room := range []int{defaultRoom, roomMost} {
-		t.Run(fmt.Sprint(room), func(t *testing.T) {
-			ps, _ := idlePair(t, room, nil)
+	for _, c := range []struct {
+		room    int
+		shallow bool
+	}{{defaultRoom, true}, {defaultRoom, false}, {roomMost, true}, {roomMost, false}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			t.Parallel()
+			ps, hosts := idlePair(t, c.room, nil)
+			if c.shallow {
+				hosts.shallow()
+			}
 			sent := []int{ps[0].fill(0, 300000), ps[1].fill(0, 7)}
 			for round := range 4 {
 				mustCheckpoint(t, ps, 1)
@@ -152,6 +159,23 @@ func TestPromotedKeepsOptions(t *testing.T) {
 	}
 }
 
+// TestPromotedHidesItsOptions: those that a host socket has for its own sake are not in a checkpoint.
+func TestPromotedHidesItsOptions(t *testing.T) {
+	ps, _ := idlePair(t, defaultRoom, nil)
+	recorded := func() map[string]int {
+		mustCheckpoint(t, ps, 1)
+		o := maps.Clone(ps[0].rec.Ends[0].TCP.Options)
+		delete(o, "quickack") // the kernel changes it
+		return o
+	}
+	if want, got := recorded(), recorded(); !maps.Equal(got, want) {
+		t.Errorf("promoted:\n%v, want\n%v", got, want)
+	}
+	if ps[0].option(unix.SOL_SOCKET, unix.SO_KEEPALIVE) == 0 {
+		t.Error("a firewall would forget the idle connection")
+	}
+}
+
 // TestNotPromoted: odd connections stay in the network of the pods, and so do all when the
 // pods do not come together. The checkpoint is taken all the same.
 func TestNotPromoted(t *testing.T) {
@@ -164,7 +188,7 @@ func TestNotPromoted(t *testing.T) {
 		"half closed": {odd: func(fd int) error { return sys.Shutdown(fd, unix.SHUT_WR) }},
 		"signals":     {odd: func(fd int) error { return sys.SetFileFlags(fd, unix.O_ASYNC) }},
 		"bound":       {odd: func(fd int) error { return unix.BindToDevice(fd, "eth0") }},
-		"too full":    {bytes: 2 * defaultRoom},
+		"too full":    {bytes: deepHolds},
 		"no talk":     {refuse: func(string) bool { return true }},
 		"no connection at one end": {refuse: func(name string) bool {
 			asked += strings.Count(name, " ")

@@ -91,6 +91,7 @@ func (s *Streams) Scan(ctx context.Context, procs []Process) (_ *Set, err error)
 	}
 	if err == nil {
 		err = s.promoted.follow(set)
+		s.promoted.choose(set)
 	}
 	for _, e := range set.ends {
 		for _, o := range e.refused {

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +63,8 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	}
 	var talks []*talk
 	for pod, moves := range set.moves(peers, how.Promote) {
-		talks = append(talks, &talk{set: set, pod: pod, name: how.Name, moves: moves})
+		promotes := slices.ContainsFunc(moves, func(m *move) bool { return m.promoted == nil })
+		talks = append(talks, &talk{set: set, pod: pod, name: how.Name, moves: moves, promotes: promotes})
 	}
 	bound, cancel := outlast(ctx)
 	defer cancel()
@@ -73,10 +75,15 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	}
 	wg.Wait()
 	var fresh []*move
+	worked := map[netip.Addr]bool{}
 	for _, t := range talks {
 		set.made = append(set.made, t.made...)
-		fresh = append(fresh, slices.DeleteFunc(t.moves, func(m *move) bool { return m.to == nil })...)
+		made := slices.DeleteFunc(t.moves, func(m *move) bool { return m.to == nil })
+		if fresh = append(fresh, made...); t.promotes {
+			worked[t.pod] = len(made) > 0
+		}
 	}
+	set.streams.promoted.tried(worked)
 	if err = errors.Join(errs...); errors.Is(err, ErrTorn) {
 		return 0, err
 	}
@@ -116,11 +123,10 @@ func (set *Set) moves(peers []Mark, promote bool) map[netip.Addr][]*move {
 			continue
 		}
 		m := &move{end: e, mine: set.mark(e), peer: peer, host: -1, name: min(e.tcp.Local, e.tcp.Remote) + "-" + max(e.tcp.Local, e.tcp.Remote)}
-		room := m.room()
 		switch {
 		case overflows(m.mine, peer) || overflows(peer, m.mine):
 			m.host = e.fd
-		case m.mine.Promoted, !promote, room == 0, max(inFlight(m.mine, peer), inFlight(peer, m.mine)) > holds(room):
+		case m.mine.Promoted, !promote, m.room() == 0, !m.fits(true) && !m.fits(false):
 			continue
 		}
 		out[e.remote.Addr()] = append(out[e.remote.Addr()], m)
@@ -130,6 +136,27 @@ func (set *Set) moves(peers []Mark, promote bool) map[netip.Addr][]*move {
 
 func (m *move) room() int { return min(m.mine.Room, m.peer.Room) }
 
+// fits reports whether a new connection, deep or not, holds the bytes in flight.
+func (m *move) fits(deep bool) bool {
+	most := holds(m.room())
+	if deep {
+		most = deepHolds
+	}
+	return max(inFlight(m.mine, m.peer), inFlight(m.peer, m.mine)) <= most
+}
+
+// promotion returns the state of the host socket, new or not.
+func (m *move) promotion() *promotion { return cmp.Or(m.to, m.promoted) }
+
+// keptAlive returns the options that keep firewalls from forgetting an idle connection, unless the program has
+// its own. They outlast longer outages than a connection with bytes in flight does.
+func keptAlive(options map[string]int) map[string]int {
+	if options[optKeepAlive] != 0 || options["user_timeout"] != 0 {
+		return map[string]int{}
+	}
+	return map[string]int{optKeepAlive: 1, "keepidle": 120, "keepintvl": 120, "keepcnt": 127}
+}
+
 // adopt prepares a new connection of the hosts to replace m's.
 func (m *move) adopt(fd int) error {
 	if family, err := m.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil || family != unix.AF_INET {
@@ -138,7 +165,9 @@ func (m *move) adopt(fd int) error {
 	o, room := options(m.sys, fd, unix.AF_INET, false), m.room()
 	want := m.tcp.SocketOptions
 	want.Options = maps.Clone(want.Options)
-	want.Options[sockopt.SndBuf], want.Options[sockopt.RcvBuf] = room/4, room/2
+	ours := keptAlive(want.Options)
+	ours[optSndBuf], ours[optRcvBuf] = room/8*2, room/4*2 // the kernel doubles half of it
+	maps.Copy(want.Options, ours)
 	err := errors.Join(o.All(want), o.Number(sockopt.Cork, want.Options[sockopt.Cork]), m.sys.SetFileFlags(fd, m.flags),
 		// Set even sizes that happen to be right, so that the kernel does not tune them. The window does
 		// not follow by itself.
@@ -154,7 +183,10 @@ func (m *move) adopt(fd int) error {
 		return unix.ENOTCONN
 	}
 	m.host = fd
-	m.to = &promotion{was: m.tcp, local: m.local, remote: m.remote, room: room, sent: sent, received: uint32(info.Received), place: -1, guard: -1}
+	m.to = &promotion{
+		was: m.tcp, local: m.local, remote: m.remote, room: room, ours: ours,
+		sent: sent, received: uint32(info.Received), place: -1, guard: -1,
+	}
 	m.to.was.Send, m.to.was.Recv = nil, nil
 	return nil
 }
@@ -181,8 +213,8 @@ func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 	return all, nil
 }
 
-// putBack writes the bytes in flight again; back is what takeOut has returned to the peer.
-func (m *move) putBack(ctx context.Context, rec *Record, back []byte) error {
+// again returns the bytes in flight that are to be written again; back is what takeOut has returned to the peer.
+func (m *move) again(rec *Record, back []byte) ([]byte, error) {
 	switch {
 	case m.to != nil:
 		missing := int(m.mine.WriteSeq - m.peer.RcvNxt)
@@ -191,10 +223,18 @@ func (m *move) putBack(ctx context.Context, rec *Record, back []byte) error {
 		t := rec.Find(m.tcp.Cookie)
 		t.Send, t.SendSeq = back, m.writeSeq-uint32(len(back))
 	default:
-		return nil
+		return nil, nil
 	}
 	if want := inFlight(m.mine, m.peer); len(back) != want {
-		return fmt.Errorf("%d bytes to write again, but %d were in flight", len(back), want)
+		return nil, fmt.Errorf("%d bytes to write again, but %d were in flight", len(back), want)
+	}
+	return back, nil
+}
+
+// putBack writes bytes into a connection that is not deep.
+func (m *move) putBack(ctx context.Context, back []byte) error {
+	if len(back) == 0 {
+		return nil
 	}
 	restore, err := makeRoom(m.sys, m.host, m.room())
 	if err != nil {
@@ -223,7 +263,7 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 	if len(moves) == 0 {
 		return nil
 	}
-	t, sockets := set.streams.promoted, map[uint64]int{}
+	t, sockets, byOld := set.streams.promoted, map[uint64]int{}, map[uint64]*promotion{}
 	t.mu.Lock() // or Closed would see guards that no process has yet
 	defer t.mu.Unlock()
 	for _, m := range moves {
@@ -231,14 +271,14 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 		if err != nil {
 			return err
 		}
-		t.byCookie[cookie], sockets[m.tcp.Cookie] = m.to, m.host
+		t.byCookie[cookie], sockets[m.tcp.Cookie], byOld[m.tcp.Cookie] = m.to, m.host, m.to
 		if err := errors.Join(t.guard(m.to, m.host), m.holdPlace()); err != nil {
 			return fmt.Errorf("%s: %w", m.end.name(), err)
 		}
 	}
 	for _, s := range set.slots {
-		if i := slices.IndexFunc(moves, func(m *move) bool { return m.tcp.Cookie == s.Cookie }); i >= 0 {
-			moves[i].to.slots = append(moves[i].to.slots, s)
+		if p := byOld[s.Cookie]; p != nil {
+			p.slots = append(p.slots, s)
 		}
 	}
 	return how.Replace(ctx, sockets)

@@ -21,6 +21,7 @@ import (
 //	"still here"                            ->  <-
 //	------- agreed: a failure tears from here on -------
 //	bytes that I have taken out             ->  <-  bytes that I write again
+//	deep connections that lack room         ->  <-  (in rounds; see refill)
 //
 // An end that fails before that line has changed nothing, and sends no bytes. Without those bytes
 // the other end does not finish either, so no process goes on with half a move. The second message
@@ -31,6 +32,9 @@ type talk struct {
 	name  string
 	moves []*move // after run: those that were carried out
 	made  []int   // sockets of the host
+
+	promotes bool // some moves are to new connections
+	deep     bool // this host permits deep connections
 
 	line net.Conn
 	in   *gob.Decoder
@@ -83,7 +87,24 @@ func (t *talk) meet(ctx, bound context.Context) error {
 			ready[m.name] = nil
 		}
 	}
+	if t.deep {
+		ready[offerDeep] = nil
+	}
 	theirs, err := t.exchange(ctx, ready)
+	if err != nil {
+		return err
+	}
+	_, deep := theirs[offerDeep]
+	deep = deep && t.deep
+	both := slices.DeleteFunc(slices.Clone(t.moves), func(m *move) bool {
+		_, ok := theirs[m.name]
+		return !ok || m.host < 0 || m.to != nil && !m.fits(deep)
+	})
+	for _, m := range both {
+		if deep && m.to != nil && err == nil {
+			err = m.deepen(t.set.streams.promoted)
+		}
+	}
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
@@ -91,10 +112,7 @@ func (t *talk) meet(ctx, bound context.Context) error {
 	if _, err := t.exchange(bound, word{}); err != nil {
 		return err
 	}
-	t.moves = slices.DeleteFunc(t.moves, func(m *move) bool {
-		_, ok := theirs[m.name]
-		return !ok || m.host < 0
-	})
+	t.moves = both
 	return nil
 }
 
@@ -107,6 +125,7 @@ func (t *talk) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	t.deep = t.promotes && permitsDeep(s.sys, fd)
 	f := os.NewFile(uintptr(fd), "talk")
 	t.line, err = net.FileConn(f)
 	if err := errors.Join(err, f.Close()); err != nil {
@@ -152,12 +171,19 @@ func (t *talk) carryOut(ctx context.Context, rec *Record) error {
 	if err != nil {
 		return err
 	}
+	deep := map[string]*refill{}
 	for _, m := range t.moves {
-		if err := m.putBack(ctx, rec, back[m.name]); err != nil {
+		bytes, err := m.again(rec, back[m.name])
+		if m.promotion().deep {
+			deep[m.name] = &refill{move: m, left: bytes}
+		} else if err == nil {
+			err = m.putBack(ctx, bytes)
+		}
+		if err != nil {
 			return fmt.Errorf("%s: %w", m.end.name(), err)
 		}
 	}
-	return nil
+	return t.refill(ctx, deep)
 }
 
 // exchange sends a message and receives that of the other pod concurrently, as either may be too

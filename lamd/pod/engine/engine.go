@@ -40,6 +40,7 @@ type Config struct {
 	Scratch   *scratch.Tracker                                     // likewise
 	Overdue   func() bool                                          // the lease ran out so long ago that the pod may have been replaced
 	Hosts     stream.Hosts                                         // for a job whose connections are promoted
+	Promotes  func(pid int) bool                                   // whose connections these are; nil for all processes
 	Log       zerolog.Logger
 }
 
@@ -110,7 +111,7 @@ func New(cfg Config) (*Engine, error) {
 		}
 	}
 	if p.Spec.Promote {
-		if streams, err = streams.Over(cfg.Hosts); err != nil {
+		if streams, err = streams.Over(cfg.Hosts, cfg.Promotes); err != nil {
 			return nil, errors.Join(err, images.Close())
 		}
 	}

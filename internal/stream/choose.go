@@ -1,0 +1,90 @@
+package stream
+
+import (
+	"math"
+	"net/netip"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
+)
+
+const (
+	// promotedMost bounds the promoted connections of a pod. Each takes a port of its host, which has 28,232
+	// by default, and an entry in the tables of firewalls.
+	promotedMost = 16384
+	// spareFDs is how many free descriptors a process needs to be given sockets at a tolerable rate.
+	spareFDs = 8
+	// restMost bounds the checkpoints that are left out after failures, as a power of two.
+	restMost = 6
+)
+
+// rest counts the checkpoints in a row at which no connection with some pod could be promoted. Each try can
+// stall the job for seconds, so ever more checkpoints go without one.
+type rest struct{ failures, left int }
+
+// choose pins the connections that are better left in the network of the pods. The other ends learn of
+// that from the marks.
+func (t *promotions) choose(set *Set) {
+	if t == nil {
+		return
+	}
+	below := map[int]int{} // by process: the descriptors at which it can be given a socket
+	for _, s := range set.slots {
+		e := set.byCookie[s.Cookie]
+		if e.promoted != nil || t.roomFor(e) == 0 {
+			continue
+		}
+		if _, known := below[s.PID]; !known {
+			free, limit := freeFDs(s.PID)
+			if free < spareFDs || t.only != nil && !t.only(s.PID) {
+				limit = 0
+			}
+			below[s.PID] = limit
+		}
+		e.pinned = s.FD >= below[s.PID]
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// A promoted connection takes two more descriptors of ours. Half of all stay free for later
+	// connections, images and recoveries.
+	free, limit := freeFDs(os.Getpid())
+	more := min((free-limit/2)/2, t.most-len(t.byCookie))
+	for _, e := range set.ends {
+		if e.promoted != nil || t.roomFor(e) == 0 {
+			continue
+		}
+		if e.pinned = more <= 0 || t.rests[e.remote.Addr()].left > 0; !e.pinned {
+			more--
+		}
+	}
+}
+
+// freeFDs returns how many more descriptors a process may open, and its limit; 0 if that is not known.
+func freeFDs(pid int) (free, limit int) {
+	var l unix.Rlimit
+	open, err := procfs.FDs(pid)
+	if err != nil || unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &l) != nil {
+		return 0, 0
+	}
+	limit = int(min(l.Cur, math.MaxInt32))
+	return limit - len(slices.DeleteFunc(open, func(fd int) bool { return fd >= limit })), limit
+}
+
+// tried takes the outcome of a checkpoint: for each pod with which promotions were tried, whether one succeeded.
+func (t *promotions) tried(worked map[netip.Addr]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for pod, r := range t.rests {
+		t.rests[pod] = rest{r.failures, max(r.left-1, 0)}
+	}
+	for pod, ok := range worked {
+		if n := t.rests[pod].failures; ok {
+			delete(t.rests, pod)
+		} else {
+			t.rests[pod] = rest{n + 1, 1<<min(n, restMost) - 1}
+		}
+	}
+}
