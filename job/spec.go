@@ -105,6 +105,8 @@ type Spec struct {
 	Promote      bool          `json:"promote,omitempty"`    // connections between pods move to the hosts' own network at checkpoints
 	StdinRank    Rank          `json:"stdin_rank,omitempty"` // the rank that reads the standard input
 
+	PromoteMPIOnly bool `json:"promote_mpi_only,omitempty"` // with Promote: only those between processes that have loaded an MPI library
+
 	FilesExempt     []string `json:"files_exempt,omitempty"`            // patterns for Exempt: never rolled back, and never reported
 	FilesAsideLimit int64    `json:"files_aside_limit_bytes,omitempty"` // budget for what rollbacks set aside, 0 = the default
 

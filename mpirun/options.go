@@ -62,7 +62,7 @@ type options struct {
 	crashRetries int
 	class        string // "": normal
 	preflight    bool
-	promote      bool
+	promote      string // promoteAuto, promoteAll or promoteOff
 }
 
 // everywhere reports whether a number of ranks per node was given, but no total.
@@ -71,7 +71,7 @@ func (o *options) everywhere() bool { return o.ppn > 0 && o.ranks == 0 && len(o.
 func defaults() options {
 	return options{
 		places: places{mapBy: job.MapByBlock}, ckpt: usualInterval, ckptAuto: true, onFailure: job.OnFailurePause,
-		noSpare: job.NoSpareWait, replicas: 2, files: string(job.FilesUndo), output: job.OutputLive,
+		noSpare: job.NoSpareWait, replicas: 2, files: string(job.FilesUndo), output: job.OutputLive, promote: promoteAuto,
 	}
 }
 
@@ -203,7 +203,11 @@ func lamOptions() []option {
 			return err
 		})},
 		{names: []string{"preflight"}, help: "take a first checkpoint at once and rebuild it on trial; end if either fails", set: flag(func(o *options) { o.preflight = true })},
-		{names: []string{"promote"}, help: "on a tap network, move connections between nodes to the hosts' own TCP; see below", set: flag(func(o *options) { o.promote = true })},
+		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "on a tap network, move connections between nodes to the hosts' own TCP: those of MPI processes, all, or none; see below (default auto)", set: one(func(o *options, v string) error {
+			return word(&o.promote, v, promoteAuto, promoteAll, promoteOff)
+		})},
+		{names: []string{"promote"}, help: "the same as --promotion all", set: flag(func(o *options) { o.promote = promoteAll })},
+		{names: []string{"no-promote"}, help: "the same as --promotion off", set: flag(func(o *options) { o.promote = promoteOff })},
 		{names: []string{launcherOption}, values: []string{"auto|pmi|openmpi|hydra|none"}, env: "LAM_LAUNCHER", help: "what starts the ranks; see below (default auto: detected from the program)", set: one(func(o *options, v string) error {
 			if slices.Contains(strings.Fields(hydraLaunchers), v) {
 				o.unused(launcherOption+" "+v, daemonsStart)

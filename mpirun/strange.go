@@ -71,18 +71,28 @@ func lowLimits(nodes []control.Node, spec *job.Spec) []string {
 	return out
 }
 
-// promotion turns --promote off where it cannot work, and returns what the user has to know.
-func promotion(nodes []control.Node, spec *job.Spec) string {
+// Values of --promotion.
+const (
+	promoteAuto = "auto"
+	promoteAll  = "all"
+	promoteOff  = "off"
+)
+
+// promotion turns promotion off where it cannot work, and returns what a user who asked for it has to know.
+func promotion(nodes []control.Node, spec *job.Spec) (text string) {
+	asked := spec.Promote && !spec.PromoteMPIOnly
 	switch {
-	case !spec.Promote:
 	case !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Network == "tap" }):
 		spec.Promote = false
-		return "--promote has no effect: this cluster already uses the kernel's network, without a switch in user space"
+		text = "--promote has no effect: this cluster already uses the kernel's network, without a switch in user space"
 	case spec.OnFailure == job.OnFailureAbort:
 		spec.Promote = false
-		return "--promote has no effect: it needs a job that is recovered after a failure (--on-failure, 3 nodes)"
+		text = "--promote has no effect: it needs a job that is recovered after a failure (--on-failure, 3 nodes)"
 	case spec.CkptInterval == 0:
-		return "--promote waits for the second `lam checkpoint`, as periodic checkpoints are off"
+		text = "--promote waits for the second `lam checkpoint`, as periodic checkpoints are off"
 	}
-	return ""
+	if spec.PromoteMPIOnly = spec.PromoteMPIOnly && spec.Promote; !asked {
+		return ""
+	}
+	return text
 }

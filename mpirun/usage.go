@@ -68,18 +68,20 @@ A launcher runs inside the job and is protected like the ranks. It handles all o
 except -H, --hostfile and those under "Surviving failures", and sets the exit code.
 
 Promoted connections:
---promote bypasses the relay process of a tap network, from the second checkpoint on and
-again after each recovery. It skips connections that are IPv6, half closed, O_ASYNC, bound
-to an interface, or have buffer sizes set by the program. Its side effects:
+On a tap network, the default of clusters without root, checkpoints move connections from
+the relay process to the hosts' own TCP. The first two come early for that, as does one
+after each recovery. With auto, both ends must have loaded libmpi or libmpich. It takes a
+job that is recovered after a failure. Connections stay on the relay if they are IPv6, half
+closed, O_ASYNC, bound to an interface, or have buffer sizes set by the program; also while
+descriptors or ports are short, or more than 2 MB are in flight. Side effects:
 
   addresses    getsockname and getpeername return the hosts' addresses
-  buffers      fixed at 512 KB to send and 1 MB to receive, or less under a small
+  buffers      1.5 MB to receive; before Linux 5.15 at most 1 MB, and less under a small
                net.core.wmem_max, which slows long messages
-  close        takes effect up to half a second late
+  close        takes effect up to a second late
   outages      ranks may wait as long again as a network outage lasted
   killed pods  their peers may abort, and are then restarted from images
-  failures     a failed handover, or a lack of descriptors, costs a recovery; after two,
-               promotion stops
+  failures     a handover that fails half-way costs a recovery; after two, promotion stops
 
 Signals:
 Ctrl-C sends the ranks SIGTERM, and kills them after 5 s or at a second Ctrl-C. Ctrl-Z

@@ -202,7 +202,7 @@ func (s *supervisor) makeParts() error {
 	}
 	s.engine, err = engine.New(engine.Config{
 		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Hosts: s.link, Log: s.log,
-		Scratch: s.scratch,
+		Scratch: s.scratch, Promotes: s.promotes(),
 	})
 	if err != nil {
 		return err
@@ -214,6 +214,7 @@ func (s *supervisor) makeParts() error {
 		Phases:    s.mpi.Phases,
 		Init:      s.procs.InitPID,
 		Mourns:    s.procs.Mourns,
+		Guarded:   s.spec.Spec.PromoteMPIOnly || s.spec.Spec.Launcher == job.LauncherOpenMPI,
 	}, s.engine.Streams(), s.log)
 	return nil
 }
@@ -243,6 +244,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 		return nil
 	})
 	g.Go(func() error { return s.shield.Run(ctx) })
+	g.Go(func() error { return s.watchConnections(ctx) })
 	g.Go(func() error { return s.watch.Run(ctx) })
 	g.Go(func() error { return s.consent.Run(ctx) })
 	g.Go(func() error { return s.engine.Run(ctx, s.phases.Idle) })

@@ -65,7 +65,10 @@ func (c *conductor) planCheckpoint(from time.Duration) {
 	if i := c.j.Interval(); i > 0 {
 		c.schedule.at = from + i
 	}
-	if c.unproven() || c.promotion.due {
+	if c.promotion.due {
+		c.schedule.at = min(max(c.schedule.at, c.l.now+c.l.cfg.CkptRetry), c.promotionAt())
+	}
+	if c.unproven() {
 		c.schedule.at = c.l.now + c.l.cfg.CkptRetry
 	}
 }
@@ -205,7 +208,9 @@ func (c *conductor) resume(r *checkpoint) {
 		r.promoted, r.held = r.promoted+rep.Promoted, r.held || rep.Held
 	}
 	c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, fill, count, func() {
-		c.promotion.due = c.promotion.due && !promote
+		if promote {
+			c.promotionPermitted(r)
+		}
 		r.frozen = false
 		r.stallMS = ms(c.l.now - r.froze)
 		c.freezeAt[r.epoch] = r.froze

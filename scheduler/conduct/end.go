@@ -57,9 +57,11 @@ func (c *conductor) end(rec *recovery) {
 	}
 	c.closing.left = len(last)
 	c.afterFiles(rec, func() {
-		for _, o := range last {
-			c.killLast(o)
-		}
+		c.afterSuspending(rec, last, func() {
+			for _, o := range last {
+				c.killLast(o)
+			}
+		})
 	})
 	if e := c.j.Newest(); e != nil { // kept: a fresh cluster must be able to read it
 		c.sealAll(*e, func() { c.closing.left++ }, func(Done) { c.closing.left-- })

@@ -41,6 +41,8 @@ func (c *conductor) report(ev PodReport) {
 		}
 	case "torn":
 		c.tornPod(ev)
+	case "connected":
+		c.mpiConnected()
 	case "overrun":
 		if o := ev.Event.Overrun; o != nil && !slices.ContainsFunc(c.overruns, func(p job.Overrun) bool { return p.ID == o.ID }) {
 			c.overruns = append(c.overruns, *o)

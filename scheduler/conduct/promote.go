@@ -1,18 +1,30 @@
 package conduct
 
-import "github.com/lampause/lampause/job"
+import (
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/scheduler"
+)
 
 // promotion is the leader's state for moving a job's connections to the hosts' own network. Pods do this
 // among themselves, when the resume of a checkpoint permits it. A pod that fails half-way is torn, and counts
 // as lost.
 type promotion struct {
-	due   bool // no checkpoint has permitted it since the ranks began to run: the next one comes early
-	torn  bool // a pod has reported that it is torn
-	tears int  // recoveries caused by torn pods alone
+	due       bool          // there may be connections that no checkpoint has seen: the next one comes early
+	notBefore time.Duration // but not before this time
+	connected bool          // a pod has reported connections of MPI processes
+	torn      bool          // a pod has reported that it is torn
+	tears     int           // recoveries caused by torn pods alone
 }
 
 // maxTears is how often promotion may cost a job a recovery under one leader.
 const maxTears = 2
+
+// earlyShare is the inverse of the share of its time that a job may spend on checkpoints for new connections.
+const earlyShare = 50
 
 // promotes reports whether the job's connections are to be promoted. They are not in a job without recovery,
 // which a torn pod would end.
@@ -24,8 +36,50 @@ func (c *conductor) promotes() bool {
 func (c *conductor) mayPromote() bool { return c.promotes() && c.j.Newest() != nil }
 
 // promoteSoon brings the next checkpoint forward, so that ranks that start to run do not wait whole intervals
-// for the faster network.
-func (c *conductor) promoteSoon() { c.promotion.due = c.promotes() && c.j.Interval() > 0 }
+// for the faster network. A job that promotes only MPI's connections first has to have some.
+func (c *conductor) promoteSoon() {
+	p := &c.promotion
+	p.due, p.notBefore = c.promotes() && c.j.Interval() > 0 && (p.connected || !c.j.Spec.PromoteMPIOnly), 0
+}
+
+// promotionAt is the time of the early checkpoint.
+func (c *conductor) promotionAt() time.Duration {
+	return max(c.l.now+c.l.cfg.CkptRetry, c.promotion.notBefore)
+}
+
+// mpiConnected handles the report that MPI processes have new connections.
+func (c *conductor) mpiConnected() {
+	p := &c.promotion
+	p.connected = true
+	if p.due = c.promotes() && c.j.Interval() > 0; p.due && c.schedule.at > 0 && c.schedule.delay == 0 {
+		c.schedule.at = min(c.schedule.at, c.promotionAt())
+	}
+}
+
+// promotionPermitted notes a checkpoint that could promote all connections that there are.
+func (c *conductor) promotionPermitted(r *checkpoint) {
+	c.promotion.due = false
+	c.promotion.notBefore = c.l.now + earlyShare*(c.l.now-r.froze+c.writing)
+}
+
+// afterSuspending calls then once the pods of an ended job have stopped their ranks, if it can be restarted and
+// has promoted connections. Ranks that saw these break would print errors that are no output of the job.
+func (c *conductor) afterSuspending(rec *recovery, pods []scheduler.OldPod, then func()) {
+	pods = slices.DeleteFunc(slices.Clone(pods), func(o scheduler.OldPod) bool { return o.Place != c.where(o.Pod) })
+	left := len(pods)
+	if !c.j.Spec.Promote || !c.j.KeepImages || rec != nil || left < 2 {
+		then()
+		return
+	}
+	ph := phase{op: podapi.OpSuspend, scope: c.scope, attempt: c.l.attempt, limit: c.l.cfg.FreezeMax}
+	for _, o := range pods {
+		c.call(ph, o.Pod, func(Done) { // one that fails is killed all the same
+			if left--; left == 0 {
+				then()
+			}
+		})
+	}
+}
 
 // tornPod handles the report that the ranks of a pod cannot continue. The cause is usually the death of
 // another node, whose recovery comes first and rolls them back in place.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
@@ -100,4 +101,58 @@ func TestTornPods(t *testing.T) {
 	if s.early() {
 		t.Error("it goes on promoting")
 	}
+}
+
+func (s *stepped) connected(seq uint64) {
+	s.tell(PodReport{Job: 1, Pod: 0, Node: "n1", Event: podapi.Event{Seq: seq, Incarnation: s.job().Incarnation, Kind: "connected"}})
+}
+
+// TestPromotionOfMPIOnly: checkpoints come early only for connections of MPI, and later ones at a limited cost.
+func TestPromotionOfMPIOnly(t *testing.T) {
+	s := newStepped(t, 0, func(sp *job.Spec) {
+		promotingJob(sp)
+		sp.PromoteMPIOnly = true
+	})
+	if s.until(s.now + 10*s.l.cfg.CkptRetry); s.waits("freeze 0") {
+		t.Fatal("a checkpoint comes early for a job without connections")
+	}
+	s.connected(1)
+	if s.early() {
+		t.Error("promotion is permitted without an epoch")
+	}
+	s.until(s.now + s.l.cfg.CkptRetry)
+	s.until(s.now + s.l.cfg.CkptRetry) // the stall
+	for _, op := range []string{"freeze", "capture-send", "capture-recv"} {
+		s.answer(Done{}, op+" 0", op+" 1")
+	}
+	if !s.find("resume 0").(Call).Request.Promote {
+		t.Error("the second checkpoint does not promote")
+	}
+	s.answer(Done{}, "resume 0", "resume 1")
+	s.answer(Done{Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}}}, "write 0", "write 1")
+	s.agree()
+	s.connected(2)
+	if s.until(s.now + (earlyShare-1)*s.l.cfg.CkptRetry); s.waits("freeze 0") {
+		t.Error("new connections may cost more than their share")
+	}
+	if s.until(s.now + s.l.cfg.CkptRetry); !s.waits("freeze 0") {
+		t.Error("new connections wait for the whole interval")
+	}
+}
+
+// TestPromotedJobIsVacated: no pod is killed while ranks run that would hear of it.
+func TestPromotedJobIsVacated(t *testing.T) {
+	s := newStepped(t, 0, promotingJob)
+	s.tell(Verb{Ticket: 1, Job: 1, Kind: VerbVacate})
+	s.until(s.now + time.Millisecond)
+	for _, op := range []string{"freeze", "capture-send", "capture-recv", "resume"} {
+		s.answer(Done{}, op+" 0", op+" 1")
+	}
+	s.answer(Done{Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}}}, "write 0", "write 1")
+	s.answer(Done{}, "copy 0", "copy 1", "suspend 0")
+	if s.waits("kill 0") || s.waits("kill 1") {
+		t.Error("a pod is killed while another runs")
+	}
+	s.answer(Done{Failure: &apierror.Error{Code: apierror.Refused, Text: "no"}}, "suspend 1")
+	s.answer(Done{}, "kill 0", "kill 1")
 }

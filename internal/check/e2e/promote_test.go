@@ -52,6 +52,17 @@ func (m *machines) promoted(id job.ID) (n int) {
 	return n
 }
 
+// promotingCheckpoints counts the checkpoints of a job that had promoted connections.
+func (c *cluster) promotingCheckpoints(id job.ID) (n int) {
+	c.t.Helper()
+	for _, e := range find(c.events(id), "checkpoint.committed") {
+		if e.Data["promoted"] != nil {
+			n++
+		}
+	}
+	return n
+}
+
 // awaitPromotion repeats a step until a checkpoint says that all pairs of three pods are promoted,
 // and the kernel of h1 that a program has connections to both other hosts.
 func (m *machines) awaitPromotion(id job.ID, program string, step func()) {
@@ -75,7 +86,7 @@ func checker(program string, steps int) []string {
 }
 
 func promoting(interval string) []string {
-	return []string{"-n", "3", "-ppn", "1", "--promote", "--ckpt-interval", interval}
+	return []string{"-n", "3", "-ppn", "1", "--ckpt-interval", interval}
 }
 
 // The connections of an ordinary user's job move to the hosts' own network, whoever has them.
@@ -85,11 +96,13 @@ func TestPromotion(t *testing.T) {
 	usersHosts(t, func(t *testing.T, m *machines) {
 		m.promoteAgain()
 		m.promoteShared()
+		m.promoteByDefault()
 	})
 }
 
-// promoteAgain has a promotion fail half-way, a rank killed and a host lose its power. The other
-// ranks hear of none of these and are rolled back in place; the next checkpoint promotes again.
+// promoteAgain has a rank run out of descriptors, which only keeps its connections on the switch. Then it is
+// killed, and its host loses its power. The other ranks hear of neither and are rolled back in place; the next
+// checkpoint promotes again.
 func (m *machines) promoteAgain() {
 	prog := append(checker("pairs", 200), "-u", "100000")
 	want := m.reference(3, 1, prog)
@@ -98,18 +111,23 @@ func (m *machines) promoteAgain() {
 	checkpoint := func() { m.must("lam", "checkpoint", id.String()) }
 	m.await(time.Minute, "the job", func() bool { return m.job(id).State == job.Running })
 	checkpoint()
+	limit := func(files string) {
+		m.do(`nsenter --target $(cat $dir/%s.pid) --pid --mount --setuid %d --setgid %[2]d sh -c 'p=$(pgrep -f "%s"); prlimit --nofile=%s: --pid $p'`, m.nodeOf(id, 1), m.uid, rank, files)
+	}
+	limit(`$(n=0; left=4; while [ $left -gt 0 ]; do [ -L /proc/$p/fd/$n ] || left=$((left-1)); n=$((n+1)); done; echo $n)`)
+	if checkpoint(); m.promoted(id) >= 3 {
+		m.t.Errorf("%d connections are promoted, want only those of the two other ranks", m.promoted(id))
+	}
+	limit("1024")
+	m.awaitPromotion(id, "pairs", checkpoint)
 	for n, fault := range []func(host job.NodeID){
-		func(host job.NodeID) { // the rank cannot be given a socket
-			m.do(`nsenter --target $(cat $dir/%s.pid) --pid --mount --setuid %d --setgid %[2]d sh -c 'prlimit --nofile=3: --pid $(pgrep -f "%s")'`, host, m.uid, rank)
-			_ = m.command(time.Minute, "lam", "checkpoint", id.String()).Run() // fails
-		},
 		func(host job.NodeID) { m.kill(host, rank) },
 		func(host job.NodeID) { m.do("fail %s", host) },
 	} {
 		fault(m.nodeOf(id, 1))
 		m.await(time.Minute, fmt.Sprintf("recovery %d", n+1), func() bool { return m.job(id).Recoveries == n+1 })
 		begun := find(m.events(id), "recovery.begun")[n].Data
-		if torn := strings.Contains(fmt.Sprint(begun["cause"]), "torn"); fmt.Sprint(begun["pods"]) != "[1]" || torn != (n == 0) {
+		if fmt.Sprint(begun["pods"]) != "[1]" || strings.Contains(fmt.Sprint(begun["cause"]), "torn") {
 			m.t.Errorf("recovery %d is not for pod 1 alone, or has another cause: %v", n+1, begun)
 		}
 		m.awaitPromotion(id, "pairs", checkpoint)
@@ -129,10 +147,38 @@ func (m *machines) promoteShared() {
 		m.t.Skip(err)
 	}
 	const want = "child True b'x' True\nparent True b'x' True\nFalse False True\nb'ended' False\n"
-	got := m.mpirun(3*time.Minute, mpirunArgs(promoting("1s"), []string{"-n", "2", "--launcher", "pmi", "/usr/bin/python3", "-c", string(script)})...)
+	got := m.mpirun(3*time.Minute, mpirunArgs(promoting("1s"), []string{"--promote", "-n", "2", "--launcher", "pmi", "/usr/bin/python3", "-c", string(script)})...)
 	if got != want {
 		m.t.Errorf("the program says\n%s\nwant\n%s", got, want)
 	}
+}
+
+// promoteByDefault: checkpoints come early without an option, also after the job was vacated and restarted. A job
+// with --no-promote stays on the switch.
+func (m *machines) promoteByDefault() {
+	prog := append(checker("pairs", 100000), "-k", "100000", "-m", "1000")
+	const id = job.ID(4)
+	r := m.start(3*time.Minute, mpirunArgs(promoting("1h"), prog)...)
+	commits := func(id job.ID) int { return len(find(m.events(id), "checkpoint.committed")) }
+	checkpoint := func() { m.must("lam", "checkpoint", id.String()) } // a busy machine may miss an early one's turn
+	m.await(time.Minute, "two early checkpoints", func() bool { return m.job(id).Epoch > 0 && commits(id) >= 2 })
+	m.awaitPromotion(id, "pairs", checkpoint)
+	m.must("lam", "vacate", id.String())
+	if code, out := r.wait(); code != job.ExitCheckpoint || strings.Contains(strings.ToLower(out+r.err.String()), "error") {
+		m.t.Errorf("vacated: exit code %d, output\n%s\n%s", code, out, r.err.String())
+	}
+	before := commits(id)
+	m.must("lam", "restart", id.String())
+	m.await(time.Minute, "an early checkpoint after the restart", func() bool { return commits(id) > before })
+	m.awaitPromotion(id, "pairs", checkpoint)
+	m.must("lam", "kill", id.String())
+	r = m.start(3*time.Minute, mpirunArgs(append(promoting("500ms"), "--no-promote"), prog)...)
+	m.await(time.Minute, "three checkpoints", func() bool { return m.job(id+1).Epoch > 0 && commits(id+1) >= 3 })
+	if n := m.promotingCheckpoints(id + 1); n > 0 {
+		m.t.Errorf("%d checkpoints promote in spite of --no-promote", n)
+	}
+	m.must("lam", "kill", (id + 1).String())
+	r.wait()
 }
 
 // Jobs of both MPIs with promoted connections meet a fault at a random moment, each of
@@ -223,8 +269,8 @@ func TestPromotionSpeed(t *testing.T) {
 		}
 		ways := [][]string{
 			{progtest.NeedMPI(t), "-launcher", "ssh", "-launcher-exec", ssh, "-hosts", "h1,h2", "-genv", "UCX_TLS", "tcp,self", "-genv", "UCX_NET_DEVICES", sitetest.Link, "-genv", "MPIR_CVAR_NOLOCAL", "1"},
+			{"mpirun", "--no-promote"},
 			{"mpirun"},
-			{"mpirun", "--promote"},
 		}
 		us := make([]map[int][]float64, len(ways))
 		for turn := range turns {

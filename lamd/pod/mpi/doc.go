@@ -2,11 +2,12 @@
 // pod: it speaks PMI (package pmi) when it starts and ends, and everything else is observed from
 // outside.
 //
-//	barrier.go  the ranks meet those of other pods, through lamd
-//	mesh.go     whether MPI_Init is over, so that a checkpoint can be taken
-//	foreign.go  whether a rank uses a library that is not served here
+//	barrier.go    the ranks meet those of other pods, through lamd
+//	mesh.go       whether MPI_Init is over, so that a checkpoint can be taken
+//	foreign.go    whether a rank uses a library that is not served here
+//	connected.go  which processes use any MPI, and when they have connections to promote
 //
-// All of it is about MPICH, whose ranks the pods start. Another MPI starts its ranks by
+// All but the last is about MPICH, whose ranks the pods start. Another MPI starts its ranks by
 // its own launcher, which runs inside the job (internal/remote). lamd/pod/DESIGN.md lists
 // what a new library needs.
 package mpi

@@ -74,7 +74,8 @@ func shieldFor(v shieldView) shieldState {
 // Connections to the outside of the job are not shielded: their peers must see them end.
 //
 // Promoted connections pass no rules of the pod. Their guards (stream.Streams.Guard) follow the
-// same decisions, but last no longer than the supervisor.
+// same decisions, but last no longer than the supervisor. Without PMI there are guards only if
+// Ranks.Guarded says so, as they delay every close.
 //
 // The rules are nftables' in the pod's own network namespace, which S owns, so
 // that they need no root and still hold when supervisor and ranks die at once.
@@ -104,6 +105,7 @@ type Ranks struct {
 	Phases    func() map[job.Rank]pmi.Phase // where they are in MPI
 	Init      func() int                    // the process number of pod-init
 	Mourns    func() bool                   // a launcher may be about to learn that a process has ended
+	Guarded   bool                          // promoted connections have guards even where no rank speaks PMI
 }
 
 // Guards keep promoted connections from ending with their ranks, as stream.Streams do.
@@ -172,7 +174,12 @@ func (s *Shield) killed() bool {
 func (s *Shield) Update() {
 	closed := s.guards.Closed() // before the ranks are checked, like the closing sockets in look
 	v := s.look(len(closed) > 0)
-	err := s.set(shieldFor(v))
+	want := shieldFor(v)
+	err := s.set(want)
+	if want.ask && s.ranks.Guarded && len(closed) > 0 {
+		time.Sleep(headStart)
+		v.died = s.killed()
+	}
 	if !v.died {
 		err = errors.Join(err, s.guards.LetGo(closed))
 	}
@@ -188,6 +195,7 @@ func (s *Shield) set(want shieldState) error {
 	if s.finished {
 		return nil
 	}
+	guard := want.rst || want.ask && s.ranks.Guarded
 	var err error
 	if want.ask && !s.noQueue {
 		err = s.change(want)
@@ -198,7 +206,7 @@ func (s *Shield) set(want shieldState) error {
 		failed := s.change(want)
 		s.broken, err = failed != nil, cmp.Or(failed, err)
 	}
-	return errors.Join(err, s.guards.Guard(want.rst))
+	return errors.Join(err, s.guards.Guard(guard))
 }
 
 // Finish lowers the shield for the end of MPI_Finalize.

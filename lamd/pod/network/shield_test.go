@@ -113,6 +113,32 @@ func TestShieldGuards(t *testing.T) {
 	})
 }
 
+// TestShieldGuardsWithoutPMI: under a launcher there are guards only on request, and they outlast a killed rank.
+func TestShieldGuardsWithoutPMI(t *testing.T) {
+	progtest.InNamespace(t, func(t *testing.T) {
+		var exits []job.Exit
+		g := &guards{}
+		s := NewShield(Ranks{
+			Protected: func() bool { return true },
+			Running:   func() map[job.Rank]int { return nil },
+			Exits:     func() []job.Exit { return exits },
+			Phases:    func() map[job.Rank]pmi.Phase { return nil },
+			Init:      os.Getpid,
+		}, g, zerolog.Nop())
+		if s.Update(); g.on {
+			t.Error("guards that nobody asked for")
+		}
+		s.ranks.Guarded, g.closed = true, []uint64{7}
+		if s.Update(); !g.on || len(g.closed) > 0 {
+			t.Errorf("a process cannot close a connection: %+v", g)
+		}
+		exits, g.closed = []job.Exit{{Signal: int(syscall.SIGKILL)}}, []uint64{8}
+		if s.Update(); len(g.closed) == 0 {
+			t.Error("the death of a rank ends its connections")
+		}
+	})
+}
+
 // guards stand for those of promoted connections.
 type guards struct {
 	on     bool

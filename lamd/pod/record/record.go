@@ -29,6 +29,7 @@ const (
 	Unblocked   = "unblocked"    // it is read again
 	NoInput     = "no-input"     // the job has started again, and nobody sends its standard input again
 	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
+	Connected   = "connected"    // MPI processes have new connections, which a checkpoint could promote
 	Overrun     = "overrun"      // ranks that were replaced have run on, and may have changed files
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint
 	Waits       = "waits"        // a checkpoint waits for such a program

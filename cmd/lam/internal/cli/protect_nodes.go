@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/lamd/hosts"
 )
@@ -11,7 +10,7 @@ import (
 // protectOnNodes runs a batch script inside a cluster on the nodes of its job. submitted says that lam sbatch
 // has chosen the job's options.
 func (a *App) protectOnNodes(ctx context.Context, o *batchOptions, argv []string, submitted bool) error {
-	cluster, err := a.allocation().Script(ctx, o.spares, fileflags.ScopeArgs(o.scope))
+	cluster, err := a.allocation().Script(ctx, o.spares, o.mpirunFlags())
 	if err != nil {
 		return usage("%v", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
@@ -103,7 +102,7 @@ func (s srunCall) byStandIn(ctx context.Context) error {
 	if dir := s.command.Dir(); dir != "" {
 		o.scope.Dirs = append(o.scope.Dirs, dir)
 	}
-	tasks, err := s.allocation().Tasks(ctx, s.command, o.spares, fileflags.ScopeArgs(o.scope), o.stdio != "")
+	tasks, err := s.allocation().Tasks(ctx, s.command, o.spares, o.mpirunFlags(), o.stdio != "")
 	if err != nil {
 		return usage("%v", err)
 	}
@@ -126,7 +125,7 @@ func (s srunCall) byStandIn(ctx context.Context) error {
 // byMpirun runs the program as mpirun does, on a cluster that lasts as long as one run of it.
 func (s srunCall) byMpirun(ctx context.Context) error {
 	o := s.options
-	cluster, err := s.allocation().Cluster(ctx, s.command, o.spares, fileflags.ScopeArgs(o.scope))
+	cluster, err := s.allocation().Cluster(ctx, s.command, o.spares, o.mpirunFlags())
 	if err != nil {
 		return usage("%v", err)
 	}

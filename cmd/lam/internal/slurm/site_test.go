@@ -30,6 +30,8 @@ func TestScriptsOnNodes(t *testing.T) {
 	stories := []slurmtest.Story{
 		{Name: "habits", Nodes: 3, Tell: keepsHabits},
 		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
+		{Name: "promoted-sbatch", Nodes: 3, Tell: isPromoted([]string{"lam", "sbatch"}, "srun")},
+		{Name: "promoted-srun", Nodes: 3, Tell: isPromoted([]string{"sbatch"}, "lam srun")},
 		{Name: "own-output", Nodes: 2, Tell: readsOwnOutput},
 		{Name: "signals", Nodes: 2, Tell: getsSignals},
 		{Name: "suspended-one-node", Nodes: 1, Tell: isSuspended},
@@ -67,6 +69,18 @@ func keepsHabits(t *testing.T, c *slurmtest.Cluster) {
 		read(t, c, "token")+numbers.String()+"named\nnamed\nsystem ssh archive.invalid store\nadopted\n2 0027 1000 RUNNING\nlast\n")
 	if !strings.Contains(said, "from checkpoint") || !strings.Contains(said, "1 recovery") {
 		t.Errorf("no restart, or no recovery:\n%s", said)
+	}
+}
+
+// isPromoted: the connections of each step move to the hosts' own network, without an option.
+func isPromoted(submit []string, srun string) func(*testing.T, *slurmtest.Cluster) {
+	return func(t *testing.T, c *slurmtest.Cluster) {
+		progtest.NeedMPI(t)
+		must(t, progtest.BuildMPI(t.Context(), ".", filepath.Join(c.Dir, "promoted"), "testdata/promoted.c"))
+		script := "#!/bin/bash\nset -e\n" + strings.Repeat(srun+" "+filepath.Join(c.Dir, "promoted")+"\n", 2)
+		id := c.SubmitBy(submit, script, "--nodes=3", "--output=out")
+		c.Await(id, limit, "COMPLETED")
+		wantOutput(t, c, "out", "promoted\npromoted\n")
 	}
 }
 
