@@ -20,7 +20,7 @@ func TestPlans(t *testing.T) {
 		if p.Nodes() < 2*p.Replicas-1 || p.Spares < 1 {
 			t.Errorf("too few nodes: %v", p)
 		}
-		seen[p.Program] = true
+		seen[p.Program], seen[p.Network+" "+p.Promotion] = true, true
 		if p.Blows[0].Early || !p.Promised(len(p.Blows)) {
 			beyond++
 		}
@@ -34,7 +34,7 @@ func TestPlans(t *testing.T) {
 			}
 		}
 	}
-	want := Programs()
+	want := append(Programs(), "tap auto", "tap all", "tap off")
 	for _, k := range kinds() {
 		want = append(want, string(k))
 	}

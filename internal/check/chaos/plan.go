@@ -109,6 +109,7 @@ type Plan struct {
 	Pods, PerPod             int // nodes with ranks, and the ranks of each
 	Spares, Replicas         int
 	Network, Output, Backing string // as lam boot and mpirun take them
+	Promotion                string // likewise; it matters on tap
 	Interval                 time.Duration
 	Privileged               bool // the cluster is root's, if root starts the run
 	Blows                    []Blow
@@ -144,6 +145,7 @@ func New(seed uint64) Plan {
 	case 1: // beyond the promise
 		p.Blows[blows-1] = p.blow(r, p.Nodes(), true)
 	}
+	p.Promotion = one(r, "auto", "auto", "all", "off")
 	return p
 }
 
@@ -264,8 +266,8 @@ func (f Fault) String() string {
 // String describes the plan for the log of a round.
 func (p Plan) String() string {
 	var s strings.Builder
-	fmt.Fprintf(&s, "seed %d: %s, %d x %d ranks, %d spares, %d replicas, %s, output %s, backing %s, every %v, privileged %v",
-		p.Seed, p.Program, p.Pods, p.PerPod, p.Spares, p.Replicas, p.Network, p.Output, p.Backing, p.Interval, p.Privileged)
+	fmt.Fprintf(&s, "seed %d: %s, %d x %d ranks, %d spares, %d replicas, %s, promotion %s, output %s, backing %s, every %v, privileged %v",
+		p.Seed, p.Program, p.Pods, p.PerPod, p.Spares, p.Replicas, p.Network, p.Promotion, p.Output, p.Backing, p.Interval, p.Privileged)
 	for i, b := range p.Blows {
 		fmt.Fprintf(&s, "\n  %v after %s", b.After, map[bool]string{false: "it is protected", true: "the start"}[b.Early])
 		if !p.Promised(i + 1) {

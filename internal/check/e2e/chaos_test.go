@@ -105,7 +105,7 @@ func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 	r.others.cluster = boot(t, u, 1, 2)
 	r.id++
 	r.client = r.startIn("work", slow, "--replicas", fmt.Sprint(p.Replicas), "--ckpt-interval", p.Interval.String(),
-		"--output", p.Output, "--backing", p.Backing)
+		"--output", p.Output, "--backing", p.Backing, "--promotion", p.Promotion)
 	r.others.begin(filepath.Join(r.dir, "work"), u, p.Seed)
 	r.await(patience, "the job", func() bool { return r.job(r.id).Job.Job == r.id || r.client.ended() })
 	var end chaos.End
@@ -142,6 +142,9 @@ func (r *round) judge(end chaos.End, want result) {
 	}
 	r.Verdict = r.Plan.Judge(end)
 	r.t.Logf("%s: exit code %d after %d blows and %d recoveries", r.Verdict, end.Code, end.Blows, r.Recoveries)
+	if r.Plan.Network == "tap" {
+		r.t.Logf("%d checkpoints had promoted connections", r.promotingCheckpoints(r.id))
+	}
 	if r.Verdict == chaos.Wrong {
 		r.t.Logf("output: %s\nfiles: %s", progtest.Difference(want.output, got.output), progtest.Difference(want.files, got.files))
 	}
