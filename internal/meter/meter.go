@@ -93,7 +93,8 @@ func (b *Board) Attach(ctx context.Context, of Subject) context.Context {
 	return context.WithValue(ctx, boardKey{}, attached{b, of})
 }
 
-// Begin starts a task of total bytes. From finds it in the returned context.
+// Begin starts a task of total bytes. From finds it in the returned context. A task that has just completed
+// the same stage of the same subject is continued: the counts include its bytes.
 func Begin(ctx context.Context, stage Stage, total int64) (context.Context, *Task) {
 	at, _ := ctx.Value(boardKey{}).(attached) //nolint:errcheck // without one the board is nil
 	b := at.board
@@ -101,9 +102,14 @@ func Begin(ctx context.Context, stage Stage, total int64) (context.Context, *Tas
 		return ctx, nil
 	}
 	t := &Task{board: b, is: Reading{Subject: at.of, ID: rand.Uint32(), Stage: stage}}
-	t.total.Store(total)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	for _, o := range b.tasks {
+		if o.ended && o.is.Subject == at.of && o.is.Stage == stage {
+			t.done.Store(o.done.Load())
+		}
+	}
+	t.Left(total)
 	b.tasks = append(slices.DeleteFunc(b.tasks, func(o *Task) bool {
 		return o.is.Job == t.is.Job && o.is.Pod == t.is.Pod && o.is.Stage == stage
 	}), t)

@@ -44,6 +44,10 @@ func TestLifeOfTasks(t *testing.T) {
 		}
 		again.End(new(error))
 		want(t, &b, Reading{Subject: of, Stage: Load, Done: 4, Total: 4, Ended: true})
+		_, rest := Begin(ctx, Load, 2)
+		rest.Add(1)
+		rest.End(new(error))
+		want(t, &b, Reading{Subject: of, Stage: Load, Done: 5, Total: 5, Ended: true})
 		time.Sleep(2 * linger)
 		want(t, &b)
 	})

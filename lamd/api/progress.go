@@ -61,15 +61,16 @@ func current(j *scheduler.Job, all []meter.Reading) []meter.Reading {
 	return slices.DeleteFunc(all, func(r meter.Reading) bool { return !busy[r.Epoch] })
 }
 
-// copiesAhead estimates the replicas of the checkpoint under way that no node has begun to receive.
+// copiesAhead estimates the replicas of the checkpoint under way as far as no node has announced them. One
+// that is sent while its image is written has announced only what is there.
 func copiesAhead(st *scheduler.State, j *scheduler.Job, now []meter.Reading) (ahead []meter.Reading) {
 	if j.Tentative == nil {
 		return nil
 	}
-	begun := map[meter.Subject]int{}
+	begun := map[meter.Subject][]int64{}
 	for _, r := range now {
 		if r.Stage == meter.Copy {
-			begun[r.Subject]++
+			begun[r.Subject] = append(begun[r.Subject], r.Total)
 		}
 	}
 	want := min(j.Spec.Replicas, len(st.OpenNodes()))
@@ -77,8 +78,13 @@ func copiesAhead(st *scheduler.State, j *scheduler.Job, now []meter.Reading) (ah
 		if r.Stage != meter.Write || r.Epoch != j.Tentative.Epoch || int(r.Pod) >= len(j.Pods) {
 			continue
 		}
-		if left := want - st.Lasting([]job.NodeID{j.Pods[r.Pod].Node}) - begun[r.Subject]; left > 0 {
+		if left := want - st.Lasting([]job.NodeID{j.Pods[r.Pod].Node}) - len(begun[r.Subject]); left > 0 {
 			ahead = append(ahead, meter.Reading{Stage: meter.Copy, Total: int64(left) * r.Total})
+		}
+		for _, total := range begun[r.Subject] {
+			if !r.Ended && total < r.Total {
+				ahead = append(ahead, meter.Reading{Stage: meter.Copy, Total: r.Total - total})
+			}
 		}
 	}
 	return ahead

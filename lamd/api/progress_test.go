@@ -30,13 +30,14 @@ func TestProgress(t *testing.T) {
 		heard  []meter.Reading
 		want   string
 	}{
-		"checkpoint":    {"job=1", 1000, writing, written, "{[{write 150 300} {copy 10 290}] false}"},
-		"its node":      {"node=n9&node=n2", 1000, writing, written, "{[{write 150 300} {copy 10 290}] false}"},
-		"another node":  {"node=n9", 1000, writing, written, "{[] false}"},
-		"another user":  {"", 54321, writing, written, "{[] false}"},
-		"long over":     {"job=1", 1000, func(*scheduler.Job) {}, written[3:], "{[] false}"},
-		"recovery":      {"job=1", 1000, lost(false), []meter.Reading{read(0, 4, meter.Load, 5, 20)}, "{[{load 5 60}] true}"},
-		"needs a spare": {"job=1", 1000, lost(true), nil, "{[] false}"},
+		"checkpoint":     {"job=1", 1000, writing, written, "{[{write 150 300} {copy 10 290}] false}"},
+		"sent meanwhile": {"job=1", 1000, writing, append(written[:4:4], read(1, 5, meter.Copy, 30, 40)), "{[{write 150 300} {copy 40 290}] false}"},
+		"its node":       {"node=n9&node=n2", 1000, writing, written, "{[{write 150 300} {copy 10 290}] false}"},
+		"another node":   {"node=n9", 1000, writing, written, "{[] false}"},
+		"another user":   {"", 54321, writing, written, "{[] false}"},
+		"long over":      {"job=1", 1000, func(*scheduler.Job) {}, written[3:], "{[] false}"},
+		"recovery":       {"job=1", 1000, lost(false), []meter.Reading{read(0, 4, meter.Load, 5, 20)}, "{[{load 5 60}] true}"},
+		"needs a spare":  {"job=1", 1000, lost(true), nil, "{[] false}"},
 	} {
 		j := &scheduler.Job{
 			ID: 1, State: job.Running, Spec: job.Spec{UID: 1000, Replicas: 2}, Pods: []scheduler.Pod{{Node: "n1"}, {Index: 1, Node: "n2"}},

@@ -35,8 +35,9 @@ func TestBytesAreCounted(t *testing.T) {
 		if got := counted(n, meter.Copy, e.Epoch); err != nil || got != stored {
 			t.Errorf("epoch %d: copied %d bytes, counted %d: %v", e.Epoch, stored, got, err)
 		}
-		ctx := n.Board.Attach(t.Context(), meter.Subject{Job: 7, Epoch: e.Epoch})
 		for _, r.Digests = range []bool{false, true} {
+			n.Board = &meter.Board{}
+			ctx := n.Board.Attach(t.Context(), meter.Subject{Job: 7, Epoch: e.Epoch})
 			_, err := n.Check(ctx, r.Check())
 			if got := counted(n, meter.Verify, e.Epoch); err != nil || got < image.PageSize || got > r.Written.Size() {
 				t.Errorf("epoch %d: checked %d bytes, counted %d: %v", e.Epoch, r.Written.Size(), got, err)
