@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/treeload"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
-	"github.com/lampause/lampause/lamd/relay"
 	"github.com/lampause/lampause/membership/tree"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -201,7 +201,7 @@ func (s *sim) relay(asks []ask) {
 			nodes = append(nodes, q.node)
 		}
 	}
-	timed(&s.busy, func() { t.common, t.each, _ = relay.Weigh(packed) }) // all of these types travel as JSON
+	timed(&s.busy, func() { t.common, t.each, _ = treeload.Weigh(packed) }) // all of these types travel as JSON
 	slices.Sort(nodes[1:])
 	shape, _ := tree.New(tree.View{Nodes: nodes}, s.leader.id) // the root is the first of them
 	for _, n := range nodes {

@@ -10,7 +10,7 @@
 //   - the shape of the tree along which the leader asks (membership/tree);
 //   - the leader's table of evidence about other nodes (membership.Observer);
 //   - the sizes of requests, replies and entries of the log, which are encoded for that; how the
-//     requests to many nodes are packed (lamd/relay), and which nodes keep an epoch's record.
+//     requests to many nodes are packed (internal/treeload), and which nodes keep an epoch's record.
 //
 // Modelled, by Model: latency and bandwidth, which are assumptions; processor time for each message
 // and each byte of JSON; an entry of the log; what a node takes for each request; the way of the

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/internal/treeload"
 	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/membership/tree"
 )
@@ -32,13 +33,13 @@ func TestEqualBodiesAreEncodedOnce(t *testing.T) {
 	for i := range asks {
 		asks[i].Body = counted{strconv.Itoa(i / 20), &times}
 	}
-	payload, err := pack(asks)
+	payload, err := treeload.Pack(asks)
 	if err != nil || times != 2 {
 		t.Fatalf("two bodies were encoded %d times: %v", times, err)
 	}
 	for i, a := range asks {
-		got, err := unpack(payload, a.Node)
-		want := []part{{Ref: a.Ref, Pod: a.Pod, Kind: a.Kind, Body: fmt.Appendf(nil, `{"text":"%d"}`, i/20)}}
+		got, err := treeload.Unpack(payload, a.Node)
+		want := []treeload.Part{{Ref: a.Ref, Pod: a.Pod, Kind: a.Kind, Body: fmt.Appendf(nil, `{"text":"%d"}`, i/20)}}
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%s: %v %s", a.Node, err, diff)
 		}
@@ -52,16 +53,16 @@ func TestCommonFieldsAreEncodedOnce(t *testing.T) {
 		Book *counted `json:"book,omitempty"`
 	}
 	times, asks := 0, freezes(40, time.Second)
-	book := &counted{strings.Repeat("x", commonMin), &times}
+	book := &counted{strings.Repeat("x", 100), &times}
 	for i := range asks {
 		asks[i].Body = body{i, book}
 	}
-	payload, err := pack(asks)
+	payload, err := treeload.Pack(asks)
 	if err != nil || times != 1 {
 		t.Fatalf("encoded %d times: %v", times, err)
 	}
 	for i, a := range asks {
-		got, err := unpack(payload, a.Node)
+		got, err := treeload.Unpack(payload, a.Node)
 		if want := fmt.Sprintf(`{"book":{"text":%q},"own":%d}`, book.text, i); err != nil || string(got[0].Body) != want {
 			t.Errorf("%s: %s, %v", a.Node, got[0].Body, err)
 		}

@@ -1,6 +1,6 @@
 // Package relay sends requests to many nodes along a tree, whose root is the sender: each
 // node passes the message on to its children, does its own part, and answers for all behind
-// it. What is the same for all nodes is in the message once (load.go). A node that does not
+// it. What is the same for all nodes is in the message once (package treeload). A node that does not
 // take the message is skipped (link.go).
 //
 // Few nodes are asked directly, all at once; Wide reports whether there are enough for a
@@ -22,6 +22,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/treeload"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/membership/tree"
@@ -149,7 +150,7 @@ func (r *Relay) broadcast(ctx context.Context, asks []nodeapi.Ask) (tree.Reply, 
 	}
 	slices.Sort(nodes[1:])
 	nodes = slices.Compact(nodes)
-	payload, err := pack(asks)
+	payload, err := treeload.Pack(asks)
 	if err != nil {
 		return tree.Reply{}, err
 	}
@@ -173,11 +174,11 @@ const hopReserve = 200 * time.Millisecond
 // hop passes one message on. It decodes the payload once for all children.
 type hop struct {
 	*Relay
-	load func() (*load, error)
+	load func() (*treeload.Load, error)
 }
 
 func (r *Relay) hop(payload json.RawMessage) hop {
-	return hop{r, sync.OnceValues(func() (*load, error) { return decode(payload) })}
+	return hop{r, sync.OnceValues(func() (*treeload.Load, error) { return treeload.Decode(payload) })}
 }
 
 // Send implements tree.Sender. The receiver gets only what its interval needs.
@@ -198,7 +199,7 @@ func (r hop) Send(ctx context.Context, to job.NodeID, m tree.Message) (tree.Repl
 	left -= min(hopReserve, left/10)
 	l, err := r.load()
 	if err == nil {
-		m, err = l.narrow(m)
+		m, err = l.Narrow(m)
 	}
 	if err != nil {
 		return tree.Reply{}, err
@@ -215,7 +216,7 @@ func (r *Relay) own(ctx context.Context, m tree.Message) (json.RawMessage, error
 	if m.Kind != asksKind {
 		return nil, fmt.Errorf("message of kind %q", m.Kind)
 	}
-	parts, err := unpack(m.Payload, r.self)
+	parts, err := treeload.Unpack(m.Payload, r.self)
 	if err != nil {
 		return nil, err
 	}
@@ -224,7 +225,7 @@ func (r *Relay) own(ctx context.Context, m tree.Message) (json.RawMessage, error
 	return json.Marshal(out)
 }
 
-func (r *Relay) do(ctx context.Context, p part) nodeapi.Done {
+func (r *Relay) do(ctx context.Context, p treeload.Part) nodeapi.Done {
 	reply, err := r.perform(ctx, p.Kind, p.Pod, p.Body)
 	d := nodeapi.Done{Ref: p.Ref, Failure: travelling(err)}
 	if reply != nil {

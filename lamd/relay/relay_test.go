@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/treeload"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -52,7 +53,7 @@ func (m member) send(ctx context.Context, to job.NodeID, in request) (tree.Reply
 	if m.f.dead[to] {
 		return tree.Reply{}, errNobody
 	}
-	var l load
+	var l treeload.Load
 	if err := json.Unmarshal(in.Message.Payload, &l); err != nil {
 		return tree.Reply{}, err
 	}
@@ -361,20 +362,20 @@ func TestCommonPartsTravelOnce(t *testing.T) {
 		}
 		want[i], asks[i].Body = r, r
 	}
-	payload, err := pack(asks)
+	payload, err := treeload.Pack(asks)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := tree.Message{Root: "n00", View: tree.View{Nodes: append([]job.NodeID{"n00"}, namesBut(20, "n00")...)}, Lo: 5, Hi: 9, Payload: payload}
-	l, err := decode(payload)
+	l, err := treeload.Decode(payload)
 	if err == nil {
-		m, err = l.narrow(m)
+		m, err = l.Narrow(m)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, a := range asks {
-		parts, err := unpack(m.Payload, a.Node)
+		parts, err := treeload.Unpack(m.Payload, a.Node)
 		if err != nil {
 			t.Fatal(err)
 		}

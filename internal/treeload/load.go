@@ -1,4 +1,6 @@
-package relay
+// Package treeload is the payload with which lamd/relay carries requests to many nodes. What is the same
+// for all of them is in it once. Simulations weigh it.
+package treeload
 
 import (
 	"bytes"
@@ -14,16 +16,16 @@ import (
 	"github.com/lampause/lampause/membership/tree"
 )
 
-// load is the payload of a message of the tree. What is the same for all nodes is in
+// Load is the payload of a message of the tree. What is the same for all nodes is in
 // it once: the job's specification, address book, placement and record grow with the
 // job, and one of each per pod would grow with its square.
-type load struct {
+type Load struct {
 	Common map[string]json.RawMessage     `json:"common,omitempty"` // fields of bodies
 	Parts  map[job.NodeID]json.RawMessage `json:"parts"`            // lists of part
 }
 
-// part is what one node is asked for.
-type part struct {
+// Part is what one node is asked for.
+type Part struct {
 	Ref    uint64          `json:"ref"`
 	Pod    job.PodID       `json:"pod"`
 	Kind   nodeapi.Kind    `json:"kind"`
@@ -35,8 +37,8 @@ type part struct {
 // once.
 const commonMin = 32
 
-// pack makes the payload out of asks, of which there is at least one.
-func pack(asks []nodeapi.Ask) (json.RawMessage, error) {
+// Pack makes the payload out of asks, of which there is at least one.
+func Pack(asks []nodeapi.Ask) (json.RawMessage, error) {
 	l, err := loadOf(asks)
 	if err != nil {
 		return nil, err
@@ -63,10 +65,10 @@ func Weigh(asks []nodeapi.Ask) (common, each int, err error) {
 	return common, each / len(l.Parts), nil
 }
 
-func loadOf(asks []nodeapi.Ask) (l load, err error) {
+func loadOf(asks []nodeapi.Ask) (l Load, err error) {
 	l.Parts = map[job.NodeID]json.RawMessage{}
-	parts := map[job.NodeID][]part{}
-	var p part
+	parts := map[job.NodeID][]Part{}
+	var p Part
 	for i, a := range asks {
 		// Bodies that share their large fields are compared in no time; encoding each would
 		// grow with the square of the job.
@@ -87,7 +89,7 @@ func loadOf(asks []nodeapi.Ask) (l load, err error) {
 }
 
 // partOf returns a part with a body, less the fields that the load has. It takes those from the first body.
-func (l *load) partOf(body, first any) (p part, err error) {
+func (l *Load) partOf(body, first any) (p Part, err error) {
 	body, p.Common = l.without(body, first)
 	fields, err := fieldsOf(body)
 	if err != nil {
@@ -115,7 +117,7 @@ func (l *load) partOf(body, first any) (p part, err error) {
 
 // without empties the fields of a struct that the load has from the first body, so that they are not encoded
 // again, and returns their names.
-func (l *load) without(body, first any) (rest any, names []string) {
+func (l *Load) without(body, first any) (rest any, names []string) {
 	v, f := reflect.ValueOf(body), reflect.ValueOf(first)
 	if len(l.Common) == 0 || v.Kind() != reflect.Struct || v.Type() != f.Type() {
 		return body, nil
@@ -145,10 +147,10 @@ func fieldsOf(body any) (map[string]json.RawMessage, error) {
 	return fields, nil
 }
 
-// unpack returns what a node is asked for, with whole bodies; nothing when
+// Unpack returns what a node is asked for, with whole bodies; nothing when
 // it only relays.
-func unpack(payload json.RawMessage, node job.NodeID) ([]part, error) {
-	l, err := decode(payload)
+func Unpack(payload json.RawMessage, node job.NodeID) ([]Part, error) {
+	l, err := Decode(payload)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +158,7 @@ func unpack(payload json.RawMessage, node job.NodeID) ([]part, error) {
 	if !ok {
 		return nil, nil
 	}
-	var parts []part
+	var parts []Part
 	if err := json.Unmarshal(mine, &parts); err != nil {
 		return nil, fmt.Errorf("message of the tree: %w", err)
 	}
@@ -169,7 +171,7 @@ func unpack(payload json.RawMessage, node job.NodeID) ([]part, error) {
 }
 
 // complete fills in the fields that were sent once.
-func (p *part) complete(common map[string]json.RawMessage) error {
+func (p *Part) complete(common map[string]json.RawMessage) error {
 	if len(p.Common) == 0 {
 		return nil
 	}
@@ -192,11 +194,11 @@ func (p *part) complete(common map[string]json.RawMessage) error {
 	return nil
 }
 
-// narrow returns a message that names only the nodes of its interval, and has only their parts of l. Their tree
+// Narrow returns a message that names only the nodes of its interval, and has only their parts of l. Their tree
 // keeps its shape, with the receiver as its root.
-func (l *load) narrow(m tree.Message) (tree.Message, error) {
+func (l *Load) Narrow(m tree.Message) (tree.Message, error) {
 	all, root := m.View.Nodes, max(slices.Index(m.View.Nodes, m.Root), 0)
-	share := load{Common: l.Common, Parts: make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)}
+	share := Load{Common: l.Common, Parts: make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)}
 	nodes := make([]job.NodeID, m.Hi-m.Lo)
 	for i := range nodes {
 		nodes[i] = all[(root+m.Lo+i)%len(all)]
@@ -210,9 +212,9 @@ func (l *load) narrow(m tree.Message) (tree.Message, error) {
 	return m, err
 }
 
-// decode reads a payload.
-func decode(payload json.RawMessage) (*load, error) {
-	var l load
+// Decode reads a payload.
+func Decode(payload json.RawMessage) (*Load, error) {
+	var l Load
 	if err := json.Unmarshal(payload, &l); err != nil {
 		return nil, fmt.Errorf("message of the tree: %w", err)
 	}
