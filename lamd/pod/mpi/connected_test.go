@@ -36,10 +36,17 @@ func TestOpensSettle(t *testing.T) {
 		made, open int
 		want       bool
 	}{
-		{0, 0, false}, {0, 0, false},
-		{0, 4, false}, {0, 4, true}, {0, 4, false}, // restored
-		{1, 5, false}, {3, 7, false}, {3, 7, true}, {3, 2, false},
-		{4, 3, false}, {4, 0, false}, // gone again
+		{0, 0, false},
+		{0, 0, false},
+		{0, 4, false},
+		{0, 4, true},
+		{0, 4, false}, // restored
+		{1, 5, false},
+		{3, 7, false},
+		{3, 7, true},
+		{3, 2, false},
+		{4, 3, false},
+		{4, 0, false}, // gone again
 	} {
 		snmp := fmt.Sprintf("Tcp: ActiveOpens PassiveOpens CurrEstab\nTcp: %d %d %d\n", c.made/2, c.made-c.made/2, c.open)
 		if got := o.settled(snmp); got != c.want {
