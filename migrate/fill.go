@@ -27,7 +27,12 @@ func (b *builder) layout(ctx context.Context, p *rebuilt) error {
 	if err := p.f.Exec(ctx, path, []string{p.img.Comm}, nil); err != nil {
 		return err
 	}
-	return process.LayoutAnew(ctx, p.f, p.img, process.Backing{
+	return process.LayoutAnew(ctx, p.f, p.img, b.backing())
+}
+
+// backing is what the mappings of the processes are made from.
+func (b *builder) backing() process.Backing {
+	return process.Backing{
 		VDSO: b.vdso,
 		File: func(*image.MappedFile) error { return nil }, // compared before anything began
 		Object: func(id int) (int, *int, error) {
@@ -36,7 +41,7 @@ func (b *builder) layout(ctx context.Context, p *rebuilt) error {
 			}
 			return int(b.objects[id-1].Fd()), nil, nil
 		},
-	})
+	}
 }
 
 // executable returns the path by which the process executes its program. A program file that had been

@@ -58,7 +58,14 @@ type Config struct {
 	Scratch *scratch.Tracker
 	// Ahead is set if the files are not yet restored to the epoch.
 	Ahead *Ahead
+	// Standby, if set, has the processes and their bulk at the epoch of the image. Restore takes it over, or
+	// else kills it, unless it fails before.
+	Standby *Standby
+	// Hollow says that the image lacks the bulk, so that nothing but Standby will do.
+	Hollow bool
 }
+
+const defaultWorkers = 4
 
 // Restored are the rebuilt processes of a pod, all frozen.
 type Restored struct {
@@ -102,7 +109,7 @@ func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err
 	ctx, task := meter.Begin(ctx, meter.Load, r.MemoryBytes())
 	defer task.End(&err)
 	if cfg.Workers < 1 {
-		cfg.Workers = 4
+		cfg.Workers = defaultWorkers
 	}
 	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}, restored: map[string]bool{}}
 	run := b.run
@@ -195,6 +202,11 @@ func (b *builder) run(ctx context.Context) (err error) {
 func (b *builder) buildProcesses(ctx context.Context) error {
 	if err := b.buildSysV(ctx); err != nil {
 		return err
+	}
+	if ok, err := b.takesOver(ctx); err != nil {
+		return err
+	} else if ok {
+		return b.takeOver(ctx, b.cfg.Standby)
 	}
 	groups := b.groups()
 	g, gctx := errgroup.WithContext(ctx)

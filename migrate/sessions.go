@@ -84,9 +84,12 @@ func (k *family) grow(ctx context.Context, img *image.Process, from *proc.Frozen
 	if img.SID != img.PID && img.SID != session {
 		return fmt.Errorf("process %d: %w: its session %d is not its parent's", img.PID, image.ErrMismatch, img.SID)
 	}
-	pages, err := k.b.r.Process(img.PID)
-	if err != nil {
-		return fmt.Errorf("process %d: %w", img.PID, err)
+	var pages *image.PageReader
+	if k.b.r != nil { // a standby has no image
+		var err error
+		if pages, err = k.b.r.Process(img.PID); err != nil {
+			return fmt.Errorf("process %d: %w", img.PID, err)
+		}
 	}
 	args.SetTID = []int{img.PID}
 	f, err := from.CloneProcess(ctx, args)

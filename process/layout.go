@@ -130,33 +130,42 @@ func LayoutAnew(ctx context.Context, f *proc.Frozen, want *image.Process, from B
 		if err != nil {
 			return fmt.Errorf("vdso: %w", err)
 		}
-		var steps []mapStep
-		for i := range want.Maps {
-			if m := &want.Maps[i]; !isKernels(m) {
-				steps = append(steps, mapStep{Range: kernel.Range{Start: m.Start, End: m.End}, op: opMap, to: m})
-			}
-		}
-		if err := errors.Join(remap(ctx, f, steps, from, false), finish()); err != nil {
+		if err := errors.Join(remap(ctx, f, mapAll(want, nil), from, false), finish()); err != nil {
 			return err
 		}
-		if err := makeAIO(ctx, f, want); err != nil {
-			return err
-		}
-		// Where heap, stack and arguments are. Source: PR_SET_MM_MAP(2const).
-		mm := want.MM
-		b := f.Batch(f.Leader())
-		b.Call(unix.SYS_PRCTL, unix.PR_SET_MM, unix.PR_SET_MM_MAP, b.Words(
-			mm.StartCode, mm.EndCode, mm.StartData, mm.EndData, mm.StartBrk, mm.Brk, mm.StartStack,
-			mm.ArgStart, mm.ArgEnd, mm.EnvStart, mm.EnvEnd, b.Bytes(mm.Auxv), uint64(len(mm.Auxv))|0xffffffff<<32), 104, 0)
-		if err := b.Run(ctx); err != nil {
-			return err
-		}
-		here, err := numbered(f, want.Maps)
-		if err != nil {
-			return err
-		}
-		return lookAgain(f, here)
+		return finishLayout(ctx, f, want)
 	})
+}
+
+// mapAll returns the steps that make the mappings of want, except the kernel's and those that made selects.
+func mapAll(want *image.Process, made func(*image.Mapping) bool) (steps []mapStep) {
+	for i := range want.Maps {
+		if m := &want.Maps[i]; !isKernels(m) && (made == nil || !made(m)) {
+			steps = append(steps, mapStep{Range: kernel.Range{Start: m.Start, End: m.End}, op: opMap, to: m})
+		}
+	}
+	return steps
+}
+
+// finishLayout tells the kernel what the new mappings of a process are for, and checks them.
+func finishLayout(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+	if err := makeAIO(ctx, f, want); err != nil {
+		return err
+	}
+	// Where heap, stack and arguments are. Source: PR_SET_MM_MAP(2const).
+	mm := want.MM
+	b := f.Batch(f.Leader())
+	b.Call(unix.SYS_PRCTL, unix.PR_SET_MM, unix.PR_SET_MM_MAP, b.Words(
+		mm.StartCode, mm.EndCode, mm.StartData, mm.EndData, mm.StartBrk, mm.Brk, mm.StartStack,
+		mm.ArgStart, mm.ArgEnd, mm.EnvStart, mm.EnvEnd, b.Bytes(mm.Auxv), uint64(len(mm.Auxv))|0xffffffff<<32), 104, 0)
+	if err := b.Run(ctx); err != nil {
+		return err
+	}
+	here, err := numbered(f, want.Maps)
+	if err != nil {
+		return err
+	}
+	return lookAgain(f, here)
 }
 
 // numbered returns maps with the numbers that their files have on this machine.

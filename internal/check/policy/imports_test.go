@@ -71,6 +71,7 @@ func layers() []struct {
 		{"internal/state/container", []string{"job", "image", "internal/kernel", "internal/proc"}, "namespaces inside a pod"},
 		{"internal/state/fdkind", []string{"internal/state/container", "job", "image", "internal/kernel", "internal/proc", "internal/stream", "internal/syspath"}, "one file for each kind of descriptor"},
 		{"process", []string{"internal/state/fdkind", "internal/xsave", "job", "image", "internal/aside", "internal/finddir", "internal/stream", "internal/proc", "internal/kernel", "internal/host/limits"}, "what the kernel keeps of a process"},
+		{"internal/state/bulk", []string{"job", "image", "internal/kernel"}, "the memory that a standby holds"},
 		{"internal/state/restore", []string{"image", "process", "internal/proc"}, "one order for rollback and restart"},
 		{"pause", []string{"internal/state", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi", "internal/syspath"}, "a sibling"},
 		{"migrate", []string{"internal/state", "internal/xsave", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
@@ -97,7 +98,7 @@ func layers() []struct {
 		{"internal/writelog", nil, "a leaf"},
 		{"cmd/lam/internal/batch", []string{"internal/scratchdir", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
-			"internal/scratchdir",
+			"internal/scratchdir", "internal/state/bulk", "internal/proc",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
@@ -118,7 +119,7 @@ func layers() []struct {
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/doctor", []string{"job", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
-			"internal/scratchdir", "internal/state/scratch",
+			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/host/limits", "internal/host/logfile",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
@@ -283,8 +284,8 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"github.com/hashicorp/memberlist", []string{"membership"}},
 		{"github.com/hashicorp/raft", []string{"scheduler"}},
 		{"go.etcd.io/bbolt", []string{"scheduler"}},
-		{"github.com/zeebo/xxh3", []string{"image", "internal/stream", "mpirun"}},
 		{"lukechampine.com/blake3", []string{"image"}},
+		{"github.com/zeebo/xxh3", []string{"image", "internal/state/bulk", "internal/stream", "mpirun"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
 		{"github.com/spf13/cobra", []string{"cmd/lam/internal/cli", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},

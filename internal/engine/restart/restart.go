@@ -33,6 +33,7 @@ type Pod struct {
 	Sockets   *stream.Restored  // nil before Connect
 	Processes *migrate.Restored // nil before Build
 	Seeds     []int             // pids of the seeds that Build started and killed; init reaps them
+	Standby   *Standby          // may be set before Build, if it was brought to the image
 }
 
 // Connect recreates the connections of an image. It precedes Build, or is called by its Ahead.Await.
@@ -51,18 +52,16 @@ func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migra
 		return err
 	}
 	m := img.Manifest()
-	note, err := init.SetClocks(ctx, pid1.Clocks{MonotonicNS: m.Clock.MonotonicNS, BoottimeNS: m.Clock.BoottimeNS})
-	if err != nil {
+	var note string
+	if s := p.Standby; s != nil && s.procs != nil && !s.procs.Spent() { // its clocks are set, and have reached those of m
+		cfg.Standby, note = s.procs, s.note
+	} else if note, err = init.SetClocks(ctx, pid1.Clocks{MonotonicNS: m.Clock.MonotonicNS, BoottimeNS: m.Clock.BoottimeNS}); err != nil {
 		return err
 	}
-	var seeds []pid1.Process
+	seeds, pids, err := startSeeds(ctx, init, m)
 	defer func() { err = errors.Join(err, endSeeds(seeds)) }()
-	for i := range min(len(m.Ranks), maxSeeds) {
-		s, err := startSeed(ctx, init, m.LastPID()+1+i)
-		if err != nil {
-			return fmt.Errorf("seed: %w", err)
-		}
-		seeds, p.Seeds = append(seeds, s), append(p.Seeds, s.Outer)
+	if p.Seeds = append(p.Seeds, pids...); err != nil {
+		return err
 	}
 	cfg.Owner, cfg.Sources, cfg.Seeds = &host, sources{p, cfg.Sources}, p.Seeds
 	if p.Processes, err = migrate.Restore(ctx, cfg, img); err != nil {
@@ -115,6 +114,18 @@ func (p *Pod) Close() (err error) {
 		err = errors.Join(err, p.Sockets.Close())
 	}
 	return err
+}
+
+// startSeeds starts the seeds for the processes of m. The caller ends them, also after an error.
+func startSeeds(ctx context.Context, init Init, m *image.Manifest) (seeds []pid1.Process, pids []int, _ error) {
+	for i := range min(len(m.Ranks), maxSeeds) {
+		s, err := startSeed(ctx, init, m.LastPID()+1+i)
+		if err != nil {
+			return seeds, pids, fmt.Errorf("seed: %w", err)
+		}
+		seeds, pids = append(seeds, s), append(pids, s.Outer)
+	}
+	return seeds, pids, nil
 }
 
 // startSeed starts a seed with a pid above those of the image. Later processes are numbered from there, clear

@@ -1,0 +1,74 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/process"
+)
+
+// takesOver reports whether the processes come from Config.Standby. One that is of no use is killed: it has
+// their numbers.
+func (b *builder) takesOver(ctx context.Context) (bool, error) {
+	s := b.cfg.Standby
+	if s != nil && b.vdso == nil && s.Fits(b.m) {
+		if _, lack := s.Bytes(); lack == 0 && s.version == bulk.OfEpoch(b.m.Epoch) {
+			return true, nil
+		}
+	}
+	switch {
+	case b.cfg.Hollow:
+		return false, fmt.Errorf("%w: the memory that was sent ahead is not that of the image", image.ErrMismatch)
+	case s != nil:
+		return false, s.Kill(ctx)
+	}
+	return false, nil
+}
+
+// takeOver is buildProcesses with a standby: what is left is everything but the bulk.
+func (b *builder) takeOver(ctx context.Context, s *Standby) error {
+	defer b.timed("layout", time.Now())
+	from := s.b.out
+	b.out.tracers, b.out.procs, from.over = from.tracers, from.procs, true
+	b.out.Notes = append(b.out.Notes, from.Notes...)
+	return b.each(ctx, func(ctx context.Context, p *rebuilt) (err error) {
+		p.img = b.m.Process(p.img.PID)
+		if p.pages, err = b.r.Process(p.img.PID); err != nil {
+			return err
+		}
+		if s.held[p.img.PID] == nil {
+			err = b.layout(ctx, p)
+		} else if err = os.WriteFile(procfs.Path(p.f.PID, "oom_score_adj"), s.score, 0); err == nil {
+			err = process.LayoutRest(ctx, p.f, p.img, b.backing(), bulk.Is)
+		}
+		if err != nil {
+			return err
+		}
+		return b.fillRest(ctx, p)
+	})
+}
+
+// fillRest is fill without the bulk.
+func (b *builder) fillRest(ctx context.Context, p *rebuilt) error {
+	mem, err := process.NewMemory(p.f, p.img, false)
+	if err != nil {
+		return err
+	}
+	if err := mem.Guard(ctx, nil, p.img.Guards); err != nil {
+		return err
+	}
+	rest := kernel.Subtract([]kernel.Range{{End: arch.UserEnd}}, bulk.Ranges(p.img.Maps))
+	return eachPart(ctx, p.pages, b.cfg.Workers, rest, func(r image.Run, data []byte) error {
+		if r.Zero {
+			return mem.Zero(r)
+		}
+		return mem.Write(r.Addr, data)
+	})
+}
