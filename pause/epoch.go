@@ -17,6 +17,8 @@ type keptEpoch struct {
 	epoch   job.Epoch
 	whole   bool                      // everything was captured, and is kept
 	damaged bool                      // see Pod.DistrustImage
+	still   bool                      // see FreezeStill
+	stopped bool                      // between StopStill and Rejoin
 	reader  *image.Reader             // of the image, when memory is kept there
 	opening *opening                  // of reader, while it is under way
 	brake   *brake                    // while an image is written from a fork, or is lean; nil for none

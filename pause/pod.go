@@ -44,6 +44,7 @@ type Pod struct {
 	reports   map[podapi.Op]*Report // last answer of each op
 	written   *job.Written          // answer of the last Write
 	history   fdkind.History        // of descriptors
+	outlined  *outlined             // for a standby; nil before the first
 	thrift    thrift                // after a checkpoint that gave way
 }
 

@@ -20,6 +20,7 @@ type args struct {
 	record     *stream.Record
 	stopped    bool // of a release
 	held       bool // of a freeze
+	still      bool // likewise
 	promote    bool // of a resume
 }
 
@@ -75,6 +76,10 @@ func (p *Pod) perform(ctx context.Context, act Action, e Event, a args, r *Repor
 		err := p.freeze(ctx, e, r)
 		if err == nil && a.held {
 			p.tentative.Memory.Hold("asked for")
+		}
+		if err == nil && a.still {
+			p.tentative.still = true
+			p.tentative.Memory.Still()
 		}
 		return err
 	case ActThaw:

@@ -43,7 +43,7 @@ func (p *Pod) endLinger(ctx context.Context) error {
 func (p *Pod) stopWaiting(snap *keptEpoch, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.tentative != snap || p.state.Written || !failed && len(snap.writes) > 0 || snap.brake == nil && !p.lingers() {
+	if p.tentative != snap || snap.still || p.state.Written || !failed && len(snap.writes) > 0 || snap.brake == nil && !p.lingers() {
 		return
 	}
 	snap.brake.release()

@@ -55,6 +55,9 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 	}
 	c.unkept = kernel.Intersect(c.unkept, kernel.Joined(private))
 	found.present = kernel.Subtract(found.present, c.unkept)
+	if s.still {
+		c.setAside(im, found)
+	}
 	return c, s.retain(ctx, q, c, found, obs)
 }
 
@@ -75,7 +78,7 @@ func (c *Copy) classify(im *image.Process) {
 
 // retain keeps the memory that a scan found: in a copy, or in place if there is no room for a copy.
 func (s *Epoch) retain(ctx context.Context, q *space, c *Copy, found *scanned, obs *tree.Obstacles) error {
-	if s.pool.Options.Backing == backingDisk {
+	if s.pool.Options.Backing == backingDisk || s.still {
 		s.leave(ctx, q, c, found, obs)
 		return nil
 	}

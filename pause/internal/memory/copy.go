@@ -28,6 +28,8 @@ type Copy struct {
 	// unkept is private memory that the program has excluded from checkpoints.
 	unkept []kernel.Range
 
+	bulk *Bulk // of a still epoch, whose pages lack it
+
 	choice   choice         // of the backing
 	apart    []kernel.Range // private memory that a fork does not copy
 	shared   []kernel.Range // mappings

@@ -18,6 +18,7 @@ type Epoch struct {
 	resident int64  // bytes that the processes had at the freeze
 	claim    *claim // until it is written; may be nil
 	lean     bool   // memory is short: processes are copied only if they cannot be forked
+	still    bool   // see Still
 	procs    []*Copy
 	objects  []*Copy
 

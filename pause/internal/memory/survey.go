@@ -1,0 +1,75 @@
+package memory
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/pause/internal/tree"
+)
+
+// Bulk is the bulk of a process (package bulk) at one scan. Its pages stay in the process.
+type Bulk struct {
+	taken
+	Present []kernel.Range
+}
+
+// Same returns the pages that are known not to have changed since before, which may be nil. The processes
+// must not be scanned meanwhile.
+func (b *Bulk) Same(before *Bulk) []kernel.Range {
+	if before == nil || before.of != b.of || b.of == nil || b.scan == 0 {
+		return nil
+	}
+	written, known := b.of.tracker.since(before.scan)
+	if !known {
+		return nil
+	}
+	return kernel.Subtract(kernel.Intersect(b.Present, before.Present), written)
+}
+
+// Bulk returns the bulk that c stands for.
+func (c *Copy) Bulk() *Bulk {
+	if c.bulk != nil {
+		return c.bulk
+	}
+	return &Bulk{taken: c.pages.from(), Present: kernel.Joined(slices.Clone(c.Ranges()))}
+}
+
+// Still makes this the epoch of a move: the processes stay frozen, nothing is copied or forked, and their bulk
+// is left out of the image.
+func (s *Epoch) Still() {
+	s.still = true
+	s.Hold("ranks move")
+}
+
+// setAside takes the bulk out of what a scan found.
+func (c *Copy) setAside(im *image.Process, found *scanned) {
+	c.bulk = &Bulk{taken: c.of.lastScan(), Present: kernel.Intersect(found.present, bulk.Ranges(im.Maps))}
+	found.present = kernel.Subtract(found.present, c.bulk.Present)
+}
+
+// Survey scans the frozen process p, and tracks its writes from then on. describe gets the mappings and sets
+// im.Maps. Call it on the thread of p's tracer.
+func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, describe func([]procfs.Map) error) (*Bulk, error) {
+	q := g.space(p)
+	q.chooseTracking(ctx)
+	maps, err := q.maps()
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(describe(maps), q.Frozen.Prepare(ctx)); err != nil {
+		return nil, err
+	}
+	(&Copy{of: q}).classify(im)
+	q.track(ctx, maps)
+	q.tracker.armed, q.tracker.rest = false, 0 // what it wrote in a whole interval says nothing about the next seconds
+	found, err := q.scan(rangesOf(im, nil), true)
+	if err != nil {
+		return nil, err
+	}
+	return &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, bulk.Ranges(im.Maps))}, nil
+}

@@ -1,0 +1,66 @@
+package snapshot
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
+)
+
+// Survey describes frozen processes as far as a standby needs it, and scans their bulk, which it returns by
+// their pids in the pod. The snapshot has neither pages nor descriptors.
+func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, _ map[int]*memory.Bulk, err error) {
+	s, found, inner := &Snapshot{Tree: g}, map[int]*memory.Bulk{}, map[int]int{}
+	for _, q := range g.List() { // parents first
+		c := &Process{PID: q.PID, Rank: q.Rank}
+		var b *memory.Bulk
+		err := q.Tracer.Do(func() (err error) {
+			b, err = pool.Survey(ctx, q, &c.Image, func(maps []procfs.Map) error {
+				for i := range maps {
+					if v, why := process.Describe(&maps[i]); why == "" {
+						c.Image.Maps = append(c.Image.Maps, v)
+					}
+				}
+				return q.Frozen.LeaveVDSO(ctx, process.VDSO(maps))
+			})
+			if err != nil {
+				return err
+			}
+			return captureProcess(ctx, q, c)
+		})
+		if err != nil {
+			return nil, nil, fmt.Errorf("rank %d: %w", q.Rank, err)
+		}
+		inner[q.PID], c.Image.PPID = c.Image.PID, inner[q.Parent]
+		s.Procs, found[c.Image.PID] = append(s.Procs, c), b
+	}
+	s.Shared.Clock, err = readClock(ctx, g.List())
+	return s, found, err
+}
+
+// Bulk returns the bulk of the processes, by their pids in the pod.
+func (s *Snapshot) Bulk() map[int]*memory.Bulk {
+	all := map[int]*memory.Bulk{}
+	for _, c := range s.Procs {
+		all[c.Image.PID] = c.Pages.Bulk()
+	}
+	return all
+}
+
+// Shape returns what bulk.Outline says of the processes.
+func (s *Snapshot) Shape() (_ *image.Manifest, err error) {
+	m := &image.Manifest{Clock: s.Shared.Clock, Containers: s.Shared.Containers, Ranks: map[job.Rank]int{}}
+	for _, c := range s.Procs {
+		m.Processes = append(m.Processes, c.Image)
+		if c.Image.PPID == 0 {
+			m.Ranks[c.Rank] = c.Image.PID
+		}
+	}
+	m.Host, err = image.LocalHost()
+	return m, err
+}

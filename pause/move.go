@@ -1,0 +1,267 @@
+package pause
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/tree"
+)
+
+// Pods move while the job runs. The bulk of their memory goes ahead to a standby, in rounds of Survey and
+// SendPages. Then all pods take a still epoch: FreezeStill, the captures, and a Resume after which the ranks
+// linger. A pod that moves sends the last difference (Outline, SendPages) and the rest (WriteStill). The others
+// only get new connections: StopStill, Rejoin, Release. Abandon lets the ranks go on at any point before
+// StopStill. A still epoch is never committed here, so the committed one stays available for a rollback.
+
+// outlined is the last outline that was given out.
+type outlined struct {
+	version bulk.Version
+	bulk    map[int]*memory.Bulk
+	procs   map[int]origin // by pid in the pod
+	still   *keptEpoch     // nil for a survey
+}
+
+// origin is a process that pages are read from.
+type origin struct {
+	pid int
+	kin bool // it may share pages since a fork, which process_vm_readv(2) would copy
+}
+
+// Survey stops the ranks for a moment and outlines their bulk, as a difference from base where that is the
+// last outline or the committed epoch.
+//
+// Expected errors: ErrOrder; *Refusal.
+func (p *Pod) Survey(ctx context.Context, base bulk.Version) (_ *bulk.Outline, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state.position() != (Position{Running, NoEpoch}) {
+		return nil, fmt.Errorf("pause: survey in phase %s: %w", p.state.Phase, ErrOrder)
+	}
+	if _, err := p.tree.Freeze(ctx, tree.StopLimit); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, p.endStall(ctx)) }()
+	obs := &tree.Obstacles{Retry: true}
+	if err := errors.Join(p.tree.AwaitAIO(ctx, obs), p.tree.Check(obs)); err != nil {
+		return nil, err
+	}
+	if err := obs.Err(); err != nil {
+		return nil, err
+	}
+	if len(p.tree.Containers.Containers) > 0 {
+		return nil, &Refusal{Obstacles: []string{"the ranks are in a container"}}
+	}
+	snap, found, err := snapshot.Survey(ctx, p.tree, p.pool)
+	if err != nil {
+		return nil, err
+	}
+	return p.outline(snap, &outlined{version: bulk.Version(rand.Text()), bulk: found}, base)
+}
+
+// Outline is Survey for a still epoch.
+//
+// Expected errors: ErrOrder.
+func (p *Pod) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.standsAt(epoch); err != nil {
+		return nil, err
+	}
+	return p.outline(p.tentative.Snapshot, &outlined{version: bulk.OfEpoch(epoch), bulk: p.tentative.Bulk(), still: p.tentative}, base)
+}
+
+func (p *Pod) outline(snap *snapshot.Snapshot, now *outlined, base bulk.Version) (*bulk.Outline, error) {
+	var before map[int]*memory.Bulk
+	if p.outlined != nil && p.outlined.version == base {
+		before = p.outlined.bulk
+	} else if p.committed != nil && bulk.OfEpoch(p.committed.epoch) == base {
+		before = p.committed.Bulk()
+	}
+	shape, err := snap.Shape()
+	if err != nil {
+		return nil, err
+	}
+	o := &bulk.Outline{Version: now.version, Base: base, Shape: shape, Present: bulk.Pages{}, Same: bulk.Pages{}}
+	now.procs = map[int]origin{}
+	for _, c := range snap.Procs {
+		pid, q := c.Image.PID, p.tree.Known(c.PID)
+		o.Present[pid], o.Same[pid] = now.bulk[pid].Present, now.bulk[pid].Same(before[pid])
+		now.procs[pid] = origin{c.PID, q == nil || q.Kin}
+	}
+	p.outlined = now
+	return o, nil
+}
+
+// standsAt refuses unless the ranks have been frozen ever since the still epoch was taken. p.mu is held.
+func (p *Pod) standsAt(epoch job.Epoch) error {
+	if s := p.tentative; s == nil || s.epoch != epoch || !s.still || !s.whole || !p.lingers() {
+		return fmt.Errorf("pause: the ranks do not stand at epoch %d: %w", epoch, ErrOrder)
+	}
+	return nil
+}
+
+// SendPages writes pages of the last outline to w, straight from the processes. Those of a survey run
+// meanwhile: a page that changes counts as written at the next outline, and one that is gone is left out.
+//
+// Expected errors: ErrOrder; those of w and ctx.
+func (p *Pod) SendPages(ctx context.Context, w io.Writer, want bulk.Want) error {
+	p.mu.Lock()
+	last := p.outlined
+	p.mu.Unlock()
+	if last == nil || last.version != want.Version {
+		return fmt.Errorf("pause: pages of an outline that is not the last: %w", ErrOrder)
+	}
+	sys, files := p.cfg.Sys, map[int]*os.File{}
+	if sys == nil {
+		sys = kernel.New(nil)
+	}
+	for pid, from := range last.procs {
+		if f, err := os.Open(procfs.Path(from.pid, "mem")); err == nil {
+			defer f.Close()
+			files[pid] = f
+		}
+	}
+	return bulk.Send(ctx, w, want.Pages, func(pid int, local [][]byte, remote []kernel.Range) error {
+		err := last.procs[pid].read(sys, files[pid], local, remote)
+		if last.still == nil {
+			if err != nil {
+				return bulk.ErrPassed
+			}
+			return nil
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return errors.Join(err, p.standsAt(last.still.epoch)) // after the read, so they stood throughout it
+	})
+}
+
+func (o origin) read(sys *kernel.Sys, mem *os.File, local [][]byte, remote []kernel.Range) error {
+	switch {
+	case mem == nil:
+		return unix.ESRCH
+	case !o.kin:
+		return sys.ReadMemV(o.pid, local, remote)
+	}
+	for i, r := range remote {
+		if err := sys.ReadForce(mem, o.pid, r.Start, local[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// FreezeStill is Freeze for a still epoch. It needs Config.Lingered.
+//
+// Expected errors: those of Freeze.
+func (p *Pod) FreezeStill(ctx context.Context, epoch job.Epoch) (*Report, error) {
+	return p.do(ctx, Event{podapi.OpFreeze, epoch}, args{still: true})
+}
+
+// WriteStill is Write for a still epoch. The image is hollow: it lacks the bulk, and is of use only to the
+// standby that has it. The ranks stay frozen.
+//
+// Expected errors: those of Write.
+func (p *Pod) WriteStill(ctx context.Context, epoch job.Epoch, dir *image.JobDir, o image.Options, x Extra) (*job.Written, error) {
+	p.mu.Lock()
+	snap := p.tentative
+	if err := p.standsAt(epoch); err != nil {
+		p.mu.Unlock()
+		return nil, err
+	}
+	defer snap.use()()
+	p.mu.Unlock()
+	written, err := p.store(ctx, snap, x, dir, o)
+	if err != nil {
+		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
+	}
+	return &written, nil
+}
+
+// StopStill is Stop for ranks that stand at a still epoch. They keep the epoch, their leases and their
+// asynchronous I/O, as no file goes back.
+//
+// Expected errors: ErrOrder, and nothing has changed.
+func (p *Pod) StopStill(ctx context.Context, epoch job.Epoch) (*Report, error) {
+	p.mu.Lock()
+	err := p.standsAt(epoch)
+	if err == nil {
+		p.tentative.stopped = true
+	}
+	p.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	return p.do(ctx, Event{Op: podapi.OpStop}, args{})
+}
+
+// Rejoin takes the place of Rollback after StopStill. Only the connections are set anew, as those of the pods
+// that have moved are.
+//
+// Expected errors: ErrOrder; those of stream.Streams.Restore. Stop and Rollback may follow.
+func (p *Pod) Rejoin(ctx context.Context, epoch job.Epoch, generation uint64) (*Report, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	snap, r := p.tentative, &Report{}
+	if snap == nil || snap.epoch != epoch || !snap.stopped || p.state.Phase != Stopped {
+		return nil, fmt.Errorf("pause: the ranks were not stopped at epoch %d: %w", epoch, ErrOrder)
+	}
+	snap.stopped = false
+	if p.cfg.Streams != nil && snap.Record != nil {
+		if err := p.reconnect(ctx, snap, generation); err != nil {
+			return nil, fmt.Errorf("pause: rejoin: %w", errors.Join(err, p.endRecovery()))
+		}
+		r.Notes = job.Notes(job.NoteInfo, p.back.Notes...)
+	}
+	p.dropTentative()
+	p.state.Phase, p.state.At = RolledBack, epoch
+	return r, nil
+}
+
+// reconnect restores the connections, and gives the processes the sockets that replace promoted ones.
+func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64) error {
+	err := p.look(ctx, &tree.Obstacles{}) // the capture has judged them
+	if err == nil {
+		err = p.inventory.Capture(ctx, &tree.Obstacles{}) // for the epoll entries
+	}
+	if err != nil {
+		return err
+	}
+	p.back, err = p.cfg.Streams.Restore(ctx, snap.Record, p.sockets, generation)
+	if p.sockets = nil; err != nil { // Restored closes it
+		return err
+	}
+	fresh := map[uint64]int{}
+	for i, now := range p.back.Record().Ends {
+		if was := snap.Record.Ends[i].TCP.Cookie; was != now.TCP.Cookie {
+			fresh[was], _ = p.back.Socket(was)
+		}
+	}
+	if len(fresh) == 0 {
+		return nil
+	}
+	return p.inventory.ReplaceSockets(ctx, fresh)
+}
+
+// Disown follows the Adopt of a hollow image: no rollback returns to it, and no image shares its pages.
+func (p *Pod) Disown() {
+	p.DistrustImage()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.committed != nil {
+		p.committed.whole = false
+	}
+}
