@@ -173,6 +173,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led, Unsettled: cfg.unsettled, Board: d.images.Board,
 		Starter: pod.Starter{Exe: cfg.Exe}, Linker: linker{cfg.Network.settle(), cfg.Addr}, Log: log,
 	})
+	d.images.Checked = d.node.Checked
 	if cfg.Identity != nil { // the nodes of a local cluster share one machine
 		d.images.Idle = d.node.Empty
 	}
@@ -224,7 +225,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 	d.lead = lead.New(lead.Config{
 		Scheduler: d.sched, News: d.news.after, Peers: d.peers, Relay: d.relay, Doubts: d.member.Doubts, Late: d.member.Late, Silent: d.member.Silent, Answers: d.member.Answers, Fence: d.cfg.Fence, Lull: &d.lull,
 		Stuck: d.sched.Mark, Log: component(d.log, "conductor"), May: func(id job.ID) bool { return d.stores.May(id) },
-		Conduct: conduct.Config{Pair: stream.Match, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin, Silence: d.cfg.hangGrace, PrefetchBytes: nodeapi.PrefetchBytes},
+		Conduct: conduct.Config{Standby: true, Pair: stream.Match, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin, Silence: d.cfg.hangGrace, PrefetchBytes: nodeapi.PrefetchBytes},
 	})
 	d.stores = &images.Stores{
 		Self: d.cfg.Node, Nodes: d.alive, Peers: d.peers, Log: component(d.log, "images"), State: d.sched.State, Apply: d.lead.Apply, Term: d.lead.Term, Lull: &d.lull,

@@ -211,6 +211,7 @@ type Abandon struct {
 	Epoch   job.Epoch `json:"epoch"`
 	Reason  string    `json:"reason"`
 	Passing bool      `json:"passing,omitempty"`
+	Live    bool      `json:"live,omitempty"` // it was the epoch of a move, so the job has missed no checkpoint
 }
 
 // Store records what a shared directory holds of a job; nil means nothing. It is a compare-and-swap: it is
@@ -258,6 +259,7 @@ type Recover struct {
 	Cause       string          `json:"cause"`
 	Why         Why             `json:"why"`
 	Damaged     *Damaged        `json:"damaged,omitempty"` // the image that the last recovery lacked; its Job is not read
+	Live        *Live           `json:"live,omitempty"`    // with WhyDrained: nobody goes back
 }
 
 // Why classifies the reason of a Recover, for the retry budgets.

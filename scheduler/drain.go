@@ -87,11 +87,10 @@ func (s *State) Leaving(j *Job) (pods []job.PodIndex, stay *apierror.Error) {
 // epoch that is taken now.
 func (t *txn) depart(id job.ID) (pods []job.PodIndex, stay *apierror.Error) {
 	j := t.job(id)
-	now := &Epoch{Epoch: j.LastEpoch}
+	now := t.s.epochNow(j)
 	l := loss{id: id, why: WhyDrained}
 	was := slices.Clone(j.Pods)
 	for _, p := range was {
-		now.Images = append(now.Images, PodImage{Pod: p.Index, Machine: t.s.Nodes[p.Node].Machine})
 		if t.s.Nodes[p.Node].Drained {
 			l.pods = append(l.pods, p.Index)
 		}

@@ -208,6 +208,7 @@ type Recovery struct {
 	Launching   bool            `json:"launching,omitempty"` // the job has never been RUNNING, so its files may have no journal yet
 
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // of a restart
+	Live       job.Epoch      `json:"live,omitempty"`        // of a move: the epoch that the job goes on from instead, see Live
 }
 
 // LostPod is a pod that a recovery rebuilds.

@@ -121,6 +121,12 @@ func (t *txn) abandon(c *Abandon) *apierror.Error {
 	if r != nil {
 		return r
 	}
+	if c.Live {
+		j.Tentative = nil
+		t.drop(j.ID, c.Epoch, j.nodes())
+		t.changed(j.ID)
+		return nil
+	}
 	t.voidCheckpoint(j, c.Reason)
 	j.Missed++
 	j.Passing = c.Passing && (j.Passing || j.Missed == 1)

@@ -25,6 +25,7 @@ type loss struct {
 	cause    string
 	again    bool // the program failed by itself after the same epoch before
 	detectMS float64
+	live     job.Epoch // see Recovery.Live
 }
 
 func (t *txn) recoverPods(c *Recover) *apierror.Error {
@@ -35,6 +36,9 @@ func (t *txn) recoverPods(c *Recover) *apierror.Error {
 	fromStart := c.Why == WhyRedo && j.StartsAgain() || c.Why == WhyKilled && j.StartsAgainIfKilled()
 	if j.Newest() == nil && !fromStart {
 		return refuse(apierror.Busy, job.ExitNoNodes, "job %v has no committed epoch to return to", c.Job)
+	}
+	if c.Live != nil && !fromStart {
+		return t.moveLive(j, c)
 	}
 	lost, move := c.Pods, c.Move
 	switch c.Why {
@@ -93,7 +97,7 @@ func (t *txn) recover(l loss) {
 		t.finish(j, t.stop(j, t.lostText(j, l)+" (--on-failure abort)"))
 		return
 	}
-	if j.Spec.OnFailure == job.OnFailureRestart {
+	if j.Spec.OnFailure == job.OnFailureRestart && l.live == 0 {
 		l.pods = allPods(j)
 	}
 	epoch, rec := t.target(j, l)
@@ -108,6 +112,9 @@ func (t *txn) recover(l loss) {
 	}
 	t.fallBack(j, epoch, l)
 	nodes, moved, pods := maps.Clone(t.s.Nodes), maps.Clone(t.moved), slices.Clone(j.Pods)
+	if rec.Live = l.live; l.live != 0 {
+		epoch = t.s.epochNow(j)
+	}
 	t.placeLost(j, epoch, rec, l)
 	if rec.Waiting && j.Spec.NoSpare == job.NoSpareAbort {
 		t.s.Nodes, t.moved, j.Pods = nodes, moved, pods
@@ -133,8 +140,16 @@ func (t *txn) recover(l loss) {
 	if shared := t.s.SharedNodes(j); len(shared) > 0 {
 		data["shared_nodes"] = shared
 	}
-	t.event(Event{Name: name, Job: j.ID, Epoch: rec.Epoch, Data: data})
+	t.event(rec.event(name, j.ID, data))
 	t.changed(j.ID)
+}
+
+// event returns an event of r, with the epoch that the job goes on from.
+func (r *Recovery) event(name string, id job.ID, data map[string]any) Event {
+	if r.Live != 0 {
+		data["live"] = true
+	}
+	return Event{Name: name, Job: id, Epoch: cmp.Or(r.Live, r.Epoch), Data: data}
 }
 
 // nextRecovery merges new losses with those of a recovery that was under way:
@@ -333,7 +348,7 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 	if _, known := c.MS["lost_work"]; !known && rec.Cause != causeRestart {
 		c.MS = t.withLostWork(c.MS, j.recoveryEpoch(rec.Epoch))
 	}
-	bill := Bill{Incarnation: rec.Incarnation, Epoch: rec.Epoch, Pods: rec.LostPods(), MS: c.MS, Skipped: rec.Skipped, Cause: rec.Cause, AtMS: t.at}
+	bill := Bill{Incarnation: rec.Incarnation, Epoch: cmp.Or(rec.Live, rec.Epoch), Pods: rec.LostPods(), MS: c.MS, Skipped: rec.Skipped, Cause: rec.Cause, AtMS: t.at}
 	for _, lp := range rec.Lost {
 		bill.Lost = append(bill.Lost, lp.From)
 		bill.Spares = append(bill.Spares, lp.To)
@@ -359,7 +374,7 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 		j.Notes = WorstNotes(j.Notes, c.Notes, j.uncured(rec, c.Notes))
 		data["notes"] = job.Texts(c.Notes)
 	}
-	t.event(Event{Name: "recovery.done", Job: j.ID, Epoch: rec.Epoch, Data: data})
+	t.event(rec.event("recovery.done", j.ID, data))
 	for _, o := range rec.Doubts {
 		if j.Wrote {
 			t.noteOverrun(j, o)

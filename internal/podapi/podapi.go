@@ -64,6 +64,7 @@ type PodSpec struct {
 	LamdSocket string `json:"lamd_socket,omitempty"`
 
 	Crowded bool `json:"crowded,omitempty"` // the node shares its cores with very many others, see job.Machine.Crowded
+	Standby bool `json:"standby,omitempty"` // with Restore: built ahead of its incarnation, see PathStandby
 
 	StartsAgain  bool `json:"starts_again,omitempty"`  // until its first commit, a loss starts the job again: all input is kept
 	JournalStart bool `json:"journal_start,omitempty"` // begin the files' journal of epoch 0, unless another pod has
@@ -129,6 +130,12 @@ type PhaseRequest struct {
 	Oldest     job.Epoch          `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
 	Suspended  bool               `json:"suspended,omitempty"`  // Release: the ranks stay stopped, and execute nothing before OpContinue
 	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
+
+	// Live is set in a move, whose epoch is on no disk. From its Freeze on the ranks stand, even after Resume,
+	// until an Abandon, the deadline, or the Release of the recovery that follows. Write goes only to the pods
+	// that move, and stores what their standbys do not get. Stop fails if the ranks have run since the epoch, and
+	// Rollback only sets the connections anew.
+	Live bool `json:"live,omitempty"`
 
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // Inputs, Files, Restore; a refusal has the exit status job.ExitConflict
 }
@@ -287,6 +294,10 @@ const (
 // pod's; the supervisor names it eth0 and configures it.
 type Link struct {
 	Name string `json:"name"`
+
+	// For a standby, which thereby becomes the pod of its recovery.
+	Header *Header          `json:"header,omitempty"`
+	Book   []job.PodAddress `json:"book,omitempty"`
 }
 
 // Signal asks for a signal to every rank of the pod.

@@ -92,7 +92,7 @@ func copiesAhead(st *scheduler.State, j *scheduler.Job, now []meter.Reading) (ah
 
 // loadsAhead estimates the memory of the lost pods that no node has begun to restore.
 func loadsAhead(j *scheduler.Job, now []meter.Reading) (ahead []meter.Reading) {
-	if j.Recovery == nil || j.Recovery.Waiting {
+	if j.Recovery == nil || j.Recovery.Waiting || j.Recovery.Live != 0 {
 		return nil
 	}
 	e := j.Find(j.Recovery.Epoch)

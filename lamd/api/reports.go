@@ -37,6 +37,10 @@ func recoveryReport(e scheduler.Event) (r control.RecoveryReport) {
 	if e.Epoch == 0 {
 		plan, result = "no checkpoint yet, starting again", "started again"
 	}
+	recovered := "recovered, "
+	if live, _ := e.Data["live"].(bool); live {
+		plan, result, recovered = "moving its ranks", "moved, no work repeated", ""
+	}
 	switch e.Name {
 	case "recovery.waiting":
 		plan = "waiting for a spare node"
@@ -44,7 +48,7 @@ func recoveryReport(e scheduler.Event) (r control.RecoveryReport) {
 	case "recovery.begun":
 		r.Text = fmt.Sprintf("job %v: %s; %s", e.Job, scheduler.Plain(fmt.Sprint(e.Data["cause"])), plan)
 	case "recovery.done":
-		r.Text, r.Done = fmt.Sprintf("job %v: recovered, %s", e.Job, result), true
+		r.Text, r.Done = fmt.Sprintf("job %v: %s%s", e.Job, recovered, result), true
 	}
 	return r
 }

@@ -96,7 +96,7 @@ func (k *Keeper) receive(ctx context.Context, dir *image.JobDir, r nodeapi.CopyR
 	case err == nil && slices.Contains(r.From, k.self):
 		out.Damaged = append(out.Damaged, k.self) // it should be here, and is not
 		return recv, nil
-	case errors.Is(err, image.ErrExists) && !r.Urgent:
+	case errors.Is(err, image.ErrExists) && (!r.Urgent || k.Checked != nil && k.Checked(ctx, job.PodID{Job: r.Job, Pod: r.Pod}, r.Written.Digest)):
 		return nil, nil //nolint:nilnil // nothing to receive
 	case errors.Is(err, image.ErrExists), errors.Is(err, image.ErrCorrupt):
 		why := checkImage(ctx, dir, r.Check())

@@ -43,6 +43,9 @@ type Keeper struct {
 	// Idle reports whether no rank wants the cores and the memory of this machine. Copies stay
 	// in the page cache then, as a recovery is likely to read them here. nil: never. Likewise.
 	Idle func() bool
+	// Checked reports whether a pod on standby has read and checked the memory of an image, so that a recovery
+	// need not read it again. nil: never. Likewise.
+	Checked func(ctx context.Context, id job.PodID, digest string) bool
 
 	self  job.NodeID
 	dir   string // of all jobs

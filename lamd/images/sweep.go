@@ -84,6 +84,6 @@ func forgotten(st *scheduler.State, id job.ID, have []job.Epoch) []job.Epoch {
 		return nil // the end of the job drops them
 	}
 	return slices.DeleteFunc(slices.Clone(have), func(e job.Epoch) bool {
-		return e > j.LastEpoch || j.Find(e) != nil || j.Tentative != nil && j.Tentative.Epoch == e
+		return e > j.LastEpoch || j.Find(e) != nil || j.Tentative != nil && j.Tentative.Epoch == e || j.Recovery != nil && j.Recovery.Live == e
 	})
 }

@@ -87,6 +87,8 @@ func (a *actor) do(ctx context.Context, act conduct.Action) conduct.Done {
 		return a.phase(ctx, act)
 	case conduct.Copy:
 		return a.copy(ctx, act)
+	case conduct.Standby:
+		return a.standby(ctx, act)
 	case conduct.Seal:
 		return a.timed(ctx, act.Ref, act.Timeout, func(ctx context.Context) error { return a.seal(ctx, act) })
 	case conduct.PullBarriers:
@@ -132,6 +134,17 @@ func (a *actor) phase(ctx context.Context, act conduct.Call) conduct.Done {
 	defer cancel()
 	reply, err := a.peers.PostPhase(ctx, act.Node, job.PodID{Job: act.Job, Pod: act.Pod}, act.Request)
 	return conduct.Done{Ref: act.Ref, Reply: reply, Failure: failure(err)}
+}
+
+// standby brings a pod on standby forward.
+func (a *actor) standby(ctx context.Context, act conduct.Standby) conduct.Done {
+	r := nodeapi.StandbyRequest{Spec: act.Spec, Epoch: act.Epoch, Digest: act.Digest, From: act.From, Most: act.Most}
+	var out nodeapi.StandbyReply
+	d := a.timed(ctx, act.Ref, act.Timeout, func(ctx context.Context) error {
+		return a.peers.Call(ctx, act.Node, http.MethodPost, "/v1/node/standby", r, &out)
+	})
+	d.Reply = &podapi.PhaseReply{Bytes: out.Bytes}
+	return d
 }
 
 // copy makes a node hold an image.

@@ -150,6 +150,11 @@ func grant(st *scheduler.State, ask nodeapi.LeaseAsk, term uint64, renew bool, m
 			}
 		}
 	}
+	for _, k := range ask.Standbys {
+		if !st.StandsBy(ask.Node, k.ID(), k.Built) {
+			g.Unwanted = append(g.Unwanted, k)
+		}
+	}
 	return g
 }
 

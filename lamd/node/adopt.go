@@ -46,10 +46,10 @@ func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 		p := m.open(id, dir, spec)
 		if serr != nil {
 			m.log.Warn().Err(serr).Uint64("job", uint64(id.Job)).Msg("directory of a pod without a specification")
-		} else {
+		} else if !spec.Standby {
 			m.put(p)
 		}
-		out = append(out, claimed{pod: p, unlock: unlock, unnamed: serr != nil})
+		out = append(out, claimed{pod: p, unlock: unlock, unnamed: serr != nil || spec.Standby})
 	}
 	return out, nil
 }
@@ -58,7 +58,7 @@ func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 type claimed struct {
 	pod     *localPod
 	unlock  func()
-	unnamed bool // its incarnation is not known: it is only ended
+	unnamed bool // its incarnation is not known, or it is on standby: it is only ended
 }
 
 // meet adopts a claimed pod if its supervisor answers. If not, whatever is
@@ -67,7 +67,7 @@ type claimed struct {
 func (m *pods) meet(ctx context.Context, c claimed) (gone bool, err error) {
 	defer c.unlock()
 	p := c.pod
-	err = errors.New("no specification")
+	err = errors.New("no specification, or that of a standby")
 	if !c.unnamed {
 		err = p.greet(ctx)
 	}

@@ -223,6 +223,10 @@ func (a *agent) renewOnce(ctx context.Context, all []*localPod) (stale []*localP
 		ask.Pods = append(ask.Pods, nodeapi.PodKey{Job: p.id.Job, Pod: p.id.Pod, Built: p.spec.Incarnation})
 	}
 	ask.Readings = readingsOf(a.board, all)
+	standbys := a.pods.listStandbys()
+	for _, p := range standbys {
+		ask.Standbys = append(ask.Standbys, nodeapi.PodKey{Job: p.id.Job, Pod: p.id.Pod, Built: p.spec.Incarnation})
+	}
 	var grant nodeapi.LeaseGrant
 	asking, cancel := context.WithTimeout(ctx, nodeapi.LeaseTimeout)
 	defer cancel()
@@ -240,6 +244,11 @@ func (a *agent) renewOnce(ctx context.Context, all []*localPod) (stale []*localP
 	a.term.Store(grant.Term)
 	for _, k := range grant.Stale {
 		if p, ok := a.pods.get(k.ID()); ok && p.spec.Incarnation == k.Built {
+			stale = append(stale, p)
+		}
+	}
+	for i, p := range standbys {
+		if slices.Contains(grant.Unwanted, ask.Standbys[i]) {
 			stale = append(stale, p)
 		}
 	}
@@ -336,6 +345,10 @@ func (p *localPod) settle(ctx context.Context) {
 // endStale ends a pod that the log does not know here. What fails is tried
 // again at the next roll call, also by the next daemon.
 func (a *agent) endStale(ctx context.Context, p *localPod) {
+	if p.spec.Standby {
+		a.dismissUnwanted(ctx, p)
+		return
+	}
 	defer p.ending.Store(false)
 	a.log.Warn().Uint64("job", uint64(p.id.Job)).Int("pod", int(p.id.Pod)).Msg("pod does not belong here any more; ending it")
 	if p.settle(ctx); ctx.Err() != nil {

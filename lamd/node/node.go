@@ -143,5 +143,8 @@ func (n *Node) End() error {
 	for _, p := range n.pods.list() {
 		errs = append(errs, n.pods.kill(context.Background(), p.id, each)) // bounded by nodeapi.KillMax
 	}
+	for _, p := range n.pods.listStandbys() {
+		errs = append(errs, n.pods.dismissIf(context.Background(), p))
+	}
 	return errors.Join(errs...)
 }

@@ -65,8 +65,9 @@ type pods struct {
 	// not build a second one, and an end must not be reported while one is being built.
 	busy keylock.Locks[job.PodID]
 
-	mu  sync.Mutex // guards all below
-	all map[job.PodID]*localPod
+	mu       sync.Mutex // guards all below
+	all      map[job.PodID]*localPod
+	standbys map[job.PodID]*localPod // see standby.go
 	// over holds the incarnation up to which the builds of a pod ended here: a start
 	// that comes late must not bring one back.
 	over map[job.PodID]job.Incarnation
@@ -93,7 +94,7 @@ type localPod struct {
 }
 
 func newPods(dir string, s Starter, l Linker, log zerolog.Logger) *pods {
-	return &pods{dir: dir, starter: s, linker: l, log: log, unsettled: &Unsettled{}, all: map[job.PodID]*localPod{}}
+	return &pods{dir: dir, starter: s, linker: l, log: log, unsettled: &Unsettled{}, all: map[job.PodID]*localPod{}, standbys: map[job.PodID]*localPod{}}
 }
 
 // podClient returns a client of the supervisor of the pod directory dir.
@@ -191,6 +192,9 @@ func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
 			return err
 		}
 	}
+	if called, err := m.call(ctx, spec); called || err != nil {
+		return err
+	}
 	dir := m.podDir(id)
 	if err := writePodDir(dir, spec); err != nil {
 		return fmt.Errorf("pod %v: %w", id, err)
@@ -257,7 +261,7 @@ func removePod(dir string, spec podapi.PodSpec) error {
 
 func (m *pods) open(id job.PodID, dir string, spec podapi.PodSpec) *localPod {
 	ctx, cancel := context.WithCancel(context.Background()) // ends with the pod, not with a request
-	return &localPod{id: id, dir: dir, spec: spec, client: podClient(dir), done: ctx, cancel: cancel}
+	return &localPod{id: id, dir: dir, spec: spec, client: podClient(dir), done: ctx, cancel: cancel, judged: spec.Standby}
 }
 
 // bringUp forks the supervisor, waits for its answer, and gives it its link.
@@ -266,6 +270,16 @@ func (m *pods) bringUp(ctx context.Context, p *localPod) error {
 	defer cancel()
 	if err := m.starter.Start(ctx, p.dir); err != nil {
 		return err
+	}
+	return m.connect(ctx, p, podapi.Link{})
+}
+
+// connect gives a supervisor its link, unless it is on standby, and has it start pod-init.
+func (m *pods) connect(ctx context.Context, p *localPod, link podapi.Link) error {
+	if link.Book != nil { // it has answered before, so it is not waited for
+		if err := p.greet(ctx); err != nil {
+			return err
+		}
 	}
 	st, err := p.awaitStatus(ctx)
 	p.met(st)
@@ -279,11 +293,12 @@ func (m *pods) bringUp(ctx context.Context, p *localPod) error {
 	if len(p.procs) == 0 || p.procs[0].pid != st.SupervisorPID {
 		return fmt.Errorf("its supervisor is no process of the job's owner: %d", st.SupervisorPID)
 	}
-	name, err := m.linker.Attach(ctx, st.SupervisorPID, p.id.Job, self)
-	if err != nil {
-		return fmt.Errorf("attach link: %w", err)
+	if !p.spec.Standby {
+		if link.Name, err = m.linker.Attach(ctx, st.SupervisorPID, p.id.Job, self); err != nil {
+			return fmt.Errorf("attach link: %w", err)
+		}
 	}
-	if err := p.call(ctx, http.MethodPost, podapi.PathLink, podapi.Link{Name: name}, nil); err != nil {
+	if err := p.call(ctx, http.MethodPost, podapi.PathLink, link, nil); err != nil {
 		return err
 	}
 	if st, err = p.awaitStatus(ctx); err != nil {
@@ -397,8 +412,13 @@ func (m *pods) forget(p *localPod) {
 	if m.all[p.id] == p {
 		delete(m.all, p.id)
 	}
+	if m.standbys[p.id] == p {
+		delete(m.standbys, p.id)
+	}
 	m.mu.Unlock()
-	m.endUpTo(p.id, p.spec.Incarnation)
+	if !p.spec.Standby {
+		m.endUpTo(p.id, p.spec.Incarnation)
+	}
 	p.cancel()
 	p.client.CloseIdleConnections()
 }

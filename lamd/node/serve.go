@@ -17,6 +17,8 @@ import (
 func (n *Node) Routes(mux *http.ServeMux) {
 	nodeapi.Handle(mux, "POST /v1/node/start", n.Start)
 	nodeapi.Handle(mux, "POST /v1/node/kill", n.Kill)
+	nodeapi.Answer(mux, "POST /v1/node/standby", n.Standby)
+	mux.HandleFunc("POST /v1/node/pages/{pod}", n.servePages)
 	mux.HandleFunc("/v1/pods/{pod}/", n.proxyPod)
 }
 
@@ -36,12 +38,17 @@ func (n *Node) Start(ctx context.Context, spec podapi.PodSpec) error {
 	if err := n.archive.forget(id); err != nil {
 		return err
 	}
+	return n.pods.start(context.WithoutCancel(ctx), n.complete(spec))
+}
+
+// complete adds to a specification what this node decides.
+func (n *Node) complete(spec podapi.PodSpec) podapi.PodSpec {
 	spec.Node = n.cfg.Node
 	spec.ImageDir = n.cfg.Images(spec.Job)
-	spec.TmpDir = filepath.Join(n.cfg.Tmp, id.String())
+	spec.TmpDir = filepath.Join(n.cfg.Tmp, idOf(spec).String())
 	spec.LinkReady = false
 	spec.LeaseMS, spec.OrphanMS = nodeapi.LeaseTTL.Milliseconds(), n.cfg.Orphan.Milliseconds()
-	return n.pods.start(context.WithoutCancel(ctx), spec)
+	return spec
 }
 
 // Kill ends a pod and answers when nothing of it is left. With Drain its output

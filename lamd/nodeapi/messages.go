@@ -136,6 +136,7 @@ type LeaseAsk struct {
 	Stuck bool `json:"stuck,omitempty"` // the disk of the node's log does not take writes: it cannot vote
 
 	Readings []meter.Reading `json:"readings,omitempty"` // progress of the node and its pods
+	Standbys []PodKey        `json:"standbys,omitempty"` // pods on standby, with the incarnation that each waits for
 }
 
 // LeaseGrant lists the pods whose leases are renewed; the others run out. Stale pods no
@@ -147,7 +148,8 @@ type LeaseGrant struct {
 	Waiting []PodHeader `json:"waiting,omitempty"` // get no lease now, and shall wait for one
 	Stale   []PodKey    `json:"stale"`
 
-	Lull bool `json:"lull,omitempty"` // the cluster has no job, and no evidence against this node
+	Unwanted []PodKey `json:"unwanted,omitempty"` // standbys to be ended
+	Lull     bool     `json:"lull,omitempty"`     // the cluster has no job, and no evidence against this node
 }
 
 // PodHeader is the header of a lease, and for which pod of the job it is.

@@ -81,15 +81,19 @@ func (s *supervisor) capture(e job.Epoch) (*extra, error) {
 	return x, nil
 }
 
-// putBack sets output, input, PMI and exits to their state at an epoch; inc is the new incarnation.
+// putBack sets output, input, PMI and exits to their state at an epoch, for the recovery of q.
 // rebuilt means that this supervisor has not seen that epoch, so the history of the streams comes
 // from x. Precondition: as for capture.
-func (s *supervisor) putBack(x *extra, inc job.Incarnation, rebuilt bool) error {
+func (s *supervisor) putBack(x *extra, q podapi.PhaseRequest, rebuilt bool) error {
 	exits := map[job.Rank]job.Exit{}
 	for _, e := range x.Exits {
 		exits[e.Rank] = e
 	}
-	if err := s.stdio.PutBack(x.State, inc, rebuilt, slices.Collect(maps.Keys(exits))); err != nil {
+	put := s.stdio.PutBack
+	if q.Live {
+		put = s.stdio.GoOn
+	}
+	if err := put(x.State, q.Incarnation, rebuilt, slices.Collect(maps.Keys(exits))); err != nil {
 		return err
 	}
 	if err := s.mpi.Import(x.PMI); err != nil {

@@ -100,6 +100,7 @@ func (s *supervisor) routes() http.Handler {
 	mux.HandleFunc("GET "+podapi.PathEvents, s.getEvents)
 	mux.HandleFunc("GET "+podapi.PathOutput, s.getOutput)
 	mux.HandleFunc("POST "+podapi.PathOutputAck, s.postOutputAck)
+	s.standbyRoutes(mux)
 	return mux
 }
 
@@ -136,6 +137,10 @@ func (s *supervisor) postPhase(w http.ResponseWriter, r *http.Request) {
 	if !decode(w, r, &q) {
 		return
 	}
+	if s.standing.Load() {
+		apierror.Write(w, apierror.New(apierror.Refused, "%s: the pod is on standby", q.Op))
+		return
+	}
 	reply, err := s.phases.Handle(r.Context(), q)
 	if err == nil {
 		answerJSON(w, reply)
@@ -167,7 +172,12 @@ func (s *supervisor) postLink(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// The pod is built, and stays, whether the caller waits or not.
-	err := s.build(context.WithoutCancel(r.Context()), l.Name)
+	var err error
+	if ctx := context.WithoutCancel(r.Context()); s.spec.Standby && l.Book != nil {
+		err = s.call(ctx, l)
+	} else {
+		err = s.build(ctx, l.Name)
+	}
 	var no *launch.StartError
 	switch {
 	case errors.As(err, &no):

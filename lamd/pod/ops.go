@@ -42,7 +42,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpPrepare:
 		err = s.prepare(ctx)
 	case podapi.OpFreeze:
-		if r, err = s.freeze(ctx, q.Epoch); err != nil {
+		if r, err = s.freeze(ctx, q.Epoch, q.Live); err != nil {
 			s.consent.Continue()
 		}
 	case podapi.OpCaptureSend:
@@ -143,7 +143,7 @@ func (s *supervisor) prepare(ctx context.Context) error {
 // errUnasked refuses a checkpoint because a program that takes part was not asked.
 var errUnasked = errors.New("a program wants to be asked before")
 
-func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply, error) {
+func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi.PhaseReply, error) {
 	heldSince := s.procs.Holds.Freezing()
 	if err := s.held(); err != nil {
 		return podapi.PhaseReply{}, err
@@ -162,7 +162,11 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch) (podapi.PhaseReply
 	if s.spec.Spec.Promote {
 		s.shield.Update() // lets go of connections that ranks have closed
 	}
-	r, ends, err := s.engine.Freeze(ctx, e)
+	freeze := s.engine.Freeze
+	if live {
+		freeze = s.engine.FreezeLive
+	}
+	r, ends, err := freeze(ctx, e)
 	if err != nil {
 		return r, errors.Join(err, s.thawed(ctx))
 	}
@@ -206,6 +210,8 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	s.stood.Store(0)
 	r, err := s.engine.Resume(ctx, q.Peers, q.Promote)
 	switch {
+	case err == nil && q.Live: // PMI and input stand, too
+		s.consent.ContinueLater()
 	case err == nil && r.Held: // lingered follows
 		s.consent.ContinueLater()
 		s.goOn()
@@ -299,6 +305,10 @@ func (s *supervisor) Renamed(h podapi.Header) {
 // stop freezes the ranks of a survivor. Ranks that a user suspended are continued first: their
 // memory is rolled back anyway, and they are stopped again after the release.
 func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	if q.Live {
+		return s.stopStill(ctx, q)
+	}
+	s.rejoined = false
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
@@ -312,14 +322,19 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	s.standStill()
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
 	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
+	return r, s.stopWrites(ctx)
+}
+
+// stopWrites returns when all that stopped ranks have written is on the file servers.
+func (s *supervisor) stopWrites(ctx context.Context) error {
 	if err := s.files.Flush(ctx); err != nil {
-		return r, err
+		return err
 	}
 	select {
 	case <-s.files.Stopped(ctx, files.ByRecovery): // or the look would find the playback of this recovery
-		return r, nil
+		return nil
 	case <-ctx.Done():
-		return r, fmt.Errorf("wait for the file server: %w: %w", ctx.Err(), podapi.ErrRetry)
+		return fmt.Errorf("wait for the file server: %w: %w", ctx.Err(), podapi.ErrRetry)
 	}
 }
 
@@ -337,6 +352,9 @@ func (s *supervisor) endedSince() []job.Rank {
 }
 
 func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	if q.Live {
+		return s.rejoin(ctx, q)
+	}
 	if s.tentative != nil && s.tentative.Epoch == q.Epoch { // committed by the log before this pod heard of it
 		if _, err := s.commit(ctx, q.Epoch, 0); err != nil {
 			return podapi.PhaseReply{}, err
@@ -363,7 +381,7 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 	r.Notes = append(r.Notes, x.Findings...)
 	s.procs.PutBack(x.Exits)
 	s.tentative, s.back = nil, wishes.RolledBack
-	return r, s.putBack(x, q.Incarnation, false)
+	return r, s.putBack(x, q, false)
 }
 
 // restore rebuilds the ranks of an empty pod.
@@ -408,7 +426,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	}
 	s.kept.Store(x)
 	s.tentative, s.back = nil, wishes.Restarted
-	return r, s.putBack(x, q.Incarnation, true)
+	return r, s.putBack(x, q, true)
 }
 
 // release lets the ranks go on. Those of a suspended job are stopped from the first moment: a
@@ -426,7 +444,7 @@ func (s *supervisor) release(ctx context.Context, e job.Epoch, suspended bool) (
 		return podapi.PhaseReply{}, s.startAgain(ctx)
 	}
 	over, still := s.procs.Exits(), s.procs.Holds.Any()
-	if err := s.consent.Back(ctx, s.back, still); err != nil {
+	if err := s.tellBack(ctx, still); err != nil {
 		return podapi.PhaseReply{}, err // the ranks stay frozen, and the leader has the pod rebuilt
 	}
 	if err := s.files.GoOn(files.ByRecovery); err != nil {

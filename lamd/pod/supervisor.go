@@ -76,6 +76,9 @@ type supervisor struct {
 	tentative *extra                        // of the checkpoint under way; only ops use it, which run one at a time
 	stay      job.Stay                      // likewise: files that a recovery to that epoch leaves unchanged
 	stood     atomic.Int64                  // ns for which the ranks have waited for the image of the last checkpoint
+	rejoined  bool                          // likewise: they did not, but stood still while others moved
+	standing  atomic.Bool                   // the pod is on standby
+	left      atomic.Bool                   // its ranks have moved, and go on elsewhere
 	back      wishes.Event                  // likewise: how the ranks came back to an epoch
 }
 
@@ -113,6 +116,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 		log: log.With().Str("component", "pod").Uint64("job", uint64(spec.Job)).Int("pod", int(spec.Placement.Pod)).Logger(),
 	}
 	s.header.Store(&spec.Header)
+	s.standing.Store(spec.Standby)
 	i := slices.IndexFunc(spec.Book, func(a job.PodAddress) bool { return a.Pod == spec.Placement.Pod })
 	if i < 0 || spec.Book[i].Hostname == "" {
 		return nil, fmt.Errorf("pod %d: not in its own address book", spec.Placement.Pod)
@@ -192,7 +196,11 @@ func (s *supervisor) makeParts() error {
 		Header: s.spec.Header, Restore: s.spec.Restore, Work: s, Now: lease.Now, Log: s.log,
 		Void: func(attempt any) error { return statefile.ReplaceJSON(filepath.Join(s.dir, voidFile), attempt) },
 	})
-	s.lease = lease.New(time.Duration(s.spec.LeaseMS)*time.Millisecond, time.Duration(s.spec.OrphanMS)*time.Millisecond)
+	ttl := time.Duration(s.spec.LeaseMS) * time.Millisecond
+	if s.spec.Standby { // it begins with the call
+		ttl = 0
+	}
+	s.lease = lease.New(ttl, time.Duration(s.spec.OrphanMS)*time.Millisecond)
 	s.mpi, err = mpi.New(mpi.Config{
 		Pod: s.spec, Lamd: s.lamdSocket(), Header: s.currentHeader, Running: s.procs.Running, Events: mpiEvents{s}, Log: s.log,
 		Unread: func() []string { return s.engine.Streams().Unread() },
@@ -241,6 +249,10 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.link.Run(ctx) })
 	g.Go(func() error {
 		s.tellNoWayOut(ctx)
+		return nil
+	})
+	g.Go(func() error {
+		s.engine.Standby().Watch(ctx)
 		return nil
 	})
 	g.Go(func() error { return s.shield.Run(ctx) })
@@ -334,7 +346,9 @@ func (s *supervisor) endPod() error {
 	if err := s.procs.Kill(s.engine.Close); err != nil {
 		return err
 	}
-	s.files.RecordStop()
+	if !s.standing.Load() && !s.left.Load() { // else the job is running, and has not left its files
+		s.files.RecordStop()
+	}
 	// Orphaned sockets of killed ranks would hold memory and the namespace for minutes.
 	if err := stream.New(kernel.New(nil), -1, s.log).Forget(); err != nil {
 		s.log.Warn().Err(err).Msg("connections of the pod live on for a while")

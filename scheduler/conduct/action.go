@@ -10,7 +10,7 @@ import (
 )
 
 // Action is something for the driver to do: Propose, StartPod, KillPod, Call,
-// Copy, Prefetch, Seal, Drop, PullBarriers, AskSilence, Answer or BarrierAnswer. Actions of one Step may
+// Copy, Prefetch, Standby, Seal, Drop, PullBarriers, AskSilence, Answer or BarrierAnswer. Actions of one Step may
 // be carried out in parallel, in any order.
 type Action interface{ action() }
 
@@ -93,6 +93,23 @@ type Prefetch struct {
 	Timeout  time.Duration
 }
 
+// Standby makes Node keep a pod on standby for the next incarnation, which Spec describes, and brings its
+// memory forward. Without From that is to the node's image of Epoch. With From it is to the pod on that node: as
+// it runs if Epoch is 0, else as it stands at that live epoch. Done.Reply.Bytes is what was carried, 0 if the
+// difference was larger than Most. A StartPod of that incarnation takes the standby over.
+type Standby struct {
+	Ref     Ref
+	Job     job.ID
+	Pod     job.PodIndex
+	Node    job.NodeID
+	Spec    podapi.PodSpec
+	Epoch   job.Epoch
+	Digest  string // of the image
+	From    job.NodeID
+	Most    int64 // 0 = any
+	Timeout time.Duration
+}
+
 // Seal makes a holder write the COMMITTED record of an epoch beside the
 // images, with everything that a fresh cluster needs to restart the job. Job
 // is the replicated record (immutable); Pods are the images held there.
@@ -159,6 +176,7 @@ func (StartPod) action()      {}
 func (KillPod) action()       {}
 func (Call) action()          {}
 func (Copy) action()          {}
+func (Standby) action()       {}
 func (Seal) action()          {}
 func (Prefetch) action()      {}
 func (Drop) action()          {}

@@ -20,6 +20,7 @@ import (
 // ranks.
 type checkpoint struct {
 	scope    *scope
+	move     *move // of which this is the live epoch; nil for a checkpoint
 	attempt  uint64
 	epoch    job.Epoch     // 0 until the log gave it a number
 	phase    podapi.Op     // the op under way
@@ -107,21 +108,26 @@ func (c *conductor) maybeCheckpoint() {
 	if c.followSuspend(); c.suspend.sending { // the job was suspended until this try
 		return
 	}
-	c.begin()
+	if !c.beginMove() {
+		verbs := c.wanted
+		c.wanted = nil
+		c.beginEpoch(verbs, nil)
+	}
 }
 
 // mayBegin reports whether a checkpoint can begin as soon as one is due.
 func (c *conductor) mayBegin() bool {
-	return c.mode == running && c.ckpt == nil && c.telling == 0 && !c.suspend.sending && !c.busy && len(c.bad)+len(c.gone) == 0 && len(c.exits) < c.j.Spec.Ranks
+	return c.mode == running && c.ckpt == nil && c.move == nil && c.telling == 0 && !c.suspend.sending && !c.busy && len(c.bad)+len(c.gone) == 0 && len(c.exits) < c.j.Spec.Ranks
 }
 
-func (c *conductor) begin() {
+// beginEpoch begins a checkpoint for verbs, or the live epoch of a move.
+func (c *conductor) beginEpoch(verbs []Verb, m *move) {
 	c.l.attempt++
 	r := &checkpoint{
 		scope: &scope{}, attempt: c.l.attempt, begun: c.l.now, phase: "begin", times: map[string]float64{},
-		marks: map[job.PodIndex]json.RawMessage{}, images: map[job.PodIndex]*imageCopies{}, verbs: c.wanted,
+		marks: map[job.PodIndex]json.RawMessage{}, images: map[job.PodIndex]*imageCopies{}, verbs: verbs, move: m,
 	}
-	c.ckpt, c.wanted, c.schedule.at = r, nil, 0
+	c.ckpt, c.schedule.at = r, 0
 	cmd := scheduler.BeginEpoch{Job: c.id, Incarnation: c.inc, Term: c.l.term, Attempt: r.attempt}
 	c.l.propose(r.scope, scheduler.Command{BeginEpoch: &cmd}, func(d Done) {
 		o := c.j.Tentative
@@ -147,7 +153,7 @@ func (c *conductor) step(r *checkpoint, op podapi.Op, limit time.Duration, fill 
 func (c *conductor) stepOf(r *checkpoint, pods []job.PodIndex, ph phase, each func(job.PodIndex, *podapi.PhaseReply), then func()) {
 	op := ph.op
 	r.phase, r.stepped = op, c.l.now
-	ph.scope, ph.attempt, ph.epoch = r.scope, r.attempt, r.epoch
+	ph.scope, ph.attempt, ph.epoch, ph.live = r.scope, r.attempt, r.epoch, r.move != nil
 	c.all(ph, pods, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		for k, v := range rep.TimesMS {
 			r.times[k] = max(r.times[k], v)
@@ -200,6 +206,13 @@ func (c *conductor) resume(r *checkpoint) {
 	if err != nil {
 		x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
 		c.failCheckpoint(r, err.Error(), ok && x.Retry())
+		return
+	}
+	if r.move != nil {
+		c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, func(p job.PodIndex, q *podapi.PhaseRequest) {
+			q.Peers = peers[p]
+			c.stillFor(r, q)
+		}, nil, func() { c.sendLast(r) })
 		return
 	}
 	promote := c.mayPromote()
@@ -283,6 +296,7 @@ func (c *conductor) committedCheckpoint(r *checkpoint) {
 	}
 	c.planAfter(r.begun)
 	c.publish(c.j.Find(r.epoch), true)
+	c.warm(c.j.Find(r.epoch))
 	var drains []Verb
 	for _, v := range r.verbs {
 		switch v.Kind {
@@ -321,6 +335,10 @@ const verbMax = 30 * time.Second
 // drop what they captured. Verbs wait for the next try when the cause may be transient.
 func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 	if c.ckpt != r {
+		return
+	}
+	if r.move != nil {
+		c.failMove(r.move, reason, retry)
 		return
 	}
 	verbs := r.verbs
@@ -386,7 +404,7 @@ func (c *conductor) voidCheckpoint(r *checkpoint, reason string, passing bool) {
 	if r.epoch == 0 {
 		return
 	}
-	c.abandon(r.attempt, r.epoch, reason, passing)
+	c.abandon(r.attempt, scheduler.Abandon{Epoch: r.epoch, Reason: reason, Passing: passing, Live: r.move != nil})
 	for p := range c.j.Pods {
 		if im := r.images[job.PodIndex(p)]; im != nil {
 			for _, n := range im.tried {
@@ -419,10 +437,10 @@ func (c *conductor) tell(ph phase, each func(*podapi.PhaseReply), done func(all 
 }
 
 // abandon tells the log and the pods that a checkpoint is abandoned.
-func (c *conductor) abandon(attempt uint64, epoch job.Epoch, reason string, passing bool) {
-	cmd := scheduler.Abandon{Job: c.id, Epoch: epoch, Reason: reason, Passing: passing}
+func (c *conductor) abandon(attempt uint64, cmd scheduler.Abandon) {
+	cmd.Job = c.id
 	c.l.propose(c.scope, scheduler.Command{Abandon: &cmd}, func(Done) {})
-	c.tell(phase{op: podapi.OpAbandon, attempt: attempt, epoch: epoch}, func(*podapi.PhaseReply) {}, func(bool) {})
+	c.tell(phase{op: podapi.OpAbandon, attempt: attempt, epoch: cmd.Epoch}, func(*podapi.PhaseReply) {}, func(bool) {})
 }
 
 // dropCheckpoint forgets a checkpoint when the job's mode changes. The log has abandoned it already, and the

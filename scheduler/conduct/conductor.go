@@ -60,7 +60,11 @@ type conductor struct {
 	pause    time.Duration                  // no End or Recover before this: the last one was refused
 
 	ckpt     *checkpoint
-	telling  int // pods not yet told of a commit or an abandoned checkpoint
+	move     *move // under way, until the log has it
+	moved    *move // the last that was proposed
+	noting   int   // replicas that are made, and not in the log yet
+	warming  int   // requests to spares that are under way
+	telling  int   // pods not yet told of a commit or an abandoned checkpoint
 	schedule schedule
 	writing  time.Duration // how long the images of the last checkpoint took
 
@@ -175,6 +179,8 @@ func (c *conductor) enter(m mode, adopted bool) {
 	was, rec := c.mode, c.rec
 	c.scope.over = true
 	c.scope = &scope{}
+	c.dropMove()
+	c.warming, c.noting = 0, 0
 	c.dropCheckpoint("the job is no longer running")
 	fresh := c.j.Incarnation != c.inc
 	c.mode, c.inc, c.busy, c.pause = m, c.j.Incarnation, false, 0
@@ -194,6 +200,7 @@ func (c *conductor) enter(m mode, adopted bool) {
 		c.launch()
 	case running:
 		c.run(adopted, was)
+		c.afterMove(rec)
 	case recovering, waiting:
 		c.recover(adopted)
 	case ending:
@@ -204,6 +211,7 @@ func (c *conductor) enter(m mode, adopted bool) {
 // dismiss ends a conductor whose job is gone.
 func (c *conductor) dismiss() {
 	c.scope.over = true
+	c.dropMove()
 	c.dropCheckpoint("the job has ended")
 	c.refuseWanted("the job has ended")
 	c.broker.reset()
@@ -269,17 +277,22 @@ type phase struct {
 	epoch   job.Epoch
 	limit   time.Duration
 	again   bool // a NotNow is repeated
+	live    bool // see podapi.PhaseRequest
 	forever bool // limit is for one try only
 	fill    func(job.PodIndex, *podapi.PhaseRequest)
 }
 
 // call sends an op to one pod.
 func (c *conductor) call(p phase, pod job.PodIndex, done func(Done)) *call {
-	req := podapi.PhaseRequest{Header: c.header(p.attempt), Op: p.op, Epoch: p.epoch, DeadlineMS: (p.limit + slack).Milliseconds()}
+	return c.callAt(p, pod, c.j.Pods[pod].Node, done)
+}
+
+// callAt is call for the build of a pod on a given node.
+func (c *conductor) callAt(p phase, pod job.PodIndex, node job.NodeID, done func(Done)) *call {
+	req := podapi.PhaseRequest{Header: c.header(p.attempt), Op: p.op, Live: p.live, Epoch: p.epoch, DeadlineMS: (p.limit + slack).Milliseconds()}
 	if p.fill != nil {
 		p.fill(pod, &req)
 	}
-	node := c.j.Pods[pod].Node
 	limit := p.limit
 	if p.forever {
 		limit = 0

@@ -28,6 +28,10 @@ type Config struct {
 	// default: SHA-256 over the lines "POD DIGEST".
 	SetDigest func(map[job.PodIndex]string) string
 
+	// Standby says that the driver carries out Standby actions. Without them spares keep no memory ready, and
+	// pods leave drained nodes by a rollback.
+	Standby bool
+
 	Lease       time.Duration // of a pod, counted from the request for renewal; default 1 s
 	LeaseMargin time.Duration // added before the leader believes a lease expired; default 250 ms
 

@@ -51,6 +51,8 @@ type departing struct {
 	pods  []job.PodIndex
 	now   bool // the move is mandatory, not optional
 	tries int
+	moves int  // moves that were begun
+	due   bool // a checkpoint was just committed for them: the move comes next
 }
 
 // departs returns whether pods leave drained nodes after the next checkpoint, and whether that checkpoint
@@ -86,8 +88,9 @@ func (c *conductor) mustLeave() bool {
 func (c *conductor) depart() bool {
 	after, _ := c.departs()
 	if after {
-		c.leaving.tries++
-		c.leave(nil)
+		if c.leave(nil); !c.leaving.due { // moves have a count of their own
+			c.leaving.tries++
+		}
 	}
 	return after
 }
@@ -106,9 +109,15 @@ func (c *conductor) stays(why string) {
 	}
 }
 
-// leave has the pods on drained nodes rebuilt elsewhere, from the checkpoint that was just
+// leave has the pods on drained nodes move, or else rebuilt elsewhere from the checkpoint that was just
 // committed. The verbs are answered when the log has decided so.
 func (c *conductor) leave(verbs []Verb) {
+	c.departs()
+	if c.leaving.due = true; c.mayMove() { // the verbs are answered when the pods have moved
+		c.wanted, c.schedule.at = append(verbs, c.wanted...), c.l.now
+		return
+	}
+	c.leaving.due = false
 	r := scheduler.Recover{Job: c.id, Incarnation: c.inc, Why: scheduler.WhyDrained, Cause: "drained " + job.NodeList(c.l.st.DrainedNodes(c.j))}
 	c.l.propose(&scope{}, scheduler.Command{Recover: &r}, func(d Done) {
 		for _, v := range verbs {

@@ -24,7 +24,7 @@ func (w *world) elect() {
 				}
 			}
 			w.tail = nil
-			l := &wleader{w: w, node: n, term: w.term, core: NewLeader(Config{Pair: pairAll}, w.term, w.now), read: map[*wpod]int{}}
+			l := &wleader{w: w, node: n, term: w.term, core: NewLeader(Config{Pair: pairAll, Standby: w.standbys}, w.term, w.now), read: map[*wpod]int{}}
 			w.leaders = append(w.leaders, l)
 			w.logf("%s leads in term %d", n.id, w.term)
 			l.step(Committed{State: w.st})
@@ -209,6 +209,8 @@ func (w *world) perform(l *wleader, a Action) {
 		})
 	case Copy:
 		w.ask(l, a.Ref, a.To, a.Timeout, 5, 200, func(n *wnode) Done { return w.copyImage(n, a) })
+	case Standby:
+		w.ask(l, a.Ref, a.Node, a.Timeout, 5, 200, func(n *wnode) Done { return w.standBy(n, a) })
 	case Seal:
 		w.ask(l, a.Ref, a.Node, a.Timeout, 1, 10, func(n *wnode) Done { return w.seal(n, a) })
 	case Drop:
@@ -397,7 +399,7 @@ func (w *world) startPod(n *wnode, a StartPod) Done {
 		w.killPod(p)
 	}
 	p := &wpod{
-		spec: a.Spec, node: n, head: a.Spec.Header, state: "running", since: w.now,
+		spec: a.Spec, node: n, large: w.standbys, head: a.Spec.Header, state: "running", since: w.now,
 		lease: w.now + time.Duration(a.Spec.LeaseMS)*time.Millisecond, taken: map[job.Epoch]wimage{},
 		turn: turn{inc: a.Spec.Incarnation}, void: turn{inc: a.Spec.Incarnation}, done: map[podapi.Op]bool{},
 	}

@@ -30,7 +30,7 @@ type filesStep struct {
 
 // loadEarly has pods restore their memory if their files have to wait for the fence.
 func (c *conductor) loadEarly(pods ...job.PodIndex) {
-	if f := &c.rec.files; f.done || f.asked || c.fenced() {
+	if f := &c.rec.files; f.done || f.asked || c.rec.r.Live != 0 || c.fenced() {
 		return
 	}
 	for _, p := range pods {

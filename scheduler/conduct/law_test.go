@@ -13,12 +13,13 @@ type law struct {
 	epochs    map[job.Epoch]turn                           // in which an epoch number was frozen
 	ops       map[turn]map[podapi.Op]map[job.PodIndex]bool // done so far
 	committed map[job.Epoch]bool                           // ever
+	moved     map[job.Epoch]job.Incarnation                // live epochs, with the recovery that each was committed for
 	claims    map[string]turn                              // to put files back
 	live      map[*scope]bool                              // scratch of audit
 }
 
 func newLaw() law {
-	return law{epochs: map[job.Epoch]turn{}, ops: map[turn]map[podapi.Op]map[job.PodIndex]bool{}, committed: map[job.Epoch]bool{}, claims: map[string]turn{}, live: map[*scope]bool{}}
+	return law{epochs: map[job.Epoch]turn{}, ops: map[turn]map[podapi.Op]map[job.PodIndex]bool{}, committed: map[job.Epoch]bool{}, claims: map[string]turn{}, moved: map[job.Epoch]job.Incarnation{}, live: map[*scope]bool{}}
 }
 
 // did notes that a pod has done an op.
@@ -117,6 +118,13 @@ func (w *world) followed(was *scheduler.State, c scheduler.Command) {
 		return
 	}
 	o := was.Jobs[1]
+	if j.Incarnation != o.Incarnation && j.Recovery != nil && j.Recovery.Live != 0 {
+		if o.Tentative == nil || o.Tentative.Epoch != j.Recovery.Live {
+			w.fail("a move from epoch %d, which is not tentative", j.Recovery.Live)
+		}
+		w.law.moved[j.Recovery.Live] = j.Incarnation
+		w.moves++
+	}
 	for _, e := range j.Epochs {
 		if o.Find(e.Epoch) != nil {
 			continue
@@ -202,7 +210,7 @@ func (w *world) releasePod(p *wpod, q podapi.PhaseRequest) {
 		return
 	}
 	for _, old := range j.Recovery.Old {
-		if o := w.nodes[old.Place.Node].pods[old.Pod]; o != nil && o.spec.Incarnation < j.Pods[old.Pod].Built && o.lease > w.now && o.state != "empty" {
+		if o := w.nodes[old.Place.Node].pods[old.Pod]; o != nil && o.spec.Incarnation < j.Pods[old.Pod].Built && o.lease > w.now && o.state != "empty" && (!q.Live || o.state != "stopped") {
 			w.fail("pod %d released, and a former build of pod %d on %s has a lease", p.spec.Placement.Pod, old.Pod, old.Place.Node)
 		}
 	}
@@ -243,6 +251,8 @@ func (c *conductor) stuck(live map[*scope]bool) string {
 		return "a recovery is under way"
 	case c.mode == running && c.ckpt != nil && !live[c.ckpt.scope]:
 		return "a checkpoint is under way: " + string(c.ckpt.phase)
+	case c.move != nil && c.ckpt == nil && !live[c.move.scope] && (c.move.begun > 0 || !mine):
+		return "a move is under way"
 	case c.mode == running && c.telling > 0 && !mine:
 		return "pods are told of a checkpoint"
 	case c.mode == running && c.suspend.sending && !mine:

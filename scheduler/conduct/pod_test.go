@@ -68,6 +68,9 @@ func (p *wpod) answer(q podapi.PhaseRequest) Done {
 	d := fine()
 	if q.Op == podapi.OpWrite {
 		d.Reply.Written = &job.Written{Digest: "d", Files: map[string]job.File{"m": {Size: 10}}}
+		if p.large {
+			d.Reply.Bytes = warmMin
+		}
 	}
 	return d
 }
@@ -82,7 +85,12 @@ func (p *wpod) begin(q podapi.PhaseRequest, r turn) {
 }
 
 func (w *world) op(p *wpod, q podapi.PhaseRequest, r turn) Done {
-	stalled := p.state == "frozen" || p.state == "sent" || p.state == "captured"
+	if q.Live {
+		if d, ok := w.liveOp(p, q, r); ok {
+			return d
+		}
+	}
+	stalled := p.state == "frozen" || p.state == "sent" || p.state == "captured" || p.state == "still"
 	recovering := p.state == "stopped" || p.state == "rebuilt" || p.state == "empty"
 	switch q.Op {
 	case podapi.OpSuspend, podapi.OpContinue:

@@ -1,6 +1,7 @@
 package conduct
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -30,6 +31,9 @@ type recovery struct {
 	reading  time.Duration             // how long a slow disk takes for the largest image
 	freeing  time.Duration             // how long the kernel may take to free the memory of the largest pod
 	killed   map[scheduler.OldPod]bool // old builds on living nodes that are gone
+	halted   map[scheduler.OldPod]bool // in a move: those that are stopped for good
+	stood    time.Duration             // in a move: since when the ranks stand
+	outcome  *scheduler.Recovered      // from the release until the log is told
 	building map[job.PodIndex]bool     // supervisors asked for
 	books    map[job.PodIndex]string   // PhaseReply.BookSum of the survivors
 	files    filesStep
@@ -59,7 +63,7 @@ func (c *conductor) recover(adopted bool) {
 	c.l.attempt++
 	c.attempt = c.l.attempt
 	r := &recovery{
-		r: c.j.Recovery, begun: c.l.now, killed: map[scheduler.OldPod]bool{},
+		r: c.j.Recovery, begun: c.l.now, killed: map[scheduler.OldPod]bool{}, halted: map[scheduler.OldPod]bool{},
 		building: map[job.PodIndex]bool{}, books: map[job.PodIndex]string{}, left: len(c.j.Pods), ms: map[string]float64{},
 	}
 	r.files = filesStep{done: !c.j.Spec.Undoes(), unbuilt: len(r.r.Lost)}
@@ -74,6 +78,10 @@ func (c *conductor) recover(adopted bool) {
 	r.ms["detect"] = r.r.DetectMS
 	if c.l.decided > 0 && c.l.now-c.l.decided < c.l.cfg.ProposeMax {
 		r.ms["agree"] = ms(c.l.now - c.l.decided)
+	}
+	if r.r.Live != 0 {
+		c.recoverLive()
+		return
 	}
 	if c.j.Spec.Promote { // promoted connections have no link that hides a pod's death from running ranks
 		c.stopSurvivors(c.replaceLost)
@@ -121,7 +129,9 @@ func (c *conductor) lose(p job.PodIndex, move bool, what string, f *apierror.Err
 	}
 	// A step that has ended since the epoch is missing in all its pods. To find them one by one would use up
 	// the attempts of the recovery.
-	if c.j.Spec.Script != nil && !c.rec.r.IsLost(p) {
+	if c.rec.r.Live != 0 && !c.rec.r.IsLost(p) { // it still has the epoch on disk in its memory
+		r.Pods, r.Move = nil, nil
+	} else if c.j.Spec.Script != nil && !c.rec.r.IsLost(p) {
 		r.Pods, r.Cause = c.pods(), "the script cannot be rolled back in place, and is rebuilt on all nodes"
 	} else if what == "rollback" && c.rec.r.Tries >= rollbackTries {
 		r.Pods = c.pods()
@@ -130,7 +140,8 @@ func (c *conductor) lose(p job.PodIndex, move bool, what string, f *apierror.Err
 }
 
 func (c *conductor) recoveryPhase(op podapi.Op, fill func(job.PodIndex, *podapi.PhaseRequest)) phase {
-	return phase{op: op, scope: c.scope, attempt: c.attempt, epoch: c.rec.r.Epoch, limit: c.l.cfg.RestoreMax, again: true, fill: fill}
+	r := c.rec.r
+	return phase{op: op, scope: c.scope, attempt: c.attempt, epoch: cmp.Or(r.Live, r.Epoch), live: r.Live != 0, limit: c.l.cfg.RestoreMax, again: true, fill: fill}
 }
 
 // returnPhase is recoveryPhase for an op that reads a whole image, or may have to.
@@ -331,11 +342,14 @@ func (r *recovery) bill(rep *podapi.PhaseReply) {
 	r.notes = scheduler.WorstNotes(r.notes, rep.Notes)
 }
 
-// fenced reports whether every former build of a lost pod is known dead.
-func (c *conductor) fenced() bool {
+// fenced reports whether no former build of a lost pod can ever run again.
+func (c *conductor) fenced() bool { return c.oldGone(c.rec.halted) }
+
+// oldGone reports whether every former build of a lost pod, except those given, is known dead.
+func (c *conductor) oldGone(except map[scheduler.OldPod]bool) bool {
 	all := true
 	for _, o := range c.rec.r.Old {
-		if !c.rec.killed[o] && !c.l.guard.fenced(o.Place) {
+		if !except[o] && !c.rec.killed[o] && !c.l.guard.fenced(o.Place) {
 			all = false // keep checking the others, so that the guard sets timers for them
 		}
 	}
@@ -346,6 +360,10 @@ func (c *conductor) fenced() bool {
 // lost pod is known dead.
 func (c *conductor) recoverOn() {
 	r := c.rec
+	if r != nil && r.outcome != nil && c.oldGone(nil) {
+		c.l.propose(c.scope, scheduler.Command{Recovered: r.outcome}, func(Done) {})
+		r.outcome = nil
+	}
 	if r == nil || r.released || c.busy {
 		return
 	}
@@ -376,6 +394,9 @@ func (c *conductor) recoverOn() {
 		if at, ok := c.freezeAt[r.r.Epoch]; ok {
 			r.ms["lost_work"] = max(0, ms(r.begun-at)-r.ms["detect"])
 		}
-		c.l.propose(c.scope, scheduler.Command{Recovered: &scheduler.Recovered{Job: c.id, Incarnation: c.inc, MS: r.ms, Notes: r.notes, Wrote: c.wroteFiles}}, func(Done) {})
+		if r.r.Live != 0 {
+			r.ms["total"], r.ms["lost_work"] = ms(c.l.now-cmp.Or(r.stood, r.begun)), 0
+		}
+		r.outcome = &scheduler.Recovered{Job: c.id, Incarnation: c.inc, MS: r.ms, Notes: r.notes, Wrote: c.wroteFiles}
 	})
 }

@@ -135,7 +135,7 @@ func (c *conductor) replicate(r *checkpoint, im *imageCopies) {
 	}
 }
 
-func (c *conductor) copyTo(s *scope, epoch job.Epoch, p job.PodIndex, from []job.NodeID, to job.NodeID, w job.Written, urgent bool, done func(Done)) {
+func (c *conductor) copyTo(s *scope, epoch job.Epoch, p job.PodIndex, from []job.NodeID, to job.NodeID, w job.Written, urgent bool, done func(Done)) *call {
 	limit := c.l.cfg.CopyMax + job.ReadingMax(w.Size())
 	if urgent { // the same for all pods, so that their requests can travel together
 		limit = c.l.cfg.RestoreMax + c.rec.reading
@@ -153,6 +153,7 @@ func (c *conductor) copyTo(s *scope, epoch job.Epoch, p job.PodIndex, from []job
 	if !urgent { // another node can take the copy
 		cl.tries = c.l.now + c.l.cfg.CopyTries
 	}
+	return cl
 }
 
 // publish announces a commit to every holder of the epoch and, with pods set, to every pod. When all know of
@@ -311,11 +312,22 @@ func (c *conductor) healTo(e scheduler.Epoch, im scheduler.PodImage, key healKey
 		c.damaged(e.Epoch, im.Pod, d.Damaged)
 		if d.Failure != nil {
 			c.heal()
+			c.moveOn()
 			return
 		}
 		c.seal(to.Node, e, []job.PodIndex{im.Pod}, func(Done) {})
 		c.replicated(e.Epoch, im.Pod, to)
 	})
+}
+
+// heals reports whether a lost replica is being replaced.
+func (c *conductor) heals() bool {
+	for _, busy := range c.healing {
+		if busy {
+			return true
+		}
+	}
+	return c.noting > 0
 }
 
 // damaged tells the log which nodes have lost their copy of an image.
@@ -330,5 +342,9 @@ func (c *conductor) damaged(e job.Epoch, p job.PodIndex, nodes []job.NodeID) {
 // replicated tells the log of a new holder.
 func (c *conductor) replicated(e job.Epoch, p job.PodIndex, n scheduler.NodeRef) {
 	cmd := scheduler.Replicated{Job: c.id, Epoch: e, Pod: p, Node: n}
-	c.l.propose(c.scope, scheduler.Command{Replicated: &cmd}, func(Done) {})
+	c.noting++
+	c.l.propose(c.scope, scheduler.Command{Replicated: &cmd}, func(Done) {
+		c.noting--
+		c.moveOn()
+	})
 }

@@ -65,7 +65,7 @@ func (c *conductor) run(adopted bool, was mode) {
 	c.promoteSoon()
 	c.planCheckpoint(c.l.now)
 	if o := c.j.Tentative; o != nil && adopted {
-		c.abandon(o.Attempt, o.Epoch, "the leader was lost", true)
+		c.abandon(o.Attempt, scheduler.Abandon{Epoch: o.Epoch, Reason: "the leader was lost", Passing: true})
 	}
 	if adopted || was == recovering {
 		c.publish(c.j.Newest(), adopted)
@@ -83,6 +83,7 @@ func (c *conductor) followRunning() {
 		return
 	}
 	c.heal()
+	c.moveOn()
 	c.saveFirst()
 	c.followSuspend()
 	c.hurry()

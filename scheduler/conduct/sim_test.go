@@ -66,14 +66,18 @@ const soon = 2 * time.Minute
 // job must come to an end.
 func simulate(seed uint64, trace *strings.Builder) (*world, error) {
 	w := newWorld(seed, 4, 2)
-	w.trace = trace
+	w.trace, w.standbys = trace, seed%4 != 0
 	spec, calm := w.draw()
 	w.start(spec)
 	gap := []int{2000, 8000, 20_000}[w.rnd.IntN(3)]
 	var next func()
 	next = func() {
 		if w.now < calm {
-			w.fault()
+			if seed%4 == 1 {
+				w.faultInMove(calm)
+			} else {
+				w.fault()
+			}
 			w.again()
 			w.after(w.delay(50, gap), next)
 		}
@@ -165,8 +169,8 @@ func TestSimulation(t *testing.T) {
 	var next, bad atomic.Uint64
 	bad.Store(math.MaxUint64)
 	type sums struct {
-		ends                                map[int]int
-		released, commits, restarts, shared int
+		ends                                       map[int]int
+		released, commits, restarts, shared, moves int
 	}
 	workers := make([]sums, runtime.GOMAXPROCS(0))
 	var wg sync.WaitGroup
@@ -184,6 +188,7 @@ func TestSimulation(t *testing.T) {
 					bad.Store(*fromFlag + n)
 					return
 				}
+				s.moves += w.moves
 				s.ends[*w.st.Jobs[1].ExitCode]++
 				s.released, s.commits, s.restarts, s.shared = s.released+w.released, s.commits+w.commits, s.restarts+w.restarted, s.shared+w.shared
 			}
@@ -197,13 +202,14 @@ func TestSimulation(t *testing.T) {
 	}
 	all := sums{ends: map[int]int{}}
 	for _, s := range workers {
+		all.moves += s.moves
 		for code, n := range s.ends {
 			all.ends[code] += n
 		}
 		all.released, all.commits, all.restarts, all.shared = all.released+s.released, all.commits+s.commits, all.restarts+s.restarts, all.shared+s.shared
 	}
-	t.Logf("%d seeds, ends %v, %d commits, %d pods released, %d restarts, %d times on shared nodes", seeds, all.ends, all.commits, all.released, all.restarts, all.shared)
-	if seeds >= 100 && (all.ends[0] == 0 || all.released == 0 || all.commits == 0 || all.restarts == 0 || all.shared == 0) {
+	t.Logf("%d seeds, ends %v, %d commits, %d pods released, %d restarts, %d times on shared nodes, %d moves", seeds, all.ends, all.commits, all.released, all.restarts, all.shared, all.moves)
+	if seeds >= 100 && (all.ends[0] == 0 || all.released == 0 || all.commits == 0 || all.restarts == 0 || all.shared == 0 || all.moves == 0) {
 		t.Error("the simulation does not reach everything")
 	}
 }

@@ -22,6 +22,8 @@ func (w *world) logAction(l *wleader, a Action) {
 		w.logf("  %s pod %d on %s epoch %d", a.Request.Op, a.Pod, a.Node, a.Request.Epoch)
 	case Copy:
 		w.logf("  copy epoch %d pod %d from %v to %s", a.Epoch, a.Pod, a.From, a.To)
+	case Standby:
+		w.logf("  standby of pod %d on %s: epoch %d from %q", a.Pod, a.Node, a.Epoch, a.From)
 	case Seal:
 		w.logf("  seal epoch %d of pods %v on %s", a.Epoch.Epoch, a.Pods, a.Node)
 	case Drop:

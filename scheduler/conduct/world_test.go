@@ -52,7 +52,9 @@ type world struct {
 	fixed    bool         // delays are not drawn
 	released int
 	commits  int
-	shared   int // recoveries that put pods on one node
+	moves    int  // live ones that the log accepted
+	standbys bool // leaders use them
+	shared   int  // recoveries that put pods on one node
 
 	restarts  int // of the job from its images that are still to come
 	restarted int // so far
@@ -61,17 +63,18 @@ type world struct {
 
 // wnode is a machine.
 type wnode struct {
-	id     job.NodeID
-	boot   job.Boot
-	up     bool                     // the machine runs
-	lamd   bool                     // lamd answers
-	cut    bool                     // reaches only itself
-	barren bool                     // no pod can be rebuilt here
-	run    int                      // counts the starts of lamd: a request that was on its way dies with the old one
-	pods   [maxPods]*wpod           // by index, nil: not here
-	killed [maxPods]job.Incarnation // builds of a pod up to this one ended here, and are not started any more
-	images map[imageKey]wimage
-	sealed map[job.Epoch]bool
+	id       job.NodeID
+	boot     job.Boot
+	up       bool                     // the machine runs
+	lamd     bool                     // lamd answers
+	cut      bool                     // reaches only itself
+	barren   bool                     // no pod can be rebuilt here
+	run      int                      // counts the starts of lamd: a request that was on its way dies with the old one
+	pods     [maxPods]*wpod           // by index, nil: not here
+	killed   [maxPods]job.Incarnation // builds of a pod up to this one ended here, and are not started any more
+	standbys [maxPods]wstandby
+	images   map[imageKey]wimage
+	sealed   map[job.Epoch]bool
 }
 
 // maxPods is how many pods a job of the model can have.
@@ -123,6 +126,7 @@ type wpod struct {
 	cut    wimage               // ... with this image
 
 	asks    bool // its programs want to be asked before a checkpoint
+	large   bool // its spare is to be warm
 	ended   bool // its ranks have exited
 	events  []podapi.Event
 	suspend bool

@@ -217,6 +217,13 @@ func (p *Programs) Back(ctx context.Context, e wishes.Event, still bool) error {
 	return nil
 }
 
+// Again reports anew that programs take part, after a recovery that does not concern them.
+func (p *Programs) Again() {
+	if p.Known() {
+		p.cfg.Here()
+	}
+}
+
 // tell triggers the callbacks, and watches how they end unless the ranks stay stopped.
 func (p *Programs) tell(a *asked, e wishes.Event, still bool, patience time.Duration) {
 	a.Tell(e)

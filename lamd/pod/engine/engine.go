@@ -73,9 +73,11 @@ type Engine struct {
 	streams *stream.Streams
 	images  *image.JobDir
 	checker checkpoint.Checker
+	standby *Standby
 	room    chan struct{} // capacity 1: WantRoom was called
 	look    chan struct{} // capacity 1: lookNow was called
 
+	live    bool                    // the checkpoint under way is that of a move
 	epoch   job.Epoch               // of the checkpoint under way
 	ranks   atomic.Pointer[[]Rank]  // at its freeze
 	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
@@ -116,7 +118,7 @@ func New(cfg Config) (*Engine, error) {
 		}
 	}
 	return &Engine{
-		cfg: cfg, streams: streams, images: images, room: make(chan struct{}, 1), look: make(chan struct{}, 1),
+		cfg: cfg, streams: streams, images: images, standby: newStandby(&cfg, images), room: make(chan struct{}, 1), look: make(chan struct{}, 1),
 		pod: checkpoint.NewPod(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Log: cfg.Log,
@@ -171,6 +173,15 @@ func markRetry(err error) error {
 //
 // Expected errors: podapi.ErrRetry, wrapped; the ranks run on.
 func (e *Engine) Freeze(ctx context.Context, epoch job.Epoch) (podapi.PhaseReply, map[job.Rank]int, error) {
+	return e.freeze(ctx, epoch, false)
+}
+
+// FreezeLive is Freeze for the epoch of a move (podapi.PhaseRequest.Live).
+func (e *Engine) FreezeLive(ctx context.Context, epoch job.Epoch) (podapi.PhaseReply, map[job.Rank]int, error) {
+	return e.freeze(ctx, epoch, true)
+}
+
+func (e *Engine) freeze(ctx context.Context, epoch job.Epoch, live bool) (podapi.PhaseReply, map[job.Rank]int, error) {
 	ranks := e.cfg.Ranks()
 	e.ranks.Store(&ranks)
 	if err := e.setRanks(ranks); err != nil {
@@ -179,8 +190,12 @@ func (e *Engine) Freeze(ctx context.Context, epoch job.Epoch) (podapi.PhaseReply
 	if err := e.refuseStrays(); err != nil {
 		return podapi.PhaseReply{}, nil, markRetry(err)
 	}
-	e.epoch = epoch
-	r, err := e.pod.Freeze(ctx, epoch)
+	e.epoch, e.live = epoch, live
+	freeze := e.pod.Freeze
+	if live {
+		freeze = e.pod.FreezeStill
+	}
+	r, err := freeze(ctx, epoch)
 	ends := map[job.Rank]int{}
 	if r != nil {
 		for _, m := range r.Marks {
@@ -230,7 +245,11 @@ func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote boo
 // Write stores what was captured, and the pod's other state at the epoch: extra, and the counts of
 // the standard streams. It runs concurrently with the ranks, and stops early when ctx ends.
 func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, counts []image.StdioCount) (job.Written, error) {
-	w, err := e.pod.Write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory}, pause.Extra{Stdio: counts, PMI: extra})
+	write := e.pod.Write
+	if e.live {
+		write = e.pod.WriteStill
+	}
+	w, err := write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory}, pause.Extra{Stdio: counts, PMI: extra})
 	if err != nil {
 		return job.Written{}, markRetry(e.images.Explain(err))
 	}
@@ -308,7 +327,7 @@ func (e *Engine) Release(ctx context.Context, stopped bool) (podapi.PhaseReply, 
 
 // Close detaches from every process, frozen copies included, so that the pod can end.
 func (e *Engine) Close() error {
-	err := e.loading.Swap(nil).drop()
+	err := errors.Join(e.loading.Swap(nil).drop(), e.standby.close())
 	if e.rebuilt != nil {
 		err = errors.Join(err, e.rebuilt.undo())
 		e.rebuilt = nil

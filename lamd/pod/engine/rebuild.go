@@ -76,6 +76,9 @@ func (b *rebuilding) build(ctx context.Context, epoch job.Epoch) error {
 		return err
 	}
 	b.image = nil // owned by pause now
+	if b.order.Live {
+		e.pod.Disown()
+	}
 	return nil
 }
 
@@ -93,8 +96,13 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
 	} else {
 		cfg.OnConflict, cfg.Exempt = b.order.OnConflict, e.cfg.Pod.Spec.FilesExempt
+		cfg.Hollow = b.order.Live
 	}
-	if err := b.pod.Build(ctx, e.cfg.Processes, r, cfg); err != nil {
+	err := e.standby.lend(ctx, m.Epoch, cfg.Hollow, func(s *restart.Standby) error {
+		b.pod.Standby = s
+		return b.pod.Build(ctx, e.cfg.Processes, r, cfg)
+	})
+	if err != nil {
 		return err
 	}
 	pids := b.pod.Processes.PIDs()

@@ -33,6 +33,21 @@ func New(ttl, orphan time.Duration) *Keeper {
 	return &Keeper{wake: make(chan struct{}, 1), state: newState(Now(), ttl, cmp.Or(orphan, Orphan))}
 }
 
+// Begin starts the initial lease of a keeper that was made with ttl 0.
+func (k *Keeper) Begin(ttl time.Duration) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.state = newState(Now(), ttl, k.state.orphan)
+	select {
+	case k.wake <- struct{}{}:
+	default:
+	}
+	if k.alarm == nil || ttl == 0 {
+		return nil
+	}
+	return setTimerFile(k.alarm, k.state.deadline+alarmAfter)
+}
+
 // Renew applies a renewal that was requested at sent (a value of Now) and is valid for ttl from
 // then.
 func (k *Keeper) Renew(sent, ttl time.Duration) {

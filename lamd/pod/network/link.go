@@ -40,6 +40,13 @@ func NewLink(self job.PodAddress, book []job.PodAddress, ready bool, carry frame
 	return &Link{self: self, book: book, ready: ready, carry: carry, gate: out, made: make(chan *frames.Keeper, 1)}
 }
 
+// Assume gives a link that was never connected its addresses.
+func (l *Link) Assume(self job.PodAddress, book []job.PodAddress) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.self, l.book = self, book
+}
+
 // Run keeps what the link needs until ctx ends: the switch of a TAP link.
 //
 // Expected errors: those of frames.Keeper; the pod has no network then.

@@ -11,6 +11,7 @@ import (
 type stage struct {
 	pause.Position
 	prepared bool // the ranks run, and some programs wait for the checkpoint
+	still    bool // the ranks stand at the epoch of a move, although they were resumed
 	ranks    condition
 }
 
@@ -38,7 +39,7 @@ func (s stage) String() string {
 		return "building"
 	case s.ranks == broken:
 		return "broken"
-	case s.Phase.Stalled():
+	case s.still, s.Phase.Stalled():
 		return "frozen"
 	case s.Phase == pause.Stopped:
 		return "stopped"
@@ -50,7 +51,7 @@ func (s stage) String() string {
 
 // stalled reports whether the ranks are frozen for a checkpoint, or some programs wait for one, with
 // a deadline.
-func (s stage) stalled() bool { return s.prepared || s.Phase.Stalled() }
+func (s stage) stalled() bool { return s.prepared || s.still || s.Phase.Stalled() }
 
 // recovering reports whether the ranks are frozen for a recovery. They never go on by themselves
 // then.
@@ -63,6 +64,9 @@ func (s stage) rebuildable() bool { return s.ranks != whole || s.Phase == pause.
 // frozen, for `lam proc`. A leader may not do that, because its stall has a deadline.
 func (s stage) permits(op podapi.Op) bool {
 	if (op == podapi.OpWrite || op == podapi.OpCommit) && s.Phase != pause.Running {
+		return false
+	}
+	if op == podapi.OpCommit && s.still {
 		return false
 	}
 	_, ok := s.After(op)

@@ -33,6 +33,7 @@ type State struct {
 	Seen     job.Epoch // newest committed epoch that this pod knows
 	Void     attempt   // this attempt and all before it are void
 	Switch   attempt   // of the newest suspend or continue; an older one is stale
+	Live     bool      // the current attempt is part of a move
 	Deadline time.Duration
 	Replies  map[podapi.Op]podapi.PhaseReply // of the current attempt
 }
@@ -102,7 +103,10 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 		asked := q.Op == podapi.OpFreeze && at.prepared && current && q.Epoch == p.Epoch
 		preempt = at != idle() && !asked
 	case podapi.OpStop:
-		ok, preempt = at.ranks != unbuilt, at.stalled() || at.Image == pause.Unwritten
+		ok, preempt = at.ranks != unbuilt, at.stalled() || at.Image == pause.Unwritten && !at.recovering()
+		if q.Live {
+			ok, preempt = at.still && q.Epoch == p.Epoch, false
+		}
 	case podapi.OpLoad:
 		ok = at.ranks == unbuilt || current && at.permits(podapi.OpRollback)
 	case podapi.OpFiles:
@@ -136,7 +140,7 @@ func (p State) begin(q podapi.PhaseRequest, now time.Duration) State {
 	if r := (attempt{q.Incarnation, q.Attempt}); r != p.Attempt {
 		p.Attempt, p.Replies = r, nil
 	}
-	p.Epoch = q.Epoch
+	p.Epoch, p.Live = q.Epoch, q.Live
 	p.Deadline = now + time.Duration(q.DeadlineMS)*time.Millisecond
 	return p
 }
@@ -151,6 +155,7 @@ func (p State) finish(op podapi.Op, reply podapi.PhaseReply, ok bool) State {
 		return p
 	}
 	p.Stage = p.Stage.after(op)
+	p.Stage.still = p.Live && (op == podapi.OpResume || op == podapi.OpWrite)
 	switch op {
 	case podapi.OpCommit:
 		p.Seen = p.Epoch

@@ -149,6 +149,24 @@ func (s *Streams) Abandon() {
 // and inc is the new incarnation. rebuilt means that these Streams have not seen that epoch, so
 // their history comes from x. Precondition: as for State.
 func (s *Streams) PutBack(x State, inc job.Incarnation, rebuilt bool, ended []job.Rank) error {
+	if err := s.set(x, inc, rebuilt, ended); err != nil {
+		return err
+	}
+	s.out.cover(x.at())
+	return nil
+}
+
+// GoOn is PutBack for the epoch of a move. A recovery may still return to the epochs before it, so it releases
+// no output and no input.
+func (s *Streams) GoOn(x State, inc job.Incarnation, rebuilt bool, ended []job.Rank) error {
+	err := s.set(x, inc, rebuilt, ended)
+	if rebuilt && s.in != nil {
+		s.in.keepAll()
+	}
+	return err
+}
+
+func (s *Streams) set(x State, inc job.Incarnation, rebuilt bool, ended []job.Rank) error {
 	past := func() error { return s.out.rewindTo(x.at(), inc) }
 	if rebuilt {
 		past = func() error { return s.out.seed(x, inc) }
@@ -156,7 +174,6 @@ func (s *Streams) PutBack(x State, inc job.Incarnation, rebuilt bool, ended []jo
 	if err := past(); err != nil {
 		return err
 	}
-	s.out.cover(x.at())
 	if s.in != nil && x.Stdin != nil {
 		if err := s.in.restore(*x.Stdin); err != nil {
 			return err

@@ -258,6 +258,13 @@ func (s *stdin) restore(st stdinState) error {
 	return nil
 }
 
+// keepAll has the sender forget nothing more before two commits: the marks of earlier epochs are not known here.
+func (s *stdin) keepAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newest, s.older = &stdinMark{}, &stdinMark{}
+}
+
 // emptyPipe discards what rank 0 has not read. Precondition: mu is held.
 func (s *stdin) emptyPipe() error {
 	fd := pid1.FD(s.read)

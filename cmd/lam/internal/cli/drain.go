@@ -14,12 +14,13 @@ import (
 )
 
 const drainLong = `Move all ranks off the nodes, and place no more ranks or images there, even after a
-reboot. Each affected job is checkpointed, and its ranks restart on a spare or another
-node with room. The command returns when they run there. Only the user who booted the
-cluster may drain nodes.
+reboot. The ranks' memory is copied to a spare or another node with room while they run;
+the job stands still only for the last changes, and repeats no work. Where that is not
+possible, they restart there from a new checkpoint. The command returns when they run
+there. Only the user who booted the cluster may drain nodes.
 
 With --by it returns at once, and each job leaves after its next regular checkpoint.
-Ten minutes before TIME, or earlier if checkpoints are slow, one is forced, even under
+Ten minutes before TIME, or earlier if checkpoints are slow, it leaves at once, even under
 --ckpt-interval off. TIME is read from the hosts' clocks.
 
 If a job cannot leave, the command says why and ends with 69. The ranks move as soon as

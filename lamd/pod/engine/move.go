@@ -1,0 +1,41 @@
+package engine
+
+import (
+	"context"
+	"io"
+
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/job"
+)
+
+// Survey stops the running ranks for a moment, and says how their memory differs from base.
+//
+// Expected errors: podapi.ErrRetry, wrapped; those of pause.Pod.Survey.
+func (e *Engine) Survey(ctx context.Context, base bulk.Version) (*bulk.Outline, error) {
+	if err := e.setRanks(e.cfg.Ranks()); err != nil {
+		return nil, err
+	}
+	o, err := e.pod.Survey(ctx, base)
+	return o, markRetry(err)
+}
+
+// Outline is Survey for ranks that stand at a live epoch. Safe for concurrent use.
+func (e *Engine) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error) {
+	return e.pod.Outline(epoch, base)
+}
+
+// SendPages writes pages of the last outline to w. Safe for concurrent use.
+func (e *Engine) SendPages(ctx context.Context, w io.Writer, want bulk.Want) error {
+	return e.pod.SendPages(ctx, w, want)
+}
+
+// StopStill is Stop for ranks that stand at a live epoch, and go on from there.
+func (e *Engine) StopStill(ctx context.Context, epoch job.Epoch) (podapi.PhaseReply, error) {
+	return outcome(e.pod.StopStill(ctx, epoch))
+}
+
+// Rejoin is Rollback after StopStill.
+func (e *Engine) Rejoin(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	return outcome(e.pod.Rejoin(ctx, q.Epoch, uint64(q.Incarnation)))
+}

@@ -1,0 +1,236 @@
+package pod
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/pod/launch"
+)
+
+// surveyMax bounds a survey of running ranks.
+const surveyMax = 10 * time.Second
+
+// postOutline tells a standby how the memory of the ranks has changed.
+func (s *supervisor) postOutline(w http.ResponseWriter, r *http.Request) {
+	var q podapi.Survey
+	if !decode(w, r, &q) || s.stale(w, q.Header) {
+		return
+	}
+	var o *bulk.Outline
+	var err error
+	if q.Epoch != 0 {
+		o, err = s.engine.Outline(q.Epoch, bulk.Version(q.Base))
+	} else {
+		ctx, cancel := context.WithTimeout(r.Context(), surveyMax)
+		defer cancel()
+		err = s.phases.Idle(ctx, func(ctx context.Context) (err error) {
+			o, err = s.survey(ctx, bulk.Version(q.Base))
+			return err
+		})
+	}
+	switch {
+	case errors.Is(err, podapi.ErrRetry):
+		apierror.Write(w, apierror.New(apierror.NotNow, "%w", err))
+	case err != nil:
+		apierror.Write(w, apierror.New(apierror.Impossible, "%w", err))
+	case o == nil:
+		apierror.Write(w, apierror.New(apierror.NotNow, "a checkpoint or a recovery is under way"))
+	default:
+		answerJSON(w, o)
+	}
+}
+
+func (s *supervisor) survey(ctx context.Context, base bulk.Version) (*bulk.Outline, error) {
+	s.procs.Holds.Freezing() // thawed needs to know of holds that end from now on
+	if err := s.held(); err != nil {
+		return nil, err
+	}
+	o, err := s.engine.Survey(ctx, base)
+	return o, errors.Join(err, s.thawed(ctx))
+}
+
+// postPages sends pages of the last outline. A failure cuts the stream short.
+func (s *supervisor) postPages(w http.ResponseWriter, r *http.Request) {
+	var want bulk.Want
+	if !decode(w, r, &want) {
+		return
+	}
+	conn, ok := bare(w, r)
+	if !ok {
+		return
+	}
+	defer conn.Close()
+	ctx, task := meter.Begin(s.board.Attach(r.Context(), meter.Subject{}), meter.Move, want.Pages.Bytes())
+	err := s.engine.SendPages(ctx, counted{conn, task}, want)
+	if task.End(&err); err != nil {
+		s.log.Warn().Err(err).Msg("memory not sent")
+	}
+}
+
+// counted adds what is written to a task.
+type counted struct {
+	io.Writer
+	task *meter.Task
+}
+
+func (c counted) Write(b []byte) (int, error) {
+	n, err := c.Writer.Write(b)
+	c.task.Add(n)
+	return n, err
+}
+
+// bare answers a request with success and returns its connection, which pages then pass without framing.
+func bare(w http.ResponseWriter, r *http.Request) (net.Conn, bool) {
+	_, _ = io.Copy(io.Discard, r.Body) // the rest of it; the caller sends no more before our answer
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		apierror.Write(w, err)
+		return nil, false
+	}
+	if u, ok := conn.(*net.UnixConn); ok {
+		_ = u.SetWriteBuffer(4 << 20) // a wish
+	}
+	context.AfterFunc(r.Context(), func() { _ = conn.Close() }) // when the pod ends
+	_, err = io.WriteString(conn, podapi.BareAnswer)
+	return conn, err == nil
+}
+
+// stopStill is stop in a move: the ranks stand at the live epoch already. For a pod that leaves, its success
+// is the fence.
+func (s *supervisor) stopStill(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	if !s.lease.Valid() {
+		return podapi.PhaseReply{}, launch.ErrUnleased
+	}
+	r, err := s.engine.StopStill(ctx, q.Epoch)
+	if err != nil {
+		return r, err
+	}
+	s.left.Store(slices.Contains(q.Lost, s.spec.Placement.Pod))
+	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
+	return r, s.stopWrites(ctx)
+}
+
+// rejoin is rollback in a move: nothing goes back.
+func (s *supervisor) rejoin(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	x := s.tentative
+	if x == nil || x.Epoch != q.Epoch {
+		return podapi.PhaseReply{}, fmt.Errorf("nothing is captured of epoch %d", q.Epoch)
+	}
+	if err := s.link.Move(q.NewBook(s.link.Book())); err != nil {
+		return podapi.PhaseReply{}, err
+	}
+	if err := s.files.Refresh(ctx); err != nil {
+		return podapi.PhaseReply{}, err
+	}
+	r, err := s.engine.Rejoin(ctx, q)
+	if err != nil {
+		return r, err
+	}
+	r.Notes = append(r.Notes, s.changedReads(ctx)...)
+	s.procs.PutBack(x.Exits)
+	s.tentative, s.rejoined = nil, true
+	return r, s.putBack(x, q, false)
+}
+
+// tellBack notifies the programs that take part of a recovery. Those that stood still for a move know already
+// that they continue.
+func (s *supervisor) tellBack(ctx context.Context, still bool) error {
+	if !s.rejoined {
+		return s.consent.Back(ctx, s.back, still)
+	}
+	s.consent.Again()
+	return nil
+}
+
+// standbyRoutes registers what brings a standby forward.
+func (s *supervisor) standbyRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("POST "+podapi.PathOutline, s.postOutline)
+	mux.HandleFunc("POST "+podapi.PathPages, s.postPages)
+	mux.HandleFunc("GET "+podapi.PathStandby, func(w http.ResponseWriter, r *http.Request) { s.answerStandby(w, r, nil) })
+	mux.HandleFunc("POST "+podapi.PathStandby, func(w http.ResponseWriter, r *http.Request) {
+		var f podapi.Follow
+		if decode(w, r, &f) { // a change of leader does not waste what was read
+			s.answerStandby(w, r, s.engine.Standby().Follow(context.WithoutCancel(r.Context()), f))
+		}
+	})
+	mux.HandleFunc("POST "+podapi.PathAdvance, s.postAdvance)
+	mux.HandleFunc("POST "+podapi.PathStore, s.postStore)
+}
+
+func (s *supervisor) answerStandby(w http.ResponseWriter, r *http.Request, failed error) {
+	st, err := s.engine.Standby().State(r.Context())
+	if r.Method == http.MethodPost {
+		s.log.Info().AnErr("failure", failed).Str("version", st.Version).Int64("size_bytes", st.Bytes).Int64("lacks_bytes", st.Lacks).Msg("on standby")
+	}
+	if err = cmp.Or(failed, err); err != nil {
+		apierror.Write(w, apierror.New(apierror.Impossible, "%w", err))
+		return
+	}
+	answerJSON(w, st)
+}
+
+func (s *supervisor) postAdvance(w http.ResponseWriter, r *http.Request) {
+	var o bulk.Outline
+	if !decode(w, r, &o) {
+		return
+	}
+	if o.Shape == nil {
+		apierror.Write(w, apierror.New(apierror.Malformed, "an outline without processes"))
+		return
+	}
+	want, err := s.engine.Standby().Advance(r.Context(), &o)
+	out := podapi.Wanted{Bytes: want.Pages.Bytes()}
+	if err == nil {
+		out.Pages, err = json.Marshal(want)
+	}
+	if err != nil {
+		apierror.Write(w, apierror.New(apierror.Impossible, "%w", err))
+		return
+	}
+	answerJSON(w, out)
+}
+
+func (s *supervisor) postStore(w http.ResponseWriter, r *http.Request) {
+	conn, ok := bare(w, r)
+	if !ok {
+		return
+	}
+	defer conn.Close()
+	var out podapi.Stored
+	err := s.engine.Standby().Store(r.Context(), conn)
+	if err == nil {
+		out.Standby, err = s.engine.Standby().State(r.Context())
+	}
+	if err != nil {
+		out.Failure = apierror.New(apierror.NotNow, "%w", err)
+	}
+	_ = json.NewEncoder(conn).Encode(out) // as answerJSON
+}
+
+// call turns a standby into the pod of a recovery, with its addresses and its first lease.
+func (s *supervisor) call(ctx context.Context, l podapi.Link) error {
+	i := slices.IndexFunc(l.Book, func(a job.PodAddress) bool { return a.Pod == s.spec.Placement.Pod })
+	if h := s.currentHeader(); i < 0 || l.Header == nil || l.Header.Job != h.Job || l.Header.Incarnation != h.Incarnation {
+		return apierror.New(apierror.Refused, "this pod stands by for incarnation %d of job %d", h.Incarnation, h.Job)
+	}
+	if err := s.build(ctx, ""); err != nil || !s.standing.CompareAndSwap(true, false) {
+		return err
+	}
+	s.engine.Standby().Call()
+	s.header.Store(l.Header)
+	s.link.Assume(l.Book[i], l.Book)
+	return errors.Join(s.lease.Begin(time.Duration(s.spec.LeaseMS)*time.Millisecond), s.link.Connect(l.Name))
+}

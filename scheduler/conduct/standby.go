@@ -1,0 +1,50 @@
+package conduct
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/scheduler"
+)
+
+// warmMin is the size of an image from which its spare keeps the memory ready. A smaller one is read in about
+// the time that a recovery takes anyway.
+const warmMin = 64 << 20
+
+// warm has the intended spares bring their standbys to an epoch that was just committed. A failure only makes
+// a recovery slower.
+func (c *conductor) warm(e *scheduler.Epoch) {
+	if !c.l.cfg.Standby || e == nil || c.j.Spec.OnFailure == job.OnFailureAbort {
+		return
+	}
+	for _, im := range e.Images {
+		spare := c.j.Pods[im.Pod].Intended
+		if im.Bytes < warmMin || !slices.Contains(im.Holders, spare) {
+			continue
+		}
+		c.warming++
+		to := scheduler.NodeRef{Node: spare, Boot: c.l.st.Nodes[spare].Boot}
+		limit := c.l.cfg.RestoreMax + job.ReadingMax(im.Bytes)
+		c.standby(c.scope, to, limit, Standby{Pod: im.Pod, Epoch: e.Epoch, Digest: im.Written.Digest}, func(Done) {
+			c.warming--
+			c.moveOn()
+		})
+	}
+}
+
+// standbyTries is how long a request to a standby is repeated if it cannot be delivered.
+const standbyTries = 3 * time.Second
+
+// standby completes and sends a request to the standby of a pod, which is for the next incarnation.
+func (c *conductor) standby(s *scope, to scheduler.NodeRef, limit time.Duration, a Standby, done func(Done)) *call {
+	a.Job, a.Node, a.Spec = c.id, to.Node, c.podSpec(a.Pod, true)
+	a.Spec.Incarnation++
+	a.Spec.Node, a.Spec.Boot, a.Spec.Placement.Node, a.Spec.Standby = to.Node, to.Boot, to.Node, true
+	cl := c.l.request(s, limit, limit, func(ref Ref, timeout time.Duration) Action {
+		a.Ref, a.Timeout = ref, timeout
+		return a
+	}, done)
+	cl.tries, cl.gone = c.l.now+standbyTries, func() bool { return !c.l.st.IsAlive(to) }
+	return cl
+}
