@@ -34,7 +34,7 @@ func TestPlans(t *testing.T) {
 			}
 		}
 	}
-	want := append(Programs(), "tap auto", "tap all", "tap off")
+	want := append(Programs(), "tap auto", "tap all", "tap off", string(Drain))
 	for _, k := range kinds() {
 		want = append(want, string(k))
 	}

@@ -41,6 +41,9 @@ const (
 	ClockJumps Kind = "clock jump"
 )
 
+// Drain is no fault, but a move of ranks for the faults of its blow to strike into.
+const Drain Kind = "drain"
+
 // Faults of no single node.
 const (
 	Outage     Kind = "outage"
@@ -146,7 +149,25 @@ func New(seed uint64) Plan {
 		p.Blows[blows-1] = p.blow(r, p.Nodes(), true)
 	}
 	p.Promotion = one(r, "auto", "auto", "all", "off")
+	r = rand.New(rand.NewPCG(seed, 2)) //nolint:gosec // as above
+	for i := range p.Blows {
+		if r.IntN(3) == 0 {
+			p.Blows[i].drain(r, p.Pods)
+		}
+	}
 	return p
+}
+
+// drain has a node with ranks drained shortly before the faults begin, and until they are over. In one case
+// of four they begin so late that the ranks have usually moved.
+func (b *Blow) drain(r *rand.Rand, pods int) {
+	f := Fault{Kind: Drain, Target: Target{Host, r.IntN(pods)}}
+	lead := between(r, 0, one(r, 300, 600, 1000, 4000))
+	for i := range b.Faults {
+		b.Faults[i].At += lead
+		f.Lasts = max(f.Lasts, b.Faults[i].At+b.Faults[i].Lasts)
+	}
+	b.Faults = append(b.Faults, f)
 }
 
 // Nodes is the size of the cluster.
@@ -222,7 +243,7 @@ func (b Blow) Harms() int {
 		switch {
 		case f.Kind == Split:
 			nodes[f.Target] = 2
-		case f.Kind != ClockJumps && f.Target != Target{}:
+		case f.Kind != ClockJumps && f.Kind != Drain && f.Target != Target{}:
 			nodes[f.Target] = max(nodes[f.Target], 1)
 		}
 	}

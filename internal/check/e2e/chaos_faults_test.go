@@ -140,10 +140,24 @@ func (r *round) inflict(f chaos.Fault, node job.NodeID) (heal func()) {
 		return r.sleep(r.nodes()...)
 	case chaos.ClockJumps:
 		return r.jump(node, int32(f.Choice))
+	case chaos.Drain:
+		return r.drain(node)
 	case chaos.Damage:
 		return r.damage(node, f.Choice)
 	}
 	return r.failDisk(node, f.Kind)
+}
+
+// drain has the ranks leave a node, and later takes the node back. The command is not waited for: what it
+// says depends on the faults.
+func (r *round) drain(node job.NodeID) func() {
+	asking := r.startCommand(time.Hour, "lam", "drain", string(node))
+	return func() {
+		_, _ = asking.cmd.Process.Kill(), <-asking.done // it may have ended
+		r.await(patience, "the end of a drain", func() bool {
+			return r.command(20*time.Second, "lam", "drain", "--off", string(node)).Run() == nil
+		})
+	}
 }
 
 // family returns a process and all below it, parents first; nothing of 0.

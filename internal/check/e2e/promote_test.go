@@ -102,7 +102,7 @@ func TestPromotion(t *testing.T) {
 
 // promoteAgain has a rank run out of descriptors, which only keeps its connections on the switch. Then it is
 // killed, and its host loses its power. The other ranks hear of neither and are rolled back in place; the next
-// checkpoint promotes again.
+// checkpoint promotes again. In between it moves live.
 func (m *machines) promoteAgain() {
 	prog := append(checker("pairs", 200), "-u", "100000")
 	want := m.reference(3, 1, prog)
@@ -122,6 +122,13 @@ func (m *machines) promoteAgain() {
 	m.awaitPromotion(id, "pairs", checkpoint)
 	for n, fault := range []func(host job.NodeID){
 		func(host job.NodeID) { m.kill(host, rank) },
+		func(host job.NodeID) {
+			m.must("lam", "drain", string(host))
+			m.must("lam", "drain", "--off", string(host))
+			if done := find(m.events(id), "recovery.done"); done[len(done)-1].Data["live"] != true {
+				m.t.Errorf("ranks with promoted connections did not move live: %v", done)
+			}
+		},
 		func(host job.NodeID) { m.do("fail %s", host) },
 	} {
 		fault(m.nodeOf(id, 1))
