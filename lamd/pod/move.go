@@ -162,8 +162,9 @@ func (s *supervisor) standbyRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+podapi.PathStandby, func(w http.ResponseWriter, r *http.Request) { s.answerStandby(w, r, nil) })
 	mux.HandleFunc("POST "+podapi.PathStandby, func(w http.ResponseWriter, r *http.Request) {
 		var f podapi.Follow
-		if decode(w, r, &f) { // a change of leader does not waste what was read
-			s.answerStandby(w, r, s.engine.Standby().Follow(context.WithoutCancel(r.Context()), f))
+		if decode(w, r, &f) {
+			r = r.WithContext(context.WithoutCancel(r.Context())) // a change of leader does not waste what was read
+			s.answerStandby(w, r, s.engine.Standby().Follow(r.Context(), f))
 		}
 	})
 	mux.HandleFunc("POST "+podapi.PathAdvance, s.postAdvance)
