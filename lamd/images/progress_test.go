@@ -24,7 +24,7 @@ func counted(k *Keeper, stage meter.Stage, e job.Epoch) int64 {
 func TestBytesAreCounted(t *testing.T) {
 	l := newLeading(t)
 	n, _ := testNode(t, "n2")
-	n.peers, n.Board, l.node.Board = l.Peers.(Peers), &meter.Board{}, &meter.Board{} //nolint:errcheck // it is a *nodeapi.Peers
+	n.peers, n.Board, l.node.Board = l.Peers, &meter.Board{}, &meter.Board{}
 	for _, e := range l.log.Epochs {
 		stored, err := l.Save(lamdtest.Context(t), 7, e.Epoch, l.dir)
 		if got := counted(l.node, meter.Store, e.Epoch); err != nil || got != stored || got == 0 {

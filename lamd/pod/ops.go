@@ -60,7 +60,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpStop:
 		r, err = s.stop(ctx, q)
 	case podapi.OpLoad:
-		s.engine.Load(ctx, q.Epoch, s.procs.Launched)
+		s.engine.LoadContext(ctx, q.Epoch, s.procs.Launched)
 	case podapi.OpInputs:
 		if err = s.procs.Launched(ctx); err == nil {
 			err = s.engine.CheckInputs(ctx, q.Epoch, q.OnConflict, s.procs.InitPID())
