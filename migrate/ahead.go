@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -62,6 +63,9 @@ func (b *builder) toWrite() *image.Manifest {
 // meanwhile. The attempt leaves nothing behind, and another without Config.Ahead may succeed.
 var ErrAhead = errors.New("not possible before the files are back")
 
+// reapMax bounds the wait for killed processes.
+const reapMax = time.Minute
+
 // runAhead is run with Config.Ahead.
 func (b *builder) runAhead(ctx context.Context) error {
 	if !b.cfg.Ahead.suits(b.toWrite()) {
@@ -72,6 +76,8 @@ func (b *builder) runAhead(ctx context.Context) error {
 	if err == nil || !b.ahead {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reapMax) // the files may have taken all its time
+	defer cancel()
 	for _, p := range b.out.procs { // the next attempt needs their numbers
 		if gone := proc.AwaitReaped(ctx, p.f.PID); gone != nil {
 			return errors.Join(err, gone)
@@ -122,7 +128,9 @@ func (b *builder) stamps() (map[string]stamp, error) {
 		}
 	}
 	for path := range carriedFiles(b.m) {
-		delete(all, path)
+		if b.cfg.Scratch != nil || b.placed(path) || isMissing(b.root, path) { // else the file that is there gets mapped
+			delete(all, path)
+		}
 	}
 	for path := range all {
 		fd, err := b.openPath(path, unix.O_RDONLY|unix.O_NONBLOCK, 0) // NFS asks its server at an open, not at every stat

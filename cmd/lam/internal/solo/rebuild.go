@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
@@ -123,6 +124,10 @@ func (b *rebuilder) build(ctx context.Context) (*Rebuilt, error) {
 	return r, nil
 }
 
+// aheadMost is how long processes wait for their files before they are built anew: their clocks run meanwhile,
+// and so does the limit of the attempt.
+const aheadMost = 2 * time.Second
+
 // buildAround makes the processes, and calls restoreFiles when the whole image has been checked. Where they can be
 // built ahead of their files, loading their memory is that check, and the image is read once.
 func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) bool, restoreFiles func() error) (*Rebuilt, error) {
@@ -140,8 +145,12 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 	attempt, cancel := b.limit(ctx)
 	defer cancel()
 	cfg.Ahead = &migrate.Ahead{Covered: covered, Await: func(attempt context.Context) error {
-		if err := errors.Join(files(b.img.VerifyRest), attempt.Err()); err != nil { // the files may take all its time
+		begin := time.Now()
+		if err := files(b.img.VerifyRest); err != nil {
 			return err
+		}
+		if time.Since(begin) > aheadMost {
+			return errors.New("the files took too long")
 		}
 		return b.connect(attempt, r)
 	}}

@@ -83,6 +83,34 @@ func TestChangedInputs(t *testing.T) {
 	}
 }
 
+// A file that is mapped privately and stored in the image is replaced after the checkpoint. The restart must
+// not keep the mapping that it has made before the files went back.
+func TestMappedFileGoesBack(t *testing.T) {
+	tier.Engine(t)
+	w := newWorld(t)
+	w.shell("mkfifo go; echo old >in")
+	l := w.start("run", "/usr/bin/python3", "-uc", `import mmap, os
+f, go = open("in", "rb"), os.open("go", os.O_RDWR)
+m = mmap.mmap(f.fileno(), 0, mmap.MAP_PRIVATE, mmap.PROT_READ)
+print("ready"); os.read(go, 1)
+os.system("echo new >tmp; mv tmp in")
+print("worked"); os.read(go, 1)
+print(m[:3].decode())`)
+	w.until("ready")
+	w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt")
+	w.shell("echo >go")
+	w.until("worked")
+	if err := unix.Kill(l.pid, unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	l.wantEnd(128 + int(unix.SIGKILL))
+	l = w.start("restart", "ckpt")
+	w.shell("printf '\n\n' >go")
+	if l.wantEnd(0); !strings.HasSuffix(w.text(), "worked\nold\n") {
+		t.Errorf("output %q", w.text())
+	}
+}
+
 // Each checkpoint is a command of its own. It shares the copies with the one before, unless these are damaged.
 func TestCheckpointsShareInputs(t *testing.T) {
 	tier.Engine(t)
