@@ -134,6 +134,7 @@ func TestTightFork(t *testing.T) {
 	want := make([]byte, array.Len())
 	must(t, p.freeze().Frozen.ReadForce(array.Start, want))
 	p.tell(unix.SIGUSR1)
+	c.freeOutdated()
 	must(t, copyTight(ctx, c, c.inRAM()))
 	if !bytes.Equal(c.inRAM().view(array), want) {
 		t.Error("the copy is not the memory of the epoch")

@@ -121,6 +121,11 @@ func (s *Epoch) CopyLater(ctx context.Context) {
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(backgroundCopies)
 	go func() {
+		for _, c := range forked { // also those whose turn is late: their ranks write already
+			if c.choice.tight {
+				c.freeOutdated()
+			}
+		}
 		<-urgent.Done()
 		for _, c := range forked {
 			eg.Go(func() error { return copyChild(ctx, c) })
@@ -166,16 +171,19 @@ func copyChild(ctx context.Context, c *Copy) (err error) {
 // tightBytes is how much copyTight copies before the child drops it.
 const tightBytes = 32 << 20
 
-// copyTight copies from the child so that each page takes memory in the child or in m, never in both: m gives
-// up the outdated pages first, and the child drops those that are copied. The price is that the kernel has
-// to clear the pages of m again.
+// freeOutdated gives back the pages of the copy that are to come from the child. The price is that the kernel
+// has to clear them again.
+func (c *Copy) freeOutdated() {
+	m := c.inRAM()
+	for _, r := range kernel.Intersect(m.runs, c.later) {
+		_ = unix.Madvise(m.view(r), unix.MADV_DONTNEED) // else they are overwritten in place
+	}
+}
+
+// copyTight follows freeOutdated. The child drops the pages that are copied, so that each takes memory in the
+// child or in m, never in both.
 func copyTight(ctx context.Context, c *Copy, m *ramCopy) error {
 	wanted := kernel.Intersect(m.runs, c.later)
-	for _, r := range wanted {
-		if err := unix.Madvise(m.view(r), unix.MADV_DONTNEED); err != nil {
-			return fmt.Errorf("free outdated pages: %w", err)
-		}
-	}
 	inherited := kernel.Subtract(kernel.Joined(m.runs), c.apart)
 	var from uint64
 	for _, unit := range cut(wanted, tightBytes) {
