@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,10 @@ import (
 func (k *Keeper) Prefetch(ctx context.Context, r nodeapi.PrefetchRequest) error {
 	ctx = k.Board.Attach(ctx, meter.Subject{Job: r.Job, Pod: r.Pod, Epoch: r.Epoch})
 	key := imageKey{r.Job, r.Epoch, r.Pod}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p := k.prefetched.begin(key, cancel)
+	defer k.prefetched.expire(p)
 	unlock, err := k.copying.Lock(ctx, key)
 	if err != nil {
 		return fmt.Errorf("prefetch image: %w", err)
@@ -37,7 +42,7 @@ func (k *Keeper) Prefetch(ctx context.Context, r nodeapi.PrefetchRequest) error 
 	defer func() { _ = body.Close() }()
 	got, err := dir.Prefetch(ctx, body, image.Options{Direct: k.bypassCache(), Memory: k.Memory})
 	if err == nil {
-		k.prefetched.keep(key, got)
+		k.prefetched.keep(p, got)
 	}
 	return err
 }
@@ -62,32 +67,70 @@ func (k *Keeper) serveGrowing(w http.ResponseWriter, r *http.Request) {
 // prefetchedFor is how long prefetched files wait for their Copy, which does not come if the checkpoint fails.
 const prefetchedFor = time.Minute
 
-// prefetches holds the results of Prefetch. The zero value is ready.
-type prefetches struct {
-	mu sync.Mutex
-	of map[imageKey]*image.Prefetched
+// prefetch is a Prefetch under way, or its result.
+type prefetch struct {
+	key    imageKey
+	cancel context.CancelFunc
+	files  *image.Prefetched // nil until they are all here
 }
 
-func (p *prefetches) keep(key imageKey, files *image.Prefetched) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.of == nil {
-		p.of = map[imageKey]*image.Prefetched{}
+// prefetches holds the newest prefetch of each pod. The zero value is ready.
+type prefetches struct {
+	mu  sync.Mutex
+	all []*prefetch
+}
+
+// begin adds a prefetch. An earlier one of that pod is of a checkpoint that failed, and this one needs its room.
+func (s *prefetches) begin(key imageKey, cancel context.CancelFunc) *prefetch {
+	s.drop(func(p *prefetch) bool {
+		return p.key.job == key.job && p.key.pod == key.pod && p.key.epoch <= key.epoch
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := &prefetch{key: key, cancel: cancel}
+	s.all = append(s.all, p)
+	return p
+}
+
+// keep takes ownership of the result of p.
+func (s *prefetches) keep(p *prefetch, files *image.Prefetched) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.Contains(s.all, p) {
+		p.files = files
+	} else {
+		files.Close()
 	}
-	for old, unused := range p.of { // the next checkpoint needs their room
-		if old.job == key.job && old.pod == key.pod {
-			unused.Close()
-			delete(p.of, old)
+}
+
+// expire drops p after prefetchedFor.
+func (s *prefetches) expire(p *prefetch) {
+	time.AfterFunc(prefetchedFor, func() { s.drop(func(q *prefetch) bool { return q == p }) })
+}
+
+// drop ends the prefetches that match, and frees their files.
+func (s *prefetches) drop(match func(*prefetch) bool) {
+	var gone []*prefetch
+	s.mu.Lock()
+	s.all = slices.DeleteFunc(s.all, func(p *prefetch) bool {
+		if match(p) {
+			gone = append(gone, p)
 		}
+		return match(p)
+	})
+	s.mu.Unlock()
+	for _, p := range gone {
+		p.cancel()
+		p.files.Close()
 	}
-	p.of[key] = files
-	time.AfterFunc(prefetchedFor, func() { p.take(key).Close() })
 }
 
 // take hands the files of an image over to the caller; nil if there are none.
-func (p *prefetches) take(key imageKey) *image.Prefetched {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	defer delete(p.of, key)
-	return p.of[key]
+func (s *prefetches) take(key imageKey) (files *image.Prefetched) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.all, func(p *prefetch) bool { return p.key == key }); i >= 0 {
+		files, s.all[i].files = s.all[i].files, nil
+	}
+	return files
 }

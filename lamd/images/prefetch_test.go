@@ -27,6 +27,21 @@ func (s sending) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
+// TestPrefetchOfFailedCheckpoint: it ends when the next one begins, or its job is dropped.
+func TestPrefetchOfFailedCheckpoint(t *testing.T) {
+	k, _ := testNode(t, "n2")
+	var ended []job.Epoch
+	for _, key := range []imageKey{{7, 3, 0}, {7, 4, 0}, {8, 9, 0}} {
+		k.prefetched.begin(key, func() { ended = append(ended, key.epoch) })
+	}
+	if !slices.Equal(ended, []job.Epoch{3}) {
+		t.Errorf("ended: %v", ended)
+	}
+	if err := k.Drop(t.Context(), nodeapi.DropRequest{Job: 7}); err != nil || !slices.Equal(ended, []job.Epoch{3, 4}) {
+		t.Errorf("ended after the drop: %v, %v", ended, err)
+	}
+}
+
 // TestCopyAfterPrefetch: the copy waits for the pages that are under way, and asks only for the manifest.
 func TestCopyAfterPrefetch(t *testing.T) {
 	from, mux := testNode(t, "n1")

@@ -30,6 +30,7 @@ func (k *Keeper) Seal(_ context.Context, r nodeapi.SealRequest) error {
 // Drop deletes an epoch of a job, or the whole job together with the journals of its files.
 // The job's directory stays until the journals are gone, for another try.
 func (k *Keeper) Drop(ctx context.Context, r nodeapi.DropRequest) error {
+	k.prefetched.drop(func(p *prefetch) bool { return p.key.job == r.Job && (r.Epoch == 0 || p.key.epoch == r.Epoch) })
 	if r.Epoch != 0 {
 		return k.dropImages(r)
 	}
