@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"math"
 	"net/netip"
 	"os"
@@ -44,7 +45,7 @@ func (t *promotions) choose(set *Set) {
 			}
 			below[s.PID] = limit
 		}
-		e.pinned = s.FD >= below[s.PID]
+		e.pinned = s.FD >= below[s.PID] || t.only != nil && !t.introduced(e)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,6 +61,19 @@ func (t *promotions) choose(set *Set) {
 			more--
 		}
 	}
+}
+
+// greetingMost bounds the first message on a connection of an MPI library, in bytes.
+const greetingMost = 256
+
+// introduced reports whether an end has written something, or read more than a greeting. Before that, Open MPI
+// may still ask for the peer's address, and would drop a connection that comes from a host.
+func (t *promotions) introduced(e *end) bool {
+	info, err1 := t.sys.TCPInfo(e.fd)
+	unsent, err2 := t.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
+	unread, err3 := t.sys.SockIoctl(e.fd, unix.SIOCINQ)
+	const syn = 1 // may count as acknowledged
+	return errors.Join(err1, err2, err3) == nil && (info.Acked > syn || unsent > 0 || info.Received > uint64(unread)+greetingMost)
 }
 
 // freeFDs returns how many more descriptors a process may open, and its limit; 0 if that is not known.

@@ -24,9 +24,17 @@ func (p *party) limitFDs(free int) {
 // TestLeftOnTheSwitch: one end's reason keeps a connection from being promoted, for as long as it lasts.
 func TestLeftOnTheSwitch(t *testing.T) {
 	for name, set := range map[string]func(p *party, fit bool){
-		"another program": func(p *party, fit bool) { p.s.promoted.only = func(int) bool { return fit } },
-		"too many":        func(p *party, fit bool) { p.s.promoted.most = map[bool]int{true: 1}[fit] },
-		"no descriptors":  func(p *party, fit bool) { p.limitFDs(map[bool]int{true: spareFDs}[fit]) },
+		"another program": func(p *party, fit bool) {
+			p.s.promoted.only = func(int) bool { return fit }
+			p.fill(0, 8)
+		},
+		"not answered yet": func(p *party, fit bool) {
+			if p.s.promoted.only = func(int) bool { return true }; fit {
+				p.fill(0, 8)
+			}
+		},
+		"too many":       func(p *party, fit bool) { p.s.promoted.most = map[bool]int{true: 1}[fit] },
+		"no descriptors": func(p *party, fit bool) { p.limitFDs(map[bool]int{true: spareFDs}[fit]) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			ps, hosts := idlePair(t, 0, nil)
