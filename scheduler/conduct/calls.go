@@ -54,7 +54,7 @@ func (l *Leader) request(s *scope, limit, each time.Duration, mk func(Ref, time.
 
 // begin makes the first try of a request.
 func (l *Leader) begin(c *call) {
-	if c.limit > 0 {
+	if c.limit > 0 && c.until == 0 {
 		c.until = l.now + c.limit
 	}
 	l.send(c)

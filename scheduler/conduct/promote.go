@@ -16,6 +16,8 @@ type promotion struct {
 	due       bool          // there may be connections that no checkpoint has seen: the next one comes early
 	notBefore time.Duration // but not before this time
 	connected bool          // a pod has reported connections of MPI processes
+	ends      int           // promoted ends of connections after the last checkpoint
+	futile    int           // checkpoints in a row that have not raised that number
 	torn      bool          // a pod has reported that it is torn
 	tears     int           // recoveries caused by torn pods alone
 }
@@ -40,6 +42,7 @@ func (c *conductor) mayPromote() bool { return c.promotes() && c.j.Newest() != n
 func (c *conductor) promoteSoon() {
 	p := &c.promotion
 	p.due, p.notBefore = c.promotes() && c.j.Interval() > 0 && (p.connected || !c.j.Spec.PromoteMPIOnly), 0
+	p.ends, p.futile = 0, 0
 }
 
 // promotionAt is the time of the early checkpoint.
@@ -56,10 +59,18 @@ func (c *conductor) mpiConnected() {
 	}
 }
 
-// promotionPermitted notes a checkpoint that could promote all connections that there are.
+// futileMost bounds the doublings of the wait for an early checkpoint.
+const futileMost = 12
+
+// promotionPermitted notes a checkpoint that could promote all connections that there are. Pods also report
+// connections that cannot be promoted, such as those to servers, so the wait doubles while nothing is gained.
 func (c *conductor) promotionPermitted(r *checkpoint) {
-	c.promotion.due = false
-	c.promotion.notBefore = c.l.now + earlyShare*(c.l.now-r.froze+c.writing)
+	p := &c.promotion
+	if p.futile = min(p.futile+1, futileMost); r.promoted > p.ends {
+		p.futile = 0
+	}
+	p.due, p.ends = false, r.promoted
+	p.notBefore = c.l.now + earlyShare*(c.l.now-r.begun+c.writing)<<max(0, p.futile-1)
 }
 
 // afterSuspending calls then once the pods of an ended job have stopped their ranks, if it can be restarted and

@@ -1,6 +1,7 @@
 package conduct
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -137,6 +138,20 @@ func TestPromotionOfMPIOnly(t *testing.T) {
 	}
 	if s.until(s.now + s.l.cfg.CkptRetry); !s.waits("freeze 0") {
 		t.Error("new connections wait for the whole interval")
+	}
+}
+
+// TestFutileEarlyCheckpoints: connections that are never promoted bring ever fewer checkpoints forward.
+func TestFutileEarlyCheckpoints(t *testing.T) {
+	s := newStepped(t, 1, promotingJob)
+	c := s.l.jobs[1]
+	var waits []time.Duration
+	for _, ends := range []int{2, 2, 2, 2, 4} {
+		c.promotionPermitted(&checkpoint{begun: s.l.now - time.Second, promoted: ends})
+		waits = append(waits, (c.promotion.notBefore-s.l.now)/time.Second/earlyShare)
+	}
+	if want := []time.Duration{1, 1, 2, 4, 1}; !slices.Equal(waits, want) {
+		t.Errorf("waits %d, want %d", waits, want)
 	}
 }
 
