@@ -36,6 +36,7 @@ type held struct {
 	maps    []image.Mapping
 	present []kernel.Range // the pages of the version; all others are zero
 	valid   []kernel.Range // those of them that have their contents
+	filled  []kernel.Range // those of them that take memory, whatever their contents
 }
 
 // NewStandby builds the skeleton of m from cfg.Seeds, without any memory.
@@ -129,6 +130,14 @@ func (s *Standby) Bytes() (have, lack int64) {
 	return have, lack
 }
 
+// Resident returns how much memory s takes, with pages that are outdated.
+func (s *Standby) Resident() (n int64) {
+	for _, h := range s.held {
+		n += kernel.Total(h.filled)
+	}
+	return n
+}
+
 // Advance turns s towards o, which must fit: it changes the mappings, drops the pages that are gone, and returns
 // those that Write has to bring. After an error s can only be killed.
 //
@@ -177,7 +186,7 @@ func (h *held) advance(ctx context.Context, next []image.Mapping, present, same 
 	}
 	present = kernel.Intersect(kernel.Joined(present), bulk.Ranges(next))
 	gone := kernel.Subtract(kernel.Intersect(h.present, kept), present)
-	h.maps, h.present = next, present
+	h.maps, h.present, h.filled = next, present, kernel.Intersect(kernel.Intersect(h.filled, kept), present)
 	h.valid = kernel.Intersect(kernel.Intersect(h.valid, kept), kernel.Intersect(kernel.Joined(same), present))
 	if len(gone) == 0 {
 		return nil
@@ -207,7 +216,8 @@ func (s *Standby) Write(fill func(bulk.Access) error) error {
 		return nil
 	})
 	for pid, list := range stored {
-		s.held[pid].valid = kernel.Joined(append(list, s.held[pid].valid...))
+		h := s.held[pid]
+		h.valid, h.filled = kernel.Joined(slices.Concat(list, h.valid)), kernel.Joined(slices.Concat(list, h.filled))
 	}
 	return err
 }

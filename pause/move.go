@@ -1,12 +1,14 @@
 package pause
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -65,6 +67,9 @@ func (p *Pod) Survey(ctx context.Context, base bulk.Version) (_ *bulk.Outline, e
 	if len(p.tree.Containers.Containers) > 0 {
 		return nil, &Refusal{Obstacles: []string{"the ranks are in a container"}}
 	}
+	if err := p.refuseScratch(); err != nil {
+		return nil, err
+	}
 	snap, found, err := snapshot.Survey(ctx, p.tree, p.pool)
 	if err != nil {
 		return nil, err
@@ -74,14 +79,29 @@ func (p *Pod) Survey(ctx context.Context, base bulk.Version) (_ *bulk.Outline, e
 
 // Outline is Survey for a still epoch.
 //
-// Expected errors: ErrOrder.
+// Expected errors: ErrOrder; *Refusal.
 func (p *Pod) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.standsAt(epoch); err != nil {
+	if err := cmp.Or(p.standsAt(epoch), p.refuseScratch()); err != nil {
 		return nil, err
 	}
 	return p.outline(p.tentative.Snapshot, &outlined{version: bulk.OfEpoch(epoch), bulk: p.tentative.Bulk(), still: p.tentative}, base)
+}
+
+// refuseScratch refuses to move a pod with files on the node's own disks. A later return to the committed epoch
+// would find those of the move on the new node, and the log of their changes on the old one. p.mu is held.
+func (p *Pod) refuseScratch() error {
+	for _, snap := range []*keptEpoch{p.committed, p.tentative} {
+		if snap == nil {
+			continue
+		}
+		places := snap.Manifest().Places
+		if i := slices.IndexFunc(places, func(at image.Place) bool { return at.Created }); i >= 0 {
+			return &Refusal{Obstacles: []string{fmt.Sprintf("the ranks have written %s on this node's own disk", places[i].Path)}}
+		}
+	}
+	return nil
 }
 
 func (p *Pod) outline(snap *snapshot.Snapshot, now *outlined, base bulk.Version) (*bulk.Outline, error) {

@@ -30,14 +30,24 @@ func (n *Node) Standby(ctx context.Context, r nodeapi.StandbyRequest) (out nodea
 	if r.From != "" {
 		out, err = n.carry(ctx, p, r)
 	} else {
-		var st podapi.Standby
-		err = p.call(ctx, http.MethodPost, podapi.PathStandby, podapi.Follow{Epoch: r.Epoch, Digest: r.Digest}, &st)
-		out.Bytes, out.Lacks = st.Bytes, st.Lacks
+		out, err = n.follow(ctx, p, r)
 	}
 	if err != nil && apierror.CodeOf(err) == "" {
 		err = apierror.New(apierror.NotNow, "%w", err)
 	}
 	return out, err
+}
+
+// follow brings the standby p to an image here. Standbys take turns, as each counts on the memory that is free.
+func (n *Node) follow(ctx context.Context, p *localPod, r nodeapi.StandbyRequest) (nodeapi.StandbyReply, error) {
+	unlock, err := n.following.Lock(ctx, struct{}{})
+	if err != nil {
+		return nodeapi.StandbyReply{}, err
+	}
+	defer unlock()
+	var st podapi.Standby
+	err = p.call(ctx, http.MethodPost, podapi.PathStandby, podapi.Follow{Epoch: r.Epoch, Digest: r.Digest}, &st)
+	return nodeapi.StandbyReply{Bytes: st.Bytes, Lacks: st.Lacks}, err
 }
 
 // carry brings the standby p to the present memory of the pod on r.From.
@@ -78,7 +88,7 @@ func (n *Node) pull(ctx context.Context, p *localPod, from job.NodeID, want []by
 		return stored, err
 	}
 	defer hold(ctx, target)()
-	if err := errors.Join(askBare(source, "/v1/node/pages/"+p.id.String(), want), askBare(target, podapi.PathStore, nil)); err != nil {
+	if err := errors.Join(askBare(source, "/v1/node/pages/"+p.id.String(), want), askBare(target, podapi.PathStore, want)); err != nil {
 		return stored, err
 	}
 	_, failed := io.Copy(target, source)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/keylock"
 	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -53,6 +54,8 @@ type Node struct {
 	archive *archive
 	agent   *agent
 	log     zerolog.Logger
+
+	following keylock.Locks[struct{}] // held while a standby reads an image
 
 	found []claimed      // by Claim, for Run
 	up    chan *localPod // pods to watch

@@ -204,14 +204,31 @@ func (s *supervisor) postAdvance(w http.ResponseWriter, r *http.Request) {
 	answerJSON(w, out)
 }
 
+// pagesIdle is how long a stream of pages may bring nothing.
+const pagesIdle = 30 * time.Second
+
+// impatient is a connection whose reads fail after pagesIdle.
+type impatient struct{ net.Conn }
+
+func (c impatient) Read(b []byte) (int, error) {
+	if err := c.SetReadDeadline(time.Now().Add(pagesIdle)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(b)
+}
+
 func (s *supervisor) postStore(w http.ResponseWriter, r *http.Request) {
+	var want bulk.Want
+	if !decode(w, r, &want) {
+		return
+	}
 	conn, ok := bare(w, r)
 	if !ok {
 		return
 	}
 	defer conn.Close()
 	var out podapi.Stored
-	err := s.engine.Standby().Store(r.Context(), conn)
+	err := s.engine.Standby().Store(r.Context(), want.Version, impatient{conn})
 	if err == nil {
 		out.Standby, err = s.engine.Standby().State(r.Context())
 	}

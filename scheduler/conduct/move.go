@@ -52,11 +52,15 @@ func (c *conductor) mayMove() bool {
 	return c.leaving.due || c.j.Interval() > 0 && c.j.Missed == 0 || known && c.l.now-at < recent
 }
 
+// wantsCheckpoint reports whether a verb waits that a move would not answer.
+func (c *conductor) wantsCheckpoint() bool {
+	return slices.ContainsFunc(c.wanted, func(v Verb) bool { return v.Kind != VerbDrain })
+}
+
 // beginMove begins a move in place of a checkpoint, if that is all that the checkpoint would be for.
 func (c *conductor) beginMove() bool {
 	_, now := c.departs()
-	others := slices.ContainsFunc(c.wanted, func(v Verb) bool { return v.Kind != VerbDrain })
-	if others || !now && !c.leaving.due && len(c.wanted) == 0 || !c.mayMove() {
+	if c.wantsCheckpoint() || !now && !c.leaving.due && len(c.wanted) == 0 || !c.mayMove() {
 		return false
 	}
 	c.leaving.moves++
@@ -80,6 +84,9 @@ func (c *conductor) moveOn() {
 	case m == nil, c.ckpt != nil && c.ckpt.epoch == 0: // an epoch cannot be abandoned before it has its number
 	case !slices.Equal(m.moves, c.l.st.Moves(c.j)):
 		c.failMove(m, "the ranks no longer go to the same nodes", true)
+	case c.ckpt == nil && c.wantsCheckpoint(): // it may be the last before a time limit
+		c.failMove(m, "a checkpoint was asked for, and comes first", true)
+		c.schedule.at, c.schedule.delay = c.l.now, 0
 	case m.begun > 0 || c.warming > 0 || c.heals():
 	case slices.ContainsFunc(c.j.Newest().Images, func(im scheduler.PodImage) bool { return c.l.st.Lasting(im.Holders) == 0 }):
 		c.failMove(m, "the last checkpoint is only on drained nodes", false)

@@ -154,6 +154,26 @@ func TestMoveRepeatsNothing(t *testing.T) {
 	}
 }
 
+// A checkpoint that is asked for does not wait for a move, which follows it.
+func TestMoveGivesWay(t *testing.T) {
+	var trace strings.Builder
+	w := moveWorld(1, &trace)
+	commits, asked := w.commits, false
+	w.onLine = func(line string) {
+		if !asked && strings.Contains(line, "standby of pod 1") {
+			asked = true
+			w.after(0, func() { w.user(Verb{Kind: VerbCheckpoint}) })
+		}
+	}
+	w.drain("n2")
+	w.run(w.now+time.Minute, func() bool { return w.commits > commits })
+	before := w.moves
+	w.run(w.now+time.Minute, func() bool { return w.st.Jobs[1].Recoveries > 0 })
+	if w.bad != nil || !asked || before != 0 || w.moves != 1 {
+		t.Errorf("%v: %d moves before the checkpoint, %d in all\n%s", w.bad, before, w.moves, tail(trace.String(), 150))
+	}
+}
+
 // Where no standby can be built, the pods leave from a checkpoint.
 func TestMoveFallsBackOnACheckpoint(t *testing.T) {
 	var trace strings.Builder

@@ -122,6 +122,25 @@ func TestLiveMigration(t *testing.T) {
 	})
 }
 
+// Ranks with files on their node's own disk leave from a checkpoint, to which a later loss can return.
+func TestMoveWithScratchFiles(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 2, 1)
+		file := strings.TrimSpace(c.must("/bin/mktemp", "-u", "/var/tmp/lam-move.XXXXXX"))
+		t.Cleanup(func() { _ = os.Remove(file) })
+		s := c.shifts(1, "", 8, "-n", "1", "--ckpt-interval", "1h", "-wdir", filepath.Join(c.dir, "work1"),
+			"sh", "-c", `echo x >"$0"; shift 2; exec "$@"`, file)
+		s.must("lam", "drain", string(s.nodeOf(1, 0)))
+		given, done := s.named("move.abandoned"), s.named("recovery.done")
+		if len(given) != 1 || !strings.Contains(fmt.Sprint(given[0].Data["reason"]), file) || len(done) != 1 || done[0].Data["live"] == true {
+			t.Errorf("the ranks did not leave from a checkpoint:\n%s", s.must("lam", "events"))
+		}
+		s.ends()
+	})
+}
+
 // A spare holds the memory of a large pod, follows its checkpoints, and continues those very processes after a
 // loss or a drain.
 func TestWarmSpare(t *testing.T) {

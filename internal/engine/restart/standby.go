@@ -49,6 +49,14 @@ func (s *Standby) Version() (v bulk.Version, have, lack int64) {
 	return s.procs.Version(), have, lack
 }
 
+// Resident returns how much memory the processes take.
+func (s *Standby) Resident() int64 {
+	if s.procs == nil || s.procs.Spent() {
+		return 0
+	}
+	return s.procs.Resident()
+}
+
 // Advance turns the standby towards o, and returns the pages that it lacks. After an error it is empty.
 //
 // Expected errors: those of migrate.NewStandby and migrate.Standby.Advance.

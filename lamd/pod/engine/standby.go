@@ -128,8 +128,7 @@ func (s *Standby) Follow(ctx context.Context, f podapi.Follow) error {
 		if w.Digest != f.Digest {
 			return errors.Join(fmt.Errorf("%w: digest %s, want %s", image.ErrCorrupt, w.Digest, f.Digest), r.Close())
 		}
-		_, have, _ := s.procs.Version()
-		limit := (left + have) / 2
+		limit := (left + s.procs.Resident()) / 2
 		s.needs.Store(min(limit, w.Size())/2 + 1) // more than a job's copies leave, so that this goes first
 		if err := s.procs.Follow(ctx, r, limit); err != nil {
 			return err
@@ -150,7 +149,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (want bulk.Want,
 		if err != nil {
 			return err
 		}
-		if _, have, stale := s.procs.Version(); o.Present.Bytes() > left+have+stale {
+		if have := s.procs.Resident(); o.Present.Bytes() > left+have {
 			return fmt.Errorf("the ranks have %d MB of memory, and the node has room for %d MB", o.Present.Bytes()>>20, (left+have)>>20)
 		}
 		s.needs.Store(1)
@@ -161,11 +160,14 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (want bulk.Want,
 	return want, err
 }
 
-// Store takes the pages that Advance asked for from conn, which it closes if it is interrupted.
+// Store takes the pages that Advance asked for, of version v, from conn, which it closes if it is interrupted.
 //
 // Expected errors: those of restart.Standby.Receive.
-func (s *Standby) Store(ctx context.Context, conn io.ReadCloser) error {
+func (s *Standby) Store(ctx context.Context, v bulk.Version, conn io.ReadCloser) error {
 	return s.work(ctx, true, func(ctx context.Context) error {
+		if now, _, _ := s.procs.Version(); now != v { // a transfer that was given up, and is late
+			return errors.New("the pages are those of an earlier outline")
+		}
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // that ends the read
 		return s.procs.Receive(ctx, conn)
 	})

@@ -21,10 +21,8 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 		var b *memory.Bulk
 		err := q.Tracer.Do(func() (err error) {
 			b, err = pool.Survey(ctx, q, &c.Image, func(maps []procfs.Map) error {
-				for i := range maps {
-					if v, why := process.Describe(&maps[i]); why == "" {
-						c.Image.Maps = append(c.Image.Maps, v)
-					}
+				if err := describeUnpinned(q, maps, &c.Image); err != nil {
+					return err
 				}
 				return q.Frozen.LeaveVDSO(ctx, process.VDSO(maps))
 			})
@@ -41,6 +39,26 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 	}
 	s.Shared.Clock, err = readClock(ctx, g.List())
 	return s, found, err
+}
+
+// describeUnpinned sets im.Maps. It refuses a process whose memory a device may write: that leaves no mark on a
+// page that was pinned before the scan. A checkpoint has the program close its devices first; a survey does not.
+func describeUnpinned(q *tree.Process, maps []procfs.Map, im *image.Process) error {
+	status, err := procfs.Read(q.PID, "status")
+	if err != nil {
+		return err
+	}
+	if pinned, _ := procfs.Counter(status, "VmPin:"); pinned > 0 {
+		return &tree.Refusal{Obstacles: []string{"a device has pinned some of its memory"}}
+	}
+	for i := range maps {
+		v, why := process.Describe(&maps[i])
+		if why != "" {
+			return &tree.Refusal{Obstacles: []string{why}}
+		}
+		im.Maps = append(im.Maps, v)
+	}
+	return nil
 }
 
 // Bulk returns the bulk of the processes, by their pids in the pod.
