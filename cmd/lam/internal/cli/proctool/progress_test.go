@@ -17,7 +17,8 @@ import (
 func TestBytesAreCounted(t *testing.T) {
 	const heap = 4 << 20
 	w := newWorld(t)
-	l := w.start("run", "bash", "-c", `printf -v heap %4194304s; echo full; read -r <> <(:)`)
+	w.shell("mkfifo go")
+	l := w.start("run", "bash", "-c", `printf -v heap %4194304s; echo full; read -r <>go`)
 	w.until("full")
 	dir, files := filepath.Join(w.dir, "ckpt"), solo.FileOptions{Files: "undo"}
 	var b meter.Board
