@@ -23,6 +23,7 @@ func leUint64(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 type pageFile struct {
 	part    partID
 	f       *os.File
+	direct  *os.File // the same with O_DIRECT; nil unless Reader.ReadOnce has opened it
 	size    int64
 	comp    Compression
 	tail    trailer
@@ -114,7 +115,7 @@ func (p *pageFile) readRun(r *Run, dst []byte) error {
 	if int(r.stored) != len(dst) {
 		stored = make([]byte, r.stored)
 	}
-	err := readAt(p.f, stored, r.offset)
+	err := p.readStored(stored, r.offset)
 	if err == nil && int(r.stored) != len(dst) {
 		err = p.decompress(r, stored, dst)
 	}
@@ -199,5 +200,6 @@ func (p *pageFile) close() error {
 	if p.zstd != nil {
 		p.zstd.Close()
 	}
+	p.closeDirect()
 	return p.f.Close()
 }

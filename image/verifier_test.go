@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
 )
@@ -42,6 +44,36 @@ func TestVerifierSample(t *testing.T) {
 		if err := verify(); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%d of %d bytes lost: %v", lost, size, err)
 		}
+	}
+}
+
+// TestReadOnce: pages that are read past the cache are the same, and checked as well.
+func TestReadOnce(t *testing.T) {
+	d, mem := testDir(t), pages(6, 600, 0)
+	w := writeOne(t, d, Options{Direct: true}, mem)
+	read := func() error {
+		r, err := d.Open(testID.Epoch, testID.Pod)
+		formattest.Must(t, err)
+		p, err := r.Process(5)
+		formattest.Must(t, err)
+		r.ReadOnce()
+		got := make([]byte, len(mem))
+		err = p.Each(t.Context(), 2, func(run Run, data []byte) error {
+			copy(got[run.Addr-testBase:], data)
+			return nil
+		})
+		if err == nil && !bytes.Equal(got, mem) {
+			t.Error("other pages")
+		}
+		return errors.Join(err, r.Close())
+	}
+	formattest.Must(t, read())
+	f, err := os.OpenFile(filepath.Join(w.Dir, ProcessFile(5, testID.Epoch)), os.O_WRONLY, 0)
+	formattest.Must(t, err)
+	_, err = f.WriteAt([]byte("damage"), 100*pageSize)
+	formattest.Must(t, errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close()))
+	if err := read(); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("damaged: %v", err)
 	}
 }
 

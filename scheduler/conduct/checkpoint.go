@@ -89,6 +89,7 @@ func (c *conductor) catchUp(u Unsaved) {
 	if e := c.j.Newest(); u.Incarnation != c.j.Incarnation || e != nil && e.Epoch != u.Epoch {
 		return // u is out of date
 	}
+	c.inherited = saved{u.Epoch, c.l.now - u.For}
 	if every := c.j.Interval(); every > 0 && c.schedule.at > 0 {
 		c.schedule.at = min(c.schedule.at, c.l.now+max(every-u.For, c.l.cfg.CkptRetry))
 	}

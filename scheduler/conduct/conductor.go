@@ -86,6 +86,7 @@ type conductor struct {
 	asks      map[job.PodIndex]bool // pods with programs that take part in their checkpoints
 	closing   closing
 	freezeAt  map[job.Epoch]time.Duration // when the freeze of each epoch began
+	inherited saved                       // the newest epoch of former leaders
 	costMS    float64                     // run time that a checkpoint takes, 0 = not known yet
 }
 

@@ -41,6 +41,12 @@ const (
 	recent = 5 * time.Minute
 )
 
+// saved is when an epoch was committed, on the clock of this leader.
+type saved struct {
+	epoch job.Epoch
+	at    time.Duration
+}
+
 // mayMove reports whether pods can leave without a rollback.
 func (c *conductor) mayMove() bool {
 	e := c.j.Newest()
@@ -49,6 +55,9 @@ func (c *conductor) mayMove() bool {
 		return false
 	}
 	at, known := c.freezeAt[e.Epoch]
+	if !known {
+		at, known = c.inherited.at, c.inherited.epoch == e.Epoch
+	}
 	return c.leaving.due || c.j.Interval() > 0 && c.j.Missed == 0 || known && c.l.now-at < recent
 }
 

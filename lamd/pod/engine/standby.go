@@ -128,6 +128,7 @@ func (s *Standby) Follow(ctx context.Context, f podapi.Follow) error {
 		if w.Digest != f.Digest {
 			return errors.Join(fmt.Errorf("%w: digest %s, want %s", image.ErrCorrupt, w.Digest, f.Digest), r.Close())
 		}
+		r.ReadOnce()
 		limit := (left + s.procs.Resident()) / 2
 		s.needs.Store(min(limit, w.Size())/2 + 1) // more than a job's copies leave, so that this goes first
 		if err := s.procs.Follow(ctx, r, limit); err != nil {

@@ -141,6 +141,7 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 		}
 		return failed
 	}
+	b.img.ReadOnce()
 	r, cfg := &Rebuilt{}, b.cfg
 	attempt, cancel := b.limit(ctx)
 	defer cancel()
@@ -168,6 +169,7 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 	if err := b.in.reset(ctx); err != nil {
 		return nil, err
 	}
+	b.img.ReadAgain()
 	if err := files(b.img.Verify); err != nil {
 		return nil, err
 	}
