@@ -43,7 +43,7 @@ func promoting(t testing.TB, room int, ps []*party) *labHosts {
 }
 
 func (h *labHosts) serve(p *party, room int) {
-	s, err := p.s.Over(h, nil)
+	s, err := p.s.Over(h)
 	must(h.t, err)
 	if p.s = s; room > 0 {
 		s.promoted.room, s.promoted.receiveMost = min(room, s.promoted.room), min(room, s.promoted.receiveMost)

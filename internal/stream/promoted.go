@@ -75,10 +75,13 @@ type promotion struct {
 	slots []Slot // where processes had it when they were last frozen
 }
 
-// Over returns Streams that can promote connections: all, or those whose processes only accepts.
+// Over returns Streams that can promote connections.
 //
 // Expected errors: kernel errors with EMFILE.
-func (s *Streams) Over(hosts Hosts, only func(pid int) bool) (*Streams, error) {
+func (s *Streams) Over(hosts Hosts) (*Streams, error) { return s.OverOnly(hosts, nil) }
+
+// OverOnly is Over for the connections of the processes that only accepts; nil accepts all.
+func (s *Streams) OverOnly(hosts Hosts, only func(pid int) bool) (*Streams, error) {
 	snd, err := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_SNDBUF, roomMost)
 	rcv, rcvErr := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_RCVBUF, maxQueue)
 	if err := errors.Join(err, rcvErr); err != nil {

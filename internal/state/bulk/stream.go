@@ -33,7 +33,7 @@ const (
 // Access reads or writes ranges of a process; local has a buffer for each.
 type Access func(pid int, local [][]byte, remote []kernel.Range) error
 
-// ErrPassed, from the Access of Send, leaves pages out: a running process no longer has them.
+// ErrPassed makes Send leave pages out when its Access returns it: a running process no longer has them.
 var ErrPassed = errors.New("the memory is no longer there")
 
 // Send writes pages to w.

@@ -113,7 +113,7 @@ func New(cfg Config) (*Engine, error) {
 		}
 	}
 	if p.Spec.Promote {
-		if streams, err = streams.Over(cfg.Hosts, cfg.Promotes); err != nil {
+		if streams, err = streams.OverOnly(cfg.Hosts, cfg.Promotes); err != nil {
 			return nil, errors.Join(err, images.Close())
 		}
 	}
