@@ -103,7 +103,7 @@ func (w *world) goesOn(p *wpod, q podapi.PhaseRequest, im wimage) {
 func (w *world) faultInMove(calm time.Duration) {
 	id := w.order[w.rnd.IntN(len(w.order))].id
 	w.drain(id)
-	w.after(w.delay(1000, 5000), func() { w.apply(scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{id}, Off: true}}) })
+	w.after(w.delay(1000, 5000), func() { _ = w.apply(scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{id}, Off: true}}) })
 	w.after(w.delay(0, 1500), func() {
 		if w.now < calm {
 			w.fault()
@@ -197,7 +197,7 @@ func TestFaultAtEveryStepOfAMove(t *testing.T) {
 	tier.Cluster(t)
 	off := scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{"n2"}, Off: true}}
 	faults := map[string]func(w *world, target job.NodeID){
-		"drain cancelled":    func(w *world, _ job.NodeID) { w.apply(off); w.toLeaders(nil) },
+		"drain cancelled":    func(w *world, _ job.NodeID) { _ = w.apply(off); w.toLeaders(nil) },
 		"another is drained": func(w *world, _ job.NodeID) { w.drain("n3") },
 		"target is drained":  func(w *world, n job.NodeID) { w.drain(n) },
 		"suspended":          func(w *world, _ job.NodeID) { w.user(Verb{Kind: VerbSuspend}); w.after(3*time.Second, w.wake) },
