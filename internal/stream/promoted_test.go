@@ -144,7 +144,10 @@ func TestPromotedKeepsOptions(t *testing.T) {
 	want := look()
 	mustCheckpoint(t, ps, 1)
 	got := look()
-	for _, name := range []string{sockopt.SndBuf, sockopt.RcvBuf, sockopt.BufLock} {
+	if got[sockopt.ReuseAddr] != 1 {
+		t.Error("the connection would keep the next daemon from its port")
+	}
+	for _, name := range []string{sockopt.SndBuf, sockopt.RcvBuf, sockopt.BufLock, sockopt.ReuseAddr} {
 		if _, known := want[name]; known {
 			got[name] = want[name]
 		}

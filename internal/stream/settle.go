@@ -167,6 +167,8 @@ func (m *move) adopt(fd int) error {
 	want.Options = maps.Clone(want.Options)
 	ours := keptAlive(want.Options)
 	ours[optSndBuf], ours[optRcvBuf] = room/8*2, room/4*2 // the kernel doubles half of it
+	// The socket may have the daemon's port, and outlive its pod. Without this, no daemon could listen there meanwhile.
+	ours[sockopt.ReuseAddr] = 1
 	maps.Copy(want.Options, ours)
 	err := errors.Join(o.All(want), o.Number(sockopt.Cork, want.Options[sockopt.Cork]), m.sys.SetFileFlags(fd, m.flags),
 		// Set even sizes that happen to be right, so that the kernel does not tune them. The window does
