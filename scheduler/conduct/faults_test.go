@@ -275,7 +275,7 @@ func (w *world) wish(id job.NodeID) {
 		} else {
 			w.drain(id)
 		}
-		w.after(w.delay(1000, 20_000), func() { w.apply(scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{id}, Off: true}}) })
+		w.after(w.delay(1000, 20_000), func() { w.undrain(id) })
 		return
 	case 0:
 		w.kill(id, "segv")
@@ -294,6 +294,12 @@ func (w *world) drain(id job.NodeID) {
 	w.apply(scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{id}}})
 	w.toLeaders(nil)
 	w.user(Verb{Kind: VerbDrain})
+}
+
+// undrain takes a node back.
+func (w *world) undrain(id job.NodeID) {
+	_ = w.apply(scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{id}, Off: true}})
+	w.toLeaders(nil)
 }
 
 // drainBy gives the ranks of a node time to leave, until due.

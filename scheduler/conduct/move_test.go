@@ -103,7 +103,7 @@ func (w *world) goesOn(p *wpod, q podapi.PhaseRequest, im wimage) {
 func (w *world) faultInMove(calm time.Duration) {
 	id := w.order[w.rnd.IntN(len(w.order))].id
 	w.drain(id)
-	w.after(w.delay(1000, 5000), func() { _ = w.apply(scheduler.Command{Drain: &scheduler.Drain{Nodes: []job.NodeID{id}, Off: true}}) })
+	w.after(w.delay(1000, 5000), func() { w.undrain(id) })
 	w.after(w.delay(0, 1500), func() {
 		if w.now < calm {
 			w.fault()
