@@ -26,9 +26,9 @@ func writeOne(t *testing.T, d *JobDir, o Options, mem []byte) job.Written {
 	return written
 }
 
-// TestVerifierSample: one wrong byte is found in a small new file, and a lost stretch in a large one.
-func TestVerifierSample(t *testing.T) {
-	for size, lost := range map[int]int{sampleBytes / 4: 1, sampleBytes + MaxRunBytes: 2 * MaxRunBytes} {
+// TestVerifierReadsAll: one wrong byte is found in a new file of any size.
+func TestVerifierReadsAll(t *testing.T) {
+	for _, size := range []int{pageSize * 8, 20 * MaxRunBytes} {
 		d := testDir(t)
 		w := writeOne(t, d, Options{}, bytes.Repeat([]byte{7}, size))
 		verify := func() error {
@@ -39,10 +39,10 @@ func TestVerifierSample(t *testing.T) {
 		formattest.Must(t, verify())
 		f, err := os.OpenFile(filepath.Join(w.Dir, ProcessFile(5, testID.Epoch)), os.O_WRONLY, 0)
 		formattest.Must(t, err)
-		_, err = f.WriteAt(make([]byte, lost), int64(size/3))
+		_, err = f.WriteAt([]byte{0}, int64(size/3))
 		formattest.Must(t, errors.Join(err, f.Close()))
 		if err := verify(); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%d of %d bytes lost: %v", lost, size, err)
+			t.Errorf("%d bytes: %v", size, err)
 		}
 	}
 }
