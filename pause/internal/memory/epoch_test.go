@@ -40,6 +40,8 @@ type program struct {
 func start(t *testing.T, sys *kernel.Sys, o Options, name string, args ...string) *program {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), progtest.Build(t, "../../testdata/c/"+name+".c"), args...)
+	// With rseq the kernel writes the number of the core into the memory that the tests compare.
+	cmd.Env = append(cmd.Environ(), "GLIBC_TUNABLES=glibc.pthread.rseq=0")
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
