@@ -44,7 +44,7 @@ func hashLike(ctx context.Context, f *os.File, listed job.File) (job.File, error
 
 func hashWhole(ctx context.Context, f *os.File, size int64) (string, error) {
 	h := newFileHash()
-	err := relayAll(ctx, io.NewSectionReader(f, 0, size), func(b []byte) error {
+	err := relayAll(ctx, io.NewSectionReader(f, 0, size), size, func(b []byte) error {
 		h.write(b)
 		meter.From(ctx).Add(len(b))
 		return nil

@@ -3,7 +3,6 @@ package image
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
@@ -66,20 +65,15 @@ func (f *directFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// aligned maps memory as O_DIRECT wants it. The caller unmaps it.
-func aligned(size int) ([]byte, error) {
-	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
-	if err != nil {
-		return nil, fmt.Errorf("mmap: %w", err)
-	}
-	return b, nil
-}
-
 // Send writes a file of JobDir.OpenFile to w, and leaves nothing of it in the page cache.
 //
 // Expected errors: those of the file system and of w.
 func Send(w io.Writer, file *os.File) error {
+	st, err := file.Stat()
+	if err != nil {
+		return err
+	}
 	f := directFile{File: file}
 	f.direct(true)
-	return relayAll(context.Background(), &f, writeTo(w))
+	return relayAll(context.Background(), &f, st.Size(), writeTo(w))
 }

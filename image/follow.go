@@ -49,7 +49,7 @@ func (d *JobDir) Follow(ctx context.Context, epoch job.Epoch, pod job.PodIndex, 
 	}
 	f := follower{dir: dir, epoch: epoch, files: map[string]*followed{}, w: w}
 	defer f.close()
-	if f.relay, err = newRelay(); err != nil {
+	if f.relay, err = newRelay(hugeFrom); err != nil {
 		return err
 	}
 	defer f.relay.close()

@@ -174,11 +174,24 @@ func (p *pageFile) verify(ctx context.Context, workers int) error {
 // eachRun calls fn for all runs from workers goroutines, each with its own buffer for one run,
 // until the first error.
 func eachRun(ctx context.Context, workers int, runs []Run, fn func(r *Run, buf []byte) error) error {
+	if len(runs) == 0 {
+		return nil
+	}
+	var total int64
+	for i := range runs {
+		total += int64(runs[i].stored)
+	}
+	workers = min(max(1, workers), len(runs))
+	bufs, err := newBuffers(workers, MaxRunBytes, total)
+	if err != nil {
+		return err
+	}
+	defer bufs.close()
 	var next atomic.Int64
 	g, ctx := errgroup.WithContext(ctx)
-	for range min(max(1, workers), len(runs)) {
+	for worker := range workers {
 		g.Go(func() error {
-			buf := make([]byte, MaxRunBytes)
+			buf := bufs.at(worker)
 			for {
 				i := int(next.Add(1)) - 1
 				if i >= len(runs) {

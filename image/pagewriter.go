@@ -10,7 +10,6 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"github.com/zeebo/xxh3"
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
 )
@@ -74,16 +73,17 @@ func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, 
 		}
 		p.enc = enc
 	}
-	header, err := aligned(headerSize)
+	buf, err := newBuffers(1, headerSize, headerSize)
 	if err != nil {
 		return nil, err
 	}
+	defer buf.close()
+	header := buf.at(0)
 	copy(header, encodeHeader(part, o.Compression))
 	p.headerSum = leUint64(header[headerSize-8:])
 	p.out.f.direct(o.Direct && o.Compression == CompressNone)
 	p.queue(header)
-	err = p.Settle() // the header page belongs to this function
-	return p, errors.Join(err, unix.Munmap(header))
+	return p, p.Settle() // the header page belongs to this function
 }
 
 // Write adds memory that begins at addr of the process (or offset of the

@@ -28,7 +28,7 @@ type Prefetched struct {
 func (d *JobDir) Prefetch(ctx context.Context, src io.Reader, o Options) (_ *Prefetched, err error) {
 	ctx, task := meter.Begin(ctx, meter.Copy, 0)
 	defer task.End(&err)
-	r, err := newRelay()
+	r, err := newRelay(hugeFrom)
 	if err != nil {
 		return nil, err
 	}

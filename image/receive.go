@@ -252,7 +252,7 @@ const roomBytes = 4 << 20
 func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader) (*incoming, error) {
 	in := &incoming{out: directFile{File: f}}
 	in.out.direct(r.direct && size > travelBytes)
-	err := relayAll(ctx, src, func(b []byte) error {
+	err := relayAll(ctx, src, size, func(b []byte) error {
 		if r.modest && in.size%roomBytes == 0 { // other files are written meanwhile
 			if err := room(f, size-in.size, r.memory); err != nil {
 				return err

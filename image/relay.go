@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-
-	"golang.org/x/sys/unix"
 )
 
 // travelBytes is how much of a file is sent or received at a time: a multiple of the page
@@ -16,19 +14,17 @@ const travelBytes = 1 << 20
 const relayBuffers = 4
 
 // relay has the buffers in which bytes go between disk and network, so that both work at the same time.
-// They are aligned for O_DIRECT, and take no memory before they are used.
-type relay struct{ mem []byte }
+type relay struct{ buffers }
 
-func newRelay() (relay, error) {
-	mem, err := aligned(relayBuffers * travelBytes)
-	return relay{mem}, err
+// newRelay returns a relay for about total bytes.
+func newRelay(total int64) (relay, error) {
+	b, err := newBuffers(relayBuffers, travelBytes, total)
+	return relay{b}, err
 }
 
-func (r relay) close() { _ = unix.Munmap(r.mem) } // cannot fail for a mapping of ours
-
-// relayAll is pass with buffers of its own.
-func relayAll(ctx context.Context, src io.Reader, use func([]byte) error) error {
-	r, err := newRelay()
+// relayAll is pass with buffers of its own, for about total bytes.
+func relayAll(ctx context.Context, src io.Reader, total int64, use func([]byte) error) error {
+	r, err := newRelay(total)
 	if err != nil {
 		return err
 	}
@@ -41,7 +37,7 @@ func relayAll(ctx context.Context, src io.Reader, use func([]byte) error) error 
 func (r relay) pass(ctx context.Context, src io.Reader, use func([]byte) error) (err error) {
 	empty, full := make(chan []byte, relayBuffers), make(chan []byte, relayBuffers)
 	for i := range relayBuffers {
-		empty <- r.mem[i*travelBytes : (i+1)*travelBytes]
+		empty <- r.at(i)
 	}
 	var refused error
 	done := make(chan struct{})
