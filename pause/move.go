@@ -6,15 +6,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/job"
@@ -35,12 +29,6 @@ type outlined struct {
 	bulk    map[int]*memory.Bulk
 	procs   map[int]origin // by pid in the pod
 	still   *keptEpoch     // nil for a survey
-}
-
-// origin is a process that pages are read from.
-type origin struct {
-	pid int
-	kin bool // it may share pages since a fork, which process_vm_readv(2) would copy
 }
 
 // Survey stops the ranks for a moment and outlines their bulk, as a difference from base where that is the
@@ -130,56 +118,6 @@ func (p *Pod) outline(snap *snapshot.Snapshot, now *outlined, base bulk.Version)
 func (p *Pod) standsAt(epoch job.Epoch) error {
 	if s := p.tentative; s == nil || s.epoch != epoch || !s.still || !s.whole || !p.lingers() {
 		return fmt.Errorf("pause: the ranks do not stand at epoch %d: %w", epoch, ErrOrder)
-	}
-	return nil
-}
-
-// SendPages writes pages of the last outline to w, straight from the processes. Those of a survey run
-// meanwhile: a page that changes counts as written at the next outline, and one that is gone is left out.
-//
-// Expected errors: ErrOrder; those of w and ctx.
-func (p *Pod) SendPages(ctx context.Context, w io.Writer, want bulk.Want) error {
-	p.mu.Lock()
-	last := p.outlined
-	p.mu.Unlock()
-	if last == nil || last.version != want.Version {
-		return fmt.Errorf("pause: pages of an outline that is not the last: %w", ErrOrder)
-	}
-	sys, files := p.cfg.Sys, map[int]*os.File{}
-	if sys == nil {
-		sys = kernel.New(nil)
-	}
-	for pid, from := range last.procs {
-		if f, err := os.Open(procfs.Path(from.pid, "mem")); err == nil {
-			defer f.Close()
-			files[pid] = f
-		}
-	}
-	return bulk.Send(ctx, w, want.Pages, func(pid int, local [][]byte, remote []kernel.Range) error {
-		err := last.procs[pid].read(sys, files[pid], local, remote)
-		if last.still == nil {
-			if err != nil {
-				return bulk.ErrPassed
-			}
-			return nil
-		}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return errors.Join(err, p.standsAt(last.still.epoch)) // after the read, so they stood throughout it
-	})
-}
-
-func (o origin) read(sys *kernel.Sys, mem *os.File, local [][]byte, remote []kernel.Range) error {
-	switch {
-	case mem == nil:
-		return unix.ESRCH
-	case !o.kin:
-		return sys.ReadMemV(o.pid, local, remote)
-	}
-	for i, r := range remote {
-		if err := sys.ReadForce(mem, o.pid, r.Start, local[i]); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 const (
 	EntrySoftDirty = 1 << 55 // written since clear_refs; always 0 without the feature SoftDirty
 	EntryExclusive = 1 << 56 // mapped here and nowhere else; not set for swapped pages
+	EntryProtected = 1 << 57 // write-protected by a userfaultfd; Linux 5.13, 0 before
 	EntryGuard     = 1 << 58 // a guard region of madvise(2); Linux 6.15, 0 before
 	EntryFile      = 1 << 61 // of a file or of shared memory
 	EntrySwapped   = 1 << 62 // also while the kernel moves the page
@@ -48,7 +49,7 @@ func (s *Sys) PagemapRead(pagemap *os.File, pid int, ranges []Range, match func(
 	}
 	page := uint64(os.Getpagesize())
 	var out []Range
-	buf := make([]byte, 256<<10)
+	buf := make([]byte, min(256<<10, uint64(Total(ranges))/page*8))
 	for _, r := range ranges {
 		for r.Start < r.End {
 			want := min(uint64(len(buf)), r.Len()/page*8)

@@ -65,4 +65,7 @@ type Outline struct {
 type Want struct {
 	Version Version `json:"version"`
 	Pages   Pages   `json:"pages"`
+	// Warm says that the standby has memory for nearly all of them already. Otherwise even outdated pages are
+	// worth sending while the ranks run, as the first write to a page takes longest.
+	Warm bool `json:"warm,omitempty"`
 }

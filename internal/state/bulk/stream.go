@@ -33,7 +33,7 @@ const (
 // Access reads or writes ranges of a process; local has a buffer for each.
 type Access func(pid int, local [][]byte, remote []kernel.Range) error
 
-// ErrPassed makes Send leave pages out when its Access returns it: a running process no longer has them.
+// ErrPassed makes Send leave pages out when its Access returns it: a running process has dropped or changed them.
 var ErrPassed = errors.New("the memory is no longer there")
 
 // Send writes pages to w.

@@ -156,6 +156,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (want bulk.Want,
 		s.needs.Store(1)
 		want.Version = o.Version
 		want.Pages, err = s.procs.Advance(ctx, o)
+		want.Warm = o.Present.Bytes()-s.procs.Resident() <= want.Pages.Bytes()/10
 		return err
 	})
 	return want, err

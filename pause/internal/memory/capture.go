@@ -43,8 +43,7 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 		return nil, err
 	}
 	q.track(ctx, maps)
-	private := rangesOf(im, nil)
-	found, err := q.scan(private, true)
+	found, err := q.scan(im, true)
 	times["scan"] = timing.MS(time.Since(begin))
 	if err != nil {
 		return nil, err
@@ -53,7 +52,7 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 	if c.unkept, err = wishes.Unkept(q.PID, maps, q.Frozen.ReadMem); err != nil {
 		return nil, err
 	}
-	c.unkept = kernel.Intersect(c.unkept, kernel.Joined(private))
+	c.unkept = kernel.Intersect(c.unkept, kernel.Joined(rangesOf(im, nil)))
 	found.present = kernel.Subtract(found.present, c.unkept)
 	if s.still {
 		c.setAside(im, found)

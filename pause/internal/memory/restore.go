@@ -52,7 +52,7 @@ func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, 
 	if err := q.findOrphaned(im); err != nil {
 		return nil, err
 	}
-	live, err := q.scan(rangesOf(im, nil), false)
+	live, err := q.scan(im, false)
 	if err != nil {
 		return nil, err
 	}

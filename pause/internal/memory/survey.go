@@ -3,6 +3,7 @@ package memory
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 
 	"github.com/lampause/lampause/image"
@@ -16,6 +17,19 @@ import (
 type Bulk struct {
 	taken
 	Present []kernel.Range
+	soft    bool // writes are tracked by soft-dirty bits
+}
+
+// Rewritten reports whether the running process has written all pages of list since the survey, or counts as
+// having done so. It is a hint, and changes no mark. pagemap is that of the process.
+func (b *Bulk) Rewritten(sys *kernel.Sys, pagemap *os.File, list []kernel.Range) bool {
+	clean, err := sys.PagemapRead(pagemap, b.of.PID, list, func(e uint64) bool {
+		if b.soft {
+			return e&kernel.EntrySoftDirty == 0
+		}
+		return e&kernel.EntryProtected != 0
+	})
+	return err == nil && len(clean) == 0
 }
 
 // Same returns the pages that are known not to have changed since before, which may be nil. The processes
@@ -67,9 +81,9 @@ func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, d
 	(&Copy{of: q}).classify(im)
 	q.track(ctx, maps)
 	q.tracker.armed, q.tracker.rest = false, 0 // what it wrote in a whole interval says nothing about the next seconds
-	found, err := q.scan(rangesOf(im, nil), true)
+	found, err := q.scan(im, true)
 	if err != nil {
 		return nil, err
 	}
-	return &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, bulk.Ranges(im.Maps))}, nil
+	return &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, bulk.Ranges(im.Maps)), soft: q.tracker.soft != nil}, nil
 }

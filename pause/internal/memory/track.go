@@ -9,8 +9,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/state/bulk"
 )
 
 // tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
@@ -79,15 +81,16 @@ func (q *space) closeTracker() {
 	q.flags = nil
 }
 
-// scan finds the present and the written pages of the private mappings. With
+// scan finds the present and the written pages of the private mappings, which are those of im. With
 // mark, what it found is protected again, and the scan gets a number.
-func (q *space) scan(private []kernel.Range, mark bool) (*scanned, error) {
+func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
+	private := rangesOf(im, nil)
 	pm, err := q.pagemap()
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = pm.Close() }() // read only
-	s, err := q.findPages(pm, private)
+	s, err := q.findPages(pm, private, bulk.Ranges(im.Maps))
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +109,8 @@ func (q *space) scan(private []kernel.Range, mark bool) (*scanned, error) {
 }
 
 // findPages returns the pages that only the process has. All count as written unless a userfaultfd protects them.
-func (q *space) findPages(pm *os.File, private []kernel.Range) (*scanned, error) {
-	found, err := q.scanPages(pm)
+func (q *space) findPages(pm *os.File, private, anonymous []kernel.Range) (*scanned, error) {
+	found, err := q.scanPages(pm, anonymous)
 	if errors.Is(err, kernel.ErrNotSupported) {
 		return q.readPages(pm, private)
 	}
@@ -144,21 +147,38 @@ func (q *space) pagemap() (*os.File, error) {
 // scanPages finds the pages that only the process has. It asks for swapped pages, too: while the kernel
 // moves a page, to make room for huge ones, the page counts as swapped and not as present, and would
 // otherwise be missed.
-func (q *space) scanPages(pm *os.File) ([]kernel.PageRegion, error) {
-	const not = kernel.PageIsFile | kernel.PageIsPFNZero
-	scan := kernel.Scan{
-		End: arch.UserEnd, Mask: not, Inverted: not, AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped,
-		Return: kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed | kernel.PageIsGuard,
-	}
-	found, err := q.Tracer.Sys().PagemapScan(pm, q.PID, scan)
+func (q *space) scanPages(pm *os.File, anonymous []kernel.Range) ([]kernel.PageRegion, error) {
+	const categories = kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed
+	found, err := q.scanParts(pm, anonymous, categories|kernel.PageIsGuard)
 	if !errors.Is(err, unix.EINVAL) {
 		return found, err
 	}
-	scan.Return &^= kernel.PageIsGuard
-	if found, err = q.Tracer.Sys().PagemapScan(pm, q.PID, scan); err != nil {
+	if found, err = q.scanParts(pm, anonymous, categories); err != nil {
 		return nil, err
 	}
 	return q.markGuards(found)
+}
+
+// scanParts scans the address space. Within the ascending ranges of anonymous memory it does not ask which pages
+// are a file's: for that the kernel looks up every page, instead of reading page tables alone.
+func (q *space) scanParts(pm *os.File, anonymous []kernel.Range, categories uint64) (found []kernel.PageRegion, _ error) {
+	scan := kernel.Scan{AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped, Return: categories}
+	upTo := func(end, without uint64) error {
+		scan.Start, scan.End, scan.Mask, scan.Inverted = scan.End, end, without, without
+		part, err := q.Tracer.Sys().PagemapScan(pm, q.PID, scan)
+		found = append(found, part...)
+		return err
+	}
+	for _, r := range anonymous {
+		if err := upTo(r.Start, kernel.PageIsFile|kernel.PageIsPFNZero); err != nil {
+			return nil, err
+		}
+		if err := upTo(r.End, kernel.PageIsPFNZero); err != nil {
+			return nil, err
+		}
+	}
+	err := upTo(arch.UserEnd, kernel.PageIsFile|kernel.PageIsPFNZero)
+	return found, err
 }
 
 // markGuards finds guard pages by the fact that they cannot be read. Linux has them since 6.13, but

@@ -26,7 +26,7 @@ func TestMovedPages(t *testing.T) {
 		t.Skipf("the kernel cannot be made to move pages here: %v", err)
 	}
 	p := start(t, nil, Options{}, "big", "600", "1")
-	q, private := p.pool.space(p.freeze()), rangesOf(p.layout(), nil)
+	q, im := p.pool.space(p.freeze()), p.layout()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -42,7 +42,7 @@ func TestMovedPages(t *testing.T) {
 	})
 	want := int64(0)
 	for n := 0; ctx.Err() == nil; n++ {
-		s, err := q.scan(private, false)
+		s, err := q.scan(im, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,13 +126,13 @@ func TestGuardsOnOlderKernels(t *testing.T) {
 	p.capture()
 	p.tell(unix.SIGUSR1)
 	p.tell(unix.SIGUSR2)
-	q, private := p.pool.space(p.freeze()), rangesOf(p.layout(), nil)
-	want, err := q.scan(private, false)
+	q, im := p.pool.space(p.freeze()), p.layout()
+	want, err := q.scan(im, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	old.Store(true)
-	if got, err := q.scan(private, false); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := q.scan(im, false); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("before Linux 6.16 a scan finds %x, %v; want %x", got, err, want)
 	}
 }
