@@ -56,6 +56,8 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 			}
 		case next, more := <-requests:
 			if next.Do == doEnd {
+				_ = json.NewEncoder(out).Encode(answer{Lam: Protocol}) // the caller may be gone
+
 				return 0 // or the accounting of a batch system shows a step that failed
 			}
 			if !more && a.heir == nil {

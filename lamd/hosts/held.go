@@ -38,30 +38,44 @@ func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 		b.close()
 		return nil, err
 	}
+	return b.hold(), nil
+}
+
+// hold follows the agents until they end.
+func (b *boot) hold() *Held {
 	ended := make(chan struct{})
 	var all sync.WaitGroup
 	for _, h := range b.hosts {
 		all.Go(func() {
-			_ = h.s.read(&answer{}) // no request follows, so this returns when the agent ends
+			for h.s.read(&answer{}) == nil { // the only request that follows is doEnd
+				h.s.ending.Store(true)
+			}
 		})
 	}
 	go func() { // ends with the launchers, which End sees to
 		defer close(ended)
 		all.Wait()
 	}()
-	return &Held{b, ended}, nil
+	return &Held{b, ended}
 }
 
-// End ends all nodes and returns when nothing of them is left. What runs on a node that is
-// not alive cannot be waited for: its launcher is ended.
+// acknowledgeMax is how long a node that may be dead has to confirm that it ends.
+const acknowledgeMax = 2 * time.Second
+
+// End ends all nodes and returns when nothing of them is left. The launcher of a node that is not
+// known to be alive is killed unless the node answers: one that was only slow has files to remove.
 func (h *Held) End(nodes []control.Node) {
+	doubtful := map[job.NodeID]bool{}
 	for _, n := range nodes {
+		doubtful[n.Node] = n.State != "alive"
+	}
+	defer time.AfterFunc(acknowledgeMax, func() {
 		for _, o := range h.b.hosts {
-			if job.NodeID(o.entry.Host) == n.Node && n.State != "alive" {
+			if doubtful[job.NodeID(o.entry.Host)] && !o.s.ending.Load() {
 				o.s.cancel()
 			}
 		}
-	}
+	}).Stop()
 	for _, o := range h.b.hosts {
 		_ = json.NewEncoder(o.s.in).Encode(request{Do: doEnd}) // fails when it has ended
 	}

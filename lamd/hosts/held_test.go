@@ -1,6 +1,8 @@
 package hosts
 
 import (
+	"bytes"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,6 +57,31 @@ func TestStalledBootEndsIfTheCallerIsLost(t *testing.T) {
 			if over := a.succeed(t.Context()); over != (c.ends && look == stalledLooks) {
 				t.Errorf("%v: at look %d the node ends: %v", c.command, look, over)
 			}
+		}
+	}
+}
+
+// TestEndSparesNodesThatAnswer: a node that was wrongly suspected gets the time to remove its files, and the
+// launcher of a silent one is killed.
+func TestEndSparesNodesThatAnswer(t *testing.T) {
+	var confirmed bytes.Buffer
+	if code := AgentMain(t.Context(), nil, strings.NewReader(`{"do":"end"}`), &confirmed, ""); code != 0 {
+		t.Fatalf("the agent ends with %d", code)
+	}
+	b := &boot{}
+	for name, script := range map[string]string{"slow": `printf %s "$0"; exec sleep 3`, "silent": "exec sleep 20"} {
+		s, err := call(t.Context(), name, []string{"sh", "-c", "read order; " + script, confirmed.String()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := &host{s: s}
+		h.entry.Host = name
+		b.hosts = append(b.hosts, h)
+	}
+	b.hold().End([]control.Node{{Node: "slow", State: "suspect"}, {Node: "silent", State: "dead"}})
+	for _, h := range b.hosts {
+		if state := h.s.cmd.ProcessState; state.Success() != (h.entry.Host == "slow") {
+			t.Errorf("the launcher of the %s node: %v", h.entry.Host, state)
 		}
 	}
 }

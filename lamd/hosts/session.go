@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,6 +30,8 @@ type session struct {
 	cancel context.CancelFunc
 	heard  bool   // the agent is there
 	told   func() // Options.Told
+
+	ending atomic.Bool // the agent has answered doEnd
 }
 
 // lastWords keeps the end of the output of a launcher and of the shell behind it. It is

@@ -28,7 +28,7 @@ const (
 	doHalt    = "halt"    // haltOrder -> local.Halted, of a node that an earlier agent left
 	doKeep    = "keep"    // nothing -> nothing; the agent ends
 	doHeir    = "heir"    // Heir -> nothing
-	doEnd     = "end"     // no answer: the agent ends, and the node that it holds
+	doEnd     = "end"     // the agent answers at once; then it ends, and the node that it holds
 )
 
 // request is a line that the booting command writes, answer the one that comes back.
