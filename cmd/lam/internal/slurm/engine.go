@@ -143,7 +143,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	go func() { // ends when stop is called, at the latest
 		defer close(r.ended)
 		r.follow(ctx, func(ctx context.Context) int { return mpirun.Main(ctx, p, slices.Concat(n.args, n.command)) })
-		if r.lost {
+		if r.exited.Store(!r.lost); r.lost {
 			close(r.gone)
 			<-ctx.Done()
 		} else if err := r.finishOutput(); err != nil {

@@ -2,7 +2,9 @@ package slurm
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -41,6 +44,33 @@ func TestEndsOnNodes(t *testing.T) {
 			t.Errorf("%s: %#x, lost %v", name, r.status, r.lost)
 		}
 		stop()
+	}
+}
+
+// TestCheckpointAwaitsRecovery: the output of a launcher is marked after a recovery, that of plain ranks at once.
+// A program that has ended is not reported as a failed checkpoint, although its cluster is gone.
+func TestCheckpointAwaitsRecovery(t *testing.T) {
+	for launcher, want := range map[string]job.Incarnation{"": 2, "mpirun": 3} {
+		var asked atomic.Int64
+		mux := http.NewServeMux()
+		mux.HandleFunc("GET /v1/jobs/1", func(w http.ResponseWriter, _ *http.Request) {
+			is := control.JobDetail{Spec: job.Spec{Launcher: launcher}, Incarnation: 3}
+			if is.State = job.Running; asked.Add(1) == 1 {
+				is.State, is.Incarnation = job.Recovering, 2
+			}
+			controltest.JSON(w, is)
+		})
+		runtime := controltest.Runtime(t)
+		stop := controltest.Serve(t, runtime, "n1", mux)
+		r := &nodesProgram{client: controltest.Client(runtime)}
+		if got, err := r.afterRecovery(t.Context(), 1); got != want || err != nil {
+			t.Errorf("launcher %q: incarnation %d, %v; want %d", launcher, got, err, want)
+		}
+		stop()
+		r.exited.Store(true)
+		if _, err := r.afterRecovery(t.Context(), 1); !errors.Is(err, unix.ESRCH) {
+			t.Errorf("after the end of the program: %v", err)
+		}
 	}
 }
 

@@ -28,6 +28,7 @@ type nodesProgram struct {
 	client  *control.Client
 	signals chan os.Signal
 	begun   atomic.Pointer[mpirun.Watched] // nil before its output is read
+	exited  atomic.Bool                    // it has ended by itself, and the cluster may be gone
 	stop    context.CancelFunc
 
 	script       bool
@@ -93,11 +94,11 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if w == nil {
 		return s, errors.New("the program has not begun")
 	}
-	begin := time.Now()
-	before, err := r.client.Job(ctx, w.ID)
+	before, err := r.afterRecovery(ctx, w.ID)
 	if err != nil {
 		return s, err
 	}
+	begin := time.Now()
 	defer w.Retain()()
 	printed, release, err := w.Hold()
 	if err != nil {
@@ -125,7 +126,7 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	}
 	done, err := store(ctx, w.ID, images.Path())
 	if err != nil {
-		if is, jerr := r.client.Job(ctx, w.ID); jerr == nil && is.Own {
+		if is, jerr := r.client.Job(ctx, w.ID); r.exited.Load() || jerr == nil && is.Own {
 			err = fmt.Errorf("%w: %w", err, unix.ESRCH)
 		}
 		return s, err
@@ -134,7 +135,7 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		Epoch: done.Epoch, Stall: time.Duration(done.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: done.Bytes, New: done.Stored,
 	}
 	if detail, err := r.client.Job(ctx, w.ID); err == nil { // else as the last time
-		if detail.Spec.Launcher != "" && (before.State == job.Recovering || detail.Incarnation != before.Incarnation) {
+		if detail.Spec.Launcher != "" && detail.Incarnation != before {
 			return s, errors.New("a recovery may have reordered the output meanwhile")
 		}
 		s.Files = undo.FilesOf(&detail.Spec)
@@ -156,6 +157,31 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	case <-r.ended:
 	}
 	return s, r.Close()
+}
+
+// postponeMax bounds the wait of a checkpoint for a recovery, and postponeBy is how often it asks.
+const postponeMax, postponeBy = time.Minute, time.Second
+
+// afterRecovery returns the incarnation of a job, once its output can be marked. A launcher inside the job merges
+// lines in another order after a recovery or restart, so a checkpoint with earlier marks would be discarded.
+//
+// Expected errors: unix.ESRCH if the program has ended; one if the recovery goes on; those of the client.
+func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID) (job.Incarnation, error) {
+	waiting, cancel := wait.WithTimeout(ctx, postponeMax)
+	defer cancel()
+	for recovered := false; ; {
+		is, err := r.client.Job(ctx, id)
+		recovers := is.Spec.Launcher != "" && is.State == job.Recovering
+		switch {
+		case r.exited.Load():
+			return 0, fmt.Errorf("the program has ended: %w", unix.ESRCH)
+		case err != nil || !recovers && !recovered:
+			return is.Incarnation, err
+		case !wait.Sleep(waiting, postponeBy):
+			return 0, errors.New("the job is still recovering; the checkpoint is tried again")
+		}
+		recovered = recovers // one more round, in which mpirun reads how far the output was rolled back
+	}
 }
 
 // Remains implements batch.Remains.
