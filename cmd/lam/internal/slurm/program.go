@@ -169,12 +169,11 @@ const postponeMax, postponeBy = time.Minute, time.Second
 func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID) (job.Incarnation, error) {
 	waiting, cancel := wait.WithTimeout(ctx, postponeMax)
 	defer cancel()
-	for recovered := false; ; {
+	for recovered := false; !r.exited.Load(); {
 		is, err := r.client.Job(ctx, id)
 		recovers := is.Spec.Launcher != "" && is.State == job.Recovering
 		switch {
-		case r.exited.Load():
-			return 0, fmt.Errorf("the program has ended: %w", unix.ESRCH)
+		case r.exited.Load(): // that explains any error
 		case err != nil || !recovers && !recovered:
 			return is.Incarnation, err
 		case !wait.Sleep(waiting, postponeBy):
@@ -182,6 +181,7 @@ func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID) (job.Incarn
 		}
 		recovered = recovers // one more round, in which mpirun reads how far the output was rolled back
 	}
+	return 0, fmt.Errorf("the program has ended: %w", unix.ESRCH)
 }
 
 // Remains implements batch.Remains.
