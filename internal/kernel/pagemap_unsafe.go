@@ -3,7 +3,6 @@ package kernel
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -46,8 +45,10 @@ type Scan struct {
 
 // pmScanArg is struct pm_scan_arg, 96 bytes.
 type pmScanArg struct {
-	size, flags, start, end, walkEnd, vec, vecLen, maxPages uint64
-	inverted, mask, anyOf, ret                              uint64
+	size, flags, start, end, walkEnd uint64
+	vec                              *PageRegion // as a number it would not follow a stack that moves
+	vecLen, maxPages                 uint64
+	inverted, mask, anyOf, ret       uint64
 }
 
 // PagemapScan returns the runs of pages of the process behind pagemap (opened
@@ -70,11 +71,10 @@ func (s *Sys) PagemapScan(pagemap *os.File, pid int, scan Scan) ([]PageRegion, e
 	for scan.Start < scan.End {
 		arg := pmScanArg{
 			size: uint64(unsafe.Sizeof(pmScanArg{})), flags: scan.Flags, start: scan.Start, end: scan.End,
-			vec: uint64(uintptr(unsafe.Pointer(&vec[0]))), vecLen: uint64(len(vec)),
+			vec: &vec[0], vecLen: uint64(len(vec)),
 			inverted: scan.Inverted, mask: scan.Mask, anyOf: scan.AnyOf, ret: scan.Return,
 		}
 		n, _, errno := unix.Syscall(unix.SYS_IOCTL, pagemap.Fd(), pagemapScanIoctl, uintptr(unsafe.Pointer(&arg)))
-		runtime.KeepAlive(vec)
 		switch errno {
 		case 0:
 		case unix.EINTR:

@@ -3,6 +3,8 @@ package policy
 import (
 	"go/ast"
 	"go/token"
+	"go/types"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -301,4 +303,31 @@ func localNames(fn *ast.FuncDecl) map[string]bool {
 		return true
 	})
 	return local
+}
+
+// TestAddressesStayPointers: a pointer becomes a number only in the arguments of a system call. Anywhere else
+// the stack may move before the kernel uses the number, and go vet does not see that.
+func TestAddressesStayPointers(t *testing.T) {
+	ex := except(map[string]string{
+		"internal/kernel/fork_unsafe.go uintptr(unsafe.Pointer(p))":          "pinned",
+		"internal/kernel/probes_unsafe.go uintptr(unsafe.Pointer(&page[0]))": "memory from mmap",
+	})
+	defer ex.check(t)
+	for _, f := range source(t) {
+		if _, uses := f.imports()["unsafe"]; !uses {
+			continue
+		}
+		var direct []ast.Expr
+		for n := range ast.Preorder(f.ast) {
+			c, ok := n.(*ast.CallExpr)
+			if !ok || slices.Contains(direct, ast.Expr(c)) {
+				continue
+			}
+			if strings.Contains(types.ExprString(c.Fun), "Syscall") {
+				direct = c.Args
+			} else if text := types.ExprString(c); strings.HasPrefix(text, "uintptr(unsafe.Pointer(") && !ex.has(f.path+" "+text) {
+				t.Errorf("%s: an address is kept as a number: give the field or variable a pointer type", f.at(c.Pos()))
+			}
+		}
+	}
 }
