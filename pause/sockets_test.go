@@ -146,7 +146,7 @@ func socketPod(t *testing.T, f *opFault, p *program) (*Pod, *image.JobDir) {
 	return pod, dir
 }
 
-// ownFDs counts our descriptors.
+// ownFDs counts our descriptors. Finalizers may close those of earlier tests at any time.
 func ownFDs(t *testing.T) int {
 	t.Helper()
 	names, err := os.ReadDir("/proc/self/fd")
@@ -197,7 +197,7 @@ func TestSocketCheckpointFaults(t *testing.T) {
 				}
 			}
 			t.Logf("%d checkpoints, %d failed", e, failed)
-			if after := ownFDs(t); after != before {
+			if after := ownFDs(t); after > before {
 				t.Errorf("we have %d descriptors, had %d", after, before)
 			}
 			wantFine(t, p, cwd)
@@ -249,7 +249,7 @@ func TestSocketRollbackFaults(t *testing.T) {
 				}
 			}
 			t.Logf("%d rollbacks", gen)
-			if after := ownFDs(t); after != before {
+			if after := ownFDs(t); after > before {
 				t.Errorf("we have %d descriptors, had %d", after, before)
 			}
 			wantFine(t, p, cwd)

@@ -26,7 +26,7 @@ func benchPairs(b *testing.B, pairs, size int) (*stage, *Streams) {
 		}
 		s.arrives(c, min(size, 1<<19))
 	}
-	return s, s.ns.streams(b, nil)
+	return s, s.streams(nil)
 }
 
 func sizes() []int { return []int{0, 64 << 10, 1 << 20} }

@@ -18,7 +18,7 @@ import (
 
 func TestRestoreTwiceAndBytesBothWays(t *testing.T) {
 	s := newStage(t)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	a, b := s.pair(s.listener())
 	s.write(a, "hello ")
 	s.write(b, "salute ")
@@ -72,7 +72,7 @@ func ignoreBuffers() cmp.Option {
 // TestNewSockets restores a record none of whose sockets lives.
 func TestNewSockets(t *testing.T) {
 	s := newStage(t)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	l := s.listener()
 	a, b := s.pair(l)
 	for fd, opts := range map[int][][3]int{
@@ -171,7 +171,7 @@ func TestEndedStreams(t *testing.T) {
 	for name, fresh := range map[string]bool{"in place": false, "new": true} {
 		t.Run(name, func(t *testing.T) {
 			s := newStage(t)
-			st := s.ns.streams(t, nil)
+			st := s.streams(nil)
 			l := s.listener()
 			again := func(fds ...int) (int, int) {
 				t.Helper()
@@ -268,7 +268,7 @@ func waitState(t testing.TB, s *stage, fd int, want uint8) {
 // connections that nobody accepted.
 func TestReset(t *testing.T) {
 	s := newStage(t)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	l := s.listener()
 	a, b := s.pair(l)
 	s.write(a, "one ")
@@ -335,7 +335,7 @@ func (s *stage) urgent(fd int) {
 
 func TestObstacles(t *testing.T) {
 	s := newStage(t)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	l := s.listener()
 	a, b := s.pair(l)
 	expect := func(text string, retry bool) {
@@ -387,7 +387,7 @@ func mustAccept(t testing.TB, l int) int {
 // asked for meanwhile.
 func TestSmallBuffers(t *testing.T) {
 	s := newStage(t)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	l := s.listener()
 	a, b := s.pair(l)
 	must(t, unix.SetNonblock(a, true))
@@ -419,7 +419,7 @@ func TestSmallBuffers(t *testing.T) {
 
 func TestReleaseHasADeadline(t *testing.T) {
 	s := newStage(t)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	a, _ := s.pair(s.listener())
 	rec, err := s.capture(st)
 	must(t, err)

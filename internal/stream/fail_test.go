@@ -1,6 +1,8 @@
 package stream
 
 import (
+	"errors"
+	"math"
 	"os"
 	"strings"
 	"testing"
@@ -33,7 +35,7 @@ func TestCaptureFailures(t *testing.T) {
 	errs := 0
 	for n := 1; ; n++ {
 		hook, failed := failing(n)
-		_, err := s.capture(s.ns.streams(t, hook))
+		_, err := s.capture(s.streams(hook))
 		if err != nil {
 			errs++
 		}
@@ -62,6 +64,15 @@ func TestCaptureFailures(t *testing.T) {
 	}
 }
 
+// TestScanOfVanishedDescriptor: a frozen process loses a descriptor only by dying, which must fail the scan.
+func TestScanOfVanishedDescriptor(t *testing.T) {
+	s := newStage(t)
+	s.own(math.MaxInt32)
+	if _, err := s.capture(s.streams(nil)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want that the descriptor does not exist", err)
+	}
+}
+
 func openSockets(t testing.TB) (n int) {
 	names, err := os.ReadDir("/proc/self/fd")
 	must(t, err)
@@ -81,16 +92,16 @@ func TestRestoreFailures(t *testing.T) {
 	a, b := s.pair(l)
 	s.write(a, "in flight ")
 	s.arrives(b, 10)
-	rec, err := s.capture(s.ns.streams(t, nil))
+	rec, err := s.capture(s.streams(nil))
 	must(t, err)
 	for n := 1; ; n++ {
 		hook, failed := failing(n)
-		err := s.back(s.ns.streams(t, hook), rec, uint64(2*n))
+		err := s.back(s.streams(hook), rec, uint64(2*n))
 		if !*failed {
 			must(t, err)
 			break
 		}
-		must(t, s.back(s.ns.streams(t, nil), rec, uint64(2*n+1)))
+		must(t, s.back(s.streams(nil), rec, uint64(2*n+1)))
 		s.write(a, "future")
 		s.expect(b, "in flight future")
 		s.write(b, "back")

@@ -18,7 +18,7 @@ func TestIPv6(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStage(t)
-			st := s.ns.streams(t, nil)
+			st := s.streams(nil)
 			socket := func(family int) int {
 				fd, err := s.sys.Socket(int(s.ns.file.Fd()), family)
 				must(t, err)

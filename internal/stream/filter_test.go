@@ -69,7 +69,7 @@ func TestForget(t *testing.T) {
 	must(t, s.sys.TCPDropAll(a))
 	s.write(b, "nobody takes this")
 	s.close(b)
-	st := s.ns.streams(t, nil)
+	st := s.streams(nil)
 	must(t, st.Forget())
 	if n, err := s.sys.TCPDestroyAll(st.netns); err != nil || n != 0 {
 		t.Fatalf("%d connections are left, %v", n, err)

@@ -73,7 +73,7 @@ func TestOutside(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			h := newHub(t)
 			s := stageIn(t, h)
-			st := s.ns.streams(t, nil).Within(netip.MustParsePrefix("10.9.0.1/32"))
+			st := s.streams(nil).Within(netip.MustParsePrefix("10.9.0.1/32"))
 			fd, srv := outsideOf(t, h, s)
 			srv.do(func(end int) { s.write(end, "last words") })
 			s.arrives(fd, 10)
@@ -136,10 +136,10 @@ func TestConnectingToOutside(t *testing.T) {
 		t.Fatal(err)
 	}
 	var refusal *Refusal
-	if _, err := s.capture(s.ns.streams(t, nil).Within(netip.MustParsePrefix("10.9.0.0/24"))); !errors.As(err, &refusal) {
+	if _, err := s.capture(s.streams(nil).Within(netip.MustParsePrefix("10.9.0.0/24"))); !errors.As(err, &refusal) {
 		t.Errorf("connecting to a rank: %v", err)
 	}
-	st := s.ns.streams(t, nil).Within(netip.MustParsePrefix("10.9.0.1/32"))
+	st := s.streams(nil).Within(netip.MustParsePrefix("10.9.0.1/32"))
 	rec, err := s.capture(st)
 	must(t, err)
 	must(t, s.back(st, rec, 3))

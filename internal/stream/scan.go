@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -109,17 +108,12 @@ func (set *Set) scanProcess(p Process, inodes map[string]*end) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, sys.Close(pidfd)) }()
-	dir := procfs.Path(p.PID, "fd")
-	names, err := os.ReadDir(dir)
+	fds, err := set.streams.listFDs(p.PID)
 	if err != nil {
 		return err
 	}
-	for _, n := range names {
-		fd, err := strconv.Atoi(n.Name())
-		if err != nil {
-			return err
-		}
-		link, err := os.Readlink(dir + "/" + n.Name())
+	for _, fd := range fds {
+		link, err := os.Readlink(procfs.FDPath(p.PID, fd))
 		if err != nil {
 			return err
 		}

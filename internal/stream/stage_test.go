@@ -2,7 +2,9 @@ package stream
 
 import (
 	"errors"
+	"maps"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -84,7 +86,15 @@ func (s *stage) pair(l int) (a, b int) {
 
 func (s *stage) procs() []Process { return []Process{{PID: os.Getpid(), Rank: 0}} }
 
-// capture takes a checkpoint of all sockets of this process.
+// streams returns the package under test. This process is not frozen, so it sees only the descriptors of
+// the stage: others come and go during a scan.
+func (s *stage) streams(hook kernel.Hook) *Streams {
+	st := s.ns.streams(s.t, hook)
+	st.listFDs = func(int) ([]int, error) { return slices.Sorted(maps.Keys(s.open)), nil }
+	return st
+}
+
+// capture takes a checkpoint of all sockets of the stage.
 func (s *stage) capture(st *Streams) (*Record, error) {
 	ctx := testCtx(s.t)
 	set, err := st.Scan(ctx, s.procs())

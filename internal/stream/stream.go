@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -22,6 +23,8 @@ type Streams struct {
 	job   netip.Prefix
 	log   zerolog.Logger
 
+	listFDs func(pid int) ([]int, error) // the descriptors that Scan looks at; all must stay open meanwhile
+
 	promoted *promotions // nil unless Over
 }
 
@@ -29,7 +32,7 @@ type Streams struct {
 // namespace, for new sockets; it stays the caller's and must stay open. A
 // negative netns means that the caller itself lives in that namespace.
 func New(sys *kernel.Sys, netns int, log zerolog.Logger) *Streams {
-	return &Streams{sys: sys, netns: netns, log: log.With().Str("component", "stream").Logger()}
+	return &Streams{sys: sys, netns: netns, listFDs: procfs.FDs, log: log.With().Str("component", "stream").Logger()}
 }
 
 // Process is a frozen process of the pod.

@@ -21,7 +21,9 @@ import (
 // closed. A Set of such Streams needs no Trim, and its Record needs no marks of
 // others.
 func NewTree(sys *kernel.Sys, log zerolog.Logger) *Streams {
-	return &Streams{sys: sys, netns: -1, local: true, log: log.With().Str("component", "stream").Logger()}
+	s := New(sys, -1, log)
+	s.local = true
+	return s
 }
 
 // flow names one direction of a connection.

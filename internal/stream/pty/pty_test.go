@@ -266,7 +266,10 @@ func TestNumber(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(list)
+		return len(slices.DeleteFunc(list, func(fd string) bool { // the runtime opens and closes others
+			link, _ := os.Readlink(fd)
+			return filepath.Base(link) != "ptmx"
+		}))
 	}
 	open := func() (int, error) { return unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0) }
 	before, want := ours(), 300
