@@ -23,6 +23,7 @@ type receiver struct {
 func (r *receiver) take(o job.Output) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	name := control.Stream{Rank: o.Rank, FD: o.FD}
 	ack := control.OutputAck{Rank: o.Rank, FD: o.FD, Offset: o.Offset + int64(len(o.Data)), Gen: o.Gen}
 	if r.err == nil {
 		r.err = r.out.take(o)
@@ -30,11 +31,12 @@ func (r *receiver) take(o job.Output) {
 	if r.err != nil {
 		r.broken()
 	} else {
-		s := r.out.stream(control.Stream{Rank: o.Rank, FD: o.FD})
+		s := r.out.stream(name)
 		if ack.Offset, ack.Gen = s.Next, s.gen; s.holds() && r.timer == nil {
 			r.timer = time.AfterFunc(tornWait, r.expire)
 		}
 	}
+	r.out.unsettled.took(name, o.Gen)
 	r.acks.add(ack, len(o.Data), len(o.Data) == 0)
 }
 

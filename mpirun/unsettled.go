@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/job"
 )
 
 // settleWait is how long a replay may put off the checkpoints of a batch job. It has a limit because
@@ -19,6 +20,7 @@ var errReplaying = errors.New("the program has not caught up with its output fro
 type unsettled struct {
 	mu      sync.Mutex
 	streams map[control.Stream]replayed
+	known   map[control.Stream]job.Incarnation // the rollbacks up to this one are accounted for
 }
 
 type replayed struct {
@@ -42,6 +44,28 @@ func (u *unsettled) set(name control.Stream, is bool, printed int64) {
 		u.streams = map[control.Stream]replayed{}
 	}
 	u.streams[name] = s
+}
+
+// took records that a frame of incarnation gen has had its effect. The frames that announce rollbacks come first.
+func (u *unsettled) took(name control.Stream, gen job.Incarnation) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.known == nil {
+		u.known = map[control.Stream]job.Incarnation{}
+	}
+	u.known[name] = max(u.known[name], gen)
+}
+
+// knows reports whether all streams of a job have had a frame of incarnation inc, or of a later one.
+func (u *unsettled) knows(ranks int, inc job.Incarnation) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for r := range job.Rank(ranks) {
+		if min(u.known[control.Stream{Rank: r, FD: 1}], u.known[control.Stream{Rank: r, FD: 2}]) < inc {
+			return false
+		}
+	}
+	return true
 }
 
 // lower moves positions back so that a client that starts there loses no line. Standard error is not

@@ -35,6 +35,12 @@ var errInput = errors.New("the program has not received all of its standard inpu
 // Ranks that print much meanwhile are blocked.
 func (w *Watched) Retain() (done func()) { return w.s.acks.pause() }
 
+// Knows reports whether the pods have told how far the output of all ranks was rolled back for incarnation inc.
+// Until then, Hold may count output that the job has taken back. The first incarnation follows no rollback.
+func (w *Watched) Knows(ranks int, inc job.Incarnation) bool {
+	return inc <= 1 || w.out.unsettled.knows(ranks, inc)
+}
+
 // Hold stops the printing of output until release is called, and returns how much of it was
 // printed: an unterminated line does not count. With drop the rest is never printed, nor how
 // the job ends, as it goes on elsewhere. It may be called again.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"math/rand/v2"
+	"reflect"
 	"testing"
 	"time"
 
@@ -151,5 +152,39 @@ func TestUnreadOutputInImages(t *testing.T) {
 	epoch(s, 0)
 	if err := <-asked; err != nil {
 		t.Error(err)
+	}
+}
+
+// A reader that acknowledges hears of a new incarnation once on each connection, even if nothing was taken
+// back. Other readers, such as those of the first release, get no such frame.
+func TestIncarnationIsAnnounced(t *testing.T) {
+	x := State{Outputs: []outputState{{FD: 1}, {FD: 2}}}
+	for name, begin := range map[string]func(*Streams) error{
+		"rollback":    func(s *Streams) error { return s.PutBack(x, 2, false, nil) },
+		"restart":     func(s *Streams) error { return s.PutBack(x, 2, true, nil) },
+		"stays":       func(s *Streams) error { return s.GoOn(x, 2, false, nil) },
+		"moves":       func(s *Streams) error { return s.GoOn(x, 2, true, nil) },
+		"start again": func(s *Streams) error { return s.StartAgain(2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := running(t)
+			expect := func(c *cursor, want ...job.Output) {
+				t.Helper()
+				if got, _, _, err := s.out.next(c); err != nil || !reflect.DeepEqual(got, want) {
+					t.Errorf("frames %+v, %v; want %+v", got, err, want)
+				}
+			}
+			early, late, plain := reader(s.out, 0), reader(s.out, 0), reader(s.out, 0)
+			early.acks, late.acks, late.gen = true, true, 2
+			expect(early)
+			if err := begin(s); err != nil {
+				t.Fatal(err)
+			}
+			for _, c := range []*cursor{early, late} {
+				expect(c, job.Output{FD: 1, Gen: 2})
+				expect(c)
+			}
+			expect(plain)
+		})
 	}
 }

@@ -394,10 +394,11 @@ func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, do
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// Acknowledgements may have gone to a pod that is lost. An empty frame asks for another.
-	ask := false
+	// Such a reader also gets a frame of every stream in a new incarnation, to know that it has all rewinds.
+	ask, announce := false, false
 	if c.acks && (!c.begun || c.gen != o.gen) {
 		all, _ := o.backlog()
-		ask, c.begun = all > liveBacklog/4, true
+		ask, announce, c.begun = all > liveBacklog/4, o.gen != 0, true
 	}
 	frames = o.rewound(c)
 	done = true
@@ -430,7 +431,7 @@ func (o *outputs) next(c *cursor) (frames []job.Output, more <-chan struct{}, do
 		if due = due && n <= 0 && pos >= askAt; due {
 			delete(c.askAt, k)
 		}
-		if n > 0 || f.EOF && !c.eof[k] || due || ask && pos > s.acked {
+		if n > 0 || f.EOF && !c.eof[k] || due || announce || ask && pos > s.acked {
 			frames = append(frames, f)
 		}
 		c.eof[k] = f.EOF

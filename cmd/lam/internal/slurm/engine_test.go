@@ -50,6 +50,7 @@ func TestEndsOnNodes(t *testing.T) {
 // TestCheckpointAwaitsRecovery: the output of a launcher is marked after a recovery, that of plain ranks at once.
 // A program that has ended is not reported as a failed checkpoint, although its cluster is gone.
 func TestCheckpointAwaitsRecovery(t *testing.T) {
+	knows := func(int, job.Incarnation) bool { return true }
 	for launcher, want := range map[string]job.Incarnation{"": 2, "mpirun": 3} {
 		var asked atomic.Int64
 		mux := http.NewServeMux()
@@ -63,14 +64,36 @@ func TestCheckpointAwaitsRecovery(t *testing.T) {
 		runtime := controltest.Runtime(t)
 		stop := controltest.Serve(t, runtime, "n1", mux)
 		r := &nodesProgram{client: controltest.Client(runtime)}
-		if got, err := r.afterRecovery(t.Context(), 1); got != want || err != nil {
+		if got, err := r.afterRecovery(t.Context(), 1, knows); got != want || err != nil {
 			t.Errorf("launcher %q: incarnation %d, %v; want %d", launcher, got, err, want)
 		}
 		stop()
 		r.exited.Store(true)
-		if _, err := r.afterRecovery(t.Context(), 1); !errors.Is(err, unix.ESRCH) {
+		if _, err := r.afterRecovery(t.Context(), 1, knows); !errors.Is(err, unix.ESRCH) {
 			t.Errorf("after the end of the program: %v", err)
 		}
+	}
+}
+
+// TestCheckpointAwaitsNewsOfRollback: a recovery may be over long before mpirun hears of it. A job that has
+// ended is not waited for.
+func TestCheckpointAwaitsNewsOfRollback(t *testing.T) {
+	for state, want := range map[job.State]int{job.Running: 3, job.Failed: 1, job.Done: 1} {
+		is := control.JobDetail{Spec: job.Spec{Launcher: "mpirun", Ranks: 4}, Incarnation: 2, Own: state == job.Done}
+		is.State = state
+		mux := http.NewServeMux()
+		mux.HandleFunc("GET /v1/jobs/1", func(w http.ResponseWriter, _ *http.Request) { controltest.JSON(w, is) })
+		runtime := controltest.Runtime(t)
+		stop := controltest.Serve(t, runtime, "n1", mux)
+		r, asked := &nodesProgram{client: controltest.Client(runtime)}, 0
+		_, err := r.afterRecovery(t.Context(), 1, func(ranks int, inc job.Incarnation) bool {
+			asked++
+			return asked >= 3 && ranks == 4 && inc == 2
+		})
+		if asked != want || (err != nil) != state.Final() || errors.Is(err, unix.ESRCH) != is.Own {
+			t.Errorf("%v: %v after %d questions, want %d", state, err, asked, want)
+		}
+		stop()
 	}
 }
 

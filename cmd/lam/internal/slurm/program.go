@@ -94,7 +94,7 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if w == nil {
 		return s, errors.New("the program has not begun")
 	}
-	before, err := r.afterRecovery(ctx, w.ID)
+	before, err := r.afterRecovery(ctx, w.ID, w.Knows)
 	if err != nil {
 		return s, err
 	}
@@ -160,28 +160,33 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 }
 
 // postponeMax bounds the wait of a checkpoint for a recovery, and postponeBy is how often it asks.
-const postponeMax, postponeBy = time.Minute, time.Second
+const postponeMax, postponeBy = time.Minute, 200 * time.Millisecond
+
+var errEnded = fmt.Errorf("the program has ended: %w", unix.ESRCH)
 
 // afterRecovery returns the incarnation of a job, once its output can be marked. A launcher inside the job merges
 // lines in another order after a recovery or restart, so a checkpoint with earlier marks would be discarded.
+// knows is mpirun.Watched.Knows: the news of a rollback may arrive after the recovery has ended.
 //
-// Expected errors: unix.ESRCH if the program has ended; one if the recovery goes on; those of the client.
-func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID) (job.Incarnation, error) {
+// Expected errors: unix.ESRCH if the program has ended; one if the recovery goes on or has failed; those of the client.
+func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID, knows func(int, job.Incarnation) bool) (job.Incarnation, error) {
 	waiting, cancel := wait.WithTimeout(ctx, postponeMax)
 	defer cancel()
-	for recovered := false; !r.exited.Load(); {
+	for !r.exited.Load() {
 		is, err := r.client.Job(ctx, id)
-		recovers := is.Spec.Launcher != "" && is.State == job.Recovering
 		switch {
 		case r.exited.Load(): // that explains any error
-		case err != nil || !recovers && !recovered:
+		case err != nil, is.Spec.Launcher == "", is.State != job.Recovering && knows(is.Spec.Ranks, is.Incarnation):
 			return is.Incarnation, err
+		case is.State.Final() && is.Own:
+			return 0, errEnded
+		case is.State.Final():
+			return 0, errors.New("the job was lost in a recovery")
 		case !wait.Sleep(waiting, postponeBy):
-			return 0, errors.New("the job is still recovering; the checkpoint is tried again")
+			return 0, errors.New("the job or its output is still recovering; the checkpoint is tried again")
 		}
-		recovered = recovers // one more round, in which mpirun reads how far the output was rolled back
 	}
-	return 0, fmt.Errorf("the program has ended: %w", unix.ESRCH)
+	return 0, errEnded
 }
 
 // Remains implements batch.Remains.
