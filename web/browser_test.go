@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -29,18 +30,25 @@ func TestPageTellsAStory(t *testing.T) {
 	b.Picture("narrow", 420, "light")
 	b.Picture("wide", 1440, "light")
 
+	// Keys choose among the events that are drawn. The page asks again once it has them all, and the next
+	// steps make it draw.
+	for end := time.Now().Add(time.Minute); s.count("/v1/events") < 2; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the page does not follow the events")
+		}
+	}
+	s.set("old", "nobody leads the cluster: no answer from n1, n3, n5; this is what n2 knew last")
+	b.Await("#trouble", "Nobody leads")
+	b.Await("#answers", "Not known", "Running at 16:2", "ranks stand still") // the clock runs while the browser starts
+	b.Picture("leaderless", browsertest.Width, "light")
+	s.set("old", "")
+	b.Await("#answers", "2 recoveries")
+
 	b.Do(chromedp.Focus(chromedp.CSS("#chart")), chromedp.KeyEvent(kb.End))
 	b.Await("#reading", "epoch 10, 221 MB, 104 MB of it new; ranks stood still for 134 ms")
 	b.Do(chromedp.KeyEvent(kb.ArrowLeft), chromedp.KeyEvent(kb.ArrowLeft))
 	b.Await("#reading", "lost node n4; back to epoch 7")
 	b.Picture("keys", browsertest.Width, "light")
-
-	s.set("old", "nobody leads the cluster: no answer from n1, n3, n5; this is what n2 knew last")
-	b.Await("#trouble", "Nobody leads")
-	b.Await("#answers", "Not known", "Running at 16:23", "ranks stand still")
-	b.Picture("leaderless", browsertest.Width, "light")
-	s.set("old", "")
-	b.Await("#answers", "2 recoveries")
 
 	recovering, err := os.ReadFile("testdata/recovering.json")
 	if err != nil {

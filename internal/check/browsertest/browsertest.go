@@ -42,14 +42,18 @@ func Open(t *testing.T, address string) *Tab {
 	if err != nil {
 		t.Skip("no chromium (apt-get install chromium)")
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(exe), chromedp.UserDataDir(t.TempDir()))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(exe), chromedp.StartTimeout(0)) // ctx limits it
 	// A killed browser leaves its socket there. The path of t.TempDir is too long for one.
 	tmp, err := os.MkdirTemp("", "lam-browser")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(tmp) })
-	options = append(options, chromedp.Env("TMPDIR="+tmp))
+	t.Cleanup(func() { // its helper processes may still be writing
+		for end := time.Now().Add(patience); os.RemoveAll(tmp) != nil && time.Now().Before(end); {
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	options = append(options, chromedp.Env("TMPDIR="+tmp), chromedp.UserDataDir(filepath.Join(tmp, "profile")))
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
