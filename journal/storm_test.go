@@ -121,7 +121,7 @@ func TestKilledAnywhere(t *testing.T) {
 	tier.Engine(t)
 	for name, p := range patterns() {
 		t.Run(name, func(t *testing.T) {
-			step := 1
+			step := tier.Pick(1, 2)
 			if testing.Short() {
 				step = 4
 			}

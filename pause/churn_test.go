@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
@@ -147,7 +148,7 @@ func TestChurnAtRandom(t *testing.T) {
 			if tracksWrites() && c.wrote > churnSlot {
 				t.Errorf("the second checkpoint wrote %d bytes", c.wrote)
 			}
-			script := make([]byte, 50)
+			script := make([]byte, tier.Pick(50, 25))
 			for i := range script {
 				script[i] = ops[c.rnd.IntN(len(ops))]
 			}

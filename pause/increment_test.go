@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -17,15 +18,16 @@ import (
 // abandoned checkpoints and rollbacks. Each must hold exactly what the copy in RAM
 // holds, and what is written must be proportional to what changed.
 func TestIncrements(t *testing.T) {
+	megabytes := tier.Pick("32", "16")
 	for _, c := range []struct {
 		name    string
 		args    []string
 		backing Backing
 		part    int64 // an image adds at most 1/part of its bytes, from the second on
 	}{
-		{"big", []string{"32", "1"}, BackingCopy, 4},
-		{"big", []string{"32", "1"}, BackingFork, 4},
-		{"big", []string{"32", "1", "shared"}, BackingCopy, 4},
+		{"big", []string{megabytes, "1"}, BackingCopy, 4},
+		{"big", []string{megabytes, "1"}, BackingFork, 4},
+		{"big", []string{megabytes, "1", "shared"}, BackingCopy, 4},
 		{"mix", []string{filepath.Join(t.TempDir(), "out"), "100000000"}, BackingAuto, 1},
 	} {
 		t.Run(strings.Join(append(c.args[2:], c.name, string(c.backing)), " "), func(t *testing.T) {

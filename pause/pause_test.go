@@ -245,7 +245,7 @@ func TestRollbackRandom(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			exe := build(t, c.name)
 			want := reference(t, exe, c.steps)
-			for seed := range uint64(4) {
+			for seed := range tier.Pick[uint64](4, 2) {
 				out := filepath.Join(t.TempDir(), "out")
 				p := start(t, exe, out, c.steps)
 				var sys *kernel.Sys

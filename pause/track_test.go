@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
@@ -44,7 +45,7 @@ func TestTrackedCopies(t *testing.T) {
 			p := start(t, build(t, c.name), c.args...)
 			pod, dir := newPodBacked(t, c.sys, BackingCopy, p) // TestForkedCopies does it for forks
 			rnd := rand.New(rand.NewPCG(1, 1))
-			for e := job.Epoch(1); e <= 12; e++ {
+			for e := job.Epoch(1); e <= tier.Pick[job.Epoch](12, 6); e++ {
 				ctx := testCtx(t)
 				if err := pod.Prepare(ctx); err != nil {
 					t.Fatal(err)

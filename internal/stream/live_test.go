@@ -223,7 +223,7 @@ func TestCaptureLeavesStreams(t *testing.T) {
 			_, a, b := twoPods(t)
 			ps := pairOf(t, bin, a, b, d)
 			var most int64
-			for range 8 {
+			for range tier.Pick(8, 3) {
 				pause(20 * time.Millisecond)
 				freezeAll(ps)
 				if checkpoint(t, ps) {
@@ -251,7 +251,7 @@ func TestRollback(t *testing.T) {
 			bytes := ps[0].rec.Bytes() + ps[1].rec.Bytes()
 			thawAll(ps)
 			n := 0
-			for gen := range uint64(5) {
+			for gen := range tier.Pick[uint64](5, 3) {
 				pause(20 * time.Millisecond)
 				freezeAll(ps)
 				for _, p := range ps {

@@ -53,7 +53,7 @@ func TestPromotedUnderLoad(t *testing.T) {
 			buffers("4096 4194304 4194304")
 			promoting(t, 0, ps)
 			most := 0
-			for round := range uint64(12) {
+			for round := range tier.Pick[uint64](12, 6) {
 				pause(10 * time.Millisecond)
 				freezeAll(ps)
 				if round%4 == 3 && ps[0].soul != nil {

@@ -58,7 +58,7 @@ func TestChaos(t *testing.T) {
 		rounds = append(rounds, r.Round)
 	}
 	fmt.Printf("\n%s\n", chaos.Summary(rounds, time.Since(began)))
-	if len(rounds) > 1 && !slices.ContainsFunc(rounds, func(r chaos.Round) bool { return len(r.Faults) > 0 }) {
+	if (len(rounds) > 1 || len(rounds) == 1 && *chaosSeed == 0) && !slices.ContainsFunc(rounds, func(r chaos.Round) bool { return len(r.Faults) > 0 }) {
 		t.Error("no fault has hit anything")
 	}
 }
@@ -66,7 +66,8 @@ func TestChaos(t *testing.T) {
 // seeds yields those that the flags ask for.
 func seeds(yield func(uint64) bool) {
 	if *chaosFor == 0 && *chaosSeed == 0 {
-		slices.Values([]uint64{4, 368076})(yield) // short ones, with nine kinds of faults
+		fixed := []uint64{4, 368076} // short ones, with nine kinds of faults
+		slices.Values(tier.Pick(fixed, fixed[1:]))(yield)
 		return
 	}
 	end := time.Now().Add(*chaosFor)

@@ -29,7 +29,7 @@ func TestOwnLaunchers(t *testing.T) {
 	spawns := hasOpenMPI + " && " + orterun[0] + " --allow-run-as-root --version | awk '/ 5[.]0[.]/ { exit 1 }' || exit 1"
 	cores := min(runtime.NumCPU(), 4) // what computes has to outlast its losses on all of them
 	python, melt := mpi4py(t, 2, 600), lammps(t, 2, 14, 600*cores)
-	sample := []string{python.name, melt.name, "hydra"}
+	sample := []string{python.name, "hydra"} // TestGROMACSLosesHost has an application
 	cases := []launchedCase{
 		// One rank a node, and Open MPI's defaults. Processes that end put checkpoints off for
 		// up to 6 s, so spawn runs longer.

@@ -230,13 +230,17 @@ func TestTerminalSignals(t *testing.T) {
 	})
 }
 
-// The demonstration, with a kernel small enough for tests.
+// The demonstration, with its default kernel or, in a sample, a shorter one.
 func TestDemo(t *testing.T) {
 	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
 		tmp := c.sessions.login.TmpDir
-		out, err := c.command(10*time.Minute, "/usr/bin/env", "-u", "LAM_RUNTIME_DIR", "-u", "LAM_STATE_DIR", "lam", "demo", "--ranks", "2").CombinedOutput()
+		args := []string{"-u", "LAM_RUNTIME_DIR", "-u", "LAM_STATE_DIR", "lam", "demo", "--ranks", "2"}
+		if tier.Sampled() {
+			args = append(args, "--kernel", "ep.B")
+		}
+		out, err := c.command(10*time.Minute, "/usr/bin/env", args...).CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("EQUAL in every digit")) {
 			t.Errorf("%v\n%s", err, out)
 		}

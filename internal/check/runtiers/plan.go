@@ -38,15 +38,19 @@ var sourceOnly = []string{"internal/check/compat", "internal/check/policy"}
 // onceInSample are slow tests that a sampled run does not repeat as an ordinary user: sweeps of faults
 // and of real programs. That user still takes every fixture through checkpoint, rollback and restart.
 var onceInSample = map[string][]string{
-	"image":   {"TestCorruptions", "TestSharedCorruptions"},
-	"journal": {"TestKilledAnywhere"},
+	"image":           {"TestCorruptions", "TestSharedCorruptions"},
+	"journal":         {"TestKilledAnywhere", "TestStorm"},
+	"migrate":         {"TestFailEveryCall"},
+	"internal/stream": {"TestOneProcess", "TestOnePod", "TestStalePeer"},
 	"cmd/lam/internal/cli/proctool": {
 		"TestCheckpointFaults", "TestRollbackFaults", "TestRestartFaults", "TestImagesOfTheReleaseBefore",
 		"TestForeignPrograms", "TestForeignServersRollback", "TestFilesOfHabits",
+		"TestProgramsWithTerminals", "TestTemporaryFilesAreGone", "TestSQLite",
 	},
 	"pause": {
 		"TestCheckpointFaults", "TestSignalFaults", "TestObjectFaults", "TestLoadFaults",
 		"TestSocketCheckpointFaults", "TestSocketRollbackFaults", "TestNoLeak",
+		"TestRollbackFaults", "TestRollbackRandom",
 	},
 }
 

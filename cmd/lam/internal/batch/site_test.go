@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,21 +26,27 @@ func TestSlurm(t *testing.T) {
 	}
 	// Slurm may hesitate for two minutes to use a node that was lost, so most stories that lose
 	// nodes come last.
-	c.Beside(t,
-		slurmtest.Story{Name: "without-spare", Nodes: 4, Tell: losesWithoutSpare(2)},
-		slurmtest.Story{Name: "one-node", Nodes: 5, Tell: crossesLimits},
-		slurmtest.Story{Name: "uses-open-mpi", Nodes: 2, Tell: usesOpenMPI},
-		slurmtest.Story{Name: "shares-nodes", Nodes: 3, Tell: sharesNodes},
-		slurmtest.Story{Name: "lacks-memory", Nodes: 3, Tell: lacksMemory},
-		slurmtest.Story{Name: "changes-nodes", Nodes: 3, Tell: changesNodes},
-		slurmtest.Story{Name: "fails-preflight", Nodes: 2, Tell: failsPreflight},
-		slurmtest.Story{Name: "is-cancelled", Nodes: 3, Tell: isCancelled},
-		slurmtest.Story{Name: "loses-one-of-two", Nodes: 4, Tell: losesOneOfTwo},
-		slurmtest.Story{Name: "script-without-spare", Nodes: 4, Tell: losesWithoutSpare(0)},
-		slurmtest.Story{Name: "loses-script", Nodes: 3, Tell: losesScript},
-		slurmtest.Story{Name: "loses-node", Nodes: 3, Tell: losesNode},
-		slurmtest.Story{Name: "loses-early", Nodes: 3, Tell: losesEarly},
-	)
+	stories := []slurmtest.Story{
+		{Name: "without-spare", Nodes: 4, Tell: losesWithoutSpare(2)},
+		{Name: "one-node", Nodes: 5, Tell: crossesLimits},
+		{Name: "uses-open-mpi", Nodes: 2, Tell: usesOpenMPI},
+		{Name: "shares-nodes", Nodes: 3, Tell: sharesNodes},
+		{Name: "lacks-memory", Nodes: 3, Tell: lacksMemory},
+		{Name: "changes-nodes", Nodes: 3, Tell: changesNodes},
+		{Name: "fails-preflight", Nodes: 2, Tell: failsPreflight},
+		{Name: "is-cancelled", Nodes: 3, Tell: isCancelled},
+		{Name: "loses-one-of-two", Nodes: 4, Tell: losesOneOfTwo},
+		{Name: "script-without-spare", Nodes: 4, Tell: losesWithoutSpare(0)},
+		{Name: "loses-script", Nodes: 3, Tell: losesScript},
+		{Name: "loses-node", Nodes: 3, Tell: losesNode},
+		{Name: "loses-early", Nodes: 3, Tell: losesEarly},
+	}
+	if tier.Sampled() { // these combine what without-spare, loses-script and shares-nodes show
+		stories = slices.DeleteFunc(stories, func(s slurmtest.Story) bool {
+			return s.Name == "loses-one-of-two" || s.Name == "script-without-spare"
+		})
+	}
+	c.Beside(t, stories...)
 }
 
 // undisturbed returns what ranks of a program print that MPICH's own launcher runs in a directory.

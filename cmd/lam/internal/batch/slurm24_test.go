@@ -18,7 +18,6 @@ func TestSlurm24(t *testing.T) {
 	c := slurmtest.Slurm24.StartSite(t, 9, "KillWait=60")
 	install(t, c.Dir)
 	stories := []slurmtest.Story{
-		{Name: "gromacs", Nodes: 2, Tell: gromacsCrossesLimit},
 		{Name: "mpich5", Nodes: 2, Tell: mpich5CrossesLimit},
 		{Name: "all-cores", Nodes: 2, Tell: getsAllCores},
 		{Name: "export-none", Nodes: 1, Tell: exportsNothing},
@@ -27,6 +26,7 @@ func TestSlurm24(t *testing.T) {
 	}
 	if !tier.Sampled() { // on one node, an MPI that the last checkpoint ends cannot remove its files
 		stories = append(stories,
+			slurmtest.Story{Name: "gromacs", Nodes: 2, Tell: gromacsCrossesLimit},
 			slurmtest.Story{Name: "doctor", Nodes: 1, Tell: consultsDoctor},
 			slurmtest.Story{Name: "script-preflight", Nodes: 1, Tell: scriptFailsPreflight},
 			slurmtest.Story{Name: "gromacs-one-node", Nodes: 1, Tell: gromacsCrossesLimit, Leaves: `/dev/shm/vader_segment.*`},

@@ -21,7 +21,7 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 	// How many fixtures each has. fee3cae is no release, but its images of version 2 have more kinds
 	// of state than those of the first.
 	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Latest: 27}
-	for _, commit := range append(release.All(), "fee3cae") {
+	for _, commit := range tier.Pick(append(release.All(), "fee3cae"), release.All()) {
 		t.Run(string(commit), func(t *testing.T) {
 			// Its own fixtures: it may not know what newer ones have.
 			sources := filepath.Join(commit.Source(t), "internal/cli/proctool/testdata")

@@ -100,6 +100,9 @@ func foreigners() []foreign {
 func TestForeignPrograms(t *testing.T) {
 	tier.Engine(t)
 	for _, f := range foreigners() {
+		if tier.Sampled() && (f.name == "xz" || f.name == "bc") { // perl has one thread, too
+			continue
+		}
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath(f.needs); err != nil {
