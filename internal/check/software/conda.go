@@ -53,6 +53,12 @@ func OpenMPI5(t testing.TB) MPI {
 	return mpiAt(Conda(t, "openmpi5", "openmpi=5.0"))
 }
 
+// MVAPICH returns MVAPICH 4.1, in the build that links libfabric dynamically. Later ones have it built in.
+func MVAPICH(t testing.TB) MPI {
+	t.Helper()
+	return mpiAt(Conda(t, "mvapich", "mvapich=4.1=*_0"))
+}
+
 // IntelMPI returns Intel MPI. conda-forge has only its runtime, so programs are compiled with the
 // header of MPICH, whose ABI it shares.
 func IntelMPI(t testing.TB) MPI {
