@@ -31,6 +31,9 @@ const (
 	OutputLive      = "live"      // forward at once
 	OutputCommitted = "committed" // forward with the epoch that covers it
 
+	FabricRDMA   = "rdma"   // lampause's libfabric provider, over verbs
+	FabricSocket = "socket" // the same over TCP
+
 	SignalNone = "none" // no signal takes a checkpoint
 )
 
@@ -106,6 +109,8 @@ type Spec struct {
 	StdinRank    Rank          `json:"stdin_rank,omitempty"` // the rank that reads the standard input
 
 	PromoteMPIOnly bool `json:"promote_mpi_only,omitempty"` // with Promote: only those between processes that have loaded an MPI library
+
+	Fabric string `json:"fabric,omitempty"` // Fabric*; empty = the MPI's own TCP
 
 	FilesExempt     []string `json:"files_exempt,omitempty"`            // patterns for Exempt: never rolled back, and never reported
 	FilesAsideLimit int64    `json:"files_aside_limit_bytes,omitempty"` // budget for what rollbacks set aside, 0 = the default
@@ -225,6 +230,7 @@ func (s *Spec) Validate() error {
 	}{
 		{"launcher", s.Launcher, []string{"", LauncherOpenMPI, LauncherHydra, LauncherNone}},
 		{"checkpoint signal", s.CkptSignal, append(CkptSignals(), "")},
+		{"fabric", s.Fabric, []string{"", FabricRDMA, FabricSocket}},
 		{"class", s.Class, []string{"", ClassLow, ClassNormal, ClassUrgent}},
 		{"map-by", s.MapBy, []string{MapByBlock, MapByNode}},
 		{"rank-by", s.RankBy, []string{"", MapByBlock, MapByNode}},

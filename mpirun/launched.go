@@ -1,6 +1,7 @@
 package mpirun
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -184,7 +185,7 @@ func (l *launched) spec(ctx context.Context, environ []string, dir string) (job.
 		return job.Spec{}, err
 	}
 	search := getenv(env, "LD_LIBRARY_PATH")
-	if err := l.by.suits(path, search); err != nil {
+	if err := cmp.Or(l.by.suits(path, search), l.suitsFabric(path, env)); err != nil {
 		return job.Spec{}, err
 	}
 	with, err := l.by.find(ctx, path, search)
@@ -197,6 +198,9 @@ func (l *launched) spec(ctx context.Context, environ []string, dir string) (job.
 	}
 	if l.name == "" {
 		l.name = nameAfter(path)
+	}
+	if l.fabric != "" {
+		keepPreloaded(l.args)
 	}
 	env = append(env, rankenv.FromFiles(env, with)...)
 	spec := l.options.spec(job.Program{Ranks: 1, Argv: append([]string{with}, l.args...), Env: env, Dir: dir}, hosts)

@@ -63,6 +63,7 @@ type options struct {
 	class        string // "": normal
 	preflight    bool
 	promote      string // promoteAuto, promoteAll or promoteOff
+	fabric       string // "": none
 }
 
 // everywhere reports whether a number of ranks per node was given, but no total.
@@ -203,6 +204,7 @@ func lamOptions() []option {
 			return err
 		})},
 		{names: []string{"preflight"}, help: "take a first checkpoint at once and rebuild it on trial; end if either fails", set: flag(func(o *options) { o.preflight = true })},
+		{names: []string{"fabric"}, values: []string{"rdma|socket|off"}, env: "LAM_FABRIC", help: "send MPI's messages through lampause's libfabric provider: over InfiniBand or RoCE, or over TCP. The MPI must load libfabric.so.1; see docs/rdma.md (default off)", set: one(setFabric)},
 		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "on a tap network, move connections between nodes to the hosts' own TCP: those of MPI processes, all, or none; see below (default auto)", set: one(func(o *options, v string) error {
 			return word(&o.promote, v, promoteAuto, promoteAll, promoteOff)
 		})},

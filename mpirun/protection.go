@@ -47,6 +47,7 @@ func (s *session) tellProtection(ctx context.Context) {
 			s.note(yieldText(s.id, p))
 		}
 		known = p
+		s.tellWarnings(p.Warnings)
 		if text := exposed.outside(p.Outside); text != "" {
 			s.note(text)
 		}
@@ -65,6 +66,15 @@ func (s *session) tellProtection(ctx context.Context) {
 		if text := exposed.text(p); text != "" {
 			s.note(text)
 		}
+	}
+}
+
+// tellWarnings prints those of all warnings about the job that are new.
+func (s *session) tellWarnings(all []string) {
+	s.warnMu.Lock()
+	defer s.warnMu.Unlock()
+	for ; s.warned < len(all); s.warned++ {
+		s.note(fmt.Sprintf("job %v: %s", s.id, all[s.warned]))
 	}
 }
 

@@ -34,6 +34,8 @@ func (p Process) launcherLine(ctx context.Context, args []string) (argv []string
 		var w flagWord
 		if w, args = cutFlag(args, anyValues); !isOurs(w, lamOptions()) {
 			flags = append(flags, w)
+		} else if err := p.checkScriptFabric(w); err != nil {
+			return nil, err
 		}
 	}
 	if len(args) > 0 && args[0] == "--" {

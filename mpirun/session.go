@@ -68,6 +68,8 @@ type session struct {
 	expired  atomic.Bool // the job was ended by limit
 	jobEnded chan struct{}
 	reported chan struct{} // closed when tellProtection has returned
+	warnMu   sync.Mutex    // guards warned; taken before noteMu
+	warned   int           // warnings that were printed
 }
 
 // note prints one line on stderr, on a line of its own.
@@ -167,6 +169,7 @@ func (s *session) run(ctx context.Context) int {
 	}
 	s.flow.begin()
 	return patiently(session, code, func() int {
+		s.tellWarnings(ended.Warnings)
 		for _, l := range lines {
 			s.note(l)
 		}

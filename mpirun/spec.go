@@ -22,7 +22,7 @@ import (
 //
 // Expected errors: *apierror.Error with the exit code for what is wrong.
 func buildSpec(o *options, environ []string, dir string) (job.Spec, error) {
-	first, err := buildProgram(o.program, environ, dir)
+	first, err := o.buildProgram(o.program, environ, dir)
 	if err != nil {
 		return job.Spec{}, err
 	}
@@ -35,7 +35,7 @@ func buildSpec(o *options, environ []string, dir string) (job.Spec, error) {
 	}
 	spec := o.spec(first, hosts)
 	for _, p := range o.more {
-		next, err := buildProgram(p, environ, dir)
+		next, err := o.buildProgram(p, environ, dir)
 		if err != nil {
 			return job.Spec{}, err
 		}
@@ -68,7 +68,7 @@ func (o options) spec(first job.Program, hosts []job.HostSlots) job.Spec {
 		Ranks: first.Ranks, PPN: o.ppn, MapBy: o.mapBy, RankBy: o.rankBy, Bind: o.binding(), Hosts: hosts, Spares: o.spares,
 		CkptInterval: o.ckpt, CkptAuto: o.ckptAuto, CkptSignal: o.ckptSignal, OnFailure: o.onFailure, NoSpare: o.noSpare, NoQuorum: o.noQuorum, Replicas: o.replicas, Class: o.class,
 		Files: o.files, Backing: o.backing, Output: o.output, CrashRetries: o.crashRetries, Preflight: o.preflight, StdinRank: job.Rank(o.stdinRank),
-		Promote: o.promote != promoteOff, PromoteMPIOnly: o.promote == promoteAuto,
+		Promote: o.promote != promoteOff, PromoteMPIOnly: o.promote == promoteAuto, Fabric: o.fabric,
 	}
 }
 
@@ -95,9 +95,12 @@ func nameAfter(path string) string {
 }
 
 // buildProgram finds a program and completes what it gets.
-func buildProgram(p program, environ []string, dir string) (job.Program, error) {
+func (o *options) buildProgram(p program, environ []string, dir string) (job.Program, error) {
 	if err := settable(p, environ); err != nil {
 		return job.Program{}, err
+	}
+	if o.fabric != "" {
+		p = withFabricSettings(p, environ)
 	}
 	env := environment(p, environ)
 	if p.dir != "" {
@@ -111,7 +114,7 @@ func buildProgram(p program, environ []string, dir string) (job.Program, error) 
 	if err != nil {
 		return job.Program{}, err
 	}
-	if err := servedMPI(path, env); err != nil {
+	if err := cmp.Or(servedMPI(path, env), o.suitsFabric(path, env)); err != nil {
 		return job.Program{}, err
 	}
 	return job.Program{Ranks: max(p.ranks, 1), Argv: append([]string{path}, p.words[1:]...), Arg0: p.words[0], Env: env, Dir: dir}, nil

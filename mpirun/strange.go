@@ -36,14 +36,14 @@ func strange(nodes []control.Node, spec *job.Spec) []string {
 // have instead.
 func idleLinks(taken []control.Node, spec *job.Spec) []string {
 	have := slices.DeleteFunc(slices.Clone(taken), func(n control.Node) bool { return len(n.RDMA) == 0 })
-	if len(have) < 2 || !spreads(taken, spec) {
+	if spec.Fabric != "" || len(have) < 2 || !spreads(taken, spec) {
 		return nil
 	}
 	text := fmt.Sprintf("ranks of different nodes talk by TCP, not by %s", have[0].RDMA[0])
 	if tcp := have[0].TCP; tcp != (job.Speed{}) {
 		text += fmt.Sprintf("; TCP had %v between the hosts when they were booted", tcp)
 	}
-	return []string{text}
+	return []string{text + "; see --fabric rdma"}
 }
 
 // spreads reports whether a job needs more than one of its nodes.
@@ -82,6 +82,9 @@ const (
 func promotion(nodes []control.Node, spec *job.Spec) (text string) {
 	asked := spec.Promote && !spec.PromoteMPIOnly
 	switch {
+	case spec.Fabric != "":
+		spec.Promote = false
+		text = "--promote has no effect: with --fabric, connections are closed at every checkpoint"
 	case !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Network == "tap" }):
 		spec.Promote = false
 		text = "--promote has no effect: this cluster already uses the kernel's network, without a switch in user space"

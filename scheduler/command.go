@@ -45,6 +45,7 @@ type Command struct {
 	Late    *Late    `json:"late,omitempty"`
 	Stay    *Stay    `json:"stay,omitempty"`
 	Object  *Object  `json:"object,omitempty"`
+	Warn    *Warn    `json:"warn,omitempty"`
 }
 
 // Join adds a node, or reports a restart of its lamd (higher Session) or of the node itself (higher Boot: the
@@ -308,6 +309,13 @@ type Silence struct {
 type Stay struct {
 	Job    job.ID `json:"job"`
 	Reason string `json:"reason"`
+}
+
+// Warn passes on a pod's warning to the user of a job, unless it is a repeat or one too many.
+type Warn struct {
+	Job  job.ID     `json:"job"`
+	Node job.NodeID `json:"node"`
+	Text string     `json:"text"`
 }
 
 // Object reports that a program's callback failed after a checkpoint or a recovery. The job keeps running.

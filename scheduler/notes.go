@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -65,4 +67,15 @@ func Plain(reason string) string {
 		parts = append(parts, strings.Join(words, ": "))
 	}
 	return strings.Join(parts, "; ")
+}
+
+func (t *txn) warn(c *Warn) *apierror.Error {
+	j, r := t.live(c.Job, 0)
+	if r != nil || !usertext.IsNews(j.Warnings, c.Text) {
+		return r
+	}
+	j.Warnings = append(slices.Clip(j.Warnings), c.Text)
+	t.event(Event{Name: "job.warning", Job: j.ID, Node: c.Node, Data: map[string]any{"reason": c.Text}})
+	t.changed(j.ID)
+	return nil
 }

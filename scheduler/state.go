@@ -118,6 +118,7 @@ type Job struct {
 	Backlogs    []Backlog  `json:"backlogs,omitempty"`    // those that are full; replaced, never changed
 	Stays       string     `json:"stays,omitempty"`       // see Stay; since the last Drain of one of its nodes
 	Notes       []job.Note `json:"notes,omitempty"`       // what recoveries could not put back, see WorstNotes
+	Warnings    []string   `json:"warnings,omitempty"`    // see Warn; oldest first
 	ExitCode    *int       `json:"exit_code,omitempty"`   // set when the job ended
 	Reason      string     `json:"reason,omitempty"`      // why it ended, when not by itself
 	Exits       []job.Exit `json:"exits,omitempty"`

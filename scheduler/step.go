@@ -113,6 +113,8 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return nil
 	case c.Object != nil:
 		return t.object(c.Object)
+	case c.Warn != nil:
+		return t.warn(c.Warn)
 	case c.Note != nil:
 		e := c.Note.Event
 		t.event(e)

@@ -181,6 +181,8 @@ type Ended struct {
 	Summary  string `json:"summary,omitempty"` // one line after recoveries
 	// Notes are lines about what recoveries could not put back, worst first.
 	Notes []string `json:"notes,omitempty"`
+
+	Warnings []string `json:"warnings,omitempty"` // as of Protection
 }
 
 // Event is a line of `lam events`. Data holds the fields named in

@@ -41,6 +41,8 @@ type Protection struct {
 
 	Stranded string `json:"stranded,omitempty"` // which ranks cannot leave drained nodes, and why; "" when all can
 
+	Warnings []string `json:"warnings,omitempty"` // about its ranks, oldest first
+
 	Reports  []RecoveryReport `json:"reports,omitempty"`  // those after the event that the caller named, oldest first
 	Reported uint64           `json:"reported,omitempty"` // number of the event to name in the next request
 }
@@ -95,6 +97,7 @@ func (c *Client) Protection(ctx context.Context, id job.ID, known Protection) (P
 	defer cancel()
 	q := url.Values{"known": {known.Exposed}, "unfit": {known.UnfitNodes()}, "silent": {known.Silent}, "shared": {known.SharedNodes}, "outside": {known.OutsideHosts()}, "every": {known.Pace.Every.String()}, "stay": {known.StayMark()}, "stranded": {known.Stranded}, "yields": {known.YieldsTo.String()}}
 	q.Set("reported", strconv.FormatUint(known.Reported, 10))
+	q.Set("warnings", strconv.Itoa(len(known.Warnings)))
 	var p Protection
 	err := c.call(ctx, request{method: http.MethodGet, path: jobPath(id, "/protection?"+q.Encode()), again: true}, &p)
 	return p, err

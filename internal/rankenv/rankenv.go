@@ -19,6 +19,7 @@ import (
 type Target struct {
 	Pod      bool              // in a pod, which has a network of its own
 	Launcher *Launcher         // in a pod: the job has its own launcher; nil if the pod starts the ranks
+	Fabric   string            // in a pod: job.Spec.Fabric
 	Set      map[string]string // further variables, which replace inherited ones
 	Defaults map[string]string // further variables, unless they are inherited
 }
@@ -52,6 +53,7 @@ func Make(env []string, t Target) []string {
 	v.selectUCX(t)
 	v.selectLibfabric(t)
 	v.selectOpenMPI(t)
+	v.selectFabric(t)
 	maps.Copy(v, t.Set)
 	for key, value := range t.Defaults {
 		v.setDefault(key, value)
@@ -64,6 +66,7 @@ func Make(env []string, t Target) []string {
 func ForTask(env map[string]string, pod bool) {
 	v, t := vars(env), Target{Pod: pod}
 	if pod {
+		t.Fabric = v.fabric()
 		v.renameInterfaces()
 		maps.Copy(v, job.FixedEnv())
 	}
@@ -71,6 +74,7 @@ func ForTask(env map[string]string, pod bool) {
 	v.selectUCX(t)
 	v.selectLibfabric(t)
 	v.selectOpenMPI(t)
+	v.selectFabric(t)
 }
 
 // vars is an environment by name.

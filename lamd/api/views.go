@@ -145,7 +145,7 @@ func endedView(j *scheduler.Job) control.Ended {
 	if j.Recoveries > 0 {
 		e.Summary = summary(j)
 	}
-	e.Notes = notesText(j)
+	e.Notes, e.Warnings = notesText(j), j.Warnings
 	if away := j.Away(); len(away) > 0 {
 		e.Notes = append(e.Notes, fmt.Sprintf("job %d (%s): do not resume %s: replaced ranks there could still write to the job's files; power off or reboot instead", j.ID, j.Spec.Name, job.NodeList(away)))
 	}

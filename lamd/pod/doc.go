@@ -39,6 +39,7 @@
 //	lease     whether the ranks may compute
 //	record    what is reported of the ranks: events, exits
 //	consent   programs that take part in their checkpoints
+//	fabric    the socket for the provider of --fabric
 //
 // This package has the start of a supervisor (start.go, main.go), what each op does to the parts
 // (ops.go, extra.go), the handling of their events (events.go), and the protocol (httpapi.go,

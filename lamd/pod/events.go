@@ -37,6 +37,9 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 			return // the pod is lost, and the pod that replaces it looks again
 		}
 	}
+	if exit.Status() != 0 || len(s.exits.All()) == len(s.spec.Placement.Ranks) {
+		s.warnUnusedFabric()
+	}
 	ev := podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit}
 	if notes := s.changedReads(context.Background()); len(notes) > 0 {
 		ev.Notes = &notes

@@ -30,6 +30,7 @@ import (
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/pod/consent"
 	"github.com/lampause/lampause/lamd/pod/engine"
+	"github.com/lampause/lampause/lamd/pod/fabric"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/lease"
@@ -66,7 +67,8 @@ type supervisor struct {
 	watch   *network.Watch
 
 	consent *consent.Programs
-	board   meter.Board // progress of ops
+	fabric  *fabric.Server // nil unless the job has one
+	board   meter.Board    // progress of ops
 
 	end context.CancelCauseFunc
 
@@ -191,6 +193,9 @@ func (s *supervisor) makeParts() error {
 	if s.consent, err = consent.New(s.takingPart()); err != nil {
 		return err
 	}
+	if err := s.listenFabric(); err != nil {
+		return err
+	}
 	s.exits = record.NewExits(filepath.Join(s.dir, exitsFile))
 	s.phases = phase.New(phase.Config{
 		Header: s.spec.Header, Restore: s.spec.Restore, Work: s, Now: lease.Now, Log: s.log,
@@ -261,6 +266,10 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.consent.Run(ctx) })
 	g.Go(func() error { return s.engine.Run(ctx, s.phases.Idle) })
 	g.Go(func() error { return s.procs.Watch(ctx, s.tellEnd) })
+	if s.fabric != nil {
+		g.Go(func() error { return s.fabric.Run(ctx) })
+		g.Go(func() error { return s.watchFabric(ctx) })
+	}
 	if len(s.scriptOutputs()) > 0 {
 		g.Go(func() error { return s.stdio.ServeFlushes(ctx) })
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -28,6 +29,9 @@ func (c *conductor) report(ev PodReport) {
 		return // read before, or of an earlier build of the pod
 	}
 	c.seen[key] = ev.Event.Seq
+	if ev.Event.Kind == "warning" && usertext.IsNews(c.j.Warnings, ev.Event.Text) { // no recovery voids it: a pod says it once
+		c.l.propose(&scope{}, scheduler.Command{Warn: &scheduler.Warn{Job: c.id, Node: ev.Node, Text: ev.Event.Text}}, func(Done) {})
+	}
 	if ev.Event.Incarnation != c.j.Incarnation || c.mode == ending {
 		return
 	}

@@ -19,6 +19,8 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_PBS_AFTER":      "set for a successor job",
 		"LAM_PBS_CHAIN":      "set for a successor job",
 		"LAM_BIN":            "for tests and benchmarks",
+		"LAM_FABRIC_ADDRESS": "kept from the ranks",
+		"LAM_FABRIC_POD":     "set for the ranks",
 		"LAM_HOSTFILE":       "set for the ranks",
 		"LAM_NODE":           "set for a health check",
 		"LAM_SCRIPT":         "set for a protected script",

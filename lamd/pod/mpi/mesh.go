@@ -32,6 +32,9 @@ func (l *Library) Started(ends map[job.Rank]int) error {
 		return nil
 	}
 	elsewhere := l.cfg.Pod.Spec.Ranks - len(l.cfg.Pod.Placement.Ranks)
+	if l.cfg.Pod.Spec.Fabric != "" { // the provider connects on demand, and has closed its connections
+		elsewhere = 0
+	}
 	pids := l.cfg.Running()
 	leaving := l.Leaving()
 	for r, phase := range l.Phases() {

@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
@@ -34,6 +37,7 @@ const (
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint
 	Waits       = "waits"        // a checkpoint waits for such a program
 	Objects     = "objects"      // such a program did not handle a checkpoint or a recovery properly
+	Warning     = "warning"      // for the user; the ranks run on
 )
 
 // Events is the stream of what a supervisor reports upwards. Safe for
@@ -43,6 +47,7 @@ type Events struct {
 	events  []podapi.Event
 	changed chan struct{} // closed and replaced when an event comes
 	inc     job.Incarnation
+	warned  []string
 }
 
 // NewEvents returns a log without events; the next ones are of incarnation inc.
@@ -58,6 +63,20 @@ func (l *Events) Add(e podapi.Event) {
 	l.events = append(l.events, e)
 	close(l.changed)
 	l.changed = make(chan struct{})
+}
+
+// Warn adds a Warning, unless it is a repeat or one too many. text may come from a rank.
+func (l *Events) Warn(text string) {
+	text = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool { return !unicode.IsPrint(r) }), " ")
+	l.mu.Lock()
+	news := usertext.IsNews(l.warned, text)
+	if news {
+		l.warned = append(l.warned, text)
+	}
+	l.mu.Unlock()
+	if news {
+		l.Add(podapi.Event{Kind: Warning, Text: text})
+	}
 }
 
 // SetIncarnation sets the incarnation of subsequent events.

@@ -48,6 +48,7 @@ type batchOptions struct {
 	spares           int            // of srun on several nodes
 	ports            string         // likewise: the range from which its clusters take their ports
 	promotion        promotion      // likewise
+	fabric           fabric         // likewise
 	cluster          *slurm.OnNodes // of the program there; nil: it runs here
 	script           batch.Script   // nil unless the program is the whole batch script
 	passWarning      bool           // as in script.Script

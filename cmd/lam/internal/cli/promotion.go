@@ -36,5 +36,8 @@ func (o *batchOptions) mpirunFlags() []string {
 	if o.promotion != "" {
 		flags = append(flags, "--promotion="+string(o.promotion))
 	}
+	if o.fabric != "" {
+		flags = append(flags, "--fabric="+string(o.fabric))
+	}
 	return flags
 }

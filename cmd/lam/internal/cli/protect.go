@@ -42,6 +42,7 @@ func (o *batchOptions) scriptFlags() *pflag.FlagSet {
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	f.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
 	o.promotion.addTo(f)
+	o.fabric.addTo(f)
 	f.BoolVar(&o.passWarning, "lam-pass-warning", false, "pass on the signal that sbatch --signal sends before the time limit")
 	return f
 }

@@ -47,6 +47,7 @@ func newSrun(a *App) *cobra.Command {
 	own.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	own.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
 	o.promotion.addTo(own)
+	o.fabric.addTo(own)
 	cmd := &cobra.Command{
 		Use:                "srun [OPTIONS] PROGRAM [ARG]...",
 		Short:              "Run a program that outlives the time limit of its Slurm job",

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
 	"github.com/lampause/lampause/cmd/lam/internal/step/options"
 	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/process/wishes"
 )
 
 // exportItem is a part of the value of --export. Quotes protect commas.
@@ -28,6 +29,9 @@ func (p *Plan) exported() map[string]string {
 		ours := variables(rankenv.Make(nil, rankenv.Target{}))
 		maps.Copy(ours, variables(rankenv.Make(nil, rankenv.Target{Pod: true, Launcher: &rankenv.Launcher{}})))
 		delete(ours, "PATH")
+		if env[rankenv.FabricVariable] != "" { // the provider takes part in checkpoints
+			ours[wishes.Env] = ""
+		}
 		maps.DeleteFunc(env, func(name, _ string) bool {
 			_, needed := ours[name]
 			return !needed && name != "TMPDIR" && !strings.HasPrefix(name, "SLURM") && !strings.HasPrefix(name, "LAM_")

@@ -121,6 +121,7 @@ func launcherEnv(env []string, launcher string, inPod bool) []string {
 	env = slices.DeleteFunc(slices.Clone(env), notForLauncher.MatchString)
 	if inPod {
 		target.Launcher = &rankenv.Launcher{Bin: remote.Bin, Agent: remote.Agent}
+		target.Fabric = rankenv.FabricOf(env)
 		env = append(env, rankenv.FromFiles(env, launcher)...)
 	}
 	return append(slices.DeleteFunc(rankenv.Make(env, target), notForLauncher.MatchString), "OMPI_MCA_odls_base_sigkill_timeout=0")

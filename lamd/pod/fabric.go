@@ -1,0 +1,54 @@
+package pod
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/pod/fabric"
+	"github.com/lampause/lampause/lamd/pod/mpi"
+)
+
+// listenFabric makes the socket for the provider, if the job has one.
+func (s *supervisor) listenFabric() (err error) {
+	if s.spec.Spec.Fabric != "" {
+		s.fabric, err = fabric.Listen(fabric.Config{
+			Name: rankenv.FabricSocket, Warn: s.events.Warn, Incarnation: func() job.Incarnation { return s.currentHeader().Incarnation },
+		})
+	}
+	return err
+}
+
+// fabricUnused reports whether the job has a provider that nothing has opened. The first pod speaks for all, unless
+// it was rebuilt and so does not know the past.
+func (s *supervisor) fabricUnused() bool {
+	return s.fabric != nil && !s.fabric.Asked() && s.spec.Placement.Pod == 0 && !s.spec.Restore
+}
+
+// warnUnusedFabric covers the programs that mpirun cannot inspect, such as those of a script.
+func (s *supervisor) warnUnusedFabric() {
+	if s.fabricUnused() {
+		s.events.Warn(fmt.Sprintf("no rank on %s has used --fabric %s: that takes an MPI which loads libfabric.so.1", s.spec.Node, s.spec.Spec.Fabric))
+	}
+}
+
+// initMax is how long a process may take from loading its MPI to opening the provider.
+const initMax = 30 * time.Second
+
+// watchFabric warns of an unused provider without waiting for the end of a long job.
+func (s *supervisor) watchFabric(ctx context.Context) error {
+	loaded := false
+	for s.fabricUnused() && wait.Sleep(ctx, initMax) {
+		if loaded && !s.procs.Holds.Any() {
+			s.warnUnusedFabric()
+			break
+		}
+		loaded = slices.ContainsFunc(slices.Collect(maps.Keys(s.procs.Everybody())), mpi.LoadedBy)
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+// Package fabric answers the libfabric provider that --fabric loads into the ranks of a pod.
+//
+// A connection carries one line. "incarnation" is answered by that of the job, in decimal; the provider uses it to
+// drop the frames of ranks that were replaced. "warn TEXT" is for the user, and has no answer.
+package fabric
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+)
+
+const (
+	longestLine = 512 // bytes; the rest of a warning is cut off
+	mostClients = 256 // at a time; others wait in the backlog
+	patience    = 10 * time.Second
+)
+
+// Config is what a Server needs. The functions are called concurrently.
+type Config struct {
+	Name        string // of the socket
+	Incarnation func() job.Incarnation
+	Warn        func(text string)
+}
+
+// Server is the supervisor's side. Safe for concurrent use.
+type Server struct {
+	cfg      Config
+	listener *net.UnixListener
+	asked    atomic.Bool
+}
+
+// Listen makes the socket in the caller's network namespace. Run closes it.
+func Listen(cfg Config) (*Server, error) {
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: cfg.Name})
+	if err != nil {
+		return nil, fmt.Errorf("socket for --fabric: %w", err)
+	}
+	return &Server{cfg: cfg, listener: l}, nil
+}
+
+// Asked reports whether any process has opened the provider.
+func (s *Server) Asked() bool { return s.asked.Load() }
+
+// Run serves until ctx ends.
+func (s *Server) Run(ctx context.Context) error {
+	context.AfterFunc(ctx, func() { _ = s.listener.Close() })
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	for slots := make(chan struct{}, mostClients); ctx.Err() == nil; {
+		conn, err := s.listener.Accept()
+		if err != nil { // a lack of descriptors passes
+			wait.Sleep(ctx, 100*time.Millisecond)
+			continue
+		}
+		slots <- struct{}{}
+		clients.Go(func() {
+			s.answer(ctx, conn)
+			<-slots
+		})
+	}
+	return ctx.Err()
+}
+
+func (s *Server) answer(ctx context.Context, conn net.Conn) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	line, _ := bufio.NewReader(io.LimitReader(conn, longestLine)).ReadString('\n') // part of a warning is better than none
+	if text, ok := strings.CutPrefix(line, "warn "); ok {
+		s.cfg.Warn(text)
+	} else if line == "incarnation\n" {
+		s.asked.Store(true)
+		_, _ = fmt.Fprintf(conn, "%d\n", s.cfg.Incarnation()) // the provider asks again
+	}
+}

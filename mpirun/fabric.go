@@ -1,0 +1,74 @@
+package mpirun
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/job"
+)
+
+// fabricOff is the value of --fabric that overrules a preset.
+const fabricOff = "off"
+
+func setFabric(o *options, v string) error {
+	err := word(&o.fabric, v, job.FabricRDMA, job.FabricSocket, fabricOff)
+	if v == fabricOff {
+		o.fabric = ""
+	}
+	return err
+}
+
+// suitsFabric refuses a program whose MPI cannot use --fabric. The pods report those that a script starts.
+//
+// Expected errors: *apierror.Error with job.ExitUsage.
+func (o *options) suitsFabric(path string, env []string) error {
+	if o.fabric == "" {
+		return nil
+	}
+	if lib := mpilib.WithoutLibfabric(path, getenv(env, "LD_LIBRARY_PATH")); lib != "" {
+		return fail(job.ExitUsage, "program %s: its MPI (%s) does not load libfabric.so.1, which --fabric %s needs; use one that does, or --fabric off", path, lib, o.fabric)
+	}
+	return nil
+}
+
+// withFabricSettings passes on the user's settings of the provider, even under -envnone or -envlist.
+func withFabricSettings(p program, environ []string) program {
+	settings := slices.DeleteFunc(slices.Clone(environ), func(kv string) bool { return !strings.HasPrefix(kv, "LAM_FABRIC_") })
+	p.exports = append(settings, p.exports...)
+	return p
+}
+
+// keepPreloaded adds the provider where a launcher's command line sets LD_PRELOAD for the ranks.
+func keepPreloaded(args []string) {
+	for i := 1; i < len(args); i++ {
+		if !slices.Contains([]string{"x", "env", "genv"}, strings.TrimLeft(args[i-1], "-")) {
+			continue
+		}
+		if list, ok := strings.CutPrefix(args[i], "LD_PRELOAD="); ok {
+			args[i] = "LD_PRELOAD=" + rankenv.PreloadFabric(list)
+		} else if args[i] == "LD_PRELOAD" && strings.HasSuffix(args[i-1], "env") && i+1 < len(args) {
+			args[i+1] = rankenv.PreloadFabric(args[i+1])
+		}
+	}
+}
+
+// checkScriptFabric refuses a --fabric inside a protected script on several nodes that differs from the script's.
+// On one node no message leaves shared memory, so every value is right.
+//
+// Expected errors: *apierror.Error with job.ExitUsage.
+func (p Process) checkScriptFabric(w flagWord) error {
+	if w.name != "fabric" {
+		return nil
+	}
+	var o options
+	value := strings.Join(w.values, "")
+	if err := setFabric(&o, value); err != nil {
+		return fail(job.ExitUsage, "--fabric: %w", err)
+	}
+	if getenv(p.Environ, "LAM_HOSTFILE") != "" && o.fabric != rankenv.FabricOf(p.Environ) {
+		return fail(job.ExitUsage, "--fabric %s: holds for the whole of a protected script: give --lam-fabric=%[1]s to lam sbatch, lam protect or lam srun", value)
+	}
+	return nil
+}
