@@ -21,14 +21,17 @@ rpm:
 overrides:
   deb:
     recommends: [openssh-client]
+    suggests: [libibverbs1, ibverbs-providers]
     conflicts: [lam-runtime] # has a /usr/bin/lamd of its own
     scripts: {postinstall: packaging/apparmor/postinst, preremove: packaging/apparmor/prerm}
   rpm:
     recommends: [openssh-clients]
+    suggests: [libibverbs]
 
 contents:
   - {src: "${TREE}/bin", dst: /usr/lib/lampause/bin, type: tree, expand: true}
   - {src: "${TREE}/include", dst: /usr/lib/lampause/include, type: tree, expand: true}
+  - {src: "${TREE}/lib", dst: /usr/lib/lampause/lib, type: tree, expand: true}
   - {src: "${TREE}/share/modulefiles", dst: /usr/lib/lampause/share/modulefiles, type: tree, expand: true}
   - {src: "${TREE}/share/man", dst: /usr/lib/lampause/share/man, type: tree, expand: true}
   - {src: "${TREE}/share/apparmor", dst: /usr/lib/lampause/share/apparmor, type: tree, expand: true}

@@ -1,0 +1,36 @@
+# `./run build`, `./run lint`, `./run fuzz` and internal/check/fabric call this. README.md explains the code.
+OUT ?= ../bin
+CFLAGS ?= -O2 -flto -fstack-protector-strong
+
+# libfabric fixes the parameters of its calls, used or not.
+FLAGS := -std=gnu11 -D_GNU_SOURCE -I. -isystem ../include -pthread -Werror -Wall -Wextra -Wshadow -Wconversion \
+	-Wformat=2 -Wmissing-prototypes -Wvla -Wno-unused-parameter
+CHECKED := -g -O1 -fno-sanitize-recover=all
+
+PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
+LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c ofi/*.c))
+HEADERS := $(wildcard */*.h)
+ALL := $(LIBRARY) check.c $(wildcard test/*.c)
+COMMON := $(HEADERS) ../include/lampause.h Makefile
+
+.PHONY: all lint format $(ALL:%=tidy/%)
+all: $(OUT)/liblampause-fabric.so $(OUT)/lam-fabric-check
+
+# nodelete: its threads outlive a dlclose.
+$(OUT)/liblampause-fabric.so: $(LIBRARY) ofi/exports.map $(COMMON)
+	$(CC) $(FLAGS) $(CFLAGS) -fno-lto -fPIC -c -o $@.o ofi/exports.c
+	$(CC) $(FLAGS) $(CFLAGS) -fPIC -fvisibility=hidden -shared -o $@ $@.o $(filter-out ofi/exports.c,$(LIBRARY)) \
+		-Wl,-soname,libfabric.so.1,--version-script,ofi/exports.map,-z,nodelete,-z,defs,-z,now -ldl
+	rm $@.o
+
+$(OUT)/lam-fabric-check: check.c $(sort $(wildcard base/*.c wire/verbs*.c)) $(COMMON)
+	$(CC) $(FLAGS) $(CFLAGS) -o $@ $(filter %.c,$^) -ldl
+
+lint: $(ALL:%=tidy/%)
+	clang-format --dry-run -Werror $(ALL) $(HEADERS)
+
+$(ALL:%=tidy/%): tidy/%:
+	clang-tidy --quiet $* -- $(FLAGS) -fno-caret-diagnostics
+
+format:
+	clang-format -i $(ALL) $(HEADERS)

@@ -1,0 +1,102 @@
+#include "base/settings.h"
+
+#include <arpa/inet.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { DEFAULT_BUFFER_MB = 64, LARGEST_NUMBER = 1000 * 1000 };
+
+static struct settings loaded;
+static bool wrong;
+
+static const char *variable(const char *name) {
+  const char *value = getenv(name);
+  return value ? value : "";
+}
+
+static void refuse(const char *name, const char *wanted) {
+  (void)fprintf(stderr, "lampause fabric: %s=%s: give %s\n", name, variable(name), wanted);
+  wrong = true;
+}
+
+// take_number reads digits, and moves `text` behind them. It returns -1 for none, or too many.
+static long take_number(const char **text, long limit) {
+  if (**text < '0' || **text > '9') return -1;
+  char *end = NULL;
+  const long value = strtol(*text, &end, 10);
+  *text = end;
+  return value <= limit ? value : -1;
+}
+
+static size_t number(const char *name, size_t otherwise, long limit) {
+  const char *text = variable(name);
+  if (!*text) return otherwise;
+  const long value = take_number(&text, limit);
+  if (value < 0 || *text) refuse(name, limit == 1 ? "0 or 1" : "a whole number up to a million");
+  return (size_t)value;
+}
+
+static void load_device(void) {
+  const char *text = variable("LAM_FABRIC_DEVICE");
+  const size_t length = strcspn(text, ":");
+  bool valid = length < sizeof loaded.device;
+  if (valid) memcpy(loaded.device, text, length);
+  text += length;
+  int *const fields[] = {&loaded.port, &loaded.gid};
+  for (size_t i = 0; i < COUNT(fields); i++) {
+    *fields[i] = -1;
+    if (*text != ':') continue;
+    text++;
+    *fields[i] = (int)take_number(&text, UINT8_MAX);
+    valid = valid && *fields[i] >= 0;
+  }
+  if (!valid || *text) refuse("LAM_FABRIC_DEVICE", "NAME, NAME:PORT or NAME:PORT:GID-INDEX, such as mlx5_0:1");
+}
+
+static uint32_t first_address(void) {
+  uint32_t ip = htonl(INADDR_LOOPBACK);
+  struct ifaddrs *all = NULL;
+  if (getifaddrs(&all) != 0) return ip;
+  for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
+    if (at->ifa_addr && at->ifa_addr->sa_family == AF_INET && (at->ifa_flags & (IFF_UP | IFF_LOOPBACK)) == IFF_UP) {
+      ip = ((const struct sockaddr_in *)(void *)at->ifa_addr)->sin_addr.s_addr;
+      break;
+    }
+  }
+  freeifaddrs(all);
+  return ip;
+}
+
+static void load(void) {
+  const char *wire = variable("LAM_FABRIC");
+  loaded.rdma = strcmp(wire, "socket") != 0;
+  if (*wire && loaded.rdma && strcmp(wire, "rdma") != 0) refuse("LAM_FABRIC", "rdma or socket");
+  loaded.shm = number("LAM_FABRIC_SHM", 1, 1);
+  loaded.statistics = number("LAM_FABRIC_STATS", 0, 1);
+  loaded.buffer_limit = number("LAM_FABRIC_BUFFER_MB", DEFAULT_BUFFER_MB, LARGEST_NUMBER) * MEGABYTE;
+  loaded.close_every = number("LAM_FABRIC_CLOSE_MS", 0, LARGEST_NUMBER) * MILLISECOND;
+  load_device();
+
+  const char *address = variable("LAM_FABRIC_ADDRESS");
+  if (!*address) {
+    loaded.ip = first_address();
+  } else if (inet_pton(AF_INET, address, &loaded.ip) != 1) {
+    refuse("LAM_FABRIC_ADDRESS", "an IPv4 address");
+  }
+  const char *pod = variable("LAM_FABRIC_POD");
+  if (*pod == '@' && strlen(pod) <= sizeof loaded.pod) {
+    memcpy(loaded.pod, pod + 1, strlen(pod));
+  } else if (*pod) {
+    refuse("LAM_FABRIC_POD", "no value: mpirun sets it");
+  }
+}
+
+const struct settings *settings(void) {
+  static pthread_once_t once = PTHREAD_ONCE_INIT;
+  pthread_once(&once, load);
+  return wrong ? NULL : &loaded;
+}

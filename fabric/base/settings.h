@@ -1,0 +1,17 @@
+// The variables LAM_FABRIC*, which docs/rdma.md explains.
+#pragma once
+
+#include "base/base.h"
+
+struct settings {
+  bool rdma, shm, statistics;
+  uint32_t ip;  // in network byte order
+  size_t buffer_limit;
+  uint64_t close_every;  // 0: never
+  char pod[100];         // the abstract name of the supervisor's socket; empty without lampause
+  char device[64];       // empty: any
+  int port, gid;         // -1: any
+};
+
+// settings returns NULL if a variable is wrong, which the first call reports on standard error.
+const struct settings *settings(void);

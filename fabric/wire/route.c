@@ -1,0 +1,58 @@
+#include "wire/route.h"
+
+#include <arpa/inet.h>
+#include <string.h>
+
+#include "base/settings.h"
+#include "wire/pod.h"
+
+enum {
+  VERBS_TRIES = 3,
+  FIRST_PAUSE = 200,
+  FIRST_PATIENCE = 10 * MILLISECOND,
+  DOUBLINGS = 8,
+  ASK_EVERY = 4,  // failed calls: the peer may know of a newer incarnation
+  BYE_TRIES = 5,
+  REPORT_AFTER = 60 * SECOND,
+};
+
+enum wire_kind route_kind(const struct peer *peer) {
+  if (settings()->shm && peer->name.ip == peer->endpoint->name.ip) return WIRE_SHM;
+  const bool only_bye = peer->endpoint->closing && peer_settled(peer);
+  return settings()->rdma && !only_bye && peer->route.verbs_failures < VERBS_TRIES ? WIRE_VERBS : WIRE_SOCKET;
+}
+
+static uint64_t backed_off(const struct peer *peer, uint64_t first) {
+  return first << smaller(peer->route.attempts, DOUBLINGS);
+}
+
+uint64_t route_patience(const struct peer *peer) { return backed_off(peer, FIRST_PATIENCE); }
+
+void route_failed(struct peer *peer, int error) {
+  struct route *route = &peer->route;
+  const uint64_t now = clock_now();
+  const uint64_t pause = backed_off(peer, FIRST_PAUSE);
+  route->retry_at = now + pause + random_number() % pause;
+  if (route->attempts++ == 0) route->down_since = now;
+  if (route->attempts % ASK_EVERY == 0) pod_forget();
+  if (route->attempts >= BYE_TRIES && peer->endpoint->closing && peer_settled(peer)) peer->gone = true;
+  if (route->attempts <= DOUBLINGS || now - route->down_since < REPORT_AFTER) return;
+  route->down_since = now;
+  char ip[INET_ADDRSTRLEN];
+  pod_warn("a rank at %s has been out of reach for a minute (%s); its messages wait. Check the network and ulimit -n",
+           inet_ntop(AF_INET, &peer->name.ip, ip, sizeof ip), strerror(error));
+}
+
+void route_verbs_failed(struct peer *peer, const char *failure) {
+  if (++peer->route.verbs_failures != VERBS_TRIES) return;
+  pod_warn("an RDMA link stays down (%s) and falls back to sockets, which are slower; run lam doctor", failure);
+}
+
+void route_reset(struct peer *peer) {
+  peer->route.attempts = 0;
+  peer->route.retry_at = 0;
+}
+
+void route_retry_verbs(struct peer *peer) {
+  if (peer->route.verbs_failures >= VERBS_TRIES) peer->route.verbs_failures = VERBS_TRIES - 1;
+}

@@ -1,0 +1,251 @@
+#include "wire/verbs.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/map.h"
+#include "base/span.h"
+#include "wire/verbs_device.h"
+
+enum {
+  SENDS_PER_PAIR = 32,
+  INLINE_SIZE = 128,
+  POLL_BATCH = 32,
+  SPARE_RETIRED = 256,  // so many more closed than open queue pairs are kept
+  ACK_TIMEOUT = 16,     // 4.096 us * 2^16 = 0.27 s
+  MOST_RETRIES = 7,     // for a receiver without buffers this means: for ever
+  RNR_PAUSE = 12,       // 0.64 ms
+  HOP_LIMIT = 64,
+  SEQUENCE_MASK = 0xffffff,
+};
+
+// A closed pair is retired, and destroyed with the device: destroying it may purge completions, and
+// their slots would be lost.
+struct pair {
+  uint64_t number;  // first: its key
+  struct wire wire;
+  struct ibv_qp *queue;
+  struct list *polled;
+  struct list unread;  // slots
+  uint64_t token, other_token;
+  uint32_t inline_size, sending;
+  bool ready, retired;
+  const char *failure;
+};
+
+static struct {
+  struct device device;
+  struct map pairs;
+  size_t open, retired;
+} verbs;
+
+static struct pair *pair_of(const struct wire *wire) { return CONTAINER(wire, struct pair, wire); }
+
+static ssize_t pair_write(struct wire *wire, const struct iovec *parts, size_t count) {
+  struct pair *pair = pair_of(wire);
+  struct device *device = &verbs.device;
+  if (pair->failure) return WIRE_BROKEN;
+  if (!pair->ready || pair->sending == SENDS_PER_PAIR || list_empty(&device->free_sends)) return 0;
+  struct slot *slot = CONTAINER(device->free_sends.previous, struct slot, node);  // the one most likely cached
+  const size_t index = (size_t)(slot - device->slots);
+  struct packet *packet = &device->packets[index];
+  packet->token = pair->other_token;
+  const size_t size = gather(packet->bytes, sizeof packet->bytes, parts, count);
+  struct ibv_sge bytes = {(uintptr_t)packet, (uint32_t)(sizeof packet->token + size), device->pinned->lkey};
+  struct ibv_send_wr request = {
+      .wr_id = index, .sg_list = &bytes, .num_sge = 1, .opcode = IBV_WR_SEND, .send_flags = IBV_SEND_SIGNALED};
+  struct ibv_send_wr *refused = NULL;
+  if (bytes.length <= pair->inline_size) request.send_flags |= IBV_SEND_INLINE;
+  if (ibv_post_send(pair->queue, &request, &refused) != 0) {
+    pair->failure = "the device refuses to send";
+    device->failed = true;  // it may hold the request nevertheless
+  }
+  list_remove(&slot->node);
+  pair->sending++;
+  return pair->failure ? WIRE_BROKEN : (ssize_t)size;
+}
+
+static ssize_t pair_read(struct wire *wire, void *to, size_t room) {
+  struct pair *pair = pair_of(wire);
+  size_t done = 0;
+  EACH(at, &pair->unread) {
+    struct slot *slot = CONTAINER(at, struct slot, node);
+    const size_t size = smaller(room - done, slot->end - slot->begin);
+    memcpy((char *)to + done, verbs.device.packets[slot - verbs.device.slots].bytes + slot->begin, size);
+    done += size;
+    slot->begin += size;
+    if (slot->begin < slot->end) return (ssize_t)done;
+    device_receive(&verbs.device, slot);
+  }
+  if (!pair->failure) list_remove(&wire->polled);
+  return pair->failure && done == 0 ? WIRE_BROKEN : (ssize_t)done;
+}
+
+static void pair_close(struct wire *wire) {
+  struct pair *pair = pair_of(wire);
+  struct ibv_qp_attr flush = {.qp_state = IBV_QPS_ERR};
+  if (pair->sending > 0 && ibv()->modify_qp(pair->queue, &flush, IBV_QP_STATE) != 0) verbs.device.failed = true;
+  EACH(at, &pair->unread) device_receive(&verbs.device, CONTAINER(at, struct slot, node));
+  pair->retired = true;
+  verbs.open--;
+  verbs.retired++;
+}
+
+static struct pair *pair_new(struct device *device) {
+  struct ibv_qp_init_attr wanted = {
+      .send_cq = device->completions,
+      .recv_cq = device->completions,
+      .srq = device->receives,
+      .cap = {.max_send_wr = SENDS_PER_PAIR, .max_send_sge = 1, .max_inline_data = INLINE_SIZE},
+      .qp_type = IBV_QPT_RC,
+  };
+  struct ibv_qp *queue = ibv()->create_qp(device->domain, &wanted);
+  if (!queue) {  // devices do not tell their limit
+    wanted.cap.max_inline_data = 0;
+    queue = ibv()->create_qp(device->domain, &wanted);
+  }
+  if (!queue) return NULL;
+  struct pair *pair = allocate(sizeof *pair, 0);
+  pair->number = queue->qp_num;
+  pair->wire = (struct wire){.kind = WIRE_VERBS, .write = pair_write, .read = pair_read, .close = pair_close};
+  pair->queue = queue;
+  pair->token = random_number();
+  pair->inline_size = wanted.cap.max_inline_data;
+  list_init(&pair->unread);
+  map_add(&verbs.pairs, pair);
+  verbs.open++;
+  return pair;
+}
+
+struct wire *verbs_create(struct list *polled, struct verbs_address *own, const char **problem) {
+  struct device *device = &verbs.device;
+  const struct port *port = &device->port;
+  *problem = device->problem;
+  if (!port->context && (*device->problem || !device_open(device))) return NULL;
+  struct pair *pair = pair_new(device);
+  *problem = "the device gives no further queue pair (raise ulimit -l)";
+  if (!pair) return NULL;
+  pair->polled = polled;
+  *own = (struct verbs_address){.token = pair->token,
+                                .queue_pair = pair->queue->qp_num,
+                                .lid = port->attributes.lid,
+                                .mtu = (uint16_t)port->attributes.active_mtu};
+  memcpy(own->gid, port->gid.raw, sizeof own->gid);
+  return &pair->wire;
+}
+
+static struct ibv_ah_attr path_to(const struct port *port, const struct verbs_address *other) {
+  struct ibv_ah_attr path = {.dlid = other->lid, .port_num = port->number};
+  if (port->attributes.link_layer == IBV_LINK_LAYER_ETHERNET || port->attributes.flags & IBV_QPF_GRH_REQUIRED) {
+    path.is_global = 1;
+    path.grh = (struct ibv_global_route){.sgid_index = port->gid_index, .hop_limit = HOP_LIMIT};
+    memcpy(path.grh.dgid.raw, other->gid, sizeof other->gid);
+  }
+  return path;
+}
+
+bool verbs_connect(struct wire *wire, const struct verbs_address *other, bool ready) {
+  static const struct {
+    enum ibv_qp_state state;
+    int mask;
+  } steps[] = {
+      {IBV_QPS_INIT, IBV_QP_PKEY_INDEX | IBV_QP_PORT | IBV_QP_ACCESS_FLAGS},
+      {IBV_QPS_RTR, IBV_QP_AV | IBV_QP_PATH_MTU | IBV_QP_DEST_QPN | IBV_QP_RQ_PSN | IBV_QP_MAX_DEST_RD_ATOMIC |
+                        IBV_QP_MIN_RNR_TIMER},
+      {IBV_QPS_RTS, IBV_QP_TIMEOUT | IBV_QP_RETRY_CNT | IBV_QP_RNR_RETRY | IBV_QP_SQ_PSN | IBV_QP_MAX_QP_RD_ATOMIC},
+  };
+  struct pair *pair = pair_of(wire);
+  const struct port *port = &verbs.device.port;
+  struct ibv_qp_attr attributes = {
+      .port_num = port->number,
+      .ah_attr = path_to(port, other),
+      .path_mtu = (enum ibv_mtu)smaller(port->attributes.active_mtu, other->mtu),
+      .dest_qp_num = other->queue_pair,
+      .rq_psn = other->token & SEQUENCE_MASK,
+      .sq_psn = pair->token & SEQUENCE_MASK,
+      .max_dest_rd_atomic = 1,
+      .max_rd_atomic = 1,
+      .min_rnr_timer = RNR_PAUSE,
+      .timeout = ACK_TIMEOUT,
+      .retry_cnt = MOST_RETRIES,
+      .rnr_retry = MOST_RETRIES,
+  };
+  pair->other_token = other->token;
+  pair->ready = ready;
+  for (size_t i = 0; i < COUNT(steps) && !pair->failure; i++) {
+    attributes.qp_state = steps[i].state;
+    const int error = ibv()->modify_qp(pair->queue, &attributes, IBV_QP_STATE | steps[i].mask);
+    if (error) pair->failure = strerror(error);
+  }
+  return !pair->failure;
+}
+
+const char *verbs_failure(const struct wire *wire) { return pair_of(wire)->failure; }
+
+static void take_packet(struct pair *pair, const struct ibv_wc *completion) {
+  struct slot *slot = &verbs.device.slots[completion->wr_id];
+  const struct packet *packet = &verbs.device.packets[completion->wr_id];
+  const size_t size = completion->byte_len - sizeof packet->token;
+  // A foreign packet has taken the place of one of ours, so the stream cannot go on.
+  if (!pair->failure && (size > sizeof packet->bytes || packet->token != pair->token)) {
+    pair->failure = "a packet of another connection has come";
+  }
+  if (pair->failure || pair->retired) {
+    device_receive(&verbs.device, slot);
+    return;
+  }
+  slot->begin = 0;
+  slot->end = size;
+  list_add(&pair->unread, &slot->node);
+  pair->ready = true;
+}
+
+static void take_completion(const struct ibv_wc *completion) {
+  struct pair *pair = map_find(&verbs.pairs, completion->qp_num);
+  if (!pair || completion->wr_id >= SLOTS) {
+    verbs.device.failed = true;
+    return;
+  }
+  if (completion->status != IBV_WC_SUCCESS && !pair->failure) pair->failure = ibv()->wc_status_str(completion->status);
+  if (completion->wr_id < RECEIVE_SLOTS) {
+    take_packet(pair, completion);
+  } else {
+    pair->sending--;
+    list_add(&verbs.device.free_sends, &verbs.device.slots[completion->wr_id].node);
+  }
+  if (!pair->retired && (pair->failure || !list_empty(&pair->unread))) list_add(pair->polled, &pair->wire.polled);
+}
+
+bool verbs_poll(void) {
+  if (!verbs.device.completions) return false;
+  struct ibv_wc completions[POLL_BATCH];
+  const int count = ibv_poll_cq(verbs.device.completions, POLL_BATCH, completions);
+  if (count < 0) verbs.device.failed = true;
+  for (int i = 0; i < count; i++) take_completion(&completions[i]);
+  return count > 0;
+}
+
+bool verbs_needs_reset(void) { return verbs.device.failed || verbs.retired > verbs.open + SPARE_RETIRED; }
+
+static void destroy(void *item) {
+  struct pair *pair = item;
+  ibv()->destroy_qp(pair->queue);
+  free(pair);
+}
+
+void verbs_close(void) {
+  map_clear(&verbs.pairs, destroy);
+  verbs.retired = 0;
+  device_close(&verbs.device);
+}
+
+void verbs_forked(void) {
+  const struct ibv_context *context = verbs.device.port.context;
+  if (!context) return;
+  close(context->cmd_fd);
+  close(context->async_fd);
+  memset(&verbs, 0, sizeof verbs);
+}
+
+const struct port *verbs_port(void) { return &verbs.device.port; }

@@ -1,0 +1,63 @@
+#include "wire/verbs_device.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+
+enum { POOL_SIZE = SLOTS * sizeof(struct packet) };
+
+void device_receive(struct device *device, struct slot *slot) {
+  const size_t index = (size_t)(slot - device->slots);
+  struct ibv_sge room = {(uintptr_t)&device->packets[index], PACKET_SIZE, device->pinned->lkey};
+  struct ibv_recv_wr request = {.wr_id = index, .sg_list = &room, .num_sge = 1};
+  struct ibv_recv_wr *refused = NULL;
+  list_remove(&slot->node);
+  if (ibv_post_srq_recv(device->receives, &request, &refused) != 0) device->failed = true;
+}
+
+// set_up returns NULL, or the step that failed with errno.
+static const char *set_up(struct device *device) {
+  device->domain = ibv()->alloc_pd(device->port.context);
+  if (!device->domain) return "make a protection domain";
+  device->completions = ibv()->create_cq(device->port.context, SLOTS, NULL, NULL, 0);
+  if (!device->completions) return "make a completion queue";
+  struct ibv_srq_init_attr shared = {.attr = {.max_wr = RECEIVE_SLOTS, .max_sge = 1}};
+  device->receives = ibv()->create_srq(device->domain, &shared);
+  if (!device->receives) return "make a shared receive queue";
+
+  void *pool = mmap(NULL, POOL_SIZE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  if (pool == MAP_FAILED) return "map buffers";
+  device->packets = pool;
+  if (madvise(pool, POOL_SIZE, MADV_DONTFORK) != 0) return "map buffers";
+  device->pinned = ibv()->reg_mr(device->domain, pool, POOL_SIZE, IBV_ACCESS_LOCAL_WRITE);
+  if (!device->pinned) return "pin 3 MB (raise ulimit -l)";
+
+  list_init(&device->free_sends);
+  for (int i = 0; i < RECEIVE_SLOTS; i++) device_receive(device, &device->slots[i]);
+  for (int i = RECEIVE_SLOTS; i < SLOTS; i++) list_add(&device->free_sends, &device->slots[i].node);
+  return device->failed ? "post receives" : NULL;
+}
+
+bool device_open(struct device *device) {
+  char text[sizeof device->problem];
+  const char *problem = port_open(&device->port);
+  if (!problem) {
+    const char *step = set_up(device);
+    if (!step) return true;
+    (void)snprintf(text, sizeof text, "%s: cannot %s: %m", device->port.context->device->name, step);
+    problem = text;
+    device_close(device);
+  }
+  (void)snprintf(device->problem, sizeof device->problem, "%s", problem);
+  return false;
+}
+
+void device_close(struct device *device) {
+  if (device->receives) ibv()->destroy_srq(device->receives);
+  if (device->completions) ibv()->destroy_cq(device->completions);
+  if (device->pinned) ibv()->dereg_mr(device->pinned);
+  if (device->domain) ibv()->dealloc_pd(device->domain);
+  if (device->port.context) ibv()->close_device(device->port.context);
+  if (device->packets) munmap(device->packets, POOL_SIZE);
+  memset(device, 0, sizeof *device);
+}
