@@ -6,11 +6,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/lampause/lampause/internal/host/companion"
 )
 
 // Programs puts lam, lamd and mpirun into dir, for every user: those of
 // $LAM_BIN, which ./run test has just built, else they are built from the module
-// at root.
+// at root. The files of --fabric come only from $LAM_BIN.
 func Programs(ctx context.Context, root, dir string) error {
 	names := []string{"lam", "lamd", "mpirun"}
 	bin := os.Getenv("LAM_BIN")
@@ -25,6 +27,11 @@ func Programs(ctx context.Context, root, dir string) error {
 			return fmt.Errorf("go %v: %w\n%s", args, err, said)
 		}
 		return nil
+	}
+	for _, n := range []string{companion.FabricLibrary, companion.FabricCheck} {
+		if _, err := os.Stat(filepath.Join(bin, n)); err == nil {
+			names = append(names, n)
+		}
 	}
 	for _, n := range names {
 		b, err := os.ReadFile(filepath.Join(bin, n))
