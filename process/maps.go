@@ -7,6 +7,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/devices"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -50,6 +51,8 @@ func Describe(m *procfs.Map) (v image.Mapping, why string) {
 		v.Kind = image.MapVVAR
 	case m.Path == "[vsyscall]":
 		v.Kind = image.MapVsyscall
+	case devices.Refusal(m.Path) != "":
+		return v, devices.Refusal(m.Path)
 	case m.HasFlag("ht"):
 		return v, "pages of hugetlbfs are not supported"
 	case m.HasFlag("io") || m.HasFlag("pf"):

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/devices"
 )
 
 // Kind is all that the engine knows about one kind of open file description. Every function may be nil.
@@ -105,6 +106,8 @@ func (t *Inventory) Identify(o *Descriptor) error {
 	case err != nil || o.ID.kind != "":
 	case o.Format() == unix.S_IFSOCK:
 		return o.withDup(func(fd int) error { return t.identifySocket(o, fd) })
+	case devices.Refusal(o.Link) != "":
+		t.Refuse(o, "%s", devices.Refusal(o.Link))
 	case o.Format() == unix.S_IFCHR:
 		refuseDevice(t, o)
 	case o.Format() == 0:

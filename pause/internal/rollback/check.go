@@ -125,3 +125,17 @@ func openNow(s *snapshot.Snapshot) (map[fdkind.FileKey]bool, error) {
 	}
 	return open, nil
 }
+
+// stopDevices comes before any page is put back. A rank is lost if a device could still write to it.
+func (rb *Rollback) stopDevices(ctx context.Context) error {
+	if err := rb.group.CloseRDMA(ctx); err != nil {
+		rb.lost.all(rb.snap, err)
+		return rb.lost.err()
+	}
+	for _, q := range rb.group.List() {
+		if err := q.Unpinned(); err != nil {
+			rb.lost.add(q.Rank, fmt.Errorf("process %d: %w", q.PID, err))
+		}
+	}
+	return rb.lost.err()
+}

@@ -31,6 +31,9 @@ func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (L
 			return loaded, err
 		}
 	}
+	if err := rb.stopDevices(ctx); err != nil {
+		return loaded, err
+	}
 	rb.plan(nil)
 	rb.each(func(j *processRollback) error {
 		if j.c.Image.SharesFile(covered) {

@@ -66,13 +66,16 @@ func New(snap *snapshot.Snapshot, pool *memory.Pool, mapped *inputs.Cache, o Opt
 	return &Rollback{cfg: o, group: snap.Tree, pool: pool, mapped: mapped, snap: snap, lost: &losses{}}
 }
 
-// Clear checks that the way back is open, and then removes what the epoch did not have: changes to
-// files, processes, and names in the program's own directories.
+// Clear checks that the way back is open, and then removes what the epoch did not have: open RDMA
+// adapters, changes to files, processes, and names in the program's own directories.
 //
 // Expected errors: *tree.Refusal, when nothing was touched; ErrLost.
 func (rb *Rollback) Clear(ctx context.Context) (lost []job.Rank, _ error) {
 	rb.selectPlaces()
 	if err := rb.checkBack(ctx); err != nil {
+		return rb.lost.ranks, err
+	}
+	if err := rb.stopDevices(ctx); err != nil {
 		return rb.lost.ranks, err
 	}
 	if !rb.cfg.FilesFreed {

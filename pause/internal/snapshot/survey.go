@@ -21,7 +21,7 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 		var b *memory.Bulk
 		err := q.Tracer.Do(func() (err error) {
 			b, err = pool.Survey(ctx, q, &c.Image, func(maps []procfs.Map) error {
-				if err := describeUnpinned(q, maps, &c.Image); err != nil {
+				if err := describeMaps(maps, &c.Image); err != nil {
 					return err
 				}
 				return q.Frozen.LeaveVDSO(ctx, process.VDSO(maps))
@@ -41,16 +41,8 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 	return s, found, err
 }
 
-// describeUnpinned sets im.Maps. It refuses a process whose memory a device may write: that leaves no mark on a
-// page that was pinned before the scan. A checkpoint has the program close its devices first; a survey does not.
-func describeUnpinned(q *tree.Process, maps []procfs.Map, im *image.Process) error {
-	status, err := procfs.Read(q.PID, "status")
-	if err != nil {
-		return err
-	}
-	if pinned, _ := procfs.Counter(status, "VmPin:"); pinned > 0 {
-		return &tree.Refusal{Obstacles: []string{"a device has pinned some of its memory"}}
-	}
+// describeMaps sets im.Maps.
+func describeMaps(maps []procfs.Map, im *image.Process) error {
 	for i := range maps {
 		v, why := process.Describe(&maps[i])
 		if why != "" {

@@ -70,11 +70,12 @@ func (o *Obstacles) Join(other *Obstacles) {
 	o.Retry = o.Retry && other.Retry
 }
 
-// Check adds the sessions, namespaces and shared resources of the frozen processes that a restart could not recreate.
+// Check adds the sessions, namespaces and shared resources of the frozen processes that a restart could not recreate,
+// and their pinned memory.
 func (g *Tree) Check(obs *Obstacles) error {
 	procs := g.List()
 	if err := g.surveyContainers(procs); err != nil {
 		return err
 	}
-	return errors.Join(checkSessions(procs, obs), g.checkSurroundings(procs, obs), g.checkShares(procs, obs))
+	return errors.Join(checkSessions(procs, obs), g.checkSurroundings(procs, obs), g.checkShares(procs, obs), checkPinned(procs, obs))
 }
