@@ -208,6 +208,7 @@ func describe(sys *kernel.Sys) error {
 func (s *stage) pod(ctx context.Context) {
 	s.say(result(checkPIDs, choosePID(ctx, s.c.Stage("none")), "a process got the id it was to have", Missing,
 		"Linux 5.9 or later with CONFIG_CHECKPOINT_RESTORE"))
+	s.say(fabric(ctx))
 }
 
 // choosePID starts a process under a process id chosen before. argv is a

@@ -95,7 +95,7 @@ func (b *boot) examine(ctx context.Context, h *host) (all []Finding, fits bool) 
 		all = append(all, finding(h, checkFit, err))
 	}
 	if len(h.facts.RDMA) > 0 {
-		say("RDMA", doctor.Warn, strings.Join(h.facts.RDMA, "; "), "none: ranks talk TCP, which InfiniBand carries too, once it has addresses (IPoIB)")
+		say("RDMA", doctor.OK, strings.Join(h.facts.RDMA, "; ")+"; only for jobs with --fabric rdma", "")
 	}
 	for _, n := range h.facts.Notes {
 		say("own disk", doctor.Warn, n, "set LAM_STATE_DIR to a directory that each host has for itself")

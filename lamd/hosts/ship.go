@@ -1,13 +1,17 @@
 package hosts
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -41,8 +45,31 @@ func (b *boot) ship(ctx context.Context, h *host) (string, error) {
 	out, err := cmd.Output()
 	for line := range strings.Lines(string(out)) {
 		if path, ok := strings.CutPrefix(strings.TrimSpace(line), unpacked); ok && err == nil {
-			return path, nil
+			return path, b.shipCompanions(ctx, h, filepath.Dir(path))
 		}
 	}
 	return "", apierror.New(apierror.Unavailable, "the program could not be copied there (%v): %s", err, said.line()).WithExit(job.ExitNoNodes)
+}
+
+// unpackBeside puts the standard input into the directory of the program. The format takes that directory, a name
+// and the number of bytes. After a failure the directory is gone, as no agent is there yet to remove it.
+const unpackBeside = `d=%s; f="$d/%s"; cat >"$f" && [ "$(wc -c <"$f")" = %d ] && chmod 755 "$f" || { rm -rf "$d"; exit 1; }`
+
+// shipCompanions copies the files of --fabric to dir on a host, if this installation has them.
+func (b *boot) shipCompanions(ctx context.Context, h *host, dir string) error {
+	for _, name := range []string{companion.FabricLibrary, companion.FabricCheck} {
+		path, _ := companion.Of(b.o.Lamd, name)
+		code, err := os.ReadFile(path)
+		if err != nil {
+			continue // a job that needs it says so
+		}
+		args := append(b.launcherTo(h)[1:], fmt.Sprintf(unpackBeside, usertext.ShellWord(dir), name, len(code)))
+		cmd := exec.CommandContext(ctx, b.o.Launcher[0], args...)
+		said := &lastWords{}
+		cmd.Stdin, cmd.Stderr = bytes.NewReader(code), said
+		if err := cmd.Run(); err != nil {
+			return apierror.New(apierror.Unavailable, "%s could not be copied there (%v): %s", name, err, said.line()).WithExit(job.ExitNoNodes)
+		}
+	}
+	return nil
 }

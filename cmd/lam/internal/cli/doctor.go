@@ -39,6 +39,10 @@ Verdicts:
   files          appended and overwritten files are as in an undisturbed run
   incremental    a later checkpoint leaves out unchanged memory
 
+RDMA:
+Where there is an adapter, it connects two queue pairs from the namespaces of a pod, as
+mpirun --fabric rdma would. A failure is only a warning.
+
 Hosts:
 With -H or --hostfile, no jobs are run. It checks each host, compares clocks and CPUs, and
 measures the networks between them on the daemons' ports, which must be free.

@@ -1,0 +1,68 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/lamd/nodelink"
+)
+
+const (
+	checkFabric = "RDMA from a pod"
+
+	cureVerbs  = "for --fabric rdma, root: install libibverbs with the adapter's driver (rdma-core), and let users open /dev/infiniband/uverbs*; " + cureShared
+	cureShared = "`rdma system` must say \"netns shared\""
+	cureFabric = "--fabric rdma would fall back to TCP. " + cureShared + ". For RoCE, the drivers of MLNX_OFED and DOCA may refuse " +
+		"other network namespaces, unlike the kernel's own. LAM_FABRIC_DEVICE chooses the adapter"
+
+	noDevice  = 2 // exit code of companion.FabricCheck; also without libibverbs
+	fabricMax = 15 * time.Second
+	// lowMemlock is the kernel's default since 5.16, in bytes.
+	lowMemlock = 8 << 20
+)
+
+// fabric connects two queue pairs from the caller's namespaces. Only --fabric rdma needs that.
+func fabric(ctx context.Context) Result {
+	links := nodelink.RDMA()
+	program, err := companion.Find(companion.FabricCheck)
+	if _, lacks := companion.Find(companion.FabricLibrary); cmp.Or(err, lacks) != nil {
+		if len(links) == 0 {
+			return Result{Check: checkFabric, Status: OK, Detail: "no adapter"}
+		}
+		return Result{Check: checkFabric, Status: Warn, Detail: "not tried: " + links[0], Cure: "for --fabric rdma: " + cmp.Or(err, lacks).Error()}
+	}
+	locked := unix.Rlimit{Cur: unix.RLIM_INFINITY}
+	_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked) // the resource exists
+	return tryFabric(ctx, program, len(links) > 0, locked.Cur)
+}
+
+// tryFabric runs the check. adapter says that sysfs shows one; memlock is the limit in bytes.
+func tryFabric(ctx context.Context, program string, adapter bool, memlock uint64) Result {
+	ctx, cancel := context.WithTimeout(ctx, fabricMax)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, program).CombinedOutput()
+	r := Result{Check: checkFabric, Status: Warn, Detail: cmp.Or(strings.Join(strings.Fields(string(out)), " "), fmt.Sprint(err))}
+	limit := fmt.Sprintf("ranks may lock %d kB (ulimit -l); root: set memlock to unlimited in limits.conf, and LimitMEMLOCK=infinity for slurmd", memlock>>10)
+	var exit *exec.ExitError
+	switch absent := errors.As(err, &exit) && exit.ExitCode() == noDevice; {
+	case absent && adapter:
+		r.Cure = cureVerbs
+	case absent, err == nil && memlock >= lowMemlock:
+		r.Status = OK
+	case err == nil:
+		r.Cure = limit
+	case memlock == unix.RLIM_INFINITY:
+		r.Cure = cureFabric
+	default:
+		r.Cure = cureFabric + ". Also, " + limit
+	}
+	return r
+}

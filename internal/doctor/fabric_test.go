@@ -1,0 +1,36 @@
+package doctor
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestFabric(t *testing.T) {
+	for _, c := range []struct {
+		exit    int
+		adapter bool
+		memlock uint64
+		cure    string
+	}{
+		{0, true, lowMemlock, ""},
+		{0, true, 64 << 10, "64 kB"},
+		{noDevice, false, 64 << 10, ""},
+		{noDevice, true, lowMemlock, "libibverbs"},
+		{1, true, unix.RLIM_INFINITY, "MLNX_OFED"},
+		{1, true, lowMemlock, "ulimit -l"},
+	} {
+		program := filepath.Join(t.TempDir(), "check")
+		if err := os.WriteFile(program, fmt.Appendf(nil, "#!/bin/sh\necho its line; exit %d\n", c.exit), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		r := tryFabric(t.Context(), program, c.adapter, c.memlock)
+		if r.Detail != "its line" || r.Status == Missing || (r.Status == OK) != (c.cure == "") || !strings.Contains(r.Cure, c.cure) {
+			t.Errorf("%+v: %+v", c, r)
+		}
+	}
+}
