@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/kernel/devices"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -148,15 +149,9 @@ func (s *supervisor) takingPart() consent.Config {
 		}
 	}
 	return consent.Config{
-		Processes: func() map[int]string {
-			whose := map[int]string{}
-			for pid, r := range s.procs.Everybody() {
-				whose[pid] = fmt.Sprintf("%s %d", s.spec.Spec.Member(), r)
-			}
-			return whose
-		},
-		Here:  func() { s.events.Add(podapi.Event{Kind: record.TakesPart}) },
-		Waits: tell(record.Waits), Failed: tell(record.Objects), Asked: s.askCheckpoint, Log: s.log,
+		Processes: s.owners,
+		Here:      func() { s.events.Add(podapi.Event{Kind: record.TakesPart}) },
+		Waits:     tell(record.Waits), Failed: tell(record.Objects), Asked: s.askCheckpoint, Log: s.log,
 	}
 }
 
@@ -167,4 +162,21 @@ func (s *supervisor) askCheckpoint(ctx context.Context) {
 	c := control.NewClient(func() []string { return []string{sock} }, filepath.Dir(sock))
 	done, err := c.Checkpoint(ctx, s.spec.Job)
 	s.log.Info().AnErr("refusal", err).Uint64("epoch", uint64(done.Epoch)).Msg("a program asked for a checkpoint")
+}
+
+// owners names the rank of each process for the user, by its number in /proc.
+func (s *supervisor) owners() map[int]string {
+	whose := map[int]string{}
+	for pid, r := range s.procs.Everybody() {
+		whose[pid] = fmt.Sprintf("%s %d", s.spec.Spec.Member(), r)
+	}
+	return whose
+}
+
+// watchGPUs warns of the first rank that opens a GPU.
+func (s *supervisor) watchGPUs(ctx context.Context) error {
+	if text := devices.AwaitGPU(ctx, s.owners); text != "" {
+		s.events.Warn(text)
+	}
+	return nil
 }

@@ -52,3 +52,14 @@ func (s *supervisor) watchFabric(ctx context.Context) error {
 	}
 	return nil
 }
+
+// closeWires has the provider close its wires outside of a checkpoint; consent.Continue reopens them. A scan needs
+// that: writes of a device are tracked only on pages that are pinned after it. Peers connect again by themselves.
+//
+// Expected errors: those of prepare.
+func (s *supervisor) closeWires(ctx context.Context) error {
+	if s.fabric == nil {
+		return nil
+	}
+	return s.prepare(ctx)
+}

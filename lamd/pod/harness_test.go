@@ -40,6 +40,7 @@ type harness struct {
 	lease     int64
 	pods      map[job.PodIndex]*testPod
 	broker    *broker
+	starter   Starter
 	epoch     job.Epoch // newest committed
 	suspended bool      // the job is: recoveries leave it so
 	asks      bool      // programs are asked before a checkpoint
@@ -182,7 +183,7 @@ func (h *harness) tryStart(p job.PodIndex, node int, restore bool) (*testPod, er
 	if err := os.WriteFile(filepath.Join(dir, specFile), b, 0o600); err != nil {
 		return nil, err
 	}
-	if err := (Starter{}).Start(ctx, dir); err != nil {
+	if err := h.starter.Start(ctx, dir); err != nil {
 		return nil, err
 	}
 	tp := &testPod{h: h, index: p, dir: dir, client: podapi.Client(filepath.Join(dir, podapi.Socket))}

@@ -54,6 +54,10 @@ func (s *supervisor) postOutline(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *supervisor) survey(ctx context.Context, base bulk.Version) (*bulk.Outline, error) {
+	if err := s.closeWires(ctx); err != nil {
+		return nil, err
+	}
+	defer s.consent.Continue()
 	s.procs.Holds.Freezing() // thawed needs to know of holds that end from now on
 	if err := s.held(); err != nil {
 		return nil, err

@@ -167,6 +167,9 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 		freeze = s.engine.FreezeLive
 	}
 	r, ends, err := freeze(ctx, e)
+	if err != nil && s.fabric != nil && s.consent.Unasked() { // the provider has just opened its device
+		err = fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
+	}
 	if err != nil {
 		return r, errors.Join(err, s.thawed(ctx))
 	}

@@ -43,6 +43,10 @@ func (s *supervisor) postPreflight(w http.ResponseWriter, r *http.Request) {
 
 // preflight freezes the ranks for a moment. Suspended ranks stay suspended.
 func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
+	if err := s.closeWires(ctx); err != nil {
+		return nil, err
+	}
+	defer s.consent.Continue()
 	s.procs.Holds.Freezing() // thawed needs to know of holds that end from now on
 	if !s.lease.Valid() {
 		return nil, launch.ErrUnleased

@@ -266,6 +266,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.consent.Run(ctx) })
 	g.Go(func() error { return s.engine.Run(ctx, s.phases.Idle) })
 	g.Go(func() error { return s.procs.Watch(ctx, s.tellEnd) })
+	g.Go(func() error { return s.watchGPUs(ctx) })
 	if s.fabric != nil {
 		g.Go(func() error { return s.fabric.Run(ctx) })
 		g.Go(func() error { return s.watchFabric(ctx) })

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -8,6 +9,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/rankenv"
 )
+
+var errNoFabric = errors.New("no library for --fabric")
 
 // placeFabric copies the library of --fabric into the pod's /dev/shm, before ranks start. From there it gets into
 // every image, so rebuilt ranks and the programs that they start keep this version whatever is installed by then.
@@ -24,7 +27,7 @@ func (p *Processes) placeFabric() error {
 		err = os.WriteFile(procfs.Root(p.InitPID())+rankenv.FabricLibrary, code, 0o600)
 	}
 	if err != nil {
-		return &StartError{rank: p.cfg.Local[0], err: fmt.Errorf("--fabric: %w", err)}
+		return &StartError{rank: p.cfg.Local[0], err: fmt.Errorf("%w: %w", errNoFabric, err)}
 	}
 	return nil
 }

@@ -279,6 +279,8 @@ func (e *StartError) Unwrap() error { return e.err }
 // Exit is the exit code that the command should end with.
 func (e *StartError) Exit() int {
 	switch {
+	case errors.Is(e.err, errNoFabric):
+		return job.ExitConfig
 	case errors.Is(e.err, fs.ErrNotExist), errors.Is(e.err, unix.ENOTDIR), errors.Is(e.err, unix.EISDIR):
 		return job.ExitUsage
 	case errors.Is(e.err, fs.ErrPermission), errors.Is(e.err, unix.ENOEXEC):

@@ -218,6 +218,7 @@ func (c *carried) outsiders() Outsiders {
 
 // Wait implements batch.Program. Processes that still read the program's output may finish.
 func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
+	defer watchGPUs(ctx, c.ns.PID())()
 	status, err := c.ns.Wait(ctx, c.inner)
 	if err != nil || status.Signaled() {
 		return status, err

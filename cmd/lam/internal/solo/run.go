@@ -161,6 +161,7 @@ func TakeSignals() chan os.Signal {
 func attend(ctx context.Context, n *sandbox.Sandbox, inner, pid int, signals <-chan os.Signal) (unix.WaitStatus, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer watchGPUs(ctx, n.PID())()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
