@@ -27,7 +27,7 @@ func mayLoadLibfabric(lib, search string) bool {
 	if Links(lib, search, "libfabric.so") {
 		return true
 	}
-	if File(lib, search) == "" {
+	if !openMPI(filepath.Base(lib)) && File(lib, search) == "" {
 		return hasString(lib, ".rodata", "I_MPI_") // Intel MPI calls dlopen(3)
 	}
 	// Every Open MPI has the component ob1. If that is not found, the components are somewhere else.

@@ -67,3 +67,13 @@ func TestProgramsRefuse(t *testing.T) {
 		t.Errorf("notes %q", got)
 	}
 }
+
+func TestWarningsOfPods(t *testing.T) {
+	s := newStepped(t, 1, nil)
+	for i, text := range []string{"rank 2 has a GPU", "rank 13 has a GPU", "no link"} {
+		s.program(uint64(i+1), "warning", text)
+	}
+	if got := s.job().Warnings; !slices.Equal(got, []string{"rank 2 has a GPU", "no link"}) {
+		t.Errorf("warnings %q", got)
+	}
+}

@@ -27,6 +27,9 @@ func (p *Plan) startMPI(ctx context.Context, launches []*node.Launch) (*mpi.Job,
 		s.Type, s.SiteType = "", ""
 	}
 	s.Commands = slices.CompactFunc(s.Commands, slices.Equal)
+	if err := mpi.CheckFabric(s.Commands, s.Dir, s.Env); err != nil {
+		return nil, err
+	}
 	job, err := mpi.Start(ctx, s)
 	if err != nil {
 		return nil, err

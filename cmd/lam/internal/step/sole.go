@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
+	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/cmd/lam/internal/step/node"
 	"github.com/lampause/lampause/cmd/lam/internal/step/options"
 	"github.com/lampause/lampause/cmd/lam/internal/step/registry"
@@ -76,7 +77,8 @@ func becomeRank(ctx context.Context, args []string) (int, error) {
 		return 0, err
 	}
 	job.address = job.Nodes[0].Name
-	launches, err := (&Plan{Job: job, Options: o, ID: grant.ID, Layout: grant.Layout}).Launches()
+	plan := &Plan{Job: job, Options: o, ID: grant.ID, Layout: grant.Layout}
+	launches, err := plan.Launches()
 	if err != nil {
 		return 0, err
 	}
@@ -87,6 +89,9 @@ func becomeRank(ctx context.Context, args []string) (int, error) {
 					t.Env[name] = job.Env[name]
 				}
 				rankenv.ForTask(l.Env, true)
+				if err := mpi.CheckFabric([][]string{t.Argv}, plan.dir(), node.Environ(l.Env)); err != nil {
+					return 0, err
+				}
 				return l.Become(ctx, i)
 			}
 		}

@@ -2,6 +2,7 @@ package mpi
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/usertext"
 )
 
@@ -81,6 +83,22 @@ func Detect(ctx context.Context, commands [][]string, dir string, env []string) 
 	}
 	d.found.doubtful = d.found.doubtful || d.launcher && !d.found.direct
 	return d.found
+}
+
+// CheckFabric refuses commands whose programs cannot use the provider of a job with --lam-fabric.
+//
+// Expected errors: one for users.
+func CheckFabric(commands [][]string, dir string, env []string) error {
+	if rankenv.FabricOf(env) == "" {
+		return nil
+	}
+	d := &detector{dir: dir, env: env}
+	for _, command := range commands {
+		if lib := mpilib.WithoutLibfabric(d.find(command[0]), lookup(env, "LD_LIBRARY_PATH")); lib != "" {
+			return fmt.Errorf("%s: its MPI (%s) does not load libfabric.so.1, which --lam-fabric needs; use one that does, or --lam-fabric=off", command[0], lib)
+		}
+	}
+	return nil
 }
 
 type detector struct {

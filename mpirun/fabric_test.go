@@ -1,0 +1,44 @@
+package mpirun
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/rankenv"
+)
+
+func TestFabricOption(t *testing.T) {
+	for line, want := range map[string]string{"": "rdma", "--fabric socket": "socket", "--fabric=off": ""} {
+		o, err := parse(strings.Fields(line+" -envnone /bin/true"), presets(t, map[string]string{"LAM_FABRIC": "rdma"}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		spec, err := buildSpec(&o, []string{"LAM_FABRIC_SHM=0"}, "/")
+		promotion([]control.Node{{Network: "tap"}}, &spec)
+		if off := want == ""; err != nil || spec.Fabric != want || spec.Promote != off || (getenv(spec.Env, "LAM_FABRIC_SHM") == "") != off {
+			t.Errorf("%q: %+v, %v", line, spec, err)
+		}
+	}
+	if _, err := parse([]string{"--fabric", "verbs", "a"}, nil); err == nil {
+		t.Error("an unknown fabric is accepted")
+	}
+}
+
+func TestFabricStaysPreloaded(t *testing.T) {
+	for _, want := range []string{"-x LD_PRELOAD=a.so+ p", "-genv LD_PRELOAD a.so+ p", "env LD_PRELOAD=a.so+ p", "-x LD_PRELOAD p", "-env LD_PRELOAD"} {
+		args := strings.Fields(strings.ReplaceAll(want, "+", ""))
+		if keepPreloaded(args); strings.Join(args, " ") != strings.ReplaceAll(want, "+", ":"+rankenv.FabricLibrary) {
+			t.Errorf("%s: %q", want, args)
+		}
+	}
+}
+
+func TestFabricInAScript(t *testing.T) {
+	for env, ok := range map[string]bool{"": true, "LAM_HOSTFILE=h": false, "LAM_HOSTFILE=h LAM_FABRIC=rdma LAM_FABRIC_POD=@p": true} {
+		p := Process{Environ: strings.Fields(env)}
+		if err := p.checkScriptFabric(flagWord{name: "fabric", values: []string{"rdma"}}); (err == nil) != ok {
+			t.Errorf("%q: %v", env, err)
+		}
+	}
+}
