@@ -20,7 +20,7 @@ type Machine struct {
 	Kernel string `json:"kernel,omitempty"`
 	// Cores is how many processors the node may use; 0: not known.
 	Cores int `json:"cores,omitempty"`
-	// RDMA lists links by which programs could talk without TCP, for people. Ranks cannot.
+	// RDMA lists links by which programs could talk without TCP, for people. Ranks need FabricRDMA.
 	RDMA []string `json:"rdma,omitempty"`
 	TCP  Speed    `json:"tcp,omitzero"` // between the hosts, as lam boot has measured it
 	// Limits are those of the daemon, above which ranks can have none. What is left out is
