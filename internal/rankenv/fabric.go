@@ -48,6 +48,8 @@ func (v vars) selectFabric(t Target) {
 	// Launchers pass variables on to all pods, so no address would be right.
 	v.drop("LAM_FABRIC_ADDRESS", "OMPI_MCA_mtl_ofi_provider_exclude", "OMPI_MCA_opal_common_ofi_provider_exclude")
 	maps.Copy(v, fabricSettings())
+	// Below that of pt2pt: in Open MPI 4 osc rdma crashes in MPI_Compare_and_swap, also with other transports.
+	v.setDefault("OMPI_MCA_osc_rdma_priority", "5")
 	v[wireVariable], v[FabricVariable], v["LD_PRELOAD"] = t.Fabric, FabricSocket, PreloadFabric(v["LD_PRELOAD"])
 }
 
