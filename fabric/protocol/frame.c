@@ -4,6 +4,7 @@ bool frame_valid(const struct frame *frame) {
   switch (frame->type) {
     case FRAME_ACK:
     case FRAME_BYE:
+    case FRAME_BYE_ACK:
     case FRAME_RTS:
     case FRAME_CTS:
     case FRAME_READ: return frame->size == 0;

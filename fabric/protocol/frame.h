@@ -14,6 +14,7 @@ enum {
 enum frame_type {
   FRAME_ACK = 1,  // not numbered: nothing but `ack` and `freed`
   FRAME_BYE,      // not numbered: the sender closes its endpoint
+  FRAME_BYE_ACK,  // not numbered: the answer, on which it closes the wire
   FRAME_EAGER,    // a whole message
   FRAME_RTS,      // ready to send: the envelope of a message
   FRAME_CTS,      // clear to send: it has been matched

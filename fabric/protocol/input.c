@@ -76,9 +76,10 @@ static enum step take_header(struct peer *peer) {
   memcpy(frame, input->bytes + input->begin, sizeof *frame);
   input->begin += sizeof *frame;
   if (!frame_valid(frame) || frame->number > peer->received + 1 || !output_confirm(peer, frame)) return INVALID;
-  if (frame->type == FRAME_BYE) {
-    peer->gone = true;
-    peer_break(peer);  // which is the answer
+  if (frame->type == FRAME_BYE) peer->gone = peer->output.bye_ack_due = true;
+  if (frame->type == FRAME_BYE_ACK) {
+    peer->gone |= peer->output.bye_sent;
+    peer_break(peer);
   }
   input->in_payload = frame_numbered(frame);
   input->stored = 0;

@@ -107,13 +107,18 @@ bool output_confirm(struct peer *peer, const struct frame *frame) {
   return true;
 }
 
-static bool bye_due(const struct peer *peer) {
-  return peer->endpoint->closing && !peer->output.bye_sent && peer_settled(peer);
+// control_due returns the type of the frame without a number that is to be sent, or 0.
+static uint16_t control_due(const struct peer *peer) {
+  const struct output *output = &peer->output;
+  if (output->bye_ack_due) return FRAME_BYE_ACK;
+  if (peer->endpoint->closing && !output->bye_sent && peer_settled(peer)) return FRAME_BYE;
+  return output->ack_due ? FRAME_ACK : 0;
 }
 
 bool output_pending(const struct peer *peer) {
   const struct output *output = &peer->output;
-  return !peer->gone && (output->next || output->ack_due || output->control_left > 0 || bye_due(peer));
+  if (peer->wire) return output->next || output->control_left > 0 || control_due(peer);
+  return !peer->gone && (output->next || output->ack_due || peer->endpoint->closing);
 }
 
 static void stamp(const struct peer *peer, struct frame *frame) {
@@ -141,10 +146,10 @@ static size_t write_parts(struct peer *peer, const struct iovec *parts, size_t c
 static bool write_control(struct peer *peer) {
   struct output *output = &peer->output;
   if (output->control_left == 0) {
-    const bool bye = bye_due(peer);
-    if (!bye && !output->ack_due) return false;
-    output->bye_sent |= bye;
-    output->control = (struct frame){.type = bye ? FRAME_BYE : FRAME_ACK};
+    output->control = (struct frame){.type = control_due(peer)};
+    if (!output->control.type) return false;
+    output->bye_sent |= output->control.type == FRAME_BYE;
+    output->bye_ack_due = false;
     output->control_left = sizeof output->control;
     stamp(peer, &output->control);
     told(peer);
@@ -211,7 +216,7 @@ void output_rewind(struct peer *peer) {
   struct output *output = &peer->output;
   output->next = after(output, &output->frames);
   output->offset = output->control_left = 0;
-  output->resumed = output->bye_sent = output->ack_due = false;
+  output->resumed = output->bye_sent = output->bye_ack_due = output->ack_due = false;
 }
 
 void output_clear(struct peer *peer) { drop_through(&peer->output, UINT64_MAX); }

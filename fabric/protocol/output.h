@@ -10,9 +10,9 @@ struct output {
   size_t offset;                         // how much of it is
   uint64_t last, written, acknowledged;  // numbers: given out; on a wire in full; received by the peer
 
-  struct frame control;  // an ACK or a BYE
+  struct frame control;  // one without a number
   size_t control_left;
-  bool ack_due, bye_sent;
+  bool ack_due, bye_sent, bye_ack_due;
   bool resumed;  // the peer has said over this wire what it has
 };
 

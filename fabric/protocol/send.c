@@ -1,6 +1,6 @@
 #include "protocol/send.h"
 
-static struct frame envelope(const struct request *request, enum frame_type type) {
+static struct frame envelope(const struct request *request, uint16_t type) {
   struct frame frame = {.type = type, .length = request->buffer.size, .message = {request->tag, request->cq_data}};
   if (request->flags & FI_TAGGED) frame.flags |= FLAG_TAGGED;
   if (request->flags & FI_REMOTE_CQ_DATA) frame.flags |= FLAG_CQ_DATA;

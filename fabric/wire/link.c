@@ -41,8 +41,8 @@ static bool watch(struct link *link, int operation, uint32_t events) {
 static void close_wire(struct link *link) {
   struct wire *wire = link->wire;
   if (!wire) return;
-  if (wire->kind == WIRE_VERBS) {
-    struct peer *peer = link->peer;
+  struct peer *peer = link->peer;
+  if (peer && wire->kind == WIRE_VERBS) {
     if (link->state == UP && peer->output.acknowledged > link->acknowledged) peer->route.verbs_failures = 0;
     if (verbs_failure(wire)) route_verbs_failed(peer, verbs_failure(wire));
   }

@@ -100,7 +100,6 @@ static int take_events(struct network *network) {
 static bool serve(struct network *network, struct peer *peer) {
   bool worked = output_flush(peer);
   if (peer->broken) {
-    if (peer->output.bye_sent) peer->gone = true;
     link_close(peer->route.link);
     worked = true;
   }
@@ -141,10 +140,12 @@ bool network_progress(struct network *network, bool tick) {
   return worked;
 }
 
-bool network_finished(const struct network *network) {
+enum farewell network_farewell(const struct network *network) {
+  enum farewell state = FINISHED;
   EACH(at, &network->links.endpoint->peers) {
     const struct peer *peer = CONTAINER(at, struct peer, node);
-    if (!peer->gone) return false;
+    if (peer->wire) return CONNECTED;
+    if (!peer->gone && state != UNDELIVERED) state = peer_settled(peer) ? UNANSWERED : UNDELIVERED;
   }
-  return true;
+  return state;
 }

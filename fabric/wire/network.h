@@ -27,5 +27,12 @@ enum { TICK = 10 * MILLISECOND };
 // network_progress reports whether anything happened. It needs a `tick` about every TICK.
 bool network_progress(struct network *network, bool tick);
 
-// network_finished reports whether all peers of a closing endpoint have their messages, and know.
-bool network_finished(const struct network *network);
+// What a closing endpoint waits for.
+enum farewell {
+  FINISHED,
+  CONNECTED,    // a peer that lives
+  UNDELIVERED,  // only peers out of reach, and one lacks messages
+  UNANSWERED,   // only the answers to BYE, which may be lost for good
+};
+
+enum farewell network_farewell(const struct network *network);

@@ -12,7 +12,6 @@ enum {
   FIRST_PATIENCE = 10 * MILLISECOND,
   DOUBLINGS = 8,
   ASK_EVERY = 4,  // failed calls: the peer may know of a newer incarnation
-  BYE_TRIES = 5,
   REPORT_AFTER = 60 * SECOND,
 };
 
@@ -35,7 +34,6 @@ void route_failed(struct peer *peer, int error) {
   route->retry_at = now + pause + random_number() % pause;
   if (route->attempts++ == 0) route->down_since = now;
   if (route->attempts % ASK_EVERY == 0) pod_forget();
-  if (route->attempts >= BYE_TRIES && peer->endpoint->closing && peer_settled(peer)) peer->gone = true;
   if (route->attempts <= DOUBLINGS || now - route->down_since < REPORT_AFTER) return;
   route->down_since = now;
   char ip[INET_ADDRSTRLEN];

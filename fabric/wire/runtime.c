@@ -14,7 +14,7 @@ enum {
   SPIN_POLLS = 64,  // idle polls before the processor is yielded
   SHORTEST_SLEEP = 20,
   LEAVE_SLEEP = 200,
-  LEAVE_TICKS = 30 * SECOND / TICK,  // without any traffic; time in checkpoints does not count
+  LEAVE_TICKS = 30 * SECOND / TICK,  // without any link; time in checkpoints does not count
 };
 
 static struct {
@@ -54,6 +54,9 @@ static void close_wires(void) {
 static bool random_closing_due(void) {
   const uint64_t every = settings()->close_every;
   if (every == 0) return false;
+  EACH(at, &runtime.networks) {  // a lost answer to BYE would only cost LEAVE_TICKS
+    if (CONTAINER(at, struct network, node)->links.endpoint->closing) return false;
+  }
   if (runtime.close_at == 0) runtime.close_at = clock_now() + random_number() % (2 * every);
   return clock_now() >= runtime.close_at;
 }
@@ -181,23 +184,22 @@ int runtime_join(struct network *network, struct endpoint *endpoint) {
   return error;
 }
 
-// traffic returns a number that grows as long as the peers of an endpoint take its frames.
-static uint64_t traffic(const struct endpoint *endpoint) {
-  uint64_t sum = 0;
-  EACH(at, &endpoint->peers) sum += CONTAINER(at, struct peer, node)->output.acknowledged;
-  return sum;
-}
-
+// linger waits for as long as a peer lives that has not received its messages: not every MPI_Finalize
+// has a barrier.
 static void linger(struct network *network) {
-  uint64_t seen = 0;
-  for (uint64_t since = runtime.ticks; !network_finished(network) && runtime.ticks - since < LEAVE_TICKS;) {
+  enum farewell state = CONNECTED;
+  for (uint64_t since = runtime.ticks; runtime.ticks - since < LEAVE_TICKS;) {
     runtime_progress();
-    const uint64_t now = traffic(network->links.endpoint);
-    if (now != seen) since = runtime.ticks;
-    seen = now;
+    state = network_farewell(network);
+    if (state == FINISHED) return;
+    if (state == CONNECTED) since = runtime.ticks;
     runtime_unlock();
     if (runtime.idle_polls > 0) usleep(LEAVE_SLEEP);
     runtime_lock();
+  }
+  if (state == UNDELIVERED && !runtime.suspended) {
+    pod_warn(
+        "a rank ends with messages for one that has ended or is out of reach; if the job hangs, check the network");
   }
 }
 
