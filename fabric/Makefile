@@ -5,7 +5,7 @@ CFLAGS ?= -O2 -flto -fstack-protector-strong
 # libfabric fixes the parameters of its calls, used or not.
 FLAGS := -std=gnu11 -D_GNU_SOURCE -I. -isystem ../include -pthread -Werror -Wall -Wextra -Wshadow -Wconversion \
 	-Wformat=2 -Wmissing-prototypes -Wvla -Wno-unused-parameter
-CHECKED := -g -O1 -fno-sanitize-recover=all
+CHECKED := -g1 -Og -fno-sanitize-recover=all
 
 PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
 LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c ofi/*.c))
@@ -25,6 +25,15 @@ $(OUT)/liblampause-fabric.so: $(LIBRARY) ofi/exports.map $(COMMON)
 
 $(OUT)/lam-fabric-check: check.c $(sort $(wildcard base/*.c wire/verbs*.c)) $(COMMON)
 	$(CC) $(FLAGS) $(CFLAGS) -o $@ $(filter %.c,$^) -ldl
+
+$(OUT)/cases $(OUT)/traffic: $(OUT)/%: test/%.c test/test.c test/world.c $(PROTOCOL) $(COMMON)
+	$(CC) $(FLAGS) $(CHECKED) -fsanitize=address,undefined -o $@ $(filter %.c,$^)
+
+$(OUT)/provider-address $(OUT)/provider-thread: $(OUT)/provider-%: test/provider.c test/test.c $(LIBRARY) $(COMMON)
+	$(CC) $(FLAGS) $(CHECKED) -fsanitize=$*,undefined -Wno-tsan -o $@ $(filter %.c,$^) -ldl
+
+$(OUT)/fuzz: test/fuzz.c test/test.c test/world.c $(PROTOCOL) $(COMMON)
+	clang $(FLAGS) $(CHECKED) -fsanitize=fuzzer,address,undefined -o $@ $(filter %.c,$^)
 
 lint: $(ALL:%=tidy/%)
 	clang-format --dry-run -Werror $(ALL) $(HEADERS)
