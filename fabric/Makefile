@@ -1,4 +1,4 @@
-# `./run build`, `./run lint`, `./run fuzz` and internal/check/fabric call this. README.md explains the code.
+# `./run build`, `./run lint`, `./run fuzz` and internal/check/fabric call this. DESIGN.md explains the code.
 OUT ?= ../bin
 CFLAGS ?= -O2 -flto -fstack-protector-strong
 
