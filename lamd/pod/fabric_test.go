@@ -20,18 +20,11 @@ func TestFabricOutlivesAnUpgrade(t *testing.T) {
 	tier.Cluster(t)
 	inCluster(t, func(t *testing.T) {
 		h := newHarness(t, 2, 1, compile(t, "part"), "1000000", "20000", "20", "2000")
-		h.spec.Fabric, h.asks, h.starter.Exe = job.FabricSocket, true, filepath.Join(h.dir, "lamd")
-		run := func(name string, args ...string) {
-			if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-		}
+		h.asks = true
 		install := func(version string) {
 			dir := filepath.Dir(os.Args[0])
-			run("gcc", "-shared", "-fPIC", "-pthread", "-fvisibility=hidden", "-DVERSION="+version, "-I", dir+"/include",
-				"-o", filepath.Join(h.dir, companion.FabricLibrary), dir+"/testdata/provider.c")
+			h.installFabric("-pthread", "-fvisibility=hidden", "-DVERSION="+version, "-I", dir+"/include", dir+"/testdata/provider.c")
 		}
-		run("cp", os.Args[0], h.starter.Exe)
 		install("1")
 		h.startAll()
 		h.pods[0].waitOutput(0, "step 40 ")
@@ -53,4 +46,41 @@ func TestFabricOutlivesAnUpgrade(t *testing.T) {
 			t.Errorf("the program's callback heard %q", said)
 		}
 	})
+}
+
+// Every command of a script maps the library, which only the pod has. One may end before its image is written.
+func TestFabricInACommandThatEnds(t *testing.T) {
+	tier.Cluster(t)
+	inCluster(t, func(t *testing.T) {
+		gate := filepath.Join(t.TempDir(), "gate")
+		h := newHarness(t, 1, 1, "/bin/sh", "-c", `(echo waits; until [ -e "$0" ]; do :; done); echo ended; exec sleep 1000`, gate)
+		h.installFabric("-xc", os.DevNull)
+		h.startAll()
+		h.pods[0].waitOutput(0, "waits")
+		h.header.Attempt++
+		for _, op := range []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite} {
+			if op == podapi.OpWrite {
+				h.command("touch", gate)
+				h.pods[0].waitOutput(0, "ended")
+			}
+			if _, err := h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: 1, Peers: []byte("[]")} }); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
+// installFabric gives the job a library that gcc builds from args, beside a copy of the supervisor.
+func (h *harness) installFabric(args ...string) {
+	if h.spec.Fabric == "" {
+		h.spec.Fabric, h.starter.Exe = job.FabricSocket, filepath.Join(h.dir, "lamd")
+		h.command("cp", os.Args[0], h.starter.Exe)
+	}
+	h.command("gcc", append(args, "-shared", "-fPIC", "-o", filepath.Join(h.dir, companion.FabricLibrary))...)
+}
+
+func (h *harness) command(name string, args ...string) {
+	if out, err := exec.CommandContext(h.t.Context(), name, args...).CombinedOutput(); err != nil {
+		h.t.Fatalf("%s: %v: %s", name, err, out)
+	}
 }
