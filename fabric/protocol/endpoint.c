@@ -25,6 +25,7 @@ struct peer *endpoint_peer(struct endpoint *endpoint, const struct name *name) {
   peer->name = *name;
   peer->endpoint = endpoint;
   list_init(&peer->output.frames);
+  list_init(&peer->offers);
   for (int lane = 0; lane < LANES; lane++) list_init(&peer->unexpected[lane]);
   list_add(&endpoint->peers, &peer->node);
   map_add(&endpoint->by_id, peer);

@@ -35,6 +35,8 @@ struct peer {
   uint64_t received, acknowledged;  // numbers of the peer's frames
   struct credit credit[LANES];
   struct list unexpected[LANES];
+  struct list offers;  // its short unexpected messages whose bytes it still holds
+  size_t prefetched;   // the cost of those that were fetched ahead, and are not matched yet
   size_t awaited;      // operations that await a frame of it
   bool write_refused;  // a chunk of its current WRITE was
   bool gone;           // it has closed its endpoint, or knows that we do

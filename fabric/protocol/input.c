@@ -79,6 +79,7 @@ static enum step take_header(struct peer *peer) {
   if (frame->type == FRAME_BYE) peer->gone = peer->output.bye_ack_due = true;
   if (frame->type == FRAME_BYE_ACK) {
     peer->gone |= peer->output.bye_sent;
+    output_flush(peer);  // the answer to its own BYE
     peer_break(peer);
   }
   input->in_payload = frame_numbered(frame);

@@ -6,8 +6,9 @@
 enum { PART_ALIGNMENT = 8 };  // of messages that share a buffer
 
 struct message {
-  struct list node, of_peer;  // while it is unexpected
+  struct list node, of_peer, offer;  // while it is unexpected
   struct peer *peer;
+  struct operation *prefetch;
   const void *claimed_by;
   const void *payload;
   struct frame frame;
@@ -54,6 +55,34 @@ static void return_credit(const struct message *message) {
   if (credit->freed - credit->told >= CREDIT_WINDOW / 4) output_acknowledge(message->peer);
 }
 
+static void fetch(struct operation *receive, const struct message *message) {
+  const struct frame clear = {.type = FRAME_CTS,
+                              .id = operation_await(receive, FRAME_DATA),
+                              .length = receive->length,
+                              .send = message->frame.id};
+  output_queue(message->peer, clear, &(struct span){0}, (struct lender){0});
+}
+
+static size_t prefetch_cost(const struct message *message) { return sizeof(struct operation) + message->frame.length; }
+
+// prefetch fetches the next short messages that had no credit. Else each would take a round trip, and a
+// receiver that has fallen behind would never catch up.
+static void prefetch(struct peer *peer) {
+  if (peer->prefetched > CREDIT_WINDOW / 2) return;
+  EACH(at, &peer->offers) {
+    struct message *message = CONTAINER(at, struct message, offer);
+    if (peer->prefetched + prefetch_cost(message) > CREDIT_WINDOW) return;
+    peer->prefetched += prefetch_cost(message);
+    list_remove(at);
+    struct operation *ahead = operation_new(peer->endpoint, &(struct request){.peer = peer}, message->frame.length);
+    ahead->length = message->frame.length;
+    ahead->request.buffer = span_of(ahead->copy, ahead->length);
+    ahead->references++;
+    message->prefetch = ahead;
+    fetch(ahead, message);
+  }
+}
+
 // deliver gives a message to a receive, and reports whether that stays posted.
 static bool deliver(struct operation *posted, const struct message *message) {
   const struct frame *frame = &message->frame;
@@ -68,10 +97,12 @@ static bool deliver(struct operation *posted, const struct message *message) {
     span_fill(&receive->request.buffer, message->payload, frame->size);
     return_credit(message);
     operation_release(receive);
+  } else if (message->prefetch) {
+    message->peer->prefetched -= prefetch_cost(message);
+    message->prefetch->heir = receive;
+    operation_release(message->prefetch);
   } else {
-    const struct frame clear = {
-        .type = FRAME_CTS, .id = operation_await(receive, FRAME_DATA), .length = receive->length, .send = frame->id};
-    output_queue(message->peer, clear, &(struct span){0}, (struct lender){0});
+    fetch(receive, message);
   }
   return stays;
 }
@@ -79,7 +110,9 @@ static bool deliver(struct operation *posted, const struct message *message) {
 static bool deliver_unexpected(struct operation *posted, struct message *message) {
   list_remove(&message->node);
   list_remove(&message->of_peer);
+  list_remove(&message->offer);
   const bool stays = deliver(posted, message);
+  if (!message->peer->endpoint->closing) prefetch(message->peer);
   free(message);
   return stays;
 }
@@ -191,6 +224,7 @@ bool match_arrival(struct peer *peer, const struct frame *frame, const void *pay
   kept->payload = memcpy(kept->copy, payload, frame->size);
   list_add(&peer->endpoint->unexpected[lane], &kept->node);
   list_add(&peer->unexpected[lane], &kept->of_peer);
+  if (frame->type == FRAME_RTS && frame->length <= EAGER_LIMIT) list_add(&peer->offers, &kept->offer);
   return true;
 }
 

@@ -45,8 +45,18 @@ struct operation *operation_new(struct endpoint *endpoint, const struct request 
   return operation;
 }
 
+// pass_on replaces a finished prefetch by its heir, to which it had the only reference.
+static struct operation *pass_on(struct operation *prefetch) {
+  struct operation *heir = prefetch->heir;
+  if (!heir->endpoint->closing) span_fill(&heir->request.buffer, prefetch->copy, prefetch->done);
+  if (prefetch->error) heir->error = prefetch->error;
+  free(prefetch);
+  return heir;
+}
+
 void operation_release(struct operation *operation) {
   if (--operation->references > 0) return;
+  if (operation->heir) operation = pass_on(operation);
   struct operation *parent = operation->parent;
   const bool last_part = parent && --parent->references == 0;
   if (last_part && !parent->error) {  // its completion gives the whole buffer back

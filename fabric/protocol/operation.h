@@ -26,6 +26,7 @@ struct operation {
   struct endpoint *endpoint;
   struct request request;
   struct operation *parent;  // the buffer for many messages that it has a part of
+  struct operation *heir;    // the receive that has matched what this one fetches ahead
   size_t references;         // frames that point into its buffer, its parts, a reply to come
   size_t length, done;       // of what it receives
   size_t overflow;           // bytes of the message that did not fit

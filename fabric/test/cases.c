@@ -97,7 +97,11 @@ static void flow_control(void) {
   // The flood holds up neither another tag nor the other lane.
   CHECK(send_with(FI_TAGGED, 2, KILOBYTE) == 0 && post(FI_TAGGED, 2, KILOBYTE) == 0 && outcome(receiver) == 0);
   CHECK(send_with(FI_MSG | FI_INJECT, 0, 8) == 0 && post(FI_MSG, 0, 8) == 0 && outcome(receiver) == 0);
-  for (; sent > 0; sent--) CHECK(post(FI_TAGGED, 1, KILOBYTE) == 0 && outcome(receiver) == 0);
+  for (; sent > 0; sent--) {  // none takes a round trip of its own
+    CHECK(post(FI_TAGGED, 1, KILOBYTE) == 0 && rank_take(receiver, &done) && has_pattern(sink, 1, KILOBYTE));
+    memset(sink, 0, KILOBYTE);
+  }
+  world_settle(world);
   CHECK(sender->endpoint.buffered == 0 && send_with(FI_TAGGED | FI_INJECT, 1, KILOBYTE) == 0);
 }
 

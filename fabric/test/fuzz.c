@@ -44,6 +44,11 @@ static void feed_record(struct rank *rank, const struct record *record) {
   const struct operands payload[UINT8_MAX / sizeof(struct operands) + 1] = {{1, 0, record->op, record->datatype}};
   rank_feed(rank, &frame, sizeof frame);
   rank_feed(rank, payload, frame.size);
+  static char later[SMALL];
+  if (record->ack % 2)
+    match_receive(
+        &rank->endpoint,
+        &(struct request){.buffer = span_of(later, SMALL), .flags = FI_RECV | FI_TAGGED, .ignore = UINT64_MAX});
   output_flush(rank->peer);
 }
 
