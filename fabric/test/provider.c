@@ -3,6 +3,7 @@
 #include <lampause.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 
 #include "base/settings.h"
@@ -10,7 +11,7 @@
 #include "test/test.h"
 #include "wire/socket.h"
 
-enum { THREADS = 3, ROUNDS = 60, LONG = 300 * KILOBYTE, LIMIT_MS = 120 * 1000 };
+enum { THREADS = 3, CROWD = 12, ROUNDS = 60, LONG = 300 * KILOBYTE, LIMIT_MS = 120 * 1000 };
 
 struct rank {
   struct fid_ep *endpoint;
@@ -206,6 +207,27 @@ static void strangers(void) {
   CHECK(!answered(id, 5, PROTOCOL_VERSION) && answered(id, 6, PROTOCOL_VERSION));
 }
 
+// All call each other at once, with more links than the soft limit has descriptors.
+static void crowd(void) {
+  struct rank all[CROWD];
+  struct rlimit limit;
+  for (size_t i = 0; i < CROWD; i++) open_rank(&all[i]);
+  CHECK(getrlimit(RLIMIT_NOFILE, &limit) == 0);
+  limit.rlim_cur = (rlim_t)descriptors() + CROWD;
+  CHECK(setrlimit(RLIMIT_NOFILE, &limit) == 0);
+  order(LAMPAUSE_BEFORE);
+  for (size_t i = 0; i / CROWD < CROWD; i++)
+    CHECK(fi_inject(all[i / CROWD].endpoint, &i, sizeof i, all[i % CROWD].address) == 0);
+  order(LAMPAUSE_CONTINUE);
+  for (size_t i = 0, got = 1; i / CROWD < CROWD; i++) {
+    atomic_bool done = false;
+    CHECK(fi_recv(all[i % CROWD].endpoint, &got, sizeof got, NULL, all[i / CROWD].address, &done) == 0);
+    await(&all[i % CROWD], &done);
+    CHECK(got == i);
+  }
+  for (size_t i = 0; i < CROWD; i++) CHECK(fi_close(&all[i].endpoint->fid) == 0 && fi_close(&all[i].queue->fid) == 0);
+}
+
 static void closing_delivers(void) {
   char text[5] = "";
   atomic_bool done = false;
@@ -232,6 +254,7 @@ int main(void) {
   RUN(progress_without_calls);
   RUN(child_holds_nothing);
   RUN(strangers);
+  RUN(crowd);
   RUN(closing_delivers);
   struct fid *const rest[] = {&ranks[0].queue->fid, &ranks[1].queue->fid, &vector->fid, &domain->fid, &fabric->fid};
   for (size_t i = 0; i < COUNT(rest); i++) CHECK(fi_close(rest[i]) == 0);

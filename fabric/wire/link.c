@@ -130,6 +130,7 @@ static bool answer(struct link *link) {
   struct link *other = peer->route.link;
   // If both call at once, the call of the lower id wins.
   if (other && other->state == AWAITS_ANSWER && endpoint->name.id < peer->name.id) return false;
+  if (socket_hung_up(link->fd)) return false;  // the call that lost, if its greeting is read late
   if (other) link_close(other);
   peer->route.link = link;
   link->peer = peer;
@@ -220,10 +221,10 @@ void links_init(struct links *links, struct endpoint *endpoint) {
   list_init(&links->polled);
 }
 
-void links_expire(struct links *links) {
+void links_expire(struct links *links, uint64_t now) {
   EACH(at, &links->pending) {
     struct link *link = CONTAINER(at, struct link, node);
-    if (clock_now() > link->deadline) fail(link, ETIMEDOUT);
+    if (now > link->deadline) fail(link, ETIMEDOUT);
   }
 }
 

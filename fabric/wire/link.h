@@ -28,7 +28,7 @@ struct links {
 void links_init(struct links *links, struct endpoint *endpoint);
 
 // links_expire gives up the links that took too long to come up.
-void links_expire(struct links *links);
+void links_expire(struct links *links, uint64_t now);
 
 // links_sweep frees the closed links.
 void links_sweep(struct links *links);

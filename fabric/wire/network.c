@@ -76,25 +76,30 @@ void network_forked(struct network *network) {
 static void accept_calls(struct network *network) {
   for (size_t i = 0; i < COUNT(network->listeners); i++) {
     for (int calls = 0; calls < EVENT_BATCH; calls++) {
-      const int fd = accept4(network->listeners[i], NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+      const int fd = socket_accept(network->listeners[i]);
       if (fd < 0) break;
       link_accept(&network->links, fd);
     }
   }
 }
 
-static int take_events(struct network *network) {
+// take_events reports whether there were any. It leaves some for later if they take long: to connect a queue
+// pair may take a second, and a checkpoint may wait for the lock.
+static bool take_events(struct network *network, bool tick) {
   struct epoll_event events[EVENT_BATCH];
   const int count = epoll_wait(network->links.epoll, events, EVENT_BATCH, 0);
-  for (int i = 0; i < count; i++) {
-    if (events[i].data.ptr) {
-      link_event(events[i].data.ptr);
+  const uint64_t began = tick || count > 1 ? clock_now() : 0;
+  int taken = 0;
+  for (; taken < count && (taken == 0 || clock_now() - began < TICK); taken++) {
+    if (events[taken].data.ptr) {
+      link_event(events[taken].data.ptr);
     } else {
       accept_calls(network);
     }
   }
+  if (tick && taken == count && count < EVENT_BATCH) links_expire(&network->links, began);
   links_sweep(&network->links);
-  return count;
+  return count > 0;
 }
 
 static bool serve(struct network *network, struct peer *peer) {
@@ -124,17 +129,15 @@ static void watch_buffer(struct network *network) {
 
 bool network_progress(struct network *network, bool tick) {
   struct links *links = &network->links;
-  int events = 0;
+  bool worked = false;
   if (tick) {
     listen_all(network);  // if this goes on failing, the peers report it
     endpoint_acknowledge(links->endpoint);
     watch_buffer(network);
   }
   if (tick || !list_empty(&links->streams) || !list_empty(&links->pending) || ++network->polls % EPOLL_EVERY == 0) {
-    events = take_events(network);
+    worked = take_events(network, tick);
   }
-  if (tick && events < EVENT_BATCH) links_expire(links);
-  bool worked = events > 0;
   EACH(at, &links->polled) worked |= input_read(CONTAINER(at, struct wire, polled)->peer);
   EACH(at, &links->endpoint->ready) worked |= serve(network, CONTAINER(at, struct peer, ready));
   return worked;
@@ -144,8 +147,9 @@ enum farewell network_farewell(const struct network *network) {
   enum farewell state = FINISHED;
   EACH(at, &network->links.endpoint->peers) {
     const struct peer *peer = CONTAINER(at, struct peer, node);
-    if (peer->wire) return CONNECTED;
-    if (!peer->gone && state != UNDELIVERED) state = peer_settled(peer) ? UNANSWERED : UNDELIVERED;
+    if (peer->gone && !peer->wire) continue;
+    if (!peer->gone && peer->wire) return CONNECTED;
+    if (state != UNDELIVERED) state = peer->gone || peer_settled(peer) ? UNANSWERED : UNDELIVERED;
   }
   return state;
 }

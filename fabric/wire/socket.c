@@ -2,9 +2,11 @@
 
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 struct address address_abstract(const char *name) {
@@ -33,12 +35,29 @@ void close_descriptor(int *fd) {
 }
 
 static int socket_for(const struct address *address, int type) {
-  const int on = 1;
+  // Accepted sockets inherit these. Keepalives make up for a reset that was lost.
+  static const struct {
+    int level, name, value;
+  } options[] = {
+      {SOL_SOCKET, SO_REUSEADDR, 1},
+      {IPPROTO_TCP, TCP_NODELAY, 1},
+      {SOL_SOCKET, SO_KEEPALIVE, 1},
+      {IPPROTO_TCP, TCP_KEEPIDLE, 20},
+  };
   int fd = socket(address->any.sa_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-  if (fd < 0 || address->any.sa_family != AF_INET || type != SOCK_STREAM) return fd;
-  if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
-      setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0) {  // accepted sockets inherit it
-    close_descriptor(&fd);
+  if (address->any.sa_family != AF_INET || type != SOCK_STREAM) return fd;
+  for (size_t i = 0; i < COUNT(options) && fd >= 0; i++) {
+    if (setsockopt(fd, options[i].level, options[i].name, &options[i].value, sizeof(int)) != 0) close_descriptor(&fd);
+  }
+  return fd;
+}
+
+// leave_room raises the soft limit when half of it is used, so that peers do not take the program's descriptors.
+static int leave_room(int fd) {
+  struct rlimit limit;
+  if (fd >= 0 && getrlimit(RLIMIT_NOFILE, &limit) == 0 && (rlim_t)fd > limit.rlim_cur / 2) {
+    limit.rlim_cur = smaller(2 * limit.rlim_cur, limit.rlim_max);
+    setrlimit(RLIMIT_NOFILE, &limit);
   }
   return fd;
 }
@@ -58,8 +77,12 @@ int socket_listen(const struct address *address) {
 int socket_connect(const struct address *address) {
   int fd = socket_for(address, SOCK_STREAM);
   if (fd >= 0 && connect(fd, &address->any, address->size) != 0 && errno != EINPROGRESS) close_descriptor(&fd);
-  return fd;
+  return leave_room(fd);
 }
+
+int socket_accept(int listener) { return leave_room(accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)); }
+
+bool socket_hung_up(int fd) { return poll(&(struct pollfd){.fd = fd}, 1, 0) > 0; }
 
 void socket_reset(int fd) {
   const struct linger none = {.l_onoff = 1};

@@ -25,6 +25,9 @@ int socket_bind(const struct address *address, int type);
 int socket_listen(const struct address *address);
 int socket_connect(const struct address *address);  // which may still be under way
 
+int socket_accept(int listener);
+bool socket_hung_up(int fd);
+
 // socket_reset closes a connection so that the kernel keeps nothing of it, and sends nothing later.
 void socket_reset(int fd);
 

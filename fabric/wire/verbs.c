@@ -12,10 +12,12 @@ enum {
   SENDS_PER_PAIR = 32,
   INLINE_SIZE = 128,
   POLL_BATCH = 32,
-  SPARE_RETIRED = 256,  // so many more closed than open queue pairs are kept
-  ACK_TIMEOUT = 16,     // 4.096 us * 2^16 = 0.27 s
-  MOST_RETRIES = 7,     // for a receiver without buffers this means: for ever
-  RNR_PAUSE = 12,       // 0.64 ms
+  SPARE_RETIRED = 256,  // closed queue pairs that are kept, beyond twice the most that were open
+  RESERVED_SENDS = 32,  // slots for pairs that have none: a few stopped receivers must not take all
+  TIMEOUTS_PER_HOST = 2,
+  ACK_TIMEOUT = 16,  // 4.096 us * 2^16 = 0.27 s
+  MOST_RETRIES = 7,  // for a receiver without buffers this means: for ever
+  RNR_PAUSE = 12,    // 0.64 ms
   HOP_LIMIT = 64,
   SEQUENCE_MASK = 0xffffff,
 };
@@ -30,14 +32,20 @@ struct pair {
   struct list unread;  // slots
   uint64_t token, other_token;
   uint32_t inline_size, sending;
-  bool ready, retired;
+  bool connected, ready, retired;
   const char *failure;
+};
+
+// Not to find a host's Ethernet address takes a second, so that is not tried for each of its ranks.
+struct host {
+  uint64_t key;
+  unsigned timeouts;
 };
 
 static struct {
   struct device device;
-  struct map pairs;
-  size_t open, retired;
+  struct map pairs, hosts;
+  size_t open, most_open, retired, sending;
 } verbs;
 
 static struct pair *pair_of(const struct wire *wire) { return CONTAINER(wire, struct pair, wire); }
@@ -46,7 +54,8 @@ static ssize_t pair_write(struct wire *wire, const struct iovec *parts, size_t c
   struct pair *pair = pair_of(wire);
   struct device *device = &verbs.device;
   if (pair->failure) return WIRE_BROKEN;
-  if (!pair->ready || pair->sending == SENDS_PER_PAIR || list_empty(&device->free_sends)) return 0;
+  const size_t slots = pair->sending > 0 ? SEND_SLOTS - RESERVED_SENDS : SEND_SLOTS;
+  if (!pair->ready || pair->sending == SENDS_PER_PAIR || verbs.sending >= slots) return 0;
   struct slot *slot = CONTAINER(device->free_sends.previous, struct slot, node);  // the one most likely cached
   const size_t index = (size_t)(slot - device->slots);
   struct packet *packet = &device->packets[index];
@@ -63,6 +72,7 @@ static ssize_t pair_write(struct wire *wire, const struct iovec *parts, size_t c
   }
   list_remove(&slot->node);
   pair->sending++;
+  verbs.sending++;
   return pair->failure ? WIRE_BROKEN : (ssize_t)size;
 }
 
@@ -82,13 +92,24 @@ static ssize_t pair_read(struct wire *wire, void *to, size_t room) {
   return pair->failure && done == 0 ? WIRE_BROKEN : (ssize_t)done;
 }
 
+static void destroy(void *item) {
+  struct pair *pair = item;
+  ibv()->destroy_qp(pair->queue);
+  free(pair);
+}
+
 static void pair_close(struct wire *wire) {
   struct pair *pair = pair_of(wire);
+  verbs.open--;
+  if (!pair->connected) {
+    map_remove(&verbs.pairs, pair->number);
+    destroy(pair);
+    return;
+  }
   struct ibv_qp_attr flush = {.qp_state = IBV_QPS_ERR};
-  if (pair->sending > 0 && ibv()->modify_qp(pair->queue, &flush, IBV_QP_STATE) != 0) verbs.device.failed = true;
+  if (ibv()->modify_qp(pair->queue, &flush, IBV_QP_STATE) != 0) verbs.device.failed = true;
   EACH(at, &pair->unread) device_receive(&verbs.device, CONTAINER(at, struct slot, node));
   pair->retired = true;
-  verbs.open--;
   verbs.retired++;
 }
 
@@ -114,7 +135,7 @@ static struct pair *pair_new(struct device *device) {
   pair->inline_size = wanted.cap.max_inline_data;
   list_init(&pair->unread);
   map_add(&verbs.pairs, pair);
-  verbs.open++;
+  if (++verbs.open > verbs.most_open) verbs.most_open = verbs.open;
   return pair;
 }
 
@@ -145,7 +166,8 @@ static struct ibv_ah_attr path_to(const struct port *port, const struct verbs_ad
   return path;
 }
 
-bool verbs_connect(struct wire *wire, const struct verbs_address *other, bool ready) {
+// connect_pair returns 0 or an errno.
+static int connect_pair(const struct pair *pair, const struct verbs_address *other) {
   static const struct {
     enum ibv_qp_state state;
     int mask;
@@ -155,7 +177,6 @@ bool verbs_connect(struct wire *wire, const struct verbs_address *other, bool re
                         IBV_QP_MIN_RNR_TIMER},
       {IBV_QPS_RTS, IBV_QP_TIMEOUT | IBV_QP_RETRY_CNT | IBV_QP_RNR_RETRY | IBV_QP_SQ_PSN | IBV_QP_MAX_QP_RD_ATOMIC},
   };
-  struct pair *pair = pair_of(wire);
   const struct port *port = &verbs.device.port;
   struct ibv_qp_attr attributes = {
       .port_num = port->number,
@@ -171,17 +192,42 @@ bool verbs_connect(struct wire *wire, const struct verbs_address *other, bool re
       .retry_cnt = MOST_RETRIES,
       .rnr_retry = MOST_RETRIES,
   };
-  pair->other_token = other->token;
-  pair->ready = ready;
-  for (size_t i = 0; i < COUNT(steps) && !pair->failure; i++) {
+  int error = 0;
+  for (size_t i = 0; i < COUNT(steps) && !error; i++) {
     attributes.qp_state = steps[i].state;
-    const int error = ibv()->modify_qp(pair->queue, &attributes, IBV_QP_STATE | steps[i].mask);
-    if (error) pair->failure = strerror(error);
+    error = ibv()->modify_qp(pair->queue, &attributes, IBV_QP_STATE | steps[i].mask);
   }
-  return !pair->failure;
+  return error;
 }
 
-const char *verbs_failure(const struct wire *wire) { return pair_of(wire)->failure; }
+static struct host *host_of(const struct verbs_address *address) {
+  union ibv_gid gid;
+  memcpy(&gid, address->gid, sizeof gid);
+  const uint64_t key = gid.global.subnet_prefix * 31 + gid.global.interface_id;
+  struct host *host = map_find(&verbs.hosts, key);
+  if (host) return host;
+  host = allocate(sizeof *host, 0);
+  host->key = key;
+  map_add(&verbs.hosts, host);
+  return host;
+}
+
+bool verbs_connect(struct wire *wire, const struct verbs_address *other, bool ready) {
+  struct pair *pair = pair_of(wire);
+  struct host *host = host_of(other);
+  const int error = host->timeouts < TIMEOUTS_PER_HOST ? connect_pair(pair, other) : ETIMEDOUT;
+  host->timeouts = error == ETIMEDOUT ? host->timeouts + 1 : 0;
+  if (error) pair->failure = strerror(error);
+  pair->other_token = other->token;
+  pair->ready = ready;
+  pair->connected = !error;
+  return pair->connected;
+}
+
+const char *verbs_failure(const struct wire *wire) {
+  const char *failure = pair_of(wire)->failure;
+  return !failure && verbs.device.failed ? "the device has failed" : failure;
+}
 
 static void take_packet(struct pair *pair, const struct ibv_wc *completion) {
   struct slot *slot = &verbs.device.slots[completion->wr_id];
@@ -212,6 +258,7 @@ static void take_completion(const struct ibv_wc *completion) {
     take_packet(pair, completion);
   } else {
     pair->sending--;
+    verbs.sending--;
     list_add(&verbs.device.free_sends, &verbs.device.slots[completion->wr_id].node);
   }
   if (!pair->retired && (pair->failure || !list_empty(&pair->unread))) list_add(pair->polled, &pair->wire.polled);
@@ -226,17 +273,15 @@ bool verbs_poll(void) {
   return count > 0;
 }
 
-bool verbs_needs_reset(void) { return verbs.device.failed || verbs.retired > verbs.open + SPARE_RETIRED; }
-
-static void destroy(void *item) {
-  struct pair *pair = item;
-  ibv()->destroy_qp(pair->queue);
-  free(pair);
+bool verbs_needs_reset(void) {
+  device_take_events(&verbs.device);
+  return verbs.device.failed || verbs.retired > 2 * verbs.most_open + SPARE_RETIRED;
 }
 
 void verbs_close(void) {
   map_clear(&verbs.pairs, destroy);
-  verbs.retired = 0;
+  map_clear(&verbs.hosts, free);
+  verbs.most_open = verbs.retired = verbs.sending = 0;
   device_close(&verbs.device);
 }
 

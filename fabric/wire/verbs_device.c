@@ -1,5 +1,6 @@
 #include "wire/verbs_device.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -15,8 +16,18 @@ void device_receive(struct device *device, struct slot *slot) {
   if (ibv_post_srq_recv(device->receives, &request, &refused) != 0) device->failed = true;
 }
 
+void device_take_events(struct device *device) {
+  struct ibv_async_event event;
+  while (device->port.context && ibv()->get_async_event(device->port.context, &event) == 0) {
+    const enum ibv_event_type type = event.event_type;
+    device->failed |= type == IBV_EVENT_DEVICE_FATAL || type == IBV_EVENT_CQ_ERR || type == IBV_EVENT_SRQ_ERR;
+    ibv()->ack_async_event(&event);
+  }
+}
+
 // set_up returns NULL, or the step that failed with errno.
 static const char *set_up(struct device *device) {
+  if (fcntl(device->port.context->async_fd, F_SETFL, O_NONBLOCK) != 0) return "read its events";
   device->domain = ibv()->alloc_pd(device->port.context);
   if (!device->domain) return "make a protection domain";
   device->completions = ibv()->create_cq(device->port.context, SLOTS, NULL, NULL, 0);

@@ -37,5 +37,8 @@ bool device_open(struct device *device);
 // device_close unpins and unmaps everything. No queue pair may be left.
 void device_close(struct device *device);
 
+// device_take_events looks for failures after which no completions would come.
+void device_take_events(struct device *device);
+
 // device_receive gives a slot back to the receive queue.
 void device_receive(struct device *device, struct slot *slot);

@@ -84,12 +84,12 @@ func TestProvider(t *testing.T) {
 		t.Run(sanitizer, func(t *testing.T) {
 			program := build(t, "cc", "provider-"+sanitizer)
 			for env, want := range map[string]string{
-				"LAM_FABRIC=socket":                       `^lampause fabric: .* socket_bytes=\d{1,4} shm_bytes=\d{7}`,
-				"LAM_FABRIC=socket LAM_FABRIC_SHM=0":      `^lampause fabric: .* socket_bytes=\d{7}`,
+				"LAM_FABRIC=socket":                       `(?m)^lampause fabric: .* socket_bytes=\d{1,4} shm_bytes=\d{7}`,
+				"LAM_FABRIC=socket LAM_FABRIC_SHM=0":      `(?m)^lampause fabric: .* socket_bytes=\d{7}`,
 				"LAM_FABRIC_DEVICE=none LAM_FABRIC_SHM=0": `(?m)^warn .*LAM_FABRIC_DEVICE.* falls back to sockets`,
 			} {
 				out := passes(t, runLimit, append(strings.Fields(env), "LAM_FABRIC_STATS=1", program)...)
-				if !regexp.MustCompile(want).MatchString(out) {
+				if !regexp.MustCompile(want).MatchString(out) || strings.Contains(out, "warn") != strings.Contains(want, "warn") {
 					t.Errorf("%s:\n%swant %s", env, out, want)
 				}
 			}
