@@ -115,7 +115,7 @@ func layers() []struct {
 		{"internal/check/testreport", nil, "a leaf"},
 		{"internal/check/chaos", []string{"job"}, "plans and verdicts; internal/check/e2e plays them"},
 		{"internal/check/controltest", []string{"job", "internal/paths", "internal/apierror", "internal/control"}, "a daemon for tests"},
-		{"internal/check/progtest", []string{"internal/mpilib/mpich"}, "programs for tests"},
+		{"internal/check/progtest", []string{"internal/host/companion", "internal/mpilib/mpich"}, "programs for tests"},
 		{"internal/check/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/doctor", []string{"job", "internal/host/companion", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
