@@ -34,6 +34,10 @@ const Ballast = "ballast"
 // ranks (bench/mpi/trips.c).
 const Trips = "trips"
 
+// Reconnect is the name of the program that measures how long the provider of mpirun --fabric takes to
+// connect all ranks anew (bench/mpi/reconnect.c).
+const Reconnect = "reconnect"
+
 // The programs of SpeedParts, each in bench/mpi/NAME.c.
 const heap, churn, scribe = "heap", "churn", "scribe"
 
@@ -98,8 +102,8 @@ func scripts(dir string) error {
 
 func compile(ctx context.Context, mpicc, src, dir, name string) error {
 	args := []string{"-O3", "-std=gnu11", "-o", filepath.Join(dir, name)}
-	if slices.Contains([]string{Ballast, Trips, heap, churn, scribe}, name) {
-		args = append(args, "-Wl,--as-needed", name+".c") // not all of them call MPI
+	if slices.Contains([]string{Ballast, Trips, Reconnect, heap, churn, scribe}, name) {
+		args = append(args, "-Wl,--as-needed", name+".c", "-ldl") // not all of them call MPI
 	} else {
 		kernel, class, ok := strings.Cut(name, ".")
 		if !ok || len(class) != 1 || !strings.Contains(Classes, class) || !hasWord(Kernels, kernel) {

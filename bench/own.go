@@ -78,6 +78,18 @@ func OpenMPI(launcher string) Library {
 	}
 }
 
+// WithCompiler returns l with another mpicc, given by name or path.
+func (l Library) WithCompiler(mpicc string) Library {
+	l.compiler = func(context.Context) (string, error) {
+		path, err := exec.LookPath(mpicc)
+		if err != nil {
+			return "", err
+		}
+		return filepath.Abs(path)
+	}
+	return l
+}
+
 func libraries() []Library { return []Library{MPICH(), OpenMPI("")} }
 
 // hydraArgs make mpiexec.hydra start a program as lam does on several nodes, over link.

@@ -118,6 +118,8 @@ type measured struct {
 	value      float64
 }
 
+func oneWay(bytes int) string { return fmt.Sprintf("%d bytes one way", bytes) }
+
 // figures reads what a program measured: Trips the time of messages, others their own.
 func figures(program string, o Outcome) []measured {
 	if program != Trips {
@@ -131,7 +133,7 @@ func figures(program string, o Outcome) []measured {
 		var bytes int
 		var us float64
 		if n, _ := fmt.Sscanf(line, "%d bytes: %f us", &bytes, &us); n == 2 {
-			out = append(out, measured{fmt.Sprintf("%d bytes one way", bytes), "us", us})
+			out = append(out, measured{oneWay(bytes), "us", us})
 		}
 	}
 	return out

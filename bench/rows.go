@@ -39,6 +39,9 @@ const (
 	rebootBar   = 0.2
 	quietBar    = 0.3
 	growthBar   = 2.0
+
+	fabricShortBar = 1.10
+	fabricLongBar  = 1.25
 )
 
 // rows collects the lines of a report.
@@ -75,6 +78,9 @@ func (r Result) Rows() []Row {
 	}
 	r.recoveryRows(&l)
 	l.sizes(r.Sizes)
+	for _, c := range r.Fabric {
+		l.fabric(c)
+	}
 	return append(l.list, r.speed...)
 }
 

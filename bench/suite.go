@@ -3,6 +3,7 @@ package bench
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -24,7 +25,7 @@ type Suite struct {
 	Rounds  int    // pairs per comparison and repetitions of a recovery; 0: 5, and 3 in SpeedParts
 	MB      int    // memory of all ranks together for stall and recovery, in MB; 0: 500
 	Kernels []string
-	Parts   []string // of AllParts and SpeedParts; empty: all
+	Parts   []string // of AllParts, FabricPart and SpeedParts; empty: all
 	Log     zerolog.Logger
 
 	SizesMB     []int  // memory of a rank in SpeedParts; empty: 250 and 2500
@@ -54,6 +55,7 @@ type Result struct {
 	Recovery *Recovery    `json:"recovery,omitempty"`
 	Restart  *Restart     `json:"restart,omitempty"`
 	Sizes    []Size       `json:"sizes,omitempty"`
+	Fabric   []Comparison `json:"fabric,omitempty"`
 
 	speed []Row // of SpeedParts
 }
@@ -120,7 +122,7 @@ func (s *Suite) Run(ctx context.Context) (Result, error) {
 		s.Log.Warn().Float64("load", s.result.Machine.Load).Msg("the machine is not quiet; the figures will be worse than they could be")
 	}
 	if err = s.runShared(ctx); err == nil {
-		err = fast.measure(ctx)
+		err = errors.Join(s.compareFabric(ctx), fast.measure(ctx))
 		s.result.speed = fast.list
 	}
 	return s.result, err
@@ -189,7 +191,7 @@ func (s *Suite) complete() error {
 		s.Kernels = strings.Fields(DefaultKernels)
 	}
 	for _, p := range s.Parts {
-		if known := AllParts + " " + SpeedParts + " speed"; !hasWord(known, p) {
+		if known := AllParts + " " + FabricPart + " " + SpeedParts + " speed"; !hasWord(known, p) {
 			return fmt.Errorf("bench: part %q: not one of %s", p, known)
 		}
 	}
@@ -202,7 +204,7 @@ func (s *Suite) complete() error {
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap")) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap "+FabricPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

@@ -44,7 +44,7 @@ func run() int {
 	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of commit "+bench.Baseline+", for the part cpu (default: built from git, once)")
 	flag.IntVar(&s.MB, "mb", 500, "memory of all ranks together for stall and recovery, MB")
 	flag.StringVar(&kernels, "kernels", bench.DefaultKernels, "NAS kernels that are compared")
-	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" speed, which is "+bench.SpeedParts+" (default: all)")
+	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+" (default: all)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()

@@ -86,7 +86,7 @@ func newBench(a *App) *cobra.Command {
 	f.StringVar(&e.with.Fail, "fail-with", "", "`COMMAND` that powers off host $NODE")
 	f.StringVar(&e.with.Revive, "revive-with", "", "`COMMAND` that returns when host $NODE has rejoined")
 	f.StringVar(&e.with.Reboot, "reboot-with", "", "`COMMAND` that halts the cluster and boots it again")
-	cmd.AddCommand(newBenchCompare(a), newBenchReport(a), newBenchStory(a), newBenchScale(a))
+	cmd.AddCommand(newBenchCompare(a), newBenchReport(a), newBenchStory(a), newBenchScale(a), newBenchFabric(a))
 	return cmd
 }
 
@@ -126,8 +126,8 @@ func (e *evaluation) complete(words []string) (err error) {
 	return err
 }
 
-// place finds the cluster, and makes the directory in which programs are built and run.
-func (e *evaluation) place() (err error) {
+// findCluster tells the plan of the booted cluster, if that is to be used, and of this program.
+func (e *evaluation) findCluster() (err error) {
 	p := &e.plan
 	if e.booted {
 		if e.with.Client, err = e.app.Client(); err != nil {
@@ -143,11 +143,18 @@ func (e *evaluation) place() (err error) {
 			e.with.Here = c.Nodes[0].Node
 		}
 	}
+	p.Lam, err = os.Executable()
+	return err
+}
+
+// place finds the cluster, and makes the directory in which programs are built and run.
+func (e *evaluation) place() (err error) {
+	p := &e.plan
+	if err := e.findCluster(); err != nil {
+		return err
+	}
 	if p.PerNode > 1 && e.with.Here == "" {
 		return usage("--ppn is for hosts: inside one machine the MPI's own launcher cannot tell near ranks from far ones")
-	}
-	if p.Lam, err = os.Executable(); err != nil {
-		return err
 	}
 	if _, err := os.Stat(filepath.Join(e.out, resultFile)); err == nil {
 		return usage("%s has an evaluation already; choose another directory with --out, or remove it", e.out)
