@@ -1,0 +1,63 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/check/slurmtest"
+	"github.com/lampause/lampause/internal/check/software"
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+// Under Slurm, a job on the provider is requeued and then loses a node.
+func TestFabricUnderSlurm(t *testing.T) {
+	tier.Site(t)
+	needFabric(t)
+	mpi, c := software.MPICH5(t), slurmtest.StartSite(t, 3, "KillWait=120")
+	if err := progtest.Programs(t.Context(), "../../..", c.Dir); err != nil {
+		t.Fatal(err)
+	}
+	mpi.Build(t, c.Dir+"/fabric.mpich", "testdata/fabric.c")
+	buildWithOpenMPI4(t, c.Dir+"/fabric.openmpi", "testdata/fabric.c")
+	want, err := c.Command("env", "-u", "UCX_NET_DEVICES", mpi.Launcher(), "-n", "2", "./fabric.mpich", "1", "-threads").Output()
+	if err != nil {
+		t.Fatalf("without lampause: %v\n%s", err, want)
+	}
+	const flags = " --lam-fabric=socket --lam-spares=1 "
+	stories := []slurmtest.Story{
+		{Name: "srun", Nodes: 3, Tell: fabricStory("sbatch", "lam srun"+flags+"-n 2 fabric.mpich", string(want))},
+		{Name: "sbatch", Nodes: 3, Tell: fabricStory("lam sbatch"+flags, "mpirun -n 2 fabric.openmpi", string(want))},
+	}
+	c.Beside(t, tier.Pick(stories, stories[:1])...)
+}
+
+func fabricStory(submit, line, want string) func(*testing.T, *slurmtest.Cluster) {
+	return func(t *testing.T, c *slurmtest.Cluster) {
+		read := func(name string) string {
+			text, _ := os.ReadFile(c.Dir + "/" + name) // absent until the job starts
+			return string(text)
+		}
+		id := c.SubmitBy(strings.Fields("env "+closingWires+" "+submit), "#!/bin/bash\n"+line+" gate -threads\n",
+			"--nodes=3", "--ntasks-per-node=1", "--no-kill", "--open-mode=append", "--output=out", "--error=err")
+		c.AwaitText("out", "ranks run", fabricLimit)
+		time.Sleep(time.Second) // for closings to come, however fast a round is
+		c.Control("requeue", id)
+		c.Await(id, fabricLimit, "RUNNING")
+		c.AwaitText("err", "from checkpoint", fabricLimit)
+		c.AwaitText("out", fmt.Sprintf("# round %d\n", strings.Count(read("out"), "# round")+1), fabricLimit)
+		c.PowerOff(c.Nodes[1])
+		c.AwaitText("err", "recovered", fabricLimit)
+		if err := c.Command("touch", "gate").Run(); err != nil {
+			t.Fatal(err)
+		}
+		c.Await(id, fabricLimit, "COMPLETED")
+		if got := withoutComments(read("out")); got != want {
+			t.Errorf("output:\n%swant:\n%s", got, want)
+		}
+		wantClosings(t, read("err"), 2)
+	}
+}
