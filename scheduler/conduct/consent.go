@@ -9,9 +9,10 @@ import (
 )
 
 // prepare runs the callbacks of programs that take part in their checkpoints. All pods with such programs are
-// ready before any pod is frozen, so that no rank is stalled by another rank's callback.
+// ready before any pod is frozen, so that no rank is stalled by another rank's callback. With a fabric that is
+// every pod, whether or not its report has reached this leader.
 func (c *conductor) prepare(r *checkpoint) {
-	pods := slices.DeleteFunc(c.pods(), func(p job.PodIndex) bool { return !c.asks[p] })
+	pods := slices.DeleteFunc(c.pods(), func(p job.PodIndex) bool { return !c.asks[p] && c.j.Spec.Fabric == "" })
 	if len(pods) == 0 {
 		c.freeze(r)
 		return

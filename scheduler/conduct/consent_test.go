@@ -43,6 +43,15 @@ func TestProgramsAreAsked(t *testing.T) {
 	}
 }
 
+// TestFabricIsAskedUnannounced: after a change of leader, the pods' reports may take seconds.
+func TestFabricIsAskedUnannounced(t *testing.T) {
+	s := newStepped(t, 1, func(sp *job.Spec) { sp.CkptInterval, sp.Fabric = time.Minute, job.FabricRDMA })
+	s.checkpoint()
+	if !s.waits("prepare 0") || !s.waits("prepare 1") {
+		t.Errorf("%+v", s.open)
+	}
+}
+
 // TestProgramsRefuse: a callback that fails before a checkpoint is named to who wants that, and
 // one that fails afterwards in the notes of the job, once.
 func TestProgramsRefuse(t *testing.T) {
