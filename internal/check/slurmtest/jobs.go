@@ -87,7 +87,8 @@ func (c *Cluster) Until(id string, limit time.Duration, what string, holds func(
 		case over.IsZero(): // lam may still have it run again
 			over = time.Now()
 		case time.Since(over) > 2*patience:
-			c.t.Fatalf("job %s is over and not %v: %v", id, what, job)
+			said, _ := os.ReadFile(job["StdErr"]) // only for the report
+			c.t.Fatalf("job %s is over and not %v: %v\n%s", id, what, job, said)
 		}
 		if job["JobState"] == "PENDING" && job["Reason"] == "BeginTime" && job["Restarts"] != "0" && time.Since(hurried) > patience {
 			// Not now: the node refuses credentials of the second in which it ended
