@@ -64,9 +64,8 @@ static ssize_t pair_write(struct wire *wire, const struct iovec *parts, size_t c
   struct ibv_sge bytes = {(uintptr_t)packet, (uint32_t)(sizeof packet->token + size), device->pinned->lkey};
   struct ibv_send_wr request = {
       .wr_id = index, .sg_list = &bytes, .num_sge = 1, .opcode = IBV_WR_SEND, .send_flags = IBV_SEND_SIGNALED};
-  struct ibv_send_wr *refused = NULL;
   if (bytes.length <= pair->inline_size) request.send_flags |= IBV_SEND_INLINE;
-  if (ibv_post_send(pair->queue, &request, &refused) != 0) {
+  if (!device_send(pair->queue, &request)) {
     pair->failure = "the device refuses to send";
     device->failed = true;  // it may hold the request nevertheless
   }

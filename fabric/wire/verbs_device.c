@@ -1,11 +1,42 @@
 #include "wire/verbs_device.h"
 
 #include <fcntl.h>
+#include <rdma/ib_user_ioctl_cmds.h>
+#include <rdma/rdma_user_ioctl_cmds.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 
 enum { POOL_SIZE = SLOTS * sizeof(struct packet) };
+
+// Soft-RoCE's library announces queued requests with write(2), which needs the very credentials object
+// that opened the device. The threads of a restarted rank have one each, so they use the command's ioctl.
+static bool ring_soft_roce(const struct ibv_qp *queue) {
+  struct ib_uverbs_post_send_resp answer = {0};
+  const struct ib_uverbs_post_send command = {
+      .response = (uintptr_t)&answer, .qp_handle = queue->handle, .wqe_size = sizeof(struct ib_uverbs_send_wr)};
+  const struct ib_uverbs_attr attributes[] = {
+      {.attr_id = UVERBS_ATTR_WRITE_CMD, .len = sizeof(uint64_t), .data = IB_USER_VERBS_CMD_POST_SEND},
+      {.attr_id = UVERBS_ATTR_CORE_IN, .len = sizeof command, .data = (uintptr_t)&command},
+      {.attr_id = UVERBS_ATTR_CORE_OUT, .len = sizeof answer, .data = (uintptr_t)&answer},
+  };
+  char call[sizeof(struct ib_uverbs_ioctl_hdr) + sizeof attributes];
+  const struct ib_uverbs_ioctl_hdr header = {.length = sizeof call,
+                                             .object_id = UVERBS_OBJECT_DEVICE,
+                                             .method_id = UVERBS_METHOD_INVOKE_WRITE,
+                                             .num_attrs = COUNT(attributes),
+                                             .driver_id = RDMA_DRIVER_RXE};
+  memcpy(call, &header, sizeof header);
+  memcpy(call + sizeof header, attributes, sizeof attributes);
+  return ioctl(queue->context->cmd_fd, RDMA_VERBS_IOCTL, call) == 0;
+}
+
+bool device_send(struct ibv_qp *queue, struct ibv_send_wr *request) {
+  struct ibv_send_wr *refused = NULL;
+  const int error = ibv_post_send(queue, request, &refused);
+  return error == 0 || (error == EACCES && !refused && ring_soft_roce(queue));
+}
 
 void device_receive(struct device *device, struct slot *slot) {
   const size_t index = (size_t)(slot - device->slots);

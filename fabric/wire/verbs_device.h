@@ -40,5 +40,8 @@ void device_close(struct device *device);
 // device_take_events looks for failures after which no completions would come.
 void device_take_events(struct device *device);
 
+// device_send posts one request.
+bool device_send(struct ibv_qp *queue, struct ibv_send_wr *request);
+
 // device_receive gives a slot back to the receive queue.
 void device_receive(struct device *device, struct slot *slot);
