@@ -52,17 +52,19 @@ func TestGuests(t *testing.T) {
 			t.Run("5.10", func(t *testing.T) {
 				c.run(t, software.Debian11.Unpack(t, "linux-image-5.10.0-32-cloud-amd64-unsigned"))
 			})
-			t.Run("6.1", func(t *testing.T) { c.run(t, currentKernel(t, software.Debian12)) })
+			t.Run("6.1", func(t *testing.T) { c.run(t, currentKernel(t, software.Debian12, "cloud-amd64")) })
 		})
 	}
+	t.Run("rdma", testRDMA)
 }
 
 // currentKernel unpacks the kernel of a release whose mirror drops old ones. The note for bug
 // reports in the metapackage has its name.
-func currentKernel(t *testing.T, r software.Release) string {
+func currentKernel(t *testing.T, r software.Release, flavour string) string {
 	t.Helper()
-	presubj, err := os.ReadFile(filepath.Join(r.Unpack(t, "linux-image-cloud-amd64"), "usr/share/bug/linux-image-cloud-amd64/presubj"))
-	name := regexp.MustCompile(`linux-image-[0-9]\S*-cloud-amd64`).Find(presubj)
+	meta := "linux-image-" + flavour
+	presubj, err := os.ReadFile(filepath.Join(r.Unpack(t, meta), "usr/share/bug", meta, "presubj"))
+	name := regexp.MustCompile(`linux-image-[0-9]\S*-` + flavour).Find(presubj)
 	if name == nil {
 		t.Fatalf("the metapackage names no kernel: %q, %v", presubj, err)
 	}
