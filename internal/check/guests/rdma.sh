@@ -69,14 +69,14 @@ on() {
 touch "$tmp/log1"
 began=$(date +%s) status=1
 for guest in $(seq "$hosts"); do on "$guest"; done
-while IFS= read -r -t 1800 line; do # silence means that h1 hangs
+while IFS= read -r line; do
 	line=${line%$'\r'}
 	printf '%4d %s\n' $SECONDS "$line"
 	case $line in
 	"power on h"[2-9]) on "${line: -1}" ;;
 	"power off h"[2-9]) kill -KILL "${power[${line: -1}]}" ;;
-	"exit status "*) status=${line##* } ;;
+	"exit status "*) status=${line##* }; break ;;
 	esac
-done < <(tail -n +1 -s 0.1 --pid "${power[1]}" -f "$tmp/log1")
+done < <(timeout --foreground 90m tail -n +1 -s 0.1 --pid "${power[1]}" -f "$tmp/log1")
 [ "$status" = 0 ] || [ "$hosts" = 1 ] || tail "$tmp"/log[2-9]
 exit "$status"
