@@ -56,7 +56,7 @@ func TestFabricLibraries(t *testing.T) {
 	}
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootForFabric(t, u)
-		for _, l := range tier.Pick(all, all[:2]) {
+		for _, l := range tier.Pick(all, all[:1]) {
 			t.Run(l.name, func(t *testing.T) {
 				j := l.start(c.in(t), "socket")
 				for _, pod := range tier.Pick([]int{1, 0}, []int{1}) {
