@@ -17,8 +17,8 @@ static void load(void) {
   void *handle = dlopen("libibverbs.so.1", RTLD_NOW);
   if (!handle) return;
   complete = true;
-#define LOAD(name) library.name = find(handle, "ibv_" #name);
-  VERBS_FUNCTIONS(LOAD)
+#define LOAD(name) library.name = find(handle, "ibv_" #name)
+  VERBS_FUNCTIONS(LOAD);
 #undef LOAD
   if (complete) library.fork_init();  // before Linux 5.12 a fork may take a queue's pages from the device
 }
