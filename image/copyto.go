@@ -47,10 +47,18 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 	// The manifest comes first; after it, files that are already there no longer count as missing.
 	for left := r.Missing(); len(left) > 0; left = r.Missing() {
 		task.Left(r.MissingBytes())
-		if err := r.File(ctx, left[0], task.Reader(files[left[0]])); err != nil {
+		// The copies of helpers come last. Pod 0 begins with them, so that the other pods find them there.
+		name := left[0]
+		if last := left[len(left)-1]; pod == 0 && name != ManifestName && isHelperFile(last) {
+			name = last
+		}
+		if r.shareHelper(ctx, r.manifest, name) {
+			continue
+		}
+		if err := r.File(ctx, name, task.Reader(files[name])); err != nil {
 			return copied, errors.Join(err, r.Abort())
 		}
-		copied += list[left[0]].Size
+		copied += list[name].Size
 	}
 	if _, err := r.Commit(); err != nil {
 		return copied, errors.Join(err, r.Abort())

@@ -292,6 +292,9 @@ func parsePart(name string) (kind uint32, id uint64, epoch job.Epoch, ok bool) {
 		kind = kindScratch
 	case 'u':
 		kind = kindInputs
+	case 'x':
+		id, ok = parseNumber(body[1:], 64)
+		return kindHelper, id, 0, ok
 	default:
 		return 0, 0, 0, false
 	}

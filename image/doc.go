@@ -11,6 +11,8 @@
 //	STATE/jobs/JOB/EPOCH/podN/oID-E.pages     contents of one Object, likewise
 //	STATE/jobs/JOB/EPOCH/podN/u1-E.pages      copies of the user's code and small inputs, likewise
 //	STATE/jobs/JOB/EPOCH/podN/s1-E.pages      contents of the scratch files, likewise
+//	STATE/jobs/JOB/EPOCH/podN/xSUM.pages      a program of lampause that runs in the job (Helper)
+//	STATE/jobs/JOB/xSUM.pages                 another link to it, for other pods and epochs
 //
 // Directories are 0700, files 0600. A pod directory is written under a
 // temporary name, every file of it is synced, it is renamed, and its parent is

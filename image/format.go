@@ -26,8 +26,8 @@ import (
 //	24  8  epoch
 //	32  8  incarnation
 //	40  4  pod
-//	44  4  kind: 1 process, 2 object, 3 copies of inputs
-//	48  8  pid or object id
+//	44  4  kind: 1 process, 2 object, 3 copies of inputs, 4 scratch files, 5 helper
+//	48  8  pid, object id or Helper.Copy; for a helper, the four numbers from job on are 0
 //	56  4  page size, 4096
 //	60  4  compression: 0 none, 1 s2, 2 zstd
 //	64     zero
@@ -84,6 +84,7 @@ const (
 	kindObject  = 2
 	kindInputs  = 3
 	kindScratch = 4
+	kindHelper  = 5
 
 	// maxRunPages bounds the pages of a run with data, hence the memory a
 	// reader needs for one run: 1 MB.
@@ -118,6 +119,9 @@ type partID struct {
 }
 
 func (p partID) name() string {
+	if p.kind == kindHelper {
+		return fmt.Sprintf("x%d.pages", p.id)
+	}
 	if p.kind == kindScratch {
 		return partName('s', int(p.id), p.Epoch)
 	}
@@ -128,6 +132,17 @@ func (p partID) name() string {
 		return ObjectFile(int(p.id), p.Epoch) //nolint:gosec // ids are small counters
 	}
 	return ProcessFile(int(p.id), p.Epoch) //nolint:gosec // pids are 22 bits
+}
+
+// partOf returns the page file that a checked name in m stands for.
+func (m *Manifest) partOf(name string) partID {
+	kind, id, epoch, _ := parsePart(name)
+	if kind == kindHelper {
+		return helperPart(id)
+	}
+	part := partID{Identity: m.Identity, kind: kind, id: id}
+	part.Epoch = epoch
+	return part
 }
 
 // Run describes adjacent pages that are stored together.

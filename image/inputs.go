@@ -90,7 +90,7 @@ func (w *Writer) BaseExecutes(id int, exe *MappedFile) bool {
 	return w.base != nil && slices.ContainsFunc(w.base.manifest.Processes, func(p Process) bool { return p.ExeObject == id && p.Exe == *exe })
 }
 
-// VerifyInputs is Verify for the copies of inputs and of deleted executables alone.
+// VerifyInputs is Verify for the copies of inputs, helpers and deleted executables alone.
 //
 // Expected errors: as CopyInput.
 func (r *Reader) VerifyInputs(ctx context.Context) error {
@@ -99,7 +99,7 @@ func (r *Reader) VerifyInputs(ctx context.Context) error {
 		copies[ObjectFile(r.manifest.Processes[i].ExeObject, r.manifest.Epoch)] = true
 	}
 	for name := range r.manifest.Files {
-		if !copies[name] {
+		if !copies[name] && !isHelperFile(name) {
 			continue
 		}
 		pages, err := r.partNamed(name)
@@ -119,17 +119,22 @@ func (r *Reader) VerifyInputs(ctx context.Context) error {
 //
 // Expected errors: ErrIncomplete, ErrCorrupt, those of reading and writing, ctx's.
 func (r *Reader) CopyInput(ctx context.Context, in *Input, to io.WriterAt) error {
-	pages, err := r.partNamed(inputsPart(r.manifest.Identity).name())
-	if err != nil || in.Size == 0 {
+	return r.copyOut(ctx, inputsPart(r.manifest.Identity), in.Copy, in.Size, to)
+}
+
+// copyOut writes the size bytes at an address of a page file to a file of zeroes.
+func (r *Reader) copyOut(ctx context.Context, part partID, start uint64, size int64, to io.WriterAt) error {
+	pages, err := r.partNamed(part.name())
+	if err != nil || size == 0 {
 		return err
 	}
-	end := in.Copy + uint64(in.Size)
-	return pages.EachOf(ctx, 1, pages.Overlapping(in.Copy, end), func(run Run, data []byte) error {
+	end := start + uint64(size)
+	return pages.EachOf(ctx, 1, pages.Overlapping(start, end), func(run Run, data []byte) error {
 		if run.Zero {
 			return nil
 		}
-		from := max(run.Addr, in.Copy)
-		_, err := to.WriteAt(data[from-run.Addr:min(run.End(), end)-run.Addr], int64(from-in.Copy))
+		from := max(run.Addr, start)
+		_, err := to.WriteAt(data[from-run.Addr:min(run.End(), end)-run.Addr], int64(from-start))
 		return err
 	})
 }

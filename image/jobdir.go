@@ -152,6 +152,7 @@ func (d *JobDir) Create(id Identity, o Options) (*Writer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("job %d epoch %d pod %d: %w", d.id, id.Epoch, id.Pod, errors.Join(err, parent.Close()))
 	}
+	w.pool = helperPool{parent}
 	return w, nil
 }
 
@@ -316,5 +317,5 @@ func (d *JobDir) Remove(epoch job.Epoch) error {
 	if err := removeAtomically(d.dir, epochName(epoch), goneName(epoch), 1, d.step); err != nil {
 		return fmt.Errorf("job %d: remove epoch %d: %w", d.id, epoch, err)
 	}
-	return nil
+	return d.pruneHelpers()
 }

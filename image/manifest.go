@@ -36,6 +36,7 @@ type Manifest struct {
 	Places       []Place             `json:"places,omitempty"` // directories before what is in them
 	Deleted      []DeletedEntry      `json:"deleted,omitempty"`
 	Inputs       []Input             `json:"inputs,omitempty"`
+	Helpers      []Helper            `json:"helpers,omitempty"`
 	Dirs         []MappedFile        `json:"dirs,omitempty"` // working directories and those above, parents first
 	Containers   []Container         `json:"containers,omitempty"`
 	SysV         *SysV               `json:"sysv,omitempty"`
@@ -82,7 +83,7 @@ const (
 )
 
 // Object is memory or file contents that do not belong to a single process. Its bytes are in the
-// page file ObjectFile(index+1, epoch), addresses being offsets.
+// page file ObjectFile(index+1, epoch), or in that of a Helper, addresses being offsets.
 type Object struct {
 	Kind  ObjectKind `json:"kind"`
 	Name  string     `json:"name,omitempty"` // memfd name, or path (also of deleted files)
@@ -236,7 +237,7 @@ func (m *Manifest) Validate() error {
 			return fmt.Errorf("%w: object %d: negative size", ErrCorrupt, i+1)
 		}
 	}
-	return errors.Join(m.validateDeleted(), m.validateContainers(), m.validateInputs())
+	return errors.Join(m.validateDeleted(), m.validateContainers(), m.validateInputs(), m.validateHelpers())
 }
 
 func (m *Manifest) validateProcess(p *Process) error {

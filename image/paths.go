@@ -12,7 +12,7 @@ func (m *Manifest) CloneFiles() *Manifest {
 	c := *m
 	c.Processes, c.Descriptions, c.Objects = slices.Clone(m.Processes), slices.Clone(m.Descriptions), slices.Clone(m.Objects)
 	c.Places, c.Deleted = slices.Clone(m.Places), slices.Clone(m.Deleted)
-	c.Inputs, c.Dirs = slices.Clone(m.Inputs), slices.Clone(m.Dirs)
+	c.Inputs, c.Helpers, c.Dirs = slices.Clone(m.Inputs), slices.Clone(m.Helpers), slices.Clone(m.Dirs)
 	c.cloneContainers()
 	for i := range c.Processes {
 		p := &c.Processes[i]
@@ -86,6 +86,9 @@ func (m *Manifest) paths() (all []*string) {
 	}
 	for i := range m.Inputs {
 		all = append(all, &m.Inputs[i].Path)
+	}
+	for i := range m.Helpers {
+		all = append(all, &m.Helpers[i].Path)
 	}
 	for _, v := range m.mounts() {
 		all = append(all, &v.Source)

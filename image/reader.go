@@ -115,11 +115,10 @@ func (r *Reader) load(want *Identity) error {
 	}
 	files := 0
 	for name := range r.manifest.Files {
-		kind, id, epoch, _ := parsePart(name) // checked
-		if epoch != r.manifest.Epoch {
+		part := r.manifest.partOf(name)
+		if part.Epoch != r.manifest.Epoch && part.kind != kindHelper {
 			continue
 		}
-		part := partID{Identity: r.manifest.Identity, kind: kind, id: id}
 		p, err := openPages(r.manifest, part, r.dir)
 		if err != nil {
 			return err
@@ -189,7 +188,7 @@ func (r *Reader) Process(pid int) (*PageReader, error) {
 //
 // Expected errors: ErrIncomplete.
 func (r *Reader) Object(id int) (*PageReader, error) {
-	return r.partNamed(ObjectFile(id, r.manifest.Epoch))
+	return r.partNamed(r.manifest.objectFile(id))
 }
 
 func (r *Reader) partNamed(name string) (*PageReader, error) {

@@ -172,7 +172,7 @@ func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
 		err = r.takePages(ctx, f, name, m, src)
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = renameBeneath(r.dir, part, name, r.step)
+		err = r.place(ctx, m, name)
 	}
 	if err != nil {
 		return fmt.Errorf("receive %s: %w", name, err)
@@ -186,6 +186,9 @@ func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
 	if name == ManifestName {
 		r.takePrefetched(ctx, m)
 		r.shareAll(ctx, m)
+		for _, name := range r.Missing() {
+			r.shareHelper(ctx, m, name)
+		}
 	}
 	return nil
 }

@@ -94,8 +94,6 @@ func openListed(dir *os.File, path, name string, m *Manifest) (*pageFile, error)
 	if err != nil {
 		return nil, err
 	}
-	kind, id, epoch, _ := parsePart(name) // checked with the list
-	part := partID{Identity: m.Identity, kind: kind, id: id}
-	part.Epoch = epoch
-	return openPageFile(f, part, m.Files[name].Size, m.Tails[name], epoch < m.Epoch)
+	part := m.partOf(name)
+	return openPageFile(f, part, m.Files[name].Size, m.Tails[name], part.Epoch < m.Epoch)
 }

@@ -29,6 +29,7 @@ type Writer struct {
 	dir    *os.File // tmp
 	tmp    string
 	name   string
+	pool   helperPool
 
 	base *Reader      // image that pages are taken over from; nil for none
 	due  atomic.Int64 // bytes of Reserve that are still to come
@@ -170,6 +171,11 @@ func (m *Manifest) written(dir string, self job.File) job.Written {
 			w.NewBytes += f.Size
 		}
 	}
+	for _, h := range m.Helpers {
+		if h.New {
+			w.NewBytes += m.Files[helperPart(h.Copy).name()].Size
+		}
+	}
 	w.Digest = listDigest(w.Files)
 	return w
 }
@@ -192,7 +198,12 @@ func (m *Manifest) checkFiles() error {
 		}
 	}
 	for i := range m.Objects {
-		want[ObjectFile(i+1, m.Epoch)] = true
+		want[m.objectFile(i+1)] = true
+	}
+	for _, h := range m.Helpers {
+		if h.Copy != 0 {
+			want[helperPart(h.Copy).name()] = true
+		}
 	}
 	inputs := inputsPart(m.Identity).name()
 	if _, has := m.Files[inputs]; has || slices.ContainsFunc(m.Inputs, func(in Input) bool { return in.Copy != 0 }) {
