@@ -136,6 +136,11 @@ func (k *keeper) answer(conn net.Conn, over func()) {
 	defer func() { _ = conn.Close() }() // the other end sees what is missing
 	from := bufio.NewReader(conn)
 	what, b, err := readFrame(from)
+	version := 1
+	if err == nil && what == frameVersion && len(b) == 1 {
+		version = int(b[0])
+		what, b, err = readFrame(from)
+	}
 	if err == nil && what == frameOver {
 		over()
 	}
@@ -144,7 +149,12 @@ func (k *keeper) answer(conn net.Conn, over func()) {
 	}
 	to := &frameWriter{to: conn}
 	var input sync.WaitGroup
-	ws, err := k.run(string(b), from, to, &input)
+	var ws int
+	if version > Version {
+		err = fmt.Errorf("this job began under an earlier lampause, which runs remote commands by protocol version %d, not %d", Version, version)
+	} else {
+		ws, err = k.run(string(b), from, to, &input)
+	}
 	if err != nil {
 		_ = to.write(frameErr, []byte(err.Error()+"\n")) // likewise
 		ws = notRun

@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"net"
+	"regexp"
 	"strconv"
 	"testing"
 	"time"
@@ -90,5 +92,25 @@ func readOutput(conn net.Conn) (out []byte, err error) {
 			return out, err
 		}
 		out = append(out, b...)
+	}
+}
+
+// The bytes are those of released clients, and of later ones that name their version.
+func TestVersions(t *testing.T) {
+	const over, run = "q\x00\x00\x00\x00", "r\x00\x00\x00\x04true"
+	for request, want := range map[string]string{
+		over:                           "^dismissed$",
+		"v\x00\x00\x00\x01\x01" + over: "^dismissed$",
+		"v\x00\x00\x00\x01\x02" + run:  "(?s)^e.*protocol version 1, not 2\nx\x00\x00\x00\x01.$",
+	} {
+		client, conn := connected(t)
+		go new(keeper).answer(conn, func() { fmt.Fprint(conn, "dismissed") })
+		fmt.Fprint(client, request)
+		if err := client.(*net.TCPConn).CloseWrite(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(client); err != nil || !regexp.MustCompile(want).Match(got) {
+			t.Errorf("%q: got %q, %v", request, got, err)
+		}
 	}
 }

@@ -10,16 +10,22 @@ import (
 // Port is where keepers listen, in the network of their pod.
 const Port = 7950
 
-// kind says what a frame carries. A connection begins with frameRun or frameOver.
+// Version numbers the protocol. A keeper from a checkpoint serves the clients of the release that is installed by
+// then, so they have to keep speaking every earlier version. A connection is of version 1 unless it begins with
+// frameVersion, at which the keepers of c984175b and before hang up.
+const Version = 1
+
+// kind says what a frame carries. A request begins with frameRun or frameOver.
 type kind byte
 
 const (
-	frameRun  kind = 'r' // client: run this command line
-	frameOver kind = 'q' // client: the job is over
-	frameIn   kind = 'i' // client: standard input; empty at its end
-	frameOut  kind = 'o' // keeper: standard output
-	frameErr  kind = 'e' // keeper: standard error
-	frameExit kind = 'x' // keeper: the exit status, one byte, after all output
+	frameVersion kind = 'v' // client: the version of what follows, one byte
+	frameRun     kind = 'r' // client: run this command line
+	frameOver    kind = 'q' // client: the job is over
+	frameIn      kind = 'i' // client: standard input; empty at its end
+	frameOut     kind = 'o' // keeper: standard output
+	frameErr     kind = 'e' // keeper: standard error
+	frameExit    kind = 'x' // keeper: the exit status, one byte, after all output
 )
 
 // maxFrame bounds the payload of a frame, in bytes; a command line may have as much.

@@ -2,6 +2,9 @@
 //
 // A connection carries one line. "incarnation" is answered by that of the job, in decimal; the provider uses it to
 // drop the frames of ranks that were replaced. "warn TEXT" is for the user, and has no answer.
+//
+// That is version 1 of the protocol. A job keeps its provider over upgrades, so both lines stay served as they are.
+// A later version adds lines; those that a supervisor does not know get no answer.
 package fabric
 
 import (

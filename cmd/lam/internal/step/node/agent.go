@@ -51,6 +51,9 @@ func (a *agent) receive() {
 }
 
 func (a *agent) serve(ctx context.Context, first Order) error {
+	if err := checkVersion(first.Version); err != nil {
+		return err
+	}
 	inherited, err := procfs.FDs(procfs.Self)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -38,7 +39,7 @@ const inputWindow = 16 << 20
 //
 // Expected errors: those of starting a process. Those of reaching another host come from Receive.
 func Dial(ctx context.Context, host string, local bool) (*Conn, error) {
-	self, err := os.Executable()
+	self, err := program(local)
 	if err != nil {
 		return nil, err
 	}
@@ -78,6 +79,26 @@ func (c *Conn) startHere(self string) error {
 	c.encoder, c.orders, c.reports = gob.NewEncoder(orders), orders, reports
 	c.wait = func() { _, _ = syscall.Wait4(pid, nil, 0, nil) } // it has reported how it ended
 	return nil
+}
+
+// program returns the lam that this process starts, on its own node or on another. That is the one at its own
+// path, unless the job has resumed under an installation elsewhere and the old one is gone.
+func program(local bool) (string, error) {
+	self, err := os.Executable()
+	if _, gone := os.Stat(self); err != nil || gone == nil {
+		return self, err
+	}
+	if local {
+		return "/proc/self/exe", nil
+	}
+	daemon, err := os.Readlink(remote.Agent)
+	return filepath.Join(filepath.Dir(daemon), "lam"), err
+}
+
+// Send sends an order. If the agent is gone, Receive finds out.
+func (c *Conn) Send(o Order) {
+	o.Version = Version
+	c.sender.Send(o)
 }
 
 // helperEnv keeps Go's runtime from preparing for every CPU of a large node.

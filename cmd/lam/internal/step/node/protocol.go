@@ -7,6 +7,7 @@ package node
 
 import (
 	"encoding/gob"
+	"fmt"
 	"io/fs"
 	"sync"
 	"syscall"
@@ -25,11 +26,25 @@ const (
 	TaskFlag  = "--lam-task"
 )
 
-// greeting precedes an agent's messages. The shell that starts it may print something first.
+// Version numbers the protocol: the flags above, Order, Report and a task's setup. An srun or agent from a
+// checkpoint starts the program that is installed by then, so every earlier version has to stay served. The
+// side that starts the other chooses; release c984175b sends no number, which means 1.
+const Version = 1
+
+// checkVersion refuses a request of a later release.
+func checkVersion(asked int) error {
+	if asked > Version {
+		return fmt.Errorf("this step needs version %d of lampause's step protocol, and the installed lam has up to %d: install the newer release again", asked, Version)
+	}
+	return nil
+}
+
+// greeting precedes an agent's messages, in all versions. The shell that starts it may print something first.
 const greeting = "lampause step agent 1\n"
 
 // Order is a message to an agent. The first has one of the requests.
 type Order struct {
+	Version int
 	Launch  *Launch
 	Store   *Store
 	Reserve *Reserve

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -26,6 +27,7 @@ import (
 // setup is what a task's process does to itself before it becomes the program. Go cannot run code between
 // fork and exec, so the process starts as lam, and reads this from a pipe.
 type setup struct {
+	Version      int
 	Task         Task
 	StepEnv      map[string]string
 	Dir, Prolog  string
@@ -36,7 +38,8 @@ type setup struct {
 
 // fork starts the task, with files as its descriptors from 0 on.
 func (s *setup) fork(files []*os.File) (pid int, err error) {
-	self, err := os.Executable()
+	s.Version = Version
+	self, err := program(true)
 	if err != nil {
 		return 0, err
 	}
@@ -63,7 +66,8 @@ func (s *setup) fork(files []*os.File) (pid int, err error) {
 func BecomeTask(ctx context.Context, descriptor string) int {
 	runtime.LockOSThread() // the program inherits this thread's affinity and death signal
 	var s setup
-	if err := s.read(descriptor); err != nil {
+	err := s.read(descriptor)
+	if err = cmp.Or(err, checkVersion(s.Version)); err != nil {
 		fmt.Fprintf(os.Stderr, "slurmstepd: error: %v\n", err)
 		return 1
 	}

@@ -7,6 +7,7 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/wait"
 )
 
@@ -38,9 +40,14 @@ type Grant struct {
 	Layout layout.Layout
 }
 
+// format is the version of the file and of its locks. Steps from a checkpoint share them with those of the release
+// that is installed by then, so a registry keeps the version that it began with.
+const format statefile.Format = 1
+
 type table struct {
-	NextID int
-	Steps  []Grant
+	Version statefile.Format `json:"version"`
+	NextID  int
+	Steps   []Grant
 }
 
 // Registry is one step's handle. Closing it frees what the step has reserved.
@@ -93,7 +100,7 @@ func (r *Registry) try(request layout.Request) (*Grant, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list of steps %s: %w", r.file.Name(), err)
 		}
-		next := table{NextID: old.NextID + 1}
+		next := table{Version: format, NextID: old.NextID + 1}
 		var running []layout.Share
 		for _, step := range old.Steps {
 			if holder, err := r.fcntl(unix.F_OFD_GETLK, unix.F_WRLCK, stepLocks+int64(step.ID)); err != nil {
@@ -127,8 +134,12 @@ func (r *Registry) read() (t table, at extent, err error) {
 	if errors.Is(err, io.EOF) || err == nil && at.Size == 0 {
 		return t, extent{Offset: headerSize}, nil
 	}
+	var text []byte
 	if err == nil {
-		err = json.NewDecoder(io.NewSectionReader(r.file, at.Offset, at.Size)).Decode(&t)
+		text, err = io.ReadAll(io.NewSectionReader(r.file, at.Offset, at.Size))
+	}
+	if err == nil {
+		err = cmp.Or(format.Check(r.file.Name(), text), json.Unmarshal(text, &t))
 	}
 	return t, at, err
 }

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"encoding/binary"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
+	"github.com/lampause/lampause/internal/check/formattest"
 )
 
 func TestStepsWaitForRoom(t *testing.T) {
@@ -46,5 +48,22 @@ func TestStepsWaitForRoom(t *testing.T) {
 	err := all.Wait()
 	if slices.Sort(ids); err != nil || !slices.Equal(ids, []int{0, 1, 2, 3, 4, 5, 6, 7}) {
 		t.Errorf("ids %v: %v", ids, err)
+	}
+}
+
+func TestVersions(t *testing.T) {
+	request := layout.Request{Nodes: layout.Allocation{{Name: "a", CPUs: 1}}, Tasks: 1, MinNodes: 1, MaxNodes: 1, CPUsPerTask: 1}
+	for text, released := range map[string]bool{`{"NextID":7,"Steps":null}`: true, `{"version":99,"NextID":"7"}`: false} {
+		path := filepath.Join(t.TempDir(), "steps")
+		header, err := binary.Append(nil, binary.BigEndian, []int64{16, int64(len(text))})
+		formattest.Write(t, path, string(header)+text)
+		r, openErr := Open(path)
+		formattest.Must(t, err, openErr)
+		if g, err := r.try(request); !released {
+			formattest.Names(t, err, path)
+		} else if err != nil || g.ID != 7 {
+			t.Errorf("in the registry of a release: %v, %v", g, err)
+		}
+		formattest.Must(t, r.Close())
 	}
 }
