@@ -117,6 +117,8 @@ type Spec struct {
 
 	StartFiles []StartFile `json:"start_files,omitempty"` // compared before the job starts again without a checkpoint
 	StartDir   *StartDir   `json:"start_dir,omitempty"`   // likewise, but a change counts only if the job then reads that file
+
+	OldPrograms []string `json:"old_programs,omitempty"` // directories with earlier builds of lampause; set by a restart
 }
 
 // StartDir holds files of the working directory as they were when the job was submitted.

@@ -15,10 +15,11 @@ import (
 )
 
 // Conflicts lists the open and mapped files of an image that were replaced, removed or changed, so that Restore
-// would refuse it. It looks at the file tree root, and changes nothing. Of cfg it uses Files, OnConflict and
-// Exempt. pending, which may be nil, reports the files that are rolled back before Restore; they are left out.
+// would refuse it. It looks at the file tree root, and changes nothing. Of cfg it uses Files, OnConflict, Exempt and
+// OldPrograms. pending, which may be nil, reports the files that are rolled back before Restore; they are left out.
 //
-// Expected errors: image.ErrMismatch for a program or library of the system that differs; those of reading.
+// Expected errors: image.ErrMismatch for a program or library of the system that differs; one with the exit
+// status job.ExitConflict for an earlier build of lampause that is nowhere to be found; those of reading.
 func Conflicts(ctx context.Context, cfg Config, root string, m *image.Manifest, pending func(path string) bool) ([]job.Conflict, error) {
 	p, err := planInputs(ctx, &cfg, root, m, pending)
 	if err != nil {
@@ -29,8 +30,8 @@ func Conflicts(ctx context.Context, cfg Config, root string, m *image.Manifest, 
 
 // inputPlan says which files the processes get for their inputs.
 type inputPlan struct {
-	m         *image.Manifest      // describes those files
-	copies    map[int]*image.Input // by the number of the object of m that stands for the input
+	m         *image.Manifest // describes those files
+	copies    map[int]filler  // by the number of the object of m that stands for the input
 	conflicts []job.Conflict
 	notes     []job.Note
 	differs   bool // m leads to other files than the image's manifest, or there are conflicts
@@ -38,14 +39,23 @@ type inputPlan struct {
 
 func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest, pending func(string) bool) (*inputPlan, error) {
 	m, renamed := process.FollowDirs(root, m, pending)
-	p := &inputPlan{m: m.CloneFiles(), copies: map[int]*image.Input{}, notes: renamed, differs: len(renamed) > 0}
+	p := &inputPlan{m: m.CloneFiles(), copies: map[int]filler{}, notes: renamed, differs: len(renamed) > 0}
 	groups, _ := procfs.Read(procfs.Self, "cgroup") // the processes inherit ours, if there are any
 	p.differs = followCgroups(root, p.m, procfs.ParseCgroups(string(groups))) || p.differs
 	later := func(path string) bool { return pending != nil && pending(path) }
+	carried := carriedFiles(m)
+	comesBack := func(path string) bool {
+		_, stored := carried[path]
+		return later(path) || stored && isMissing(root, path)
+	}
+	helpers, err := p.planHelpers(ctx, cfg, root, m, comesBack)
+	if err != nil {
+		return nil, err
+	}
 	inputs := map[string]bool{}
 	for i := range m.Inputs {
 		in := &m.Inputs[i]
-		if inputs[in.Path] = true; later(in.Path) {
+		if inputs[in.Path] = true; later(in.Path) || helpers[in.Path] {
 			continue
 		}
 		what, now, err := compare(ctx, root, in)
@@ -58,11 +68,7 @@ func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest
 			p.resolve(cfg, in, what, &now)
 		}
 	}
-	carried := carriedFiles(m)
-	return p, m.CheckFilesExcept(root, func(path string) bool {
-		_, stored := carried[path]
-		return inputs[path] || later(path) || stored && isMissing(root, path)
-	})
+	return p, m.CheckFilesExcept(root, func(path string) bool { return inputs[path] || helpers[path] || comesBack(path) })
 }
 
 // harmless reports whether the processes get the file at the input's path without further ado.
@@ -88,7 +94,7 @@ func (p *inputPlan) resolve(cfg *Config, in *image.Input, what change, now *imag
 		p.accept(now)
 		p.notes = append(p.notes, job.Notef(job.NoteInfo, "%s %s; the job resumes with the file as it is", in.Path, what))
 	case in.Copy != 0 && copyWillDo(cfg.OnConflict, in, what):
-		p.substitute(in)
+		p.substitute(in, func(ctx context.Context, r *image.Reader, to *os.File) error { return r.CopyInput(ctx, in, to) })
 		p.notes = append(p.notes, job.Notef(job.NoteInfo, "%s %s; the job keeps the version that it had open, from the checkpoint", in.Path, what))
 	case usable && job.Exempt(in.Path, cfg.Exempt):
 		p.accept(now)
@@ -119,12 +125,17 @@ func (p *inputPlan) accept(now *image.MappedFile) {
 	}
 }
 
-// substitute turns an input into a deleted file, whose contents are in the image.
-func (p *inputPlan) substitute(in *image.Input) {
+// substitute turns an input into a deleted file, which gets its contents from fill.
+func (p *inputPlan) substitute(in *image.Input, fill filler) {
 	m := p.m
 	m.Objects = append(m.Objects, image.Object{Kind: image.ObjectDeleted, Name: in.Path, Size: in.Size, Mode: in.Mode})
 	id := len(m.Objects)
-	p.copies[id] = in
+	p.copies[id] = func(ctx context.Context, r *image.Reader, f *os.File) error { return fillCopy(ctx, r, f, in, fill) }
+	for i := range m.Helpers {
+		if h := &m.Helpers[i]; h.Object == 0 && h.Path == in.Path {
+			h.Object = id
+		}
+	}
 	m.Places = slices.DeleteFunc(m.Places, func(at image.Place) bool { return at.Path == in.Path })
 	for i := range m.Descriptions {
 		if d := &m.Descriptions[i]; d.Kind == image.FDFile && d.Object == 0 && d.Path == in.Path {
@@ -169,11 +180,11 @@ func (b *builder) checkInputs(ctx context.Context) error {
 }
 
 // fillCopy gives a new file the contents, mode and time of an input.
-func (b *builder) fillCopy(ctx context.Context, f *os.File, in *image.Input) error {
+func fillCopy(ctx context.Context, r *image.Reader, f *os.File, in *image.Input, fill filler) error {
 	if err := f.Truncate(in.Size); err != nil {
 		return err
 	}
-	if err := b.r.CopyInput(ctx, in, f); err != nil {
+	if err := fill(ctx, r, f); err != nil {
 		return err
 	}
 	var st unix.Stat_t

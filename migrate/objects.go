@@ -40,7 +40,7 @@ func (b *builder) buildObjects(ctx context.Context) error {
 		if o.Kind == image.ObjectSysV || o.Kind == image.ObjectSpare && !b.placed(o.Name) {
 			continue // made by the seed; or there is the file itself
 		}
-		f, err := b.makeObject(o)
+		f, err := b.makeObject(ctx, i+1, o)
 		if err == nil {
 			b.objects[i] = f
 			err = b.fillObject(ctx, f, i+1, o)
@@ -57,9 +57,11 @@ func (b *builder) buildObjects(ctx context.Context) error {
 	return nil
 }
 
-func (b *builder) makeObject(o *image.Object) (*os.File, error) {
+func (b *builder) makeObject(ctx context.Context, id int, o *image.Object) (*os.File, error) {
 	fd, err := -1, error(nil)
 	switch {
+	case b.cfg.Tmpfs != nil && isHelper(b.m, id):
+		return makeHelperFile(ctx, &b.cfg, o)
 	case o.Kind == image.ObjectSpare, o.Kind == image.ObjectMapped && !b.puts():
 		fd, err = b.openPath(o.Name, unix.O_RDWR, 0)
 	case o.Kind == image.ObjectShm:
@@ -111,8 +113,8 @@ func (b *builder) compareObject(ctx context.Context, f *os.File, pages *image.Pa
 }
 
 func (b *builder) fillObject(ctx context.Context, f *os.File, id int, o *image.Object) error {
-	if in := b.copies[id]; in != nil {
-		return b.fillCopy(ctx, f, in)
+	if fill := b.copies[id]; fill != nil {
+		return fill(ctx, b.r, f)
 	}
 	pages, err := b.r.Object(id)
 	if err != nil {

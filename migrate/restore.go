@@ -63,6 +63,12 @@ type Config struct {
 	Standby *Standby
 	// Hollow says that the image lacks the bulk, so that nothing but Standby will do.
 	Hollow bool
+	// OldPrograms are directories with earlier builds of lampause, for an image that has no copy of those that
+	// run in it. They are searched before those that the environment names.
+	OldPrograms []string
+	// Tmpfs returns the root of a new tmpfs that is mounted nowhere. If it is nil, the processes of a build that
+	// is no longer installed do not know the path of their program.
+	Tmpfs func(context.Context) (*os.File, error)
 }
 
 const defaultWorkers = 4
@@ -133,7 +139,7 @@ type builder struct {
 	ahead bool      // the files are not back yet
 	built time.Time // when processes and descriptions were both there
 
-	copies map[int]*image.Input // objects of m that stand for inputs
+	copies map[int]filler // objects of m that stand for inputs
 
 	places   []*image.Place  // what was missing, as it was made
 	restored map[string]bool // their paths, and those of the scratch files that are overwritten

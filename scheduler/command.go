@@ -136,7 +136,8 @@ type Restart struct {
 	NoSpare string `json:"no_spare,omitempty"` // replaces that of the job's Spec; "" = as it was
 	Class   string `json:"class,omitempty"`    // likewise
 
-	OnConflict job.OnConflict `json:"on_conflict,omitempty"`
+	OnConflict  job.OnConflict `json:"on_conflict,omitempty"`
+	OldPrograms []string       `json:"old_programs,omitempty"` // replaces that of the job's Spec
 }
 
 // Started says that all pods of a launch run their ranks.

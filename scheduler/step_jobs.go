@@ -242,6 +242,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 		return refuse(apierror.NoSuch, job.ExitUsage, "job %v has no committed epoch %d that could be restarted", id, want)
 	}
 	j.Spec.NoSpare, j.Spec.Class = cmp.Or(c.NoSpare, j.Spec.NoSpare), cmp.Or(c.Class, j.Spec.Class)
+	j.Spec.OldPrograms = c.OldPrograms
 	if j.Spec.Validate() != nil {
 		return refuse(apierror.Malformed, job.ExitUsage, "%v", j.Spec.Validate())
 	}

@@ -183,13 +183,16 @@ func (c *Client) Restart(ctx context.Context, id job.ID, epoch job.Epoch, noSpar
 	return c.RestartWith(ctx, id, epoch, noSpare, job.ConflictRefuse)
 }
 
-// RestartWith is Restart with a choice for files that somebody else has changed.
+// RestartWith is Restart with a choice for files that somebody else has changed, and Shared.OldPrograms.
 //
 // Expected errors: *apierror.Error, with job.ExitConflict for a refusal because of such files.
-func (c *Client) RestartWith(ctx context.Context, id job.ID, epoch job.Epoch, noSpare string, on job.OnConflict) (s Submitted, err error) {
+func (c *Client) RestartWith(ctx context.Context, id job.ID, epoch job.Epoch, noSpare string, on job.OnConflict, oldPrograms ...string) (s Submitted, err error) {
 	path := jobPath(id, "/restart?epoch="+strconv.FormatUint(uint64(epoch), 10)+"&no_spare="+url.QueryEscape(noSpare))
 	if on != job.ConflictRefuse {
 		path += "&on_conflict=" + url.QueryEscape(string(on))
+	}
+	if len(oldPrograms) > 0 {
+		path += "&" + url.Values{"old_programs": oldPrograms}.Encode()
 	}
 	err = c.call(ctx, request{method: http.MethodPost, path: path}, &s)
 	return s, err

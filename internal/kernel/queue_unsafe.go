@@ -21,13 +21,7 @@ func HoldQueues() error {
 	if !Fsopen.Available() {
 		return nil
 	}
-	fs, err := unix.Fsopen("mqueue", unix.FSOPEN_CLOEXEC)
-	if err == nil {
-		if err = unix.FsconfigCreate(fs); err == nil {
-			_, err = unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, 0)
-		}
-		err = errors.Join(err, unix.Close(fs))
-	}
+	_, err := MountDetached("mqueue")
 	if err == nil || slices.ContainsFunc([]error{unix.ENODEV, unix.ENOSYS, unix.EPERM, unix.EACCES}, func(no error) bool { return errors.Is(err, no) }) {
 		return nil
 	}

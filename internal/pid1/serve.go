@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // Handler extends an init beyond this package; the format of questions and answers is up to it and
@@ -139,7 +141,7 @@ func answer(sock int, a ask, timer *alarm) error {
 	}
 	defer closeAll(a.fds)
 	var m message
-	var pidfd []int
+	var fds []int
 	switch a.req.Op {
 	case opSignal:
 		m = failure(signalAll(unix.Signal(a.req.Signal)))
@@ -147,18 +149,23 @@ func answer(sock int, a ask, timer *alarm) error {
 		m = failure(timer.watch(a.fds))
 	case opClocks:
 		m = failure(enterClocks(a.req.Offsets))
+	case opTmpfs:
+		fd, err := kernel.MountDetached("tmpfs")
+		if m = failure(err); err == nil {
+			fds = []int{fd}
+		}
 	case opStart:
 		pid, fd, err := start(a.fds)
 		m = failure(err)
 		if err == nil {
-			m.PID, pidfd = pid, []int{fd}
+			m.PID, fds = pid, []int{fd}
 		}
 	default:
 		m.Error = "unknown request " + strconv.Quote(string(a.req.Op))
 	}
 	m.ID = a.req.ID
-	defer closeAll(pidfd)
-	if err := send(sock, m, pidfd...); err != nil {
+	defer closeAll(fds)
+	if err := send(sock, m, fds...); err != nil {
 		return fmt.Errorf("answer: %w", err)
 	}
 	return nil

@@ -25,6 +25,7 @@ const (
 	opStart  op = "start"  // memory file with a Spec, then its descriptors 0, 1, 2, ...
 	opSignal op = "signal" // send Signal to every process of the namespace but init
 	opClocks op = "clocks" // what is started from now on has a time namespace with Offsets
+	opTmpfs  op = "tmpfs"  // the answer is the root of a new one
 	opAlarm  op = "alarm"  // a timerfd: whenever it goes off, every process but init is stopped
 	opAsk    op = "ask"    // memory file with a question for the Handler; the answer is a memory file, too
 )

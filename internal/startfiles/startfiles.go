@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 )
 
@@ -30,7 +31,7 @@ func Identify(ctx context.Context, programs ...job.Program) (files []job.StartFi
 	}
 	slices.SortStableFunc(found.files, func(a, b job.StartFile) int { return cmp.Compare(a.Size, b.Size) })
 	var read int64
-	for _, f := range found.files {
+	for _, f := range slices.DeleteFunc(found.files, isLampause) {
 		read += f.Size
 		f.Sampled = read > mostRead
 		var err error
@@ -39,6 +40,20 @@ func Identify(ctx context.Context, programs ...job.Program) (files []job.StartFi
 		}
 	}
 	return files
+}
+
+// isLampause reports whether f is now one of our own programs. A job may start again with any build of them.
+// Release c984175b has listed them.
+func isLampause(f job.StartFile) bool {
+	if !f.Code {
+		return false
+	}
+	file, _, err := open(f.Path)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	return helper.IsProgram(file)
 }
 
 // sum returns the checksum of the first f.Size bytes at f.Path; "" if there are fewer.
@@ -66,7 +81,7 @@ func sum(ctx context.Context, f job.StartFile) (string, os.FileInfo, error) {
 func Compare(ctx context.Context, files []job.StartFile, rolledBack, exempt []string) (conflicts []job.Conflict, notes []job.Note) {
 	for _, f := range files {
 		at := resolved(f.Path)
-		if job.Exempt(at, exempt) || job.Exempt(f.Path, exempt) {
+		if job.Exempt(at, exempt) || job.Exempt(f.Path, exempt) || isLampause(f) {
 			continue
 		}
 		switch what, certain := change(ctx, f); {

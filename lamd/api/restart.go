@@ -30,7 +30,7 @@ func (a *API) restart(r *http.Request) (any, error) {
 	}
 	j, former := a.cfg.State().Jobs[id], ""
 	cmd := scheduler.Restart{Job: scheduler.Job{ID: id}, Epoch: job.Epoch(epoch), NoSpare: r.URL.Query().Get("no_spare")}
-	cmd.OnConflict = job.OnConflict(r.URL.Query().Get("on_conflict"))
+	cmd.OnConflict, cmd.OldPrograms = job.OnConflict(r.URL.Query().Get("on_conflict")), r.URL.Query()["old_programs"]
 	if j != nil {
 		former, err = a.known(r, j, &cmd)
 	} else {

@@ -108,7 +108,15 @@ func (c *conductor) failFiles(p job.PodIndex, what string, fail *apierror.Error)
 		return
 	}
 	c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
-		"not restarted (choose --keep-changed or --set-aside-changed, or start afresh): %s: %s", c.podText(p), fail.Text)})
+		"not restarted%s: %s: %s", advice(fail, "choose --keep-changed or --set-aside-changed, or start afresh"), c.podText(p), fail.Text)})
+}
+
+// advice returns the user's choices about changed files, unless only the text of the pod's refusal says what to do.
+func advice(fail *apierror.Error, choices string) string {
+	if fail.Code == apierror.Refused {
+		return ""
+	}
+	return " (" + choices + ")"
 }
 
 // afterFiles calls then once no pod is rolling back files any more. The job has ended meanwhile, but killing

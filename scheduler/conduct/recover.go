@@ -316,8 +316,8 @@ func (c *conductor) restore(p job.PodIndex) {
 			c.finish(scheduler.End{Code: f.Exit, Reason: "not started again after a loss before its first checkpoint (run it again to use the new files): " + f.Text})
 		case f.Exit == job.ExitConflict:
 			r.refused = true
-			c.finish(scheduler.End{Code: f.Exit, Keep: true, Reason: fmt.Sprintf(
-				"not resumed from epoch %d (put the old files back and run `lam restart %v`, or add --keep-changed): %s: %s", r.r.Epoch, c.id, c.podText(p), f.Text)})
+			choices := advice(f, fmt.Sprintf("put the old files back and run `lam restart %v`, or add --keep-changed", c.id))
+			c.finish(scheduler.End{Code: f.Exit, Keep: true, Reason: fmt.Sprintf("not resumed from epoch %d%s: %s: %s", r.r.Epoch, choices, c.podText(p), f.Text)})
 		default:
 			c.lose(p, true, "restore", f)
 		}

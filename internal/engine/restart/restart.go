@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -22,6 +23,7 @@ import (
 type Init interface {
 	Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error)
 	SetClocks(ctx context.Context, to pid1.Clocks) (note string, err error)
+	Tmpfs(ctx context.Context) (*os.File, error)
 }
 
 // maxSeeds bounds the ranks that are rebuilt at the same time.
@@ -42,7 +44,7 @@ func (p *Pod) Connect(ctx context.Context, streams *stream.Streams, m *image.Man
 	return err
 }
 
-// Build recreates the processes below init. It sets Seeds and Owner of cfg; Sources is asked for what is
+// Build recreates the processes below init. It sets Seeds, Owner and Tmpfs of cfg; Sources is asked for what is
 // not a connection of the image.
 //
 // Expected errors: those of migrate.Restore.
@@ -64,6 +66,9 @@ func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migra
 		return err
 	}
 	cfg.Owner, cfg.Sources, cfg.Seeds = &host, sources{p, cfg.Sources}, p.Seeds
+	if kernel.Fsopen.Available() {
+		cfg.Tmpfs = init.Tmpfs
+	}
 	if p.Processes, err = migrate.Restore(ctx, cfg, img); err != nil {
 		return err
 	}

@@ -18,13 +18,15 @@ type Inputs struct {
 	Policy     job.FilePolicy
 	OnConflict job.OnConflict
 	Root       string // the file tree of the processes; "" is ours
+
+	OldPrograms []string // as in migrate.Config
 }
 
 // Conflicts lists the files that would keep m from being restored after the rollback. It changes nothing.
 //
 // Expected errors: those of migrate.Conflicts.
 func (in Inputs) Conflicts(ctx context.Context, m *image.Manifest) ([]job.Conflict, error) {
-	cfg := migrate.Config{Files: in.Policy, OnConflict: in.OnConflict, Exempt: in.Files.Exempt}
+	cfg := migrate.Config{Files: in.Policy, OnConflict: in.OnConflict, Exempt: in.Files.Exempt, OldPrograms: in.OldPrograms}
 	if lost := journal.LostDirs(in.Files); len(lost) > 0 {
 		return lost, nil
 	}

@@ -19,7 +19,7 @@ func (e *Engine) CheckInputs(ctx context.Context, epoch job.Epoch, on job.OnConf
 		return err
 	}
 	spec := &e.cfg.Pod.Spec
-	in := undo.Inputs{Files: undo.FilesOf(spec), Epoch: epoch, Policy: job.FilePolicy(spec.Files), OnConflict: on, Root: procfs.Root(init)}
+	in := undo.Inputs{Files: undo.FilesOf(spec), Epoch: epoch, Policy: job.FilePolicy(spec.Files), OnConflict: on, Root: procfs.Root(init), OldPrograms: spec.OldPrograms}
 	found, err := in.Conflicts(ctx, img.Manifest())
 	if len(found) > 0 {
 		err = &job.ConflictError{Conflicts: found}

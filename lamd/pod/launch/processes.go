@@ -314,6 +314,15 @@ func (p *Processes) Start(ctx context.Context, spec pid1.Spec, files ...*os.File
 	return started, initFailure(err)
 }
 
+// Tmpfs is that of pid1.Client.
+func (p *Processes) Tmpfs(ctx context.Context) (*os.File, error) {
+	init, err := p.client()
+	if err != nil {
+		return nil, err
+	}
+	return init.Tmpfs(ctx)
+}
+
 // SetClocks sets the clocks of what is started from now on (pid1.Client).
 //
 // Expected errors: as Start.

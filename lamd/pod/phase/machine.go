@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
@@ -251,6 +252,8 @@ func failure(err error) error {
 		code = apierror.NotNow
 	case errors.Is(err, job.ErrConflict):
 		return apierror.New(code, "%w", err).WithExit(job.ExitConflict)
+	case errors.As(err, new(*helper.MissingError)):
+		return apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitConflict)
 	case apierror.FullDisk(err):
 		code = apierror.NoSpace
 	}

@@ -39,6 +39,8 @@ type Cache struct {
 	mu    sync.Mutex
 	known map[string]inputFile // of the last epoch, by path
 	tight bool                 // an image with copies has not fitted on its disk
+
+	programs map[image.MappedFile]uint64 // of the last epoch: Helper.Copy, or 0 for those that are not ours
 }
 
 // inputFile is an input with what has been read of it.
@@ -97,7 +99,7 @@ func listInputs(m *image.Manifest, own []string) []*inputFile {
 		}
 	}
 	maps.DeleteFunc(all, func(path string, _ *inputFile) bool {
-		return !read[path] || image.ContainerOnly(path) || syspath.OfMachine(path) || job.Within(path, own)
+		return !read[path] || image.ContainerOnly(path) || syspath.OfMachine(path) || job.Within(path, own) || isHelper(m, path)
 	})
 	return slices.SortedFunc(maps.Values(all), func(a, b *inputFile) int {
 		return cmp.Or(cmp.Compare(a.Size, b.Size), cmp.Compare(a.Path, b.Path))
@@ -160,13 +162,9 @@ func (x *Cache) Tighten() {
 	x.tight = true
 }
 
-// isUsers reports whether the file is data, the program, or a library that the user can replace. Our own
-// program, which runs inside some jobs, is not the user's.
+// isUsers reports whether the file is data, the program, or a library that the user can replace.
 func (in *inputFile) isUsers(root string) bool {
 	if syspath.OfSystem(in.Path) {
-		return false
-	}
-	if ours, _ := in.IsAt("/proc/self/exe"); ours { // else it is merely kept without need
 		return false
 	}
 	return !in.Code || in.program || syspath.Replaceable(root+in.Path)

@@ -25,6 +25,11 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 	if err != nil {
 		return job.Written{}, err
 	}
+	helpers, err := files.OpenHelpers(ctx, s.liveRoot(), m, func(i int) string { return executed(s.Procs[i].PID) })
+	if err != nil {
+		return job.Written{}, err
+	}
+	defer helpers.Close()
 	w, release, err := open(m)
 	if err != nil {
 		return job.Written{}, err
@@ -51,6 +56,9 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 		})
 	}
 	for i, o := range s.Objects {
+		if slices.ContainsFunc(m.Helpers, func(h image.Helper) bool { return h.Object == i+1 }) {
+			continue
+		}
 		same := inc.objects[i+1]
 		if exe := s.Executable(i + 1); exe != nil && w.BaseExecutes(i+1, exe) {
 			same = o.Pages.Ranges()
@@ -60,6 +68,9 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 		})
 	}
 	if err := cmp.Or(eg.Wait(), s.undisturbed()); err != nil {
+		return job.Written{}, err
+	}
+	if err := files.StoreHelpers(ctx, helpers, m, w); err != nil {
 		return job.Written{}, err
 	}
 	s.mu.Lock()

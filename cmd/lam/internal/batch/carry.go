@@ -49,6 +49,8 @@ type Config struct {
 	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
 	Preflight  bool           // end the program at once unless its first checkpoint can be taken and restored
 
+	OldPrograms []string // directories with earlier builds of lampause, for a checkpoint without a copy
+
 	// HoldTerm keeps SIGTERM from some shells while ending is true, until release. It may be nil.
 	HoldTerm func(shells []int, ending func() bool) (release func())
 }
@@ -436,7 +438,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	var err error
 	around := c.around()
 	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.moved
-	around.Exact = c.step.Record.exact(e)
+	around.Exact, around.OldPrograms = c.step.Record.exact(e), c.OldPrograms
 	c.resumeAppended(&mark, around.Exact)
 	doubled := c.streams.doubled(&mark, around.Exact)
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {

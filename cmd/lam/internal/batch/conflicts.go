@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -16,7 +17,7 @@ import (
 // resumable reports whether the program resumes from epoch e, before any file or output is touched. If
 // others have changed its files and the user wants to start afresh then, it discards the checkpoints.
 //
-// Expected errors: job.ErrConflict; those of the file system.
+// Expected errors: job.ErrConflict; Refusal; those of the file system.
 func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
@@ -30,6 +31,9 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 		}
 	}
 	inputs, err := c.inputConflicts(ctx, e)
+	if errors.As(err, new(*helper.MissingError)) { // the batch system may have emptied the log for this run
+		return false, errors.Join(c.notRestarted(e, Refusal{err}), c.restoreOutput(ctx))
+	}
 	if errors.Is(err, image.ErrMismatch) {
 		return false, c.elsewhere(ctx, c.notRestarted(e, err))
 	}
@@ -48,7 +52,7 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 // says how another job finds the checkpoint.
 func (c *carrier) notRestarted(e job.Epoch, err error) error {
 	hint := ""
-	if j := &c.step.ledger.job; j.ID != "" && errors.Is(err, job.ErrConflict) {
+	if j := &c.step.ledger.job; j.ID != "" && (errors.Is(err, job.ErrConflict) || errors.As(err, &Refusal{})) {
 		hint = j.goOn()
 	}
 	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", e, c.step.Dir, hint, err)

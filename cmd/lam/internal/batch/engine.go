@@ -64,8 +64,9 @@ type Around struct {
 	Exact bool
 	// StartDir is the working directory as of the first run, for Engine.Start; nil unless files in it have changed.
 	StartDir *job.StartDir
-	// OnConflict is as in Config.
-	OnConflict job.OnConflict
+	// OnConflict and OldPrograms are as in Config.
+	OnConflict  job.OnConflict
+	OldPrograms []string
 	// Preflight asks Engine.Start for a trial restore of the first checkpoint; see PreflightError.
 	Preflight bool
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/startfiles"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 )
 
@@ -88,7 +89,7 @@ func (m *Mark) seekInput(ctx context.Context, f *os.File) error {
 // inputConflicts lists the changed inputs that keep the program from resuming at epoch e. Of a job on several
 // nodes this one sees only the job's directories; its pods check the rest.
 //
-// Expected errors: image.ErrMismatch, when another node may do; others, which the restart meets again.
+// Expected errors: image.ErrMismatch, when another node may do; *helper.MissingError; others, which the restart meets again.
 func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.Conflict, err error) {
 	r := &c.step.Record
 	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep && !m.inputConsumed() && m.inputChanged(ctx, c.Stdio[0]) {
@@ -101,8 +102,9 @@ func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.
 	if err != nil {
 		return found, err
 	}
-	more, err := undo.Inputs{Files: r.Files, Epoch: e, Policy: job.FilesUndo, OnConflict: c.OnConflict}.Conflicts(ctx, c.moved.apply(img.Manifest()))
-	if c.Cluster || r.Cluster {
+	inputs := undo.Inputs{Files: r.Files, Epoch: e, Policy: job.FilesUndo, OnConflict: c.OnConflict, OldPrograms: c.OldPrograms}
+	more, err := inputs.Conflicts(ctx, c.moved.apply(img.Manifest()))
+	if (c.Cluster || r.Cluster) && !errors.As(err, new(*helper.MissingError)) {
 		more, err = slices.DeleteFunc(more, func(f job.Conflict) bool { return !job.Within(f.Path, r.Files.Dirs) }), nil
 	}
 	return append(found, more...), errors.Join(err, img.Close())

@@ -23,6 +23,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -259,7 +260,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: o.launch,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
-		Shell: batch.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm,
+		Shell: batch.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(a.Env.Get),
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})
 	switch stop := errors.As(err, &batch.StopError{}); {

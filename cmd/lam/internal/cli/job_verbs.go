@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -111,12 +112,14 @@ func newRestart(a *App) *cobra.Command {
 		Args:    exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			is, err := a.restart(cmd.Context(), args[0], noSpare, on)
-			if err == nil && !attach {
-				a.watchRestart(cmd.Context(), is.Job)
-				err = a.awaitRefusal(cmd.Context(), is.Job)
-			}
 			if err != nil {
 				return fileflags.Explain(err, "To start afresh instead, run the program with mpirun.")
+			}
+			if !attach {
+				a.watchRestart(cmd.Context(), is.Job)
+				if err := a.awaitRefusal(cmd.Context(), is.Job); err != nil { // it says what to do
+					return err
+				}
 			}
 			if is.Normal != "" {
 				a.note("job %v was urgent, and goes on as a normal one: %s", is.Job, is.Normal)
@@ -183,10 +186,11 @@ func (a *App) restart(ctx context.Context, what, noSpare string, on job.OnConfli
 	defer time.AfterFunc(3*time.Second, func() {
 		a.note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
 	}).Stop()
+	old := helper.Dirs(a.Env.Get)
 	if dir != "" {
-		return c.RestartFrom(ctx, control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on})
+		return c.RestartFrom(ctx, control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on, OldPrograms: old})
 	}
-	return c.RestartWith(ctx, id, epoch, noSpare, on)
+	return c.RestartWith(ctx, id, epoch, noSpare, on, old...)
 }
 
 // awaitRefusal gives the nodes of a restarted job some seconds to check its inputs, and returns their refusal.

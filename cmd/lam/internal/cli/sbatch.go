@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 )
 
@@ -80,7 +81,7 @@ func (a *App) submittedSettings(o *batchOptions, own *pflag.FlagSet) (s script.S
 			s.Flags = append(s.Flags, "--"+f.Name+"="+value)
 		}
 	})
-	for _, key := range append(batch.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE") {
+	for _, key := range append(batch.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE", helper.Variable) {
 		if value := os.Getenv(key); value != "" && (key != "LAM_BATCH_JOB" || !script.Inside(os.Getenv)) {
 			s.Variables = append(s.Variables, key+"="+value)
 		}

@@ -141,6 +141,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	}
 	how := migrate.Config{Files: job.FilesTruncate, Undone: files.Undone, Guard: files.Guard, AwaitLocks: job.LocksOutlive} // the last run may have lost its node
 	how.OnConflict, how.Exempt, how.Scratch = a.OnConflict, a.Files.Exempt, trackScratch(files, &a)
+	how.OldPrograms = a.OldPrograms
 	how.Verified = true // by Check
 	built, err := Rebuild(ctx, kernel.New(nil), n, img, how, extrasOf(&a))
 	if err != nil {
