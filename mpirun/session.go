@@ -151,7 +151,8 @@ func (s *session) run(ctx context.Context) int {
 	readErr := patiently(session, errUnread, func() error {
 		err := <-read
 		s.flow.begin()
-		if errors.Is(waitErr, errDetached) || ended.ExitCode == job.ExitCheckpoint || ended.ExitCode == job.ExitNoNodes {
+		mayRestart := slices.Contains([]int{job.ExitCheckpoint, job.ExitNoNodes, job.ExitConflict}, ended.ExitCode)
+		if errors.Is(waitErr, errDetached) || mayRestart {
 			return errors.Join(err, s.suspendOutput(ctx, out, pos, finish))
 		}
 		if err == nil {
