@@ -52,6 +52,9 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 		if last := left[len(left)-1]; pod == 0 && name != ManifestName && isHelperFile(last) {
 			name = last
 		}
+		if pod != 0 && isHelperFile(name) {
+			to.awaitHelper(ctx, epoch, name, list[name].Size)
+		}
 		if r.shareHelper(ctx, r.manifest, name) {
 			continue
 		}

@@ -5,8 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
 )
 
 // helperPool is the directory of a job, in which each copy of a helper has one more link. Images find it there
@@ -76,6 +81,18 @@ func openUnlisted(ctx context.Context, dir *os.File, part partID) (*pageFile, er
 		return nil, errors.Join(err, pages.close())
 	}
 	return pages, nil
+}
+
+// awaitHelper gives pod 0 of an epoch the time to bring a copy, so that a hundred pods do not each write their own.
+func (d *JobDir) awaitHelper(ctx context.Context, epoch job.Epoch, name string, size int64) {
+	ctx, cancel := context.WithTimeout(ctx, job.ReadingMax(2*size))
+	defer cancel()
+	for {
+		names, err := listDir(d.dir) // NFS would remember that a name was missing
+		if err != nil || slices.Contains(names, name) || d.has(epochName(epoch)+"/"+podName(0)) || !wait.Sleep(ctx, 50*time.Millisecond) {
+			return
+		}
+	}
 }
 
 // pruneHelpers removes the copies that no image links any more.

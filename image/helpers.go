@@ -55,12 +55,18 @@ func (w *Writer) Helper(ctx context.Context, h *Helper, program io.ReaderAt) err
 	name := helperPart(h.Copy).name()
 	w.mu.Lock()
 	_, added := w.files[name]
+	others := (&job.Written{Files: w.files}).Size()
 	w.mu.Unlock()
 	if added || w.base != nil && w.base.parts[name] != nil && w.share(w.base.parts[name].files[0]) == nil {
 		return nil
 	}
 	if w.linkHelper(ctx, h.Copy) == nil {
 		return nil
+	}
+	if h.Object == 0 { // the image does without the copy, which must not take the room of the next epochs
+		if err := room(w.dir, 2*(h.Size+others), w.opts.Memory); err != nil {
+			return err
+		}
 	}
 	if err := w.writeHelper(ctx, h, program); err != nil {
 		w.mu.Lock()

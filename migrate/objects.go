@@ -58,10 +58,13 @@ func (b *builder) buildObjects(ctx context.Context) error {
 }
 
 func (b *builder) makeObject(ctx context.Context, id int, o *image.Object) (*os.File, error) {
+	if b.cfg.Tmpfs != nil && isHelper(b.m, id) {
+		if f, err := makeHelperFile(ctx, &b.cfg, o); !errors.Is(err, os.ErrPermission) { // else a security policy forbids the mount
+			return f, err
+		}
+	}
 	fd, err := -1, error(nil)
 	switch {
-	case b.cfg.Tmpfs != nil && isHelper(b.m, id):
-		return makeHelperFile(ctx, &b.cfg, o)
 	case o.Kind == image.ObjectSpare, o.Kind == image.ObjectMapped && !b.puts():
 		fd, err = b.openPath(o.Name, unix.O_RDWR, 0)
 	case o.Kind == image.ObjectShm:

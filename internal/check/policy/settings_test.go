@@ -34,6 +34,7 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_SRUN":           "set for the program of lam srun",
 		"LAM_SRUN_RANKS":     "set for the step of lam srun",
 		"LAM_STEP_SITE":      "set for the srun stand-in",
+		"LAM_OLD_PROGRAMS":   "earlier releases, which read the same files, would refuse the key",
 		"LAM_LOG_LEVEL":      "for debugging",
 	})
 	defer ex.check(t)

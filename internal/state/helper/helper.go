@@ -18,7 +18,8 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Variable names directories with earlier builds, separated as in PATH.
+// Variable names directories with earlier builds, separated as in PATH. It is no key of the configuration files, as
+// the releases that share those would refuse it.
 const Variable = "LAM_OLD_PROGRAMS"
 
 func names() []string { return []string{"lam", "lamd", "mpirun"} }
@@ -100,25 +101,42 @@ func matches(want *image.MappedFile, path string) bool {
 //
 // Expected errors: *MissingError.
 func Find(want *image.MappedFile, dirs []string) (string, error) {
+	missing, seen := &MissingError{Program: *want}, map[string]bool{}
 	for _, dir := range append(slices.Clone(dirs), filepath.Dir(want.Path)) {
-		entries, _ := os.ReadDir(dir) // PATH may name anything
+		if seen[dir] {
+			continue
+		}
+		seen[dir] = true
+		entries, err := os.ReadDir(dir)
+		if os.IsPermission(err) {
+			missing.Rejected = append(missing.Rejected, dir+" cannot be read")
+		}
 		for _, e := range entries {
 			named := slices.ContainsFunc(append(names(), filepath.Base(want.Path)), func(name string) bool { return strings.HasPrefix(e.Name(), name) })
-			if path := filepath.Join(dir, e.Name()); named && want.SHA256+want.BuildID != "" && matches(want, path) {
+			switch path := filepath.Join(dir, e.Name()); {
+			case named && want.SHA256+want.BuildID != "" && matches(want, path):
 				return path, nil
+			case e.Name() == filepath.Base(want.Path) && path != want.Path:
+				missing.Rejected = append(missing.Rejected, path+" is another build")
 			}
 		}
 	}
-	return "", &MissingError{Program: *want}
+	return "", missing
 }
 
 // MissingError refuses a restart for lack of an earlier build. Nothing was changed, and no other node would do.
-type MissingError struct{ Program image.MappedFile }
+type MissingError struct {
+	Program  image.MappedFile
+	Rejected []string // why likely places were of no use
+}
 
 // Error implements error.
 func (e *MissingError) Error() string {
-	text := fmt.Sprintf("lampause was upgraded, and the checkpoint needs the earlier %s, of which it has no copy. The checkpoint is kept.\n"+
-		"  If you still have that program, name its directory, and resume the job:\n    export %s=DIRECTORY", e.Program.Path, Variable)
+	text := fmt.Sprintf("lampause was upgraded, and the checkpoint needs the earlier %s, of which it has no copy. The checkpoint is kept.", e.Program.Path)
+	for _, why := range e.Rejected {
+		text += "\n  " + why + "."
+	}
+	text += "\n  If you still have that program, name its directory, and resume the job:\n    export " + Variable + "=DIRECTORY"
 	if sum := e.Program.SHA256; sum != "" {
 		name := names()[max(0, slices.Index(names(), filepath.Base(e.Program.Path)))]
 		text += fmt.Sprintf("\n  Or build it again, in the checkout that it was installed from:\n    ./run rebuild %s %.16s", name, sum)

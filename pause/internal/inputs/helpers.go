@@ -83,21 +83,13 @@ func openVersion(want *image.MappedFile, paths ...string) *os.File {
 	return nil
 }
 
-// StoreHelpers adds the copies of m.Helpers to an image that has everything else. Where room is short, it leaves out
-// those that are still installed: a checkpoint is worth more.
-func (x *Cache) StoreHelpers(ctx context.Context, all Helpers, m *image.Manifest, w *image.Writer) error {
-	x.mu.Lock()
-	tight := x.tight
-	x.mu.Unlock()
+// Store adds the copies of m.Helpers to an image that has everything else. Where room is short, it leaves out
+// those that are still installed: a checkpoint is worth more. The next epoch tries again.
+func (all Helpers) Store(ctx context.Context, m *image.Manifest, w *image.Writer) error {
 	for i, f := range all {
 		h := &m.Helpers[i]
-		installed := h.Object == 0
-		if installed && tight {
-			h.Copy = 0
-			continue
-		}
 		switch err := w.Helper(ctx, h, f); {
-		case installed && (errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)):
+		case h.Object == 0 && (errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)):
 			h.Copy = 0
 		case err != nil:
 			return fmt.Errorf("keep a copy of %s: %w", h.Path, err)

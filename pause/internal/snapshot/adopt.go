@@ -58,9 +58,27 @@ func Adopt(g *tree.Tree, r *image.Reader, rec *stream.Record, built bool) (*Snap
 	if err := s.adoptFiles(built); err != nil {
 		return nil, err
 	}
+	if built {
+		s.Shared.Places = withLiveLinks(s.liveRoot(), m.Places)
+	}
 	s.adoptSysV()
 	s.adoptStreams()
 	return s, nil
+}
+
+// withLiveLinks returns places with the symbolic links that the tree root has. A restore keeps those that it finds,
+// such as the ssh of a new pod, which leads to the lampause of its node.
+func withLiveLinks(root string, places []image.Place) []image.Place {
+	places = slices.Clone(places)
+	for i, at := range places {
+		if at.Link == "" {
+			continue
+		}
+		if link, err := os.Readlink(root + at.Path); err == nil {
+			places[i].Link = link
+		}
+	}
+	return places
 }
 
 // rankOf returns the rank whose first process is pid, or that of the process'

@@ -70,7 +70,7 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 	if err := cmp.Or(eg.Wait(), s.undisturbed()); err != nil {
 		return job.Written{}, err
 	}
-	if err := files.StoreHelpers(ctx, helpers, m, w); err != nil {
+	if err := helpers.Store(ctx, m, w); err != nil {
 		return job.Written{}, err
 	}
 	s.mu.Lock()
