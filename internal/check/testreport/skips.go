@@ -42,5 +42,6 @@ func (s *Summary) AllowSkips(name, text string) error {
 // allows reports whether a skip is on the list. Without a list all are allowed.
 func (l *skipList) allows(skip string) bool {
 	skip = strings.TrimPrefix(skip, "github.com/lampause/lampause/") // the list names directories
+	skip = strings.Replace(skip, " with race ", " ", 1)              // the detector changes no reason
 	return l == nil || slices.ContainsFunc(l.entries, func(e *regexp.Regexp) bool { return e.MatchString(skip) })
 }

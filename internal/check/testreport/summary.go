@@ -32,6 +32,7 @@ type event struct {
 	Output      string
 	Elapsed     float64 // seconds
 	FailedBuild string
+	Key, Value  string // of an attribute
 }
 
 // result is the state of one test: "run" until it has ended.
@@ -45,6 +46,9 @@ type result struct {
 
 // Summary collects events. The zero value is not ready; see New.
 type Summary struct {
+	// Brief makes Finish count skips by their kind instead of listing them, and leave out the slowest tests.
+	Brief bool
+
 	w       io.Writer
 	tests   map[string]*result
 	order   []string
@@ -55,13 +59,14 @@ type Summary struct {
 	blamed  bool      // a package has failed since the last "exit"
 	allowed *skipList // nil: every skip is
 	slow    []timing
+	leftOut map[string][]string // cases, by test
 }
 
 // New returns a Summary that writes its report to w as packages end.
 func New(w io.Writer) *Summary {
 	return &Summary{
 		w: w, tests: map[string]*result{}, pkgOut: map[string][]string{},
-		ended: map[string]bool{}, nPassed: map[string]int{},
+		ended: map[string]bool{}, nPassed: map[string]int{}, leftOut: map[string][]string{},
 	}
 }
 
@@ -109,6 +114,10 @@ func (s *Summary) add(e event) {
 	}
 	s.clock(t, e)
 	switch e.Action {
+	case "attr":
+		if test := e.Package + " " + e.Test; e.Key == "left-out" && !slices.Contains(s.leftOut[test], e.Value) { // tier.LeftOut
+			s.leftOut[test] = append(s.leftOut[test], e.Value)
+		}
 	case "output":
 		t.output = append(t.output, e.Output)
 	case "pass", "fail", "skip":
@@ -233,14 +242,22 @@ func (s *Summary) Finish() Counts {
 		c.Failed++
 		failed = append(failed, p+" (does not build, or ended abnormally)")
 	}
-	s.listSlowest()
-	s.list("Skipped", skipped)
+	s.listLeftOut()
+	if s.Brief {
+		s.countSkips(skipped)
+	} else {
+		s.listSlowest()
+		s.list("Skipped", skipped)
+	}
 	if s.allowed != nil {
 		s.list("Failed: skipped, and not listed in "+s.allowed.name, unlisted)
 	}
 	s.list("Failed", failed)
 	if c.Passed+c.Failed == 0 {
 		fmt.Fprintln(s.w, "no tests ran")
+	}
+	if s.Brief {
+		s.conclude(c)
 	}
 	return c
 }
