@@ -21,7 +21,7 @@ func TestKernelsVerifyUnderHydra(t *testing.T) {
 	defer cancel()
 	dir := t.TempDir()
 	programs := []string{"ep.S", "cg.S", "is.S", "mg.S", "ft.S"}
-	if !tier.Sampled() {
+	if tier.Turn(t, "class W") {
 		programs = append(programs, "cg.W", "mg.W", "is.W")
 	}
 	if err := Build(ctx, dir, programs...); err != nil {

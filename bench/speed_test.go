@@ -140,7 +140,10 @@ func TestSpeedParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	lam := filepath.Join(bin, "lam")
-	parts := tier.Pick(SpeedParts, "durable cpu cold move")
+	parts, want := "durable cpu cold move", 5
+	if tier.Turn(t, "the other parts") {
+		parts, want = SpeedParts, 12
+	}
 	r, err := (&Suite{Lam: lam, BaselineLam: lam, Rounds: 1, SizesMB: []int{20}, Parts: strings.Fields(parts)}).Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +154,7 @@ func TestSpeedParts(t *testing.T) {
 			judged++
 		}
 	}
-	if want := tier.Pick(12, 5); judged != want {
+	if judged != want {
 		t.Errorf("%d figures have a verdict, want %d: %+v", judged, want, r.Rows())
 	}
 }

@@ -50,7 +50,7 @@ open("out", "w").write(" ".join(x.hexdigest() for x in h) + str(sum(len(v) for v
 		{"perl", "perl", `exec perl -e 'for($i=0;$i<15000000;$i++){$s=($s*31+$i)%4294967291} open O,">out"; print O "$s\n"'`},
 		{"sqlite", "sqlite3", `exec sqlite3 :memory: "create table t(a,b); with recursive c(x) as (select 1 union all select x+1 from c where x<1500000) insert into t select x, x*x%1009 from c; create index i on t(b); select sum(a),count(distinct b) from t;" > out`},
 	} {
-		if tier.Sampled() && (c.name == "xz" || c.name == "perl" || c.name == "python") { // the others have threads, pipes and a growing heap
+		if (c.name == "xz" || c.name == "perl" || c.name == "python") && !tier.Turn(t, c.name) { // the others have threads, pipes and a growing heap
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) {

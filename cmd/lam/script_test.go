@@ -131,7 +131,7 @@ func runScripts(t *testing.T, dir, bin, path, uid string) {
 			case "demo", "user":
 				return uid != "" || os.Getuid() != 0, nil
 			case "sampled":
-				return tier.Sampled(), nil
+				return !tier.Turn(t, "the lines after [sampled]"), nil
 			case "two-cores":
 				return runtime.GOMAXPROCS(0) >= 2, nil
 			case "psutil":

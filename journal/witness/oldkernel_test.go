@@ -23,7 +23,7 @@ func TestInterruptibleCalls(t *testing.T) {
 			t.Errorf("after an open for writing: %q", said)
 		}
 	})
-	if !tier.Sampled() {
+	if tier.Turn(t, "once, freezes, writes, epochs, reads") {
 		t.Run("once", TestOnce)
 		t.Run("freezes", TestSignalsAcrossFreezes)
 		t.Run("writes", TestWaysToWrite)

@@ -24,7 +24,7 @@ import (
 func TestNASWithLosses(t *testing.T) {
 	tier.Cluster(t)
 	inOneCluster(t, func(t *testing.T) {
-		for _, name := range tier.Pick([]string{"cg.A", "mg.A", "is.B"}, []string{"cg.A"}) {
+		for _, name := range tier.Names(t, 1, "cg.A", "mg.A", "is.B") {
 			h := newHarness(t, 2, 1, compileNAS(t, name))
 			h.startAll()
 			h.waitReady()

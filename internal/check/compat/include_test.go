@@ -11,13 +11,15 @@ import (
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
-// TestIncludeKeepsItsNames compares with the latest release, as the first had no include/.
+// TestIncludeKeepsItsNames compares with the releases after the first, which had no include/.
 func TestIncludeKeepsItsNames(t *testing.T) {
 	tier.Cluster(t)
-	dir := release.Latest.Source(t)
-	for name, changes := range includeChecks() {
-		if lost := changes(t, read(t, dir+"/include/"+name), read(t, root+"/include/"+name)); lost != "" {
-			t.Errorf("%s: no longer as released: %s", name, lost)
+	for _, commit := range release.Since(release.Second) {
+		dir := commit.Source(t)
+		for name, changes := range includeChecks() {
+			if lost := changes(t, read(t, dir+"/include/"+name), read(t, root+"/include/"+name)); lost != "" {
+				t.Errorf("%s: no longer as in %s: %s", name, commit, lost)
+			}
 		}
 	}
 }

@@ -18,9 +18,6 @@ import (
 // own commands switch one off and on, and boot the cluster anew.
 func TestEvaluationOnHosts(t *testing.T) {
 	tier.Site(t)
-	if tier.Sampled() {
-		t.Skip("not in the sample: the demo and the story lose nodes by the same code")
-	}
 	asOneUser(t, func(t *testing.T, u user) {
 		m := switchOn(t, u, 3)
 		boot := []string{"-H", "h1,h2,h3", "--spares", "1"}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -42,7 +43,7 @@ func TestChaos(t *testing.T) {
 	calm := map[string]result{}
 	var rounds []chaos.Round
 	began := time.Now()
-	for seed := range seeds {
+	for seed := range seeds(t) {
 		r := &round{Round: chaos.Round{Plan: chaos.New(seed), Verdict: chaos.Skipped}, calm: calm}
 		u := users[len(users)-1]
 		if r.Plan.Privileged {
@@ -64,15 +65,16 @@ func TestChaos(t *testing.T) {
 }
 
 // seeds yields those that the flags ask for.
-func seeds(yield func(uint64) bool) {
+func seeds(t *testing.T) iter.Seq[uint64] {
 	if *chaosFor == 0 && *chaosSeed == 0 {
 		fixed := []uint64{4, 368076} // short ones, with nine kinds of faults
-		slices.Values(tier.Pick(fixed, fixed[1:]))(yield)
-		return
+		return slices.Values(tier.Sample(t, 1, fixed, func(seed uint64) string { return fmt.Sprint(seed) }))
 	}
-	end := time.Now().Add(*chaosFor)
-	for seed := cmp.Or(*chaosSeed, 1+rand.Uint64N(1e9)); yield(seed) && time.Now().Before(end); {
-		seed++
+	return func(yield func(uint64) bool) {
+		end := time.Now().Add(*chaosFor)
+		for seed := cmp.Or(*chaosSeed, 1+rand.Uint64N(1e9)); yield(seed) && time.Now().Before(end); {
+			seed++
+		}
 	}
 }
 

@@ -98,7 +98,7 @@ func TestContainerResumes(t *testing.T) {
 		{"as root", strings.Replace(charliecloud, " ", " --uid 0 --gid 0 ", 1), ""},
 	} {
 		for _, name := range []string{"batch", "mpirun"} {
-			if tier.Sampled() && name != row.sample {
+			if name != row.sample && !tier.Turn(t, row.name+"/"+name) {
 				continue
 			}
 			t.Run(row.name+"/"+name, func(t *testing.T) {
@@ -192,10 +192,7 @@ func TestUnsupportedContainerRunsOn(t *testing.T) {
 		{"apptainer exec --pid -B $HOME:/opt ~/image", "--pid"},
 		{"apptainer exec --underlay -B $HOME:/opt ~/image.sif", "--underlay"},
 	}
-	if tier.Sampled() {
-		rows = rows[:2]
-	}
-	for _, row := range rows {
+	for _, row := range tier.Sample(t, 2, rows, func(row [2]string) string { return row[1] }) {
 		t.Run(row[1], func(t *testing.T) {
 			f := withContainers(t, u, true)
 			f.must("/bin/sh", "-c", "mksquashfs image image.sqfs -noD -noF; mkdir ch.mnt; mkfifo fifo")

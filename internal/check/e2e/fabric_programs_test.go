@@ -21,7 +21,7 @@ func TestFabricPrograms(t *testing.T) {
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootForFabric(t, u)
 		buildWithOpenMPI4(t, c.dir+"/thirds.so", "-shared", "-fPIC", "testdata/thirds.c")
-		for i, name := range strings.Fields(tier.Pick("cg.W ft.W is.W mg.W ep.W lu.S bt.S sp.S", "cg.S ft.S")) {
+		for i, name := range tier.Names(t, 2, strings.Fields("cg.W ft.W is.W mg.W ep.W lu.S bt.S sp.S")...) {
 			t.Run(name, func(t *testing.T) {
 				if err := bench.OpenMPI("").Build(t.Context(), c.dir, name); err != nil {
 					t.Fatal(err)

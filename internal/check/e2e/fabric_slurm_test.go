@@ -32,7 +32,7 @@ func TestFabricUnderSlurm(t *testing.T) {
 		{Name: "srun", Nodes: 3, Tell: fabricStory("sbatch", "lam srun"+flags+"-n 2 fabric.mpich", string(want))},
 		{Name: "sbatch", Nodes: 3, Tell: fabricStory("lam sbatch"+flags, "mpirun -n 2 fabric.openmpi", string(want))},
 	}
-	c.Beside(t, tier.Pick(stories, stories[:1])...)
+	c.Beside(t, slurmtest.Sample(t, 1, stories...)...)
 }
 
 func fabricStory(submit, line, want string) func(*testing.T, *slurmtest.Cluster) {

@@ -56,7 +56,7 @@ func TestFabricLibraries(t *testing.T) {
 	}
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootForFabric(t, u)
-		for _, l := range tier.Pick(all, all[:1]) {
+		for _, l := range tier.Sample(t, 1, all, func(l fabricMPI) string { return l.name }) {
 			t.Run(l.name, func(t *testing.T) {
 				j := l.start(c.in(t), "socket")
 				for _, pod := range tier.Pick([]int{1, 0}, []int{1}) {

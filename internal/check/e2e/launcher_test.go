@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +28,6 @@ func TestOwnLaunchers(t *testing.T) {
 	spawns := hasOpenMPI + " && " + orterun[0] + " --allow-run-as-root --version | awk '/ 5[.]0[.]/ { exit 1 }' || exit 1"
 	cores := min(runtime.NumCPU(), 4) // what computes has to outlast its losses on all of them
 	python, melt := mpi4py(t, 2, 600), lammps(t, 2, 14, 600*cores)
-	sample := []string{python.name, "hydra"} // TestGROMACSLosesHost has an application
 	cases := []launchedCase{
 		// One rank a node, and Open MPI's defaults. Processes that end put checkpoints off for
 		// up to 6 s, so spawn runs longer.
@@ -49,10 +47,7 @@ func TestOwnLaunchers(t *testing.T) {
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		c.buildOpenMPI("testdata/spawn.c", "../../../examples/ring.c", "../../../examples/window.c")
-		for _, k := range cases {
-			if tier.Sampled() && !slices.Contains(sample, k.name) {
-				continue
-			}
+		for _, k := range tier.Sample(t, 2, cases, func(k launchedCase) string { return k.name }) {
 			t.Run(k.name, func(t *testing.T) { k.run(t, c, 500*time.Millisecond, 4*time.Minute) })
 		}
 		t.Run("ssh", func(t *testing.T) { loseSSH(t, c) })

@@ -35,7 +35,7 @@ func libraries() []library {
 		crowded = "--oversubscribe --bind-to none --mca mpi_yield_when_idle 1"
 		asRoot  = "OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1"
 	)
-	all := []library{
+	return []library{
 		{name: "MPICH 5", install: software.MPICH5},
 		{
 			name: "Open MPI 5", install: software.OpenMPI5, env: asRoot, own: crowded, mpirun: crowded,
@@ -50,14 +50,13 @@ func libraries() []library {
 		{name: "Intel MPI", install: software.IntelMPI},
 		{name: "Intel MPI under hydra", install: software.IntelMPI, mpirun: "--launcher hydra"},
 	}
-	return tier.Pick(all, all[:2])
 }
 
 // Programs of current MPI libraries, with several ranks on a node and the settings of a site with InfiniBand,
 // are restarted on one node and survive the loss of a node. They end as under their own launcher.
 func TestLibrariesWithSiteSettings(t *testing.T) {
 	tier.Site(t)
-	for _, l := range libraries() {
+	for _, l := range tier.Sample(t, 2, libraries(), func(l library) string { return l.name }) {
 		t.Run(l.name, func(t *testing.T) { asOneUser(t, l.test) })
 	}
 }

@@ -19,12 +19,13 @@ import (
 	"github.com/lampause/lampause/scheduler/raftlog"
 )
 
-// TestReleasedVacatedJob follows an upgrade: vacate and halt with a release, boot and restart with today's build.
+// TestReleasedVacatedJob follows an upgrade in place: vacate and halt with a release, boot and restart with today's build.
 func TestReleasedVacatedJob(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
 	forEachRelease(t, func(c *cluster, rel release.Commit) {
-		old := c.withPrograms(rel.Programs(c.t))
+		old := c.withPrograms(c.dir + "/bin")
+		release.Install(c.t, rel.Programs(c.t), old.bins)
 		old.bootAgain(2, 0)
 		s := old.startStaged("")
 		old.must("lam", "checkpoint", s.id.String()) // the next one is incremental
@@ -33,8 +34,9 @@ func TestReleasedVacatedJob(t *testing.T) {
 		before := s.vacate()
 		old.must("lam", "halt")
 
-		c.bootAgain(2, 0)
-		s.wantUndisturbed(before + s.restartOn(c))
+		release.Install(c.t, c.bins, old.bins)
+		old.bootAgain(2, 0)
+		s.wantUndisturbed(before + s.restartOn(old))
 	})
 }
 

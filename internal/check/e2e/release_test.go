@@ -23,12 +23,16 @@ const releaseWait = 2 * time.Minute
 // forEachRelease runs a test with a cluster that is still to be booted. Releases cannot restore a connection
 // that a name service has closed, so their user is one that /etc/passwd has.
 func forEachRelease(t *testing.T, test func(c *cluster, rel release.Commit)) {
+	forReleases(t, release.All(), test)
+}
+
+func forReleases(t *testing.T, releases []release.Commit, test func(c *cluster, rel release.Commit)) {
 	asOneUser(t, func(t *testing.T, u user) {
 		if u.cred != nil {
 			const daemon = 1
 			u.uid, u.cred = daemon, &syscall.Credential{Uid: daemon, Gid: daemon}
 		}
-		for _, rel := range release.All() {
+		for _, rel := range releases {
 			t.Run(string(rel), func(t *testing.T) { test(prepare(t, u), rel) })
 		}
 	})
@@ -97,6 +101,13 @@ func (c *cluster) startStaged(input string, flags ...string) *stagedJob {
 	if err := progtest.BuildMPI(c.t.Context(), ".", s.dir+"/stages", "-O1", "testdata/stages.c"); err != nil {
 		c.t.Fatal(err)
 	}
+	s.launch(c, []string{progtest.NeedMPI(c.t)}, input, flags...)
+	return s
+}
+
+// launch is startStaged for a program that is built. plain is the command of its MPI's launcher.
+func (s *stagedJob) launch(c *cluster, plain []string, input string, flags ...string) {
+	c.t.Helper()
 	start := func(launcher, dir, gates string, args ...string) *run {
 		args = append(args, "-n", "2", s.dir+"/stages", filepath.Join(s.dir, gates))
 		cmd := c.command(3*releaseWait, launcher, args...)
@@ -106,11 +117,10 @@ func (c *cluster) startStaged(input string, flags ...string) *stagedJob {
 		}
 		return c.follow(cmd)
 	}
-	s.want = start(progtest.NeedMPI(c.t), "plain", "open").endsWith(0)
+	s.want = start(plain[0], "plain", "open", plain[1:]...).endsWith(0)
 	s.run = start("mpirun", "job", "gates", append(flags, "-ppn", "1", "--ckpt-interval", "1h")...)
 	s.awaitText("stage 0")
 	s.id = c.awaitNewestJob()
-	return s
 }
 
 // pass lets the job go on after these stages.

@@ -8,7 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -18,11 +20,15 @@ type Commit string
 // The releases. Where two contradict each other, the later one holds.
 const (
 	First  Commit = "138f889"
-	Latest Commit = "88cbb015"
+	Second Commit = "88cbb015"
+	Latest Commit = "c984175b"
 )
 
 // All returns the releases, the oldest first.
-func All() []Commit { return []Commit{First, Latest} }
+func All() []Commit { return []Commit{First, Second, Latest} }
+
+// Since returns a release and the later ones.
+func Since(c Commit) []Commit { return All()[slices.Index(All(), c):] }
 
 // Source returns a directory with the source of the release. Every user can read it; none may change it.
 // The test is skipped where the history lacks the commit, as in a shallow clone.
@@ -61,6 +67,16 @@ func cached(t testing.TB, name string, fill func(dir string) error) string {
 	t.Helper()
 	cache := os.Getenv("LAM_TEST_FIXTURES")
 	kept := filepath.Join(cache, name)
+	if cache != "" { // parallel tests would each build it
+		lock, err := os.OpenFile(kept+".lock", os.O_RDONLY|os.O_CREATE, 0o644)
+		if os.IsPermission(err) { // fs.protected_regular
+			lock, err = os.Open(kept + ".lock")
+		}
+		if err == nil {
+			defer lock.Close()
+			_ = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX) // else the work is only done twice
+		}
+	}
 	if _, err := os.Stat(kept); cache != "" && err == nil {
 		return kept
 	}

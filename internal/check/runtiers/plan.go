@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // The marks of package tier. Tests marked final are the end of the quick tier.
@@ -35,37 +33,22 @@ var oneUser = []string{
 // sourceOnly are packages whose tests read the source instead of running it. The race detector only slows them down.
 var sourceOnly = []string{"internal/check/compat", "internal/check/policy"}
 
-// onceInSample are slow tests that a sampled run does not repeat as an ordinary user: sweeps of faults
-// and of real programs. That user still takes every fixture through checkpoint, rollback and restart.
-var onceInSample = map[string][]string{
-	"image":           {"TestCorruptions", "TestSharedCorruptions"},
-	"journal":         {"TestKilledAnywhere", "TestStorm"},
-	"migrate":         {"TestFailEveryCall"},
-	"internal/stream": {"TestOneProcess", "TestOnePod", "TestStalePeer"},
-	"cmd/lam/internal/cli/proctool": {
-		"TestCheckpointFaults", "TestRollbackFaults", "TestRestartFaults", "TestImagesOfTheReleaseBefore",
-		"TestForeignPrograms", "TestForeignServersRollback", "TestFilesOfHabits",
-		"TestProgramsWithTerminals", "TestTemporaryFilesAreGone", "TestSQLite",
-	},
-	"pause": {
-		"TestCheckpointFaults", "TestSignalFaults", "TestObjectFaults", "TestLoadFaults",
-		"TestSocketCheckpointFaults", "TestSocketRollbackFaults", "TestNoLeak",
-		"TestRollbackFaults", "TestRollbackRandom",
-	},
-}
-
 // batch is one `go test` of one package.
 type batch struct {
 	dir    string
 	tier   string
 	tests  []string
 	asUser bool
+	race   bool // a second run, with the race detector
 }
 
 // label is the name of the batch in reports and in the list of allowed skips.
 func (b batch) label() string {
 	if b.asUser {
 		return b.dir + " as user"
+	}
+	if b.race {
+		return b.dir + " with race"
 	}
 	return b.dir
 }
@@ -96,6 +79,19 @@ func (all inventory) plan(tier string, secondUser bool) ([]stage, error) {
 	return all.stages(false, tier), nil
 }
 
+// raceStages returns the quick tests again, for a run that otherwise lacks the race detector.
+func (all inventory) raceStages() []stage {
+	stages := all.stages(false, quick)
+	for i := range stages {
+		s := &stages[i]
+		s.batches = slices.DeleteFunc(s.batches, func(b batch) bool { return slices.Contains(sourceOnly, b.dir) })
+		for k := range s.batches {
+			s.batches[k].race = true
+		}
+	}
+	return stages
+}
+
 // stages returns the tests that have one of the marks, the exclusive packages last.
 func (all inventory) stages(asUser bool, marks ...string) []stage {
 	shared, alone := stage{}, stage{exclusive: true}
@@ -103,9 +99,6 @@ func (all inventory) stages(asUser bool, marks ...string) []stage {
 		b := batch{dir: dir, tier: marks[0], asUser: asUser}
 		for _, mark := range marks {
 			b.tests = append(b.tests, all[dir][mark]...)
-		}
-		if asUser && tier.Sampled() {
-			b.tests = slices.DeleteFunc(b.tests, func(test string) bool { return slices.Contains(onceInSample[dir], test) })
 		}
 		switch {
 		case len(b.tests) == 0, asUser && slices.Contains(oneUser, dir):

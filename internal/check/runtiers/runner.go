@@ -24,9 +24,13 @@ type runner struct {
 	timeout  time.Duration
 	asUser   string // for -exec; empty where there is no second user
 	race     bool
+	sample   *sample // nil: all tests run
+	list     bool    // only say what the sample has
+	record   bool    // renew durationsFile
 
-	mu  sync.Mutex
-	out io.Writer
+	mu       sync.Mutex
+	out      io.Writer
+	measured durations
 }
 
 // run runs the tiers one after the other. A test that fails is an event, not an error.
@@ -35,14 +39,15 @@ func (r *runner) run(ctx context.Context, tiers []string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range tiers {
-		stages, err := all.plan(name, r.asUser != "")
-		if err != nil {
-			return err
-		}
+	plans, err := r.plan(all, tiers)
+	if err != nil || r.list {
+		return err
+	}
+	r.measured = durations{}
+	for i, name := range tiers {
 		began := time.Now()
 		r.println("== tier " + name)
-		for _, s := range stages {
+		for _, s := range plans[i] {
 			r.compile(ctx, s)
 			r.runStage(ctx, s)
 		}
@@ -51,7 +56,33 @@ func (r *runner) run(ctx context.Context, tiers []string) error {
 		}
 		r.println(fmt.Sprintf("== tier %s took %v", name, time.Since(began).Round(time.Second)))
 	}
+	if r.record {
+		return all.record(durationsFile, r.measured)
+	}
 	return nil
+}
+
+// plan returns the stages of each tier. Of a sample it prints what runs, and what does not.
+func (r *runner) plan(all inventory, tiers []string) (plans [][]stage, _ error) {
+	for _, name := range tiers {
+		stages, err := all.plan(name, r.asUser != "")
+		if err != nil {
+			return nil, err
+		}
+		if name == cluster && r.sample != nil && !r.race {
+			stages = append(stages, all.raceStages()...)
+		}
+		plans = append(plans, stages)
+	}
+	if r.sample != nil {
+		units := all.units(slices.Concat(plans...))
+		chosen := r.sample.choose(units)
+		r.println(r.sample.describe(units, chosen))
+		for _, stages := range plans {
+			all.only(chosen, stages)
+		}
+	}
+	return plans, nil
 }
 
 // goCommand prepares a go command with the build flags of a batch. Without the race detector they are
@@ -59,7 +90,7 @@ func (r *runner) run(ctx context.Context, tiers []string) error {
 // detector in its first run.
 func (r *runner) goCommand(ctx context.Context, b batch, verb string, args ...string) *exec.Cmd {
 	flags, cgo := []string{verb, "-trimpath"}, "0"
-	if r.race && !b.asUser && (verb != "test" || !slices.Contains(sourceOnly, b.dir)) {
+	if b.race || r.race && !b.asUser && (verb != "test" || !slices.Contains(sourceOnly, b.dir)) {
 		flags, cgo = append(flags, "-race"), "1"
 	}
 	cmd := exec.CommandContext(ctx, "go", append(flags, args...)...)
@@ -136,6 +167,7 @@ func (r *runner) runBatch(ctx context.Context, b batch) error {
 func (r *runner) relay(b batch, events io.Reader) (missing []string, failed bool) {
 	// An example without expected output is only compiled.
 	missing = slices.DeleteFunc(slices.Clone(b.tests), func(name string) bool { return strings.HasPrefix(name, "Example") })
+	began := map[string]time.Time{}
 	for lines := bufio.NewReader(events); ; {
 		line, err := lines.ReadString('\n')
 		if line == "" && err != nil {
@@ -146,8 +178,11 @@ func (r *runner) relay(b batch, events io.Reader) (missing []string, failed bool
 			r.println(strings.TrimSuffix(line, "\n"))
 			continue
 		}
-		switch e["Action"] {
+		switch test, _ := e["Test"].(string); e["Action"] {
+		case "start", "run", "cont":
+			began[test] = time.Now()
 		case "pass", "skip":
+			r.measure(b, test, time.Since(began[test]))
 			missing = slices.DeleteFunc(missing, func(name string) bool { return name == e["Test"] })
 		case "fail":
 			failed = failed || e["Test"] == nil
@@ -155,6 +190,19 @@ func (r *runner) relay(b batch, events io.Reader) (missing []string, failed bool
 		e["Package"] = b.label()
 		r.emit(e)
 	}
+}
+
+// measure notes how long a test has taken in its first run, or for "" the whole batch.
+func (r *runner) measure(b batch, test string, took time.Duration) {
+	if b.label() != b.dir {
+		return
+	}
+	if test == "" && b.tier == quick {
+		test = quickTests
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.measured[b.dir+" "+test] = int(took.Seconds()) + 1
 }
 
 func (r *runner) emit(event map[string]any) {

@@ -70,16 +70,7 @@ func TestPlan(t *testing.T) {
 }
 
 // The tiers together run each test of this module once, and those of the engine as an ordinary user, too.
-// A sample leaves out only the second run of the tests that plan.go names.
 func TestTiersCoverTheModule(t *testing.T) {
-	t.Setenv("LAM_TEST_SAMPLE", "")
-	wantCovered(t, nil)
-	t.Setenv("LAM_TEST_SAMPLE", "1")
-	wantCovered(t, onceInSample)
-}
-
-func wantCovered(t *testing.T, once map[string][]string) {
-	t.Helper()
 	all, err := scan(os.DirFS("../../.."))
 	if err != nil {
 		t.Fatal(err)
@@ -102,16 +93,9 @@ func wantCovered(t *testing.T, once map[string][]string) {
 				if n := runs[dir+" "+test]; n != want {
 					t.Errorf("%s %s runs %d times, want %d", dir, test, n, want)
 				}
-				if n := runs[dir+" as user "+test]; tier == engine && (n == 1) == slices.Contains(once[dir], test) {
+				if n := runs[dir+" as user "+test]; tier == engine && n != 1 {
 					t.Errorf("%s %s runs %d times as an ordinary user", dir, test, n)
 				}
-			}
-		}
-	}
-	for dir, tests := range once {
-		for _, test := range tests {
-			if !slices.Contains(all[dir][engine], test) {
-				t.Errorf("plan.go names %s %s, which is not in the engine tier", dir, test)
 			}
 		}
 	}

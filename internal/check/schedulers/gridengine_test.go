@@ -116,7 +116,7 @@ func TestGridEngine(t *testing.T) {
 		},
 		"qdel":    gridDelete,
 		"suspend": gridSuspend,
-	}, "first-line", "one-line", "notify")
+	}, "first-line")
 }
 
 // TestGridEngineGroupSignals has signals go only to the process group of a job's script.
@@ -138,7 +138,7 @@ func TestGridEngineGroupSignals(t *testing.T) {
 		},
 		"qdel":    gridDelete,
 		"suspend": gridSuspend,
-	}, "qdel", "suspend")
+	})
 }
 
 func gridDelete(s *story) {

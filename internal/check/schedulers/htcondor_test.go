@@ -132,5 +132,5 @@ func TestHTCondor(t *testing.T) {
 			s.condorEnd(78)
 			s.wantMessage("can call lam only once")
 		},
-	}, "in-place", "soft-kill")
+	}, "exit-code")
 }

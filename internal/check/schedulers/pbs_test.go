@@ -120,5 +120,5 @@ func TestPBSStandIn(t *testing.T) {
 				one.wantResults("", "")
 			}
 		},
-	}, "first-line", "qdel")
+	})
 }

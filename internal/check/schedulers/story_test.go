@@ -3,6 +3,7 @@ package schedulers
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -24,14 +25,12 @@ type story struct {
 	id         string
 }
 
-// tell runs stories side by side; in a sampled run only those of sample.
-func (h *host) tell(t *testing.T, stories map[string]func(*story), sample ...string) {
+// tell runs stories side by side; in a sampled run those of always, and two others.
+func (h *host) tell(t *testing.T, stories map[string]func(*story), always ...string) {
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(stories)), func(name string) bool { return slices.Contains(always, name) })
 	var all sync.WaitGroup
 	slots := make(chan struct{}, 4)
-	for name, run := range stories {
-		if tier.Sampled() && !slices.Contains(sample, name) {
-			continue
-		}
+	for _, name := range append(tier.Names(t, 2, others...), always...) {
 		all.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
@@ -44,7 +43,7 @@ func (h *host) tell(t *testing.T, stories map[string]func(*story), sample ...str
 						t.Log(s.sh("ls -AR; tail -n 30 out* err* || true"))
 					}
 				}()
-				run(s)
+				stories[name](s)
 			})
 		})
 	}

@@ -23,7 +23,8 @@ func (r *run) arm(f fault) {
 
 // suffer injects the faults in order, as long as the job lasts, and returns how many that were. Each run
 // of the job has another first node than the one before.
-func (r *run) suffer(faults []fault) int {
+func (r *run) suffer(s script) int {
+	faults, between := s.faults, s.between
 	release := func() {}
 	for i, f := range faults {
 		link := filepath.Join(r.holds, f.point)
@@ -37,11 +38,19 @@ func (r *run) suffer(faults []fault) int {
 			return i
 		}
 		release = r.inject(f, job)
-		if !f.losesNode() {
+		if !f.losesNode() || s.spares == 0 && between != nil {
 			r.c.Until(r.id, limit, "requeued", func(now map[string]string) bool {
 				return ended(now) || now["Restarts"] != job["Restarts"] && now["JobState"] != "COMPLETING"
 			})
 			r.logOutput()
+			if between != nil {
+				r.c.Control("uhold", r.id)
+				between(f)
+				if state := r.c.Job(r.id)["JobState"]; state != "PENDING" {
+					r.t.Fatalf("between two runs the job is %s", state)
+				}
+				r.c.Control("release", r.id)
+			}
 		}
 		must(r.t, os.Remove(link))
 	}

@@ -27,6 +27,7 @@ type run struct {
 
 // result is what a job leaves.
 type result struct {
+	id       string
 	status   string            // as Slurm reports it
 	files    map[string]string // mode and contents, without messages and job ids
 	messages string            // of lampause and Slurm
@@ -36,8 +37,19 @@ type result struct {
 // runScript submits a script by a command, injects its faults, and waits for its end.
 func runScript(t *testing.T, c *slurmtest.Cluster, name string, s script, sbatch ...string) result {
 	t.Helper()
-	r := &run{t: t, c: c, dir: filepath.Join(c.Dir, name), holds: filepath.Join(c.Dir, name+"-holds")}
+	r := newRun(t, c, name)
 	r.prepare(s)
+	return r.play(s, sbatch...)
+}
+
+func newRun(t *testing.T, c *slurmtest.Cluster, name string) *run {
+	return &run{t: t, c: c, dir: filepath.Join(c.Dir, name), holds: filepath.Join(c.Dir, name+"-holds")}
+}
+
+// play is runScript in a directory that is prepared.
+func (r *run) play(s script, sbatch ...string) result {
+	t, c, name := r.t, r.c, filepath.Base(r.dir)
+	t.Helper()
 	env, args := []string{"env", "--chdir=" + r.dir, "HOLDS=" + r.holds}, []string{"../job", "it's one", "two"}
 	if s.spares > 0 {
 		env = append(env, fmt.Sprint("LAM_BATCH_SPARES=", s.spares))
@@ -53,10 +65,10 @@ func runScript(t *testing.T, c *slurmtest.Cluster, name string, s script, sbatch
 			t.Logf("%s did not end, and left:\n%s", name, r.collect().differences(result{}))
 		}
 	}()
-	faults := r.suffer(s.faults)
+	faults := r.suffer(s)
 	got = r.collect()
 	job := c.Job(r.id)
-	got.status, got.faults = job["JobState"]+" "+job["ExitCode"], faults
+	got.id, got.status, got.faults = r.id, job["JobState"]+" "+job["ExitCode"], faults
 	return got
 }
 

@@ -18,6 +18,8 @@ type script struct {
 	spares     int
 	status     int
 	task       int // 0 unless it is an array
+
+	between func(fault) // if set, it is called while the job waits for the run after a fault
 }
 
 func readScripts(t *testing.T) (all []script) {
@@ -25,19 +27,24 @@ func readScripts(t *testing.T) (all []script) {
 	paths, err := filepath.Glob("testdata/jobs/*.job")
 	must(t, err)
 	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		must(t, err)
-		s := script{name: strings.TrimSuffix(filepath.Base(path), ".job"), text: string(text)}
-		s.nodes, s.spares, s.status, s.task = s.number("--nodes="), s.number("# spares: "), s.number("# status: "), s.number("# task: ")
-		for _, m := range regexp.MustCompile(`(\w+)@(\w+\.\d)`).FindAllStringSubmatch(s.text, -1) {
-			s.faults = append(s.faults, fault{kind: m[1], point: m[2]})
-		}
-		if len(s.faults) < 2 {
-			t.Fatalf("%s has fewer than two faults", path)
-		}
-		all = append(all, s)
+		all = append(all, readScript(t, path))
 	}
 	return all
+}
+
+func readScript(t *testing.T, path string) script {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	must(t, err)
+	s := script{name: strings.TrimSuffix(filepath.Base(path), ".job"), text: string(text)}
+	s.nodes, s.spares, s.status, s.task = s.number("--nodes="), s.number("# spares: "), s.number("# status: "), s.number("# task: ")
+	for _, m := range regexp.MustCompile(`(\w+)@(\w+\.\d)`).FindAllStringSubmatch(s.text, -1) {
+		s.faults = append(s.faults, fault{kind: m[1], point: m[2]})
+	}
+	if len(s.faults) < 2 {
+		t.Fatalf("%s has fewer than two faults", path)
+	}
+	return s
 }
 
 // number returns the number that follows prefix, or 0.

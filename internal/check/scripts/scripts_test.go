@@ -14,29 +14,28 @@ import (
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
-// sample is what CI runs.
-var sample = []string{"sbatch-nodes-spare", "sbatch-sweep", "sbatch-mktemp-trap", "sbatch-background", "srun-sweep", "srun-nodes-farm"}
-
-// TestScripts has a subtest sbatch-NAME and one srun-NAME for each script.
+// TestScripts has a subtest sbatch-NAME and one srun-NAME for each script, and those of upgrades.
 func TestScripts(t *testing.T) {
 	tier.Site(t)
 	progtest.NeedMPI(t)
-	c := slurmtest.StartSite(t, 12, "KillWait=60", "MinJobAge=3600", firstJob)
+	c := slurmtest.StartSite(t, 16, "KillWait=60", "MinJobAge=3600", firstJob)
 	install(t, c.Dir)
-	var stories []slurmtest.Story
+	var one, several, repeated []slurmtest.Story
 	for _, s := range readScripts(t) {
 		nodes := s.nodes + s.spares + 1 // one to move to
 		if s.losesNode() && !s.faults[len(s.faults)-1].losesNode() {
 			nodes++
 		}
-		stories = append(stories,
-			slurmtest.Story{Name: "sbatch-" + s.name, Nodes: nodes, Tell: s.equalUnderSbatch},
-			// Lines of the script that are cut short do not remove their scratch files.
-			slurmtest.Story{Name: "srun-" + s.name, Nodes: nodes, Tell: s.equalOrStopsUnderSrun, Leaves: `/tmp/(scratch/|tester\.).*|/dev/shm/\d+.*`})
+		whole := slurmtest.Story{Name: "sbatch-" + s.name, Nodes: nodes, Tell: s.equalUnderSbatch}
+		if s.nodes > 1 {
+			several = append(several, whole)
+		} else {
+			one = append(one, whole)
+		}
+		// Lines of the script that are cut short do not remove their scratch files.
+		repeated = append(repeated, slurmtest.Story{Name: "srun-" + s.name, Nodes: nodes, Tell: s.equalOrStopsUnderSrun, Leaves: `/tmp/(scratch/|tester\.).*|/dev/shm/\d+.*`})
 	}
-	if tier.Sampled() {
-		stories = slices.DeleteFunc(stories, func(s slurmtest.Story) bool { return !slices.Contains(sample, s.Name) })
-	}
+	stories := slices.Concat(upgrades(t), slurmtest.Sample(t, 3, several...), slurmtest.Sample(t, 7, one...), slurmtest.Sample(t, 2, repeated...))
 	slices.SortStableFunc(stories, func(a, b slurmtest.Story) int { return b.Nodes - a.Nodes }) // the slow ones first
 	c.Beside(t, stories...)
 }
@@ -69,8 +68,12 @@ func (s script) undisturbed(t *testing.T, c *slurmtest.Cluster) result {
 var resumed = regexp.MustCompile(`lam: run \d+.* (from checkpoint \d+|had ended after its script was lost)`)
 
 func (s script) equalUnderSbatch(t *testing.T, c *slurmtest.Cluster) {
+	s.equalUnder(t, c, "lam", "sbatch")
+}
+
+func (s script) equalUnder(t *testing.T, c *slurmtest.Cluster, sbatch ...string) {
 	want := s.undisturbed(t, c)
-	got := runScript(t, c, "protected", s, "lam", "sbatch")
+	got := runScript(t, c, "protected", s, sbatch...)
 	progtest.WantSettled(t, got.messages)
 	if d := got.differences(want); d != "" {
 		t.Fatal(d)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // Story is a test that shares a cluster with others.
@@ -16,6 +18,12 @@ type Story struct {
 	Tell  func(*testing.T, *Cluster)
 	// Leaves is a regular expression for the files that its jobs are known to leave to the epilog.
 	Leaves string
+}
+
+// Sample is tier.Sample for stories.
+func Sample(t testing.TB, n int, stories ...Story) []Story {
+	t.Helper()
+	return tier.Sample(t, n, stories, func(s Story) string { return s.Name })
 }
 
 // Beside runs stories in parallel, as they mostly wait for Slurm; those for which no nodes

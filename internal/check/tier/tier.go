@@ -35,10 +35,10 @@ func Guests(t *testing.T) {
 // Final marks a test of the quick tier that runs after all others.
 func Final(t *testing.T) { t.Helper(); check(t, "final") }
 
-// Sampled reports whether large matrices are cut to a fixed sample, as in CI: LAM_TEST_SAMPLE=1.
+// Sampled reports whether large matrices are cut to a sample, as in CI: LAM_TEST_SAMPLE=1.
 func Sampled() bool { return os.Getenv("LAM_TEST_SAMPLE") == "1" }
 
-// Pick returns sample in a sampled run, and full otherwise.
+// Pick returns sample in a sampled run, and full otherwise. It is for sizes and counts; cases take turns by Sample.
 func Pick[T any](full, sample T) T {
 	if Sampled() {
 		return sample

@@ -75,7 +75,7 @@ func TestRepeatedLinesAreUndone(t *testing.T) {
 		{"backup", `[ -e OUT ] && mv OUT OUT.old; $LAM solve 1 2`},
 		{"large and unread", eachStep + large + `; done; head -n1 large; rm large`},
 	}
-	for _, s := range tier.Pick(scripts, scripts[:4]) {
+	for _, s := range tier.Sample(t, 4, scripts, func(s [2]string) string { return s[0] }) {
 		t.Run(s[0], func(t *testing.T) {
 			newSolverJob(t, bin, s[1]).threeRuns(syscall.SIGTERM)
 		})
@@ -86,7 +86,8 @@ func TestRepeatedLinesAreUndone(t *testing.T) {
 func TestScriptIsStopped(t *testing.T) {
 	tier.Site(t)
 	bin := solverTools(t)
-	cases := []struct{ name, script, between, named, check, want string }{
+	type stop struct{ name, script, between, named, check, want string }
+	cases := []stop{
 		{"mktemp", `cd $(mktemp -d -p $PWD); $LAM solve 1`, "", "would never end", "cat */history", "1\n"},
 		{"changed by the user", `(echo $($LAM solve 1))`, "echo mine >state; sleep .1", "work/state was", "cat state", "mine\n"},
 		{"date", `$LAM solve 1 $(date +%N)`, "", "would never end", "cat history", "1\n"},
@@ -98,7 +99,7 @@ func TestScriptIsStopped(t *testing.T) {
 		{"renamed directory", `[ -d run ] && mv run old; mkdir run; cd run; $LAM solve 1`, "", "was renamed to", "cat old/history", "1\n"},
 		{"another branch", `cp state start 2>/dev/null; $LAM solve 1 >log`, "", "work/start ", "head -n1 log", "at 1\n"},
 	}
-	for _, c := range tier.Pick(cases, cases[:2]) {
+	for _, c := range tier.Sample(t, 2, cases, func(c stop) string { return c.name }) {
 		t.Run(c.name, func(t *testing.T) {
 			j := newSolverJob(t, bin, "[ -e $GATES/open.1 ] && trap 'touch ~/on' EXIT\n"+c.script+"\ntouch ~/on")
 			j.run(1, syscall.SIGTERM)
@@ -123,7 +124,7 @@ func TestRepeatedLinesAfterAKilledRun(t *testing.T) {
 	if got := j.sh("cat dump.a dump.1"); got != "0 a\n1 1\n" {
 		t.Errorf("the dumps of the first run are %q", got)
 	}
-	if !tier.Sampled() {
+	if tier.Turn(t, "three runs") {
 		newSolverJob(t, bin, `$LAM solve a; cp OUT OUT.a; grep E OUT >>table; $LAM solve 1 b 2`).threeRuns(syscall.SIGKILL)
 	}
 }

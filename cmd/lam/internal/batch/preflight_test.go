@@ -85,10 +85,7 @@ func (j *gatedJob) awaitText(run <-chan error, name, text string) {
 
 // failsPreflight: on one node and on two, the script goes on with status 64, and the job is not requeued.
 func failsPreflight(t *testing.T, c *slurmtest.Cluster) {
-	nodes := []string{"1", "2"}
-	if tier.Sampled() {
-		nodes = nodes[:1]
-	}
+	nodes := tier.Names(t, 1, "1", "2")
 	id := c.Submit(`#!/bin/bash
 #SBATCH --nodes=2 --ntasks-per-node=1 --mem=1000
 for n in `+strings.Join(nodes, " ")+`; do lam srun -N$n -n$n --lam-name=$n --preflight sh -c '`+unrestorable+`; exec sleep 1000'; echo end $?; done

@@ -23,8 +23,14 @@ import (
 // no lam batch.
 func TestJobOfARelease(t *testing.T) {
 	tier.Engine(t)
-	old := filepath.Join(release.Latest.Programs(t), "lam")
-	now, program := gatedPrograms(t, release.Latest.Source(t))
+	for _, commit := range release.Since(release.Second) {
+		t.Run(string(commit), func(t *testing.T) { resumeJobsOf(t, commit) })
+	}
+}
+
+func resumeJobsOf(t *testing.T, commit release.Commit) {
+	old := filepath.Join(commit.Programs(t), "lam")
+	now, program := gatedPrograms(t, commit.Source(t))
 	users := map[string]*syscall.Credential{"caller": nil}
 	if os.Geteuid() == 0 {
 		users["nobody"] = &syscall.Credential{Uid: 65534, Gid: 65534}

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -41,12 +40,7 @@ func TestSlurm(t *testing.T) {
 		{Name: "loses-node", Nodes: 3, Tell: losesNode},
 		{Name: "loses-early", Nodes: 3, Tell: losesEarly},
 	}
-	if tier.Sampled() { // these combine what without-spare, loses-script and shares-nodes show
-		stories = slices.DeleteFunc(stories, func(s slurmtest.Story) bool {
-			return s.Name == "loses-one-of-two" || s.Name == "script-without-spare"
-		})
-	}
-	c.Beside(t, stories...)
+	c.Beside(t, slurmtest.Sample(t, 4, stories...)...)
 }
 
 // undisturbed returns what ranks of a program print that MPICH's own launcher runs in a directory.

@@ -23,16 +23,14 @@ func TestSlurm24(t *testing.T) {
 		{Name: "export-none", Nodes: 1, Tell: exportsNothing},
 		{Name: "free-text", Nodes: 1, Tell: hasFreeText},
 		{Name: "surroundings", Nodes: 1, Tell: changesSurroundings},
+		{Name: "gromacs", Nodes: 2, Tell: gromacsCrossesLimit},
+		{Name: "doctor", Nodes: 1, Tell: consultsDoctor},
+		{Name: "script-preflight", Nodes: 1, Tell: scriptFailsPreflight},
+		// On one node, an MPI that the last checkpoint ends cannot remove its files.
+		{Name: "gromacs-one-node", Nodes: 1, Tell: gromacsCrossesLimit, Leaves: `/dev/shm/vader_segment.*`},
+		{Name: "mpich5-one-node", Nodes: 1, Tell: mpich5CrossesLimit, Leaves: `/dev/shm/mpich_shm_.*|/tmp/hydra_hwloc_.*`},
 	}
-	if !tier.Sampled() { // on one node, an MPI that the last checkpoint ends cannot remove its files
-		stories = append(stories,
-			slurmtest.Story{Name: "gromacs", Nodes: 2, Tell: gromacsCrossesLimit},
-			slurmtest.Story{Name: "doctor", Nodes: 1, Tell: consultsDoctor},
-			slurmtest.Story{Name: "script-preflight", Nodes: 1, Tell: scriptFailsPreflight},
-			slurmtest.Story{Name: "gromacs-one-node", Nodes: 1, Tell: gromacsCrossesLimit, Leaves: `/dev/shm/vader_segment.*`},
-			slurmtest.Story{Name: "mpich5-one-node", Nodes: 1, Tell: mpich5CrossesLimit, Leaves: `/dev/shm/mpich_shm_.*|/tmp/hydra_hwloc_.*`})
-	}
-	c.Beside(t, stories...)
+	c.Beside(t, slurmtest.Sample(t, 4, stories...)...)
 }
 
 // getsAllCores: the ranks of a node have as many CPUs as under srun, whatever sbatch says about one task.

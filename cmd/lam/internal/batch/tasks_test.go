@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,13 +35,10 @@ func TestTasksAndRanks(t *testing.T) {
 		{Name: "tasks-1", Nodes: 1, Tell: tasksAreAsUnderSrun},
 		{Name: "tasks-2", Nodes: 2, Tell: tasksAreAsUnderSrun},
 		{Name: "launchers-2", Nodes: 2, Tell: launchersAreAsInPlainScript},
+		{Name: "launchers-1", Nodes: 1, Tell: launchersAreAsInPlainScript},
+		{Name: "release", Nodes: 1, Tell: resumesTasksOfRelease, Leaves: `/tmp/hydra_hwloc_.*`},
 	}
-	if !tier.Sampled() {
-		stories = append(stories,
-			slurmtest.Story{Name: "launchers-1", Nodes: 1, Tell: launchersAreAsInPlainScript},
-			slurmtest.Story{Name: "release", Nodes: 1, Tell: resumesTasksOfRelease, Leaves: `/tmp/hydra_hwloc_.*`})
-	}
-	c.Beside(t, stories...)
+	c.Beside(t, slurmtest.Sample(t, 3, stories...)...)
 }
 
 // sameOutput runs commands in two jobs that begin differently, and compares their sorted lines and exit codes.
@@ -74,7 +72,7 @@ func tasksAreAsUnderSrun(t *testing.T, c *slurmtest.Cluster) {
 		`printf '0 ranks.mpich\n* env ranks.mpich\n' >programs; $SRUN --mpi=pmi2 --multi-prog programs`,
 		`$SRUN --mpi=pmix -N1 -n1 ranks.openmpi`,
 	}
-	sameOutput(t, c, "SRUN=srun", "SRUN='lam srun'", tier.Pick(commands, commands[:3]))
+	sameOutput(t, c, "SRUN=srun", "SRUN='lam srun'", slices.Concat(commands[:2], tier.Names(t, 1, commands[2:]...)))
 }
 
 func launchersAreAsInPlainScript(t *testing.T, c *slurmtest.Cluster) {
@@ -90,7 +88,7 @@ func launchersAreAsInPlainScript(t *testing.T, c *slurmtest.Cluster) {
 
 // resumesTasksOfRelease: a release has run two tasks to their end, and stored an MPI program.
 func resumesTasksOfRelease(t *testing.T, c *slurmtest.Cluster) {
-	old, err := os.ReadFile(filepath.Join(release.Latest.Programs(t), "lam"))
+	old, err := os.ReadFile(filepath.Join(release.Second.Programs(t), "lam"))
 	formattest.Must(t, err, os.WriteFile(filepath.Join(c.Dir, "lam"), old, 0o755))
 	resumed(t, c, c.Submit("#!/bin/bash\n! grep -qs waiting ranks || touch reached\n"+shortRuns+`lam=../lam; [ ! -e ../open ] || lam=$PWD/../../lam
 $lam srun mktemp task.XXXXXX >/dev/null

@@ -54,23 +54,19 @@ func TestOnSlurm(t *testing.T) {
 	stories := []slurmtest.Story{
 		story("refusals", refusals), story("signals", signals), story("successor", successor), story("any-srun", anySrun),
 		story("eval", firstLine("#!/bin/bash\n#SBATCH --job-name=j\nset -eu\neval \"$(lam protect --lam-interval=1h)\"\n")),
+		story("forms", forms), story("own-requeue", ownRequeue), story("warning", warning), story("grace", grace),
+		story("shebang", firstLine("#!/usr/bin/env -S lam protect --lam-interval=1h sh -e\n")), story("new-job", newJob), story("boundary", boundary),
+		story("inherited", inherited), onTwoNodes(story("nodes-signals", signals)), onTwoNodes(story("nodes-successor", successor)),
+		onTwoNodes(story("nodes-srun", anySrun)), onTwoNodes(story("nodes-own-requeue", ownRequeue)), onTwoNodes(story("nodes-grace", grace)),
 	}
-	if !tier.Sampled() {
-		stories = append(stories, story("forms", forms), story("own-requeue", ownRequeue), story("warning", warning), story("grace", grace),
-			story("shebang", firstLine("#!/usr/bin/env -S lam protect --lam-interval=1h sh -e\n")), story("new-job", newJob), story("boundary", boundary),
-			story("inherited", inherited), onTwoNodes(story("nodes-signals", signals)), onTwoNodes(story("nodes-successor", successor)),
-			onTwoNodes(story("nodes-srun", anySrun)), onTwoNodes(story("nodes-own-requeue", ownRequeue)), onTwoNodes(story("nodes-grace", grace)))
-	}
+	stories = slurmtest.Sample(t, 5, stories...)
 	run(t, slurmtest.StartSite(t, 5, "KillWait=60", "PartitionName=grace Nodes=ALL PriorityTier=1 GraceTime=3600"), stories...)
 }
 
 // TestAllProcessesSignalled runs where Slurm sends SIGTERM to every process of a job.
 func TestAllProcessesSignalled(t *testing.T) {
 	tier.Site(t)
-	stories := []slurmtest.Story{story("requeue", survivesTerm), story("signals", signals)}
-	if tier.Sampled() {
-		stories = stories[:1]
-	}
+	stories := slurmtest.Sample(t, 1, story("requeue", survivesTerm), story("signals", signals))
 	run(t, slurmtest.Start(t, "KillWait=60"), stories...)
 }
 

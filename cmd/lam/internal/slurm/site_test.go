@@ -22,7 +22,7 @@ const pause = "#!/bin/sh\n: >at.$1\nuntil [ -e go.$1 ]; do sleep 0.2; done\n"
 // TestScriptsOnNodes has scripts lose nodes and be suspended, on a real Slurm.
 func TestScriptsOnNodes(t *testing.T) {
 	tier.Site(t)
-	c := slurmtest.StartSite(t, tier.Pick(8, 3), "KillWait=30", "PreemptMode=REQUEUE,GANG", "SchedulerTimeSlice=10",
+	c := slurmtest.StartSite(t, 8, "KillWait=30", "PreemptMode=REQUEUE,GANG", "SchedulerTimeSlice=10",
 		"PartitionName=gang Nodes=ALL OverSubscribe=FORCE:2")
 	must(t, progtest.Programs(t.Context(), "../../../..", c.Dir))
 	must(t, os.WriteFile(filepath.Join(c.Dir, "pause"), []byte(pause), 0o755))
@@ -42,7 +42,7 @@ func TestScriptsOnNodes(t *testing.T) {
 		{Name: "first-of-three", Nodes: 4, Tell: isRequeued(0, "--lam-spares=1")},
 		{Name: "second-of-three", Nodes: 4, Tell: isRequeued(1)},
 	}
-	c.Beside(t, tier.Pick(stories, stories[:1])...)
+	c.Beside(t, slurmtest.Sample(t, 3, stories...)...)
 }
 
 // keepsHabits: the script is requeued, and then loses a node after it has printed much.

@@ -26,11 +26,11 @@ func TestEqualToSlurm(t *testing.T) {
 	check(t, progtest.Programs(t.Context(), "../../../..", c.Dir))
 	var cases []string
 	for line := range strings.Lines(readFile(t, "testdata/cases.txt")) {
-		line, inSample := strings.CutPrefix(line, "+ ")
-		if line != "\n" && line[0] != '#' && (inSample || !tier.Sampled()) {
+		if line != "\n" && line[0] != '#' {
 			cases = append(cases, line)
 		}
 	}
+	cases = tier.Names(t, 11, cases...)
 	driver := readFile(t, "testdata/compare.sh")
 	check(t, os.WriteFile(filepath.Join(c.Dir, "compare.sh"), []byte(driver), 0o644))
 	check(t, os.WriteFile(filepath.Join(c.Dir, "cases"), []byte(strings.Join(cases, "")), 0o644))

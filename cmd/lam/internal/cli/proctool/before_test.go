@@ -20,11 +20,19 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 	tier.Engine(t)
 	// How many fixtures each has. fee3cae is no release, but its images of version 2 have more kinds
 	// of state than those of the first.
-	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Latest: 27}
-	for _, commit := range tier.Pick(append(release.All(), "fee3cae"), release.All()) {
+	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Second: 27, release.Latest: 28}
+	commits := release.All()
+	if tier.Turn(t, "fee3cae") {
+		commits = append(commits, "fee3cae")
+	}
+	for _, commit := range commits {
 		t.Run(string(commit), func(t *testing.T) {
 			// Its own fixtures: it may not know what newer ones have.
-			sources := filepath.Join(commit.Source(t), "internal/cli/proctool/testdata")
+			sources := commit.Source(t)
+			if _, err := os.Stat(sources + "/cmd/lam/internal"); err == nil {
+				sources += "/cmd/lam"
+			}
+			sources += "/internal/cli/proctool/testdata"
 			its := slices.DeleteFunc(fixtures(), func(f fixture) bool {
 				_, err := os.Stat(filepath.Join(sources, f.name+".c"))
 				return errors.Is(err, fs.ErrNotExist)

@@ -18,7 +18,7 @@ import (
 func TestFallbacks(t *testing.T) {
 	tier.Engine(t)
 	t.Setenv(kernel.WithoutEnv, "debian11")
-	for _, fixture := range tier.Pick([]string{"attributes", "advice", "deleted", "children"}, []string{"attributes", "advice"}) {
+	for _, fixture := range tier.Names(t, 2, "attributes", "advice", "deleted", "children") {
 		for _, way := range []string{"restart", "rollback"} {
 			t.Run(fixture+"/"+way, func(t *testing.T) {
 				said, err := things(t, fixture, ways()[way])

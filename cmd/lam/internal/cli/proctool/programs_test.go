@@ -100,7 +100,7 @@ func foreigners() []foreign {
 func TestForeignPrograms(t *testing.T) {
 	tier.Engine(t)
 	for _, f := range foreigners() {
-		if tier.Sampled() && (f.name == "xz" || f.name == "bc") { // perl has one thread, too
+		if (f.name == "xz" || f.name == "bc") && !tier.Turn(t, f.name) { // perl has one thread, too
 			continue
 		}
 		t.Run(f.name, func(t *testing.T) {

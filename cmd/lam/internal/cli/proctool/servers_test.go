@@ -87,7 +87,7 @@ func (f foreign) prepare(t *testing.T, w *world) []string {
 // output of an undisturbed run.
 func TestForeignServers(t *testing.T) {
 	tier.Engine(t)
-	for _, f := range tier.Pick(servers(), servers()[1:]) {
+	for _, f := range tier.Sample(t, len(servers())-1, servers(), func(f foreign) string { return f.name }) {
 		t.Run(f.name, func(t *testing.T) {
 			w := newWorld(t)
 			argv := f.prepare(t, w)
@@ -109,7 +109,7 @@ func TestForeignServers(t *testing.T) {
 // TestForeignServersRollback puts them back in place, under load.
 func TestForeignServersRollback(t *testing.T) {
 	tier.Engine(t)
-	for _, f := range tier.Pick(servers(), servers()[:1]) {
+	for _, f := range tier.Sample(t, 1, servers(), func(f foreign) string { return f.name }) {
 		t.Run(f.name, func(t *testing.T) {
 			w := newWorld(t)
 			argv := f.prepare(t, w)

@@ -68,7 +68,7 @@ func TestStart(t *testing.T) {
 		{"rank fails", "$SRUN ./ranks.mpich exit 3", "", 3},
 		{"PMI-2", `$SRUN --mpi=pmi2 bash -c "$CLIENT"`, "0 TRUE;value=a;; b=1;\n1 TRUE;value=a;; b=0;\n", 0},
 	}
-	if !tier.Sampled() {
+	if tier.Turn(t, "libraries of conda-forge") {
 		intel := software.IntelMPI(t)
 		for name, library := range map[string]software.MPI{"mpich5": software.MPICH5(t), "openmpi5": software.OpenMPI5(t), "intel": intel} {
 			library.Build(t, dir+"/ranks."+name, "testdata/ranks.c")

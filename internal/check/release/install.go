@@ -1,0 +1,35 @@
+package release
+
+import (
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Install copies lam, lamd and mpirun into the directory to. It replaces what is there as a package manager does.
+func Install(t testing.TB, from, to string) {
+	t.Helper()
+	install(t, from, to, "")
+}
+
+// Upgrade is Install with programs that differ from all others, even from those of the same build.
+func Upgrade(t testing.TB, from, to string) {
+	t.Helper()
+	install(t, from, to, rand.Text())
+}
+
+func install(t testing.TB, from, to, trailer string) {
+	t.Helper()
+	for _, name := range []string{"lam", "lamd", "mpirun"} {
+		program, err := os.ReadFile(filepath.Join(from, name))
+		next := filepath.Join(to, ".next")
+		if err == nil {
+			err = errors.Join(os.MkdirAll(to, 0o755), os.WriteFile(next, append(program, trailer...), 0o755), os.Rename(next, filepath.Join(to, name)))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// Patterns name a package and a test function, as path.Match reads them.
+
+// always are the tests that every sample has, besides the quick tier. That has a node loss for each MPI.
+var always = []string{
+	// What releases have promised.
+	"internal/check/compat *", "internal/check/e2e TestReleased*", "internal/check/e2e TestUpgradeInPlace", "lamd/pod TestFabricOutlivesAnUpgrade",
+	"cmd/lam/internal/batch TestJobOfA*Release", "cmd/lam/internal/cli/proctool TestImagesOfTheReleaseBefore",
+	// Other writers.
+	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "cmd/lam/internal/batch TestScratchOfOthersStays",
+	// Random faults, and lam sbatch.
+	"internal/check/e2e TestChaos", "internal/check/scripts TestScripts",
+}
+
+// concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
+var concerns = map[string][]string{
+	"fabric/ lamd/pod/fabric/": {"internal/check/fabric *", "internal/check/e2e TestFabric*"},
+	"web/":                     {"internal/check/e2e TestWebPage"},
+	"bench/":                   {"internal/check/e2e TestEvaluationOnHosts", "internal/check/e2e TestDemo"},
+	"packaging/monitoring/":    {"lamd/metrics *"},
+	"packaging/rebuild internal/state/helper/": {"internal/check/e2e TestOldProgramIsBuiltAgain"},
+	"README.md docs/ examples/":                {"internal/check/e2e TestManualExamples"},
+	"include/":                                 {"process/wishes *", "internal/check/e2e TestRanksThatTakePart"},
+	"internal/state/container/":                {"internal/check/e2e Test*Contain*"},
+
+	"pause/ migrate/ process/ image/ internal/proc/ internal/state/ internal/kernel/ internal/stream/ internal/engine/ internal/pid1/": {
+		"pause *", "migrate *", "cmd/lam/internal/cli/proctool *",
+	},
+	"journal/ internal/aside/ internal/sigtrace/ internal/engine/undo/": {
+		"journal *", "journal/witness *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
+	},
+	"cmd/lam/internal/batch/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
+		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *",
+	},
+	"lamd/ scheduler/ membership/ mpirun/ pmi/ internal/remote/ internal/mpilib/ internal/rankenv/": {"internal/check/e2e *"},
+}
+
+func (u unit) matches(patterns []string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		ok, _ := path.Match(pattern, u.dir+" "+u.test) // a test has checked the patterns
+		return ok
+	})
+}
+
+func within(name, dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }
+
+// How much a change concerns a test.
+const (
+	unrelated = iota
+	related
+	samePackage
+)
+
+// concern rates how much the changed files concern u.
+func (u unit) concern(changed []string) int {
+	if len(changed) == 0 {
+		return unrelated
+	}
+	if slices.ContainsFunc(changed, func(file string) bool { return path.Dir(file) == u.dir || within(file, u.dir+"/testdata") }) {
+		return samePackage
+	}
+	prefixes := []string{u.dir + "/"}
+	for paths, patterns := range concerns {
+		if u.matches(patterns) {
+			prefixes = append(prefixes, strings.Fields(paths)...)
+		}
+	}
+	for _, prefix := range prefixes {
+		if slices.ContainsFunc(changed, func(file string) bool { return strings.HasPrefix(file, prefix) }) {
+			return related
+		}
+	}
+	return unrelated
+}
