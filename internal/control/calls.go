@@ -183,16 +183,23 @@ func (c *Client) Restart(ctx context.Context, id job.ID, epoch job.Epoch, noSpar
 	return c.RestartWith(ctx, id, epoch, noSpare, job.ConflictRefuse)
 }
 
-// RestartWith is Restart with a choice for files that somebody else has changed, and Shared.OldPrograms.
+// RestartWith is Restart with a choice for files that somebody else has changed.
 //
 // Expected errors: *apierror.Error, with job.ExitConflict for a refusal because of such files.
-func (c *Client) RestartWith(ctx context.Context, id job.ID, epoch job.Epoch, noSpare string, on job.OnConflict, oldPrograms ...string) (s Submitted, err error) {
-	path := jobPath(id, "/restart?epoch="+strconv.FormatUint(uint64(epoch), 10)+"&no_spare="+url.QueryEscape(noSpare))
-	if on != job.ConflictRefuse {
-		path += "&on_conflict=" + url.QueryEscape(string(on))
+func (c *Client) RestartWith(ctx context.Context, id job.ID, epoch job.Epoch, noSpare string, on job.OnConflict) (s Submitted, err error) {
+	return c.RestartJob(ctx, id, Shared{Epoch: epoch, NoSpare: noSpare, OnConflict: on})
+}
+
+// RestartJob is Restart with all choices of RestartFrom. It ignores how.Dir.
+//
+// Expected errors: as RestartWith.
+func (c *Client) RestartJob(ctx context.Context, id job.ID, how Shared) (s Submitted, err error) {
+	path := jobPath(id, "/restart?epoch="+strconv.FormatUint(uint64(how.Epoch), 10)+"&no_spare="+url.QueryEscape(how.NoSpare))
+	if how.OnConflict != job.ConflictRefuse {
+		path += "&on_conflict=" + url.QueryEscape(string(how.OnConflict))
 	}
-	if len(oldPrograms) > 0 {
-		path += "&" + url.Values{"old_programs": oldPrograms}.Encode()
+	if how.OldPrograms != "" {
+		path += "&old_programs=" + url.QueryEscape(how.OldPrograms)
 	}
 	err = c.call(ctx, request{method: http.MethodPost, path: path}, &s)
 	return s, err

@@ -21,7 +21,7 @@ type Shared struct {
 	NoSpare    string         `json:"no_spare,omitempty"`    // replaces that of the job, unless it is empty
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // "" is job.ConflictRefuse
 
-	OldPrograms []string `json:"old_programs,omitempty"` // directories with earlier builds of lampause
+	OldPrograms string `json:"old_programs,omitempty"` // directories with earlier builds of lampause, separated by colons
 }
 
 // CheckpointTo is Checkpoint, and returns once the epoch is whole and durable in the shared

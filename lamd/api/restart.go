@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"path/filepath"
 	"strconv"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -30,7 +31,7 @@ func (a *API) restart(r *http.Request) (any, error) {
 	}
 	j, former := a.cfg.State().Jobs[id], ""
 	cmd := scheduler.Restart{Job: scheduler.Job{ID: id}, Epoch: job.Epoch(epoch), NoSpare: r.URL.Query().Get("no_spare")}
-	cmd.OnConflict, cmd.OldPrograms = job.OnConflict(r.URL.Query().Get("on_conflict")), r.URL.Query()["old_programs"]
+	cmd.OnConflict, cmd.OldPrograms = job.OnConflict(r.URL.Query().Get("on_conflict")), filepath.SplitList(r.URL.Query().Get("old_programs"))
 	if j != nil {
 		former, err = a.known(r, j, &cmd)
 	} else {

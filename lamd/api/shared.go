@@ -80,7 +80,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	}
 	unread := a.unread(r.Context(), &j, from.Dir, printed)
 	j.Life = "" // the images are in the directory, whichever life wrote them
-	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare, OnConflict: from.OnConflict, OldPrograms: from.OldPrograms}
+	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare, OnConflict: from.OnConflict, OldPrograms: filepath.SplitList(from.OldPrograms)}
 	if cmd.Job.ID = 0; j.Born == 0 {
 		cmd.Job.Born = j.ID
 	}

@@ -23,6 +23,10 @@ import (
 type Init interface {
 	Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error)
 	SetClocks(ctx context.Context, to pid1.Clocks) (note string, err error)
+}
+
+// mounter is an Init that provides migrate.Config.Tmpfs, as all of ours do.
+type mounter interface {
 	Tmpfs(ctx context.Context) (*os.File, error)
 }
 
@@ -66,8 +70,8 @@ func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migra
 		return err
 	}
 	cfg.Owner, cfg.Sources, cfg.Seeds = &host, sources{p, cfg.Sources}, p.Seeds
-	if kernel.Fsopen.Available() {
-		cfg.Tmpfs = init.Tmpfs
+	if with, ok := init.(mounter); ok && kernel.Fsopen.Available() {
+		cfg.Tmpfs = with.Tmpfs
 	}
 	if p.Processes, err = migrate.Restore(ctx, cfg, img); err != nil {
 		return err

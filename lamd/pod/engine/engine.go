@@ -60,7 +60,6 @@ type Rank struct {
 type Processes interface {
 	Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error)
 	SetClocks(ctx context.Context, to pid1.Clocks) (note string, err error)
-	Tmpfs(ctx context.Context) (*os.File, error)
 	Strays() ([]int, error)
 	Moved(r job.Rank, affinity []uint64) []uint64 // translates an affinity to this node
 }

@@ -186,11 +186,11 @@ func (a *App) restart(ctx context.Context, what, noSpare string, on job.OnConfli
 	defer time.AfterFunc(3*time.Second, func() {
 		a.note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
 	}).Stop()
-	old := helper.Dirs(a.Env.Get)
+	how := control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on, OldPrograms: strings.Join(helper.Dirs(a.Env.Get), ":")}
 	if dir != "" {
-		return c.RestartFrom(ctx, control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on, OldPrograms: old})
+		return c.RestartFrom(ctx, how)
 	}
-	return c.RestartWith(ctx, id, epoch, noSpare, on, old...)
+	return c.RestartJob(ctx, id, how)
 }
 
 // awaitRefusal gives the nodes of a restarted job some seconds to check its inputs, and returns their refusal.

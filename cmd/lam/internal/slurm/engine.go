@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -87,7 +88,7 @@ func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) erro
 
 // Restart implements batch.Engine.
 func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
-	p, err := n.run(ctx, a, os.Environ(), &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict, OldPrograms: a.OldPrograms})
+	p, err := n.run(ctx, a, os.Environ(), &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict, OldPrograms: strings.Join(a.OldPrograms, ":")})
 	if apierror.ExitCode(err) == job.ExitConflict {
 		err = conflictError{err}
 	}
