@@ -15,8 +15,8 @@ var always = []string{
 	"cmd/lam/internal/batch TestJobOfA*Release", "cmd/lam/internal/cli/proctool TestImagesOfTheReleaseBefore",
 	// Other writers.
 	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "cmd/lam/internal/batch TestScratchOfOthersStays",
-	// Random faults, and lam sbatch.
-	"internal/check/e2e TestChaos", "internal/check/scripts TestScripts",
+	// Random faults, lam sbatch, and an eviction.
+	"internal/check/e2e TestChaos", "internal/check/scripts TestScripts", "internal/check/schedulers TestHTCondor",
 }
 
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.

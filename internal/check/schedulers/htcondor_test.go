@@ -53,9 +53,10 @@ func TestHTCondor(t *testing.T) {
 	h.asUser(t, h.dir, "bash testdata/htcondor.sh "+usr)
 	h.tell(t, map[string]func(*story){
 		"exit-code": func(s *story) { // the eviction transfers nothing
-			s.script("#!/bin/bash", "echo before", "lam batch --lam-interval=3s bash work.sh", "s=$?; echo after; exit $s")
+			// Only the first run transfers a checkpoint, so the eviction meets a job that runs and has work to lose.
+			s.script("#!/bin/bash", "echo before", "[ -e .lam ] && every=1h", "lam batch --lam-interval=${every:-3s} bash work.sh", "s=$?; echo after; exit $s")
 			s.condorSubmit(withTransfer, "transfer_input_files = work.sh", "transfer_checkpoint_files = .lam")
-			s.resumed(time.Now())
+			s.resumed(time.Time{})
 			s.open(1)
 			s.evict(2)
 			s.wantResults("before\n", "after\n")
