@@ -69,11 +69,8 @@ type sample struct {
 	durations durations
 }
 
-// What a unit costs beyond its tests, in seconds, if it is the first of its batch or with the race detector.
-const linkSeconds, raceSeconds = 3, 150
-
-// raceEvery is how many seeds pass between samples with the race detector, for which everything is compiled again.
-const raceEvery = 3
+// linkSeconds is what the first unit of a batch costs beyond its tests.
+const linkSeconds = 3
 
 // choose gives a third of the time to the seed alone, so that every test has its turn whatever changes. The rest goes
 // to the tests that the change concerns most, and then to the seed again.
@@ -89,20 +86,16 @@ func (s sample) choose(units []unit) choice {
 			chosen[u], linked[u.label], left, first = why, true, left-cost, false
 		}
 	}
-	races := s.seed%raceEvery == 0 && s.seconds > raceSeconds && slices.ContainsFunc(units, func(u unit) bool { return u.race })
-	if races {
-		left -= raceSeconds
-	}
-	units = slices.DeleteFunc(s.shuffled(units), func(u unit) bool { return u.race && !races })
+	units = s.shuffled(units)
 	concern := map[unit]int{}
 	for _, u := range units {
-		if concern[u] = u.concern(s.changed); u.label == u.dir && (u.test == quickTests || u.matches(always)) {
+		if concern[u] = u.concern(s.changed); u.required() {
 			chosen[u], linked[u.label] = required, true
 		}
 	}
 	reserved := left * 2 / 3
 	for _, u := range units {
-		if left > reserved && u.race == races {
+		if left > reserved {
 			take(u, bySeed)
 		}
 	}

@@ -19,6 +19,9 @@ var always = []string{
 	"internal/check/e2e TestChaos", "internal/check/scripts TestScripts", "internal/check/schedulers TestHTCondor",
 }
 
+// alwaysWithRace are the packages whose quick tests every sample repeats with the race detector. Others take turns.
+var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "cmd/lam/internal/batch"}
+
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
 var concerns = map[string][]string{
 	"fabric/ lamd/pod/fabric/": {"internal/check/fabric *", "internal/check/e2e TestFabric*"},
@@ -40,6 +43,14 @@ var concerns = map[string][]string{
 		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *",
 	},
 	"lamd/ scheduler/ membership/ mpirun/ pmi/ internal/remote/ internal/mpilib/ internal/rankenv/": {"internal/check/e2e *"},
+}
+
+func (u unit) required() bool {
+	if u.race {
+		return slices.Contains(alwaysWithRace, u.dir)
+	}
+	firstRun := u.label == u.dir
+	return firstRun && (u.test == quickTests || u.matches(always))
 }
 
 func (u unit) matches(patterns []string) bool {

@@ -99,7 +99,7 @@ func TestTiersCoverTheModule(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range slices.Concat(exclusive, oneUser, sourceOnly) {
+	for _, dir := range slices.Concat(exclusive, oneUser, sourceOnly, alwaysWithRace) {
 		if all[dir] == nil {
 			t.Errorf("plan.go names %s, which has no tests", dir)
 		}
