@@ -74,6 +74,10 @@ func (e *epoch) acceptAppended(w *closeWatch, f file, descriptor string) bool {
 	if err != nil || !w.idle || e.has(record(contents, f.id)) || e.has(record(blocks, f.id)) {
 		return false
 	}
+	// A node that has stopped tracking records no opens, so the writer may be the job itself.
+	if marker, err := e.v.lookFresh(e.dir.fd, tracked); err != nil || marker.id == nothing {
+		return false
+	}
 	file, err := os.Open(descriptor)
 	if err != nil {
 		return false
