@@ -8,7 +8,7 @@ import (
 
 // Open is openat(2). The descriptor is close-on-exec, but its flags do not show that.
 //
-// It returns ErrOutside for everything that is not a regular file, and for calls that
+// It returns ErrOutside for directories, devices, FIFOs without O_NONBLOCK, and for calls that
 // change nothing.
 func (j *Journal) Open(at At, flags int, mode uint32) (int, error) {
 	return j.open(at, flags, mode, new(bool))
@@ -32,7 +32,7 @@ func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, erro
 	err := resolved(j, func() (*spot, error) { return j.openSpot(at, flags) }, func(s *spot) error {
 		return s.change(func(e *epoch, s *spot) (err error) {
 			*announce = *announce && s.v.needsBlocks()
-			fd, err = s.open(e, flags, mode, *announce)
+			fd, err = s.open(e, flags, mode, announce)
 			return err
 		})
 	}, func() (err error) {
@@ -92,7 +92,7 @@ func (j *Journal) openSpot(at At, flags int) (*spot, error) {
 }
 
 // open opens the file for the program, with its flags and rights.
-func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, error) {
+func (s *spot) open(e *epoch, flags int, mode uint32, announce *bool) (int, error) {
 	f, err := look(s.dir.fd, s.name)
 	if err != nil {
 		return -1, err
@@ -102,9 +102,11 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 			return -1, errMoved
 		}
 		if !f.is(unix.S_IFREG) && !f.is(unix.S_IFLNK) {
-			return -1, ErrOutside
+			*announce = false
+			return s.openSpecial(f, flags, mode)
 		}
 	}
+	announced := *announce
 	writes := flags&unix.O_ACCMODE != unix.O_RDONLY || flags&unix.O_TRUNC != 0
 	if f.id != nothing && (exclusive(flags) || !writes) { // it changes nothing
 		return openFile(s.dir.fd, s.call, flags, mode)
@@ -120,6 +122,15 @@ func (s *spot) open(e *epoch, flags int, mode uint32, announced bool) (int, erro
 		e.created(fd)
 	}
 	return fd, err
+}
+
+// openSpecial opens a socket or FIFO under the lock, unless that may block. By the time of the program's own
+// call, another process could have put a regular file there.
+func (s *spot) openSpecial(f file, flags int, mode uint32) (int, error) {
+	if f.is(unix.S_IFSOCK) || f.is(unix.S_IFIFO) && flags&unix.O_NONBLOCK != 0 {
+		return openFile(s.dir.fd, s.call, flags, mode)
+	}
+	return -1, ErrOutside
 }
 
 // openTracked opens a file, and records that the job can write to it. f is what the name led to before.
