@@ -35,7 +35,8 @@ func TestIsAt(t *testing.T) {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
-		if begin().Ino != old.Ino {
+		if next := begin(); next.Ino != old.Ino {
+			old = next // another process has taken the number, or freed a lower one
 			continue
 		}
 		if same, err := old.IsAt(path); err != nil || same {

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,8 @@ type homes struct {
 	before map[job.Rank]cpus.Set // of rebuilt ranks, on their previous node
 	claims *os.File              // nil: none
 	where  cpus.Topology         // nil: not needed
+
+	lockFile string // whose locks are the claims; "" is /dev/null, which all pods of a machine share
 }
 
 // find assigns processors to every rank. If there are not enough free cores for all, the ranks stay
@@ -69,7 +72,7 @@ func (h *homes) find(b job.Binding, ranks []job.Rank) (why string) {
 //
 // Expected errors: those of fcntl(2).
 func (h *homes) reserve(ranks []job.Rank, seats []cpus.Set) (map[job.Rank]cpus.Set, error) {
-	f, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	f, err := os.OpenFile(cmp.Or(h.lockFile, os.DevNull), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}

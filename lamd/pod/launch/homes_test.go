@@ -1,6 +1,8 @@
 package launch
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,10 +23,14 @@ func TestPodsShareCores(t *testing.T) {
 	for i := range ranks {
 		ranks[i] = job.Rank(i)
 	}
-	var first, second homes
+	locks := filepath.Join(t.TempDir(), "cores") // jobs of other tests may hold the machine's
+	if err := os.WriteFile(locks, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	first, second := homes{lockFile: locks}, homes{lockFile: locks}
 	defer func() { _, _ = first.claims.Close(), second.claims.Close() }()
 	if why := first.find(threads, ranks); why != "" {
-		t.Skipf("the machine is in use: %s", why)
+		t.Fatal(why)
 	}
 	seen := map[int]bool{}
 	for r, s := range first.of {

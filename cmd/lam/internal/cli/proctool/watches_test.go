@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,6 +39,16 @@ kill $tail
 // without one where it does not trust the file system.
 func watching(t *testing.T, l *life) {
 	t.Helper()
+	// tail prints what the file has before it starts to watch.
+	for deadline := time.Now().Add(10 * time.Second); !hasInotify(t, l); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Skip("tail does not use inotify here")
+		}
+	}
+}
+
+func hasInotify(t *testing.T, l *life) bool {
+	t.Helper()
 	pids, err := procfs.Tree(l.pid)
 	if err != nil {
 		t.Fatal(err)
@@ -49,11 +60,11 @@ func watching(t *testing.T, l *life) {
 		}
 		for _, link := range links {
 			if to, err := os.Readlink(link); err == nil && to == "anon_inode:inotify" {
-				return
+				return true
 			}
 		}
 	}
-	t.Skip("tail does not use inotify here")
+	return false
 }
 
 // TestTail: tail -f tells every line once, whatever happens to it and to who writes.
