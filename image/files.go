@@ -54,7 +54,7 @@ func (l *Lease) Plain() bool { return !l.Write && l.Yields == "" }
 // it was overwritten.
 type FileStamp struct {
 	MtimeNS int64  `json:"mtime_ns"`
-	CtimeNS int64  `json:"ctime_ns"`
+	CtimeNS int64  `json:"ctime_ns"` // 0: equal times do not show that the file is unchanged
 	Summed  bool   `json:"summed,omitempty"`
 	Sum     uint64 `json:"sum,omitempty"`    // XXH3 of contents, or of samples
 	Append  bool   `json:"append,omitempty"` // every descriptor for writing had O_APPEND

@@ -53,6 +53,8 @@ type Descriptions struct {
 	tables []*table     // since Install
 	held   fdkind.Held
 
+	mappedFiles map[string]uint64 // inode numbers by path, for restoredAsObject
+
 	fds  []int // 0: none
 	lent []bool
 }

@@ -80,7 +80,7 @@ func (x *Descriptions) resetLength(f *image.FileState, flags, fd int, st *unix.S
 	if err := ForgetContents(fd); err != nil {
 		return fmt.Errorf("drop the cached contents of %s: %w", f.Path, err)
 	}
-	if x.Guard.Settles(f.Path, x.undone(f.Path)) {
+	if x.Guard.Settles(f.Path, x.undone(f.Path)) || x.restoredAsObject(f) {
 		return nil
 	}
 	size := int64(st.Size) //nolint:gosec // a length
@@ -109,6 +109,25 @@ func (x *Descriptions) resetLength(f *image.FileState, flags, fd int, st *unix.S
 		}
 		return nil
 	}}, why.Text == "" && flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_WRONLY)
+}
+
+// restoredAsObject reports whether the file is mapped shared, so that RestoreObject restores its length and contents.
+func (x *Descriptions) restoredAsObject(f *image.FileState) bool {
+	if x.Files == job.FilesSeek || x.Files == job.FilesVerify || x.indexesLog(f.Path) {
+		return false
+	}
+	if x.mappedFiles == nil {
+		x.mappedFiles = map[string]uint64{}
+		for _, p := range x.Procs {
+			for i := range p.Maps {
+				if v := &p.Maps[i]; v.Kind == image.MapObject && v.File != nil {
+					x.mappedFiles[v.File.Path] = v.File.Ino
+				}
+			}
+		}
+	}
+	inode, mapped := x.mappedFiles[f.Path]
+	return mapped && inode == f.Ino
 }
 
 // examine says what has happened to a file since the epoch, and whether it must keep its length. Only output is

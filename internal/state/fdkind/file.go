@@ -128,8 +128,15 @@ type stamped struct {
 
 // Stamp notes times and checksums of the files that are open for writing, which
 // later tell whether a file was overwritten. It reads at most some MB from memory
-// per file that changed, and does not wait for a disk.
-func (t *Inventory) Stamp() {
+// per file that changed, and does not wait for a disk. The policy "verify" reads all
+// that are open for update: a store through a mapping need not change a file's times.
+func (t *Inventory) Stamp(policy job.FilePolicy) {
+	byContents := map[FileKey]bool{}
+	for _, d := range t.Descs {
+		if policy == job.FilesVerify && d.Writable() && d.Flags&unix.O_ACCMODE == unix.O_RDWR {
+			byContents[d.Holders[0].Key()] = true
+		}
+	}
 	next := map[FileKey]stamped{}
 	for _, d := range t.Descs {
 		if !d.Writable() {
@@ -144,10 +151,13 @@ func (t *Inventory) Stamp() {
 			if known && old.stamp.Summed && old.size == v.size && old.stamp.MtimeNS == v.stamp.MtimeNS && old.stamp.CtimeNS == v.stamp.CtimeNS {
 				v.stamp.Sum, v.stamp.Summed = old.stamp.Sum, true
 			} else if fd, err := openToSum(d); err == nil {
-				sum, err := image.SumFile(fd, v.size, true)
+				sum, err := image.SumFile(fd, v.size, !byContents[key])
 				v.stamp.Sum, v.stamp.Summed = sum, err == nil // else a note says that nothing is known
 				_ = unix.Close(fd)                            // nothing is written through it
 			}
+		}
+		if byContents[key] && v.stamp.Summed {
+			v.stamp.CtimeNS = 0
 		}
 		v.stamp.Append = v.stamp.Append && d.Flags&unix.O_APPEND != 0
 		next[key] = v

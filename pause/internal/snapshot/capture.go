@@ -55,7 +55,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 		begin := time.Now()
 		err := files.Capture(ctx, local)
 		if err == nil && len(local.List) == 0 && o.Files != job.FilesSave {
-			files.Stamp()
+			files.Stamp(o.Files)
 		}
 		mu.Lock()
 		times["files"] = timing.MS(time.Since(begin))
