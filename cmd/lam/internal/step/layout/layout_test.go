@@ -44,6 +44,8 @@ func TestPlace(t *testing.T) {
 		"-n1; -n1; -n1; -n1; -n1 --overlap":    "a; b; c; waits; a",
 		"-n3 -c2; -n1 -c2; -n1 -c2; -n1 -c1":   "abc; b; c; waits",
 		"-n2 -c1 --mem=300; -n1 -c1 --mem=300": "bc; waits",
+
+		"-N1 -wa -m arbitrary --ntasks-per-node=3": "a",
 	} {
 		var running []Share
 		var got []string

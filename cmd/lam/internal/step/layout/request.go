@@ -98,7 +98,8 @@ func (r *Request) countNodes(o *options.Options) error {
 
 func (r *Request) countTasks(o *options.Options, config site.Config) {
 	old := config.Before(23, 2)
-	if !old && !o.OnCommandLine("ntasks") && o.OnCommandLine("nodes") && r.TasksPerNode > 0 {
+	listed := r.Distribution.Nodes == options.Arbitrary // the node list has given the number
+	if !old && !listed && !o.OnCommandLine("ntasks") && o.OnCommandLine("nodes") && r.TasksPerNode > 0 {
 		r.Tasks = 0
 	}
 	if r.Tasks == 0 {
