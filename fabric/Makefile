@@ -10,11 +10,17 @@ CHECKED := -g1 -Og -fno-sanitize-recover=all
 PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
 LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c ofi/*.c))
 HEADERS := $(wildcard */*.h)
-ALL := $(LIBRARY) check.c $(wildcard test/*.c)
+OPENMPI := $(sort $(wildcard openmpi/*.c))
+ALL := $(LIBRARY) $(OPENMPI) check.c $(wildcard test/*.c)
 COMMON := $(HEADERS) ../include/lampause.h Makefile
 
-.PHONY: all lint format $(ALL:%=tidy/%)
-all: $(OUT)/liblampause-fabric.so $(OUT)/lam-fabric-check
+.PHONY: all openmpi lint format $(ALL:%=tidy/%)
+all: openmpi $(OUT)/liblampause-fabric.so $(OUT)/lam-fabric-check
+openmpi: $(OUT)/mca_hook_lampause.so
+
+# It needs no other headers. nostdlib: its symbols have no versions, so it loads with any glibc.
+$(OUT)/mca_hook_lampause.so: $(OPENMPI) openmpi/abi.h Makefile
+	$(CC) $(FLAGS) $(CFLAGS) -fPIC -fvisibility=hidden -shared -nostdlib -o $@ $(OPENMPI) -Wl,-z,now
 
 # nodelete: its threads outlive a dlclose.
 $(OUT)/liblampause-fabric.so: $(LIBRARY) ofi/exports.map $(COMMON)

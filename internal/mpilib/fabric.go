@@ -31,7 +31,7 @@ func mayLoadLibfabric(lib, search string) bool {
 		return hasString(lib, ".rodata", "I_MPI_") // Intel MPI calls dlopen(3)
 	}
 	// Every Open MPI has the component ob1. If that is not found, the components are somewhere else.
-	return hasComponent(lib, "mtl_ofi") || !hasComponent(lib, "pml_ob1")
+	return hasComponent(lib, "btl_ofi") || !hasComponent(lib, "pml_ob1")
 }
 
 // hasComponent reports whether Open MPI has a component: built in, in its usual directory, or in Debian's.

@@ -17,7 +17,7 @@ func TestWithoutLibfabric(t *testing.T) {
 		"embedded":             {soname: "libmpi.so.12", text: "int fi_getinfo;", refused: true},
 		"MPICH":                {soname: "libmpi.so.12", links: libfabric},
 		"Intel MPI":            {soname: "libmpi.so.12", text: `const char *v = "I_MPI_OFI_LIBRARY";`},
-		"Open MPI 4":           {soname: "libmpi.so.40", components: "pml_ob1 mtl_ofi"},
+		"Open MPI 4":           {soname: "libmpi.so.40", components: "pml_ob1 btl_ofi"},
 		"Open MPI 4 without":   {soname: "libmpi.so.40", components: "pml_ob1", refused: true},
 		"Open MPI 5 without":   {soname: "libmpi.so.40", text: "int mca_pml_ob1_component;", refused: true},
 		"components elsewhere": {soname: "libmpi.so.40"},

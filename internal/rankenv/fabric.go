@@ -22,12 +22,14 @@ func fabricSettings() vars {
 	return vars{
 		"FI_PROVIDER": "lam",
 
-		// Open MPI 4 and 5. The list for osc leaves rdma, sm and, in version 4, pt2pt.
-		"OMPI_MCA_pml":                      "cm",
-		"OMPI_MCA_mtl":                      "ofi",
-		"OMPI_MCA_btl":                      "self,ofi",
-		"OMPI_MCA_osc":                      "^ucx,portals4",
-		"OMPI_MCA_mtl_ofi_provider_include": "lam",
+		// Open MPI 4.1 and 5. Not pml cm: in version 4 its persistent sends ignore the lower bound of a
+		// datatype, and cancelling a send crashes. The list for osc leaves rdma, sm and, in version 4, pt2pt.
+		"OMPI_MCA_pml":                              "ob1",
+		"OMPI_MCA_mtl":                              "ofi", // for a command line that asks for cm
+		"OMPI_MCA_btl":                              "self,ofi",
+		"OMPI_MCA_btl_ofi_mode":                     "2", // messages as well as remote access
+		"OMPI_MCA_osc":                              "^ucx,portals4",
+		"OMPI_MCA_mtl_ofi_provider_include":         "lam", // early releases of 4.1 lack the next one
 		"OMPI_MCA_opal_common_ofi_provider_include": "lam",
 
 		// MPICH and MVAPICH, which keep their own shared memory.
@@ -48,7 +50,7 @@ func (v vars) selectFabric(t Target) {
 	// Launchers pass variables on to all pods, so no address would be right.
 	v.drop("LAM_FABRIC_ADDRESS", "OMPI_MCA_mtl_ofi_provider_exclude", "OMPI_MCA_opal_common_ofi_provider_exclude")
 	maps.Copy(v, fabricSettings())
-	// Below that of pt2pt: in Open MPI 4 osc rdma crashes in MPI_Compare_and_swap, also with other transports.
+	// Below that of pt2pt: in Open MPI 4 osc rdma hangs over btl ofi.
 	v.setDefault("OMPI_MCA_osc_rdma_priority", "5")
 	v[wireVariable], v[FabricVariable], v["LD_PRELOAD"] = t.Fabric, FabricSocket, PreloadFabric(v["LD_PRELOAD"])
 }

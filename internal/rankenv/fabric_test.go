@@ -11,7 +11,7 @@ func TestFabric(t *testing.T) {
 	env := Make(site, Target{Pod: true, Fabric: "rdma"})
 	got := parse(env)
 	for key, want := range (vars{
-		"LD_PRELOAD": "a.so:b.so:" + FabricLibrary, "FI_PROVIDER": "lam", "OMPI_MCA_pml": "cm",
+		"LD_PRELOAD": "a.so:b.so:" + FabricLibrary, "FI_PROVIDER": "lam", "OMPI_MCA_pml": "ob1",
 		"LAM_FABRIC": "rdma", "LAM_FABRIC_POD": FabricSocket, "LAM_FABRIC_DEVICE": "mlx5_1", "LAM_FABRIC_ADDRESS": "",
 	}) {
 		if got[key] != want {

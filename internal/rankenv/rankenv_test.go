@@ -10,6 +10,7 @@ import (
 
 func TestMake(t *testing.T) {
 	const noDevices = "OMPI_MCA_btl=^openib,uct,ofi,usnic,ugni,portals4,smcuda"
+	const components = "OMPI_MCA_opal_mca_base_component_path="
 	node, pod := Target{}, Target{Pod: true}
 	launched := Target{Pod: true, Launcher: &Launcher{Bin: "/lam", Agent: "/lam/ssh", Unbound: true}}
 	for _, c := range []struct {
@@ -39,6 +40,9 @@ func TestMake(t *testing.T) {
 			launched, "PATH=/bin HYDRA_LAUNCHER_EXTRA_ARGS=-x I_MPI_HYDRA_BOOTSTRAP=slurm",
 			"PATH=/lam:/bin HYDRA_LAUNCHER_EXTRA_ARGS I_MPI_HYDRA_BOOTSTRAP=ssh OMPI_MCA_hwloc_base_binding_policy=none",
 		},
+		{pod, "", components + "SYSTEM_DEFAULT:/dev/shm/lam:USER_DEFAULT"},
+		{pod, "OMPI_MCA_mca_base_component_path=/a:/b", components + "/a:/dev/shm/lam:/b OMPI_MCA_mca_base_component_path"},
+		{pod, components + "/a:/dev/shm/lam", ""},
 		{Target{Set: vars{"A": "2"}, Defaults: vars{"B": "2", "C": "2"}}, "A=1 B=1", "A=2 B=1 C=2"},
 	} {
 		env := Make(strings.Fields(c.env), c.target)

@@ -1,10 +1,13 @@
 package rankenv
 
 import (
+	"cmp"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/host/companion"
 	"github.com/lampause/lampause/job"
 )
 
@@ -23,6 +26,7 @@ func (v vars) selectLibfabric(t Target) {
 	}
 	v.oneOf("FI_PROVIDER", providers...)
 	v["FI_TCP_IFACE"], v["FI_SOCKETS_IFACE"] = t.link(), t.link()
+	v.setDefault("FI_TCP_MAX_SAVED", "1000000")                // else 64 messages that are not yet received hold up all later ones
 	v.drop("I_MPI_OFI_PROVIDER", "MPIR_CVAR_OFI_USE_PROVIDER") // they would replace FI_PROVIDER
 	if !slices.Contains(fabrics, v["I_MPI_FABRICS"]) {
 		v.drop("I_MPI_FABRICS")
@@ -48,6 +52,27 @@ func (v vars) selectOpenMPI(t Target) {
 	}
 	// The selection of coll stays: it decides the order of reductions, and so the last digits of results.
 	v["OMPI_MCA_coll_hcoll_enable"], v["OMPI_MCA_coll_ucc_enable"] = "0", "0"
+	if t.Pod {
+		v.addComponents(PodComponents)
+	} else if path, err := companion.Find(companion.OpenMPIHook); err == nil { // else lam doctor reports it
+		v.addComponents(filepath.Dir(path))
+	}
+}
+
+// PodComponents is where a pod has its copy of companion.OpenMPIHook.
+const PodComponents = "/dev/shm/lam"
+
+// addComponents makes Open MPI load the components in dir, too. It stops at the first directory of its list that
+// does not exist, so dir comes second: after the library's own, and before the user's, which few have.
+func (v vars) addComponents(dir string) {
+	// Open MPI 5 would hand the short name on to PMIx, which cannot read this list.
+	const key, short = "OMPI_MCA_opal_mca_base_component_path", "OMPI_MCA_mca_base_component_path"
+	dirs := filepath.SplitList(cmp.Or(v[short], v[key], "SYSTEM_DEFAULT:USER_DEFAULT"))
+	if !slices.Contains(dirs, dir) {
+		dirs = slices.Insert(dirs, 1, dir)
+	}
+	v.drop(short)
+	v[key] = strings.Join(dirs, ":")
 }
 
 // hasCopyDevice reports whether this node has a device for copying between processes.

@@ -54,11 +54,11 @@ func (b *boot) ship(ctx context.Context, h *host) (string, error) {
 // unpackBeside puts the standard input into the directory of the program. The format takes that directory, a name
 // and the number of bytes. After a failure the directory is gone, as no agent is there yet to remove it.
 const unpackBeside = `d=%s; f="$d/%s"; cat >"$f" && [ "$(wc -c <"$f")" = %d ] && chmod 755 "$f" || ` +
-	`{ rm -f "$f" "$d/lamd" "$d/` + companion.FabricLibrary + `"; rmdir "$d"; exit 1; }`
+	`{ rm -f "$f" "$d/lamd" "$d/` + companion.FabricLibrary + `" "$d/` + companion.FabricCheck + `"; rmdir "$d"; exit 1; }`
 
-// shipCompanions copies the files of --fabric to dir on a host, if this installation has them.
+// shipCompanions copies the files of package companion to dir on a host, if this installation has them.
 func (b *boot) shipCompanions(ctx context.Context, h *host, dir string) error {
-	for _, name := range []string{companion.FabricLibrary, companion.FabricCheck} {
+	for _, name := range companion.All() {
 		path, _ := companion.Of(b.o.Lamd, name)
 		code, err := os.ReadFile(path)
 		if err != nil {

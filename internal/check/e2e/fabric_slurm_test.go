@@ -21,16 +21,16 @@ func TestFabricUnderSlurm(t *testing.T) {
 	if err := progtest.Programs(t.Context(), "../../..", c.Dir); err != nil {
 		t.Fatal(err)
 	}
-	mpi.Build(t, c.Dir+"/fabric.mpich", "testdata/fabric.c")
-	buildWithOpenMPI4(t, c.Dir+"/fabric.openmpi", "testdata/fabric.c")
-	want, err := c.Command("env", "-u", "UCX_NET_DEVICES", mpi.Launcher(), "-n", "2", "./fabric.mpich", "1", "-threads").Output()
+	mpi.Build(t, c.Dir+"/fabric.mpich", mpicheck()...)
+	buildWithOpenMPI4(t, c.Dir+"/fabric.openmpi", mpicheck()...)
+	want, err := c.Command("env", "-u", "UCX_NET_DEVICES", mpi.Launcher(), "-n", "2", "./fabric.mpich", "1", "sizes", "types", "collectives", "fence", "atomics").Output()
 	if err != nil {
 		t.Fatalf("without lampause: %v\n%s", err, want)
 	}
 	const flags = " --lam-fabric=socket --lam-spares=1 "
 	stories := []slurmtest.Story{
-		{Name: "srun", Nodes: 3, Tell: fabricStory("sbatch", "lam srun"+flags+"-n 2 fabric.mpich", string(want))},
-		{Name: "sbatch", Nodes: 3, Tell: fabricStory("lam sbatch"+flags, "mpirun -n 2 fabric.openmpi", string(want))},
+		{Name: "srun", Nodes: 3, Tell: fabricStory("sbatch", "lam srun"+flags+"-n 2 fabric.mpich", withoutComments(string(want)))},
+		{Name: "sbatch", Nodes: 3, Tell: fabricStory("lam sbatch"+flags, "mpirun -n 2 fabric.openmpi", withoutComments(string(want)))},
 	}
 	c.Beside(t, slurmtest.Sample(t, 1, stories...)...)
 }
@@ -41,7 +41,7 @@ func fabricStory(submit, line, want string) func(*testing.T, *slurmtest.Cluster)
 			text, _ := os.ReadFile(c.Dir + "/" + name) // absent until the job starts
 			return string(text)
 		}
-		id := c.SubmitBy(strings.Fields("env "+closingWires+" "+submit), "#!/bin/bash\n"+line+" gate -threads\n",
+		id := c.SubmitBy(strings.Fields("env "+closingWires+" "+submit), "#!/bin/bash\n"+line+" gate sizes types collectives fence atomics\n",
 			"--nodes=3", "--ntasks-per-node=1", "--no-kill", "--open-mode=append", "--output=out", "--error=err")
 		c.AwaitText("out", "ranks run", fabricLimit)
 		time.Sleep(time.Second) // for closings to come, however fast a round is

@@ -24,7 +24,7 @@ const (
 	closingWires = "LAM_FABRIC_STATS=1 LAM_FABRIC_CLOSE_MS=50"
 )
 
-// fabricMPI is an MPI library with which testdata/fabric.c runs.
+// fabricMPI is an MPI library with which mpicheck runs.
 type fabricMPI struct {
 	name    string
 	install func(testing.TB) software.MPI // nil: Debian's Open MPI 4
@@ -35,11 +35,17 @@ type fabricMPI struct {
 
 const crowdedOpenMPI = "--oversubscribe --bind-to none --mca mpi_yield_when_idle 1"
 
-// openMPI4 has either windows or threads. Its own transports overrun a truncated receive, unless they copy twice.
+// fewerWindows shortens a round of mpicheck. noWindows is for Open MPI 4, which has either them or threads.
+const (
+	fewerWindows = "-post_start -lock_all -requests"
+	noWindows    = fewerWindows + " -fence -lock -atomics -ordering"
+)
+
+// openMPI4 needs lampause's corrections under its own launcher, too, or there would be no reference.
 func openMPI4(name, parts string) fabricMPI {
 	return fabricMPI{
 		name: name, options: crowdedOpenMPI, parts: parts,
-		plain: "--allow-run-as-root --mca btl_vader_single_copy_mechanism none --mca osc pt2pt",
+		plain: "--allow-run-as-root --mca mca_base_component_path SYSTEM_DEFAULT:" + build().dir,
 	}
 }
 
@@ -47,12 +53,12 @@ func openMPI4(name, parts string) fabricMPI {
 func TestFabricLibraries(t *testing.T) {
 	tier.Site(t)
 	all := []fabricMPI{
-		{name: "MPICH 5", install: software.MPICH5},
-		{name: "Open MPI 5", install: software.OpenMPI5, options: crowdedOpenMPI, plain: "--allow-run-as-root --mca btl self,sm --mca smsc ^cma"},
-		openMPI4("Open MPI 4 with windows", "-threads"),
-		openMPI4("Open MPI 4 with threads", "-fence -lock"),
-		{name: "Intel MPI", install: software.IntelMPI},
-		{name: "MVAPICH", install: software.MVAPICH},
+		{name: "MPICH 5", install: software.MPICH5, parts: fewerWindows},
+		{name: "Open MPI 5", install: software.OpenMPI5, options: crowdedOpenMPI, plain: "--allow-run-as-root --mca btl self,sm", parts: fewerWindows},
+		openMPI4("Open MPI 4 with windows", fewerWindows+" -threads"),
+		openMPI4("Open MPI 4 with threads", noWindows),
+		{name: "Intel MPI", install: software.IntelMPI, parts: fewerWindows},
+		{name: "MVAPICH", install: software.MVAPICH, parts: fewerWindows},
 	}
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootForFabric(t, u)
@@ -77,7 +83,7 @@ func TestFabricMovesAndRestarts(t *testing.T) {
 	tier.Site(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := bootForFabric(t, u)
-		j := openMPI4("", "-threads").start(c, "socket")
+		j := openMPI4("", fewerWindows+" -threads").start(c, "socket")
 		c.checkpointNow(j.id)
 		(&shifting{cluster: c, id: j.id}).moves(1)
 		j.awaitRound()
@@ -186,7 +192,7 @@ func (c *cluster) loseOnly(id job.ID, pod int) {
 	}
 }
 
-// fabricJob is testdata/fabric.c with two ranks on each of two nodes. It runs until finish.
+// fabricJob is mpicheck with two ranks on each of two nodes. It runs until finish.
 type fabricJob struct {
 	*run
 	id         job.ID
@@ -198,10 +204,10 @@ func (l fabricMPI) start(c *cluster, wire string) *fabricJob {
 	c.t.Helper()
 	dir, launcher := c.newStaged().dir, "mpirun.openmpi"
 	if l.install == nil {
-		buildWithOpenMPI4(c.t, dir+"/fabric", "testdata/fabric.c")
+		buildWithOpenMPI4(c.t, dir+"/fabric", mpicheck()...)
 	} else {
 		mpi := l.install(c.t)
-		mpi.Build(c.t, dir+"/fabric", "testdata/fabric.c")
+		mpi.Build(c.t, dir+"/fabric", mpicheck()...)
 		launcher = mpi.Launcher()
 		c.env = slices.Concat(c.env, mpi.Env, []string{"PATH=" + c.bins + ":" + mpi.Bin + ":" + os.Getenv("PATH")})
 	}

@@ -26,9 +26,13 @@ func Programs(ctx context.Context, root, dir string) error {
 		if said, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("go %v: %w\n%s", args, err, said)
 		}
+		cmd = exec.CommandContext(ctx, "make", "-s", "-C", filepath.Join(root, "fabric"), "openmpi", "OUT="+dir)
+		if said, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("make: %w\n%s", err, said)
+		}
 		return nil
 	}
-	for _, n := range []string{companion.FabricLibrary, companion.FabricCheck} {
+	for _, n := range companion.All() {
 		if _, err := os.Stat(filepath.Join(bin, n)); err == nil {
 			names = append(names, n)
 		}

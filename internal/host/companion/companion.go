@@ -1,4 +1,4 @@
-// Package companion finds the files that are built from C and installed with the programs. Only --fabric needs them.
+// Package companion finds the files that are built from C and installed with the programs.
 package companion
 
 import (
@@ -11,7 +11,11 @@ import (
 const (
 	FabricLibrary = "liblampause-fabric.so"
 	FabricCheck   = "lam-fabric-check"
+	OpenMPIHook   = "mca_hook_lampause.so" // corrects calls of Open MPI 4
 )
+
+// All returns the names of the files.
+func All() []string { return []string{FabricLibrary, FabricCheck, OpenMPIHook} }
 
 // Of returns the path of a file that belongs to a program: beside it as in a build, or as in a package.
 //

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/lampause/lampause/internal/host/companion"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -12,22 +13,31 @@ import (
 
 var errNoFabric = errors.New("no library for --fabric")
 
-// placeFabric copies the library of --fabric into the pod's /dev/shm, before ranks start. From there it gets into
+// placeLibraries copies lampause's libraries into the pod's /dev/shm, before ranks start. From there they get into
 // every image, so rebuilt ranks and the programs that they start keep this version whatever is installed by then.
-func (p *Processes) placeFabric() error {
+func (p *Processes) placeLibraries() error {
+	if path, lacks := companion.Find(companion.OpenMPIHook); lacks == nil && p.cfg.Spec.Launcher != "" { // lam doctor reports the lack
+		if err := p.place(path, filepath.Join(rankenv.PodComponents, companion.OpenMPIHook)); err != nil {
+			return &StartError{rank: p.cfg.Local[0], err: fmt.Errorf("copy %s: %w", path, err)}
+		}
+	}
 	if p.cfg.Spec.Fabric == "" {
 		return nil
 	}
 	path, err := companion.Find(companion.FabricLibrary)
-	var code []byte
 	if err == nil {
-		code, err = os.ReadFile(path)
-	}
-	if err == nil {
-		err = os.WriteFile(procfs.Root(p.InitPID())+rankenv.FabricLibrary, code, 0o600)
+		err = p.place(path, rankenv.FabricLibrary)
 	}
 	if err != nil {
 		return &StartError{rank: p.cfg.Local[0], err: fmt.Errorf("%w: %w", errNoFabric, err)}
 	}
 	return nil
+}
+
+func (p *Processes) place(source, inPod string) error {
+	code, err := os.ReadFile(source)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(procfs.Root(p.InitPID())+inPod, code, 0o600)
 }

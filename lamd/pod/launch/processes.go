@@ -175,7 +175,7 @@ func (p *Processes) StartRanks(ctx context.Context, started func(job.Rank)) erro
 	defer p.starting.Unlock()
 	ctx, cancel := wait.WithTimeout(ctx, launchTimeout)
 	defer cancel()
-	if err := p.placeFabric(); err != nil {
+	if err := p.placeLibraries(); err != nil {
 		return err
 	}
 	null, err := os.Open(os.DevNull)

@@ -1,5 +1,5 @@
-# The test of rdma.sh. Open MPI runs fabric.c with two ranks on h1, and one on h2 or h3; the other is the spare.
-# The test puts the variables cases, losses, settings and want (the plain launcher's output) before this text.
+# The test of rdma.sh. Open MPI runs mpicheck with two ranks on h1, and one on h2 or h3; the other is the spare.
+# The test puts the variables cases, losses, settings, parts and want (the plain launcher's output) before this text.
 # shellcheck shell=dash disable=SC2154
 reach="--net 10.9.0.0/24 --launcher launch --slots 2 --wait 2m"
 id=0
@@ -36,7 +36,7 @@ start() {
 	: >/tmp/out
 	{
 		user "$settings LAM_FABRIC_STATS=1 LAM_FABRIC_SHM=0 mpirun --fabric rdma --ckpt-interval 1h --files seek -n 3 \
-			--launcher openmpi --oversubscribe --bind-to none --mca mpi_yield_when_idle 1 /usr/bin/nice fabric /run/gate -threads" >/tmp/out 2>/tmp/err
+			--launcher openmpi --oversubscribe --bind-to none --mca mpi_yield_when_idle 1 /usr/bin/nice fabric /run/gate $parts" >/tmp/out 2>/tmp/err
 		echo $? >/tmp/status
 	} &
 	await has 1 'ranks run' /tmp/out
