@@ -112,7 +112,7 @@ func (b *builder) pidOf(d *image.Description) (int, error) {
 	}
 	inner := d.PID
 	if inner == 0 {
-		inner = b.freePID()
+		inner = b.freePID(0)
 	}
 	return procfs.Find(pids, inner)
 }

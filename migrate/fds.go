@@ -28,7 +28,7 @@ func (b *builder) openLate(ctx context.Context, p *rebuilt) error {
 
 func (b *builder) openOneLate(ctx context.Context, p *rebuilt, id int, d *image.Description) (err error) {
 	if d.Kind == image.FDPidfd && d.PID == 0 {
-		gone := b.freePID()
+		gone := b.freePID(0)
 		if err := p.f.CloneEnded(ctx, image.Zombie{PID: gone}); err != nil {
 			return err
 		}

@@ -214,16 +214,15 @@ func (b *builder) buildProcesses(ctx context.Context) error {
 	} else if ok {
 		return b.takeOver(ctx, b.cfg.Standby)
 	}
-	groups := b.groups()
 	g, gctx := errgroup.WithContext(ctx)
-	for i, members := range groups {
+	for i, members := range b.groups() {
 		if len(members) == 0 {
 			continue
 		}
 		t := proc.NewTracer(b.cfg.Sys)
 		t.Fatal = b.cfg.Fatal
 		b.out.tracers = append(b.out.tracers, t)
-		g.Go(func() error { return b.buildGroup(gctx, t, b.cfg.Seeds[i], members) })
+		g.Go(func() error { return b.buildGroup(gctx, t, i, members) })
 	}
 	return g.Wait()
 }
@@ -271,36 +270,15 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 	return nil, b.awaitLocks(ctx)
 }
 
-// groups distributes the process trees among the seeds. In a group, parents come before their children.
-func (b *builder) groups() [][]*image.Process {
-	groups := make([][]*image.Process, len(b.cfg.Seeds))
-	group := map[int]int{}
-	roots := 0
-	for i := range b.m.Processes {
-		p := &b.m.Processes[i]
-		if p.Exited != nil {
-			continue
-		}
-		g, ok := group[p.PPID]
-		if !ok && len(b.m.Containers) == 0 { // a container may span trees
-			g = roots % len(groups)
-			roots++
-		}
-		group[p.PID] = g
-		groups[g] = append(groups[g], p)
-	}
-	return groups
-}
-
-// buildGroup builds the processes that come from one seed, with their memory.
-func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, seedPID int, members []*image.Process) (err error) {
-	seed, err := t.Freeze(ctx, seedPID)
+// buildGroup builds the processes that come from seed number i, with their memory.
+func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, i int, members []*image.Process) (err error) {
+	seed, err := t.Freeze(ctx, b.cfg.Seeds[i])
 	if err != nil {
 		return fmt.Errorf("seed: %w", err)
 	}
 	defer func() { err = errors.Join(err, seed.Thaw(context.WithoutCancel(ctx))) }()
 	start := time.Now()
-	procs, err := b.skeleton(ctx, seed, members)
+	procs, err := b.skeleton(ctx, seed, i, members)
 	if err == nil {
 		err = b.buildContainers(ctx, procs)
 	}

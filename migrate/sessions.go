@@ -21,6 +21,7 @@ import (
 type family struct {
 	b        *builder
 	seed     *proc.Frozen
+	spare    int // the pid of short-lived helpers
 	children map[int][]*image.Process
 	byPID    map[int]*rebuilt
 	out      []*rebuilt           // parents before their children
@@ -46,8 +47,8 @@ func (b *builder) outerSession() int {
 // skeleton clones the process tree: every process with its pid, parent,
 // session and group, but still a copy of the seed. members has parents before
 // their children.
-func (b *builder) skeleton(ctx context.Context, seed *proc.Frozen, members []*image.Process) (_ []*rebuilt, err error) {
-	k := &family{b: b, seed: seed, children: map[int][]*image.Process{}, byPID: map[int]*rebuilt{}, helpers: map[int]*proc.Frozen{}}
+func (b *builder) skeleton(ctx context.Context, seed *proc.Frozen, nth int, members []*image.Process) (_ []*rebuilt, err error) {
+	k := &family{b: b, seed: seed, spare: b.freePID(nth), children: map[int][]*image.Process{}, byPID: map[int]*rebuilt{}, helpers: map[int]*proc.Frozen{}}
 	defer func() { err = errors.Join(err, k.endHelpers()) }()
 	for _, img := range members {
 		if img.PPID != 0 {
@@ -142,7 +143,7 @@ func (k *family) growLate(ctx context.Context, img *image.Process) error {
 		return k.grow(ctx, img, lead.f, sibling, img.SID)
 	}
 	// An intermediate parent that exits at once, as when a daemon starts.
-	between, err := lead.f.CloneProcess(ctx, proc.CloneArgs{SetTID: []int{k.b.freePID()}})
+	between, err := lead.f.CloneProcess(ctx, proc.CloneArgs{SetTID: []int{k.spare}})
 	if err != nil {
 		return fmt.Errorf("process %d: clone: %w", img.PID, err)
 	}
@@ -189,8 +190,8 @@ func endHelper(ctx context.Context, parent, h *proc.Frozen) error {
 	return parent.Inject(ctx, unix.SYS_WAIT4, uint64(st.Inner()), 0, unix.WNOHANG|unix.WALL, 0) //nolint:gosec // a pid
 }
 
-// freePID returns a number that neither a process nor a group of the image has.
-func (b *builder) freePID() int {
+// freePID returns the nth number that neither a process nor a group of the image has.
+func (b *builder) freePID(nth int) int {
 	used := map[int]bool{}
 	for i := range b.m.Processes {
 		p := &b.m.Processes[i]
@@ -209,11 +210,14 @@ func (b *builder) freePID() int {
 			}
 		}
 	}
-	pid := 1000
-	for used[pid] {
-		pid--
+	for pid := 1000; ; pid-- {
+		if used[pid] {
+			continue
+		}
+		if nth--; nth < 0 {
+			return pid
+		}
 	}
-	return pid
 }
 
 // processGroups puts every process in its group. A group is made by the process whose pid is its id,

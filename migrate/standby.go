@@ -61,7 +61,7 @@ func NewStandby(ctx context.Context, cfg Config, m *image.Manifest) (*Standby, e
 		b.out.tracers = append(b.out.tracers, t)
 		seed, err := t.Freeze(ctx, cfg.Seeds[i])
 		if err == nil {
-			_, err = b.skeleton(ctx, seed, members)
+			_, err = b.skeleton(ctx, seed, i, members)
 			err = errors.Join(err, seed.Thaw(context.WithoutCancel(ctx)))
 		}
 		if err != nil {

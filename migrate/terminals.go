@@ -42,7 +42,7 @@ func (k *family) terminals(ctx context.Context) error {
 		if p.img.Terminal == 0 || p.img.SID != p.img.PID {
 			continue
 		}
-		if err := process.SetForeground(ctx, p.f, image.Front(k.b.m.Descriptions, p.img.Terminal), k.b.freePID()); err != nil {
+		if err := process.SetForeground(ctx, p.f, image.Front(k.b.m.Descriptions, p.img.Terminal), k.spare); err != nil {
 			return fmt.Errorf("process %d: foreground of its terminal: %w", p.img.PID, err)
 		}
 	}
