@@ -12,6 +12,7 @@ type UnixNamed struct {
 	Deleted bool   `json:"deleted,omitempty"` // there was no such file any more
 	Aside   bool   `json:"aside,omitempty"`   // of a deleted one: another file has its path, or its directory is not known
 	Gone    bool   `json:"gone,omitempty"`    // it had another end, which was closed
+	Reset   bool   `json:"reset,omitempty"`   // with Gone: the next read fails with ECONNRESET
 	Remote  []byte `json:"remote,omitempty"`  // name of the other end
 	Listen  bool   `json:"listen,omitempty"`
 	Backlog int    `json:"backlog,omitempty"`

@@ -69,8 +69,8 @@ type Config struct {
 	// inputs if they were last written before it. Zero: none does.
 	Started time.Time
 
-	// Servers says that a connection to a unix socket outside, such as that of a name service, is no obstacle:
-	// after a recovery it looks as if the server had closed it. With Streams, see stream.Within.
+	// Servers says that a connection to a unix socket outside is no obstacle: a recovery resets it. One to a
+	// name service never is, and comes back closed. For TCP, see stream.Streams.Within.
 	Servers bool
 
 	// ImagesInMemory says that images and replicas are stored on a file system in memory: copies leave

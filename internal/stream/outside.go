@@ -102,3 +102,8 @@ func (k *socket) breakOff() error {
 	}
 	return k.sys.Disconnect(k.fd)
 }
+
+// ResetWarning tells the user of a connection to a server outside of the job.
+func ResetWarning(server string) string {
+	return "the connection with " + server + " leads outside of the job: after a restart or rollback the program finds it reset, and what it has sent is not taken back"
+}

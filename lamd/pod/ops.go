@@ -260,8 +260,7 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 		return podapi.PhaseReply{}, err
 	}
 	w = image.Brief(w)
-	w.Stay = s.stay
-	w.Stay.Notes = slices.Concat(w.Stay.Notes, s.scratch.Warnings())
+	w.Stay = job.Stay{Outside: s.stay.Outside, Notes: slices.Concat(s.stay.Notes, w.Stay.Notes, s.scratch.Warnings())}
 	if err := s.checkImage(ctx, e, &w); err != nil {
 		return podapi.PhaseReply{}, err
 	}

@@ -31,6 +31,7 @@ func TestSamePromises(t *testing.T) {
 	}{
 		{"name service and mounts", asUsers, seesTheSite},
 		{"local socket and temporary file", asOneUser, keepsSocketAndTemporaryFile},
+		{"streams of local servers", asOneUser, resetsUnixConnections},
 		{"core numbers", asOneUser, movesToOtherCores},
 		{"files rolled back", asOneUser, rollsFilesBack},
 		{"input open for writing", asOneUser, copiesInputOpenForWriting},
@@ -120,7 +121,7 @@ func keepsSocketAndTemporaryFile(t *testing.T, f *frontEnd) {
 	const program = `use IO::Socket::UNIX; $| = 1; $big = "$ENV{TMPDIR}/big";
 $s = IO::Socket::UNIX->new(Peer => "$ARGV[0]/service") or die $!;
 open F, ">", $big or die $!; print F "x" x 2**20 for 1..65; close F; print "$big at a\n";
-select undef, undef, undef, 0.05 until -e "$ARGV[0]/a"; print -s $big, " bytes, read ", sysread($s, $_, 1), "\n"`
+select undef, undef, undef, 0.05 until -e "$ARGV[0]/a"; print -s $big, " bytes, read ", sysread($s, $_, 1) // $!, "\n"`
 	service, err := new(net.ListenConfig).Listen(t.Context(), "unix", f.dir+"/service")
 	formattest.Must(t, err, os.Chmod(f.dir+"/service", 0o777))
 	defer service.Close()
@@ -132,7 +133,7 @@ select undef, undef, undef, 0.05 until -e "$ARGV[0]/a"; print -s $big, " bytes, 
 	if _, err := os.Stat(strings.Fields(f.run.out.String())[0]); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("the temporary file is left on the node: %v", err)
 	}
-	if out := f.finish("a", 0); !strings.Contains(out, "68157440 bytes, read 0") {
+	if out := f.finish("a", 0); !strings.Contains(out, "68157440 bytes, read Connection reset by peer") {
 		t.Errorf("the program printed:\n%s", out)
 	}
 }

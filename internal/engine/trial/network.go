@@ -24,7 +24,7 @@ type network struct {
 // sites which forbid network namespaces can try such images.
 func networkFor(m *image.Manifest) (*network, error) {
 	if !slices.ContainsFunc(m.Descriptions, func(d image.Description) bool {
-		return d.TCP != nil || d.UDP != nil || d.Netlink != nil || d.Raw != nil || d.Unix != nil && len(d.Unix.Name)+len(d.Unix.Remote) > 0
+		return d.TCP != nil || d.UDP != nil || d.Netlink != nil || d.Raw != nil || d.Unix != nil && (len(d.Unix.Name) > 0 || len(d.Unix.Remote) > 0 && !d.Unix.Gone)
 	}) {
 		return nil, nil
 	}

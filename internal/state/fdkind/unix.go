@@ -89,7 +89,7 @@ func captureUnix(t *Inventory, d *Description, o *Descriptor) error {
 		if !d.unix.Peered && u.Type != unix.SOCK_DGRAM {
 			return nil // it was never connected: reading is an error
 		}
-		if u.Gone && d.unix.PeerIno != 0 {
+		if u.Reset || u.Gone && ofNameService(d) {
 			return nil // unread data from the server is lost with the connection
 		}
 		return captureQueue(t, d, o, fd)
@@ -118,14 +118,20 @@ func captureWaiting(t *Inventory, d *Description, o *Descriptor) {
 func capturePeer(t *Inventory, d *Description, o *Descriptor, fd int) error {
 	u := d.Unix
 	datagram := u.Type == unix.SOCK_DGRAM
-	switch {
-	case d.unix.PeerIno != 0:
+	if d.unix.PeerIno != 0 {
 		u.Peer = byInode(t, d.unix.PeerIno)
-		server := t.Servers && filepath.IsAbs(string(u.Remote)) || syspath.OfNameService(string(u.Remote))
-		if server && u.Peer == 0 && !datagram {
-			u.Gone, u.Remote, u.ShutR, u.ShutW = true, nil, false, false
-			return nil
-		}
+	}
+	external := !datagram && u.Peer == 0 && !t.waiting[o.Stat.Ino] && !peerClosed(d)
+	named := len(u.Name) > 0 || len(u.Remote) > 0 // not one end of a pair
+	switch {
+	case external && ofNameService(d):
+		u.Gone, u.ShutR, u.ShutW = true, false, false
+	case external && named && t.Servers && !hasName(t, u.Remote, u.Type):
+		complete := u.ShutR // the other end has sent all that it ever will
+		u.Gone, u.Reset, u.ShutR, u.ShutW = true, !complete, false, false
+	case external && d.unix.PeerIno == 0:
+		t.RefuseForNow(o, "%q has not accepted its connection yet", u.Remote)
+	case d.unix.PeerIno != 0:
 		if u.Peer == 0 && !(datagram && len(u.Remote) > 0) {
 			to := "the other end"
 			if len(u.Remote) > 0 {
@@ -149,6 +155,27 @@ func capturePeer(t *Inventory, d *Description, o *Descriptor, fd int) error {
 	return nil
 }
 
+// peerClosed reports whether the other end of a connection was closed, which shuts down both directions.
+// An end that waits to be accepted has no inode either.
+func peerClosed(d *Description) bool { return d.unix.PeerIno == 0 && d.unix.Shutdown == 3 }
+
+// ofNameService reports whether d has an open connection to a name service.
+func ofNameService(d *Description) bool {
+	return !peerClosed(d) && syspath.OfNameService(string(d.Unix.Remote))
+}
+
+// captureReset records an error that the program has not read yet. Unread bytes precede it, and would be
+// lost; that is acceptable only from a server outside.
+func captureReset(t *Inventory, d *Description, o *Descriptor, fd int) error {
+	u := d.Unix
+	unread, err := t.Sys.SockIoctl(fd, unix.SIOCINQ)
+	external := len(u.Remote) > 0 && !hasName(t, u.Remote, u.Type)
+	if u.Reset = t.Servers && u.Gone && u.Type != unix.SOCK_DGRAM && (unread == 0 || external); !u.Reset {
+		t.RefuseForNow(o, "the program has not heard yet that its connection was reset")
+	}
+	return err
+}
+
 // captureQueue copies the messages that were not read, and adds the descriptors that they carry to the
 // inventory.
 func captureQueue(t *Inventory, d *Description, o *Descriptor, fd int) error {
@@ -158,8 +185,7 @@ func captureQueue(t *Inventory, d *Description, o *Descriptor, fd int) error {
 		return err
 	}
 	if ready&unix.POLLERR != 0 {
-		t.RefuseForNow(o, "the program has not heard yet that its connection was reset")
-		return nil
+		return captureReset(t, d, o, fd)
 	}
 	q, err := message.Peek(t.Sys, fd, d.Unix.Type, true)
 	if errors.Is(err, message.ErrCredentials) {
@@ -174,7 +200,7 @@ func captureQueue(t *Inventory, d *Description, o *Descriptor, fd int) error {
 	}
 	d.Unix.Queue, d.Unix.From = q.Messages, q.Names()
 	for _, from := range d.Unix.From {
-		if len(from) > 0 && !hasName(t, from) {
+		if len(from) > 0 && !hasName(t, from, unix.SOCK_DGRAM) {
 			t.RefuseForNow(o, "an unread message came from %q, which no captured process has", from)
 		}
 	}
@@ -182,10 +208,10 @@ func captureQueue(t *Inventory, d *Description, o *Descriptor, fd int) error {
 	return err
 }
 
-// hasName reports whether a datagram socket of the table has a name.
-func hasName(t *Inventory, name []byte) bool {
-	return slices.ContainsFunc(t.Descs, func(d *Description) bool {
-		return d.unix != nil && d.unix.Type == unix.SOCK_DGRAM && string(d.unix.Name) == string(name)
+// hasName reports whether a socket of the table with the given type has a name.
+func hasName(t *Inventory, name []byte, typ int) bool {
+	return len(name) > 0 && slices.ContainsFunc(t.Descs, func(d *Description) bool {
+		return d.unix != nil && d.unix.Type == typ && string(d.unix.Name) == string(name)
 	})
 }
 

@@ -159,6 +159,11 @@ const bufferSlack = 64 << 10
 
 // finish ends streams that had ended, and sets the options.
 func (x *Unix) finish(k *UnixSocket) error {
+	if k.Want.Reset { // Linux resets a connection whose other end is closed with unread data
+		if _, err := x.sys.Send(k.FD, []byte{0}); err != nil {
+			return err
+		}
+	}
 	if k.stand >= 0 {
 		err := x.sys.Close(k.stand)
 		if k.stand = -1; err != nil {

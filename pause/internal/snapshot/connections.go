@@ -1,8 +1,12 @@
 package snapshot
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/stream"
@@ -81,4 +85,21 @@ func (s *Snapshot) Follow(now *stream.Record) {
 		}
 	}
 	s.Record = now
+}
+
+// ResetSockets returns a warning for each named unix socket whose connections a return to the epoch resets.
+func (s *Snapshot) ResetSockets() []string {
+	var notes []string
+	for i := range s.Shared.Descriptions {
+		u := s.Shared.Descriptions[i].Unix
+		if u == nil || !u.Reset {
+			continue
+		}
+		name := strings.ReplaceAll(cmp.Or(string(u.Remote), string(u.Name)), "\x00", "@")
+		if name != "" && !strings.HasPrefix(name, "@lampause.") { // our library asks its supervisor again
+			notes = append(notes, stream.ResetWarning(strconv.Quote(name)))
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
 }

@@ -168,6 +168,7 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 	if err != nil {
 		return errors.Join(err, pod.Abandon(context.WithoutCancel(ctx), c.Epoch))
 	}
+	c.Notes = append(c.Notes, written.Stay.Notes...)
 	if c.written != nil {
 		err = c.written(written)
 	}
