@@ -37,6 +37,14 @@ func Sockaddr(family int, a netip.AddrPort) unix.Sockaddr {
 	return &unix.SockaddrInet4{Port: int(a.Port()), Addr: a.Addr().As4()}
 }
 
+// AnyAddress returns the wildcard address of a family, with a port.
+func AnyAddress(family int, port uint16) netip.AddrPort {
+	if family == unix.AF_INET6 {
+		return netip.AddrPortFrom(netip.IPv6Unspecified(), port)
+	}
+	return netip.AddrPortFrom(netip.IPv4Unspecified(), port)
+}
+
 // HasAddress reports whether this machine has an address: packets to it then have it
 // as their source. That a socket can be bound to the address proves nothing: with
 // ip_nonlocal_bind it can be bound to any.

@@ -44,8 +44,10 @@ func (k *socket) build() error {
 	if err := k.connect(); err != nil {
 		return err
 	}
-	if err := k.sys.SetTCPOptions(k.fd, k.handshake()); err != nil {
-		return err
+	if agreed := k.handshake(); len(agreed) > 0 { // a socket that a recovery has reset has none
+		if err := k.sys.SetTCPOptions(k.fd, agreed); err != nil {
+			return err
+		}
 	}
 	if err := k.pushRecv(); err != nil {
 		return err

@@ -291,8 +291,11 @@ func (e *end) captureOver() error {
 // counts as received also when only our side shut down reading, because that is
 // how a recovery brings it back.
 func (e *end) state() uint8 {
-	if e.tcp.EOF && e.tcp.State == stateEstablished {
+	switch {
+	case e.tcp.EOF && e.tcp.State == stateEstablished:
 		return stateCloseWait
+	case e.tcp.EOF && (e.tcp.State == stateFinWait1 || e.tcp.State == stateFinWait2):
+		return stateClosing
 	}
 	return e.tcp.State
 }

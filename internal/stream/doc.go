@@ -80,7 +80,7 @@
 // # What it does not do
 //
 // Connections to programs outside of the job have an end that does not roll back. Streams that know
-// the job's addresses reset them (see Within). Otherwise Pair refuses them, as it does connections
+// the job's addresses reset them (see Within and Resetting). Otherwise Pair refuses them, as it does connections
 // in the middle of a handshake (both can be tried again later). Scan refuses, by name, urgent data,
 // MPTCP connections, kernel TLS, peek offsets and packet filters of connections. TCP MD5 keys are
 // not brought back. Congestion state is reset.

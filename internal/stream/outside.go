@@ -2,6 +2,9 @@ package stream
 
 import (
 	"cmp"
+	"encoding/binary"
+	"errors"
+	"io"
 	"net/netip"
 	"slices"
 
@@ -22,35 +25,72 @@ func (s *Streams) Within(pods netip.Prefix) *Streams {
 	return &w
 }
 
-// Outside reports whether an address is outside of the job. The job's network and its way out are
-// both IPv4. It returns false for Streams that do not come from Within, including nil.
+// Resetting is Within for the Streams of a tree, whose job is the tree itself.
+func (s *Streams) Resetting() *Streams {
+	w := *s
+	w.resets = true
+	return &w
+}
+
+// Outside reports whether an address is outside of the job: for pods, whose network and way out are both
+// IPv4, one that is not theirs; for a tree, that of another machine. It returns false for Streams that
+// come neither from Within nor from Resetting, including nil.
 func (s *Streams) Outside(a netip.Addr) bool {
-	a = a.Unmap()
+	if a = a.Unmap(); s != nil && s.resets {
+		here, err := s.sys.HasAddress(a)
+		return err == nil && !here
+	}
 	return s != nil && s.job.IsValid() && a.Is4() && !a.IsLoopback() && !s.job.Contains(a)
 }
 
-// part makes all later steps treat a connection to the outside as ended, or as never connected if it
-// is still being set up: a server that does not answer is no obstacle.
+// part finds out whether a connection of a pod leads to the outside. For trees, see Set.join.
 func (s *Streams) part(e *end) error {
-	if e.tcp.State == stateSynSent && s.job.IsValid() {
-		all, err := e.sys.TCPPeers(s.netns, e.tcp.Family, stateSynSent)
-		for _, p := range all {
-			if p.Cookie == e.tcp.Cookie && s.Outside(p.Remote.Addr()) {
-				e.tcp.State, e.refused = stateClose, nil
-			}
-		}
+	if !s.job.IsValid() || e.promoted != nil {
+		return nil
+	}
+	remote, err := e.peerName()
+	if err != nil || !s.Outside(remote.Addr()) {
 		return err
 	}
-	if !e.connected() || !s.Outside(e.remote.Addr()) {
+	return e.leadsOutside(remote)
+}
+
+// peerName returns the address of the other end, also while the connection is being set up and after a
+// reset, when getpeername(2) fails. It is invalid if there is none. Source: net/core/sock.c, SO_PEERNAME.
+func (e *end) peerName() (netip.AddrPort, error) {
+	if e.tcp.State != stateSynSent && !e.tcp.Reset {
+		return e.remote, nil
+	}
+	size, at, length := unix.SizeofSockaddrInet4, 4, 4
+	if e.tcp.Family == unix.AF_INET6 {
+		size, at, length = unix.SizeofSockaddrInet6, 8, 16
+	}
+	sa, err := e.sys.SockBytes(e.fd, unix.SOL_SOCKET, unix.SO_PEERNAME, size)
+	if errors.Is(err, unix.ENOTCONN) {
+		return netip.AddrPort{}, nil
+	}
+	if err != nil || len(sa) < at+length {
+		return netip.AddrPort{}, cmp.Or[error](err, io.ErrUnexpectedEOF)
+	}
+	ip, _ := netip.AddrFromSlice(sa[at : at+length])
+	return netip.AddrPortFrom(ip.Unmap(), binary.BigEndian.Uint16(sa[2:])), nil
+}
+
+// leadsOutside makes all later steps treat a connection as ended, or as never connected if it is still
+// being set up: a server that does not answer is no obstacle.
+func (e *end) leadsOutside(remote netip.AddrPort) error {
+	if e.refused = nil; e.tcp.State == stateSynSent { // nothing of it has to come back
+		e.local = kernel.AnyAddress(e.tcp.Family, 0)
+		e.tcp.Local, e.tcp.State = e.local.String(), stateClose
 		return nil
 	}
 	ready, err := e.sys.Poll(e.fd, unix.POLLRDHUP, 0)
 	if err != nil {
 		return err
 	}
-	e.tcp.Reset = ready&unix.POLLRDHUP == 0
-	e.outside, e.remote, e.over = e.remote, netip.AddrPort{}, true
-	e.tcp.Remote, e.tcp.State, e.refused = "", stateClose, nil // nothing of it has to come back
+	e.tcp.Reset = ready&unix.POLLRDHUP == 0 || ready&unix.POLLERR != 0
+	e.outside, e.remote, e.over = remote, netip.AddrPort{}, true
+	e.tcp.Remote, e.tcp.State = "", stateClose
 	return nil
 }
 
@@ -64,7 +104,7 @@ func (s *Streams) Leaving() (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if slices.ContainsFunc(all, func(p kernel.TCPPeer) bool { return s.Outside(p.Remote.Addr()) }) {
+		if slices.ContainsFunc(all, func(p netip.AddrPort) bool { return s.Outside(p.Addr()) }) {
 			return true, nil
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,6 +25,7 @@ type Restored struct {
 	live    *Set // owns the duplicates of sockets that were kept
 	sockets []*socket
 	byOld   map[uint64]*socket // by the identity in the record that was given
+	began   time.Time          // of a tree: its waits for ports count from here
 }
 
 // socket is one end that comes back.

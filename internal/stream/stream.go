@@ -23,6 +23,8 @@ type Streams struct {
 	job   netip.Prefix
 	log   zerolog.Logger
 
+	resets bool // see Resetting
+
 	listFDs func(pid int) ([]int, error) // the descriptors that Scan looks at; all must stay open meanwhile
 
 	promoted *promotions // nil unless Over

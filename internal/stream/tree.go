@@ -18,7 +18,7 @@ import (
 // again. Connections come back by connecting.
 //
 // Connections with one end outside of the tree are obstacles, unless that end is
-// closed. A Set of such Streams needs no Trim, and its Record needs no marks of
+// closed; but see Resetting. A Set of such Streams needs no Trim, and its Record needs no marks of
 // others.
 func NewTree(sys *kernel.Sys, log zerolog.Logger) *Streams {
 	s := New(sys, -1, log)
@@ -41,17 +41,20 @@ func (set *Set) join() error {
 		}
 	}
 	for _, e := range set.ends {
-		if !e.connected() || len(e.refused) > 0 {
-			continue
+		if e.connected() {
+			e.peer = ends[flow{e.local, e.remote}.reverse()]
 		}
-		e.peer = ends[flow{e.local, e.remote}.reverse()]
-		if e.peer == e {
+		var err error
+		switch {
+		case e.peer == e:
 			e.refuse("connected to itself", false)
+		case e.peer != nil:
+		case e.connected() && (len(e.refused) == 0 || set.streams.resets):
+			err = set.joinAlone(e)
+		case e.tcp.State == stateSynSent && set.streams.resets:
+			err = set.joinConnecting(e)
 		}
-		if e.peer != nil {
-			continue
-		}
-		if err := set.joinAlone(e); err != nil {
+		if err != nil {
 			return fmt.Errorf("stream: scan %s: %w", e.name(), err)
 		}
 	}
@@ -75,10 +78,36 @@ func (set *Set) ResetOnClose() error {
 	return nil
 }
 
+// joinConnecting finds out whether a connection that is being set up leads to the outside.
+func (set *Set) joinConnecting(e *end) error {
+	remote, err := e.peerName()
+	if err != nil || !remote.IsValid() || set.listenerOf(remote) != nil && !set.streams.Outside(remote.Addr()) {
+		return err
+	}
+	return e.leadsOutside(remote)
+}
+
+// joinOutside handles a connection whose other end is not of the tree.
+func (set *Set) joinOutside(e *end) error {
+	if !set.streams.resets {
+		e.refuse(fmt.Sprintf("connection to %s, outside of the process tree", e.remote), false)
+		return nil
+	}
+	if set.listenerOf(e.local) != nil { // the port of a client says nothing
+		return e.leadsOutside(netip.AddrPortFrom(e.remote.Addr(), 0))
+	}
+	return e.leadsOutside(e.remote)
+}
+
+// listens reports whether any process of the machine listens at an address.
+func (s *Streams) listens(family int, at netip.AddrPort) bool {
+	found, err := s.sys.TCPLookup(s.netns, tuple(family, at, netip.AddrPortFrom(at.Addr(), 0)))
+	return err == nil && found.State == stateListen
+}
+
 // joinAlone finds out what became of the other end of e, which no process of
 // the tree has.
 func (set *Set) joinAlone(e *end) error {
-	outside := fmt.Sprintf("connection to %s, outside of the process tree", e.remote)
 	found, err := e.sys.TCPLookup(set.streams.netns, tuple(e.tcp.Family, e.remote, e.local))
 	gone := errors.Is(err, unix.ENOENT) || err == nil && (found.State == stateListen || found.State == stateTimeWait)
 	if err != nil && !gone {
@@ -92,10 +121,12 @@ func (set *Set) joinAlone(e *end) error {
 	switch {
 	case gone && ended, !gone && found.Ino == 0 && ended && !waiting:
 		e.tcp.PeerGone = true
-	case gone && here && waiting, found.State == stateSynRecv:
+	case gone && here && waiting, found.State == stateSynRecv && (waiting || !set.streams.resets):
 		e.refuse("connection is being set up", true)
 	case gone, found.Ino != 0:
-		e.refuse(outside, false)
+		return set.joinOutside(e)
+	case !waiting && set.streams.resets && set.listenerOf(e.remote) == nil && set.streams.listens(e.tcp.Family, e.remote):
+		return set.joinOutside(e) // the server has closed its end, or not accepted it yet
 	case !waiting:
 		e.refuse("the other end was closed, and its last bytes are on their way", true)
 	default:

@@ -65,6 +65,12 @@ func (c *connector) pair(ctx context.Context, k *socket) error {
 		server, client = peer, k
 	}
 	err := c.connect(ctx, client, server)
+	if k.peer == nil && (errors.Is(err, unix.EADDRINUSE) || errors.Is(err, unix.EADDRNOTAVAIL)) {
+		// The other end is gone, so the ports serve nobody. Its server may well be there still.
+		k.local = netip.AddrPortFrom(k.local.Addr(), 0)
+		peer.local = k.local
+		err = c.connect(ctx, k, peer)
+	}
 	if k.peer == nil {
 		k.stand = peer.fd
 	}
@@ -79,7 +85,7 @@ func (c *connector) pair(ctx context.Context, k *socket) error {
 
 // connect makes one connection.
 func (c *connector) connect(ctx context.Context, client, server *socket) error {
-	listener, to, err := c.listen(server, server.local.Port() == 0)
+	listener, to, err := c.listen(ctx, server)
 	if err != nil {
 		return err
 	}
@@ -134,7 +140,7 @@ func (c *connector) sharing(fd int) []int {
 }
 
 // listen returns a listener for server, and the address to connect to.
-func (c *connector) listen(server *socket, anyPort bool) (fd int, to netip.AddrPort, err error) {
+func (c *connector) listen(ctx context.Context, server *socket) (fd int, to netip.AddrPort, err error) {
 	if l := c.listener(server); l != nil {
 		return l.fd, server.local, nil
 	}
@@ -145,27 +151,26 @@ func (c *connector) listen(server *socket, anyPort bool) (fd int, to netip.AddrP
 		if fd, err = sys.Socket(-1, server.want.Family); err != nil {
 			return -1, at, err
 		}
+		if err = c.r.bind(ctx, fd, server.want.Family, at, server.peer != nil); err == nil {
+			err = sys.Listen(fd, 1)
+		}
+		if err != nil {
+			return -1, at, errors.Join(err, sys.Close(fd))
+		}
 		c.temporary[at] = fd
-		if err := sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
-			return -1, at, err
-		}
-		if err := sys.Bind(fd, kernel.Sockaddr(server.want.Family, at)); err != nil {
-			return -1, at, taken(at, err)
-		}
-		if err := sys.Listen(fd, 1); err != nil {
-			return -1, at, err
-		}
 	}
-	if !anyPort {
+	if at.Port() != 0 {
 		return fd, at, nil
 	}
 	to, err = kernel.AddrOf(sys.SockName(fd))
 	return fd, to, err
 }
 
-// client makes a socket and connects it to a listener's address.
+// client makes a socket and connects it to a listener's address. It waits for the socket's port, unless the
+// other end is gone.
 func (c *connector) client(ctx context.Context, k *socket, to netip.AddrPort) error {
 	begin := time.Now()
+	defer c.r.noteWait(k.local, begin)
 	for {
 		err := c.tryClient(ctx, k, to, time.Since(begin) > forgetLimit)
 		if err == nil {
@@ -176,13 +181,14 @@ func (c *connector) client(ctx context.Context, k *socket, to netip.AddrPort) er
 			err = errors.Join(err, k.sys.Close(k.fd))
 			k.fd = -1
 		}
-		if !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.EADDRINUSE) || time.Since(begin) > 2*forgetLimit {
+		inUse := errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.EADDRINUSE)
+		if !inUse || k.want.PeerGone && time.Since(begin) > forgetLimit || !c.r.mayBeFreed(k.want.Family, k.local) {
 			return taken(k.local, err)
 		}
 		if gone := k.sys.TCPDestroy(k.netns, tuple(k.want.Family, k.local, to)); gone == nil {
 			continue // permitted with CAP_NET_ADMIN
 		}
-		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+		if err := sleep(ctx, portSlice); err != nil {
 			return err
 		}
 	}
@@ -224,7 +230,7 @@ func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort,
 			return fmt.Errorf("connect to %v: %w", to, context.Cause(limit))
 		}
 	}
-	if k.over() {
+	if k.over() || k.local.Port() == 0 {
 		return nil // the address of the other end is forgotten
 	}
 	return k.verifyLocal(true)
@@ -234,13 +240,11 @@ func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort,
 // chosen at a connect is not bound, unless insist is set.
 func (c *connector) choosePort(k *socket, to netip.AddrPort, insist bool) error {
 	if !insist && c.chosen(k.local.Port()) {
-		if k.local.Addr() != to.Addr() {
-			if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1); err != nil {
-				return err
-			}
-			if err := k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, netip.AddrPortFrom(k.local.Addr(), 0))); err != nil {
-				return err
-			}
+		if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1); err != nil {
+			return err
+		}
+		if err := k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, netip.AddrPortFrom(k.local.Addr(), 0))); err != nil {
+			return err
 		}
 		err := k.sys.PreferPort(k.fd, k.local.Port())
 		if !sockopt.Unknown(err) {

@@ -3,6 +3,7 @@ package stream
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 )
 
 // relocate gives sockets whose address this machine does not have another one,
@@ -22,6 +23,8 @@ func (r *Restored) relocate() error {
 		}
 		if !here {
 			moved[old] = inner(old)
+		}
+		if !here && slices.ContainsFunc(r.sockets, func(k *socket) bool { return k.local.Addr() == old && !k.over() }) {
 			r.Notes = append(r.Notes, fmt.Sprintf("address %v is not one of this machine: sockets that had it have %v, where only this machine reaches them", old, moved[old]))
 		}
 	}

@@ -2,14 +2,11 @@ package stream
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/netip"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -26,6 +23,7 @@ const (
 // restoreTree puts the sockets of a tree back: see NewTree. Connections whose two
 // ends can both stay are emptied; all others are connected anew.
 func (r *Restored) restoreTree(ctx context.Context) error {
+	r.began = time.Now()
 	for _, e := range r.rec.Ends {
 		k := &socket{sys: r.streams.sys, netns: r.streams.netns, fd: -1, stand: -1, flags: e.Flags, want: e.TCP, fresh: true}
 		if err := k.parse(); err != nil {
@@ -54,7 +52,7 @@ func (r *Restored) restoreTree(ctx context.Context) error {
 		if k.connected() {
 			continue
 		}
-		if err := k.named("make", k.plain(len(r.sharing(k)) > 0)); err != nil {
+		if err := k.named("make", r.plain(ctx, k)); err != nil {
 			return err
 		}
 	}
@@ -205,7 +203,7 @@ func (r *Restored) sharing(l *socket) (others []*socket) {
 
 // plain makes a listener, or a socket that was not connected. A socket that shares its address has
 // SO_REUSEPORT until the release, even if the program had cleared it.
-func (k *socket) plain(shares bool) error {
+func (r *Restored) plain(ctx context.Context, k *socket) error {
 	if k.fresh { // else its options follow at the release
 		if err := k.create(); err != nil {
 			return err
@@ -214,7 +212,7 @@ func (k *socket) plain(shares bool) error {
 			return err
 		}
 	}
-	if shares {
+	if len(r.sharing(k)) > 0 {
 		if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
 			return err
 		}
@@ -223,11 +221,8 @@ func (k *socket) plain(shares bool) error {
 		return err
 	}
 	if k.local.Port() != 0 {
-		if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+		if err := r.bind(ctx, k.fd, k.want.Family, k.local, true); err != nil {
 			return err
-		}
-		if err := k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local)); err != nil {
-			return taken(k.local, err)
 		}
 	}
 	if k.want.State != stateListen {
@@ -242,17 +237,6 @@ func (k *socket) undefer() error {
 		return nil
 	}
 	return k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 0)
-}
-
-// taken adds to an "address in use" error what it means here.
-func taken(a netip.AddrPort, err error) error {
-	switch {
-	case errors.Is(err, unix.EADDRINUSE):
-		return fmt.Errorf("another program has address %v, or the kernel has not forgotten its last connections: %w", a, err)
-	case errors.Is(err, unix.EADDRNOTAVAIL):
-		return fmt.Errorf("address %v cannot be had here: %w", a, err)
-	}
-	return err
 }
 
 // endTree is the release of a tree: it writes the bytes in flight, ends the

@@ -32,6 +32,7 @@ func TestSamePromises(t *testing.T) {
 		{"name service and mounts", asUsers, seesTheSite},
 		{"local socket and temporary file", asOneUser, keepsSocketAndTemporaryFile},
 		{"streams of local servers", asOneUser, resetsUnixConnections},
+		{"streams of TCP servers", asUsers, resetsTCPConnections},
 		{"core numbers", asOneUser, movesToOtherCores},
 		{"files rolled back", asOneUser, rollsFilesBack},
 		{"input open for writing", asOneUser, copiesInputOpenForWriting},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -40,7 +41,11 @@ func Differences(sys *kernel.Sys, fd int, want *image.Description) (list []strin
 	case want.UDP != nil:
 		s, set = options(sys, fd, want.UDP.Family), want.UDP.SocketOptions
 		name, _, _, failed := UDPName(sys, fd)
-		differs("address", name, want.UDP.Local, failed)
+		was := want.UDP.Local
+		if isClient(want.UDP) { // only its port is kept on another machine
+			name, was = name[strings.LastIndex(name, ":")+1:], was[strings.LastIndex(was, ":")+1:]
+		}
+		differs("address", name, was, failed)
 	case want.Netlink != nil:
 		s, set = netlinkOptions(sys, fd), want.Netlink.SocketOptions
 		own, failed := netlinkAddress(sys.SockName(fd))

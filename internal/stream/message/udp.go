@@ -242,6 +242,13 @@ func (x *UDP) make(k *udpSocket) (err error) {
 	return x.sys.Connect(k.fd, kernel.Sockaddr(k.want.Family, k.remote))
 }
 
+// isClient reports whether u is connected to another machine, which answers to whatever address u has.
+func isClient(u *image.UDPEnd) bool {
+	local, _ := netip.ParseAddrPort(u.Local) //nolint:errcheck // empty without an address
+	remote, err := netip.ParseAddrPort(u.Remote)
+	return err == nil && len(u.Queue) == 0 && !remote.Addr().Unmap().IsLoopback() && remote.Addr() != local.Addr()
+}
+
 // bind gives k its address. SO_REUSEADDR is set before only if the program had
 // set it: otherwise other programs could share the address.
 func (x *UDP) bind(k *udpSocket) error {
@@ -260,6 +267,9 @@ func (x *UDP) bind(k *udpSocket) error {
 		}
 	}
 	err := x.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local))
+	if errors.Is(err, unix.EADDRNOTAVAIL) && isClient(k.want) { // connect(2) chooses an address of this machine
+		err = x.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, kernel.AnyAddress(k.want.Family, k.local.Port())))
+	}
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("another program has the address: %w", err)
 	}

@@ -347,5 +347,9 @@ func (x *Unix) datagrams(k *UnixSocket) error {
 		to = &UnixSocket{Want: &image.UnixEnd{}}
 		to.Want.Name, to.Want.NameDir = w.Remote, cmp.Or(x.dirs[string(w.Remote)], w.NameDir)
 	}
-	return x.dial(k.FD, to)
+	err := x.dial(k.FD, to)
+	if x.sockets[w.Peer] == nil && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ECONNREFUSED)) {
+		return x.sys.Disconnect(k.FD) // that program is not here: sending fails, as after its end
+	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -169,6 +170,9 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 		return errors.Join(err, pod.Abandon(context.WithoutCancel(ctx), c.Epoch))
 	}
 	c.Notes = append(c.Notes, written.Stay.Notes...)
+	for _, o := range written.Outside {
+		c.Notes = append(c.Notes, stream.ResetWarning(strings.TrimSuffix(o.To.String(), ":0")))
+	}
 	if c.written != nil {
 		err = c.written(written)
 	}

@@ -36,6 +36,9 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
 		Durable: extra.durable, Scratch: extra.scratch, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: started,
 	}
+	if extra.unattended {
+		cfg.Streams = cfg.Streams.Resetting()
+	}
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack
 	}

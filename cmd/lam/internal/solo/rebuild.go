@@ -102,7 +102,7 @@ func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way
 // limit bounds one attempt.
 func (b *rebuilder) limit(ctx context.Context) (context.Context, context.CancelFunc) {
 	written := b.img.Written()
-	return wait.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+b.cfg.AwaitLocks)
+	return wait.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+b.cfg.AwaitLocks+stream.PortLimit)
 }
 
 func (b *rebuilder) connect(ctx context.Context, r *Rebuilt) error {
