@@ -133,6 +133,12 @@ func (d *Detached) Aim(key string, e job.Epoch, on job.OnConflict) []job.Note {
 	return nil
 }
 
+// Unrecorded returns the note for a return to an image after which no witness has recorded the changes of
+// files. exact is as in Target.
+func (d *Detached) Unrecorded(exact bool) job.Note {
+	return d.withoutJournal(Target{Exact: exact}, errors.New("their changes were not recorded"))
+}
+
 // Plays reports whether Aim has found its epoch.
 func (d *Detached) Plays() bool { return d.to.Epoch > 0 }
 

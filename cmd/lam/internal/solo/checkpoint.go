@@ -59,7 +59,7 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 	}
 	defer func() { // after the pod is closed: traced processes cannot finish exiting
 		if err == nil && c.Kill {
-			way.killed(ctx)
+			way.killed(ctx, c.Dir, c.Epoch)
 		}
 		err = errors.Join(err, way.Close())
 	}()

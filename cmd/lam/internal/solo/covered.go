@@ -30,6 +30,8 @@ type covered struct {
 	Why   string         `json:"why,omitempty"`   // why files are not rolled back, for the user
 	Epoch job.Epoch      `json:"epoch,omitempty"` // of the journal that belongs to an image; 0: none
 
+	Unrecorded bool `json:"unrecorded,omitempty"` // in an image: a journal was wanted, and there was none
+
 	Own      []string    `json:"own,omitempty"`      // in an image: directories whose contents it holds
 	Findings []job.Note  `json:"findings,omitempty"` // in an image: those of the rollbacks and restarts before it
 	Log      findingsLog `json:"log,omitempty"`      // in filesEnv

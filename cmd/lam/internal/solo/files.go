@@ -62,6 +62,8 @@ type procFiles struct {
 	policy  job.FilePolicy // what the user wants
 	choice  job.OnConflict // of a restart
 	notes   []job.Note     // of the rollback
+
+	unrecorded bool // begin found no journal, or aim did not find that of the image
 }
 
 // filesOf finds the files of the program that runs as process pid.
@@ -74,8 +76,8 @@ func filesOf(pid int, o FileOptions) (*procFiles, error) {
 	return &procFiles{Detached: d, program: c, policy: job.FilePolicy(o.Files)}, err
 }
 
-// filesAgain finds the files of a program that is restarted from an image.
-func filesAgain(ctx context.Context, m *image.Manifest, o *RestartOptions) (*procFiles, error) {
+// filesAgain finds the files of a program that is restarted from an image in the directory images.
+func filesAgain(ctx context.Context, m *image.Manifest, images string, o *RestartOptions) (*procFiles, error) {
 	c, err := coveredBy(m.PMI)
 	if err != nil {
 		return nil, err
@@ -90,7 +92,8 @@ func filesAgain(ctx context.Context, m *image.Manifest, o *RestartOptions) (*pro
 		f.program.Files.Key = rand.Text() // an image knows its journal by key and number
 	}
 	f.choice = o.OnConflict
-	f.aim(c, o.OnConflict)
+	killedAt, _ := os.Readlink(killedMark(images)) // without the mark, files may have changed
+	f.aim(c, o.OnConflict, killedAt == strconv.FormatUint(uint64(m.Epoch), 10))
 	return f, nil
 }
 
@@ -121,6 +124,8 @@ func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own 
 		if writers, err = checkpoint.Writers(pod.Writers()); err == nil {
 			c.Epoch, stay, err = f.BeginFor(ctx, path, writers)
 		}
+		c.Unrecorded = c.Epoch == 0
+		f.unrecorded = c.Unrecorded
 	}
 	if f.policy == job.FilesUndo && c.Why != "" {
 		stay.Notes = append(stay.Notes, c.Why)
@@ -131,10 +136,15 @@ func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own 
 	return state, stay.Notes, err
 }
 
-// aim prepares the rollback of the files to an image, given the state stored in it.
-func (f *procFiles) aim(stored covered, on job.OnConflict) {
-	if f.policy == job.FilesUndo && stored.Epoch > 0 {
+// aim prepares the rollback of the files to an image, given the state stored in it. exact is as in undo.Target.
+func (f *procFiles) aim(stored covered, on job.OnConflict, exact bool) {
+	switch {
+	case f.policy != job.FilesUndo:
+	case stored.Epoch > 0:
 		f.notes = f.Aim(stored.Files.Key, stored.Epoch, on)
+		f.unrecorded = !f.Plays()
+	case stored.Unrecorded:
+		f.notes = []job.Note{f.Unrecorded(exact)}
 	}
 }
 
@@ -155,11 +165,29 @@ func (f *procFiles) restored(ctx context.Context) error {
 
 // killed records the stop of a program that this command has killed, so that the user cannot change its
 // files before that is done.
-func (f *procFiles) killed(ctx context.Context) {
+func (f *procFiles) killed(ctx context.Context, images string, e job.Epoch) {
+	if f.unrecorded {
+		warnUnrecorded(errors.Join(clearKilled(images), os.Symlink(strconv.FormatUint(uint64(e), 10), killedMark(images))))
+	}
 	if f.TakeOver(ctx) {
 		warnUnrecorded(errors.Join(f.Close(), undo.RecordStop(f.Files)))
 	}
 }
+
+// killedMark is a symbolic link to the epoch at which a program without a journal was killed. Until the next
+// restart, its files are those of that epoch.
+func killedMark(images string) string { return filepath.Join(images, "KILLED") }
+
+// clearKilled removes that link.
+func clearKilled(images string) error {
+	if _, err := os.Lstat(killedMark(images)); errors.Is(err, fs.ErrNotExist) { // the directory may be read-only
+		return nil
+	}
+	return os.Remove(killedMark(images))
+}
+
+// imagesOf returns the directory that has the epoch of an image.
+func imagesOf(img *image.Reader) string { return filepath.Dir(filepath.Dir(img.Dir())) }
 
 // imagePath is where the image of an epoch is.
 func imagePath(dir string, e job.Epoch) string {

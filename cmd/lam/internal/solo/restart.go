@@ -62,7 +62,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		return err
 	}
 	defer func() { err = errors.Join(err, closeImage()) }()
-	way, err := filesAgain(ctx, img.Manifest(), o)
+	way, err := filesAgain(ctx, img.Manifest(), imagesOf(img), o)
 	if err != nil {
 		return err
 	}
@@ -77,6 +77,9 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close()); c.end() }()
+	if none != nil && way.unrecorded { // an earlier restart on such a kernel has removed the journal
+		way.notes = []job.Note{way.Unrecorded(false)}
+	}
 	begin := time.Now()
 	built, err := rebuildWith(ctx, n, img, way, extra)
 	if err != nil {
@@ -94,6 +97,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	defer back()
 	front := foregroundOf(m, built.PIDs(), root)
 	defer foreground(front)() // before any process can read from the terminal
+	warnUnrecorded(clearKilled(imagesOf(img)))
 	late, err := built.Release(ctx)
 	if err = errors.Join(closeImage(), err); err != nil {
 		return err

@@ -56,7 +56,7 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 		return nil, errors.Join(err, img.Close())
 	}
 	defer func() { err = errors.Join(err, way.Close()) }()
-	way.aim(state, job.ConflictLeave)
+	way.aim(state, job.ConflictLeave, false)
 	written := img.Written()
 	ctx, task := meter.Begin(ctx, meter.Load, img.MemoryBytes())
 	defer task.End(&err)

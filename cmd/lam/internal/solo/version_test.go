@@ -22,7 +22,7 @@ func TestJournalVersion(t *testing.T) {
 	state, err := json.Marshal(covered{Files: files, Epoch: 2})
 	formattest.Must(t, err, os.Remove(place+"/version"), os.Symlink("99", place+"/version"))
 	before := progtest.Tree(t, top)
-	_, err = filesAgain(t.Context(), &image.Manifest{PMI: state}, &RestartOptions{FileOptions: FileOptions{Files: "undo"}})
+	_, err = filesAgain(t.Context(), &image.Manifest{PMI: state}, t.TempDir(), &RestartOptions{FileOptions: FileOptions{Files: "undo"}})
 	formattest.Names(t, err, place)
 
 	n, err := StartNamespace(t.Context(), sandbox.Spec{})

@@ -5,8 +5,10 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -73,5 +75,52 @@ func TestFilesDir(t *testing.T) {
 	l.wantEnd(0)
 	if got, err := os.ReadFile(other + "/log"); string(got) != "one\ntwo\n" {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// Without a journal, only the first restart of a program that its checkpoint has killed finds the files of the image.
+func TestVerdictWithoutJournal(t *testing.T) {
+	const count = `echo ready; until [ -e $0/first ]; do sleep 0.05; done; read n <count; echo $((n+1)) >count
+		echo counted; until [ -e $0/last ]; do sleep 0.05; done`
+	for name, c := range map[string]struct {
+		recordedAtFirst, killed, ranSince bool
+		status                            int
+	}{
+		"ran on":                   {status: job.ExitInternal},
+		"killed":                   {killed: true},
+		"killed, and restarted":    {killed: true, ranSince: true, status: job.ExitInternal},
+		"restarted without, twice": {recordedAtFirst: true, killed: true, ranSince: true, status: job.ExitInternal},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !c.recordedAtFirst {
+				t.Setenv(kernel.WithoutEnv, "seccomp-notify")
+			}
+			w, gates := newWorld(t), t.TempDir()
+			pass := func(gate string) {
+				if err := os.WriteFile(gates+"/"+gate, nil, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			w.write("count", []byte("10\n"))
+			l := w.start("run", "sh", "-c", count, gates)
+			w.until("ready")
+			w.lam(&Checkpoint{}, "checkpoint", "--pid", pidArg(l), "--out", "ckpt", "--kill="+strconv.FormatBool(c.killed))
+			t.Setenv(kernel.WithoutEnv, "seccomp-notify")
+			pass("first")
+			if c.ranSince {
+				l.end()
+				l = w.start("restart", "ckpt")
+			}
+			if c.ranSince || !c.killed {
+				w.until("counted")
+				_ = syscall.Kill(l.pid, syscall.SIGKILL)
+			}
+			l.end()
+			pass("last")
+			w.start("restart", "ckpt").wantEnd(c.status)
+			if got, _ := os.ReadFile(w.dir + "/count"); (string(got) == "11\n") != (c.status == 0) {
+				t.Errorf("counted to %s", got)
+			}
+		})
 	}
 }
