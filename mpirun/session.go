@@ -203,7 +203,7 @@ func (s *session) accompany(ctx context.Context, cancel context.CancelCauseFunc)
 		return
 	}
 	go func() {
-		if err := pumpStdin(ctx, s.client, s.id, s.stdin, &s.given); err != nil && ctx.Err() == nil {
+		if err := pumpStdin(ctx, patientSender{s.client, s.note}, s.id, s.stdin, &s.given); err != nil && ctx.Err() == nil {
 			s.note(fmt.Sprintf("stdin is not forwarded any more: %v", err))
 		}
 	}()

@@ -25,6 +25,29 @@ type stdinSender interface {
 	Stdin(ctx context.Context, id job.ID, offset int64, data []byte, eof bool) (control.StdinTaken, error)
 }
 
+// patientSender repeats a request that fails, as when the disk of the reader's node is full: without its input,
+// the rank would wait for ever. say is told of the first failure in a row.
+type patientSender struct {
+	to  stdinSender
+	say func(string)
+}
+
+// Stdin implements stdinSender.
+func (p patientSender) Stdin(ctx context.Context, id job.ID, offset int64, data []byte, eof bool) (control.StdinTaken, error) {
+	for first := true; ; first = false {
+		taken, err := p.to.Stdin(ctx, id, offset, data, eof)
+		if ignoreClosed(err) == nil || ctx.Err() != nil {
+			return taken, err
+		}
+		if first {
+			p.say(fmt.Sprintf("job %v does not take its standard input; trying again: %v", id, err))
+		}
+		if !wait.Sleep(ctx, stdinProbe) {
+			return taken, err
+		}
+	}
+}
+
 // stdinProbe is how often a sender that has nothing to send asks whether the job needs input
 // resent.
 const stdinProbe = time.Second

@@ -84,6 +84,29 @@ func TestStdinIsSentAgain(t *testing.T) {
 	}
 }
 
+// failing is a job whose first answers are errors.
+type failing struct {
+	forgetful
+	failures int
+}
+
+func (f *failing) Stdin(ctx context.Context, id job.ID, offset int64, data []byte, eof bool) (control.StdinTaken, error) {
+	if f.failures--; f.failures >= 0 {
+		return control.StdinTaken{}, apierror.New(apierror.Internal, "no space left on device")
+	}
+	return f.forgetful.Stdin(ctx, id, offset, data, eof)
+}
+
+// A failure is reported once, and does not end the input.
+func TestStdinOutlastsFailures(t *testing.T) {
+	t.Parallel()
+	f, said := &failing{failures: 2}, 0
+	err := pumpStdin(t.Context(), patientSender{f, func(string) { said++ }}, 1, strings.NewReader("input"), new(inputGiven))
+	if err != nil || string(f.got) != "input" || !f.eof || said != 1 {
+		t.Errorf("%v: the job has %q, end %v; %d reports", err, f.got, f.eof, said)
+	}
+}
+
 // Bytes that were covered for good and are asked for all the same are an error,
 // not silence.
 func TestStdinThatIsNotKept(t *testing.T) {

@@ -57,14 +57,15 @@ func (a *API) stdin(w http.ResponseWriter, r *http.Request) {
 		}
 		taken, err := a.giveStdin(r.Context(), now, r.URL.RawQuery, int64(offset), data)
 		code := apierror.CodeOf(err)
-		switch {
+		passing := code == "" || code == apierror.Unavailable || code == apierror.NoSuch
+		switch late := time.Since(began) > stdinTry; {
 		case err == nil:
 			nodeapi.WriteJSON(w, taken)
 			return
-		case errors.Is(err, context.DeadlineExceeded), time.Since(began) > stdinTry:
+		case errors.Is(err, context.DeadlineExceeded), late && passing:
 			nodeapi.WriteJSON(w, control.StdinTaken{Offset: int64(offset)}) // nothing yet: the client asks again
 			return
-		case code != "" && code != apierror.Unavailable && code != apierror.NoSuch:
+		case late, code == apierror.Malformed: // a pod that is ending fails in any way, and its successor takes the bytes
 			apierror.Write(w, err)
 			return
 		}

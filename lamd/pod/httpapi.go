@@ -229,7 +229,7 @@ func (s *supervisor) postStdin(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case errors.As(err, &gap):
 			err = apierror.New(apierror.Stale, "%w", err) // Status.StdinOffset says where to continue
-		case errors.Is(err, stdio.ErrClosed):
+		case errors.Is(err, stdio.ErrClosed), r.Context().Err() != nil:
 			err = apierror.New(apierror.Unavailable, "%w", err)
 		}
 		apierror.Write(w, err)
