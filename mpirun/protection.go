@@ -185,7 +185,7 @@ func (e *exposure) outside(list []job.Outside) string {
 	if len(ways) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("job %v has connections to the outside, which are reset if a node dies, and what was sent there is not taken back: %s",
+	return fmt.Sprintf("job %v has connections to the outside, which are reset if a node dies or their rank moves, and what was sent there is not taken back: %s",
 		e.id, firstOf(ways))
 }
 

@@ -90,7 +90,7 @@ func TestMisfitsAreTold(t *testing.T) {
 func TestOutsideIsTold(t *testing.T) {
 	e := exposure{id: 3}
 	to := func(r job.Rank, at string) job.Outside { return job.Outside{Rank: r, To: netip.MustParseAddrPort(at)} }
-	const head = "job 3 has connections to the outside, which are reset if a node dies, and what was sent there is not taken back: "
+	const head = "job 3 has connections to the outside, which are reset if a node dies or their rank moves, and what was sent there is not taken back: "
 	for i, c := range []struct {
 		list []job.Outside
 		want string

@@ -198,13 +198,14 @@ func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64)
 	if err != nil {
 		return err
 	}
-	p.back, err = p.cfg.Streams.Restore(ctx, snap.Record, p.sockets, generation)
+	rec := p.sockets.KeepOutside(snap.Record)
+	p.back, err = p.cfg.Streams.Restore(ctx, rec, p.sockets, generation)
 	if p.sockets = nil; err != nil { // Restored closes it
 		return err
 	}
 	fresh := map[uint64]int{}
 	for i, now := range p.back.Record().Ends {
-		if was := snap.Record.Ends[i].TCP.Cookie; was != now.TCP.Cookie {
+		if was := rec.Ends[i].TCP.Cookie; was != now.TCP.Cookie {
 			fresh[was], _ = p.back.Socket(was)
 		}
 	}

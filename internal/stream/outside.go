@@ -79,7 +79,7 @@ func (e *end) peerName() (netip.AddrPort, error) {
 // leadsOutside makes all later steps treat a connection as ended, or as never connected if it is still
 // being set up: a server that does not answer is no obstacle.
 func (e *end) leadsOutside(remote netip.AddrPort) error {
-	if e.refused = nil; e.tcp.State == stateSynSent { // nothing of it has to come back
+	if e.refused, e.external = nil, true; e.tcp.State == stateSynSent { // nothing of it has to come back
 		e.local = kernel.AnyAddress(e.tcp.Family, 0)
 		e.tcp.Local, e.tcp.State = e.local.String(), stateClose
 		return nil
@@ -123,6 +123,21 @@ func (set *Set) outside() []job.Outside {
 		return cmp.Or(cmp.Compare(a.Rank, b.Rank), a.To.Compare(b.To))
 	})
 	return slices.Compact(out)
+}
+
+// KeepOutside takes the connections to the outside out of the set, and returns rec without them, so that
+// Restore leaves them as they are. It is for processes that have been frozen since rec was taken.
+func (set *Set) KeepOutside(rec *Record) *Record {
+	kept := map[uint64]bool{}
+	set.ends = slices.DeleteFunc(set.ends, func(e *end) bool {
+		if kept[e.tcp.Cookie] = e.external; e.external {
+			set.made = append(set.made, e.fd)
+		}
+		return e.external
+	})
+	rest := *rec
+	rest.Ends = slices.DeleteFunc(slices.Clone(rec.Ends), func(e End) bool { return kept[e.TCP.Cookie] })
+	return &rest
 }
 
 // resetOutside ends a live connection to the outside so that the other end notices.

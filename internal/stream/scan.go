@@ -26,7 +26,7 @@ type Set struct {
 	byCookie  map[uint64]*end
 	slots     []Slot
 	obstacles []Obstacle
-	made      []int // descriptors that Settle has added
+	made      []int // other descriptors to close: see Settle and KeepOutside
 }
 
 // end is a live socket.
@@ -45,6 +45,7 @@ type end struct {
 	over     bool           // was connected; both directions ended
 	waiting  int            // listeners: connections that wait to be accepted
 	outside  netip.AddrPort // the other end, when that is outside of the job; see part
+	external bool           // likewise, but also while the connection is being set up
 
 	promoted *promotion // nil for a socket of the pod's network
 	pinned   bool       // see Set.Pin
