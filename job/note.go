@@ -12,6 +12,7 @@ type NoteKind string
 const (
 	NoteOverrun     NoteKind = "overrun"     // see Overrun; it was not undone, and the job does not end with 0
 	NoteState       NoteKind = "state"       // a process differs from its image although it was restored, and the job does not end with 0
+	NoteLock        NoteKind = "lock"        // another program got a file lock of the job while its ranks moved, and the job does not end with 0
 	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
 	NoteOutput      NoteKind = "output"      // output was lost or repeated
 	NoteFile        NoteKind = "file"        // a file is not as it was
@@ -39,7 +40,7 @@ func (k NoteKind) Severity() int {
 		return 4
 	case NoteDirectory:
 		return 5
-	case NoteState:
+	case NoteState, NoteLock:
 		return 6
 	case NoteOverrun:
 		return 7
@@ -68,6 +69,11 @@ func (n *Note) UnmarshalJSON(b []byte) error {
 // Notef returns a note with a formatted text.
 func Notef(kind NoteKind, format string, a ...any) Note {
 	return Note{Kind: kind, Text: fmt.Sprintf(format, a...)}
+}
+
+// LockLost is the note for a file lock that another program got.
+func LockLost(path string) Note {
+	return Notef(NoteLock, "another program got the job's lock of %s while ranks moved to another node; check that the two did not get in each other's way", path)
 }
 
 // Notes turns every non-empty text into a note of the given kind.

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
 
@@ -42,6 +44,9 @@ func (b *builder) checkLocks() error {
 		for fd, l := range process.LocksOf(p, b.m.Descriptions) {
 			path := b.m.Description(fd.Desc).Path
 			if err := checkLock(filepath.Join(b.root, path), l); err != nil {
+				if b.cfg.LocksFreed && errors.Is(err, unix.EAGAIN) && !slices.Contains(b.out.Notes, job.LockLost(path)) {
+					b.note(job.LockLost(path))
+				}
 				return fmt.Errorf("process %d: descriptor %d: lock of %s: %w", p.PID, fd.Num, path, err)
 			}
 		}

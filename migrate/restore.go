@@ -44,6 +44,8 @@ type Config struct {
 	Fatal bool
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.
 	AwaitLocks time.Duration
+	// LocksFreed says that the job has only just released those locks, so that a holder has taken one from it.
+	LocksFreed bool
 	// Owner (if set) is checked against the image's host: which user the processes belong to, on which
 	// machine. Nil trusts the caller's own check.
 	Owner *image.Host

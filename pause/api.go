@@ -159,6 +159,7 @@ type Report struct {
 	LostRanks []job.Rank         // Rollback: ranks that must be restored from their images
 	Obstacles []string           // Preflight
 	Unfit     []string           // Preflight: the obstacles that also prevent a rollback: all but descriptors
+	Locks     []Lock             // Freeze
 	Notes     []job.Note         // Rollback: what is not as it was at the epoch
 }
 

@@ -46,7 +46,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	}
 	mem, resident := p.pool.Begin()
 	p.tentative = &keptEpoch{Snapshot: &snapshot.Snapshot{Tree: p.tree, Memory: mem}, epoch: e.Epoch}
-	r.Marks, r.Bytes = p.marks(), resident+p.cfg.Scratch.Effort()
+	r.Marks, r.Bytes, r.Locks = p.marks(), resident+p.cfg.Scratch.Effort(), locksOf(p.inventory.Files)
 	return nil
 }
 

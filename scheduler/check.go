@@ -78,7 +78,7 @@ func (s *State) checkRecovery(j *Job) error {
 	switch {
 	case e == nil:
 		return fmt.Errorf("recovery to epoch %d, which is not committed", r.Epoch)
-	case r.Epoch == 0 && len(r.Lost) != len(j.Pods):
+	case r.Epoch == 0 && r.Live == 0 && len(r.Lost) != len(j.Pods):
 		return fmt.Errorf("%d of %d pods start again", len(r.Lost), len(j.Pods))
 	case r.Incarnation != j.Incarnation:
 		return fmt.Errorf("recovery of incarnation %d in %d", r.Incarnation, j.Incarnation)

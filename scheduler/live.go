@@ -9,7 +9,7 @@ import (
 
 // Live commits the tentative epoch for one recovery, which moves pods off drained nodes and takes no rank back.
 // All ranks stand frozen at that epoch, and the memory of the moving pods is on their new nodes, checked. It
-// is on no disk, so a recovery that replaces this one returns to the newest epoch that is.
+// is on no disk, so a recovery that replaces this one returns to the newest epoch that is, or to the job's start.
 type Live struct {
 	Epoch job.Epoch `json:"epoch"`
 	Moves []Move    `json:"moves"`
@@ -49,7 +49,7 @@ func (t *txn) moveLive(j *Job, c *Recover) *apierror.Error {
 	switch {
 	case c.Why != WhyDrained || j.Tentative == nil || j.Tentative.Epoch != c.Live.Epoch:
 		return refuse(apierror.Stale, job.ExitInternal, "job %v: epoch %d is not tentative", j.ID, c.Live.Epoch)
-	case !j.Newest().whole():
+	case !j.StartsAgain() && !j.Newest().whole():
 		return refuse(apierror.Busy, job.ExitInternal, "job %v has no whole checkpoint to fall back on", j.ID)
 	}
 	l := loss{id: j.ID, why: c.Why, cause: c.Cause, live: c.Live.Epoch}

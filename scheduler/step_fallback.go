@@ -15,7 +15,9 @@ import (
 func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 	newest := j.Newest()
 	if newest == nil { // the job starts again
-		l.pods = allPods(j)
+		if l.live == 0 {
+			l.pods = allPods(j)
+		}
 		return j.recoveryEpoch(0), t.nextRecovery(j, 0, l)
 	}
 	rec = t.nextRecovery(j, newest.Epoch, l)

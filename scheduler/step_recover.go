@@ -34,7 +34,7 @@ func (t *txn) recoverPods(c *Recover) *apierror.Error {
 		return r
 	}
 	fromStart := c.Why == WhyRedo && j.StartsAgain() || c.Why == WhyKilled && j.StartsAgainIfKilled()
-	if j.Newest() == nil && !fromStart {
+	if j.Newest() == nil && !fromStart && (c.Live == nil || !j.StartsAgain()) {
 		return refuse(apierror.Busy, job.ExitNoNodes, "job %v has no committed epoch to return to", c.Job)
 	}
 	if c.Live != nil && !fromStart {
@@ -367,7 +367,7 @@ func (t *txn) recovered(c *Recovered) *apierror.Error {
 		data[k+"_ms"] = v
 	}
 	j.Wrote = j.Wrote || c.Wrote
-	if rec.Epoch == 0 && !j.Spec.Undoes() {
+	if rec.Epoch == 0 && rec.Live == 0 && !j.Spec.Undoes() {
 		c.Notes = append(slices.Clip(c.Notes), startedWithoutJournal(j))
 	}
 	if len(c.Notes) > 0 {

@@ -137,6 +137,9 @@ type PhaseRequest struct {
 	// Rollback only sets the connections anew.
 	Live bool `json:"live,omitempty"`
 
+	Leaves     bool `json:"leaves,omitempty"`      // CaptureSend: the pod is about to leave its node
+	LocksFreed bool `json:"locks_freed,omitempty"` // Restore: see migrate.Config
+
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // Inputs, Files, Restore; a refusal has the exit status job.ExitConflict
 }
 
@@ -155,6 +158,7 @@ type PhaseReply struct {
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
 	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what was not restored, such as overwritten files
 	BookSum   string             `json:"book_sum,omitempty"`   // Stop: of the pod's address book, see BookSum
+	Locks     bool               `json:"locks,omitempty"`      // CaptureSend: a pod that leaves holds file locks
 	Wrote     bool               `json:"wrote,omitempty"`      // Files: the journals know of files that ranks write
 }
 

@@ -14,6 +14,7 @@ import (
 //	running  POST /v1/outline   Survey; answer: an outline
 //	standby  POST /v1/advance   that outline; answer: Wanted
 //	running  POST /v1/pages     Wanted.Pages; after the answer's header, the connection carries the pages
+//	running  GET  /v1/image/EPOCH/FILE   a file of an image whose Written.Dir is DirInMemory
 //	standby  POST /v1/store     after the answer's header, the connection takes them, and answers Stored
 const (
 	PathStandby = "/v1/standby"
@@ -21,7 +22,11 @@ const (
 	PathAdvance = "/v1/advance"
 	PathPages   = "/v1/pages"
 	PathStore   = "/v1/store"
+	PathImage   = "/v1/image"
 )
+
+// DirInMemory is the Written.Dir of a move's image that only the supervisor has.
+const DirInMemory = "memory"
 
 // BareAnswer is the answer after which a connection carries pages.
 const BareAnswer = "HTTP/1.1 200 OK\r\n\r\n"

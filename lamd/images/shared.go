@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
@@ -158,6 +159,10 @@ func (k *Keeper) open(ctx context.Context, from job.NodeID, r nodeapi.CopyReques
 		return k.owner(ctx, nodeapi.SharedRequest{
 			Op: nodeapi.SharedRead, Dir: string(from), Owner: r.Owner, Job: r.Job, Epoch: r.Epoch, Pod: r.Pod, File: file,
 		})
+	}
+	if r.Written.Dir == podapi.DirInMemory {
+		pod := job.PodID{Job: r.Job, Pod: r.Pod}
+		return k.peers.Open(ctx, from, nodeapi.PodPath(pod, fmt.Sprintf("%s/%d/%s", podapi.PathImage, r.Epoch, file)))
 	}
 	return k.peers.Open(ctx, from, fmt.Sprintf("/v1/images/%d/%d/%d/%s", r.Job, r.Epoch, r.Pod, file))
 }

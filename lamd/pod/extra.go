@@ -31,6 +31,7 @@ type extra struct {
 
 	Files    undo.Footprint `json:"files,omitzero"`
 	Findings []job.Note     `json:"findings,omitempty"` // of changedReads
+	Awaited  []string       `json:"awaited,omitempty"`  // of a pod that leaves: files whose locks another program gets when it ends
 }
 
 const extraVersion = 1

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -163,6 +164,16 @@ func (s *supervisor) tellBack(ctx context.Context, still bool) error {
 func (s *supervisor) standbyRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+podapi.PathOutline, s.postOutline)
 	mux.HandleFunc("POST "+podapi.PathPages, s.postPages)
+	mux.HandleFunc("GET "+podapi.PathImage+"/{epoch}/{file}", func(w http.ResponseWriter, r *http.Request) {
+		epoch, _ := strconv.ParseUint(r.PathValue("epoch"), 10, 64) // there is no epoch 0
+		f, err := s.engine.OpenInMemory(job.Epoch(epoch), r.PathValue("file"))
+		if err != nil {
+			apierror.Write(w, apierror.New(apierror.NoSuch, "%w", err))
+			return
+		}
+		defer f.Close()
+		http.ServeContent(w, r, "", time.Time{}, f)
+	})
 	mux.HandleFunc("GET "+podapi.PathStandby, func(w http.ResponseWriter, r *http.Request) { s.answerStandby(w, r, nil) })
 	mux.HandleFunc("POST "+podapi.PathStandby, func(w http.ResponseWriter, r *http.Request) {
 		var f podapi.Follow

@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
+	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -46,7 +47,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 			s.consent.Continue()
 		}
 	case podapi.OpCaptureSend:
-		r, err = s.captureSend(ctx, q.Epoch, q.Oldest)
+		r, err = s.captureSend(ctx, q.Epoch, q.Oldest, q.Leaves)
 	case podapi.OpCaptureRecv:
 		r, err = s.engine.CaptureRecv(ctx)
 	case podapi.OpResume:
@@ -188,7 +189,7 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 
 // captureSend also captures the supervisor's own state while memory is being copied, and preserves
 // the files that are rolled back with the job.
-func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch) (podapi.PhaseReply, error) {
+func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch, leaves bool) (podapi.PhaseReply, error) {
 	writers, err := s.writers()
 	if err != nil {
 		return podapi.PhaseReply{}, err
@@ -204,7 +205,10 @@ func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch) (poda
 		return r, err
 	}
 	x, err := s.capture(e)
-	s.tentative = x
+	if s.tentative = x; err == nil && leaves {
+		r.Locks = len(s.engine.Locks()) > 0
+		x.Awaited, err = pause.Awaited(s.engine.Locks())
+	}
 	return r, err
 }
 
@@ -414,6 +418,9 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	}
 	r.Notes = append(r.Notes, job.Notes(job.NoteAttribute, unbound)...)
 	r.Notes = slices.Concat(r.Notes, s.files.Inherit(x.Files), x.Findings)
+	for _, path := range x.Awaited {
+		r.Notes = append(r.Notes, job.LockLost(path))
+	}
 	var rebuilt []launch.Rank
 	for _, m := range ranks {
 		if m.PID != 0 {

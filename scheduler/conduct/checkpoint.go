@@ -3,6 +3,7 @@ package conduct
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -187,11 +188,16 @@ const captureRate = 1 << 30
 
 func (c *conductor) freeze(r *checkpoint) {
 	r.frozen, r.froze = true, c.l.now
+	leaving, _ := c.l.st.Departing(c.j)
+	c.locked = false
 	var most int64 // all pods wait as long as the largest may take
 	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, func(_ job.PodIndex, rep *podapi.PhaseReply) { most = max(most, rep.Bytes) }, func() {
 		limit := c.l.cfg.FreezeMax + time.Duration(most/captureRate)*time.Second
-		keep := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Oldest = c.oldest(r.epoch) }
-		c.step(r, podapi.OpCaptureSend, limit, keep, nil, func() {
+		keep := func(p job.PodIndex, q *podapi.PhaseRequest) {
+			q.Oldest, q.Leaves = c.oldest(r.epoch), slices.Contains(leaving, p)
+		}
+		locks := func(_ job.PodIndex, rep *podapi.PhaseReply) { c.locked = c.locked || rep.Locks }
+		c.step(r, podapi.OpCaptureSend, limit, keep, locks, func() {
 			c.step(r, podapi.OpCaptureRecv, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
 				r.marks[p] = rep.Marks
 				if rep.Bytes > r.kept {
@@ -352,9 +358,15 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 		stood = c.l.now - r.froze
 	}
 	c.schedule.delay = min(max(2*c.schedule.delay, c.l.cfg.CkptRetry, stood), c.longestDelay(retry, stood))
+	_, leaves := c.departs()
+	if leaves && r.phase == podapi.OpWrite { // a move needs no room on the node that it leaves
+		c.leaving.due, c.leaving.bytes = true, r.kept
+		c.leaving.due = c.mayMove()
+	}
+	moves := leaves && c.leaving.due
 	var again []Verb
 	for _, v := range verbs {
-		if retry && c.l.now-v.since < verbMax {
+		if retry && c.l.now-v.since < verbMax || moves && v.Kind == VerbDrain {
 			again = append(again, v)
 			continue
 		}
@@ -366,12 +378,14 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 		c.finish(scheduler.End{Code: job.ExitUsage, Reason: "it cannot be checkpointed (--preflight): " + scheduler.Plain(reason)})
 		return
 	}
-	_, leaves := c.departs()
-	if leaves && (!retry || c.j.Exposed() != "") {
+	if leaves && !moves && (!retry || c.j.Exposed() != "") {
 		c.stays("it cannot be checkpointed: " + scheduler.Plain(reason))
 	}
 	if c.j.Spec.CkptInterval > 0 || len(c.wanted) > 0 || c.unproven() || leaves {
 		c.schedule.at = c.l.now + c.schedule.delay
+	}
+	if moves && !c.wantsCheckpoint() {
+		c.schedule.at = c.l.now
 	}
 }
 

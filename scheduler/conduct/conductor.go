@@ -79,6 +79,7 @@ type conductor struct {
 	holders    []job.NodeID       // nodes that held images
 	parted     []job.PodIndex     // the pods that spread moved last
 	leaving    departing
+	locked     bool // pods that leave held file locks at the last capture, and have not been restored since
 	broker     broker
 	silence    silence
 
@@ -265,7 +266,7 @@ func (c *conductor) podSpec(p job.PodIndex, restore bool) podapi.PodSpec {
 		Header: c.header(c.attempt), Spec: c.j.Spec, Node: c.j.Pods[p].Node, Boot: c.j.Pods[p].Boot,
 		Placement: c.layout[p], Book: c.book, Layout: c.layout,
 		Restore: restore, LeaseMS: c.l.cfg.Lease.Milliseconds(), Crowded: c.l.atOnce > 0,
-		StartsAgain: c.j.StartsAgain(), JournalStart: c.j.StartsAgain() && (!restore || c.j.Recovery.Launching),
+		StartsAgain: c.j.StartsAgain(), JournalStart: c.j.StartsAgain() && (!restore || c.j.Recovery != nil && c.j.Recovery.Launching),
 		EmptyInput: again && c.j.Input.Empty, NeedsInput: again && !c.j.Input.Empty,
 	}
 }

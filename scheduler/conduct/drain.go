@@ -52,7 +52,9 @@ type departing struct {
 	now   bool // the move is mandatory, not optional
 	tries int
 	moves int  // moves that were begun
-	due   bool // a checkpoint was just committed for them: the move comes next
+	due   bool // a checkpoint for them was just committed, or could not be stored: the move comes next
+
+	bytes int64 // the memory of the largest pod at a checkpoint that could not be stored
 }
 
 // departs returns whether pods leave drained nodes after the next checkpoint, and whether that checkpoint

@@ -71,7 +71,7 @@ func (c *conductor) end(rec *recovery) {
 // withoutRanks reports whether the new pods are known to be empty: a restart is still at its files, or a job that
 // starts again was not released.
 func (r *recovery) withoutRanks() bool {
-	return r.r.OnConflict != job.ConflictLeave && (r.files.unchecked || !r.files.done) || r.r.Epoch == 0 && r.left > 0
+	return r.r.OnConflict != job.ConflictLeave && (r.files.unchecked || !r.files.done) || r.r.Epoch == 0 && r.r.Live == 0 && r.left > 0
 }
 
 // killLast kills a pod of an ended job, and retries as long as its node is alive.

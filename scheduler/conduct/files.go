@@ -2,6 +2,7 @@ package conduct
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -151,6 +152,12 @@ func (c *conductor) claim() string {
 func (c *conductor) restoreReady() {
 	r := c.rec
 	if !r.files.done || r.files.unchecked {
+		return
+	}
+	// Once the job itself holds no other locks than those of the epoch, whoever has one of theirs is an outsider.
+	// That cannot be told after the loss of a node, whose locks a file server keeps for a while.
+	c.locked = c.locked && !slices.ContainsFunc(r.r.Old, func(o scheduler.OldPod) bool { return !c.l.st.IsAlive(o.Place) })
+	if c.locked && (r.left > len(r.r.Lost) || slices.ContainsFunc(r.r.Old, func(o scheduler.OldPod) bool { return !r.killed[o] })) {
 		return
 	}
 	ready := r.ready

@@ -51,8 +51,11 @@ type saved struct {
 func (c *conductor) mayMove() bool {
 	e := c.j.Newest()
 	c.departs() // it starts the count again for other pods
-	if !c.l.cfg.Standby || e == nil || c.j.Whole() != e || c.leaving.moves >= movesMax || len(c.l.st.Moves(c.j)) == 0 {
+	if !c.l.cfg.Standby || c.j.Whole() != e || c.leaving.moves >= movesMax || len(c.l.st.Moves(c.j)) == 0 {
 		return false
+	}
+	if e == nil {
+		return c.leaving.due && c.j.StartsAgain()
 	}
 	at, known := c.freezeAt[e.Epoch]
 	if !known {
@@ -76,7 +79,11 @@ func (c *conductor) beginMove() bool {
 	c.leaving.due, c.schedule.at = false, 0
 	m := &move{scope: &scope{}, moves: c.l.st.Moves(c.j), sent: map[job.PodIndex]int64{}, ms: map[string]float64{}}
 	for _, mv := range m.moves {
-		m.limit = max(m.limit, c.l.cfg.RestoreMax+job.ReadingMax(c.j.Newest().Images[mv.Pod].Bytes))
+		bytes := c.leaving.bytes
+		if e := c.j.Newest(); e != nil {
+			bytes = max(bytes, e.Images[mv.Pod].Bytes)
+		}
+		m.limit = max(m.limit, c.l.cfg.RestoreMax+job.ReadingMax(bytes))
 		m.sent[mv.Pod] = 0
 	}
 	c.move = m
@@ -97,7 +104,7 @@ func (c *conductor) moveOn() {
 		c.failMove(m, "a checkpoint was asked for, and comes first", true)
 		c.schedule.at, c.schedule.delay = c.l.now, 0
 	case m.begun > 0 || c.warming > 0 || c.heals():
-	case slices.ContainsFunc(c.j.Newest().Images, func(im scheduler.PodImage) bool { return c.l.st.Lasting(im.Holders) == 0 }):
+	case c.j.Newest() != nil && slices.ContainsFunc(c.j.Newest().Images, func(im scheduler.PodImage) bool { return c.l.st.Lasting(im.Holders) == 0 }):
 		c.failMove(m, "the last checkpoint is only on drained nodes", false)
 	default:
 		m.begun = max(c.l.now, 1)

@@ -126,6 +126,39 @@ func moveWorld(seed uint64, trace *strings.Builder) *world {
 	return w
 }
 
+// actionsOfFailedCheckpoint is about how many actions precede the move in a fullWorld.
+const actionsOfFailedCheckpoint = 25
+
+// fullWorld is moveWorld for a job that has no checkpoint, as the disk of n2 has been full from the start.
+func fullWorld(seed uint64, trace *strings.Builder) *world {
+	w := newWorld(seed, 4, 2)
+	w.trace, w.work, w.standbys, w.nodes["n2"].full = trace, 10*time.Second, true, true
+	spec := simSpec(8, 3*time.Second)
+	spec.Promote = seed%3 == 0
+	if seed%2 == 1 {
+		undo(&spec)
+	}
+	w.start(spec)
+	w.run(w.now+5*time.Second, w.ended)
+	return w
+}
+
+// Pods leave a node on which no checkpoint can be stored, and are protected afterwards.
+func TestMoveFromFullDisk(t *testing.T) {
+	for seed := range uint64(6) {
+		var trace strings.Builder
+		w := fullWorld(seed, &trace)
+		w.drain("n2")
+		w.run(w.now+time.Minute, func() bool { return len(w.answers) > 0 })
+		if w.bad != nil || len(w.answers) == 0 || w.answers[0].Failure != nil || w.moves != 1 || w.commits != 0 {
+			t.Fatalf("%v: %d moves, %d commits\n%s", w.bad, w.moves, w.commits, tail(trace.String(), 150))
+		}
+		if err := w.finish(); err != nil || w.commits == 0 || len(w.st.Jobs[1].Bills) != 1 {
+			t.Fatalf("%v: %d commits\n%s", err, w.commits, tail(trace.String(), 150))
+		}
+	}
+}
+
 // A drain takes no checkpoint and no rank back, and touches only the memory of the pod that moves.
 func TestMoveRepeatsNothing(t *testing.T) {
 	for seed := range uint64(6) {
@@ -225,10 +258,12 @@ func TestFaultAtEveryStepOfAMove(t *testing.T) {
 			t.Parallel()
 			for n, struck := 1, true; struck; n++ {
 				var err error
-				if struck, err = strikeMove(n, fault, nil); err != nil {
-					var trace strings.Builder
-					_, _ = strikeMove(n, fault, &trace)
-					t.Fatalf("at action %d: %v\n%s", n, err, tail(trace.String(), 300))
+				for _, begin := range []func(uint64, *strings.Builder) *world{fullWorld, moveWorld} {
+					if struck, err = strikeMove(begin, n, fault, nil); err != nil {
+						var trace strings.Builder
+						_, _ = strikeMove(begin, n, fault, &trace)
+						t.Fatalf("at action %d: %v\n%s", n, err, tail(trace.String(), 300))
+					}
 				}
 				if !struck && n < 20 {
 					t.Errorf("a move has only %d actions", n)
@@ -239,9 +274,12 @@ func TestFaultAtEveryStepOfAMove(t *testing.T) {
 }
 
 // strikeMove plays a drain with a fault at its n-th action.
-func strikeMove(n int, fault func(*world, job.NodeID), trace *strings.Builder) (struck bool, err error) {
-	w := moveWorld(uint64(n), trace)
+func strikeMove(begin func(uint64, *strings.Builder) *world, n int, fault func(*world, job.NodeID), trace *strings.Builder) (struck bool, err error) {
+	w := begin(uint64(n), trace)
 	at, target := w.actions+n, w.st.Jobs[1].Pods[1].Intended
+	if w.nodes["n2"].full {
+		at += actionsOfFailedCheckpoint
+	}
 	w.onAction = func() {
 		if w.actions == at && w.st.Jobs[1].Recoveries == 0 {
 			struck = true

@@ -66,6 +66,7 @@ func (w *world) phase(p *wpod, q podapi.PhaseRequest) Done {
 // answer repeats what a finished op answered.
 func (p *wpod) answer(q podapi.PhaseRequest) Done {
 	d := fine()
+	d.Reply.Locks = q.Leaves && p.spec.Spec.Promote // in some of the worlds
 	if q.Op == podapi.OpWrite {
 		d.Reply.Written = &job.Written{Digest: "d", Files: map[string]job.File{"m": {Size: 10}}}
 		if p.large {
@@ -151,6 +152,9 @@ func (w *world) followOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 			w.emit(p, "objects", nil)
 		}
 	case podapi.OpWrite:
+		if p.node.full {
+			return Done{Failure: &apierror.Error{Code: apierror.NoSpace, Text: "the disk is full"}}
+		}
 		p.node.images[imageKey{q.Epoch, p.spec.Placement.Pod}] = p.taken[q.Epoch]
 		p.state = "written"
 	case podapi.OpCommit:

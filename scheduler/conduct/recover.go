@@ -307,12 +307,13 @@ func (c *conductor) restore(p job.PodIndex) {
 	r, begun := c.rec, c.l.now
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
 		q.Book, q.Placement, q.Lost, q.OnConflict = c.book, c.layout, r.r.LostPods(), r.r.OnConflict
+		q.LocksFreed = c.locked
 	}
 	c.call(c.returnPhase(podapi.OpRestore, fill), p, func(d Done) {
 		switch f := d.Failure; {
 		case f == nil:
 			c.podWhole("restore", begun, reply(d))
-		case f.Exit == job.ExitConflict && r.r.Epoch == 0:
+		case f.Exit == job.ExitConflict && r.r.Epoch == 0 && r.r.Live == 0:
 			c.finish(scheduler.End{Code: f.Exit, Reason: "not started again after a loss before its first checkpoint (run it again to use the new files): " + f.Text})
 		case f.Exit == job.ExitConflict:
 			r.refused = true
@@ -375,10 +376,10 @@ func (c *conductor) recoverOn() {
 		c.filesOn()
 		return
 	}
-	if r.left > 0 || !c.fenced() {
+	if c.restoreReady(); r.left > 0 || !c.fenced() {
 		return
 	}
-	r.released = true
+	r.released, c.locked = true, false
 	r.ms["fence"] += ms(c.l.now - r.whole)
 	sent := c.l.now
 	still := c.stands() != ""

@@ -69,6 +69,7 @@ type wnode struct {
 	lamd     bool                     // lamd answers
 	cut      bool                     // reaches only itself
 	barren   bool                     // no pod can be rebuilt here
+	full     bool                     // its disk takes no image of a pod
 	run      int                      // counts the starts of lamd: a request that was on its way dies with the old one
 	pods     [maxPods]*wpod           // by index, nil: not here
 	killed   [maxPods]job.Incarnation // builds of a pod up to this one ended here, and are not started any more

@@ -17,7 +17,7 @@ import (
 // Expected errors: *pause.Refusal, which may come with podapi.ErrRetry; ctx's.
 func (e *Engine) Check(ctx context.Context, epoch job.Epoch, accept func(extra []byte) error) error {
 	return markRetry(e.checker.Check(ctx, checkpoint.Candidate{
-		Writer: e.pod, Images: e.images, Epoch: epoch, Pod: e.cfg.Pod.Placement.Pod,
+		Writer: e.pod, Images: e.imagesOf(epoch), Epoch: epoch, Pod: e.cfg.Pod.Placement.Pod,
 		Accept: func(r *image.Reader) error {
 			from := sources{ranks: *e.ranks.Load(), manifest: r.Manifest()}
 			return errors.Join(accept(r.Manifest().PMI), from.check(ctx))

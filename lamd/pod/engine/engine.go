@@ -72,6 +72,7 @@ type Engine struct {
 	pod     *pause.Pod
 	streams *stream.Streams
 	images  *image.JobDir
+	memory  atomic.Pointer[memoryImages] // of a move from a node whose disk takes no image
 	checker checkpoint.Checker
 	standby *Standby
 	room    chan struct{} // capacity 1: WantRoom was called
@@ -79,6 +80,7 @@ type Engine struct {
 
 	live    bool                    // the checkpoint under way is that of a move
 	epoch   job.Epoch               // of the checkpoint under way
+	locks   []pause.Lock            // at its freeze
 	ranks   atomic.Pointer[[]Rank]  // at its freeze
 	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
 	rebuilt *rebuilding             // between Restore and Release
@@ -198,6 +200,7 @@ func (e *Engine) freeze(ctx context.Context, epoch job.Epoch, live bool) (podapi
 	r, err := freeze(ctx, epoch)
 	ends := map[job.Rank]int{}
 	if r != nil {
+		e.locks = r.Locks
 		for _, m := range r.Marks {
 			ends[m.Rank]++
 		}
@@ -208,6 +211,9 @@ func (e *Engine) freeze(ctx context.Context, epoch job.Epoch, live bool) (podapi
 
 // Writers lists the files that the frozen ranks have open for writing.
 func (e *Engine) Writers() ([]pause.Writer, error) { return e.pod.Writers() }
+
+// Locks lists the file locks of the frozen ranks.
+func (e *Engine) Locks() []pause.Lock { return e.locks }
 
 // CaptureSend copies send queues and starts to copy memory.
 func (e *Engine) CaptureSend(ctx context.Context) (podapi.PhaseReply, error) {
@@ -247,7 +253,7 @@ func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote boo
 func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, counts []image.StdioCount) (job.Written, error) {
 	write := e.pod.Write
 	if e.live {
-		write = e.pod.WriteStill
+		write = e.writeHollow
 	}
 	w, err := write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory}, pause.Extra{Stdio: counts, PMI: extra})
 	if err != nil {
@@ -273,7 +279,7 @@ func (e *Engine) Commit(ctx context.Context, epoch job.Epoch) error {
 // Abandon lets the ranks go on if they are frozen and forgets what was captured
 // since the last commit.
 func (e *Engine) Abandon(ctx context.Context, epoch job.Epoch) error {
-	return e.pod.Abandon(ctx, epoch)
+	return errors.Join(e.pod.Abandon(ctx, epoch), e.memory.Swap(nil).close())
 }
 
 // Stop freezes all ranks for a recovery, whatever they do; reply: LostRanks that
@@ -327,7 +333,7 @@ func (e *Engine) Release(ctx context.Context, stopped bool) (podapi.PhaseReply, 
 
 // Close detaches from every process, frozen copies included, so that the pod can end.
 func (e *Engine) Close() error {
-	err := errors.Join(e.loading.Swap(nil).drop(), e.standby.close())
+	err := errors.Join(e.loading.Swap(nil).drop(), e.standby.close(), e.memory.Swap(nil).close())
 	if e.rebuilt != nil {
 		err = errors.Join(err, e.rebuilt.undo())
 		e.rebuilt = nil

@@ -96,7 +96,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
 	} else {
 		cfg.OnConflict, cfg.Exempt = b.order.OnConflict, e.cfg.Pod.Spec.FilesExempt
-		cfg.Hollow = b.order.Live
+		cfg.Hollow, cfg.LocksFreed = b.order.Live, b.order.LocksFreed
 	}
 	err := e.standby.lend(ctx, m.Epoch, cfg.Hollow, func(s *restart.Standby) error {
 		b.pod.Standby = s
