@@ -27,7 +27,7 @@ func (v vars) renameInterfaces() {
 		_, param, _ := strings.Cut(key, "_MCA_")
 		if value, ok := PodInterfaces(param); ok {
 			v[key] = value
-		} else if matches(key, "I_MPI_HYDRA_IFACE", "MPIR_CVAR_NEMESIS_TCP_NETWORK_IFACE", "GLOO_SOCKET_IFNAME") {
+		} else if matches(key, "HYDRA_IFACE", "I_MPI_HYDRA_IFACE", "MPIR_CVAR_NEMESIS_TCP_NETWORK_IFACE", "GLOO_SOCKET_IFNAME") {
 			v[key] = PodLink
 		}
 	}

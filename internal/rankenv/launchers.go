@@ -2,6 +2,7 @@ package rankenv
 
 import (
 	"maps"
+	"slices"
 	"strconv"
 )
 
@@ -31,12 +32,21 @@ func (v vars) dropPMIChoice() {
 	v.drop("I_MPI_PMI_LIBRARY", "I_MPI_PMI", "MPIR_CVAR_PMI_VERSION")
 }
 
-// launchLocally makes launchers fork their ranks, so that these are in the program's process tree.
+// launchLocally makes launchers start the job's ranks on this node.
 func (v vars) launchLocally() {
+	v.forkRanks()
+	// Without its support for Slurm, Open MPI would start a rank for each core.
+	if tasks := v["SLURM_TASKS_PER_NODE"]; v["SLURM_JOB_NUM_NODES"] == "1" && v[ScriptVariable] == "1" && tasks != "" {
+		v["OMPI_MCA_orte_set_default_slots"], v["PRTE_MCA_prte_set_default_slots"] = tasks, tasks
+	}
+}
+
+// forkRanks makes launchers fork their ranks, so that these are in the program's process tree.
+func (v vars) forkRanks() {
 	v.dropBootstrap()
 	// Several tasks of one step can find each other only through Slurm's PMI: without it each would be
 	// rank 0 of 1.
-	if tasks, err := strconv.Atoi(v["SLURM_STEP_NUM_TASKS"]); err != nil || tasks < 2 {
+	if tasks, err := strconv.Atoi(v["SLURM_STEP_NUM_TASKS"]); err != nil || tasks < 2 || v[ScriptVariable] == "1" {
 		v.dropPMIChoice()
 	}
 	maps.Copy(v, vars{
@@ -44,10 +54,6 @@ func (v vars) launchLocally() {
 		"OMPI_MCA_plm": "isolated", "OMPI_MCA_ras": "^slurm",
 		"PRTE_MCA_plm": "^slurm,tm,lsf,pals", "PRTE_MCA_ras": "^slurm",
 	})
-	// Without its support for Slurm, Open MPI would start a rank for each core.
-	if tasks := v["SLURM_TASKS_PER_NODE"]; v["SLURM_JOB_NUM_NODES"] == "1" && v[ScriptVariable] == "1" && tasks != "" {
-		v["OMPI_MCA_orte_set_default_slots"], v["PRTE_MCA_prte_set_default_slots"] = tasks, tasks
-	}
 }
 
 // dropOuterLauncher removes what belongs to a launcher or a batch system around the job: its start-up
@@ -65,22 +71,16 @@ func (v vars) dropOuterLauncher() {
 // launchInPods makes launchers start their daemons in the job's pods. Through a batch system they would
 // start them on its nodes.
 func (v vars) launchInPods(l Launcher) {
-	v.drop("OMPI_MCA_orte_rsh_agent") // a synonym of plm_rsh_agent
+	v.drop("OMPI_MCA_plm", "OMPI_MCA_ras", "PRTE_MCA_plm", "PRTE_MCA_ras")
 	maps.Copy(v, vars{
-		"OMPI_MCA_plm": "rsh", "OMPI_MCA_ras": "^slurm,tm,gridengine,loadleveler,lsf",
-		"OMPI_MCA_plm_rsh_agent": l.Agent, "OMPI_MCA_orte_default_hostfile": l.Hostfile,
+		agentVariable: l.Agent, "OMPI_MCA_orte_default_hostfile": l.Hostfile, "PRTE_MCA_prte_default_hostfile": l.Hostfile,
 		"OMPI_ALLOW_RUN_AS_ROOT": "1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1",
-		"PRTE_MCA_plm": "ssh", "PRTE_MCA_ras": "^slurm,pbs,gridengine,lsf",
-		"PRTE_MCA_plm_ssh_agent": l.Agent, "PRTE_MCA_prte_default_hostfile": l.Hostfile,
 		"PRTE_ALLOW_RUN_AS_ROOT": "1", "PRTE_ALLOW_RUN_AS_ROOT_CONFIRM": "1",
-		"HYDRA_LAUNCHER": "ssh", "HYDRA_LAUNCHER_EXEC": l.Agent, "HYDRA_HOST_FILE": l.Machines, "HYDRA_RMK": "user",
-		"I_MPI_HYDRA_BOOTSTRAP": "ssh", "I_MPI_HYDRA_BOOTSTRAP_EXEC": l.Agent, "I_MPI_HYDRA_HOST_FILE": l.Machines,
 	})
-	if v[ScriptVariable] == "1" && v["SLURM_JOB_ID"] != "" {
-		// A protected script has a stand-in for srun. Through it, launchers place their ranks as under
-		// Slurm, and their daemons inherit the script's current environment and limits.
-		v.drop("OMPI_MCA_plm", "OMPI_MCA_ras", "PRTE_MCA_plm", "PRTE_MCA_ras", "HYDRA_*", "I_MPI_HYDRA_BOOTSTRAP*", "I_MPI_HYDRA_HOST_FILE")
+	if !v.hasStandIn() {
+		maps.Copy(v, vars{"HYDRA_HOST_FILE": l.Machines, "HYDRA_RMK": "user", "I_MPI_HYDRA_HOST_FILE": l.Machines})
 	}
+	v.reachPods(l.Agent)
 	if l.Unbound {
 		v.setDefault("OMPI_MCA_hwloc_base_binding_policy", "none")
 		v.setDefault("PRTE_MCA_hwloc_default_binding_policy", "none")
@@ -89,5 +89,30 @@ func (v vars) launchInPods(l Launcher) {
 		v["PATH"] = l.Bin + ":" + path
 	} else {
 		v["PATH"] = l.Bin
+	}
+}
+
+// hasStandIn reports whether the program is a protected script of Slurm. That has a stand-in for srun, through
+// which launchers place their ranks as under Slurm, and their daemons inherit the script's environment and limits.
+func (v vars) hasStandIn() bool { return v[ScriptVariable] == "1" && v["SLURM_JOB_ID"] != "" }
+
+// reachPods makes launchers use agent in place of ssh, and of any batch system that has no stand-in.
+func (v vars) reachPods(agent string) {
+	v.drop("OMPI_MCA_orte_rsh_agent") // a synonym of plm_rsh_agent
+	v["OMPI_MCA_plm_rsh_agent"], v["PRTE_MCA_plm_ssh_agent"] = agent, agent
+	if !v.hasStandIn() {
+		maps.Copy(v, vars{
+			"OMPI_MCA_plm": "rsh", "OMPI_MCA_ras": "^slurm,tm,gridengine,loadleveler,lsf",
+			"PRTE_MCA_plm": "ssh", "PRTE_MCA_ras": "^slurm,pbs,gridengine,lsf",
+		})
+	}
+	wantsSSH := slices.ContainsFunc([]string{"HYDRA_LAUNCHER", "HYDRA_BOOTSTRAP", "I_MPI_HYDRA_BOOTSTRAP"}, func(key string) bool {
+		return matches(v[key], "ssh", "rsh")
+	})
+	if wantsSSH || !v.hasStandIn() {
+		v.dropBootstrap()
+		maps.Copy(v, vars{
+			"HYDRA_LAUNCHER": "ssh", "HYDRA_LAUNCHER_EXEC": agent, "I_MPI_HYDRA_BOOTSTRAP": "ssh", "I_MPI_HYDRA_BOOTSTRAP_EXEC": agent,
+		})
 	}
 }

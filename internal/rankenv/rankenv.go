@@ -4,7 +4,8 @@
 // and at Slurm's way to start ranks. An open adapter cannot be checkpointed, ranks that Slurm starts are
 // outside of the process tree, and a pod does not have its host's interfaces. Make overrules such settings
 // and keeps all others. It sets transports even where the environment names none, because variables take
-// precedence over configuration files and over the libraries' own detection of hardware.
+// precedence over configuration files and over the libraries' own detection of hardware. Overrule does the same
+// for the modules that a protected script loads later.
 package rankenv
 
 import (
@@ -47,13 +48,12 @@ func Make(env []string, t Target) []string {
 	} else {
 		v.launchLocally()
 	}
+	v.drop(agentVariable, overruledVariable)
 	if t.Launcher != nil {
 		v.launchInPods(*t.Launcher)
 	}
-	v.selectUCX(t)
-	v.selectLibfabric(t)
-	v.selectOpenMPI(t)
-	v.selectFabric(t)
+	v[linkVariable] = t.link()
+	v.selectTransports(t)
 	maps.Copy(v, t.Set)
 	for key, value := range t.Defaults {
 		v.setDefault(key, value)
@@ -64,13 +64,21 @@ func Make(env []string, t Target) []string {
 // ForTask changes the environment of a task that the srun stand-in starts. Since Make, the script may have
 // loaded modules, and --export may have dropped variables.
 func ForTask(env map[string]string, pod bool) {
-	v, t := vars(env), Target{Pod: pod}
-	if pod {
+	vars(env).dropPMIChoice()
+	vars(env).selectAgain(Target{Pod: pod})
+}
+
+// selectAgain repeats Make's choice of interfaces and transports.
+func (v vars) selectAgain(t Target) {
+	if t.Pod {
 		t.Fabric = v.fabric()
 		v.renameInterfaces()
 		maps.Copy(v, job.FixedEnv())
 	}
-	v.dropPMIChoice()
+	v.selectTransports(t)
+}
+
+func (v vars) selectTransports(t Target) {
 	v.selectUCX(t)
 	v.selectLibfabric(t)
 	v.selectOpenMPI(t)

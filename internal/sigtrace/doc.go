@@ -13,6 +13,9 @@
 // Before Linux 5.19 signals also interrupt calls that the listener has received. It then has the
 // caller stopped for the time of the call: see [Hold].
 //
+// These processes include shells and Python. So the stop at execve also serves to correct the
+// environment of the programs that a script starts after loading modules: see rankenv.Overrule.
+//
 // Tracing has side effects, which are undone here:
 //   - Ignored signals wake a traced thread. Its call continues as after a checkpoint.
 //   - A fast timer could starve a thread, and is throttled.

@@ -1,6 +1,7 @@
 package sigtrace
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,7 +21,15 @@ func Synchronous() []unix.Signal {
 // an asynchronous signal.
 func Interrupts(tid int, sig unix.Signal, handler, flags uint64) bool {
 	const sigIgn, saRestart = 1, 0x10000000
+	if handler > sigIgn && sig == unix.SIGCHLD && isBash(tid) {
+		return true // its first command would get it traced, but too late for execStop
+	}
 	return handler > sigIgn && flags&saRestart == 0 && (sig != unix.SIGHUP || !inUCX(tid, handler))
+}
+
+func isBash(tid int) bool {
+	exe, err := os.Readlink(procfs.Path(tid, "exe"))
+	return err == nil && filepath.Base(exe) == "bash"
 }
 
 // inUCX reports whether addr is in UCX, which catches SIGHUP in every rank to turn its debug log on

@@ -38,11 +38,8 @@ func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
 	switch event, sig := int(ws)>>16, ws.StopSignal(); {
 	case event == 0 && sig != proc.CallStop:
 		t.signalled(tid, sig)
-	case event == kernel.EventExec: // it has no handlers any more
-		t.detach(tid)
-		if p != nil {
-			t.executed(p)
-		}
+	case event == kernel.EventExec:
+		t.execStop(tid)
 	case event != kernel.EventStop:
 		t.resume(tid, 0)
 	case p.leaves(tid):

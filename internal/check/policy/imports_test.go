@@ -60,7 +60,7 @@ func layers() []struct {
 		{"internal/control", []string{"job", "internal/apierror", "internal/kernel"}, "types and client of a protocol"},
 		{"image", []string{"job", "internal/host/statefile", "internal/kernel/arch", "internal/kernel/filesys", "internal/kernel/procfs"}, "format and store"},
 		{"internal/proc", []string{"job", "image", "internal/kernel"}, "one process"},
-		{"internal/sigtrace", []string{"internal/kernel", "internal/proc"}, "the tracer in an init"},
+		{"internal/sigtrace", []string{"internal/kernel", "internal/proc", "internal/rankenv"}, "the tracer in an init"},
 		{"internal/stream", []string{"job", "image", "internal/kernel", "internal/proc"}, "byte streams"},
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
 		{"scheduler", []string{"job", "internal/usertext", "internal/apierror", "internal/podapi", "internal/control", "internal/host/statefile", "internal/trust"}, "a sibling"},

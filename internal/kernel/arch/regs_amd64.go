@@ -20,6 +20,9 @@ func SetPC(r *Regs, pc uint64) { r.Rip = pc }
 // SP returns the stack pointer.
 func SP(r *Regs) uint64 { return r.Rsp }
 
+// SetSP sets the stack pointer.
+func SetSP(r *Regs, sp uint64) { r.Rsp = sp }
+
 // InCall reports whether the thread has stopped in a system call, or on its way out of one.
 func InCall(r *Regs) bool { return int64(r.Orig_rax) >= 0 }
 

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/internal/rankenv"
 )
 
 // A srun that no stand-in covers would start tasks outside of the checkpoint. Only srun reads this variable.
@@ -60,6 +61,7 @@ func (v variables) changesFrom(plain variables) string {
 
 // revert undoes lampause's changes to plain, except where the script has set a value of its own.
 func (v variables) revert(plain variables) {
+	rankenv.Restore(v)
 	changes, _ := url.ParseQuery(v[changeVariable]) // what can be read still counts
 	for key := range changes {
 		old, existed := plain[key]

@@ -1,0 +1,61 @@
+package rankenv
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A module that a script loads gets the treatment of one that was loaded before, and Restore undoes that.
+func TestOverrule(t *testing.T) {
+	module := strings.Fields(`UCX_TLS=rc UCX_NET_DEVICES=mlx5_0:1 FI_PROVIDER=verbs I_MPI_OFI_PROVIDER=mlx I_MPI_FABRICS=shm:dapl
+		OMPI_MCA_pml=ucx OMPI_MCA_btl=^tcp OMPI_MCA_osc=ucx OMPI_MCA_btl_tcp_if_include=ib0 PRTE_MCA_prte_if_include=ib0
+		OMPI_MCA_plm=tm OMPI_MCA_plm_rsh_agent=/usr/bin/ssh I_MPI_HYDRA_BOOTSTRAP=pbs I_MPI_PMI_LIBRARY=libpmi2.so
+		I_MPI_HYDRA_IFACE=ib0 LD_PRELOAD=a.so OMPI_MCA_coll=^han`)
+	launcher := &Launcher{Bin: "/lam", Agent: "/lam/ssh"}
+	for _, target := range []Target{{}, {Pod: true}, {Pod: true, Launcher: launcher}, {Pod: true, Launcher: launcher, Fabric: "rdma"}} {
+		made := Make(nil, target)
+		if got := Overrule(made, "/bin/ls", nil); got != nil {
+			t.Errorf("%+v: without a module, %q becomes %q", target, made, got)
+		}
+		loaded := slices.Concat(made, module)
+		env := Overrule(loaded, "/bin/ls", nil)
+		got, want := parse(env), parse(Make(module, target))
+		if target.Pod && target.Launcher == nil { // nothing is launched from a rank
+			want["I_MPI_HYDRA_BOOTSTRAP"] = "pbs"
+		}
+		if want[overruledVariable] = got[overruledVariable]; !maps.Equal(got, want) {
+			t.Errorf("%+v:\n got %q\nwant %q", target, got.list(nil), want.list(nil))
+		}
+		if again := Overrule(env, "/bin/ls", nil); again != nil {
+			t.Errorf("%+v: changed again, to %q", target, again)
+		}
+		got["UCX_TLS"] = "later"
+		if Restore(got); !maps.Equal(got, parse(append(loaded, "UCX_TLS=later"))) {
+			t.Errorf("%+v: restored to %q", target, got.list(nil))
+		}
+	}
+	if got := Overrule(module, "/bin/mpirun", nil); got != nil {
+		t.Errorf("an environment of the script's own making becomes %q", got)
+	}
+}
+
+// The parameter files of an Open MPI count that only the command line names.
+func TestOverruleReadsFiles(t *testing.T) {
+	prefix := t.TempDir()
+	for path, text := range map[string]string{"bin/ompi_info": "", "etc/openmpi-mca-params.conf": "btl_tcp_if_include = ib0"} {
+		if err := os.Mkdir(filepath.Join(prefix, filepath.Dir(path)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(prefix, path), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	env := Overrule(Make(nil, Target{Pod: true}), "/bin/nice", []string{"nice", prefix + "/bin/mpirun", "app"})
+	if !slices.Contains(env, "OMPI_MCA_btl_tcp_if_include="+PodLink) {
+		t.Errorf("got %q", env)
+	}
+}
