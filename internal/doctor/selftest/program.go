@@ -21,6 +21,8 @@ type program struct {
 	title   string
 	rank    []string // one rank
 	oneNode []string // all ranks
+
+	launcher []string // the beginning of oneNode; nil without MPI
 }
 
 // build compiles the MPI program, or falls back to the shell script and says why.
@@ -59,5 +61,5 @@ func (c Config) compile(ctx context.Context, t *trial) (program, error) {
 		// One core is enough, and killed ranks must leave no segments in /dev/shm.
 		launcher = append(launcher, "--oversubscribe", "--bind-to", "none", "--mca", "btl_vader_backing_directory", t.temp)
 	}
-	return program{title: "2 MPI ranks", rank: []string{path}, oneNode: slices.Concat(launcher, []string{path})}, nil
+	return program{title: "2 MPI ranks", rank: []string{path}, oneNode: slices.Concat(launcher, []string{path}), launcher: launcher}, nil
 }

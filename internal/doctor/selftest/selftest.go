@@ -78,7 +78,7 @@ func Serve(ctx context.Context, c Config, in io.Reader, out io.Writer) error {
 	return json.NewEncoder(out).Encode(c.test(ctx, checks))
 }
 
-// test runs the three trials side by side.
+// test runs the three trials side by side, and then checks the MPI's results.
 func (c Config) test(ctx context.Context, checks []doctor.Result) (all []doctor.Result) {
 	f := findings{checks: checks}
 	if err := kernel.CanCheckpoint(); err != nil {
@@ -96,6 +96,9 @@ func (c Config) test(ctx context.Context, checks []doctor.Result) (all []doctor.
 	trials.Go(func() { f.cluster = w.try(ctx, "cluster", p, loseNode) })
 	trials.Wait()
 	all = append(all, built)
+	if p.launcher != nil && f.rollback.err == nil {
+		all = append(all, w.results(ctx, p, f.cluster.err == nil))
+	}
 	if err := w.remove(); err != nil {
 		all = append(all, doctor.Result{Check: "cleanup", Status: doctor.Warn, Detail: err.Error(), Cure: "rm -r " + w.dir + " " + w.temp})
 	}

@@ -182,8 +182,8 @@ func epochs(dir string) (paths []string) {
 	return paths
 }
 
-// loseNode powers off a node of a local cluster: one rank rolls back, the other restarts on the spare.
-func loseNode(ctx context.Context, t *trial) (err error) {
+// inCluster calls jobs while a local cluster runs, with two nodes and a spare.
+func (t *trial) inCluster(ctx context.Context, jobs func() error) (err error) {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
 		defer cancel()
@@ -196,6 +196,15 @@ func loseNode(ctx context.Context, t *trial) (err error) {
 	if err := t.run(ctx, boot...); err != nil {
 		return err
 	}
+	return jobs()
+}
+
+// loseNode powers off a node of a local cluster: one rank rolls back, the other restarts on the spare.
+func loseNode(ctx context.Context, t *trial) error {
+	return t.inCluster(ctx, func() error { return t.runAndLoseNode(ctx) })
+}
+
+func (t *trial) runAndLoseNode(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	events := t.start(ctx, syscall.SIGKILL, t.lam, "events", "--follow")

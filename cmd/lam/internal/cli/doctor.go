@@ -39,6 +39,11 @@ Verdicts:
   files          appended and overwritten files are as in an undisturbed run
   incremental    a later checkpoint leaves out unchanged memory
 
+MPI results:
+A second program checks derived datatypes, persistent and cancelled requests, collectives,
+MPI-IO, one-sided calls and threads, on the transports that jobs get. Calls that your MPI
+gets wrong are named in a warning.
+
 RDMA:
 Where there is an adapter, it connects two queue pairs from the namespaces of a pod, as
 mpirun --fabric rdma would. A failure is only a warning.

@@ -44,13 +44,13 @@ void typed_collectives(void)
 	MPI_Request request;
 	for (int key = 0; key < SIZES * SHAPES; key++) {
 		struct shape s = shape(key, elements(key / SHAPES));
-		describe("MPI_Bcast", &s);
+		describe("MPI_Bcast", &s, &s);
 		spread(target, &s, rank, key);
 		MPI_Bcast(target, s.count, s.type, root, WORLD);
 		CHECK(has(target, &s, term(root, key), 1));
 		release(&s);
 	}
-	describe(NULL, NULL);
+	describe(NULL, NULL, NULL);
 	MPI_Op first;
 	MPI_Op_create(keep_first, 0, &first);
 	source[0] = term(rank, 0);
@@ -73,7 +73,7 @@ void files(void)
 		MPI_File file;
 		MPI_Type_vector(4, block, block * size, MPI_LONG, &column);
 		MPI_Type_commit(&column);
-		describe("MPI_File_write_all", &s);
+		describe("MPI_File_write_all", &s, &s);
 		CHECK(!MPI_File_open(WORLD, "mpicheck.dat", MPI_MODE_CREATE | MPI_MODE_WRONLY, MPI_INFO_NULL, &file));
 		CHECK(!MPI_File_set_view(file, rank * block * sizeof(long), MPI_LONG, column, "native", MPI_INFO_NULL));
 		spread((long *)out, &s, rank, key);

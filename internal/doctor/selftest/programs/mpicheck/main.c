@@ -14,13 +14,13 @@ int rank, size, left, right, longest = LONGEST;
 long round_number;
 unsigned char *out, *in;
 _Atomic uint64_t digest;
-static char call[100];
+static char call[200];
 
-void describe(const char *name, const struct shape *s)
+void describe(const char *name, const struct shape *here, const struct shape *there)
 {
 	call[0] = 0;
 	if (name)
-		snprintf(call, sizeof call, "%s of %d numbers (%s): ", name, s->n, s->name);
+		snprintf(call, sizeof call, "%s of %d numbers as %s and %s: ", name, here->n, here->name, there->name);
 }
 
 void wrong(const char *file, int line, const char *what)
@@ -124,7 +124,7 @@ static void run_round(char **names)
 		if (rank == 0 && round_number == 0)
 			printf("# part %s\n", parts[i].name);
 		digest = 0;
-		describe(NULL, NULL);
+		describe(NULL, NULL, NULL);
 		parts[i].run();
 		uint64_t own = digest, all;
 		MPI_Iallreduce(&own, &all, 1, MPI_UINT64_T, MPI_SUM, WORLD, &request);

@@ -28,7 +28,8 @@ enum { SIZES = 3, MOST = 12000 };
 #define SPAN(n) (3 * (n) + 16)
 
 /* main.c */
-void describe(const char *call, const struct shape *s); /* for the message of a CHECK; NULL ends that */
+/* describe names the call and its two datatypes in the message of a CHECK; NULL ends that. */
+void describe(const char *call, const struct shape *here, const struct shape *there);
 void wrong(const char *file, int line, const char *what);
 int capped(int bytes);
 void fill(unsigned char *buffer, int bytes, int key);

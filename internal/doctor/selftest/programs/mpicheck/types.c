@@ -122,7 +122,7 @@ static void exchange(const char *name, send_call *send, int persists)
 		struct shape sent = shape(key, elements(key / SHAPES)), received = shape(key + key / SHAPES, sent.n);
 		MPI_Request requests[2];
 		void *buffer;
-		describe(name, &sent);
+		describe(name, &sent, &received);
 		MPI_Buffer_attach(attached, sizeof attached);
 		if (persists) {
 			MPI_Recv_init(target, received.count, received.type, left, key, WORLD, &requests[0]);

@@ -1,5 +1,6 @@
 /* One-sided calls: each with every shape, under each kind of synchronisation. */
 #include "mpicheck.h"
+#include <ctype.h>
 
 enum { SLOT = SPAN(MOST), WORDS = SHAPES * SLOT }; /* a window has a slot for each shape */
 enum mode { FENCE, POST_START, LOCK, LOCK_ALL, REQUESTS }; /* the last is LOCK_ALL with MPI_Rput and the like */
@@ -118,6 +119,8 @@ static void epoch(enum mode mode, struct window *w, const char *name, enum call 
 	long *source = (long *)out, *result = (long *)in, old = term(rank, key), sent = term(left, -key);
 	struct shape own[SHAPES], target[SHAPES];
 	MPI_Request pending[SHAPES];
+	char label[60];
+	snprintf(label, sizeof label, "MPI_%s%c%s", mode == REQUESTS ? "R" : "", mode == REQUESTS ? tolower(*name) : *name, name + 1);
 	for (int i = 0; i < SHAPES; i++) {
 		target[i] = shape(i, n), own[i] = shape(i + key, n);
 		spread(w->mine + i * SLOT, &target[i], rank, key);
@@ -133,14 +136,14 @@ static void epoch(enum mode mode, struct window *w, const char *name, enum call 
 	else
 		end(mode, w->handle);
 	for (int i = 0; i < SHAPES && (call == GET || call == GET_ACCUMULATE); i++) {
-		describe(name, &target[i]);
+		describe(label, &own[i], &target[i]);
 		CHECK(has(result + i * SLOT, &own[i], term(right, key), 1));
 	}
 	if (mode == REQUESTS)
 		end(mode, w->handle);
 	for (int i = 0; i < SHAPES; i++) {
 		long want = op == MPI_SUM ? old + sent : op == MPI_REPLACE ? sent : old;
-		describe(name, &target[i]);
+		describe(label, &own[i], &target[i]);
 		CHECK(has(w->mine + i * SLOT, &target[i], want, op == MPI_SUM ? 2 : 1));
 		release(&own[i]);
 		release(&target[i]);
@@ -154,13 +157,13 @@ static void all_calls(enum mode mode)
 		enum call call;
 		MPI_Op op;
 	} calls[] = {
-		{"MPI_Put", PUT, MPI_REPLACE},
-		{"MPI_Get", GET, MPI_NO_OP},
-		{"MPI_Accumulate with MPI_REPLACE", ACCUMULATE, MPI_REPLACE},
-		{"MPI_Accumulate with MPI_SUM", ACCUMULATE, MPI_SUM},
-		{"MPI_Get_accumulate with MPI_NO_OP", GET_ACCUMULATE, MPI_NO_OP},
-		{"MPI_Get_accumulate with MPI_REPLACE", GET_ACCUMULATE, MPI_REPLACE},
-		{"MPI_Get_accumulate with MPI_SUM", GET_ACCUMULATE, MPI_SUM},
+		{"Put", PUT, MPI_REPLACE},
+		{"Get", GET, MPI_NO_OP},
+		{"Accumulate with MPI_REPLACE", ACCUMULATE, MPI_REPLACE},
+		{"Accumulate with MPI_SUM", ACCUMULATE, MPI_SUM},
+		{"Get_accumulate with MPI_NO_OP", GET_ACCUMULATE, MPI_NO_OP},
+		{"Get_accumulate with MPI_REPLACE", GET_ACCUMULATE, MPI_REPLACE},
+		{"Get_accumulate with MPI_SUM", GET_ACCUMULATE, MPI_SUM},
 	};
 	for (int size_class = 0, key = 1; size_class < SIZES; size_class++) {
 		struct window *w = window(mode + size_class);
