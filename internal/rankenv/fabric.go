@@ -29,7 +29,7 @@ func fabricSettings() vars {
 		"OMPI_MCA_btl":                              "self,ofi",
 		"OMPI_MCA_btl_ofi_mode":                     "2", // messages as well as remote access
 		"OMPI_MCA_osc":                              "^ucx,portals4",
-		"OMPI_MCA_mtl_ofi_provider_include":         "lam", // early releases of 4.1 lack the next one
+		"OMPI_MCA_mtl_ofi_provider_include":         "lam", // the older name of the next one
 		"OMPI_MCA_opal_common_ofi_provider_include": "lam",
 
 		// MPICH and MVAPICH, which keep their own shared memory.
