@@ -6,17 +6,30 @@ import (
 	"fmt"
 	"os"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
 )
 
-// CopyTo copies the image of pod at epoch, which want describes, to another directory of images,
-// such as one on shared storage. Files that images of other epochs already have there are linked.
-// It returns how many bytes were copied. The epoch may be removed here meanwhile.
+// CopyOptions controls how an image is copied.
+type CopyOptions struct {
+	Options       // Modest, Last and Memory are used
+	Epoch   int64 // bytes of all images that are copied at the same time
+}
+
+// CopyTo is Copy that may fill the disk.
+func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written) (copied int64, err error) {
+	return d.Copy(ctx, to, epoch, pod, want, CopyOptions{})
+}
+
+// Copy copies the image of pod at epoch, which want describes, to another directory of images,
+// such as one on shared storage. Files that images of other epochs already have there are linked, as by a Receiver with
+// Recheck. It returns how many bytes were copied. The epoch may be removed here meanwhile.
 //
 // Expected errors: fs.ErrNotExist, ErrIncomplete, ErrCorrupt, also when another image of that pod and epoch
 // is there; those of the file systems.
-func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written) (copied int64, err error) {
+func (d *JobDir) Copy(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written, o CopyOptions) (copied int64, err error) {
 	here, err := d.Summary(epoch, pod)
 	if err != nil {
 		return 0, fmt.Errorf("copy image: %w", err)
@@ -30,6 +43,9 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 		}
 	}()
 	for name := range list {
+		if here.omitted[name] {
+			continue
+		}
 		if files[name], err = d.OpenFile(epoch, pod, name); err != nil {
 			delete(files, name)
 			return 0, fmt.Errorf("copy image: %w", err)
@@ -42,29 +58,71 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 	if err != nil {
 		return 0, fmt.Errorf("copy image: %w", err)
 	}
+	r.opts, r.epochBytes, r.rechecks = o.Options, o.Epoch, true
+	if copied, err = r.copyAll(ctx, files); err == nil {
+		_, err = r.Commit()
+	}
+	if errors.Is(err, ErrCorrupt) {
+		_ = d.Suspect(epoch, pod) // the epoch may be gone
+	}
+	if err != nil {
+		return copied, errors.Join(err, r.Abort())
+	}
+	return copied, nil
+}
+
+// copyAll takes what is missing from open files.
+func (r *Receiver) copyAll(ctx context.Context, files map[string]*os.File) (copied int64, err error) {
 	_, task := meter.Begin(ctx, meter.Store, r.MissingBytes())
 	defer task.End(&err)
 	// The manifest comes first; after it, files that are already there no longer count as missing.
-	for left := r.Missing(); len(left) > 0; left = r.Missing() {
+	for left := r.Missing(); len(left) > 0 && err == nil; left = r.Missing() {
 		task.Left(r.MissingBytes())
 		// The copies of helpers come last. Pod 0 begins with them, so that the other pods find them there.
 		name := left[0]
-		if last := left[len(left)-1]; pod == 0 && name != ManifestName && isHelperFile(last) {
+		if last := left[len(left)-1]; r.id.Pod == 0 && name != ManifestName && isHelperFile(last) {
 			name = last
 		}
-		if pod != 0 && isHelperFile(name) {
-			to.awaitHelper(ctx, epoch, name, list[name].Size)
+		if r.id.Pod != 0 && isHelperFile(name) {
+			r.job.awaitHelper(ctx, r.id.Epoch, name, r.files[name].Size)
 		}
 		if r.shareHelper(ctx, r.manifest, name) {
 			continue
 		}
-		if err := r.File(ctx, name, task.Reader(files[name])); err != nil {
-			return copied, errors.Join(err, r.Abort())
+		if err = ErrIncomplete; files[name] != nil {
+			err = r.File(ctx, name, task.Reader(files[name]))
 		}
-		copied += list[name].Size
+		if IsDamage(err) && r.manifest.dispensable(name) {
+			err = r.omit(name)
+		} else if err == nil {
+			copied += r.files[name].Size
+		}
 	}
-	if _, err := r.Commit(); err != nil {
-		return copied, errors.Join(err, r.Abort())
+	return copied, err
+}
+
+// Lacking returns the least that Copy would write: the files that the newest committed epoch there does not have,
+// without the copies of helpers.
+//
+// Expected errors: those of Summary and of Epochs.
+func (d *JobDir) Lacking(to *JobDir, epoch job.Epoch, pod job.PodIndex) (bytes int64, err error) {
+	here, err := d.Summary(epoch, pod)
+	if err != nil {
+		return 0, err
 	}
-	return copied, nil
+	defer func() { _ = here.Close() }() // read only
+	all, err := to.Epochs()
+	newest := "."
+	for _, e := range all {
+		if e.Committed {
+			newest = epochName(e.Epoch) + "/" + podName(int(pod))
+		}
+	}
+	for name, f := range here.Written().Files {
+		var st unix.Stat_t
+		if !isHelperFile(name) && (name == ManifestName || unix.Fstatat(int(to.dir.Fd()), newest+"/"+name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil) {
+			bytes += f.Size
+		}
+	}
+	return bytes, err
 }

@@ -26,6 +26,11 @@ type JobDir struct {
 	id   job.ID
 	dir  *os.File
 	step stepper
+	room gauge
+}
+
+func newJobDir(id job.ID, dir *os.File) *JobDir {
+	return &JobDir{id: id, dir: dir, room: newGauge(dir)}
 }
 
 // OpenJob opens the directory of job id, which exists.
@@ -43,7 +48,7 @@ func OpenJob(path string, id job.ID) (*JobDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("images of job %d: %w", id, errors.Join(err, d.Close()))
 	}
-	return &JobDir{id: id, dir: d}, nil
+	return newJobDir(id, d), nil
 }
 
 // Path returns the path of the directory.
@@ -318,4 +323,18 @@ func (d *JobDir) Remove(epoch job.Epoch) error {
 		return fmt.Errorf("job %d: remove epoch %d: %w", d.id, epoch, err)
 	}
 	return d.pruneHelpers()
+}
+
+// RemoveBefore deletes the epochs before one that stays. It needs no room, as that one keeps their numbers from
+// being used again, and it may run beside the writer of a later one.
+//
+// Expected errors: those of the file system.
+func (d *JobDir) RemoveBefore(stays job.Epoch) error {
+	all, err := d.Epochs()
+	for _, e := range all {
+		if e.Epoch < stays {
+			err = errors.Join(err, removeAtomically(d.dir, epochName(e.Epoch), goneName(e.Epoch), 1, d.step))
+		}
+	}
+	return errors.Join(err, d.pruneHelpers())
 }

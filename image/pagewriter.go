@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/klauspost/compress/s2"
-	"github.com/klauspost/compress/zstd"
 	"github.com/zeebo/xxh3"
 
 	"github.com/lampause/lampause/job"
@@ -23,9 +21,11 @@ type Options struct {
 	// pushes nothing out of the cache. Ignored with compression, and where
 	// the file system or the alignment of the memory does not allow it.
 	Direct bool
-	// Modest leaves room on the disk for others: writing fails with ENOSPC before the
-	// disk is full.
+	// Modest leaves room on the disk for others: writing fails with ENOSPC or EDQUOT before the
+	// disk is full or a quota used up.
 	Modest bool
+	// Last says that the program does not run on, so a Modest image may take the room that was left to it.
+	Last bool
 	// Memory is the limit that the writer respects on an in-memory file system; nil for none.
 	Memory Memory
 }
@@ -44,7 +44,7 @@ type PageWriter struct {
 	w    *Writer
 	part partID
 	out  spool
-	enc  *zstd.Encoder
+	enc  packer
 
 	base      *PageReader // nil without one
 	headerSum uint64
@@ -65,14 +65,11 @@ type PageWriter struct {
 }
 
 func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, error) {
-	p := &PageWriter{w: w, part: part, out: spool{f: directFile{File: f}, name: part.name()}, hash: newFileHash()}
-	if o.Compression == CompressZstd {
-		enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
-		if err != nil {
-			return nil, fmt.Errorf("zstd: %w", err)
-		}
-		p.enc = enc
+	enc, err := newPacker(o.Compression)
+	if err != nil {
+		return nil, err
 	}
+	p := &PageWriter{w: w, part: part, out: spool{f: directFile{File: f}, name: part.name()}, enc: enc, hash: newFileHash()}
 	buf, err := newBuffers(1, headerSize, headerSize)
 	if err != nil {
 		return nil, err
@@ -97,7 +94,9 @@ func (p *PageWriter) Write(addr uint64, data []byte) error {
 	}
 	for len(data) > 0 && p.err == nil {
 		n, zero := span(data)
-		p.w.due.Add(-int64(n))
+		if zero && (!p.w.plan.measured || p.part.kind == kindScratch) {
+			p.w.plan.due.Add(-int64(n))
+		}
 		p.w.task.Add(n)
 		if zero {
 			p.WriteZero(addr, n/pageSize)
@@ -162,10 +161,8 @@ func (p *PageWriter) store(data []byte) {
 	for at := 0; at < len(data); at += pageSize {
 		last.sums = append(last.sums, pageSum(data[at:at+pageSize]))
 	}
-	out := p.compress(data)
-	if out == nil {
-		out = data
-	} else {
+	out := p.enc.pack(data)
+	if len(out) < len(data) {
 		last.packed = packedSum(out)
 	}
 	if p.w.opts.Compression != CompressNone {
@@ -176,23 +173,6 @@ func (p *PageWriter) store(data []byte) {
 	if p.pendBytes >= flushBytes || len(p.pending) >= maxIovecs {
 		p.flush()
 	}
-}
-
-// compress returns data in compressed form, nil when it is to be stored as it is.
-func (p *PageWriter) compress(data []byte) []byte {
-	var out []byte
-	switch p.w.opts.Compression {
-	case CompressS2:
-		out = s2.Encode(nil, data)
-	case CompressZstd:
-		out = p.enc.EncodeAll(data, nil)
-	default:
-		return nil
-	}
-	if len(out) >= len(data) {
-		return nil
-	}
-	return out
 }
 
 // seal ends the open run.
@@ -221,13 +201,9 @@ func (p *PageWriter) flush() {
 	if p.err != nil || len(bufs) == 0 {
 		return
 	}
-	more := p.end - p.off + before.unwritten()
 	p.err = p.w.step.before("write " + p.part.name())
 	if p.err == nil {
-		p.err = p.w.roomInMemory(more)
-	}
-	if p.err == nil && p.w.opts.Modest {
-		p.err = room(p.out.f.File, more, nil)
+		p.err = p.w.admit(p.end-p.off, before.unwritten())
 	}
 	if p.err != nil {
 		return
@@ -279,8 +255,8 @@ func (p *PageWriter) Close() error {
 	end := t.encode(p.headerSum)
 	p.queue(append(index, end...))
 	p.err = p.Settle()
-	if p.enc != nil {
-		p.err = errors.Join(p.err, p.enc.Close())
+	if err := p.enc.close(); err != nil {
+		p.err = errors.Join(p.err, err)
 	}
 	if p.err == nil {
 		p.err = syncFile(p.out.f.File, p.part.name(), p.w.step)

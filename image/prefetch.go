@@ -71,7 +71,7 @@ func (p *Prefetched) fileFor(d *JobDir, h *frameHeader, o Options) (*incoming, e
 			return nil, err
 		}
 	}
-	return in, room(in.out.File, h.Bytes, o.Memory)
+	return in, d.room.admit(Options{Modest: true, Memory: o.Memory}, in.size, max(h.Bytes, h.Backlog))
 }
 
 // Close drops the files that no Receiver has taken. p may be nil.

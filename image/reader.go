@@ -26,7 +26,8 @@ type Reader struct {
 type Summary struct {
 	dir      *os.File
 	manifest *Manifest
-	sum      job.File // of the manifest
+	sum      job.File        // of the manifest
+	omitted  map[string]bool // dispensable files that are not here
 }
 
 // newSummary takes ownership of dir. Of the page files it checks only that they have their sizes.
@@ -47,6 +48,7 @@ func (s *Summary) checkSizes() error {
 		var st unix.Stat_t
 		err := unix.Fstatat(int(s.dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
 		switch {
+		case s.omitted[name]:
 		case errors.Is(err, os.ErrNotExist):
 			return fmt.Errorf("%w: no file %s", ErrIncomplete, name)
 		case err != nil:
@@ -106,17 +108,21 @@ func (s *Summary) loadManifest(want *Identity) error {
 			return fmt.Errorf("%w: image of epoch %d pod %d, want epoch %d pod %d", ErrCorrupt, id.Epoch, id.Pod, want.Epoch, want.Pod)
 		}
 	}
-	return s.manifest.checkFiles()
+	if err := s.manifest.checkFiles(); err != nil {
+		return err
+	}
+	s.noteOmitted()
+	return nil
 }
 
 func (r *Reader) load(want *Identity) error {
 	if err := r.loadManifest(want); err != nil {
 		return err
 	}
-	files := 0
+	files := len(r.omitted)
 	for name := range r.manifest.Files {
 		part := r.manifest.partOf(name)
-		if part.Epoch != r.manifest.Epoch && part.kind != kindHelper {
+		if part.Epoch != r.manifest.Epoch && part.kind != kindHelper || r.omitted[name] {
 			continue
 		}
 		p, err := openPages(r.manifest, part, r.dir)
@@ -159,7 +165,7 @@ func readBeneath(dir *os.File, name string, limit int64) ([]byte, error) {
 // Expected errors: ErrMismatch, naming the file that has another owner; those of stat(2).
 func (s *Summary) BelongsTo(uid int) error {
 	names := slices.AppendSeq([]string{".", "..", "../..", ManifestName}, maps.Keys(s.manifest.Files))
-	for i, name := range names {
+	for i, name := range slices.DeleteFunc(names, func(name string) bool { return s.omitted[name] }) {
 		mode, err := belongsTo(s.dir, name, uid)
 		if err != nil {
 			return err

@@ -21,17 +21,20 @@ import (
 // index, which the manifest vouches for. Nothing is visible under the image's name before Commit.
 type Receiver struct {
 	want    job.Written
+	job     *JobDir
 	step    stepper
 	parent  *os.File
 	dir     *os.File
 	id      Identity
 	name    string
 	tmp     string
-	others  []*os.File // images of the pod at other epochs, the nearest first
-	careful bool       // verify files before sharing them: an image was damaged here
-	modest  bool       // as in Options
-	memory  Memory     // likewise
-	direct  bool       // likewise
+	others  []otherImage // images of the pod at other epochs, the nearest first
+	careful bool         // verify files before sharing them: an image was damaged here
+	direct  bool         // as in Options
+
+	opts       Options // Modest, Last and Memory
+	epochBytes int64   // as CopyOptions.Epoch
+	rechecks   bool    // see Recheck
 
 	prefetched *Prefetched // nil for none
 
@@ -39,7 +42,10 @@ type Receiver struct {
 	manifest *Manifest           // nil before it arrived
 	files    map[string]job.File // those of want, then those of the manifest
 	got      map[string]bool
-	linked   bool // some file came from an image of another epoch
+	linked   bool  // some file came from an image of another epoch
+	written  int64 // bytes of the files that were received
+	damaged  map[string]damage
+	spoiled  []job.Epoch
 	done     bool
 }
 
@@ -57,7 +63,7 @@ func (d *JobDir) Receive(epoch job.Epoch, pod job.PodIndex, want job.Written) (*
 		return nil, fmt.Errorf("receive epoch %d: %w", epoch, err)
 	}
 	r := &Receiver{
-		want: want, step: d.step, parent: parent, name: podName(int(pod)),
+		want: want, job: d, damaged: map[string]damage{}, step: d.step, parent: parent, name: podName(int(pod)),
 		id:  Identity{Epoch: epoch, Pod: pod},
 		tmp: "." + podName(int(pod)) + ".recv", files: want.Files, got: map[string]bool{},
 	}
@@ -70,7 +76,7 @@ func (d *JobDir) Receive(epoch job.Epoch, pod job.PodIndex, want job.Written) (*
 
 // Modest makes the receiver leave room on the disk for others, as Options.Modest does with
 // Options.Memory. It is called before File.
-func (r *Receiver) Modest(m Memory) { r.modest, r.memory = true, m }
+func (r *Receiver) Modest(m Memory) { r.opts = Options{Modest: true, Memory: m} }
 
 // Direct makes the receiver write past the page cache, as Options.Direct does. It is called before File.
 func (r *Receiver) Direct() { r.direct = true }
@@ -126,23 +132,29 @@ func (r *Receiver) Checked() bool {
 	return !r.linked
 }
 
-// Missing returns the names of files that have not arrived, the manifest first. Ask again after
-// the manifest: it may name more.
+// Missing returns the names of files that have not arrived, the manifest first, and last those that
+// the image can do without. Ask again after the manifest: it may name more.
 func (r *Receiver) Missing() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var out []string
+	var out, last []string
 	for n := range r.files {
-		if !r.got[n] {
+		switch {
+		case r.got[n]:
+		case r.manifest.dispensable(n):
+			last = append(last, n)
+		default:
 			out = append(out, n)
 		}
 	}
+	slices.Sort(last)
 	slices.Sort(out) // ManifestName sorts before every name that parsePart accepts
-	return out
+	return append(out, last...)
 }
 
 // File takes one file from src: exactly the announced bytes, checked while
-// they are written, then synced. A file that fails can be sent again.
+// they are written, then synced. A file that fails can be sent again. One that the image can do without
+// is left out if there is no room for it.
 //
 // Expected errors: fs.ErrNotExist for a name that was not announced,
 // ErrIncomplete before the manifest, ErrCorrupt, those of src and of the file
@@ -174,18 +186,23 @@ func (r *Receiver) File(ctx context.Context, name string, src io.Reader) error {
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = r.place(ctx, m, name)
 	}
+	if noSpace(err) && m.dispensable(name) {
+		return r.omit(name)
+	}
 	if err != nil {
 		return fmt.Errorf("receive %s: %w", name, err)
 	}
 	r.mu.Lock()
-	r.got[name] = true
+	r.got[name], r.written = true, r.written+want.Size
 	if r.manifest == nil {
 		r.manifest, r.files = m, m.written("", want).Files
 	}
 	r.mu.Unlock()
 	if name == ManifestName {
 		r.takePrefetched(ctx, m)
-		r.shareAll(ctx, m)
+		if err := r.shareAll(ctx, m); err != nil {
+			return fmt.Errorf("receive: %w", err)
+		}
 		for _, name := range r.Missing() {
 			r.shareHelper(ctx, m, name)
 		}
@@ -251,13 +268,33 @@ func (r *Receiver) checkPages(ctx context.Context, in *incoming, name string, m 
 // roomBytes is how much is received between checks that there is room for the rest.
 const roomBytes = 4 << 20
 
+// admit refuses the file name, of which done bytes have arrived, unless there is room for all that the image needs.
+// A dispensable one must not take the room of the next epoch either.
+func (r *Receiver) admit(name string, size, done int64) error {
+	r.mu.Lock()
+	m, written, due, all := r.manifest, r.written, size-done, int64(0)
+	for n, f := range r.files {
+		if m.dispensable(n) {
+			continue
+		}
+		if all += f.Size; m != nil && n != name && !r.got[n] {
+			due += f.Size
+		}
+	}
+	r.mu.Unlock()
+	if m.dispensable(name) {
+		return r.job.room.admit(Options{Modest: true, Memory: r.opts.Memory}, 0, 2*(size+max(all, r.epochBytes))-done)
+	}
+	return r.job.room.admit(r.opts, written+done, due)
+}
+
 // take writes exactly size bytes of src to f.
 func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64, src io.Reader) (*incoming, error) {
 	in := &incoming{out: directFile{File: f}}
 	in.out.direct(r.direct && size > travelBytes)
 	err := relayAll(ctx, src, size, func(b []byte) error {
-		if r.modest && in.size%roomBytes == 0 { // other files are written meanwhile
-			if err := room(f, size-in.size, r.memory); err != nil {
+		if r.opts.Modest && in.size%roomBytes == 0 { // other files are written meanwhile
+			if err := r.admit(name, size, in.size); err != nil {
 				return err
 			}
 		}
@@ -280,8 +317,14 @@ func (r *Receiver) take(ctx context.Context, f *os.File, name string, size int64
 //
 // Expected errors: ErrIncomplete, ErrCorrupt, those of the file system.
 func (r *Receiver) Commit() (job.Written, error) {
-	if missing := r.Missing(); len(missing) > 0 {
+	missing := r.Missing()
+	if !r.Sufficient() {
 		return job.Written{}, fmt.Errorf("receive: %w: %d files did not arrive", ErrIncomplete, len(missing))
+	}
+	for _, name := range missing {
+		if err := r.omit(name); err != nil {
+			return job.Written{}, fmt.Errorf("receive: %w", err)
+		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -311,6 +354,7 @@ func (r *Receiver) Commit() (job.Written, error) {
 		return job.Written{}, fmt.Errorf("receive: %w", err)
 	}
 	r.done = true
+	r.healOthers()
 	out.Dir = filepath.Join(r.parent.Name(), r.name)
 	return out, r.close()
 }
@@ -325,13 +369,14 @@ func (r *Receiver) Abort() error {
 		return nil
 	}
 	r.done = true
+	r.healOthers()
 	return errors.Join(removeTree(r.parent, r.tmp, 0, nil), r.close())
 }
 
 func (r *Receiver) close() error {
 	err := errors.Join(r.dir.Close(), r.parent.Close())
 	for _, o := range r.others {
-		err = errors.Join(err, o.Close())
+		err = errors.Join(err, o.dir.Close())
 	}
 	r.others = nil
 	return err

@@ -83,12 +83,13 @@ func TestRoomInMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	asked := 0
-	r := &Receiver{modest: true, memory: func() (int64, int64, error) {
+	r := &Receiver{job: to}
+	r.Modest(func() (int64, int64, error) {
 		if asked++; asked > 1 {
 			return short()
 		}
 		return limit, limit, nil
-	}}
+	})
 	const size = 3 * roomBytes
 	_, err = r.take(t.Context(), f, "part", size, io.LimitReader(rand.Reader, size))
 	refused("received beside another one", to, err)
@@ -121,10 +122,10 @@ func TestSpace(t *testing.T) {
 		if want := (Space{Free: uint64(c.free), Size: size}); err != nil || got != want {
 			t.Errorf("%d bytes left: %+v, %v; want %+v", c.left, got, err, want)
 		}
-		if err := room(s.jobs, c.free, memory); err != nil && c.free > 0 {
+		if err := newGauge(s.jobs).admit(Options{Memory: memory}, 0, c.free); err != nil && c.free > 0 {
 			t.Errorf("%d bytes do not fit: %v", c.free, err)
 		}
-		if err := room(s.jobs, c.free+1, memory); !errors.Is(err, unix.ENOSPC) {
+		if err := newGauge(s.jobs).admit(Options{Memory: memory}, 0, c.free+1); !errors.Is(err, unix.ENOSPC) {
 			t.Errorf("%d bytes fit: %v", c.free+1, err)
 		}
 	}

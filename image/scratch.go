@@ -1,10 +1,6 @@
 package image
 
-import (
-	"fmt"
-
-	"github.com/lampause/lampause/job"
-)
+import "github.com/lampause/lampause/job"
 
 // The contents of all scratch files share one page file, each at the address Place.Data.
 
@@ -16,21 +12,15 @@ func (p *Place) Stored() bool { return p.Object != 0 || p.Data != 0 }
 // Scratch begins the page file of the scratch files, to which about bytes will be written. base holds those
 // of epoch e if that is the Writer's base, and is nil otherwise.
 //
-// Expected errors: ENOSPC, before anything is written; those of Process.
+// Expected errors: ENOSPC or EDQUOT, before anything is written; those of Process.
 func (w *Writer) Scratch(bytes int64, e job.Epoch) (_ *PageWriter, base *PageReader, err error) {
-	all, err := bounds(w.dir, nil)
-	if err != nil {
+	w.plan.due.Add(bytes)
+	if err := w.Fits(0); err != nil {
 		return nil, nil, err
-	}
-	for _, b := range all {
-		if b.free < uint64(bytes) {
-			return nil, nil, fmt.Errorf("%s has %s free: %w", w.parent.Name(), job.SizeText(int64(b.free)), b.full)
-		}
 	}
 	if w.base != nil && w.base.manifest.Epoch == e {
 		base = w.base.Scratch()
 	}
-	w.due.Add(bytes)
 	p, err := w.part(scratchPart(w.id))
 	return p, base, err
 }

@@ -16,6 +16,12 @@ import (
 // files that it can share.
 const maxOthers = 3
 
+// otherImage is the directory of the pod's image at another epoch.
+type otherImage struct {
+	epoch job.Epoch
+	dir   *os.File
+}
+
 // lookAround opens the images that the node has of the same pod at other epochs. It
 // ignores failures: what is not found here is received.
 func (r *Receiver) lookAround(d *JobDir) {
@@ -35,7 +41,7 @@ func (r *Receiver) lookAround(d *JobDir) {
 			continue
 		}
 		if dir, err := openDirBeneath(d.dir, epochName(e.Epoch)+"/"+r.name); err == nil {
-			r.others = append(r.others, dir)
+			r.others = append(r.others, otherImage{e.Epoch, dir})
 		}
 	}
 }
@@ -45,9 +51,15 @@ func apart(a, b job.Epoch) job.Epoch { return max(a, b) - min(a, b) }
 // shareAll links the files that images of other epochs here share with m: those
 // of the same name, size and digest. They were checked when they came. What
 // cannot be shared, for whatever reason, is received.
-func (r *Receiver) shareAll(ctx context.Context, m *Manifest) {
-	for _, dir := range r.others {
-		data, err := readBeneath(dir, ManifestName, maxManifest)
+func (r *Receiver) shareAll(ctx context.Context, m *Manifest) error {
+	var linked []*pageFile
+	defer func() {
+		for _, p := range linked {
+			_ = p.close() // read only
+		}
+	}()
+	for _, o := range r.others {
+		data, err := readBeneath(o.dir, ManifestName, maxManifest)
 		if err != nil {
 			continue
 		}
@@ -57,34 +69,48 @@ func (r *Receiver) shareAll(ctx context.Context, m *Manifest) {
 		}
 		for name, f := range other.Files {
 			r.mu.Lock()
-			got := r.got[name]
+			_, damaged := r.damaged[name]
+			settled := r.got[name] || damaged
 			r.mu.Unlock()
-			if got || m.Files[name] != f || m.Tails[name] != other.Tails[name] || f.SHA256+f.BLAKE3 == "" {
+			if settled || m.Files[name] != f || m.Tails[name] != other.Tails[name] || f.SHA256+f.BLAKE3 == "" {
 				continue
 			}
-			if r.shareOne(ctx, dir, name, m) == nil {
-				r.mu.Lock()
-				r.got[name], r.linked = true, true
-				r.mu.Unlock()
+			p, err := r.shareOne(ctx, o.dir, name, m)
+			if err != nil {
+				r.noteDamage(o.dir, name, err)
+				continue
 			}
+			linked = append(linked, p)
+			r.mu.Lock()
+			r.got[name], r.linked = true, true
+			r.mu.Unlock()
 		}
 	}
+	if !r.rechecks {
+		return nil
+	}
+	return r.recheckShared(ctx, linked)
 }
 
-// shareOne links one file after a check of its header and trailer, or of all of it
-// when an image was damaged here.
-func (r *Receiver) shareOne(ctx context.Context, dir *os.File, name string, m *Manifest) (err error) {
+// shareOne links one file after a check of its header and trailer, and returns it open. It checks all of it
+// when an image was damaged here, or the file was modified after the image in dir was complete.
+func (r *Receiver) shareOne(ctx context.Context, dir *os.File, name string, m *Manifest) (*pageFile, error) {
 	p, err := openListed(dir, name, name, m)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, p.close()) }()
-	if r.careful {
-		if err := p.verify(ctx, 1); err != nil {
-			return err
-		}
+	file, err1 := p.f.Stat()
+	image, err2 := dir.Stat()
+	if err = errors.Join(err1, err2); err == nil && (r.careful || file.ModTime().After(image.ModTime())) {
+		err = p.verify(ctx, 1)
 	}
-	return linkBeneath(dir, r.dir, name, p.f, r.step)
+	if err == nil {
+		err = linkBeneath(dir, r.dir, name, p.f, r.step)
+	}
+	if err != nil {
+		return nil, errors.Join(err, p.close())
+	}
+	return p, nil
 }
 
 // openListed opens the file at path beneath dir as the page file name of a

@@ -42,7 +42,7 @@ func (s *Store) Job(id job.ID) (*JobDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("images of job %d: %w", id, err)
 	}
-	return &JobDir{id: id, dir: d}, nil
+	return newJobDir(id, d), nil
 }
 
 // CreateJob opens the directory of job id, making it if needed for the owner
@@ -59,7 +59,7 @@ func (s *Store) CreateJob(id job.ID, uid, gid int) (*JobDir, error) {
 			return nil, fmt.Errorf("images of job %d: %w", id, errors.Join(err, d.Close()))
 		}
 	}
-	return &JobDir{id: id, dir: d}, nil
+	return newJobDir(id, d), nil
 }
 
 // Jobs lists the jobs that have a directory, ascending.

@@ -2,12 +2,16 @@ package image
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
 
-// Verifier is Reader.Verify for the successive epochs of one pod. It reads a page file that
-// epochs share only once, unless the file is modified. The zero value is ready; it is not safe for concurrent use.
+// Verifier is Reader.Verify for the successive epochs of one pod. Of the page files that it has seen before and
+// that are not modified, it reads only a bounded part, another one at each epoch. The zero value is ready; it is not
+// safe for concurrent use.
 type Verifier struct {
 	intact map[fileVersion]bool
 }
@@ -17,21 +21,40 @@ type fileVersion struct {
 	written int64
 }
 
-// Verify checks the page files of r that the last successful call has not seen.
+// Verify checks the page files of r that the last successful call has not seen, and a part of the others.
 //
 // Expected errors: those of Reader.Verify.
 func (v *Verifier) Verify(ctx context.Context, r *Reader, workers int) error {
+	return v.verify(ctx, r, r.files(), workers)
+}
+
+// VerifyShared is Verify without the files that the epoch of r has just written.
+//
+// Expected errors: as Verify.
+func (v *Verifier) VerifyShared(ctx context.Context, r *Reader, workers int) error {
+	return v.verify(ctx, r, slices.DeleteFunc(r.files(), func(f *pageFile) bool { return f.part.Epoch == r.manifest.Epoch }), workers)
+}
+
+func (v *Verifier) verify(ctx context.Context, r *Reader, files []*pageFile, workers int) error {
 	intact := map[fileVersion]bool{}
-	var unseen []*pageFile
-	for _, f := range r.files() {
+	var seen, unseen []*pageFile
+	for _, f := range files {
 		st, err := f.f.Stat()
 		if err != nil {
 			return err
 		}
 		version := fileVersion{f.tailSum, st.ModTime().UnixNano()}
-		if intact[version] = true; !v.intact[version] {
+		if intact[version] = true; v.intact[version] {
+			seen = append(seen, f)
+		} else {
 			unseen = append(unseen, f)
 		}
+	}
+	for _, err := range recheck(ctx, r.dir, seen, r.manifest.Epoch) {
+		if errors.Is(err, unix.EIO) { // the next epoch would look elsewhere, and share the file again
+			err = fmt.Errorf("%w: %w", ErrCorrupt, err)
+		}
+		return fmt.Errorf("image %s: %w", r.dir.Name(), err)
 	}
 	r.ReadOnce()
 	defer r.ReadAgain()

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -30,10 +29,11 @@ type Writer struct {
 	tmp    string
 	name   string
 	pool   helperPool
+	room   gauge
+	plan   plan
 
-	base *Reader      // image that pages are taken over from; nil for none
-	due  atomic.Int64 // bytes of Reserve that are still to come
-	task *meter.Task  // may be nil
+	base *Reader     // image that pages are taken over from; nil for none
+	task *meter.Task // may be nil
 
 	mu    sync.Mutex
 	files map[string]job.File // also those shared with base
@@ -75,7 +75,7 @@ func newWriter(parent *os.File, name string, id Identity, o Options, step steppe
 		return nil, err
 	}
 	return &Writer{
-		id: id, opts: o, step: step, parent: parent, dir: dir, tmp: tmp, name: name,
+		id: id, opts: o, step: step, parent: parent, dir: dir, tmp: tmp, name: name, room: newGauge(dir),
 		files: map[string]job.File{}, tails: map[string]uint64{}, open: map[string]*PageWriter{},
 	}, nil
 }
@@ -149,6 +149,9 @@ func (w *Writer) Commit(ctx context.Context, m *Manifest) (job.Written, error) {
 
 func (w *Writer) commit(m *Manifest) (job.Written, error) {
 	data, err := encodeManifest(m)
+	if err == nil {
+		err = w.room.admit(w.opts, w.plan.done.Load(), int64(len(data)))
+	}
 	if err != nil {
 		return job.Written{}, err
 	}

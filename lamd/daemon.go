@@ -137,6 +137,9 @@ func runOnce(ctx context.Context, cfg Config, log zerolog.Logger) error {
 	g.Go(func() error { return d.serve(ctx) })
 	g.Go(func() error { return d.node.Run(ctx) })
 	g.Go(func() error { return d.images.Sweep(ctx, d.sched.State) })
+	g.Go(func() error {
+		return d.images.WatchRoom(ctx, d.sched.State, d.leader)
+	})
 	g.Go(func() error { return d.stores.Beat(ctx) })
 	g.Go(func() error { d.watchHealth(ctx); return nil })
 	g.Go(func() error { return logfile.Bound(ctx, log) })
@@ -292,6 +295,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 	tcp := http.NewServeMux()
 	d.node.Routes(tcp)
 	d.images.Routes(tcp)
+	d.stores.Routes(tcp)
 	d.relay.Routes(tcp)
 	d.lead.Routes(tcp)
 	d.quorum.Routes(tcp)

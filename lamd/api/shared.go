@@ -42,10 +42,19 @@ func (a *API) saved(r *http.Request, dir string, how conduct.VerbKind) (control.
 		done = control.Checkpointed{Epoch: ans.Epoch, Bytes: ans.Bytes, StallMS: ans.StallMS}
 	}
 	done.Dir = dir
-	if done.Stored, err = a.cfg.Images.Save(r.Context(), j.ID, done.Epoch, dir); err != nil {
+	save := a.cfg.Images.Save
+	if s, ok := a.cfg.Images.(lastSaver); ok && (how == conduct.VerbSave || j.State.Final()) {
+		save = s.SaveLast
+	}
+	if done.Stored, err = save(r.Context(), j.ID, done.Epoch, dir); err != nil {
 		return done, apierror.New(orInternal(apierror.CodeOf(err)), "epoch %d is on the nodes, and not in %s: %w", done.Epoch, dir, err)
 	}
 	return done, nil
+}
+
+// lastSaver is Images that treat the checkpoint of a job that does not run on differently.
+type lastSaver interface {
+	SaveLast(ctx context.Context, id job.ID, epoch job.Epoch, dir string) (int64, error)
 }
 
 func orInternal(c apierror.Code) apierror.Code {

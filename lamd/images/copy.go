@@ -27,9 +27,8 @@ const checkMax = 20 * time.Second
 //
 // Expected errors: those of this node's store. If no holder could supply the image, the
 // reply says so.
-func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyReply, error) {
+func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (out nodeapi.CopyReply, _ error) {
 	ctx = k.Board.Attach(ctx, meter.Subject{Job: r.Job, Pod: r.Pod, Epoch: r.Epoch})
-	var out nodeapi.CopyReply
 	unlock, err := k.copying.Lock(ctx, imageKey{r.Job, r.Epoch, r.Pod})
 	if err != nil {
 		return out, fmt.Errorf("copy image: %w", err)
@@ -48,7 +47,9 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 	}
 	if !r.Urgent {
 		recv.Modest(k.Memory)
+		recv.Recheck() // a recovery reads all
 	}
+	defer func() { out.Spoiled = recv.Spoiled() }()
 	recv.Use(prefetched)
 	if !r.Urgent && k.bypassCache() {
 		recv.Direct()
@@ -58,20 +59,26 @@ func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyR
 		if from == k.self {
 			continue
 		}
-		if err := k.fetch(ctx, recv, from, r); err != nil {
-			var disk *image.DiskError
-			if errors.As(dir.Explain(err), &disk) { // a fault of the local disk: another holder would not help
-				err = errors.Join(err, recv.Abort())
-				k.log.Warn().Err(err).Uint64("job", uint64(r.Job)).Uint64("epoch", uint64(r.Epoch)).Int("pod", int(r.Pod)).Msg("image not received")
-				out.Full, out.Failed = apierror.FullDisk(disk), disk.Error()
-				return out, nil
-			}
-			errs = append(errs, fmt.Errorf("from %s: %w", from, err))
-			if k.askDamaged(ctx, from, r, err) {
-				out.Damaged = append(out.Damaged, from)
-			}
+		err := k.fetch(ctx, recv, from, r)
+		if err == nil {
+			break
+		}
+		if recv.Sufficient() { // another holder may have the rest
 			continue
 		}
+		var disk *image.DiskError
+		if errors.As(dir.Explain(err), &disk) { // a fault of the local disk: another holder would not help
+			err = errors.Join(err, recv.Abort())
+			k.log.Warn().Err(err).Uint64("job", uint64(r.Job)).Uint64("epoch", uint64(r.Epoch)).Int("pod", int(r.Pod)).Msg("image not received")
+			out.Full, out.Failed = apierror.FullDisk(disk), disk.Error()
+			return out, nil
+		}
+		errs = append(errs, fmt.Errorf("from %s: %w", from, err))
+		if k.askDamaged(ctx, from, r, err) {
+			out.Damaged = append(out.Damaged, from)
+		}
+	}
+	if recv.Sufficient() && ctx.Err() == nil {
 		if _, err := recv.Commit(); err != nil {
 			return out, fmt.Errorf("copy image: %w", errors.Join(err, recv.Abort()))
 		}
@@ -142,6 +149,7 @@ func (k *Keeper) Check(ctx context.Context, r nodeapi.CheckRequest) (nodeapi.Che
 	case ctx.Err() != nil:
 		return nodeapi.CheckReply{}, fmt.Errorf("check image: %w", context.Cause(ctx))
 	case image.IsDamage(err):
+		_ = dir.Suspect(r.Epoch, r.Pod) // the image may be gone
 		return nodeapi.CheckReply{Damaged: err.Error()}, nil
 	}
 	return nodeapi.CheckReply{}, err
@@ -163,7 +171,16 @@ func checkImage(ctx context.Context, dir *image.JobDir, r nodeapi.CheckRequest) 
 	return err
 }
 
+// readImage reads an image once, and again without damaged files that it can do without.
 func readImage(ctx context.Context, dir *image.JobDir, r nodeapi.CheckRequest) error {
+	err := verifyImage(ctx, dir, r)
+	if image.IsDamage(err) && dir.DropDamagedHelpers(ctx, r.Epoch, r.Pod) {
+		return verifyImage(ctx, dir, r)
+	}
+	return err
+}
+
+func verifyImage(ctx context.Context, dir *image.JobDir, r nodeapi.CheckRequest) error {
 	rd, err := dir.Open(r.Epoch, r.Pod)
 	if err != nil {
 		return fmt.Errorf("check image: %w", err)

@@ -1,7 +1,8 @@
 // Package images keeps the images of pods that a node holds. Other nodes and the
 // leader ask for them over the node API: to take one from another node (copy.go), to
 // read one again, to seal an epoch that the log committed, to drop what is not needed
-// any more (serve.go). What a node missed is swept (sweep.go). Shared directories are
+// any more (serve.go). What a node missed is swept (sweep.go), and superseded
+// epochs go early when room is short (room.go). Shared directories are
 // read and written by processes that run as the job's owner (shared.go, owner.go).
 //
 // A job is restarted from the images in the stores of all nodes together (Stores,
@@ -62,6 +63,7 @@ type Keeper struct {
 	dropping sync.Mutex              // held while images are deleted
 
 	prefetched prefetches
+	sealed     chan struct{} // capacity 1: an epoch was sealed
 }
 
 // imageKey names a pod's image.
@@ -80,7 +82,7 @@ func Open(self job.NodeID, stateDir string, peers Peers, log zerolog.Logger) (*K
 	if err != nil {
 		return nil, err
 	}
-	k := &Keeper{self: self, dir: filepath.Join(stateDir, "jobs"), store: store, peers: peers, log: log}
+	k := &Keeper{self: self, dir: filepath.Join(stateDir, "jobs"), store: store, peers: peers, log: log, sealed: make(chan struct{}, 1)}
 	k.owner = k.asOwner
 	return k, nil
 }

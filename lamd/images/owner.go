@@ -90,7 +90,7 @@ func serveOwner(ctx context.Context, r nodeapi.SharedRequest, out io.Writer) err
 	}
 	reply, err := inShared(ctx, dir, r)
 	if stop(); err != nil {
-		return err
+		return explainShared(dir, err)
 	}
 	return json.NewEncoder(out).Encode(reply)
 }
@@ -160,6 +160,9 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 	case nodeapi.SharedClaim:
 		out.FS = fileSystem(r.Dir)
 		out.Epochs, err = enter(dir, r)
+		out.Tight = dir.Fits(r.Size, sharedOptions(&r)) != nil
+	case nodeapi.SharedFits:
+		err = dir.Fits(r.Size, sharedOptions(&r))
 	case nodeapi.SharedBeat:
 		out.Taken, err = beat(r.Dir, r.Life, r.Next, r.Keep)
 		if apierror.FullDisk(err) { // the job has to run on: its newest checkpoint there is enough
@@ -167,15 +170,20 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 				out.Taken, err = beat(r.Dir, r.Life, r.Next, r.Keep)
 			}
 		}
+		if err == nil && !out.Taken && r.Next == "" {
+			_ = makeRoom(dir, r.Keep, r.Size) // the next beat tries again
+		}
 	case nodeapi.SharedTake:
 		err = take(ctx, r.Dir, r.Former, r.Of, r.Life)
-	case nodeapi.SharedSave:
+	case nodeapi.SharedSave, nodeapi.SharedLacks:
 		var from *image.JobDir
 		if from, err = image.OpenJob(r.Images, r.Job); err != nil {
 			return out, err
 		}
 		defer func() { _ = from.Close() }()
-		if out.Bytes, err = from.CopyTo(ctx, dir, r.Epoch, r.Pod, r.Written); err == nil {
+		if r.Op == nodeapi.SharedLacks {
+			out.Bytes, err = from.Lacking(dir, r.Epoch, r.Pod)
+		} else if out.Bytes, err = from.Copy(ctx, dir, r.Epoch, r.Pod, r.Written, image.CopyOptions{Options: sharedOptions(&r), Epoch: r.Size}); err == nil {
 			err = journal.Keep(r.Files, r.Dir)
 		}
 	case nodeapi.SharedSeal:
@@ -203,6 +211,9 @@ func enter(dir *image.JobDir, r nodeapi.SharedRequest) ([]job.Epoch, error) {
 		}
 	}
 	if err := own(r); err != nil {
+		return nil, err
+	}
+	if err := makeRoom(dir, r.Keep, r.Size); err != nil {
 		return nil, err
 	}
 	all, err := tidy(dir, r.Keep)
@@ -248,7 +259,7 @@ func seal(dir *image.JobDir, r nodeapi.SharedRequest) error {
 	if err := dir.MarkCommitted(*r.Commit); err != nil {
 		return err
 	}
-	_ = removeBut(dir, r.Keep) // the next one tries again
+	_ = errors.Join(removeBut(dir, r.Keep), makeRoom(dir, r.Keep, r.Size)) // the next one tries again
 	return nil
 }
 
@@ -306,13 +317,7 @@ func newestOnly(dir *image.JobDir, of []job.Epoch) error {
 	if err != nil || len(there) == 0 {
 		return err
 	}
-	all, err := dir.Epochs()
-	for _, e := range all {
-		if e.Epoch < there[len(there)-1] {
-			err = errors.Join(err, dir.Remove(e.Epoch))
-		}
-	}
-	return err
+	return dir.RemoveBefore(there[len(there)-1])
 }
 
 // whole lists those of the given epochs that are committed, ascending.

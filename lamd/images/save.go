@@ -26,21 +26,31 @@ type saving struct {
 	nodes  []job.NodeID                  // that hold images of it
 	held   map[job.NodeID][]job.PodIndex // ... and which
 	before []job.Epoch                   // what the directory had
+	last   bool                          // the job does not run on
+	tight  bool                          // the directory may have no room for it
 	sealed bool                          // as far as is known, other clusters may restart it
 }
 
 // Save stores a committed epoch of a job in a shared directory as well, and then removes
 // all older ones there but one. It returns how many bytes were written; the rest was there
-// already. After a failure the directory is as before.
+// already. After a failure the directory is as before, unless its superseded epoch had to make room.
 //
 // Expected errors: *apierror.Error, naming node and cause.
 func (s *Stores) Save(ctx context.Context, id job.ID, epoch job.Epoch, dir string) (int64, error) {
+	return s.save(ctx, id, epoch, &saving{Stores: s, dir: dir})
+}
+
+// SaveLast is Save for a job that does not run on. Its epoch may take the room that others leave to the job.
+func (s *Stores) SaveLast(ctx context.Context, id job.ID, epoch job.Epoch, dir string) (int64, error) {
+	return s.save(ctx, id, epoch, &saving{Stores: s, dir: dir, last: true})
+}
+
+func (s *Stores) save(ctx context.Context, id job.ID, epoch job.Epoch, v *saving) (int64, error) {
 	unlock, err := s.busy.Lock(ctx, id)
 	if err != nil {
 		return 0, err
 	}
 	defer unlock()
-	v := &saving{Stores: s, dir: dir}
 	if v.job = s.State().Jobs[id]; v.job != nil {
 		v.e = v.job.Find(epoch)
 	}
@@ -84,7 +94,7 @@ func (v *saving) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.before = has.Epochs
+	v.before, v.tight = has.Epochs, has.Tight
 	v.beats.claimed(term, lifeOf(v.job), at)
 	return v.note(ctx, func(is *scheduler.Shared) *scheduler.Shared {
 		return &scheduler.Shared{Dir: v.dir, FS: has.FS, Epochs: append(v.still(is, v.before), v.e.Epoch), Storing: v.e.Epoch, Term: term}
@@ -93,8 +103,13 @@ func (v *saving) claim(ctx context.Context) error {
 
 // run returns how much was written.
 func (v *saving) run(ctx context.Context) (bytes int64, err error) {
+	if v.tight {
+		if err := v.fits(ctx); err != nil {
+			return 0, err
+		}
+	}
 	v.tellNodes(ctx)
-	if bytes, err = v.images(ctx); err != nil {
+	if bytes, err = v.eachImage(ctx, nodeapi.SharedSave); err != nil {
 		return 0, err
 	}
 	v.sealed = true
@@ -168,6 +183,7 @@ func (v *saving) note(ctx context.Context, change func(is *scheduler.Shared) *sc
 func (v *saving) request(op nodeapi.SharedOp) nodeapi.SharedRequest {
 	r := sharedRequest(op, v.dir, v.job)
 	r.Epoch, r.Files = v.e.Epoch, journal.Config{Dirs: v.job.Spec.FilesDirs, Key: v.job.Spec.FilesKey}
+	r.Size, r.Last = sizeOf(v.e), v.last
 	return r
 }
 
@@ -197,13 +213,14 @@ func (v *saving) tellNodes(ctx context.Context) {
 	})
 }
 
-// images has each image written by a node that holds it, all at once.
-func (v *saving) images(ctx context.Context) (bytes int64, err error) {
+// eachImage has op done for each image by a node that holds it, all at once, and adds up the bytes.
+func (v *saving) eachImage(ctx context.Context, op nodeapi.SharedOp) (bytes int64, err error) {
 	wrote, errs := make([]int64, len(v.e.Images)), make([]error, len(v.e.Images))
 	nodeapi.AtMost(askAtOnce, len(v.e.Images), func(i int) {
 		im := &v.e.Images[i]
-		r := v.request(nodeapi.SharedSave)
+		r := v.request(op)
 		r.Pod, r.Written = im.Pod, im.Written
+		r.Size = min(r.Size, v.e.Bytes) // the images count the copy of a helper once each
 		var out nodeapi.SharedReply
 		out, errs[i] = v.do(ctx, im.Holders, job.SharedMax(im.Written.Size()), r)
 		wrote[i] = out.Bytes

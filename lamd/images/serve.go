@@ -24,6 +24,10 @@ func (k *Keeper) Seal(_ context.Context, r nodeapi.SealRequest) error {
 		return err
 	}
 	defer func() { _ = dir.Close() }()
+	select {
+	case k.sealed <- struct{}{}:
+	default:
+	}
 	return dir.MarkCommitted(r.Commit)
 }
 

@@ -162,7 +162,7 @@ func copyDone(d conduct.Done, r nodeapi.CopyRequest, out nodeapi.CopyReply) cond
 	if d.Failure != nil {
 		return d
 	}
-	d.Damaged = out.Damaged
+	d.Damaged, d.Spoiled = out.Damaged, out.Spoiled
 	switch {
 	case out.Hopeless(r):
 		d.Failure = &apierror.Error{Code: apierror.NoCopy, Text: out.Failed}

@@ -65,6 +65,8 @@ type CopyReply struct {
 	Failed string `json:"failed,omitempty"`
 	// Full says that this node has no room for it.
 	Full bool `json:"full,omitempty"`
+	// Spoiled are other epochs whose image of the pod this node has found damaged, and no longer holds.
+	Spoiled []job.Epoch `json:"spoiled,omitempty"`
 }
 
 // Hopeless reports whether the copy failed because no node has it.

@@ -14,6 +14,8 @@ type SharedOp string
 // The ops.
 const (
 	SharedClaim SharedOp = "claim" // make it the directory of the job's checkpoints, unless it is another's, and keep those in Keep that are whole
+	SharedLacks SharedOp = "lacks" // tell how much a save would copy at least
+	SharedFits  SharedOp = "fits"  // refuse unless there is room for Size
 	SharedSave  SharedOp = "save"  // copy the image of a pod there
 	SharedSeal  SharedOp = "seal"  // commit an epoch, then remove all but those in Keep
 	SharedLook  SharedOp = "look"  // list what is there
@@ -51,6 +53,8 @@ type SharedRequest struct {
 	Keep    []job.Epoch   `json:"keep,omitempty"`   // what the job can go on from there, as far as the log knows: as Life
 	FS      string        `json:"on,omitempty"`     // scheduler.Shared.FS
 	Digests bool          `json:"digests,omitempty"`
+	Size    int64         `json:"size,omitempty"` // bytes of an epoch: claim, fits, save, seal, beat
+	Last    bool          `json:"last,omitempty"` // image.Options.Last: claim, fits, save
 
 	Files  journal.Config `json:"files,omitzero"`   // claim, save: the journals by which the job's files are rolled back
 	Images string         `json:"images,omitempty"` // where this node has the images of the job; it says so itself
@@ -60,8 +64,9 @@ type SharedRequest struct {
 type SharedReply struct {
 	Epochs  []job.Epoch `json:"epochs,omitempty"`  // claim: those that are whole, ascending
 	Held    []HeldEpoch `json:"held,omitempty"`    // look: the same, with what is known of them
-	Bytes   int64       `json:"bytes,omitempty"`   // save: how much was copied; the rest was there
+	Bytes   int64       `json:"bytes,omitempty"`   // save: how much was copied; the rest was there. lacks: how much would be
 	Damaged string      `json:"damaged,omitempty"` // check: "" for an intact image
 	Taken   bool        `json:"taken,omitempty"`   // beat: another life began
+	Tight   bool        `json:"tight,omitempty"`   // claim: there is no room for Size
 	FS      string      `json:"on,omitempty"`      // claim, look: scheduler.Shared.FS
 }

@@ -121,6 +121,9 @@ func (c *conductor) replicate(r *checkpoint, im *imageCopies) {
 		im.copying = append(im.copying, copying{to: to, begun: c.l.now})
 		c.copyTo(r.scope, r.epoch, im.pod, im.holders[:1], to, im.written, false, func(d Done) {
 			im.copying = slices.DeleteFunc(im.copying, func(cp copying) bool { return cp.to == to })
+			for _, e := range d.Spoiled {
+				c.damaged(e, im.pod, []job.NodeID{to})
+			}
 			if d.Failure == nil {
 				im.holders = append(im.holders, to)
 			} else {

@@ -58,7 +58,7 @@ func layers() []struct {
 		{"internal/apierror", []string{"job"}, "what errors are called at the wire"},
 		{"internal/podapi", []string{"job", "internal/apierror"}, "types and client of a protocol"},
 		{"internal/control", []string{"job", "internal/apierror", "internal/kernel"}, "types and client of a protocol"},
-		{"image", []string{"job", "internal/host/statefile", "internal/kernel/arch", "internal/kernel/filesys", "internal/kernel/procfs"}, "format and store"},
+		{"image", []string{"journal/quota", "job", "internal/host/statefile", "internal/kernel/arch", "internal/kernel/filesys", "internal/kernel/procfs"}, "format and store"},
 		{"internal/proc", []string{"job", "image", "internal/kernel"}, "one process"},
 		{"internal/sigtrace", []string{"internal/kernel", "internal/proc", "internal/rankenv"}, "the tracer in an init"},
 		{"internal/stream", []string{"job", "image", "internal/kernel", "internal/proc"}, "byte streams"},

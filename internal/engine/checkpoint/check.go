@@ -26,7 +26,7 @@ type Candidate struct {
 	Images *image.JobDir
 	Epoch  job.Epoch
 	Pod    job.PodIndex
-	// Urgent leaves out the reading of the pages, for a checkpoint that races the end of its batch job.
+	// Urgent leaves out the reading of the new pages, for a checkpoint that races the end of its batch job.
 	Urgent bool
 	// Accept runs the caller's own checks of a restart.
 	Accept func(*image.Reader) error
@@ -69,7 +69,9 @@ func (c Candidate) check(ctx context.Context, pages *image.Verifier) error {
 		return err
 	}
 	err = errors.Join(migrate.Check(r.Manifest()), c.Accept(r))
-	if err == nil && !c.Urgent {
+	if err == nil && c.Urgent {
+		err = pages.VerifyShared(ctx, r, checkWorkers)
+	} else if err == nil {
 		err = pages.Verify(ctx, r, checkWorkers)
 	}
 	return errors.Join(err, r.Close())

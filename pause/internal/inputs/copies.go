@@ -52,6 +52,24 @@ func chooseCopies(list []*inputFile, started time.Time, tight bool) (kept []*inp
 	return kept
 }
 
+// haveRoom reports whether those of the copies that the base lacks fit beside the rest of the image.
+func haveRoom(kept []*inputFile, w *image.Writer) bool {
+	if len(kept) == 0 {
+		return true
+	}
+	var bytes int64
+	old := map[uint64]bool{}
+	for _, in := range w.BaseInputs() {
+		old[in.Sum] = old[in.Sum] || in.Copy != 0
+	}
+	for _, in := range kept {
+		if !old[in.Sum] {
+			bytes += in.Size
+		}
+	}
+	return bytes == 0 || w.Fits(bytes) == nil
+}
+
 // writeCopies puts the contents of inputs into an image. Those that its base has are shared, not written again.
 func writeCopies(ctx context.Context, root string, kept []*inputFile, w *image.Writer) (err error) {
 	if len(kept) == 0 {

@@ -148,7 +148,13 @@ func (x *Cache) Record(ctx context.Context, root string, m *image.Manifest, w *i
 	x.mu.Lock()
 	x.known = next
 	x.mu.Unlock()
-	err := writeCopies(ctx, root, chooseCopies(list, x.Started, tight || x.ImagesInMemory), w)
+	kept := chooseCopies(list, x.Started, tight || x.ImagesInMemory)
+	if !haveRoom(kept, w) {
+		if kept = chooseCopies(list, x.Started, true); !haveRoom(kept, w) {
+			kept = nil
+		}
+	}
+	err := writeCopies(ctx, root, kept, w)
 	for _, in := range list {
 		m.Inputs = append(m.Inputs, in.Input)
 	}

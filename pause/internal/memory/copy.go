@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/lampause/lampause/image"
@@ -55,6 +56,15 @@ func (c *Copy) Bytes() int64 { return kernel.Total(c.Ranges()) }
 // Each hands all kept pages to fn, in pieces, from several goroutines. data is valid until fn returns.
 func (c *Copy) Each(ctx context.Context, workers int, fn func(addr uint64, data []byte) error) error {
 	return c.pages.each(ctx, workers, nil, fn)
+}
+
+// EachBut hands the kept pages that are not in same to fn, one piece at a time.
+func (c *Copy) EachBut(ctx context.Context, same []kernel.Range, fn func(data []byte) error) error {
+	left := kernel.Subtract(c.Ranges(), kernel.Joined(slices.Clone(same)))
+	if len(left) == 0 {
+		return nil
+	}
+	return c.pages.each(ctx, 1, left, func(_ uint64, data []byte) error { return fn(data) })
 }
 
 // inRAM returns the pages if they are in a buffer, and nil otherwise.

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"context"
 	"slices"
 
 	"github.com/lampause/lampause/internal/kernel"
@@ -52,6 +53,21 @@ func (inc *Increment) bytes(snap *Snapshot) (sum int64) {
 		sum += o.Pages.Bytes() - kernel.Total(inc.objects[i+1])
 	}
 	return sum
+}
+
+// eachChanged passes the memory that bytes counts to see.
+func (inc *Increment) eachChanged(ctx context.Context, snap *Snapshot, see func([]byte) error) error {
+	for _, c := range snap.Procs {
+		if err := c.Pages.EachBut(ctx, inc.same[c.PID], see); err != nil {
+			return err
+		}
+	}
+	for i, o := range snap.Objects {
+		if err := o.Pages.EachBut(ctx, inc.objects[i+1], see); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Shares reports whether any memory is unchanged.

@@ -40,7 +40,7 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 		}
 		err = errors.Join(err, release())
 	}()
-	if err := w.Reserve(inc.bytes(s)); err != nil {
+	if err := w.Plan(inc.bytes(s), func(see func([]byte) error) error { return inc.eachChanged(ctx, s, see) }); err != nil {
 		return job.Written{}, err
 	}
 	ctx, task := meter.Begin(ctx, meter.Write, inc.bytes(s))

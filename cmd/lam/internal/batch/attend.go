@@ -71,6 +71,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 	defer func() { err = errors.Join(err, c.program.Close(), c.images.Close()) }()
 	defer forget()
 	defer now.end()
+	defer c.room.stop()
 	defer c.follow(ctx, false)
 	if err := c.System.Prepare(ctx); err != nil {
 		c.Say("the job may not be run again when its time is over: " + err.Error())
@@ -78,6 +79,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 	c.ask(ctx)
 	for err = c.heard(ctx, c.early); ; {
 		if errors.Is(err, errCancelled) {
+			c.room.stop()
 			return c.cancelled(ctx, end, now.end())
 		}
 		if errors.Is(err, errTerminated) {
@@ -102,6 +104,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 				}
 			}
 			now.end()
+			c.room.stop()
 			c.recordResults(ctx)
 			return c.over(ctx, e)
 		case s := <-c.Signals:
@@ -309,21 +312,22 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 // what did not change.
 const kept = 2
 
-var numbers = regexp.MustCompile(`[0-9]+`)
+var numbers = regexp.MustCompile(`[0-9]+(\.[0-9])?([kMGT]?B)?`)
 
 // judge records the result of a checkpoint and reports whether it succeeded.
 func (c *carrier) judge(r saved) bool {
 	if r.err != nil {
 		why := numbers.ReplaceAllString(r.err.Error(), "")
 		c.wanted = c.wanted || r.wanted
-		if c.fails++; why != c.told && !errors.Is(r.err, errSuspended) && !errors.Is(r.err, unix.ESRCH) { // ESRCH: the program has ended, as Wait will report
-			c.told = why
+		known := why == c.told || c.full && isFull(r.err)
+		if c.fails++; !known && !errors.Is(r.err, errSuspended) && !errors.Is(r.err, unix.ESRCH) { // ESRCH: the program has ended, as Wait will report
+			c.told, c.full = why, c.full || isFull(r.err)
 			c.Say("not checkpointed: " + r.err.Error())
 		}
 		return false
 	}
 	if !r.extra {
-		c.fails, c.told, c.took = 0, "", r.Took
+		c.fails, c.told, c.full, c.took = 0, "", false, r.Took
 	}
 	c.exact = r.last
 	c.backlog.saved(r.Saved)
@@ -346,8 +350,12 @@ func (c *carrier) judge(r saved) bool {
 	if r.Files.Key != "" {
 		c.step.Record.Files = r.Files
 	}
+	c.room.stop()
 	if err := errors.Join(c.step.Keep(kept), c.step.Save(), journal.ReleaseStart(c.step.Record.Files)); err != nil {
 		c.Say("old checkpoints stay: " + err.Error())
+	}
+	if !r.last && !c.Cluster { // the leader of a cluster watches
+		c.room.start(c.images, r.Epoch)
 	}
 	return true
 }

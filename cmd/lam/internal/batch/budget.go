@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 )
 
@@ -18,9 +17,7 @@ func checkBudget(path string, from, to int64) error {
 	if to <= max(from, smallCopy) {
 		return nil
 	}
-	var st unix.Statfs_t
-	known := unix.Statfs(filepath.Dir(path), &st) == nil && st.Blocks > 0
-	if known && to > int64(st.Bavail)*st.Bsize-(to-from) { //nolint:gosec // a number of blocks
+	if space, err := image.SpaceAt(filepath.Dir(path)); err == nil && space.Size > 0 && to > int64(space.Free)-(to-from) { //nolint:gosec // a size of a disk
 		return errNoRoom(path, to)
 	}
 	return nil

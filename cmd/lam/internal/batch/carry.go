@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"os/exec"
 	"slices"
@@ -85,6 +86,7 @@ func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 	}
 	defer unwatch()
 	defer c.holdTraps()()
+	defer c.room.stop()
 	status, err := c.carry(ctx)
 	if err = c.conclude(ctx, status, err); c.step != nil {
 		if err == nil {
@@ -231,6 +233,7 @@ type carrier struct {
 	covers  []Mount
 	moved   MovedDirs // for a restart
 	backlog backlog
+	room    roomWatch
 
 	start    time.Time     // of the program in this run
 	earlier  time.Duration // how long it ran in earlier runs
@@ -269,6 +272,7 @@ type carrier struct {
 	exact    bool   // the last checkpoint has ended the program
 
 	unrestored bool // the engine failed to restart it
+	full       bool // the user was told that checkpoints do not fit
 	slow       bool // the user was told that checkpoints outlast the grace time
 	unproven   bool // Preflight awaits its checkpoint
 }
@@ -314,6 +318,9 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	if c.images, err = c.step.Images(); err != nil {
 		return err
 	}
+	if !c.Cluster {
+		_ = c.step.Keep(math.MaxInt) // what a killed run has half written takes the program's room; judge tries again
+	}
 	run := Run{Node: nodeName(), Began: time.Now()}
 	if late := c.step.Record.Late; late != nil && late.Whole {
 		err = c.passOn(ctx)
@@ -323,6 +330,9 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	}
 	if err != nil {
 		return err
+	}
+	if run.From > 0 && !c.Cluster {
+		c.room.start(c.images, run.From)
 	}
 	c.start = time.Now()
 	c.began = c.start

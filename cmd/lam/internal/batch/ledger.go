@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -439,9 +440,9 @@ func (s *Step) Keep(n int) error {
 	for _, e := range all {
 		if !keep[e.Epoch] {
 			err = errors.Join(err, d.Remove(e.Epoch))
-			delete(s.Record.Marks, e.Epoch)
 		}
 	}
+	maps.DeleteFunc(s.Record.Marks, func(e job.Epoch, _ Mark) bool { return !keep[e] })
 	return errors.Join(err, d.Close())
 }
 

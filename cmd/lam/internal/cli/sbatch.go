@@ -54,7 +54,8 @@ func newSbatch(a *App) *cobra.Command {
 			if o.spares > 0 { // otherwise Slurm ends the job with its first node
 				c.Options = append([]string{"--no-kill"}, c.Options...)
 			}
-			s := script.Submission{Command: c, Stdin: a.Stdin, Stdout: a.Stdout, Stderr: a.Stderr}
+			s := script.Submission{Command: c, Stdin: a.Stdin, Stdout: a.Stdout, Stderr: a.Stderr, Dir: o.dir}
+			s.Warn = func(text string) { a.note("%s", text) }
 			if s.Lam, err = os.Executable(); err != nil {
 				return err
 			}

@@ -20,8 +20,10 @@ type Submission struct {
 	Command
 	Settings       Settings
 	Lam            string // path of lam, on the nodes as well
+	Dir            string // of the checkpoints; empty: the default
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	Warn           func(text string)
 }
 
 // SiteFlag reports whether the help of sbatch lists an option without a value, as plugins add them. It asks
@@ -128,6 +130,9 @@ func (s *Submission) seal(text string) (string, error) {
 	}
 	if hetJob.MatchString(text) {
 		return "", errHeterogeneous
+	}
+	if warning := s.roomWarning(text); warning != "" {
+		s.Warn(warning)
 	}
 	first, err := firstLineFor(s.Lam, ProtectCommand)
 	text, _, _ = unseal(text) // it may come from "scontrol write batch_script"

@@ -128,6 +128,8 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if err != nil {
 		if is, jerr := r.client.Job(ctx, w.ID); r.exited.Load() || jerr == nil && is.Own {
 			err = fmt.Errorf("%w: %w", err, unix.ESRCH)
+		} else if apierror.CodeOf(err) == apierror.NoSpace {
+			err = fullError{err}
 		}
 		return s, err
 	}
@@ -158,6 +160,14 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	}
 	return s, r.Close()
 }
+
+// fullError is a lack of room in the directory of the checkpoints.
+type fullError struct{ error }
+
+// Error completes the cluster's advice to choose another directory.
+func (e fullError) Error() string { return e.error.Error() + " with --lam-dir" }
+
+func (e fullError) Unwrap() []error { return []error{e.error, unix.ENOSPC} }
 
 // postponeMax bounds the wait of a checkpoint for a recovery, and postponeBy is how often it asks.
 const postponeMax, postponeBy = time.Minute, 200 * time.Millisecond

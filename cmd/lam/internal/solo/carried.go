@@ -117,6 +117,14 @@ func hear(a batch.Around) (r *wishes.Requests, name string, err error) {
 
 // Check implements batch.Engine.
 func (Engine) Check(ctx context.Context, images *image.JobDir, e job.Epoch) error {
+	err := verifyImage(ctx, images, e)
+	if image.IsDamage(err) && images.DropDamagedHelpers(ctx, e, 0) {
+		return verifyImage(ctx, images, e)
+	}
+	return err
+}
+
+func verifyImage(ctx context.Context, images *image.JobDir, e job.Epoch) error {
 	img, err := images.Open(e, 0)
 	if err != nil {
 		return err
@@ -298,7 +306,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	}
 	defer func() { c.tried = k.Epoch }()
 	if err := k.Take(ctx, c.pod, images, c.outsiders(), image.Options{Direct: true}); err != nil {
-		if k.Preflight && lasting(err) {
+		if err = images.ExplainFull(err, "--lam-dir"); k.Preflight && lasting(err) {
 			err = batch.PreflightError{Cause: err}
 		}
 		return batch.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))

@@ -82,7 +82,7 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 		return err
 	}
 	if err := c.Take(ctx, pod, d, extra, o); err != nil {
-		return nil, err
+		return nil, d.ExplainFull(err, "--out")
 	}
 	if err := way.Prune(); err != nil {
 		c.Notes = append(c.Notes, "old journals of files stay: "+err.Error())
@@ -154,7 +154,7 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 		return err
 	}
 	begin := time.Now()
-	o.Memory = pause.Memory
+	o.Modest, o.Last, o.Memory = true, c.Kill, pause.Memory
 	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state, CPUs: allotted})
 	c.WriteMS = msSince(begin)
 	ends := c.Kill || c.Stop
