@@ -50,6 +50,7 @@ type Config struct {
 
 	health health.Check // of this node
 
+	polled    job.PolledLimit
 	hangGrace time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
 
 	// Peers are the nodes of the cluster as known at boot, this one included.

@@ -2,6 +2,7 @@ package lamd
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -118,6 +119,9 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.DurationVar(&cfg.health.Timeout, "health-timeout", nodeapi.HealthTimeout, "a health check that takes longer is killed, and has failed")
 	fs.DurationVar(&cfg.Orphan, "orphan", lease.Orphan, "how long pods stand still without their cluster before they end")
 	fs.DurationVar(&cfg.hangGrace, "hang-grace", 0, "how long another daemon may be stopped before its node counts as dead (default: a few seconds)")
+	fs.Func("polled-memory", "the memory limit that a batch system enforces on this node by polling, as `JSON`; set by lam", func(text string) error {
+		return json.Unmarshal([]byte(text), &cfg.polled)
+	})
 	fs.StringVar(&speed, "tcp", "", "what TCP does between the hosts, such as \""+job.Speed{LatencyUS: 12, Mbits: 9400}.String()+"\"; for people who ask")
 	fs.TextVar(&cfg.Metrics, "metrics", netip.AddrPort{}, "IP:PORT at which a Prometheus server gets /metrics, as does everybody who reaches it")
 	fs.Uint64Var(&boot, "boot", 1, "boot number of the node")

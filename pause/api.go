@@ -106,6 +106,9 @@ type Config struct {
 	// half of the memory that is available when a checkpoint begins.
 	Budget int64
 
+	// Polled is a limit of the batch system that copies and forks have to respect, like that of a control group.
+	Polled job.PolledLimit
+
 	// Backing says whether memory is copied in the stall or, from a fork, after it; empty means
 	// BackingAuto. Where there is no room for a copy, the image serves as the copy.
 	Backing Backing

@@ -3,6 +3,7 @@ package pause
 import (
 	"fmt"
 
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 )
 
@@ -45,3 +46,8 @@ func ParseBacking(name string) (Backing, error) {
 func Memory() (left, size int64, err error) {
 	return memory.ForImages()
 }
+
+// MemoryWithin is Memory for more processes, which count against a polled limit too.
+//
+// Expected errors: as Memory.
+func MemoryWithin(l job.PolledLimit) (left, size int64, err error) { return memory.ForProcesses(l) }

@@ -8,7 +8,8 @@ import (
 
 // brake keeps the ranks of a job from running out of memory while an image is written from a frozen
 // copy of them: each page that they write meanwhile exists twice. When little memory is left, they
-// linger until the image has caught up.
+// linger until the image has caught up. Where they cannot, and a polled limit would end them with their forks, the
+// epoch is given up.
 type brake struct {
 	cancel context.CancelFunc
 	stand  func(standing bool) bool
@@ -21,7 +22,7 @@ const brakeEvery = 10 * time.Millisecond // how often a brake polls
 // epoch that is written already gets none. Precondition: the ranks are frozen.
 func (p *Pod) startBrake() (stand bool) {
 	snap := p.tentative
-	if p.cfg.Lingered == nil || p.state.Written || snap.brake != nil {
+	if p.cfg.Lingered == nil && !p.cfg.Polled.IsSet() || p.state.Written || snap.brake != nil {
 		return false
 	}
 	b := &brake{}
@@ -56,12 +57,25 @@ func (p *Pod) applyBrake(ctx context.Context, b *brake) {
 	switch {
 	case !stand:
 		err = p.endLinger(ctx)
+	case p.cfg.Lingered == nil:
+		p.dropForks()
 	case !p.lingers():
 		err = errors.Join(p.tree.FreezeEach(ctx), p.linger())
 	}
 	if err != nil {
 		p.cfg.Log.Warn().Err(err).Msg("ranks not held, or not let go")
 	}
+}
+
+// dropForks gives up the tentative epoch. The next ones are written while the ranks stand. p.mu is held.
+func (p *Pod) dropForks() {
+	snap := p.tentative
+	for _, cancel := range snap.writes {
+		cancel(gaveWay())
+	}
+	snap.brake.release()
+	snap.Memory.LetGo(true)
+	p.thrift.gaveWay(snap.epoch)
 }
 
 // release stops the brake; it does not resume the ranks. b may be nil. Pod.mu is held.

@@ -13,12 +13,14 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/cli"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/lamdmain"
 )
 
 func main() { os.Exit(run()) }
 
 func run() int {
+	kernel.TrimProgramLater()
 	if step.Handles(os.Args) {
 		return step.Main(context.Background(), os.Args)
 	}

@@ -10,7 +10,11 @@ import (
 	"context"
 	"os"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/lamdmain"
 )
 
-func main() { os.Exit(lamdmain.Main(context.Background(), os.Args)) }
+func main() {
+	kernel.TrimProgramLater()
+	os.Exit(lamdmain.Main(context.Background(), os.Args))
+}

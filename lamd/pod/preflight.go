@@ -67,7 +67,7 @@ func (s *supervisor) checkImage(ctx context.Context, e job.Epoch, w *job.Written
 	if err != nil || !s.spec.Spec.Preflight || s.kept.Load() != nil {
 		return err
 	}
-	err = engine.Trial(ctx, w.Dir, s.owner.UID, s.owner.GID)
+	err = engine.TrialWithin(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled)
 	s.log.Info().Err(err).Uint64("epoch", uint64(e)).Msg("trial restore")
 	if errors.Is(err, trial.ErrSkipped) {
 		w.Stay.Notes = append(slices.Clip(w.Stay.Notes), err.Error())

@@ -37,9 +37,10 @@ var ErrSkipped = errors.New("--preflight: the checkpoint was checked, but not re
 
 // Request describes a trial.
 type Request struct {
-	Command []string // the arguments with which our own executable calls Main
-	Image   string   `json:"-"` // the directory of one pod's image
-	Own     []string // as in pause.Config
+	Command []string        // the arguments with which our own executable calls Main
+	Image   string          `json:"-"` // the directory of one pod's image
+	Own     []string        // as in pause.Config
+	Polled  job.PolledLimit `json:"-"` // likewise
 	// Pod is set by the supervisor of a pod, to the user and group that its ranks see.
 	Pod *sandbox.Owner
 }
@@ -87,7 +88,7 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 		return v, errors.New("a container needs the real files, which a trial must not touch")
 	}
 	need := memoryNeeded(img)
-	free, _, err := pause.Memory()
+	free, _, err := pause.MemoryWithin(o.Polled)
 	if err != nil {
 		return v, err
 	}

@@ -29,7 +29,12 @@ func (e *Engine) Check(ctx context.Context, epoch job.Epoch, accept func(extra [
 //
 // Expected errors: those of trial.Run.
 func Trial(ctx context.Context, dir string, uid, gid int) error {
-	return trial.Run(ctx, trial.Request{Command: []string{trial.Command}, Image: dir, Own: []string{private}, Pod: &sandbox.Owner{UID: uid, GID: gid}})
+	return TrialWithin(ctx, dir, uid, gid, job.PolledLimit{})
+}
+
+// TrialWithin is Trial under a polled limit of memory.
+func TrialWithin(ctx context.Context, dir string, uid, gid int, l job.PolledLimit) error {
+	return trial.Run(ctx, trial.Request{Command: []string{trial.Command}, Image: dir, Own: []string{private}, Polled: l, Pod: &sandbox.Owner{UID: uid, GID: gid}})
 }
 
 // check asks for every descriptor that a restore would ask for.

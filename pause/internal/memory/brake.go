@@ -25,7 +25,11 @@ func (s *Epoch) Brake() (stand func(standing bool) bool, first bool) {
 		return sum
 	}
 	threads := min(max(1, g.threads), runtime.NumCPU(), growers)
+	g.gauge.polled.forget() // the forks are new
 	z := squeeze{begin: g.available(pids...), burst: int64(float64(threads) * doubling * brakeLate.Seconds())}
+	if !g.Options.MayLinger { // under a polled limit, which has counted the second versions already
+		return func(bool) bool { return forked() > 0 && z.stand(false, g.available(pids...), 0) }, false
+	}
 	return func(standing bool) bool { return z.stand(standing, g.available(pids...), forked()) }, z.stand(false, z.begin, forked())
 }
 

@@ -109,6 +109,9 @@ func (s *Epoch) keep(ctx context.Context, q *space, c *Copy, m *ramCopy, wanted 
 	if s.pool.Options.Backing != backingCopy {
 		room = s.pool.room() / int64(len(s.procs))
 	}
+	if l := s.pool.Options.Polled; l.Virtual > 0 || l.IsSet() && room < present { // it would count a tight fork in full
+		room = 0
+	}
 	if cost := q.afterFork.Swap(0); cost > 0 {
 		q.habits.after = time.Duration(cost)
 	}

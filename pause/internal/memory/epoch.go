@@ -66,10 +66,7 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.copies, s.copyCtx = errgroup.WithContext(ctx)
 	g.fixLimit(true)
-	s.room = noLimit // the brake enforces the limit
-	if !g.Options.MayLinger {
-		s.room = g.room()
-	}
+	s.room = s.forkRoom(lean)
 	return done, nil
 }
 

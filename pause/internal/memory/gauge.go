@@ -12,7 +12,8 @@ import (
 // every time, but mounts, memberships and limits only once in gaugeKeeps. Safe for concurrent use.
 type gauge struct {
 	fs.FS
-	share atomic.Pointer[share] // set while a capture shares the memory with others
+	polled polled
+	share  atomic.Pointer[share] // set while a capture shares the memory with others
 
 	mu    sync.Mutex // guards below
 	since time.Time
@@ -29,7 +30,7 @@ type reading struct {
 const gaugeKeeps = time.Second
 
 // available returns how many more bytes can be allocated before the kernel swaps or kills a process:
-// the minimum of what the machine has left and what the control groups' limits leave to us and to pids, whose
+// the minimum of what the machine has left and what a polled limit and those of control groups leave to us and to pids, whose
 // groups are charged for their copy-on-write pages. It returns 0 if that cannot be determined.
 func (g *gauge) available(pids ...int) int64 {
 	limit, err := tightest(g, pids, false)
@@ -40,11 +41,12 @@ func (g *gauge) available(pids ...int) int64 {
 	if err != nil {
 		return 0
 	}
-	return g.share.Load().of(max(0, limit.left))
+	return g.share.Load().of(max(0, g.polled.within(limit, false).left))
 }
 
 // forget has the next look read all files.
 func (g *gauge) forget() {
+	g.polled.forget()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.kept = nil

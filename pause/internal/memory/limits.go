@@ -13,11 +13,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/job"
 )
 
 // ForImages is pause.Memory.
-func ForImages() (left, size int64, err error) {
+func ForImages() (left, size int64, err error) { return ForProcesses(job.PolledLimit{}) }
+
+// ForProcesses is pause.MemoryWithin.
+func ForProcesses(l job.PolledLimit) (left, size int64, err error) {
 	limit, err := tightest(os.DirFS("/"), nil, false)
+	limit = (&polled{PolledLimit: l}).within(limit, false)
 	return max(0, limit.left-min(limit.size/8, headroom)), limit.size, err
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -23,6 +24,7 @@ type Options struct {
 	Budget         int64
 	ImagesInMemory bool
 	NoTracking     bool
+	Polled         job.PolledLimit
 	Workers        int
 	Log            zerolog.Logger
 
@@ -51,7 +53,7 @@ type Pool struct {
 
 // NewPool returns an empty pool for the processes of t.
 func NewPool(t *tree.Tree, o Options) *Pool {
-	g := &Pool{Options: o, tree: t, available: o.Available, gauge: &gauge{FS: o.FS}, spaces: map[*tree.Process]*space{}}
+	g := &Pool{Options: o, tree: t, available: o.Available, gauge: &gauge{FS: o.FS, polled: polled{PolledLimit: o.Polled}}, spaces: map[*tree.Process]*space{}}
 	if o.FS == nil {
 		g.gauge.FS = os.DirFS("/")
 	}

@@ -58,7 +58,8 @@ func (g *Pool) reserve(snap *Epoch) (done func(), err error) {
 	}
 	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.tree.PIDs()))
 	// Where the limits cannot be read, the gauge allows no copy.
-	if limit, err := tightest(g.gauge, nil, true); err == nil && limit.left+g.InUse() < need {
+	limit, err := tightest(g.gauge, nil, true)
+	if limit = g.gauge.polled.within(limit, true); err == nil && limit.left+g.InUse() < need {
 		return nil, &tree.Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(
 			"too little memory is left for a checkpoint: it needs %s, and %s of %s are free; ask for more memory",
 			job.SizeText(need), job.SizeText(max(0, limit.left)), job.SizeText(limit.size))}}

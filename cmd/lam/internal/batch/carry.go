@@ -420,7 +420,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	if err == nil {
 		c.cover()
 		c.configureSteps(ctx)
-		around := c.around()
+		around := c.around(ctx)
 		around.Covered, around.Preflight = c.keepStart, c.Preflight
 		c.unproven = c.Preflight && !c.Cluster // a cluster takes that checkpoint by itself
 		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
@@ -446,7 +446,7 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	}
 	var notes []job.Note
 	var err error
-	around := c.around()
+	around := c.around(ctx)
 	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.moved
 	around.Exact, around.OldPrograms = c.step.Record.exact(e), c.OldPrograms
 	c.resumeAppended(&mark, around.Exact)
@@ -476,10 +476,11 @@ func (r *Record) exact(e job.Epoch) bool {
 	return r.Marks[e].Last && !slices.ContainsFunc(r.Runs, func(run Run) bool { return run.From >= e })
 }
 
-func (c *carrier) around() Around {
+func (c *carrier) around(ctx context.Context) Around {
 	return Around{
 		Stdio: c.streams.program, Inherited: c.streams.inherited.program, Covers: c.covers, Script: c.Script != nil,
 		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Scratch: c.step.Record.Scratch.Scope, Step: c.step.Dir, OnConflict: c.OnConflict,
+		Polled: polledLimit(ctx, c.System, c.Say),
 	}
 }
 

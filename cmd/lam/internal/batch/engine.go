@@ -67,6 +67,8 @@ type Around struct {
 	// OnConflict and OldPrograms are as in Config.
 	OnConflict  job.OnConflict
 	OldPrograms []string
+	// Polled is the job's limit of memory, if the batch system polls it.
+	Polled job.PolledLimit
 	// Preflight asks Engine.Start for a trial restore of the first checkpoint; see PreflightError.
 	Preflight bool
 }

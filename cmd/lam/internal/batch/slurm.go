@@ -21,6 +21,7 @@ import (
 type Slurm struct {
 	getenv func(string) string
 	run    asker
+	config string        // once it is known
 	grace  time.Duration // KillWait, once it is known
 	until  string        // end of the grace period after a preemption, as Slurm has it
 
@@ -131,8 +132,13 @@ func (s *Slurm) Nodes(ctx context.Context) (string, error) {
 	return r["NodeList"], err
 }
 
-// Config returns the output of "scontrol show config".
-func (s *Slurm) Config(ctx context.Context) (string, error) { return s.control(ctx, "show", "config") }
+// Config returns the output of "scontrol show config". It asks until it has had an answer.
+func (s *Slurm) Config(ctx context.Context) (_ string, err error) {
+	if s.config == "" {
+		s.config, err = s.control(ctx, "show", "config")
+	}
+	return s.config, err
+}
 
 // Prepare implements System. Many sites run a job again only if it was submitted with
 // --requeue. Its owner can still set that, but not once the job is being ended.

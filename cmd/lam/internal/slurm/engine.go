@@ -105,7 +105,9 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
 		n.a.Note("%s", warning)
 	}
-	cluster, err := hosts.Hold(ctx, n.On, n.heir(ctx, a.Step))
+	on := n.On
+	on.Daemon = slices.Concat(on.Daemon, polledArgs(a.Polled, len(on.Hosts)))
+	cluster, err := hosts.Hold(ctx, on, n.heir(ctx, a.Step))
 	if err != nil {
 		return nil, err
 	}

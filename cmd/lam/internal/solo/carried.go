@@ -45,6 +45,7 @@ type carried struct {
 	changed    []string  // as in job.StartDir
 	given      []pause.External
 	durable    []string // as in pause.Config
+	polled     job.PolledLimit
 	checker    checkpoint.Checker
 	preflight  bool      // as in batch.Around
 	tried      job.Epoch // the last one
@@ -195,7 +196,7 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch
 
 // newCarried makes the pod of a program that does not run yet.
 func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a batch.Around) (*carried, error) {
-	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight}
+	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight, polled: a.Polled}
 	if len(a.Moved) > 0 {
 		files.Root = procfs.Root(n.PID())
 	}
@@ -222,7 +223,7 @@ func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker
 }
 
 func (c *carried) outsiders() Outsiders {
-	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch}
+	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled}
 }
 
 // Wait implements batch.Program. Processes that still read the program's output may finish.

@@ -27,6 +27,7 @@ type Outsiders struct {
 	unattended bool
 	durable    []string         // as in pause.Config
 	scratch    *scratch.Tracker // as in pause.Config
+	polled     job.PolledLimit  // as in pause.Config
 }
 
 // extraName returns the name in an image of the external descriptor num.

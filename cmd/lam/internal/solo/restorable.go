@@ -33,7 +33,7 @@ func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.Jo
 		},
 	})
 	if err == nil && c.Preflight {
-		err = trial.Run(ctx, trial.Request{Command: []string{"proc", trial.Command}, Image: w.Dir, Own: c.own})
+		err = trial.Run(ctx, trial.Request{Command: []string{"proc", trial.Command}, Image: w.Dir, Own: c.own, Polled: extra.polled})
 		if c.Rebuilt = err == nil; errors.Is(err, trial.ErrSkipped) {
 			notes, err = append(notes, err.Error()), nil
 		}
