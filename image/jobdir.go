@@ -37,16 +37,9 @@ func newJobDir(id job.ID, dir *os.File) *JobDir {
 //
 // Expected errors: those of the file system.
 func OpenJob(path string, id job.ID) (*JobDir, error) {
-	d, err := os.Open(path)
+	d, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0) //nolint:gosec // the caller's choice
 	if err != nil {
 		return nil, fmt.Errorf("images of job %d: %w", id, err)
-	}
-	st, err := d.Stat()
-	if err == nil && !st.IsDir() {
-		err = fmt.Errorf("%s: %w", path, unix.ENOTDIR)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("images of job %d: %w", id, errors.Join(err, d.Close()))
 	}
 	return newJobDir(id, d), nil
 }

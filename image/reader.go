@@ -67,7 +67,7 @@ func (s *Summary) Close() error { return s.dir.Close() }
 //
 // Expected errors: fs.ErrNotExist, ErrCorrupt, ErrIncomplete, those of reading.
 func OpenAt(path string) (*Reader, error) {
-	dir, err := os.Open(path)
+	dir, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0) //nolint:gosec // the caller's choice
 	if err != nil {
 		return nil, fmt.Errorf("image: %w", err)
 	}

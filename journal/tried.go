@@ -68,7 +68,7 @@ func remember(name, text string) error {
 }
 
 func saysTried(dir, kind string) bool {
-	text, err := os.ReadFile(filepath.Join(dir, tried)) //nolint:gosec // decides on a warning alone
+	text, err := statefile.Read(filepath.Join(dir, tried), statefile.Small)
 	return err == nil && strings.HasPrefix(string(text), kind+" ")
 }
 

@@ -1,10 +1,11 @@
 package mpirun
 
 import (
-	"os"
+	"bytes"
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
@@ -51,10 +52,10 @@ func programsIn(text string) (args []string) {
 // launcherCanRead reports whether an app file has only the spaces and line ends that
 // hydra and Open MPI know. They would make the others part of an argument.
 func launcherCanRead(path string) bool {
-	text, err := usertext.ReadFile(path, maxAppFile)
+	raw, err := statefile.Read(path, maxAppFile) // a pipe has been read already
 	if err != nil {
 		return false
 	}
-	raw, err := os.ReadFile(path)
+	text, err := usertext.Read(bytes.NewReader(raw), maxAppFile)
 	return err == nil && string(raw) == text && !strings.Contains(text, "\u00a0")
 }

@@ -286,7 +286,7 @@ func claim(dir, key string) error {
 
 // known makes sure that dir is the shared directory of a job; "" stands for any.
 func known(dir, key string) error {
-	has, err := os.ReadFile(filepath.Join(dir, keyName))
+	has, err := statefile.Read(filepath.Join(dir, keyName), statefile.Small)
 	if err == nil {
 		err = keyFormat.Check(filepath.Join(dir, keyName), has)
 	}

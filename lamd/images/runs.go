@@ -56,7 +56,7 @@ const (
 
 // runs returns what is noted in dir.
 func runs(dir string) (running, error) {
-	f, err := os.Open(filepath.Join(dir, runsName))
+	f, err := statefile.Open(filepath.Join(dir, runsName), os.O_RDONLY, statefile.Small)
 	if errors.Is(err, fs.ErrNotExist) {
 		return running{Next: ended}, nil
 	}
@@ -114,7 +114,7 @@ func (r running) taken(life string) (bool, error) {
 // It returns what running.taken does. It writes in place, as clients of a file server see
 // that soonest, and only into the file that it has read, because take replaces the file.
 func beat(dir, life, next string, epochs []job.Epoch) (taken bool, err error) {
-	f, err := os.OpenFile(filepath.Join(dir, runsName), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := statefile.Open(filepath.Join(dir, runsName), os.O_RDWR|os.O_CREATE, statefile.Small)
 	if err != nil {
 		return false, err
 	}

@@ -163,7 +163,7 @@ func clearStale(ctx context.Context, d paths.Dirs) (dead *Cluster, err error) {
 //
 // Expected errors: fs.ErrNotExist; statefile.ErrNewer; one for content that is not ours.
 func readCluster(d paths.Dirs) (*Cluster, error) {
-	raw, err := os.ReadFile(d.ClusterFile())
+	raw, err := statefile.Read(d.ClusterFile(), statefile.Large)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ const BootFormat Format = 1
 //
 // Expected errors: ErrNewer, a damaged file, those of the file system.
 func (b Boot) Last() (job.Boot, error) {
-	text, err := os.ReadFile(string(b))
+	text, err := Read(string(b), Small)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}

@@ -93,9 +93,9 @@ func (f Format) Unmarshal(name string, data []byte, v any) error {
 	return nil
 }
 
-// Load is Unmarshal for the file at path. It also returns the errors of os.ReadFile.
+// Load is Unmarshal for the file at path. It also returns the errors of Read.
 func (f Format) Load(path string, v any) error {
-	data, err := os.ReadFile(path)
+	data, err := Read(path, Large)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 // Exit codes of a job that Grid Engine acts on. Source: FORBID_RESCHEDULE and FORBID_APPERROR in sge_conf(5).
@@ -56,7 +58,7 @@ func detectGridEngine(ctx context.Context, d *described) System {
 
 // readAssignments reads the NAME=VALUE lines of a file; none if it cannot be read.
 func readAssignments(path string) map[string]string {
-	text, _ := os.ReadFile(path)
+	text, _ := statefile.Read(path, statefile.Small)
 	values := map[string]string{}
 	for line := range strings.Lines(string(text)) {
 		if name, value, ok := strings.Cut(line, "="); ok {
@@ -150,7 +152,7 @@ func (g *gridEngine) Outlook(ctx context.Context) (Outlook, error) {
 	}
 	limit := g.limit
 	if limit == 0 {
-		script, _ := os.ReadFile(g.config["script_file"]) // then it names no limit
+		script, _ := statefile.Read(g.config["script_file"], statefile.Large) // then it names no limit
 		if limit = shortestLimit(strings.Join(gridDirective.FindAllString(string(script), -1), "\n")); limit == Unlimited {
 			return o, cmp.Or(unknown, errors.New("qstat does not list the job as running"))
 		}

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 // The next run may empty the job's output and then end before it calls lam, as with mkdir under set -e. So a notice
@@ -43,7 +45,7 @@ func (r *Record) removeNotice() {
 		return
 	}
 	for _, path := range []string{r.Notice, filepath.Join(r.Program.Dir, filepath.Base(r.Notice))} {
-		if text, _ := os.ReadFile(path); strings.HasPrefix(string(text), noticeStart) {
+		if text, _ := statefile.Read(path, statefile.Large); strings.HasPrefix(string(text), noticeStart) {
 			_ = os.Remove(path)
 		}
 	}

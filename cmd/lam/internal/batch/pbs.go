@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -42,7 +43,7 @@ func detectPBS(_ context.Context, d *described) System {
 	if d.getenv("PBS_ENVIRONMENT") != "PBS_BATCH" || d.getenv("PBS_JOBID") == "" || leader == 0 {
 		return nil
 	}
-	nodes, _ := os.ReadFile(d.getenv("PBS_NODEFILE")) // only for a warning
+	nodes, _ := statefile.Read(d.getenv("PBS_NODEFILE"), statefile.Large) // only for a warning
 	p := &pbs{id: d.getenv("PBS_JOBID"), started: startOf(leader), terminated: make(chan os.Signal, 1)}
 	p.detected = detected{d, Rules{Leader: leader, nodes: len(slices.Compact(slices.Sorted(strings.FieldsSeq(string(nodes)))))}}
 	if p.env, _ = procfs.Environ(leader); !slices.Contains(p.env, "PBS_JOBID="+p.id) {

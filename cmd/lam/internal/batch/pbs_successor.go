@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -109,7 +110,7 @@ func (p *pbs) operands(attrs map[string]string) (words []string, script string, 
 		if filepath.Ext(path) != ".SC" {
 			continue
 		}
-		if text, err := os.ReadFile(path); err == nil {
+		if text, err := statefile.Read(path, statefile.Large); err == nil {
 			return []string{path}, string(text), nil
 		}
 	}

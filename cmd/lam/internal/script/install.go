@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 // Names in the directory of Install.
@@ -32,10 +34,10 @@ func (s *Script) Install(dir string, resumes bool) (argv []string, covers []batc
 		path = stored // the spool copy is elsewhere in the next run
 	}
 	if !resumes {
-		err = errors.Join(store(stored, s.text),
+		err = errors.Join(s.storeText(stored),
 			store(filepath.Join(dir, environmentName), strings.Join(os.Environ(), "\x00")),
 			store(filepath.Join(dir, pathsName), s.Settings.Submitted+"\x00"+s.Settings.Path))
-	} else if old, err := os.ReadFile(stored); err == nil && !slices.Equal(commands(string(old)), commands(s.text)) {
+	} else if same, err := s.sameCommands(stored); err == nil && !same {
 		return nil, nil, fmt.Errorf("the checkpoint is of a script with other commands: submit those of %s to resume, or start a job without LAM_BATCH_JOB", stored)
 	}
 	if err == nil && s.Getenv("SLURM_JOB_ID") != "" {
@@ -49,11 +51,27 @@ func commands(text string) []string {
 	return slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return isComment(line) || callsProtect.MatchString(line) })
 }
 
+// storeText stores the script. Its beginning is enough unless it runs from there.
+func (s *Script) storeText(path string) error {
+	if s.whole || !s.IsJob() {
+		return store(path, s.text)
+	}
+	f, err := os.Open(s.path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(storeFrom(path, f), f.Close())
+}
+
 // store writes a file durably, unless it has that content: a checkpoint may refer to it.
 func store(path, content string) error {
-	if old, err := os.ReadFile(path); err == nil && string(old) == content {
+	if old, err := statefile.Read(path, int64(len(content))); err == nil && string(old) == content {
 		return nil
 	}
+	return storeFrom(path, strings.NewReader(content))
+}
+
+func storeFrom(path string, content io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -61,7 +79,7 @@ func store(path, content string) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString(content)
+	_, err = io.Copy(f, content)
 	return errors.Join(err, f.Sync(), f.Close())
 }
 

@@ -25,6 +25,7 @@ type Script struct {
 	path        string
 	args        []string
 	text        string
+	whole       bool // else text is only the beginning
 	sealed      bool
 	dir         string // of Install
 }
@@ -38,10 +39,15 @@ func Open(argv []string) (*Script, error) {
 	if at < 0 {
 		return nil, fmt.Errorf("found no script in the command %q", strings.Join(argv, " "))
 	}
-	text, err := os.ReadFile(argv[at])
-	s := &Script{interpreter: argv[:at], path: argv[at], args: argv[at+1:]}
-	s.text, s.Settings, s.sealed = unseal(string(text))
-	return s, err
+	text, whole, err := readHead(argv[at])
+	if err != nil {
+		return nil, err
+	}
+	s := &Script{interpreter: argv[:at], path: argv[at], args: argv[at+1:], text: text, whole: whole}
+	if whole {
+		s.text, s.Settings, s.sealed = unseal(text)
+	}
+	return s, s.checkHead()
 }
 
 // isText reports whether path is a regular file that can be read, and no binary program.

@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/internal/host/statefile"
 )
 
 // StandIn runs in the place of the Slurm command argv[0]. srun and sbcast become lam's own. The others are
@@ -37,7 +38,7 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 	}
 	dir := os.Getenv(dirVariable)
 	if dir == "" {
-		text, err := os.ReadFile(path)
+		text, err := statefile.Read(path, statefile.Small)
 		if err != nil {
 			return err
 		}

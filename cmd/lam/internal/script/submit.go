@@ -69,15 +69,19 @@ func (s *Submission) Run(ctx context.Context) error {
 		return s.submitInput(ctx)
 	}
 	path := findScript(s.Script[0])
-	text, err := os.ReadFile(path)
+	f, err := os.Open(path)
 	if err != nil { // for sbatch's own message and exit code, without the risk of an unprotected job
 		return cmp.Or(s.sbatch(ctx, nil, "--test-only", "--", s.Script[0]), fmt.Errorf("read %s: %w", s.Script[0], err))
+	}
+	text, err := readSubmittedFile(f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
 	}
 	if s.Settings.Path = path; !filepath.IsAbs(path) {
 		wd, _ := syscall.Getwd() // sbatch fails without one
 		s.Settings.Path = wd + "/" + path
 	}
-	return s.submitAs(ctx, filepath.Base(path), string(text), s.Script[1:]...)
+	return s.submitAs(ctx, filepath.Base(path), text, s.Script[1:]...)
 }
 
 // submitInput submits the standard input. sbatch starts first, so that a wrong option is reported without
@@ -92,8 +96,8 @@ func (s *Submission) submitInput(ctx context.Context) error {
 	defer cancel(nil)
 	go func() { // if sbatch ends first, so does this process
 		defer w.Close()
-		text, err := io.ReadAll(s.Stdin)
-		sealed, serr := s.seal(string(text))
+		text, err := readSubmitted(s.Stdin, "the standard input")
+		sealed, serr := s.seal(text)
 		if err = cmp.Or(err, serr); err != nil {
 			cancel(err)
 			return
