@@ -49,9 +49,15 @@
 // chain at a restore.
 //
 // The price: a file that is damaged on a disk is damaged for all epochs on that
-// node that link it. The checks of each epoch find and name it before anything is
-// restored. Other nodes have inodes of their own, from which SetAside and Receive heal
-// the image. After SetAside a file is read and checked before it is linked.
+// node that link it. So each new epoch reads a bounded part of the files that it shares
+// (recheck.go), and all of one that was modified. A receiver replaces what fails, in
+// all its epochs (heal.go); a writer's caller writes all memory again. Damage that is
+// still there is found before anything is restored. Other nodes have inodes of their own,
+// from which SetAside and Receive heal the image.
+//
+// # Room
+//
+// Every writer and receiver asks a gauge (room.go) before and while it writes.
 //
 // # Checks
 //

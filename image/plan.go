@@ -72,11 +72,9 @@ func (w *Writer) Fits(more int64) error {
 	return w.room.admit(w.opts, w.plan.done.Load(), more+max(0, w.plan.due.Load()))
 }
 
-// admit counts a write of bytes, unless there is no room for it and for what follows. unwritten bytes were
-// admitted before, and may not show in the free room yet.
+// admit counts a write of bytes, unless there is no room for it and for what follows. unwritten bytes may not show
+// in the free room yet; those that were announced have been counted by every call before.
 func (w *Writer) admit(bytes, unwritten int64) error {
-	w.plan.due.Add(-bytes)
-	err := w.room.admit(w.opts, w.plan.done.Load()-unwritten, bytes+unwritten+max(0, w.plan.due.Load()))
-	w.plan.done.Add(bytes)
-	return err
+	due := w.plan.due.Add(-bytes)
+	return w.room.admit(w.opts, w.plan.done.Add(bytes)-bytes, bytes+max(due, min(unwritten, -due)))
 }

@@ -50,8 +50,9 @@ type Config struct {
 
 	health health.Check // of this node
 
-	polled    job.PolledLimit
-	hangGrace time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
+	keepSuperseded bool
+	polled         job.PolledLimit
+	hangGrace      time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
 
 	// Peers are the nodes of the cluster as known at boot, this one included.
 	// They are where gossip starts, and the first three or five of them are

@@ -232,6 +232,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 	})
 	d.stores = &images.Stores{
 		Self: d.cfg.Node, Nodes: d.alive, Peers: d.peers, Log: component(d.log, "images"), State: d.sched.State, Apply: d.lead.Apply, Term: d.lead.Term, Lull: &d.lull,
+		KeepSuperseded: d.cfg.keepSuperseded,
 	}
 	d.quorum = quorum.New(quorum.Config{
 		Self: d.cfg.Node, Raft: d.sched, Leads: d.lead.Leads, Absent: d.member.Absent, Peers: d.peers, Led: &d.led, Log: d.log,

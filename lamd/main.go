@@ -119,6 +119,7 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.DurationVar(&cfg.health.Timeout, "health-timeout", nodeapi.HealthTimeout, "a health check that takes longer is killed, and has failed")
 	fs.DurationVar(&cfg.Orphan, "orphan", lease.Orphan, "how long pods stand still without their cluster before they end")
 	fs.DurationVar(&cfg.hangGrace, "hang-grace", 0, "how long another daemon may be stopped before its node counts as dead (default: a few seconds)")
+	fs.BoolVar(&cfg.keepSuperseded, "keep-superseded", false, "leave it to the client to remove the older checkpoint from a shared directory that is short of room; set by lam")
 	fs.Func("polled-memory", "the memory limit that a batch system enforces on this node by polling, as `JSON`; set by lam", func(text string) error {
 		return json.Unmarshal([]byte(text), &cfg.polled)
 	})

@@ -37,6 +37,10 @@ type Stores struct {
 	Apply func(context.Context, scheduler.Command) error
 	Term  func() (uint64, bool)
 	Lull  *lull.Lull
+	// KeepSuperseded says that the older epoch of a shared directory stays when room is short. A batch job cannot
+	// resume from the newer one before it has stored its own records.
+	KeepSuperseded bool
+
 	busy  keylock.Locks[job.ID]
 	beats beats
 }

@@ -260,9 +260,7 @@ func sharedRequest(op nodeapi.SharedOp, dir string, j *scheduler.Job) nodeapi.Sh
 	s := &j.Spec
 	r := nodeapi.SharedRequest{
 		Op: op, Dir: dir, Owner: nodeapi.Owner{UID: s.UID, GID: s.GID, Groups: s.Groups}, Key: j.Key, Life: j.Life, Job: j.ID,
-	}
-	if j.Recovery == nil { // else it may need an older epoch
-		r.Size = sizeOf(j.Newest())
+		Size: sizeOf(j.Newest()), Yield: j.Recovery == nil, // a recovery may need an older epoch
 	}
 	if in := j.Shared; in != nil && in.Dir == dir {
 		r.Keep, r.FS = in.Epochs, in.FS

@@ -171,7 +171,7 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 			}
 		}
 		if err == nil && !out.Taken && r.Next == "" {
-			_ = makeRoom(dir, r.Keep, r.Size) // the next beat tries again
+			_ = makeRoom(dir, &r) // the next beat tries again
 		}
 	case nodeapi.SharedTake:
 		err = take(ctx, r.Dir, r.Former, r.Of, r.Life)
@@ -213,7 +213,7 @@ func enter(dir *image.JobDir, r nodeapi.SharedRequest) ([]job.Epoch, error) {
 	if err := own(r); err != nil {
 		return nil, err
 	}
-	if err := makeRoom(dir, r.Keep, r.Size); err != nil {
+	if err := makeRoom(dir, &r); err != nil {
 		return nil, err
 	}
 	all, err := tidy(dir, r.Keep)
@@ -259,7 +259,7 @@ func seal(dir *image.JobDir, r nodeapi.SharedRequest) error {
 	if err := dir.MarkCommitted(*r.Commit); err != nil {
 		return err
 	}
-	_ = errors.Join(removeBut(dir, r.Keep), makeRoom(dir, r.Keep, r.Size)) // the next one tries again
+	_ = errors.Join(removeBut(dir, r.Keep), makeRoom(dir, &r)) // the next one tries again
 	return nil
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/wait"
-	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -111,11 +110,10 @@ func explainShared(dir *image.JobDir, err error) error {
 	return err
 }
 
-// makeRoom removes the epochs before the newest complete one of keep, if room is short for epochs of size bytes.
-// With size 0 all stay.
-func makeRoom(dir *image.JobDir, keep []job.Epoch, size int64) error {
-	if len(keep) < 2 || size == 0 || !dir.Crowded(size, nil) {
+// makeRoom removes the superseded epochs of a shared directory that is short of room, if the request allows it.
+func makeRoom(dir *image.JobDir, r *nodeapi.SharedRequest) error {
+	if !r.Yield || len(r.Keep) < 2 || !dir.Crowded(r.Size, nil) {
 		return nil
 	}
-	return newestOnly(dir, keep)
+	return newestOnly(dir, r.Keep)
 }

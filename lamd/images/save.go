@@ -282,6 +282,7 @@ func (s *Stores) do(ctx context.Context, nodes []job.NodeID, limit time.Duration
 func (s *Stores) doAt(ctx context.Context, n job.NodeID, limit time.Duration, r nodeapi.SharedRequest) (out nodeapi.SharedReply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	r.Yield = r.Yield && !s.KeepSuperseded
 	err = s.Peers.Call(ctx, n, http.MethodPost, "/v1/node/shared", r, &out)
 	return out, err
 }

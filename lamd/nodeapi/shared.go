@@ -53,8 +53,9 @@ type SharedRequest struct {
 	Keep    []job.Epoch   `json:"keep,omitempty"`   // what the job can go on from there, as far as the log knows: as Life
 	FS      string        `json:"on,omitempty"`     // scheduler.Shared.FS
 	Digests bool          `json:"digests,omitempty"`
-	Size    int64         `json:"size,omitempty"` // bytes of an epoch: claim, fits, save, seal, beat
-	Last    bool          `json:"last,omitempty"` // image.Options.Last: claim, fits, save
+	Size    int64         `json:"size,omitempty"`  // bytes of an epoch: claim, fits, save, seal, beat
+	Last    bool          `json:"last,omitempty"`  // image.Options.Last: claim, fits, save
+	Yield   bool          `json:"yield,omitempty"` // claim, seal, beat: epochs before the newest go if room is short
 
 	Files  journal.Config `json:"files,omitzero"`   // claim, save: the journals by which the job's files are rolled back
 	Images string         `json:"images,omitempty"` // where this node has the images of the job; it says so itself

@@ -41,7 +41,7 @@ func (g *gauge) available(pids ...int) int64 {
 	if err != nil {
 		return 0
 	}
-	return g.share.Load().of(max(0, g.polled.within(limit, false).left))
+	return g.share.Load().of(max(0, g.polled.within(limit).left))
 }
 
 // forget has the next look read all files.

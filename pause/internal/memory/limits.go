@@ -22,7 +22,7 @@ func ForImages() (left, size int64, err error) { return ForProcesses(job.PolledL
 // ForProcesses is pause.MemoryWithin.
 func ForProcesses(l job.PolledLimit) (left, size int64, err error) {
 	limit, err := tightest(os.DirFS("/"), nil, false)
-	limit = (&polled{PolledLimit: l}).within(limit, false)
+	limit = (&polled{PolledLimit: l}).within(limit)
 	return max(0, limit.left-min(limit.size/8, headroom)), limit.size, err
 }
 

@@ -59,11 +59,10 @@ func (p *polled) forget() {
 	p.until = time.Time{}
 }
 
-// within returns limit, or a polled one that leaves less. hard is as for tightest: then one that is exceeded does
-// not count, as the job would not be alive if it were.
-func (p *polled) within(limit memoryLimit, hard bool) memoryLimit {
+// within returns limit, or a polled one that leaves less.
+func (p *polled) within(limit memoryLimit) memoryLimit {
 	for _, l := range p.limits() {
-		if l.left < limit.left && (!hard || l.left >= 0) {
+		if l.left < limit.left {
 			limit.left, limit.size = l.left, l.size
 		}
 	}

@@ -56,18 +56,32 @@ func (g *Pool) reserve(snap *Epoch) (done func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read what memory other checkpoints take: %w", err)
 	}
-	need := (1 + min(n, mostWriters)) * writeMemory(snap.resident, len(g.tree.PIDs()))
+	own := writeMemory(snap.resident, len(g.tree.PIDs()))
 	// Where the limits cannot be read, the gauge allows no copy.
-	limit, err := tightest(g.gauge, nil, true)
-	if limit = g.gauge.polled.within(limit, true); err == nil && limit.left+g.InUse() < need {
-		return nil, &tree.Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(
-			"too little memory is left for a checkpoint: it needs %s, and %s of %s are free; ask for more memory",
-			job.SizeText(need), job.SizeText(max(0, limit.left)), job.SizeText(limit.size))}}
+	if limit, err := tightest(g.gauge, nil, true); err == nil {
+		if err := g.admit(limit, (1+min(n, mostWriters))*own); err != nil {
+			return nil, err
+		}
+	}
+	for _, limit := range g.gauge.polled.limits() {
+		if err := g.admit(limit, own); err != nil && limit.left >= 0 { // else the estimate is wrong, as the job is alive
+			return nil, err
+		}
 	}
 	if n > 0 {
 		g.gauge.share.Store(&share{own: snap.claim.bytes, others: others})
 	}
 	return func() { g.gauge.share.Store(nil) }, nil
+}
+
+// admit refuses a checkpoint for which a limit has too little left, even without the copies.
+func (g *Pool) admit(limit memoryLimit, need int64) error {
+	if limit.left+g.InUse() >= need {
+		return nil
+	}
+	return &tree.Refusal{Retry: true, Obstacles: []string{fmt.Sprintf(
+		"too little memory is left for a checkpoint: it needs %s, and %s of %s are free; ask for more memory",
+		job.SizeText(need), job.SizeText(max(0, limit.left)), job.SizeText(limit.size))}}
 }
 
 // mostWriters bounds the other checkpoints whose buffers count: any user can lock a directory, and that

@@ -319,6 +319,9 @@ func (c *carrier) judge(r saved) bool {
 	if r.err != nil {
 		why := numbers.ReplaceAllString(r.err.Error(), "")
 		c.wanted = c.wanted || r.wanted
+		if c.Cluster && isFull(r.err) {
+			c.room.afterRefusal(c.images, c.step)
+		}
 		known := why == c.told || c.full && isFull(r.err)
 		if c.fails++; !known && !errors.Is(r.err, errSuspended) && !errors.Is(r.err, unix.ESRCH) { // ESRCH: the program has ended, as Wait will report
 			c.told, c.full = why, c.full || isFull(r.err)
@@ -354,8 +357,8 @@ func (c *carrier) judge(r saved) bool {
 	if err := errors.Join(c.step.Keep(kept), c.step.Save(), journal.ReleaseStart(c.step.Record.Files)); err != nil {
 		c.Say("old checkpoints stay: " + err.Error())
 	}
-	if !r.last && !c.Cluster { // the leader of a cluster watches
-		c.room.start(c.images, r.Epoch)
+	if !r.last || c.Cluster { // on one node, the last image is checked only by the next run
+		c.room.start(c.images, r.Epoch, max(r.Bytes, r.New))
 	}
 	return true
 }

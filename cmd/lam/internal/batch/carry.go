@@ -332,7 +332,7 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 		return err
 	}
 	if run.From > 0 && !c.Cluster {
-		c.room.start(c.images, run.From)
+		c.room.start(c.images, run.From, c.step.Record.Marks[run.From].Bytes)
 	}
 	c.start = time.Now()
 	c.began = c.start

@@ -2,7 +2,6 @@ package script
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 )
@@ -54,7 +54,7 @@ func (s *Script) checkHead() error {
 	if s.whole || len(commands(text)) > 0 && (named || skipsPayload.MatchString(text)) {
 		return nil
 	}
-	return fmt.Errorf("%s has more than %s, and does not begin like a script; check that this is the right file", s.path, job.SizeText(usualScript))
+	return refuse(s.path, "is large, and does not begin like a script")
 }
 
 // sameCommands reports whether the script at path has the commands of s, as far as both were read.
@@ -70,8 +70,12 @@ func (s *Script) sameCommands(path string) (bool, error) {
 	return slices.Equal(old, now), err
 }
 
-// errTooLarge refuses what no Slurm accepts.
-var errTooLarge = errors.New("larger than any batch script that Slurm accepts; check that this is the right file")
+// refuse treats a file like a mistake in the command line.
+func refuse(name, why string) error {
+	return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("%s %s; check that this is the right file", name, why)}
+}
+
+const tooLarge = "is larger than any batch script that Slurm accepts"
 
 // readSubmitted reads a script for sbatch, which may come from a pipe. It stops once sbatch is sure to refuse it.
 func readSubmitted(r io.Reader, name string) (string, error) {
@@ -85,16 +89,16 @@ func readSubmitted(r io.Reader, name string) (string, error) {
 			return strings.Join(parts, ""), nil
 		}
 		if !strings.HasPrefix(parts[0], "#!") || bytes.IndexByte(part, 0) >= 0 {
-			return "", fmt.Errorf("%s has more than %s, and is no text that begins with #!; check that this is the right file", name, job.SizeText(usualScript))
+			return "", refuse(name, "is large, and no text that begins with #!")
 		}
 	}
-	return "", fmt.Errorf("%s: %w", name, errTooLarge)
+	return "", refuse(name, tooLarge)
 }
 
 // readSubmittedFile is readSubmitted for an open file.
 func readSubmittedFile(f *os.File) (string, error) {
 	if st, err := f.Stat(); err == nil && st.Size() > largestScript {
-		return "", fmt.Errorf("%s: %w", f.Name(), errTooLarge)
+		return "", refuse(f.Name(), tooLarge)
 	}
 	return readSubmitted(f, f.Name())
 }

@@ -106,7 +106,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 		n.a.Note("%s", warning)
 	}
 	on := n.On
-	on.Daemon = slices.Concat(on.Daemon, polledArgs(a.Polled, len(on.Hosts)))
+	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded"}, polledArgs(a.Polled, len(on.Hosts)))
 	cluster, err := hosts.Hold(ctx, on, n.heir(ctx, a.Step))
 	if err != nil {
 		return nil, err
