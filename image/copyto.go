@@ -43,7 +43,7 @@ func (d *JobDir) Copy(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.
 		}
 	}()
 	for name := range list {
-		if here.omitted[name] {
+		if here.omits(name) {
 			continue
 		}
 		if files[name], err = d.OpenFile(epoch, pod, name); err != nil {

@@ -21,15 +21,19 @@ func (m *Manifest) dispensable(name string) bool {
 
 // noteOmitted finds the copies that this holder lacks, and takes them out of the manifest's helpers.
 func (s *Summary) noteOmitted() {
-	s.omitted = map[string]bool{}
 	for i := range s.manifest.Helpers {
 		h := &s.manifest.Helpers[i]
 		name := helperPart(h.Copy).name()
 		var st unix.Stat_t
 		if s.manifest.dispensable(name) && errors.Is(unix.Fstatat(int(s.dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW), unix.ENOENT) {
-			s.omitted[name], h.Copy = true, 0
+			h.Copy = 0
 		}
 	}
+}
+
+// omits reports whether noteOmitted has found the listed file name missing.
+func (s *Summary) omits(name string) bool {
+	return isHelperFile(name) && !slices.ContainsFunc(s.manifest.Helpers, func(h Helper) bool { return helperPart(h.Copy).name() == name })
 }
 
 // Sufficient reports whether the image can be restored from the files that have arrived. Commit then leaves

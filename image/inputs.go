@@ -99,7 +99,7 @@ func (r *Reader) VerifyInputs(ctx context.Context) error {
 		copies[ObjectFile(r.manifest.Processes[i].ExeObject, r.manifest.Epoch)] = true
 	}
 	for name := range r.manifest.Files {
-		if !copies[name] && !isHelperFile(name) || r.omitted[name] {
+		if !copies[name] && !isHelperFile(name) || r.omits(name) {
 			continue
 		}
 		pages, err := r.partNamed(name)

@@ -26,8 +26,7 @@ type Reader struct {
 type Summary struct {
 	dir      *os.File
 	manifest *Manifest
-	sum      job.File        // of the manifest
-	omitted  map[string]bool // dispensable files that are not here
+	sum      job.File // of the manifest
 }
 
 // newSummary takes ownership of dir. Of the page files it checks only that they have their sizes.
@@ -48,7 +47,7 @@ func (s *Summary) checkSizes() error {
 		var st unix.Stat_t
 		err := unix.Fstatat(int(s.dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
 		switch {
-		case s.omitted[name]:
+		case s.omits(name):
 		case errors.Is(err, os.ErrNotExist):
 			return fmt.Errorf("%w: no file %s", ErrIncomplete, name)
 		case err != nil:
@@ -119,10 +118,14 @@ func (r *Reader) load(want *Identity) error {
 	if err := r.loadManifest(want); err != nil {
 		return err
 	}
-	files := len(r.omitted)
+	files := 0
 	for name := range r.manifest.Files {
 		part := r.manifest.partOf(name)
-		if part.Epoch != r.manifest.Epoch && part.kind != kindHelper || r.omitted[name] {
+		if part.Epoch != r.manifest.Epoch && part.kind != kindHelper {
+			continue
+		}
+		if r.omits(name) {
+			files++
 			continue
 		}
 		p, err := openPages(r.manifest, part, r.dir)
@@ -165,7 +168,7 @@ func readBeneath(dir *os.File, name string, limit int64) ([]byte, error) {
 // Expected errors: ErrMismatch, naming the file that has another owner; those of stat(2).
 func (s *Summary) BelongsTo(uid int) error {
 	names := slices.AppendSeq([]string{".", "..", "../..", ManifestName}, maps.Keys(s.manifest.Files))
-	for i, name := range slices.DeleteFunc(names, func(name string) bool { return s.omitted[name] }) {
+	for i, name := range slices.DeleteFunc(names, func(name string) bool { return s.omits(name) }) {
 		mode, err := belongsTo(s.dir, name, uid)
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -68,13 +69,34 @@ func (k *Keeper) heldBytes(e *scheduler.Epoch) (bytes int64) {
 }
 
 // Routes registers what other nodes ask of the leader.
-func (s *Stores) Routes(mux *http.ServeMux) {
-	nodeapi.Handle(mux, "POST /v1/node/collect", func(ctx context.Context, c scheduler.Collect) error {
-		if j := s.State().Jobs[c.Job]; j != nil && j.Shared != nil {
-			c.But = j.Shared.Storing
+func (s *Stores) Routes(mux *http.ServeMux) { nodeapi.Handle(mux, "POST /v1/node/collect", s.collect) }
+
+// collect takes epochs out of the log, and then their images from the nodes. One that misses that sweeps them.
+func (s *Stores) collect(ctx context.Context, c scheduler.Collect) error {
+	j := s.State().Jobs[c.Job]
+	if j == nil {
+		return nil
+	}
+	if j.Shared != nil {
+		c.But = j.Shared.Storing
+	}
+	if err := s.Apply(ctx, scheduler.Command{Collect: &c}); err != nil {
+		return err
+	}
+	for _, e := range j.Epochs {
+		if e.Epoch >= c.Before || e.Epoch == c.But {
+			continue
 		}
-		return s.Apply(ctx, scheduler.Command{Collect: &c})
-	})
+		var nodes []job.NodeID
+		for i := range e.Images {
+			nodes = append(nodes, e.Images[i].Holders...)
+		}
+		nodes = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(nodes))), job.NodeID.Shared)
+		nodeapi.AtMost(askAtOnce, len(nodes), func(i int) {
+			_ = s.Peers.Call(ctx, nodes[i], http.MethodPost, "/v1/node/drop", nodeapi.DropRequest{Job: c.Job, Epoch: e.Epoch}, nil)
+		})
+	}
+	return nil
 }
 
 // sizeOf returns the size of all images of an epoch, which may be nil.

@@ -88,6 +88,9 @@ func TestCrowdedNodeAsksForCollection(t *testing.T) {
 		if holds := k.yield(t.Context(), l.State(), leader); !holds || !slices.Equal(asked, []scheduler.Collect{{Job: 7, Before: 4}}) {
 			t.Errorf("holds %v, asked for %v", holds, asked)
 		}
+		if have, err := l.node.stored(7); err != nil || !slices.Equal(have, []job.Epoch{4}) {
+			t.Errorf("the holder has epochs %v: %v", have, err)
+		}
 		if l.log.Epochs = l.log.Epochs[1:]; k.yield(t.Context(), l.State(), leader) || len(asked) != 1 {
 			t.Errorf("with one epoch: asked for %v", asked)
 		}
