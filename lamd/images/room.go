@@ -83,6 +83,8 @@ func (s *Stores) collect(ctx context.Context, c scheduler.Collect) error {
 	if err := s.Apply(ctx, scheduler.Command{Collect: &c}); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), claimMax) // large images outlast the request
+	defer cancel()
 	for _, e := range j.Epochs {
 		if e.Epoch >= c.Before || e.Epoch == c.But {
 			continue
