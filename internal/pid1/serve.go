@@ -50,7 +50,9 @@ func Serve(ctx context.Context, sock int, complete func() error, handle Handler,
 	defer signal.Stop(children)
 	others := make(chan os.Signal, 1) // caught, not ignored: ignored signals would be inherited
 	signal.Notify(others, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT,
-		unix.SIGUSR1, unix.SIGUSR2, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU)
+		unix.SIGUSR1, unix.SIGUSR2, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU,
+		// Sent by kill(2), these would crash a Go program. Init's own faults still do.
+		unix.SIGABRT, unix.SIGBUS, unix.SIGFPE, unix.SIGILL, unix.SIGSEGV, unix.SIGSTKFLT, unix.SIGSYS, unix.SIGTRAP)
 	defer signal.Stop(others)
 	if err := send(sock, message{Ready: true}); err != nil {
 		return fmt.Errorf("report: %w", err)

@@ -44,7 +44,7 @@ func (r *request) answer() {
 		r.goOn()
 		return
 	}
-	if r.unnamed && len(c.names) == 1 && c.names[0][0] != here { // futimens(3), AT_EMPTY_PATH
+	if r.unnamed && len(c.names) == 1 && c.names[0][0] != here && c.change == journal.Attributes { // futimens(3), AT_EMPTY_PATH
 		c.file, r.err = true, nil
 	}
 	if c.file {
@@ -58,7 +58,7 @@ func (r *request) answer() {
 	}
 	if err == nil {
 		err = errNote
-		if c.do != nil && (len(c.names) == 0 || r.getsAnswer() && r.alike() && !r.indirect(c)) {
+		if c.do != nil && knowsFlags(&r.Announced) && (len(c.names) == 0 || r.getsAnswer() && r.alike() && !r.indirect(c)) {
 			fd, err = c.do(r, r.names)
 		}
 	}

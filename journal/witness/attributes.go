@@ -58,6 +58,9 @@ func (r *request) utimes(at []journal.At) (int, error) {
 	if n == 2 {
 		t[1], t[2] = 0, t[1]
 	}
+	if fraction > 1 && max(t[1], t[3]) >= 1e6 {
+		return none, errHarmless // EINVAL
+	}
 	times := []unix.Timespec{{Sec: int64(t[0]), Nsec: int64(t[1]) * fraction}, {Sec: int64(t[2]), Nsec: int64(t[3]) * fraction}} //nolint:gosec // as the kernel takes them
 	return none, r.files.Utimes(at[0], times, flags)
 }

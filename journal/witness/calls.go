@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/journal"
 )
@@ -85,6 +86,27 @@ var calls = map[int32]call{
 		r.confined.Store(true)
 		return none, errHarmless
 	}},
+}
+
+// knowsFlags reports whether a worker knows all flags of a call. Others are the kernel's to refuse.
+func knowsFlags(c *kernel.Announced) bool {
+	const lookUp = unix.AT_SYMLINK_NOFOLLOW | unix.AT_EMPTY_PATH
+	only := func(arg int, known uint32) bool { return uint32(c.Args[arg])&^known == 0 }
+	switch c.NR {
+	case unix.SYS_UNLINKAT:
+		return only(2, unix.AT_REMOVEDIR)
+	case unix.SYS_LINKAT:
+		return only(4, unix.AT_SYMLINK_FOLLOW|unix.AT_EMPTY_PATH)
+	case unix.SYS_RENAMEAT2:
+		return only(4, unix.RENAME_NOREPLACE) || only(4, unix.RENAME_EXCHANGE)
+	case unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT:
+		return only(3, lookUp)
+	case unix.SYS_FCHOWNAT:
+		return only(4, lookUp)
+	case unix.SYS_SETXATTR, unix.SYS_LSETXATTR:
+		return only(4, unix.XATTR_CREATE|unix.XATTR_REPLACE)
+	}
+	return true
 }
 
 // how returns the flags and mode of an open.

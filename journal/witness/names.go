@@ -44,6 +44,7 @@ func (r *request) link(to []journal.At) (int, error) {
 	if flags&unix.AT_EMPTY_PATH != 0 && r.text(1) == "" {
 		return none, errNote // allowed only for the file's opener: the kernel checks that
 	}
+	flags &^= unix.AT_EMPTY_PATH
 	from := r.at(0, 1)
 	if r.err != nil {
 		return none, errHarmless

@@ -220,9 +220,20 @@ func (w *Witness) work(ready chan<- error, begin <-chan struct{}) {
 				return // init ends
 			}
 			call := w.turns.received()
-			r.answer()
+			answerOrPass(&r)
 			r.done()
 			mine = w.turns.answered(call)
 		}
 	}
+}
+
+// answerOrPass leaves a call to the kernel, and reports it, if answering it panics: the end of init would end the job.
+func answerOrPass(r *request) {
+	defer func() {
+		if why := recover(); why != nil {
+			r.say(fmt.Errorf("system call %d of process %d is not understood, and what it changes may not go back: %v", r.NR, r.TID, why))
+			r.goOn()
+		}
+	}()
+	r.answer()
 }

@@ -105,6 +105,9 @@ func (r *request) fail(err error) {
 
 // read reads the caller's memory.
 func (r *request) read(at uint64, into []byte) error {
+	if at+uint64(len(into)) < at {
+		return unix.EFAULT
+	}
 	return r.rights.asInit(func() error { return r.sys.ReadMem(int(r.TID), at, into) })
 }
 

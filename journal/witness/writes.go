@@ -285,15 +285,29 @@ func (r *request) noteSent() {
 		}
 		return
 	}
-	messages, _ := unix.ParseSocketControlMessage(control) // the kernel refuses malformed ones, too
-	for i := range messages {
-		fds, _ := unix.ParseUnixRights(&messages[i]) // none in other kinds
-		for _, fd := range fds {
-			if isSeen(fd) {
-				r.noteAll(int(r.TID), fd)
-			}
+	for _, fd := range passedDescriptors(control) {
+		if isSeen(fd) {
+			r.noteAll(int(r.TID), fd)
 		}
 	}
+}
+
+// passedDescriptors returns the descriptors in control messages that a program wrote. Like the kernel, it ignores
+// bytes that make no whole descriptor or header. Source: net/core/scm.c.
+func passedDescriptors(control []byte) (fds []int) {
+	order := binary.NativeEndian
+	for len(control) >= unix.SizeofCmsghdr {
+		size, level, kind := order.Uint64(control), order.Uint32(control[8:]), order.Uint32(control[12:])
+		if size < unix.SizeofCmsghdr || size > uint64(len(control)) {
+			return nil // EINVAL
+		}
+		data := control[unix.SizeofCmsghdr:size]
+		control = control[min(unix.CmsgSpace(len(data)), len(control)):]
+		for ; level == unix.SOL_SOCKET && kind == unix.SCM_RIGHTS && len(data) >= 4; data = data[4:] {
+			fds = append(fds, int(order.Uint32(data)))
+		}
+	}
+	return fds
 }
 
 // noteTaken notes the file of pidfd_getfd(2).
