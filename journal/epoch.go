@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 )
 
@@ -324,6 +325,7 @@ func (e *epoch) noteFile(d folder, name string, f file) error {
 		mode: uint32(f.st.Mode), uid: f.st.Uid, gid: f.st.Gid, size: int64(f.st.Size),
 		mtime: unix.Timespec{Sec: f.st.Mtime.Sec, Nsec: int64(f.st.Mtime.Nsec)},
 	}
+	a.uid, a.gid = unmapped.Owner(in(d.fd, name), a.uid, a.gid)
 	var x map[string][]byte
 	if !f.is(unix.S_IFLNK) {
 		var err error

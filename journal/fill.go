@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 )
 
@@ -230,6 +231,9 @@ func (p *player) restore(d folder, name string, id fileID) error {
 		do   func(d folder, name string, id fileID, a attributes) error
 	}{{"owner", p.restoreOwner}, {"extended attributes", p.restoreXattrs}, {"mode", p.restoreMode}, {"time of change", p.restoreTime}} {
 		err := step.do(d, name, id, a)
+		if errors.Is(err, errGroup) || err != nil && step.what == "extended attributes" { // else the mode opens it to others
+			a.mode = unmapped.ForAnyGroup(a.mode)
+		}
 		if errors.Is(err, unix.EPERM) && step.what == "time of change" { // times differ between any two runs
 			p.inform("%s keeps its %s: %v", path.Join(d.path, name), step.what, err)
 		} else if err = p.spare(err, "%s keeps its %s", path.Join(d.path, name), step.what); err != nil {
@@ -244,9 +248,7 @@ func (p *player) restoreOwner(d folder, name string, _ fileID, a attributes) err
 	if err := unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Uid == a.uid && st.Gid == a.gid {
 		return err
 	}
-	return p.disk.do("chown", func() error {
-		return unix.Fchownat(d.fd, name, int(a.uid), int(a.gid), unix.AT_SYMLINK_NOFOLLOW)
-	})
+	return p.disk.do("chown", func() error { return setOwner(in(d.fd, name), &st, a.uid, a.gid) })
 }
 
 func (p *player) restoreMode(d folder, name string, _ fileID, a attributes) error {

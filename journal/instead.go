@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // putInstead keeps a file that is about to be emptied, and replaces it with an empty file that programs cannot
@@ -53,7 +54,8 @@ func (e *epoch) makeLike(name string, s *spot, f file) error {
 		return err
 	}
 	defer func() { _ = file.Close() }()
-	if err := file.Chown(int(f.st.Uid), int(f.st.Gid)); err != nil {
+	uid, gid := unmapped.Owner(in(s.dir.fd, s.name), f.st.Uid, f.st.Gid)
+	if err := unmapped.Chown(procfs.OwnFD(int(file.Fd())), int(uid), int(gid)); err != nil {
 		return err
 	}
 	x, err := readXattrs(in(s.dir.fd, s.name))

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 )
 
@@ -39,6 +40,10 @@ func (v *volume) keepFormer(ev *outsideEvent) {
 	}
 	if ev.Op == opRemove {
 		ev.Mode = st.Mode
+		if x, err := readXattrs(string(ev.Path)); err == nil {
+			_, gid := unmapped.Owner(string(ev.Path), 0, st.Gid)
+			ev.Access = &outsideAccess{GID: gid, Xattrs: x}
+		}
 	}
 	if fits {
 		ev.Former = ev.contents()
@@ -115,7 +120,11 @@ func (f *outsideFile) restoreRemoved() bool {
 	}
 	defer func() { _ = os.Remove(tmp.Name()) }()
 	_, err = tmp.Write(f.former)
-	err = errors.Join(err, tmp.Chmod(os.FileMode(f.mode).Perm()), tmp.Close(), os.Chtimes(tmp.Name(), time.Time{}, time.Unix(0, f.first.Mtime)))
+	mode := f.mode
+	if a := f.access; a == nil || unmapped.Chown(tmp.Name(), -1, int(a.GID)) != nil || setXattrs(tmp.Name(), a.Xattrs) != nil {
+		mode = unmapped.ForAnyGroup(mode)
+	}
+	err = errors.Join(err, tmp.Chmod(os.FileMode(mode).Perm()), tmp.Close(), os.Chtimes(tmp.Name(), time.Time{}, time.Unix(0, f.first.Mtime)))
 	return err == nil && os.Link(tmp.Name(), name) == nil // unlike a rename, this replaces nothing
 }
 

@@ -18,6 +18,7 @@ type outsideFile struct {
 	read    int64          // outsideEvent.Read, then
 	link    []byte         // outsideEvent.Link, then
 	mode    uint32         // outsideEvent.Mode, then
+	access  *outsideAccess // outsideEvent.Access, then
 	base    outsideEvent   // before its first change
 	end     int64          // the length that its counted writes explain
 	stop    *outsideState  // as the stopped job left it
@@ -81,7 +82,7 @@ func (f *outsideFile) add(ev outsideEvent, atEpoch bool) {
 		f.made = true
 	case opRemove, opMove:
 		if !f.replaced && f.first.ID != "" {
-			f.removed, f.moved, f.mode = ev.File.Size > 0 && !f.held, ev.Op == opMove, ev.Mode
+			f.removed, f.moved, f.mode, f.access = ev.File.Size > 0 && !f.held, ev.Op == opMove, ev.Mode, ev.Access
 			f.formerInDoubt = f.formerInDoubt || !f.explains(ev.File)
 		}
 		f.replace()

@@ -85,6 +85,14 @@ type outsideEvent struct {
 	Link   []byte `json:"link,omitempty"`    // in their place: the target of a symbolic link
 	Mode   uint32 `json:"mode,omitempty"`    // of a regular file that is removed
 	Read   int64  `json:"read_ns,omitempty"` // without them: the time of last access, if that is after the last write
+
+	Access *outsideAccess `json:"access,omitempty"` // with Mode; earlier releases have none
+}
+
+// outsideAccess says whom the mode of a file applies to.
+type outsideAccess struct {
+	GID    uint32            `json:"gid"`
+	Xattrs map[string][]byte `json:"xattrs,omitempty"`
 }
 
 // outsideState is what a path leads to; the zero value is nothing.

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // Users run chmod, chgrp and setfacl on the directory of a running job. All such calls of the job itself are
@@ -47,6 +49,7 @@ func (s *survey) acceptPermissionsOf(id fileID, name string) error {
 	if err != nil || unread != nil || f.id != id {
 		return nil //nolint:nilerr // playback reports a file that it cannot reach
 	}
+	f.st.Uid, f.st.Gid = unmapped.Owner(name, f.st.Uid, f.st.Gid)
 	for _, l := range noted {
 		if err := l.acceptPermissions(f, x); err != nil {
 			return err

@@ -3,9 +3,14 @@ package journal
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // readXattrs returns the extended attributes that programs set, access control lists among them.
@@ -24,18 +29,14 @@ func readXattrs(file string) (map[string][]byte, error) {
 		if !strings.HasPrefix(name, "user.") && !strings.HasPrefix(name, "system.posix_acl_") {
 			continue
 		}
-		n, err := unix.Getxattr(file, name, nil)
+		value, err := unmapped.Getxattr(file, name)
 		if err == unix.ENODATA || err == unix.EACCES || err == unix.EPERM {
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		value := make([]byte, n)
-		if n, err = unix.Getxattr(file, name, value); err != nil {
-			return nil, err
-		}
-		out[name] = value[:n]
+		out[name] = value
 	}
 	return out, nil
 }
@@ -89,12 +90,37 @@ func setXattrs(file string, want map[string][]byte) error {
 		}
 	}
 	for name, value := range want {
-		if old, ok := now[name]; ok && string(old) == string(value) {
+		if old, ok := now[name]; ok && unmapped.SameXattr(name, value, old) {
 			continue
 		}
-		if err := unix.Setxattr(file, name, value, 0); err != nil {
+		if err := unmapped.Setxattr(file, name, value, 0); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// errGroup says that a file has another group than it should.
+var errGroup = errors.New("group")
+
+// setOwner gives a file a user and group that were recorded. If it cannot have the user, it still gets the group.
+// A record of unmapped.Overflow stands for any id but ours.
+func setOwner(file string, st *unix.Stat_t, uid, gid uint32) error {
+	change := func(is, want uint32, ours int) int {
+		if is == want || want == unmapped.Overflow && int(is) != ours {
+			return -1
+		}
+		return int(want)
+	}
+	isUID, isGID := unmapped.Owner(file, st.Uid, st.Gid)
+	var err error
+	if group := change(isGID, gid, os.Getegid()); group != -1 {
+		if err = unmapped.Chown(file, -1, group); err != nil {
+			err = fmt.Errorf("%w: %w", errGroup, err)
+		}
+	}
+	if user := change(isUID, uid, os.Geteuid()); user != -1 {
+		err = cmp.Or(err, unmapped.Chown(file, user, -1))
+	}
+	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // OpenPath opens a path of the processes, in which symbolic links are not followed.
@@ -38,23 +39,33 @@ func MakePlace(open OpenPath, dir int, name string, at *image.Place, first strin
 }
 
 // SetPlace gives name in directory dir the owner and permissions of at. If the owner may not be set, it
-// stays with the user of the restart.
+// stays with the user of the restart; another group gets no more than everybody.
 //
 // Expected errors: those of fchownat(2) and fchmodat(2).
 func SetPlace(dir int, name string, at *image.Place) error {
 	var st unix.Stat_t
+	mode := at.Mode
 	err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil && (st.Uid != at.UID || st.Gid != at.GID) {
 		err = unix.Fchownat(dir, name, int(at.UID), int(at.GID), unix.AT_SYMLINK_NOFOLLOW)
 		if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) { // it was made by the site, or has a group that is not mapped
 			err = nil
+			if !setGroup(procfs.OwnFD(dir)+"/"+name, st.Gid, at.GID) {
+				mode = unmapped.ForAnyGroup(mode)
+			}
 		}
 		st.Mode = 0 // changing the owner clears permission bits
 	}
-	if err != nil || st.Mode == at.Mode || at.Link != "" { // a link has no permissions
+	if err != nil || st.Mode == mode || at.Link != "" { // a link has no permissions
 		return err
 	}
-	return unix.Fchmodat(dir, name, at.Mode&0o7777, 0)
+	return unix.Fchmodat(dir, name, mode&0o7777, 0)
+}
+
+// setGroup changes the group of a file from has to want, and reports whether it could.
+func setGroup(path string, has, want uint32) bool {
+	_, outside := unmapped.Owner(path, 0, has)
+	return has == want || outside == want || want != unmapped.Overflow && unmapped.Chown(path, -1, int(want)) == nil
 }
 
 // InPlace opens the parent directory of path with open, and calls fn with that directory and the

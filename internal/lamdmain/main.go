@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -82,7 +83,7 @@ func Handles(argv []string) bool {
 		return false
 	}
 	switch argv[1] {
-	case "agent", "gate", remote.Keeper, leftover.Command:
+	case "agent", "gate", unmapped.Command, remote.Keeper, leftover.Command:
 		return true
 	case "pod", "podinit", "trial", "switch", images.Command:
 		return argv[0] == keep.Self
@@ -109,7 +110,7 @@ func run(ctx context.Context, args []string) int {
 		logfile.TakeStandard(log)
 		kernel.SetTimerSlack(daemonSlack)
 		return lamd.Main(ctx, args[1:], os.Stderr, log)
-	case "pod", "podinit", "trial", "switch", "gate":
+	case "pod", "podinit", "trial", "switch", "gate", unmapped.Command:
 		kernel.SetTimerSlack(kernel.UsualSlack) // ranks inherit it
 		return pod.Main(ctx, args, os.Stderr)
 	case images.Command:

@@ -112,11 +112,14 @@ func (h *Hold) Lasts() bool {
 	}
 }
 
-// Return ends the call with a result: errno, or success if that is 0.
-func (h *Hold) Return(errno unix.Errno) {
+// Return ends the call with errno, or with result if that is 0.
+func (h *Hold) Return(result int, errno unix.Errno) {
+	if errno != 0 {
+		result = -int(errno)
+	}
 	h.t.post(func() {
 		if regs, err := h.t.sys.GetRegs(h.tid); err == nil && h.Lasts() {
-			arch.SetResult(&regs, -uint64(errno))
+			arch.SetResult(&regs, uint64(result))
 			_ = h.t.sys.SetRegs(h.tid, &regs)
 			h.release()
 		}

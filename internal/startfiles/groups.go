@@ -49,8 +49,8 @@ func groupWarning(dir string, groups []int) string {
 		if g, err := user.LookupGroupId(name); err == nil {
 			name, word = g.Name, g.Name
 		}
-		return fmt.Sprintf("%s belongs to your group %s, which the job sees as nogroup: access works, but chgrp, cp -p and tar "+
-			"cannot set or keep that group; if they must, start the job (and lam boot) with sg %s -c 'COMMAND'", path, name, word)
+		return fmt.Sprintf("%s belongs to your group %s, which the job sees as nogroup: copies keep it, but ls, tar archives and "+
+			"rsync to other machines get the wrong group; if that matters, start the job (and lam boot) with sg %s -c 'COMMAND'", path, name, word)
 	}
 	return ""
 }

@@ -19,10 +19,10 @@ func (r *request) answer() {
 		r.goOn()
 		return
 	}
-	if r.forTracer() || !r.holdCaller() {
+	if r.forTracer() || !r.holdCaller() || answerIDs(r) {
 		return
 	}
-	if r.noteSeen() {
+	if r.files == nil || r.noteSeen() {
 		r.goOn()
 		return
 	}
@@ -153,9 +153,9 @@ func (r *request) finish(fd int, err error) {
 		r.give(fd)
 	case err == nil:
 		r.noteMovedOut()
-		r.complete(0)
+		r.complete(0, 0)
 	case errors.As(err, &errno) && r.err == nil:
-		r.complete(errno)
+		r.complete(0, errno)
 	default:
 		if errors.Is(err, errNote) && (r.NR == arch.SysLink || r.NR == unix.SYS_LINKAT) {
 			r.noteSource()

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -15,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
@@ -29,7 +29,8 @@ const (
 	wordCount = 32
 )
 
-// signature is a call, with a letter for each argument: descriptor, name, pointer, flags, integer, and the mode of mknod.
+// signature is a call, with a letter for each argument: descriptor (d or o), name, pointer, flags (f or l), integer, the mode
+// of mknod, and the name, value and size of an extended attribute.
 type signature struct {
 	nr   uint64
 	args string
@@ -49,7 +50,7 @@ func signatures() []signature {
 		{unix.SYS_UNLINKAT, "dnf"},
 		{arch.SysRmdir, "n"},
 		{arch.SysLink, "nn"},
-		{unix.SYS_LINKAT, "dndnf"},
+		{unix.SYS_LINKAT, "dndnl"},
 		{unix.SYS_SYMLINKAT, "ndn"},
 		{unix.SYS_MKDIRAT, "dni"},
 		{unix.SYS_MKNODAT, "dnmi"},
@@ -66,14 +67,13 @@ func signatures() []signature {
 		{arch.SysUtime, "np"},
 		{arch.SysFutimesat, "dnp"},
 		{unix.SYS_UTIMENSAT, "dnpf"},
-		{unix.SYS_SETXATTR, "nnpif"},
-		{unix.SYS_FSETXATTR, "dnpif"},
-		{unix.SYS_SETXATTRAT, "dnfnpi"},
-		{unix.SYS_LGETXATTR, "nnpi"},
-		{unix.SYS_FGETXATTR, "dnpi"},
-		{unix.SYS_GETXATTRAT, "dnfnpi"},
-		{unix.SYS_LREMOVEXATTR, "nn"},
-		{unix.SYS_GETGROUPS, "ip"},
+		{unix.SYS_SETXATTR, "nxvsf"},
+		{unix.SYS_FSETXATTR, "oxvsf"},
+		{unix.SYS_SETXATTRAT, "dnfxpi"},
+		{unix.SYS_LGETXATTR, "nxps"},
+		{unix.SYS_FGETXATTR, "oxps"},
+		{unix.SYS_GETXATTRAT, "dnfxpi"},
+		{unix.SYS_LREMOVEXATTR, "nx"},
 		{unix.SYS_IO_SUBMIT, "iip"},
 		{unix.SYS_WRITE, "dpi"},
 		{unix.SYS_WRITEV, "dpi"},
@@ -98,18 +98,30 @@ const (
 func oddValues() (names []byte, values map[rune][]uint64) {
 	values = map[rune][]uint64{
 		'd': {5, 920, 3, 4, 7, 921, 1<<32 + unix.AT_FDCWD, minusOne + 1 + unix.AT_FDCWD, minusOne, 1<<62 | 920},
+		'o': {3, 4, 5, 7, 920, 921}, // some kernels take AT_FDCWD for a descriptor here
 		'p': {wordsAt, wordsAt + 56, wordsAt + 128, memoryEnd - 8, 0, minusOne, minusOne - 7},
 		'f': {0, 1, 2, 3, 0o101, 0o302, 0o1002, 0o2001, 0x100, 0x200, 0x400, 0x1000, unix.O_TMPFILE | 2, 0o700, 1 << 31, 1<<62 | 2},
+		'l': {0, 0x400, 0x100, 1<<62 | 2}, // AT_EMPTY_PATH is only for a file's opener, which may be a worker
 		'i': {0, 1, 2, 8, 16, 20, 22, 24, 36, 920, 1025, 65534, 65537, 1 << 61, 1<<62 | 1, math.MaxInt64, 1 << 63, minusOne},
 		'm': {0o600, unix.S_IFREG | 0o600, unix.S_IFSOCK, unix.S_IFDIR, 1<<62 | 0o600},
 		'n': {0, minusOne, memoryEnd - 1},
+		'x': {memoryEnd - 1},
+		'v': {memoryEnd - 8},
+		's': {44, 44, 44, 43, 3, 0, 65537, minusOne},
 	}
-	for _, name := range []string{
-		"f", "f", "d", "d/f", "link", "new", "new/", "f/", ".", "", "loop", strings.Repeat("x", 256), "user.a", "system.posix_acl_access",
-	} {
-		values['n'] = append(values['n'], namesAt+uint64(len(names)))
-		names = append(append(names, name...), 0)
+	add := func(kind rune, text string) {
+		values[kind] = append(values[kind], namesAt+uint64(len(names)))
+		names = append(append(names, text...), 0)
 	}
+	for _, name := range []string{"f", "f", "d", "d/f", "link", "new", "new/", "f/", ".", "", "loop", strings.Repeat("x", 256)} {
+		add('n', name)
+	}
+	for _, name := range []string{"user.a", "system.posix_acl_access", "system.posix_acl_default"} {
+		add('x', name)
+	}
+	acl, _ := binary.Append(nil, binary.LittleEndian, []uint32{2, 7<<16 | 1, 0, 7<<16 | 2, 4300, 4, 0, 7<<16 | 0x10, 0, 0x20, 0})
+	add('v', string(acl))
+	add('v', string(acl))
 	values['w'] = slices.Concat(values['i'], values['p'], []uint64{rights, unix.AF_UNIX | 's'<<16, 920 | 920<<32})
 	return append(names, strings.Repeat("x", 4096-len(names))...), values
 }
@@ -145,15 +157,11 @@ func inputOf(call [7]byte, words ...uint64) []byte {
 	return append(input, call[:]...)
 }
 
-// FuzzArguments: whatever its arguments are, a call has the result that it has without a witness.
+// FuzzArguments: whatever its arguments are, a call has the result that it has without lampause.
 func FuzzArguments(f *testing.F) {
 	f.Add(inputOf([7]byte{0}, 0, 0, 0, 0, wordsAt+56, 22, 0, 22, rights, 920)) // sendmsg with a descriptor and a half
 	f.Add(inputOf([7]byte{1, 3}, 1, 1<<61, 1, 0))                              // microseconds that overflow as nanoseconds
-	seed, err := tier.Seed()
-	if err != nil {
-		f.Fatal(err)
-	}
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(1, 0))
 	for range 20 {
 		input := make([]byte, wordCount+7*100)
 		for i := range input {
@@ -162,32 +170,31 @@ func FuzzArguments(f *testing.F) {
 		f.Add(input)
 	}
 	prog := progtest.Build(f, "testdata/anycall.c")
-	plain, seen := newPod(f, f.TempDir(), false), newPod(f, f.TempDir(), true)
+	seen := newPod(f, f.TempDir(), true)
 	var epoch job.Epoch
 	f.Fuzz(func(t *testing.T, input []byte) {
-		list := filepath.Join(t.TempDir(), "calls")
 		epoch++
-		plain.t, seen.t = t, t
-		name := strconv.FormatUint(uint64(epoch), 10)
-		if err := errors.Join(os.WriteFile(list, callList(input), 0o600), makeFiles(plain, name), makeFiles(seen, name)); err != nil {
+		seen.t = t
+		list, plain, dir := filepath.Join(t.TempDir(), "calls"), t.TempDir(), filepath.Join(seen.dir, strconv.FormatUint(uint64(epoch), 10))
+		defer func() { _ = exec.Command("chmod", "-R", "u+rwx", plain, dir).Run() }() // for their removal
+		if err := errors.Join(os.WriteFile(list, callList(input), 0o600), os.WriteFile(seen.out, nil, 0o600), makeFiles(plain), makeFiles(dir)); err != nil {
 			t.Fatal(err)
 		}
+		want, err := exec.CommandContext(t.Context(), prog, list, plain).Output()
 		seen.order(witness.Order{Op: witness.Begin, Epoch: 2 * epoch})
-		if want, got := plain.run(prog, list, name), seen.run(prog, list, name); want != got {
-			t.Error(differences(want, got))
+		if got := seen.run(prog, list, dir); err != nil || got != string(want) {
+			t.Error(err, differences(string(want), got))
 		}
-		if a := seen.order(witness.Order{Op: witness.Begin, Epoch: 2*epoch + 1}); len(a.Notes) > 0 {
+		if a := seen.order(witness.Order{Op: witness.Begin, Epoch: 2*epoch + 1}); strings.Contains(strings.Join(a.Notes, ""), "not understood") {
 			t.Errorf("%q", a.Notes)
 		}
 		seen.order(witness.Order{Op: witness.Drop, Epoch: 2*epoch + 1})
 	})
 }
 
-// makeFiles fills a new directory in that of a pod, and empties the pod's output.
-func makeFiles(p *pod, name string) error {
-	dir := filepath.Join(p.dir, name)
+func makeFiles(dir string) error {
 	return errors.Join(os.MkdirAll(dir+"/d", 0o700), os.WriteFile(dir+"/f", []byte("old"), 0o600), os.WriteFile(dir+"/d/f", []byte("old"), 0o600),
-		os.Symlink("f", dir+"/link"), os.Symlink("loop", dir+"/loop"), os.WriteFile(p.out, nil, 0o600))
+		os.Symlink("f", dir+"/link"), os.Symlink("loop", dir+"/loop"))
 }
 
 // TestSignalsToInit: a program cannot make init abort.

@@ -103,6 +103,10 @@ func knowsFlags(c *kernel.Announced) bool {
 		return only(3, lookUp)
 	case unix.SYS_FCHOWNAT:
 		return only(4, lookUp)
+	case arch.SysMknod:
+		return c.Args[1]&unix.S_IFMT != unix.S_IFDIR
+	case unix.SYS_MKNODAT:
+		return c.Args[2]&unix.S_IFMT != unix.S_IFDIR
 	case unix.SYS_SETXATTR, unix.SYS_LSETXATTR:
 		return only(4, unix.XATTR_CREATE|unix.XATTR_REPLACE)
 	}
@@ -126,7 +130,8 @@ func (r *request) how() (flags int, mode uint32, err error) {
 	if how[0]&changing == 0 {
 		return 0, 0, errHarmless
 	}
-	if how[2] != 0 || how[0]>>32 != 0 || how[1]>>12 != 0 {
+	const validFlags = 0o37777703 // VALID_OPEN_FLAGS, linux/fcntl.h
+	if how[2] != 0 || how[0]&^validFlags != 0 || how[1]>>12 != 0 || how[1] != 0 && how[0]&unix.O_CREAT == 0 {
 		return 0, 0, errNote // ways to look up a name, and what the kernel refuses
 	}
 	return int(how[0]), uint32(how[1]), nil //nolint:gosec // 32 and 12 bits

@@ -19,6 +19,8 @@
 // another file tree or is confined by Landlock makes its calls itself, once the journal has noted
 // what they may change. Another process may change the file between the note and the call.
 //
+// Calls that name users and groups are announced, too, even without a journal: see idCall.
+//
 // A signal interrupts a call that waits for a worker; package sigtrace hides that from the program.
 //
 // What programs can notice: a descriptor whose writes are announced is not the lowest that is free;

@@ -80,8 +80,8 @@ func matcher(all []rule) func(nr uint64, args [6]uint64) bool {
 // unread are the flags of an open that reads no file.
 const unread = unix.O_PATH | unix.O_DIRECTORY
 
-// rules returns the rules, with the most frequent calls first. reads adds opens for reading.
-func rules(reads bool) []rule {
+// fileRules returns the rules of the journal, with the most frequent calls first. reads adds opens for reading.
+func fileRules(reads bool) []rule {
 	is := func(arg int, k uint32) test { return test{arg, unix.BPF_JEQ, k, true} }
 	has := func(arg int, bits uint32) test { return test{arg, unix.BPF_JSET, bits, true} }
 	seen := func(arg int, more ...test) []test {
@@ -108,7 +108,6 @@ func rules(reads bool) []rule {
 		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
 		rule{unix.SYS_SENDMSG, []test{{2, unix.BPF_JSET, unix.MSG_NOSIGNAL, false}}},
 		rule{unix.SYS_PIDFD_GETFD, seen(1)})
-	all = append(all, tracerRules()...)
 	if reads {
 		all = append(all, rule{unix.SYS_OPENAT, []test{{2, unix.BPF_JSET, unread, false}}}, rule{arch.SysOpen, []test{{1, unix.BPF_JSET, unread, false}}})
 	}
@@ -120,7 +119,7 @@ func rules(reads bool) []rule {
 
 // filter announces the calls. What it allows by the number alone costs nothing: the kernel
 // finds that out once (kernel/seccomp.c, seccomp_cache_prepare).
-func filter(reads bool) []unix.SockFilter {
+func filter(all []rule) []unix.SockFilter {
 	load := func(at int) unix.SockFilter {
 		return unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: uint32(at)} //nolint:gosec // an offset
 	}
@@ -137,7 +136,6 @@ func filter(reads bool) []unix.SockFilter {
 
 	// 32-bit programs use different call numbers.
 	out := []unix.SockFilter{load(dataArch), unless(test{op: unix.BPF_JEQ, k: arch.Audit}, 1), allow, load(dataNR)}
-	all := rules(reads)
 	for i, r := range all {
 		body := []unix.SockFilter{announce}
 		for _, t := range slices.Backward(r.tests) {

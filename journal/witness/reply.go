@@ -59,12 +59,12 @@ func (r *request) waits() bool {
 }
 
 // complete ends a call that the worker has made, and that opens nothing.
-func (r *request) complete(errno unix.Errno) {
+func (r *request) complete(result int, errno unix.Errno) {
 	if r.hold != nil {
-		r.hold.Return(errno)
+		r.hold.Return(result, errno)
 		return
 	}
-	r.say(r.calls.Answer(r.ID, 0, errno))
+	r.say(r.calls.Answer(r.ID, int64(result), errno))
 }
 
 // goOn lets the caller make the call itself.

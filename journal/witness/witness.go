@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/internal/sigtrace"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -25,7 +26,7 @@ const workers = 8
 
 // Witness lives in the init of a pid namespace. The zero value covers no files yet.
 type Witness struct {
-	files   *journal.Journal // nil before Open
+	files   *journal.Journal // nil before Open, and without a journal
 	calls   *kernel.Announcer
 	tracer  *sigtrace.Tracer
 	starter int  // thread of init that starts processes
@@ -39,6 +40,10 @@ type Witness struct {
 	repeats repeats
 	scratch *scratchdir.Names // nil if they are not recorded
 	covered []string          // Order.Dirs, with scratch
+
+	unmapped bool     // there is a server for idCall
+	groups   []int    // supplementary ones, as outside
+	losses   sync.Map // thread id -> loss
 
 	seen   map[int32]onSeen // by the number of the call
 	moving moving
@@ -78,29 +83,51 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 }
 
 // open covers the directories and lets the calls of everything that this thread starts be
-// announced.
+// announced. If they cannot be covered, only the calls of idRules are.
 //
 // Expected errors: ErrNone, with the reason; statefile.ErrNewer, and the program must not run.
-func (w *Witness) open(o Order) (err error) {
-	if w.files != nil {
+func (w *Witness) open(o Order) error {
+	if w.calls != nil {
 		return errors.New("files: opened twice")
 	}
-	j, err := journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true})
-	if errors.Is(err, statefile.ErrNewer) {
-		return err
+	w.unmapped = unmapped.Served()
+	j, err := (*journal.Journal)(nil), errors.New("the job does not ask for it")
+	if len(o.Dirs) > 0 {
+		j, err = journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true})
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, statefile.ErrNewer):
+		return err
+	case err != nil:
+		if w.unmapped {
+			_ = w.intercept(nil, func() {}) // where listeners are forbidden, programs run without one
+		}
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("%w: %w", ErrNone, errors.Join(err, j.Close()))
-		}
-	}()
 	j.WatchCloses(func() []journal.Writer { return writing("/proc", func(int) bool { return true }) })
-	w.starter, w.reads = unix.Gettid(), o.Reads || len(o.Watched)+len(o.Relayed) > 0 || o.Shared && j.CachesNames()
+	w.reads = o.Reads || len(o.Watched)+len(o.Relayed) > 0 || o.Shared && j.CachesNames()
 	w.relayed, w.relay = o.Relayed, o.Relay
 	w.watched.set(o.Watched)
+	err = w.intercept(fileRules(w.reads), func() {
+		w.files = j
+		if o.Scope != nil {
+			w.scratch, w.covered = scratchdir.NewNames(*o.Scope, o.Dirs[0]), o.Dirs
+			j.TrackScratch(w.scratch)
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrNone, errors.Join(err, j.Close()))
+	}
+	return nil
+}
+
+// intercept starts the workers and the tracer, and installs a filter with their rules and the given ones.
+// Unless that fails, it calls installed before the first answer.
+func (w *Witness) intercept(rules []rule, installed func()) (err error) {
+	if rules = append(rules, tracerRules()...); w.unmapped {
+		rules, w.groups = append(rules, idRules()...), unmapped.Groups()
+	}
+	w.starter = unix.Gettid()
 	if w.heirs, err = inherited(); err != nil {
 		return err
 	}
@@ -111,6 +138,7 @@ func (w *Witness) open(o Order) (err error) {
 	}
 	w.turns, w.seen, w.moving.last = newTurns(), callsOnSeen(), map[int]move{}
 	begin := make(chan struct{})
+	defer close(begin)
 	ready := make(chan error)
 	for range workers {
 		go w.work(ready, begin) // ends with the process
@@ -119,20 +147,13 @@ func (w *Witness) open(o Order) (err error) {
 		err = errors.Join(err, <-ready)
 	}
 	if err == nil {
-		w.tracer, err = sigtrace.Start(matcher(rules(w.reads)))
+		w.tracer, err = sigtrace.Start(matcher(rules))
 	}
 	if err == nil {
-		w.calls, err = kernel.Announce(filter(w.reads))
+		w.calls, err = kernel.Announce(filter(rules))
 	}
 	if err == nil {
-		w.files = j
-	}
-	if err == nil && o.Scope != nil {
-		w.scratch, w.covered = scratchdir.NewNames(*o.Scope, o.Dirs[0]), o.Dirs
-		j.TrackScratch(w.scratch)
-	}
-	close(begin)
-	if err == nil {
+		installed()
 		go w.turns.watch() // ends with the process
 	}
 	return err
@@ -208,7 +229,7 @@ func (w *Witness) work(ready chan<- error, begin <-chan struct{}) {
 	x := worker{Witness: w, peeks: peeks{}}
 	ready <- x.prepare()
 	<-begin
-	if w.files == nil {
+	if w.calls == nil {
 		return
 	}
 	for {

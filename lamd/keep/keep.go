@@ -16,6 +16,8 @@ import (
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // Timing of restarts. A daemon that ends is back within a second.
@@ -124,6 +126,9 @@ func (d *Daemon) start() error {
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	server := unmapped.Inherited()
+	defer server.Close()
+	unmapped.Pass(cmd, server)
 	d.started = time.Now()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", d.Args[0], err)

@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/internal/logind"
@@ -210,9 +211,16 @@ func startHolder(ctx context.Context, l locks, o holderStart) (*holderProcess, e
 		defer func() { _ = out.Close() }() // the holder has its copy
 		files = append(files, out)
 	}
+	var server *os.File
+	if os.Geteuid() != 0 { // root's nodes have all ids, and each pod gets a server with its owner's rights
+		if server, err = unmapped.Start(ctx, o.lamd, log); err != nil {
+			return nil, startError(o.lamd, err)
+		}
+		defer server.Close()
+	}
 	cmd.SysProcAttr = o.attr
 	h := &holderProcess{cmd: cmd, log: o.log}
-	if h.config, h.reports, err = startChild(cmd, log, files...); err != nil {
+	if h.config, h.reports, err = startChild(cmd, log, server, files...); err != nil {
 		return nil, startError(o.lamd, err)
 	}
 	if err := json.NewEncoder(h.config).Encode(o.config); err != nil {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 )
 
@@ -93,13 +94,14 @@ func readConfig(into any) error {
 }
 
 // startChild starts a holder or a node-init with its output in log, and the files more after fdReport.
-// It returns our ends of the pipes at fdConfig and fdReport.
-func startChild(cmd *exec.Cmd, log *os.File, more ...*os.File) (config, reports *os.File, err error) {
+// server is as for unmapped.Pass. It returns our ends of the pipes at fdConfig and fdReport.
+func startChild(cmd *exec.Cmd, log, server *os.File, more ...*os.File) (config, reports *os.File, err error) {
 	cfgR, config, cfgErr := os.Pipe()
 	reports, repW, repErr := os.Pipe()
 	defer func() { _, _ = cfgR.Close(), repW.Close() }() // the child has its copies
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
 	cmd.ExtraFiles = append([]*os.File{cfgR, repW}, more...)
+	unmapped.Pass(cmd, server)
 	if err = cmp.Or(cfgErr, repErr); err == nil {
 		err = cmd.Start()
 	}

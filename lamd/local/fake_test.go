@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/gate"
 )
@@ -37,6 +38,9 @@ func TestMain(m *testing.M) {
 				fmt.Fprintln(os.Stderr, err)
 				os.Exit(1)
 			}
+			os.Exit(0)
+		case unmapped.Command:
+			unmapped.Main()
 			os.Exit(0)
 		case "run":
 			os.Exit(fakeDaemon(os.Args[2:]))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/keep"
@@ -98,7 +99,9 @@ func (m *machine) start(ctx context.Context) (reports, cfg *os.File, err error) 
 		Setsid:     true,
 		Cloneflags: unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,
 	}
-	if cfg, reports, err = startChild(cmd, log, m.h.gate); err != nil {
+	server := unmapped.Inherited()
+	defer server.Close()
+	if cfg, reports, err = startChild(cmd, log, server, m.h.gate); err != nil {
 		return nil, nil, fmt.Errorf("start node-init: %w", err)
 	}
 	gone := make(chan struct{})

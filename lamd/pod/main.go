@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/gate"
@@ -26,8 +27,8 @@ func Commands() []string {
 	return []string{"pod", "podinit", frames.Command, gate.Command, trial.Command}
 }
 
-// Main runs one of the internal commands `pod DIR`, `podinit`, `switch`, `gate` and `trial` with the
-// program's arguments (without its name) and returns the exit code. A program
+// Main runs one of the internal commands `pod DIR`, `podinit`, `switch`, `gate`, `unmapped` and `trial` with
+// the program's arguments (without its name) and returns the exit code. A program
 // that uses a Starter dispatches to it before it does anything else: `podinit`
 // is pid 1 of a pod.
 func Main(ctx context.Context, args []string, stderr io.Writer) int {
@@ -53,6 +54,9 @@ func dispatch(ctx context.Context, args []string, log zerolog.Logger) error {
 		return frames.Main(ctx, log)
 	case len(args) == 1 && args[0] == gate.Command:
 		return gate.Main(ctx, log)
+	case len(args) == 1 && args[0] == unmapped.Command:
+		unmapped.Main()
+		return nil
 	case len(args) > 0 && args[0] == trial.Command:
 		return trial.Main(ctx, args[1:])
 	case len(args) == 2 && args[0] == "pod":

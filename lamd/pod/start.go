@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
@@ -68,6 +69,10 @@ func (s Starter) Start(ctx context.Context, dir string) error {
 			return fmt.Errorf("start pod: %w", err)
 		}
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: spec.Spec.UID, Gid: spec.Spec.GID, Groups: spec.Spec.Groups}
+	} else {
+		server := unmapped.Inherited()
+		defer server.Close()
+		unmapped.Pass(cmd, server)
 	}
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("start pod: %w: %s", err, strings.TrimSpace(said.String()))
@@ -130,6 +135,13 @@ func launchSupervisor(ctx context.Context, dir string) error {
 	if err != nil {
 		return errors.Join(err, w.Close())
 	}
+	server := unmapped.Inherited()
+	if server == nil && id == (launch.Owner{UID: os.Geteuid(), GID: os.Getegid()}) { // else we are in a namespace like the supervisor's
+		if server, err = unmapped.Start(ctx, "/proc/self/exe", logTo); err != nil {
+			return errors.Join(err, w.Close())
+		}
+	}
+	defer server.Close()
 	// The gate stays in the network namespace that the supervisor leaves.
 	out, err := gate.Start(ctx, "/proc/self/exe", logTo)
 	if err != nil {
@@ -142,6 +154,7 @@ func launchSupervisor(ctx context.Context, dir string) error {
 	cmd.Env = supervisorEnv()
 	cmd.Stdout, cmd.Stderr = logTo, logTo
 	cmd.ExtraFiles = []*os.File{w, out}
+	unmapped.Pass(cmd, server)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET | unix.CLONE_NEWNS,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Geteuid(), Size: 1}},

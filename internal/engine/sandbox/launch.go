@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/internal/wait"
 )
 
@@ -80,6 +81,11 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 	if a := Isolate(cfg.Cmd.SysProcAttr, cfg.Owner); cfg.Host != nil {
 		a.Cloneflags |= unix.CLONE_NEWUTS
 	}
+	server, err := serverOfIDs(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer server.Close()
 	spec, err := pid1.MemoryFile("spec", cfg.Spec)
 	if err != nil {
 		return nil, err
@@ -93,6 +99,7 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 	cfg.Cmd.ExtraFiles = []*os.File{theirs, spec} // socketFD, specFD
 	// Init hides rseq(2) on old kernels. In a build with cgo, glibc would abort at its next thread.
 	cfg.Cmd.Env = append(cfg.Cmd.Environ(), "GLIBC_TUNABLES=glibc.pthread.rseq=0")
+	unmapped.Pass(cfg.Cmd, server)
 	in := &Sandbox{
 		Client: pid1.NewClient(pair[0]), killLimit: cmp.Or(cfg.KillLimit, waitLimit), reaped: make(chan struct{}),
 		exits: exits{forward: cfg.Exits, status: map[int]unix.WaitStatus{}, changed: make(chan struct{})},
@@ -118,6 +125,15 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 		return nil, errors.Join(err, in.Kill(nil))
 	}
 	return in, nil
+}
+
+// serverOfIDs returns the socket for package unmapped, or nil if init needs none or there is none. A caller that
+// names an owner is in a user namespace itself.
+func serverOfIDs(cfg Config) (*os.File, error) {
+	if cfg.Owner == nil && os.Geteuid() != 0 {
+		return unmapped.StartHere()
+	}
+	return unmapped.Inherited(), nil
 }
 
 // parent starts and reaps init on a thread that lives as long: a death signal is sent when the

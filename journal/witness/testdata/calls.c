@@ -307,7 +307,7 @@ static void put(const char *file, const char *text) {
 }
 
 // The ways of a process to get other rights, or to see other files. Some are for root alone.
-static void another_user(void) { SAY(setgid(1501)); SAY(setuid(1502)); }
+static void another_user(void) { SAY(setgid(1501) == 0); SAY(setuid(1502) == 0); }
 static void confined(void) {
   struct landlock_ruleset_attr rules = {.handled_access_fs = LANDLOCK_ACCESS_FS_WRITE_FILE};
   int fd = syscall(SYS_landlock_create_ruleset, &rules, sizeof rules, 0);

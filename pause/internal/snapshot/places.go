@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // capturePlaces notes what the processes use in temporary directories: files,
@@ -80,6 +81,9 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		at := image.Place{Path: path, Mode: st.Mode, UID: st.Uid, GID: st.Gid}
+		if int(st.Uid) == os.Geteuid() {
+			describeAccess(root+path, &at)
+		}
 		key := fdkind.FileKey{Dev: st.Dev, Ino: st.Ino}
 		if pc.cfg.Scratch != nil {
 			pc.describeScratch(root, &at, &st, leased[key])
@@ -102,4 +106,11 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 		pc.snap.Shared.Places = append(pc.snap.Shared.Places, at)
 	}
 	return nil
+}
+
+// describeAccess completes a place of ours with what a user namespace hides.
+func describeAccess(path string, at *image.Place) {
+	if _, gid := unmapped.Owner(path, 0, at.GID); int(gid) != os.Getegid() { // else it would be taken for ours
+		at.GID = gid
+	}
 }

@@ -1,0 +1,125 @@
+package unmapped
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestSources(t *testing.T) {
+	for _, c := range []struct{ line, name, want string }{
+		{"-a src dst", "dst", "src"},
+		{"-a src dst/", "dst/a/b", "src/a/b"},
+		{"-a x/src y/other dir", "src/a", "x/src/a"},
+		{"-a x/src y/other dir", "dir/other", "y/other"},
+		{"-a -t dir /x/src/. other", "./a", "/x/src/./a"},
+		{"-a --target-directory=dir ../src other", "src/a", "../src/a"},
+		{"-a --parents /x/y/src dir", "x/y", "/x/y"},
+		{"-aR x/src other dir", "x/src/a", "x/src/a"},
+		{"-a --exclude *.o src/ dir", "a", "src/a"},
+		{"-a a/file b/renamed", "renamed", "a/file"},
+	} {
+		if got := sourcesIn(strings.Fields(c.line), c.name); !slices.Contains(got, c.want) {
+			t.Errorf("%s, for %s: %q lacks %s", c.line, c.name, got, c.want)
+		}
+	}
+	if got := sourcesIn([]string{"-a", "one", "two", "dir"}, "dir/two/a"); !slices.Equal(got, []string{"two/a"}) {
+		t.Errorf("another operand is taken for the source: %q", got)
+	}
+}
+
+func FuzzSources(f *testing.F) {
+	f.Add("-a -t", ".a.XXXXXX")
+	f.Add("/ . .. //", "/.XXXXXX")
+	f.Fuzz(func(t *testing.T, line, name string) {
+		for _, name := range append(finalNames(name), name) {
+			if args := strings.Split(line, " "); len(sourcesIn(args, name)) > 6*len(args) {
+				t.Error("more than three sources for an operand and a name")
+			}
+		}
+	})
+}
+
+func aclOf(all ...entry) []byte {
+	acl, _ := binary.Append([]byte{2, 0, 0, 0}, binary.LittleEndian, all)
+	return acl
+}
+
+// forColleague is a list that lets only the owner and one user write, although its mask shows as group bits.
+func forColleague(uid uint32) []byte {
+	const mask, none = 0x10, 1<<32 - 1
+	return aclOf(entry{tagOwner, 6, none}, entry{tagUser, 6, uid}, entry{tagOwningGroup, 4, none}, entry{mask, 6, none}, entry{tagOther, 0, none})
+}
+
+func TestLists(t *testing.T) {
+	known, hidden := forColleague(4300), forColleague(1<<32-1)
+	if ModeOf(known) != 0o640 || !HasIDs(DefaultACL, known) || HasIDs("user.a", known) || HasIDs(AccessACL, aclOf(entry{Tag: tagOwner})) {
+		t.Errorf("mode %o", ModeOf(known))
+	}
+	if !SameXattr(AccessACL, hidden, known) || SameXattr(AccessACL, forColleague(4301), known) || SameXattr("user.a", hidden, known) {
+		t.Error("only an id that an earlier release has recorded as -1 stands for any")
+	}
+}
+
+// FuzzLists: whatever a program passes as a list, the mode for any group gives that group no more than others.
+func FuzzLists(f *testing.F) {
+	for _, size := range []int{0, 3, 4, 11, 44} {
+		f.Add(forColleague(1)[:size])
+	}
+	f.Fuzz(func(t *testing.T, acl []byte) {
+		mode := ModeOf(acl)
+		if safe := ForAnyGroup(mode); safe&^mode != 0 || safe>>3&^safe&7 != 0 || safe&0o707 != mode&0o707 || !SameXattr(AccessACL, acl, acl) {
+			t.Errorf("%o becomes %o", mode, safe)
+		}
+	})
+}
+
+// inherit makes this process a client, as Pass does for a child.
+func inherit(t *testing.T, socket *os.File) {
+	var cmd exec.Cmd
+	Pass(&cmd, socket)
+	_, inode, _ := strings.Cut(cmd.Env[len(cmd.Env)-1], ":")
+	t.Setenv(socketEnv, fmt.Sprintf("%d:%s", socket.Fd(), inode))
+}
+
+func TestServer(t *testing.T) {
+	socket, err := StartHere()
+	file := filepath.Join(t.TempDir(), "file")
+	if err := errors.Join(err, os.WriteFile(file, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	inherit(t, socket)
+	acl := forColleague(uint32(os.Geteuid()))
+	err = Setxattr(file, AccessACL, acl, 0)
+	if got, unread := Getxattr(file, AccessACL); !Served() || errors.Join(err, unread) != nil || !slices.Equal(got, acl) {
+		t.Errorf("%x: %v, %v", got, err, unread)
+	}
+	if err := Setxattr(file, DefaultACL, acl, 0); !errors.Is(err, unix.EACCES) {
+		t.Errorf("a default list for a file: %v", err)
+	}
+	if socket.Close(); Served() {
+		t.Error("the variable counts without the socket")
+	}
+}
+
+// Without its server a call fails. It does not return a list whose ids may be hidden.
+func TestServerGone(t *testing.T) {
+	ours, theirs, err := socketPair(unix.SOCK_SEQPACKET)
+	file := filepath.Join(t.TempDir(), "file")
+	if err := errors.Join(err, theirs.Close(), os.WriteFile(file, nil, 0o600), Setxattr(file, AccessACL, forColleague(uint32(os.Geteuid())), 0)); err != nil {
+		t.Fatal(err)
+	}
+	defer ours.Close()
+	inherit(t, ours)
+	if _, err := Getxattr(file, AccessACL); !errors.Is(err, unix.EIO) {
+		t.Error(err)
+	}
+}
