@@ -40,6 +40,9 @@ func ParseArgs(args []string) (Request, error) {
 			break
 		}
 		for i, c := range word[1:] {
+			if c == 'G' { // without a Host, a script gets the system's ssh
+				return r, errors.New("-G: there is no configuration for the hosts of a job")
+			}
 			r.NoInput = r.NoInput || c == 'n'
 			if !strings.ContainsRune(valued, c) {
 				continue

@@ -19,6 +19,7 @@ func TestParseArgs(t *testing.T) {
 		{args: "-p 22 -oBatchMode=yes -nq -l me h ls -l", want: Request{Host: "h", Command: "ls -l", NoInput: true}},
 		{args: "-qo StrictHostKeyChecking=no -- h ls", want: Request{Host: "h", Command: "ls"}},
 		{args: "-x", err: "no host"},
+		{args: "-TG h", err: "-G"},
 		{args: "h", err: "no command for h"},
 	} {
 		got, err := ParseArgs(strings.Fields(c.args))

@@ -6,6 +6,7 @@
 //
 // Every sandbox has a pid, a mount and an IPC namespace, and a user namespace unless root runs it as root.
 // Programs started after SetClocks have a time namespace, too. A [Spec] says what else differs from the node.
+// A user namespace maps one user and one group; package unmapped and copies of ssh's configuration make up for that.
 //
 // Init starts programs on request, reaps, reports exits (package pid1), and hosts the witness of the file
 // journal. It ends when the caller ends, and the kernel then kills all that is left.

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -8,12 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/unmapped"
 )
 
 // mount builds the file tree of the sandbox.
 func (s *Spec) mount() (err error) {
 	if err := OwnProc(); err != nil {
 		return err
+	}
+	if unmapped.Served() {
+		_ = coverSSHConfig(cmp.Or(s.Home, os.Getenv("HOME"))) // no reason not to run; ssh names the file
 	}
 	for _, c := range s.Covers {
 		if unix.Access(c.Target, unix.F_OK) != nil {

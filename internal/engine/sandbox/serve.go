@@ -23,6 +23,8 @@ type Spec struct {
 	Binds []Bind
 	// Covers show files in the place of others. A target that this node lacks is skipped.
 	Covers []Bind
+	// Home is the programs' home directory, if it is not init's.
+	Home string
 	// Confine keeps the programs from gaining capabilities, even as root.
 	Confine bool
 	// Lasting keeps init alive after a SIGTERM to every process, so that the programs can handle theirs.

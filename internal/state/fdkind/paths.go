@@ -39,6 +39,9 @@ func Missing(root, path string, st *unix.Stat_t) string {
 	if filesys.KindAt(at) == filesys.Overlay { // a file's numbers may change when it is written
 		return ""
 	}
+	if st.Mode == unix.S_IFREG|0o444 && now.Dev != st.Dev && now.Size == st.Size && now.Mtim == st.Mtim {
+		return "" // a sandbox shows a copy in its place, as the next one will
+	}
 	return "a restart would find another file of this name"
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"syscall"
 	"time"
 
@@ -55,7 +56,7 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: true}
 	init, err := sandbox.Launch(ctx, sandbox.Config{
-		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Confine: true},
+		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Home: homeIn(p.cfg.Spec.Env), Confine: true},
 		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone,
 	})
 	if err != nil {
@@ -69,6 +70,15 @@ func (p *Processes) covers() (all []sandbox.Bind) {
 		all = append(all, sandbox.Bind{Source: s.Covers[i], Target: s.Covers[i+1]})
 	}
 	return all
+}
+
+func homeIn(env []string) (home string) {
+	for _, v := range env {
+		if dir, ok := strings.CutPrefix(v, "HOME="); ok {
+			home = dir
+		}
+	}
+	return home
 }
 
 // ErrGone says that pod-init, and so the pod, has ended.
