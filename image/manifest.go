@@ -119,6 +119,10 @@ type Place struct {
 	Object int    `json:"object,omitempty"` // contents of a file, unless Data has them; neither: too large to keep
 	Link   string `json:"link,omitempty"`   // where a symbolic link leads to
 
+	// The access control lists of a file of the user's, if they name anybody: their extended attributes in base64.
+	ACL        string `json:"acl,omitempty"`
+	DefaultACL string `json:"default_acl,omitempty"`
+
 	// These are set for the scratch files of a job.
 	Data    uint64    `json:"data,omitempty"`     // address of the contents in Reader.Scratch; hard links have the same
 	Size    int64     `json:"size,omitempty"`     // of those, in bytes

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -56,7 +57,16 @@ func SetPlace(dir int, name string, at *image.Place) error {
 		}
 		st.Mode = 0 // changing the owner clears permission bits
 	}
-	if err != nil || st.Mode == mode || at.Link != "" { // a link has no permissions
+	for attribute, text := range map[string]string{unmapped.AccessACL: at.ACL, unmapped.DefaultACL: at.DefaultACL} {
+		if err != nil || text == "" || at.Link != "" {
+			continue
+		}
+		acl, _ := base64.StdEncoding.DecodeString(text) // the kernel refuses what is damaged
+		if unmapped.Setxattr(procfs.OwnFD(dir)+"/"+name, attribute, acl, 0) != nil && attribute == unmapped.AccessACL {
+			mode = unmapped.ForAnyGroup(mode)
+		}
+	}
+	if err != nil || st.Mode == mode && at.ACL == "" || at.Link != "" { // a link has no permissions
 		return err
 	}
 	return unix.Fchmodat(dir, name, mode&0o7777, 0)

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"maps"
@@ -112,5 +113,13 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 func describeAccess(path string, at *image.Place) {
 	if _, gid := unmapped.Owner(path, 0, at.GID); int(gid) != os.Getegid() { // else it would be taken for ours
 		at.GID = gid
+	}
+	for name, to := range map[string]*string{unmapped.AccessACL: &at.ACL, unmapped.DefaultACL: &at.DefaultACL} {
+		if at.Mode&unix.S_IFMT == unix.S_IFLNK {
+			break
+		}
+		if acl, err := unmapped.Getxattr(path, name); err == nil && unmapped.HasIDs(name, acl) {
+			*to = base64.StdEncoding.EncodeToString(acl)
+		}
 	}
 }

@@ -67,7 +67,7 @@ work() {
 	mkdir out
 	mkfifo "$HOME/silent"
 	staged=$(mktemp -d)
-	cp -a in/group "$staged"
+	cp -a in/{group,acl,default} "$staged"
 	gate a
 	# What a rollback or restart has restored shows in these copies.
 	cp -a "$staged" out/staged
