@@ -1,16 +1,18 @@
 # `./run build`, `./run lint`, `./run fuzz` and internal/check/fabric call this. DESIGN.md explains the code.
 OUT ?= ../bin
 CFLAGS ?= -O2 -flto -fstack-protector-strong
+# lampause embeds the sources of the component for Open MPI, so they are below a Go package.
+COMPANION := ../internal/host/companion
 
 # libfabric fixes the parameters of its calls, used or not.
-FLAGS := -std=gnu11 -D_GNU_SOURCE -I. -isystem ../include -pthread -Werror -Wall -Wextra -Wshadow -Wconversion \
+FLAGS := -std=gnu11 -D_GNU_SOURCE -I. -I$(COMPANION) -isystem ../include -pthread -Werror -Wall -Wextra -Wshadow -Wconversion \
 	-Wformat=2 -Wmissing-prototypes -Wvla -Wno-unused-parameter
 CHECKED := -g1 -Og -fno-sanitize-recover=all
 
 PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
 LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c ofi/*.c))
-HEADERS := $(wildcard */*.h)
-OPENMPI := $(sort $(wildcard openmpi/*.c))
+HEADERS := $(wildcard */*.h) $(COMPANION)/openmpi/abi.h
+OPENMPI := $(sort $(wildcard $(COMPANION)/openmpi/*.c))
 ALL := $(LIBRARY) $(OPENMPI) check.c $(wildcard test/*.c)
 COMMON := $(HEADERS) ../include/lampause.h Makefile
 
@@ -19,7 +21,7 @@ all: openmpi $(OUT)/liblampause-fabric.so $(OUT)/lam-fabric-check
 openmpi: $(OUT)/mca_hook_lampause.so
 
 # It needs no other headers. nostdlib: its symbols have no versions, so it loads with any glibc.
-$(OUT)/mca_hook_lampause.so: $(OPENMPI) openmpi/abi.h Makefile
+$(OUT)/mca_hook_lampause.so: $(OPENMPI) $(COMPANION)/openmpi/abi.h Makefile
 	$(CC) $(FLAGS) $(CFLAGS) -fPIC -fvisibility=hidden -shared -nostdlib -o $@ $(OPENMPI) -Wl,-z,now
 
 # nodelete: its threads outlive a dlclose.
@@ -42,10 +44,10 @@ $(OUT)/fuzz: test/fuzz.c test/test.c test/world.c $(PROTOCOL) $(COMMON)
 	clang $(FLAGS) $(CHECKED) -fsanitize=fuzzer,address,undefined -o $@ $(filter %.c,$^)
 
 lint: $(ALL:%=tidy/%)
-	clang-format --dry-run -Werror $(ALL) $(HEADERS)
+	clang-format --style=file:.clang-format --dry-run -Werror $(ALL) $(HEADERS)
 
 $(ALL:%=tidy/%): tidy/%:
-	clang-tidy --quiet $* -- $(FLAGS) -fno-caret-diagnostics
+	clang-tidy --config-file=.clang-tidy --quiet $* -- $(FLAGS) -fno-caret-diagnostics
 
 format:
-	clang-format -i $(ALL) $(HEADERS)
+	clang-format --style=file:.clang-format -i $(ALL) $(HEADERS)

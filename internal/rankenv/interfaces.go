@@ -1,10 +1,11 @@
 package rankenv
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/internal/host/statefile"
 
 	"github.com/lampause/lampause/internal/kernel/arch"
 )
@@ -40,7 +41,7 @@ func FromFiles(env []string, launcher string) []string {
 	v, found := parse(env), vars{}
 	for prefix, paths := range v.paramFiles(launcher) {
 		for _, path := range paths {
-			text, _ := os.ReadFile(path) // Open MPI also skips a file that it cannot read
+			text, _ := statefile.Read(path, statefile.Small) // Open MPI also skips a file that it cannot read
 			for line := range strings.Lines(string(text)) {
 				param, value, _ := strings.Cut(line, "=")
 				param = strings.TrimSpace(param)

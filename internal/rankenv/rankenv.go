@@ -18,11 +18,13 @@ import (
 
 // Target says where a program runs. The zero value is one node without a cluster.
 type Target struct {
-	Pod      bool              // in a pod, which has a network of its own
-	Launcher *Launcher         // in a pod: the job has its own launcher; nil if the pod starts the ranks
-	Fabric   string            // in a pod: job.Spec.Fabric
-	Set      map[string]string // further variables, which replace inherited ones
-	Defaults map[string]string // further variables, unless they are inherited
+	Pod      bool      // in a pod, which has a network of its own
+	Launcher *Launcher // in a pod: the job has its own launcher; nil if the pod starts the ranks
+	Fabric   string    // in a pod: job.Spec.Fabric
+	// Uncorrected says that a pod lacks companion.OpenMPIHook.
+	Uncorrected bool
+	Set         map[string]string // further variables, which replace inherited ones
+	Defaults    map[string]string // further variables, unless they are inherited
 }
 
 // PodLink is the name of a pod's network interface.
@@ -53,6 +55,9 @@ func Make(env []string, t Target) []string {
 		v.launchInPods(*t.Launcher)
 	}
 	v[linkVariable] = t.link()
+	if v.drop(uncorrectedVariable); t.Uncorrected {
+		v[uncorrectedVariable] = "1"
+	}
 	v.selectTransports(t)
 	maps.Copy(v, t.Set)
 	for key, value := range t.Defaults {
@@ -83,6 +88,7 @@ func (v vars) selectTransports(t Target) {
 	v.selectLibfabric(t)
 	v.selectOpenMPI(t)
 	v.selectFabric(t)
+	v.avoidWrongWindows(t)
 }
 
 // vars is an environment by name.

@@ -59,6 +59,20 @@ func (v vars) selectOpenMPI(t Target) {
 	}
 }
 
+// uncorrectedVariable records Target.Uncorrected.
+const uncorrectedVariable = "LAMPAUSE_UNCORRECTED"
+
+// avoidWrongWindows leaves Open MPI 4 no way to make windows between nodes unless its faults in them are corrected.
+// Version 5 has no osc pt2pt, and needs no correction.
+func (v vars) avoidWrongWindows(t Target) {
+	if v[uncorrectedVariable] == "" {
+		return
+	}
+	if v["OMPI_MCA_osc"] = "^ucx,portals4,pt2pt"; t.Fabric != "" {
+		v["OMPI_MCA_osc"] = "sm"
+	}
+}
+
 // PodComponents is where a pod has its copy of companion.OpenMPIHook.
 const PodComponents = "/dev/shm/lam"
 

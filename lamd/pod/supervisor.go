@@ -133,7 +133,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	s.procs = launch.New(launch.Config{
 		Spec: &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
 		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: consent.Name, Log: s.log,
-		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue,
+		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) },
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,

@@ -120,6 +120,20 @@ func (l checkedMPI) build(c *cluster, out string) (launcher string) {
 	return l.launcher
 }
 
+// An installation by go install has no component for Open MPI 4. Its pods compile one.
+func TestMPIResultsWithProgramsOnly(t *testing.T) {
+	tier.Cluster(t)
+	asOneUser(t, func(t *testing.T, u user) {
+		c := prepare(t, u)
+		c.must("/bin/sh", "-ec", `mkdir bin; cd "$0"; cp lam lamd mpirun "$HOME/bin"`, c.bins)
+		c.bins = c.dir + "/bin"
+		c.env = append(c.env, "PATH="+c.bins+":"+os.Getenv("PATH"))
+		c.bootAgain(2, 0)
+		buildWithOpenMPI4(t, c.dir+"/mpicheck", mpicheck()...)
+		c.start(resultsLimit, strings.Fields(crowdedOpenMPI+" -ppn 1 -n 2 ./mpicheck 1 fence")...).endsWith(0)
+	})
+}
+
 // Open MPI 4 has no right path for windows between nodes under MPI_THREAD_MULTIPLE. The job says what to do.
 func TestMPIResultsOfThreadsWithWindows(t *testing.T) {
 	tier.Cluster(t)

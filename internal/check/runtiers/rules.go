@@ -24,12 +24,13 @@ var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mp
 
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
 var concerns = map[string][]string{
-	"fabric/ lamd/pod/fabric/": {"internal/check/fabric *", "internal/check/e2e TestFabric*", "internal/check/e2e TestMPIResults*"},
-	"web/":                     {"internal/check/e2e TestWebPage"},
-	"bench/":                   {"internal/check/e2e TestEvaluationOnHosts", "internal/check/e2e TestDemo"},
-	"packaging/monitoring/":    {"lamd/metrics *"},
+	"fabric/ lamd/pod/fabric/ internal/host/companion/ internal/rankenv/": {"internal/check/fabric *", "internal/check/e2e TestFabric*", "internal/check/e2e TestMPIResults*"},
+	"web/":                  {"internal/check/e2e TestWebPage"},
+	"bench/":                {"internal/check/e2e TestEvaluationOnHosts", "internal/check/e2e TestDemo"},
+	"packaging/monitoring/": {"lamd/metrics *"},
 	"packaging/rebuild internal/state/helper/": {"internal/check/e2e TestOldProgramIsBuiltAgain"},
 	"README.md docs/ examples/":                {"internal/check/e2e TestManualExamples"},
+	"internal/unmapped/":                       {"journal/witness *", "internal/check/e2e TestEveryday*"},
 	"include/":                                 {"process/wishes *", "internal/check/e2e TestRanksThatTakePart"},
 	"internal/state/container/":                {"internal/check/e2e Test*Contain*"},
 
@@ -37,7 +38,7 @@ var concerns = map[string][]string{
 		"pause *", "migrate *", "cmd/lam/internal/cli/proctool *",
 	},
 	"journal/ internal/aside/ internal/sigtrace/ internal/engine/undo/": {
-		"journal *", "journal/witness *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
+		"journal *", "journal/witness *", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
 	},
 	"cmd/lam/internal/batch/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
 		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *",

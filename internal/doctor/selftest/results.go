@@ -66,7 +66,7 @@ func (w *workspace) results(ctx context.Context, p program, cluster bool) doctor
 func cureResults() string {
 	const avoid = "programs that make these calls need another release of the MPI; docs/programs.md lists the known faults"
 	if _, err := companion.Find(companion.OpenMPIHook); err != nil {
-		return "for Open MPI 4: " + err.Error() + "; else " + avoid
+		return "for Open MPI 4 on one node: " + err.Error() + "; else " + avoid
 	}
 	return avoid
 }

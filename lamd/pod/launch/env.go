@@ -47,13 +47,13 @@ func rankEnv(spec *job.Spec, r job.Rank, local []job.Rank, tmp string) []string 
 // launcherEnv returns the environment of a keeper, which the job's own launcher and its children
 // inherit. It makes the launcher find the hosts of the job and reach them through package remote,
 // whatever else is installed on the machine.
-func launcherEnv(spec *job.Spec, host, tmp string) []string {
+func launcherEnv(spec *job.Spec, host, tmp string, uncorrected bool) []string {
 	set := map[string]string{"TMPDIR": tmp, "LAM_HOSTFILE": remote.Hostfile}
 	if len(spec.Hostnames) > 0 {
 		set["SLURMD_NODENAME"], set["HOSTNAME"] = host, host
 	}
 	return rankenv.Make(spec.Env, rankenv.Target{
-		Pod: true, Fabric: spec.Fabric,
+		Pod: true, Fabric: spec.Fabric, Uncorrected: uncorrected,
 		Launcher: &rankenv.Launcher{
 			Bin: remote.Bin, Agent: remote.Agent, Hostfile: remote.Hostfile, Machines: remote.Machines, Unbound: spec.Crowded,
 		},

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,16 +10,23 @@ import (
 	"github.com/lampause/lampause/internal/host/companion"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/job"
 )
 
 var errNoFabric = errors.New("no library for --fabric")
 
 // placeLibraries copies lampause's libraries into the pod's /dev/shm, before ranks start. From there they get into
 // every image, so rebuilt ranks and the programs that they start keep this version whatever is installed by then.
-func (p *Processes) placeLibraries() error {
-	if path, lacks := companion.Find(companion.OpenMPIHook); lacks == nil && p.cfg.Spec.Launcher != "" { // lam doctor reports the lack
-		if err := p.place(path, filepath.Join(rankenv.PodComponents, companion.OpenMPIHook)); err != nil {
-			return &StartError{rank: p.cfg.Local[0], err: fmt.Errorf("copy %s: %w", path, err)}
+func (p *Processes) placeLibraries(ctx context.Context) error {
+	if launcher := p.cfg.Spec.Launcher; launcher != "" && launcher != job.LauncherHydra {
+		path, err := companion.Find(companion.OpenMPIHook)
+		if err == nil {
+			err = p.place(path, filepath.Join(rankenv.PodComponents, companion.OpenMPIHook))
+		} else if failed := companion.BuildOpenMPIHook(ctx, procfs.Root(p.InitPID())+rankenv.PodComponents); failed == nil {
+			err = nil
+		}
+		if p.uncorrected = err != nil; p.uncorrected && launcher == job.LauncherOpenMPI {
+			p.cfg.Warn("Open MPI 4 cannot make windows between nodes in this job: " + err.Error())
 		}
 	}
 	if p.cfg.Spec.Fabric == "" {

@@ -42,7 +42,8 @@ type Config struct {
 	// after every such time.
 	Overdue func() bool
 	Files   Files
-	Hears   string // the name at which the pod listens for programs that take part in checkpoints
+	Hears   string            // the name at which the pod listens for programs that take part in checkpoints
+	Warn    func(text string) // tells the user
 	Log     zerolog.Logger
 }
 
@@ -56,6 +57,8 @@ type Processes struct {
 	launched chan struct{}         // closed when Launch has finished, successfully or not
 	exits    chan sandbox.Exit     // closed when pod-init is gone
 	starting sync.Mutex            // held by StartRanks, as a rank may end before it is known; taken before mu
+
+	uncorrected bool // as in rankenv.Target; guarded by starting
 
 	mu     sync.Mutex // guards below
 	begun  bool       // Launch was called
@@ -175,7 +178,7 @@ func (p *Processes) StartRanks(ctx context.Context, started func(job.Rank)) erro
 	defer p.starting.Unlock()
 	ctx, cancel := wait.WithTimeout(ctx, launchTimeout)
 	defer cancel()
-	if err := p.placeLibraries(); err != nil {
+	if err := p.placeLibraries(ctx); err != nil {
 		return err
 	}
 	null, err := os.Open(os.DevNull)
@@ -235,7 +238,7 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 		spec.Umask, spec.Limits = int(has.Umask), limits.Numbered(has.Limits)
 	}
 	if p.cfg.Spec.Launcher != "" {
-		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, p.cfg.Hostname, tmp) // a keeper wants the path of its program
+		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, p.cfg.Hostname, tmp, p.uncorrected) // a keeper wants the path of its program
 		if err := p.keeper(&spec, id); err != nil {
 			return pid1.Process{}, err
 		}
