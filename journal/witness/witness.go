@@ -91,10 +91,7 @@ func (w *Witness) open(o Order) error {
 		return errors.New("files: opened twice")
 	}
 	w.unmapped = unmapped.Served()
-	j, err := (*journal.Journal)(nil), errors.New("the job does not ask for it")
-	if len(o.Dirs) > 0 {
-		j, err = journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true})
-	}
+	j, err := journal.Open(journal.Config{Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true})
 	switch {
 	case errors.Is(err, statefile.ErrNewer):
 		return err

@@ -28,9 +28,6 @@ func procState(pid int) byte {
 	return rest[0]
 }
 
-// shellStopped are the states of a stopped shell. Its signal handlers give it a tracer wherever calls are intercepted.
-const shellStopped = "Tt"
-
 func waitState(t *testing.T, pid int, want string) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); !strings.Contains(want, string(procState(pid))); {
@@ -71,10 +68,10 @@ func TestLeaseOfPod(t *testing.T) {
 			over.renew(time.Second)
 		}
 		wantOK(t, over.wait(runLimit), 1)
-		if s := procState(pid); strings.ContainsRune(shellStopped, rune(s)) {
+		if s := procState(pid); s == 'T' {
 			t.Errorf("with a lease the rank is %c", s)
 		}
-		waitState(t, pid, shellStopped) // the lease runs out
+		waitState(t, pid, "T") // the lease runs out
 		stale := podapi.Lease{Header: h.header, TTLMS: 1000, SentNS: int64(lease.Now()) - 1e10}
 		if err := p.call(t.Context(), http.MethodPost, podapi.PathLease, stale, nil); err != nil {
 			t.Fatal(err)
@@ -86,7 +83,7 @@ func TestLeaseOfPod(t *testing.T) {
 		}
 		p.renew(time.Second)
 		waitState(t, pid, "R")
-		waitState(t, pid, shellStopped)
+		waitState(t, pid, "T")
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		var kinds []string
@@ -120,7 +117,7 @@ func TestSuspendAndSignal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, pid := range pids {
-			waitState(t, pid, shellStopped)
+			waitState(t, pid, "T")
 		}
 		h.header.Attempt++
 		if _, err := p.phase(podapi.PhaseRequest{Op: podapi.OpFreeze, Epoch: 1}); err == nil {

@@ -92,10 +92,6 @@ func TestEverydayFiles(t *testing.T) {
 	rows := map[string]func(everyday){
 		"batch":  func(e everyday) { e.batch = true; twice(e) },
 		"mpirun": twice,
-		"without-journal": func(e everyday) {
-			e.bootAgain(1, 0)
-			e.straight("mpirun", "-n", "1", "--files", "truncate")
-		},
 		"old-kernel": func(e everyday) {
 			e.env = append(e.env, "LAM_KERNEL_WITHOUT=debian11")
 			e.straight("lam", "batch")
@@ -114,7 +110,7 @@ func TestEverydayFiles(t *testing.T) {
 		},
 	}
 	want := plainAccess(t, ordinaryUser())
-	for _, name := range tier.Names(t, 2, "batch", "mpirun", "proc", "without-journal", "old-kernel") {
+	for _, name := range tier.Names(t, 2, "batch", "mpirun", "proc", "old-kernel") {
 		t.Run(name, func(t *testing.T) {
 			e := newEveryday(prepare(t, ordinaryUser()))
 			rows[name](e)

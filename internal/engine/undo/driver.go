@@ -45,6 +45,9 @@ func WithScope(files, scope journal.Config) journal.Config {
 // Expected errors: witness.ErrNone with the reason, and the pod may run without a witness;
 // statefile.ErrNewer and those of a context, and it must not run.
 func Open(ctx context.Context, ask Witness, files journal.Config, shared bool, watched ...string) error {
+	if len(files.Dirs) == 0 {
+		return fmt.Errorf("%w: the job does not ask for it", witness.ErrNone)
+	}
 	_, err := ask(ctx, witness.Order{
 		Op: witness.Open, Dirs: files.Dirs, Key: files.Key, Exempt: files.Exempt, AsideLimit: files.AsideLimit, Shared: shared, Watched: watched,
 	})
