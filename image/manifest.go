@@ -153,6 +153,21 @@ func (m *Manifest) Process(pid int) *Process {
 	return &m.Processes[i]
 }
 
+// RankOf returns the rank that process pid belongs to.
+func (m *Manifest) RankOf(pid int) (job.Rank, bool) {
+	for p := m.Process(pid); p != nil; p = m.Process(p.PPID) {
+		if p.OrphanOf != nil {
+			return *p.OrphanOf, true
+		}
+		for rank, first := range m.Ranks {
+			if first == p.PID {
+				return rank, true
+			}
+		}
+	}
+	return 0, false
+}
+
 // LastPID returns the highest number that a process, thread, group or session
 // of the image has.
 func (m *Manifest) LastPID() int {
@@ -169,7 +184,7 @@ func (m *Manifest) LastPID() int {
 			n = max(n, th.TID)
 		}
 		for _, z := range p.Zombies {
-			n = max(n, z.PID, z.Group)
+			n = max(n, z.PID, z.Group, z.Session)
 		}
 	}
 	return n
@@ -198,7 +213,7 @@ func (m *Manifest) Validate() error {
 		if p.PID < 1 || pids[p.PID] {
 			return fmt.Errorf("%w: process %d invalid or twice", ErrCorrupt, p.PID)
 		}
-		if p.PPID != 0 && !pids[p.PPID] {
+		if p.PPID != 0 && p.OrphanOf == nil && !pids[p.PPID] {
 			return fmt.Errorf("%w: process %d stands before its parent %d", ErrCorrupt, p.PID, p.PPID)
 		}
 		pids[p.PID] = true

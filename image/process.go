@@ -1,6 +1,10 @@
 package image
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/lampause/lampause/job"
+)
 
 // This file holds the vocabulary of a process image: what pause/ captures and
 // migrate/ rebuilds. All of it is data; numbers are the kernel's own (signal
@@ -42,6 +46,9 @@ type Process struct {
 	SemUndo    []SemUndo    `json:"sem_undo,omitempty"`
 	Stopped    int          `json:"stopped,omitempty"` // the signal that had stopped it
 	Exited     *int         `json:"exited,omitempty"`  // wait status: the process had ended before the epoch
+
+	// OrphanOf is set for a process that init has adopted, to the rank that it counts as a part of. PPID is 1.
+	OrphanOf *job.Rank `json:"orphan_of,omitempty"`
 
 	Container int    `json:"container,omitempty"` // 1-based index into Manifest.Containers
 	CwdInside string `json:"cwd_inside,omitempty"`
@@ -88,7 +95,7 @@ type Mapping struct {
 	AIO        *AIORing    `json:",omitempty"` // of kind aio
 	Grows      bool        // MAP_GROWSDOWN
 	Advice     []string    `json:",omitempty"` // VmFlags that matter: hg nh dd wf dc lo nr sl ...
-	ReadOnly   bool        `json:",omitempty"` // of kind shared-file: mprotect(2) cannot make it writable
+	ReadOnly   bool        `json:",omitempty"` // of a shared file or a System V segment: mprotect(2) cannot make it writable
 }
 
 // SharesFile reports whether the process has a shared mapping of a file that some selects and whose
@@ -192,6 +199,8 @@ type Zombie struct {
 	// Group is set if it differs from the parent's; with Leads it is also the session.
 	Group int  `json:"group,omitempty"`
 	Leads bool `json:"leads,omitempty"`
+	// Session is set if it is neither its own nor the parent's; -1 is one outside of the pid namespace.
+	Session int `json:"session,omitempty"`
 }
 
 // FileOwner is the receiver of the signal sent when I/O on a file is possible, as the process sees

@@ -1,32 +1,23 @@
 package migrate
 
-import "github.com/lampause/lampause/image"
+import "github.com/lampause/lampause/internal/proc/proctree"
 
 // groups distributes the processes among the seeds, which work in parallel. Processes that are related as parent
 // and child, or by a session or process group, come from one seed. In a group, parents come before their children.
-func (b *builder) groups() [][]*image.Process {
-	related, outer := disjointSets{}, b.outerSession()
-	for i := range b.m.Processes {
-		p := &b.m.Processes[i]
-		related.join(p.PID, p.PPID)
-		related.join(p.PID, p.PGID)
-		if p.SID != outer { // that one comes with every seed
-			related.join(p.PID, p.SID)
-		}
-		for _, z := range p.Zombies {
-			related.join(p.PID, z.PID)
-			related.join(p.PID, z.Group)
+func (b *builder) groups() [][]proctree.Process {
+	related, outer := disjointSets{}, proctree.OuterSession(b.tree)
+	for _, p := range b.tree {
+		related.join(p.PID, p.Parent)
+		related.join(p.PID, p.Group)
+		if p.Session != outer { // that one comes with every seed
+			related.join(p.PID, p.Session)
 		}
 		if len(b.m.Containers) > 0 { // a container may span trees
-			related.join(p.PID, b.m.Processes[0].PID)
+			related.join(p.PID, b.tree[0].PID)
 		}
 	}
-	groups, seedOf := make([][]*image.Process, len(b.cfg.Seeds)), map[int]int{}
-	for i := range b.m.Processes {
-		p := &b.m.Processes[i]
-		if p.Exited != nil {
-			continue
-		}
+	groups, seedOf := make([][]proctree.Process, len(b.cfg.Seeds)), map[int]int{}
+	for _, p := range b.tree {
 		set := related.find(p.PID)
 		if _, ok := seedOf[set]; !ok {
 			seedOf[set] = len(seedOf) % len(groups)

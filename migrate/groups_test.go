@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/proc/proctree"
 )
 
 // A seed cannot put a process into a session or group that another seed is still making.
@@ -24,6 +25,7 @@ func TestRelatedProcessesShareASeed(t *testing.T) {
 		for _, id := range c.ids {
 			b.m.Processes = append(b.m.Processes, image.Process{PID: id[0], PPID: id[1], PGID: id[2], SID: id[3]})
 		}
+		b.tree = proctree.Of(b.m.Processes)
 		got := make([][]int, 2)
 		for i, group := range b.groups() {
 			for _, p := range group {

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
@@ -120,6 +121,7 @@ func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err
 		cfg.Workers = defaultWorkers
 	}
 	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}, restored: map[string]bool{}}
+	b.tree = proctree.Of(b.m.Processes)
 	run := b.run
 	if cfg.Ahead != nil {
 		run = b.runAhead
@@ -135,6 +137,7 @@ type builder struct {
 	cfg  Config
 	r    *image.Reader
 	m    *image.Manifest
+	tree []proctree.Process // of m
 	out  *Restored
 	root string // the pod's file tree, seen from here
 
@@ -273,7 +276,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 }
 
 // buildGroup builds the processes that come from seed number i, with their memory.
-func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, i int, members []*image.Process) (err error) {
+func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, i int, members []proctree.Process) (err error) {
 	seed, err := t.Freeze(ctx, b.cfg.Seeds[i])
 	if err != nil {
 		return fmt.Errorf("seed: %w", err)

@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/process"
 )
@@ -50,7 +51,7 @@ func NewStandby(ctx context.Context, cfg Config, m *image.Manifest) (*Standby, e
 	if err != nil {
 		return nil, err
 	}
-	b := &builder{cfg: cfg, m: m, out: &Restored{Times: map[string]time.Duration{}}}
+	b := &builder{cfg: cfg, m: m, tree: proctree.Of(m.Processes), out: &Restored{Times: map[string]time.Duration{}}}
 	s := &Standby{b: b, held: map[int]*held{}, score: score}
 	for i, members := range b.groups() {
 		if len(members) == 0 {
@@ -89,23 +90,22 @@ func standbySuits(m *image.Manifest) error {
 
 // Fits reports whether s has the processes of m: the same family, and the programs that are now at their paths.
 func (s *Standby) Fits(m *image.Manifest) bool {
-	alive := 0
-	for i := range m.Processes {
-		if m.Processes[i].Exited == nil {
-			alive++
-		}
-	}
-	if s.Spent() || standbySuits(m) != nil || alive != len(s.b.out.procs) {
+	if s.Spent() || standbySuits(m) != nil || !sameTree(s.b.tree, proctree.Of(m.Processes)) {
 		return false
 	}
 	return !slices.ContainsFunc(s.b.out.procs, func(p *rebuilt) bool {
-		now := m.Process(p.img.PID)
-		if now == nil || now.Exited != nil || now.PPID != p.img.PPID || now.PGID != p.img.PGID || now.SID != p.img.SID || procfs.Ending(p.f.PID) {
+		if procfs.Ending(p.f.PID) {
 			return true
 		}
+		now := m.Process(p.img.PID)
 		h := s.held[now.PID]
 		return h != nil && (now.ExeObject != 0 || !process.SameKernelPages(now, h.img) || !executes(p.f.PID, now.Exe.Path))
 	})
+}
+
+// sameTree compares two lists in any order.
+func sameTree(a, b []proctree.Process) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(p proctree.Process) bool { return !slices.Contains(b, p) })
 }
 
 // executes reports whether the program of a process is the file at path.

@@ -62,7 +62,8 @@ func New(cfg Config) *Pod {
 }
 
 // SetRanks says which processes are the ranks, and which files they were given from outside. Descendants of a
-// rank belong to it. It replaces the previous list; call it after the ranks have been started or rebuilt.
+// rank belong to it; so do orphans, if the ranks are children of the init of a pid namespace below the caller's.
+// It replaces the previous list; call it after the ranks have been started or rebuilt.
 func (p *Pod) SetRanks(ranks []Rank, externals []External) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,7 +72,10 @@ func (p *Pod) SetRanks(ranks []Rank, externals []External) {
 		roots[i] = tree.Rank(r)
 	}
 	p.tree.SetRanks(roots)
-	p.externals = slices.Clone(externals)
+	p.externals, p.tree.Streams = slices.Clone(externals), map[tree.Stream]job.Rank{}
+	for _, x := range externals {
+		p.tree.Streams[tree.Stream{Dev: x.Dev, Ino: x.Ino}] = x.Rank
+	}
 }
 
 // State returns the current state of the pod.

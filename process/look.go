@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -135,8 +136,11 @@ func Zombies(pid int) ([]image.Zombie, error) {
 			return nil, err
 		}
 		z := image.Zombie{PID: st.Inner(), Status: stat.ExitCode, Leads: stat.Session == kid}
-		if z.Leads || stat.Session == parent.Session && stat.PGrp != parent.PGrp {
+		if stat.PGrp != parent.PGrp {
 			z.Group = st.InnerGroup()
+		}
+		if !z.Leads && stat.Session != parent.Session {
+			z.Session = cmp.Or(st.InnerSession(), -1)
 		}
 		if z.Group == z.PID { // others may have to join it
 			out = slices.Insert(out, 0, z)

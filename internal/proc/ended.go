@@ -17,22 +17,32 @@ import (
 //
 // Expected errors: as for CloneThread.
 func (f *Frozen) CloneEnded(ctx context.Context, z image.Zombie) error {
-	pid, status := z.PID, z.Status
-	child, err := f.CloneProcess(ctx, CloneArgs{ExitSignal: unix.SIGCHLD, SetTID: []int{pid}})
+	if z.Session != 0 {
+		return fmt.Errorf("zombie %d was in another session than its parent: %w", z.PID, ErrUnsupported)
+	}
+	child, err := f.CloneProcess(ctx, CloneArgs{ExitSignal: unix.SIGCHLD, SetTID: []int{z.PID}})
 	if err != nil {
 		return err
 	}
 	if err := f.joinGroup(ctx, child, z); err != nil {
-		return errors.Join(fmt.Errorf("group %d: %w", z.Group, err), child.Kill(), f.Reap(ctx, pid))
+		return errors.Join(fmt.Errorf("group %d: %w", z.Group, err), child.Kill(), f.Reap(ctx, z.PID))
 	}
+	if err := EndWith(ctx, child, z.Status); err != nil {
+		return errors.Join(err, f.Reap(ctx, z.PID))
+	}
+	return nil
+}
+
+// EndWith ends a new clone so that its parent gets the wait status. After an error it is killed.
+func EndWith(ctx context.Context, f *Frozen, status int) (err error) {
 	ws := unix.WaitStatus(uint32(status)) //nolint:gosec // a status is 16 bits
 	if ws.Signaled() {
-		err = endBySignal(ctx, child, ws.Signal())
+		err = endBySignal(ctx, f, ws.Signal())
 	} else {
-		err = goneIsFine(child.inject(ctx, unix.SYS_EXIT_GROUP, uint64(ws.ExitStatus()))) //nolint:gosec // 8 bits
+		err = goneIsFine(f.inject(ctx, unix.SYS_EXIT_GROUP, uint64(ws.ExitStatus()))) //nolint:gosec // 8 bits
 	}
 	if err != nil {
-		return errors.Join(err, child.Kill(), f.Reap(ctx, pid))
+		return errors.Join(err, f.Kill())
 	}
 	return nil
 }
@@ -53,9 +63,6 @@ func (f *Frozen) joinGroup(ctx context.Context, child *Frozen, z image.Zombie) (
 		return err
 	}
 	h, err := f.CloneProcess(ctx, CloneArgs{SetTID: []int{z.Group}})
-	if errors.Is(err, unix.EEXIST) {
-		return nil // a process that has left the group has its number: the child stays in f's group
-	}
 	if err != nil {
 		return err
 	}

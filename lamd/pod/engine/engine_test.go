@@ -118,9 +118,9 @@ func TestRollback(t *testing.T) {
 	})
 }
 
-// What a rank left behind belongs to no epoch: a checkpoint is refused by its name.
+// What outlives the last rank belongs to no epoch: a checkpoint is refused by its name.
 func TestStraysAreRefused(t *testing.T) {
-	e := &Engine{cfg: Config{Processes: left{pid: os.Getpid()}}}
+	e := &Engine{cfg: Config{Processes: left{pid: os.Getpid()}, Ranks: func() []Rank { return []Rank{{}} }}}
 	if err := e.refuseStrays(); err == nil {
 		t.Error("a checkpoint would miss a process")
 	}

@@ -134,7 +134,7 @@ type sources struct {
 func (s *sources) move(moved func(job.Rank, []uint64) []uint64) {
 	for i := range s.manifest.Processes {
 		p := &s.manifest.Processes[i]
-		r, ok := s.rankOf(p)
+		r, ok := s.manifest.RankOf(p.PID)
 		for k := range p.Threads {
 			if t := &p.Threads[k]; ok {
 				t.Affinity = moved(r, t.Affinity)
@@ -170,21 +170,9 @@ func (s *sources) owner(id int) (job.Rank, bool) {
 		p := &s.manifest.Processes[i]
 		for _, fd := range p.FDs {
 			if fd.Desc == id {
-				return s.rankOf(p)
+				return s.manifest.RankOf(p.PID)
 			}
 		}
-	}
-	return 0, false
-}
-
-func (s *sources) rankOf(p *image.Process) (job.Rank, bool) {
-	for p != nil {
-		for r, pid := range s.manifest.Ranks {
-			if pid == p.PID {
-				return r, true
-			}
-		}
-		p = s.manifest.Process(p.PPID)
 	}
 	return 0, false
 }

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -10,9 +11,17 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
+// strays returns the orphans of a pod whose ranks have all ended. While a rank runs, they are part of its checkpoints.
+func (e *Engine) strays() ([]int, error) {
+	if slices.ContainsFunc(e.cfg.Ranks(), func(r Rank) bool { return r.PID != 0 }) {
+		return nil, nil
+	}
+	return e.cfg.Processes.Strays()
+}
+
 // refuseStrays refuses a checkpoint that would miss processes.
 func (e *Engine) refuseStrays() error {
-	list, err := e.cfg.Processes.Strays()
+	list, err := e.strays()
 	if err != nil || len(list) == 0 {
 		return err
 	}
@@ -22,14 +31,14 @@ func (e *Engine) refuseStrays() error {
 		if st, err := procfs.ReadStat(pid); err == nil {
 			name = st.Comm
 		}
-		no.Obstacles = append(no.Obstacles, fmt.Sprintf("process %d (%s) was left behind by its parent: daemons of ranks are not supported", pid, name))
+		no.Obstacles = append(no.Obstacles, fmt.Sprintf("process %d (%s) still runs although all ranks of its node have ended; end it with them", pid, name))
 	}
 	return no
 }
 
-// endStrays kills strays for a rollback: no epoch contains any, so they were started after it.
+// endStrays kills strays for a rollback: they were started after the epoch, or else its ranks are lost anyway.
 func (e *Engine) endStrays() error {
-	list, err := e.cfg.Processes.Strays()
+	list, err := e.strays()
 	for _, pid := range list {
 		if kerr := unix.Kill(pid, unix.SIGKILL); kerr != nil && !errors.Is(kerr, unix.ESRCH) {
 			err = errors.Join(err, fmt.Errorf("end process %d: %w", pid, kerr))

@@ -91,7 +91,7 @@ func (p *Processes) ended(e sandbox.Exit) *job.Exit {
 
 // Strays lists the processes of the pod that were left behind by their parents,
 // such as daemons that ranks started: children of pod-init that are neither ranks
-// nor seeds (package migrate). They belong to no rank, and so to no checkpoint.
+// nor seeds (package migrate).
 //
 // Expected errors: those of /proc.
 func (p *Processes) Strays() ([]int, error) {

@@ -2,44 +2,30 @@ package rollback
 
 import (
 	"context"
+	"errors"
 	"fmt"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/process"
 )
 
-// groups puts the processes back into their process groups, group leaders first.
+// groups puts the processes back into their process groups.
 func (rb *Rollback) groups(ctx context.Context) {
-	pass := func(fn func(j *processRollback, st *procfs.Status) error) {
-		for _, j := range rb.jobs {
-			if rb.lost.has(j.c.Rank) {
-				continue
-			}
-			st, err := procfs.ReadStatus(j.p.PID)
-			if err == nil {
-				err = fn(j, st)
-			}
-			if err != nil {
-				rb.lost.add(j.c.Rank, fmt.Errorf("process group: %w", err))
-			}
+	var members []*proctree.Member
+	for _, j := range rb.jobs {
+		if !rb.lost.has(j.c.Rank) {
+			members = append(members, &proctree.Member{Frozen: j.p.Frozen, PID: j.c.Image.PID, Group: j.c.Image.PGID})
 		}
 	}
-	pass(func(j *processRollback, st *procfs.Status) error {
-		im := &j.c.Image
-		if im.PGID == im.PID && st.InnerGroup() != im.PGID {
-			return j.p.Frozen.Inject(ctx, unix.SYS_SETPGID, 0, 0)
-		}
-		return nil
-	})
-	pass(func(j *processRollback, st *procfs.Status) error {
-		if st.InnerGroup() == j.c.Image.PGID || j.c.Image.PGID == 0 {
-			return nil
-		}
-		return j.p.Frozen.Inject(ctx, unix.SYS_SETPGID, 0, uint64(j.c.Image.PGID))
-	})
+	taken, err := proctree.Regroup(ctx, members)
+	for _, m := range taken {
+		err = errors.Join(err, fmt.Errorf("process %d: another process has the id of its group %d", m.PID, m.Group))
+	}
+	if err != nil {
+		rb.lost.all(rb.snap, fmt.Errorf("process groups: %w", err))
+	}
 }
 
 // foreground restores the foreground process group of each session's terminal. The groups are already restored.

@@ -13,7 +13,6 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -32,7 +31,8 @@ func Adopt(g *tree.Tree, r *image.Reader, rec *stream.Record, built bool) (*Snap
 	}
 	for i := range m.Processes {
 		im := m.Processes[i]
-		c := &Process{Image: im, PID: pids[im.PID], Rank: rankOf(m, im.PID)}
+		c := &Process{Image: im, PID: pids[im.PID]}
+		c.Rank, _ = m.RankOf(im.PID)
 		if c.PID == 0 {
 			return nil, fmt.Errorf("process %d of the image is not there any more", im.PID)
 		}
@@ -79,24 +79,6 @@ func withLiveLinks(root string, places []image.Place) []image.Place {
 		}
 	}
 	return places
-}
-
-// rankOf returns the rank whose first process is pid, or that of the process'
-// ancestor.
-func rankOf(m *image.Manifest, pid int) job.Rank {
-	for pid != 0 {
-		for rank, first := range m.Ranks {
-			if first == pid {
-				return rank
-			}
-		}
-		im := m.Process(pid)
-		if im == nil {
-			break
-		}
-		pid = im.PPID
-	}
-	return -1
 }
 
 // adoptFiles matches the epoch's files with the live files. Processes that were just built have all of them

@@ -54,12 +54,18 @@ func (s *Snapshot) Manifest() *image.Manifest {
 // describe turns the inventory of descriptors into the vocabulary of images.
 func (s *Snapshot) describe(t *fdtable.Table) {
 	s.Shared.Descriptions = t.Describe(s.images())
+	s.noteParents()
+}
+
+// noteParents sets the parents in the images of the processes.
+func (s *Snapshot) noteParents() {
 	inner := map[int]int{}
-	for _, c := range s.Procs {
-		inner[c.PID] = c.Image.PID
-	}
-	for _, c := range s.Procs {
-		c.Image.PPID = inner[s.Tree.Known(c.PID).Parent]
+	for _, c := range s.Procs { // parents first
+		q := s.Tree.Known(c.PID)
+		inner[c.PID], c.Image.PPID = c.Image.PID, inner[q.Parent]
+		if q.Orphan {
+			c.Image.PPID, c.Image.OrphanOf = 1, &c.Rank
+		}
 	}
 }
 

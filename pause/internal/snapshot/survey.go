@@ -15,8 +15,8 @@ import (
 // Survey describes frozen processes as far as a standby needs it, and scans their bulk, which it returns by
 // their pids in the pod. The snapshot has neither pages nor descriptors.
 func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, _ map[int]*memory.Bulk, err error) {
-	s, found, inner := &Snapshot{Tree: g}, map[int]*memory.Bulk{}, map[int]int{}
-	for _, q := range g.List() { // parents first
+	s, found := &Snapshot{Tree: g}, map[int]*memory.Bulk{}
+	for _, q := range g.List() {
 		c := &Process{PID: q.PID, Rank: q.Rank}
 		var b *memory.Bulk
 		err := q.Tracer.Do(func() (err error) {
@@ -34,9 +34,9 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 		if err != nil {
 			return nil, nil, fmt.Errorf("rank %d: %w", q.Rank, err)
 		}
-		inner[q.PID], c.Image.PPID = c.Image.PID, inner[q.Parent]
 		s.Procs, found[c.Image.PID] = append(s.Procs, c), b
 	}
+	s.noteParents()
 	s.Shared.Clock, err = readClock(ctx, g.List())
 	return s, found, err
 }

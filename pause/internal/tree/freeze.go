@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,7 +21,7 @@ import (
 // child of a vfork(2), or an execve(2) reads a slow disk.
 const StopLimit = 2 * time.Second
 
-// Freeze stops all ranks with their descendants. On an error all of them run on. gone lists ranks that
+// Freeze stops all ranks with their descendants and orphans. On an error all of them run on. gone lists ranks that
 // have ended; they are not an error. If it takes longer than limit (0: no limit), it fails with a
 // refusal that can be retried.
 func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank, err error) {
@@ -29,10 +31,11 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 		within, cancel = context.WithTimeout(ctx, limit)
 	}
 	defer cancel()
+	s := &search{}
 	eg, ectx := errgroup.WithContext(within)
 	for i, r := range g.ranks {
 		eg.Go(func() error {
-			err := g.freezeTree(ectx, r.Rank, r.PID, 0)
+			err := g.freezeTree(ectx, s, r.Rank, r.PID, 0)
 			if errors.Is(err, kernel.ErrGone) {
 				lost[i] = true
 				return nil
@@ -43,7 +46,10 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 			return nil
 		})
 	}
-	if err := eg.Wait(); err != nil {
+	if err = eg.Wait(); err == nil {
+		err = g.freezeAdopted(within, s)
+	}
+	if err != nil {
 		if limit > 0 && ctx.Err() == nil && (errors.Is(err, kernel.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)) {
 			why := fmt.Sprintf("a process did not stop within %v, as when it waits for a disk or a file server (%v)", limit, err)
 			err = &Refusal{Obstacles: []string{why}, Retry: true}
@@ -67,22 +73,54 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 func (g *Tree) FreezeEach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, StopLimit)
 	defer cancel()
+	s := &search{}
 	var eg errgroup.Group
 	for _, r := range g.ranks {
 		eg.Go(func() error {
-			if err := g.freezeTree(ctx, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
+			if err := g.freezeTree(ctx, s, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
 				return fmt.Errorf("rank %d: %w", r.Rank, err)
 			}
 			return nil
 		})
 	}
-	return eg.Wait()
+	return errors.Join(eg.Wait(), g.freezeAdopted(ctx, s))
+}
+
+// search is the state of one freeze.
+type search struct {
+	ended sync.Map    // pids that were found to have ended
+	again atomic.Bool // there are new ones among them, so children may have got another parent
+}
+
+// hasEnded reports whether a process has ended, and notes that.
+func (s *search) hasEnded(pid int) bool {
+	if !proc.Ended(pid) {
+		return false
+	}
+	s.note(pid)
+	return true
+}
+
+func (s *search) note(pid int) {
+	if _, known := s.ended.LoadOrStore(pid, true); !known {
+		s.again.Store(true)
+	}
+}
+
+// freezeDescendant is freezeTree for a process that may end at any time.
+func (g *Tree) freezeDescendant(ctx context.Context, s *search, rank job.Rank, pid, parent int) error {
+	err := g.freezeTree(ctx, s, rank, pid, parent)
+	if errors.Is(err, kernel.ErrGone) {
+		s.note(pid)
+		return nil
+	}
+	return err
 }
 
 // freezeTree stops pid and then its children; a stopped parent cannot fork more.
-func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) error {
+func (g *Tree) freezeTree(ctx context.Context, s *search, rank job.Rank, pid, parent int) error {
 	p := g.process(rank, pid, parent)
-	p.Kin, p.servers = parent != 0, nil
+	p.Kin, p.servers = parent != 0 || p.Orphan, nil
 	if p.Frozen == nil {
 		f, err := p.Tracer.Freeze(ctx, pid)
 		if err != nil {
@@ -96,7 +134,7 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 		return err
 	}
 	for _, kid := range kids {
-		if proc.Ended(kid) {
+		if s.hasEnded(kid) {
 			continue // captured as a zombie
 		}
 		if container.IsServer(kid) {
@@ -104,7 +142,7 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 			continue
 		}
 		p.Kin = true
-		if err := g.freezeTree(ctx, rank, kid, pid); err != nil && !errors.Is(err, kernel.ErrGone) {
+		if err := g.freezeDescendant(ctx, s, rank, kid, pid); err != nil {
 			return err
 		}
 	}

@@ -1,51 +1,38 @@
 package tree
 
 import (
-	"slices"
+	"errors"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/process"
 )
 
-// checkSessions finds processes whose session could not be restored: a session that is neither their
-// own, nor their parent's, nor the one that their parent left after they were forked.
+// checkSessions finds a process that a restart could not give both its parent and its session.
 func checkSessions(procs []*Process, obs *Obstacles) error {
-	type place struct{ pid, sid, before int }
-	at := map[int]place{} // by pid of ours
-	groups, lead := map[int]*Process{}, map[int]bool{}
-	outer := 0 // the session outside the tree, in which a restart creates the roots
-	for _, q := range procs {
+	images := make([]image.Process, len(procs))
+	inner, holder := map[int]int{}, map[int]*Process{}
+	for i, q := range procs {
 		st, err := procfs.ReadStatus(q.PID)
 		if err != nil {
 			return err
 		}
-		p := place{st.Inner(), st.InnerSession(), outer}
-		groups[st.InnerGroup()], lead[st.Inner()] = q, true
-		parent, ok := at[q.Parent]
-		if ok {
-			p.before = parent.sid
-		} else if len(at) == 0 && p.sid != p.pid {
-			outer, p.before = p.sid, p.sid
+		zombies, err := process.Zombies(q.PID)
+		if err != nil {
+			return err
 		}
-		at[q.PID] = p
-		if ok && p.sid != p.pid && p.sid != parent.sid && (parent.sid != parent.pid || p.sid != parent.before) {
-			obs.Add(q, "its session %d was not begun by a process above it", p.sid)
+		images[i] = image.Process{PID: st.Inner(), PPID: inner[q.Parent], PGID: st.InnerGroup(), SID: st.InnerSession(), Zombies: zombies}
+		inner[q.PID], holder[st.Inner()] = st.Inner(), q
+		for _, z := range zombies {
+			holder[z.PID] = q
 		}
 	}
-	for group, q := range groups {
-		if group == 0 || lead[group] {
-			continue
-		}
-		for _, p := range procs {
-			zombies, err := process.Zombies(p.PID)
-			if err != nil {
-				return err
-			}
-			if slices.ContainsFunc(zombies, func(z image.Zombie) bool { return z.PID == group }) {
-				obs.AddRetry(q, "its process group %d was begun by a process that has ended, and that its parent has not waited for yet", group)
-			}
-		}
+	list := proctree.Of(images)
+	_, err := proctree.Plan(list, proctree.OuterSession(list))
+	if no, ok := errors.AsType[*proctree.SessionError](err); ok {
+		obs.Add(holder[no.PID], "%v", no)
+		return nil
 	}
-	return nil
+	return err
 }

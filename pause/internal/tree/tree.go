@@ -1,4 +1,4 @@
-// Package tree finds, freezes and thaws the processes of a pod: its ranks and their descendants.
+// Package tree finds, freezes and thaws the processes of a pod: its ranks and their descendants, orphans too.
 //
 // Each process has a tracer of its own for as long as the tree knows it, which is attached only while the
 // process is frozen. [Tree.Check] reports relations between processes that a restart could not recreate.
@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -24,11 +25,12 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Process is a process of the pod: a rank or a descendant of one.
+// Process is a process of the pod: a rank, or a descendant of one that may have lost its parent.
 type Process struct {
 	Rank   job.Rank
-	PID    int // ours
-	Parent int // pid of the parent within the pod, 0 for a rank
+	PID    int  // ours
+	Parent int  // pid of the parent within the pod, 0 for a rank or an orphan
+	Orphan bool // init has adopted it
 	Tracer *proc.Tracer
 	Frozen *proc.Frozen // nil while it runs
 	Kin    bool         // it was forked by another process of the pod, or forked one
@@ -46,8 +48,9 @@ type Rank struct {
 
 // Tree holds the processes of a pod and their tracers. Its methods are called one at a time, except Known.
 type Tree struct {
-	LeaveStopped bool          // the next Thaw leaves the processes stopped as by SIGSTOP
-	Containers   container.Set // as of the last Check
+	LeaveStopped bool                // the next Thaw leaves the processes stopped as by SIGSTOP
+	Containers   container.Set       // as of the last Check
+	Streams      map[Stream]job.Rank // tells which rank an orphan comes from; may be nil
 
 	sys   *kernel.Sys
 	fatal bool
@@ -67,7 +70,7 @@ func New(sys *kernel.Sys, fatal bool) *Tree {
 func (g *Tree) SetRanks(ranks []Rank) {
 	g.ranks = slices.Clone(ranks)
 	for _, p := range g.procs {
-		if !slices.ContainsFunc(ranks, func(r Rank) bool { return r.PID == g.root(p) }) {
+		if root := g.root(p); root == nil || !g.isRank(root.PID) && (!root.Orphan || len(ranks) == 0) {
 			g.Forget(p)
 		}
 	}
@@ -76,39 +79,37 @@ func (g *Tree) SetRanks(ranks []Rank) {
 // Ranks returns the ranks, also those that were never frozen.
 func (g *Tree) Ranks() []Rank { return g.ranks }
 
-// root returns the pid of the first process of p's rank, 0 when that is not
-// known any more.
-func (g *Tree) root(p *Process) int {
+// root returns the rank or orphan that p descends from, nil when that is not known any more.
+func (g *Tree) root(p *Process) *Process {
 	for p != nil && p.Parent != 0 {
 		p = g.procs[p.Parent]
 	}
-	if p == nil {
-		return 0
-	}
-	return p.PID
+	return p
 }
 
-// List returns the frozen processes, parents before children, ranks in order.
+// List returns the frozen processes, parents before children: the ranks in order, and then the orphans.
 func (g *Tree) List() []*Process {
+	children := map[int][]*Process{}
+	for _, pid := range slices.Sorted(maps.Keys(g.procs)) {
+		if p := g.procs[pid]; p.Parent != 0 || p.Orphan {
+			children[p.Parent] = append(children[p.Parent], p)
+		}
+	}
 	var out []*Process
 	var add func(p *Process)
 	add = func(p *Process) {
 		out = append(out, p)
-		var kids []*Process
-		for _, c := range g.procs {
-			if c.Parent == p.PID {
-				kids = append(kids, c)
-			}
-		}
-		slices.SortFunc(kids, func(a, b *Process) int { return a.PID - b.PID })
-		for _, c := range kids {
+		for _, c := range children[p.PID] {
 			add(c)
 		}
 	}
 	for _, r := range g.ranks {
-		if p := g.procs[r.PID]; p != nil && p.Parent == 0 {
+		if p := g.procs[r.PID]; p != nil && p.Parent == 0 && !p.Orphan {
 			add(p)
 		}
+	}
+	for _, p := range children[0] {
+		add(p)
 	}
 	return out
 }
@@ -148,7 +149,7 @@ func (g *Tree) process(rank job.Rank, pid, parent int) *Process {
 		p.Tracer.Fatal = g.fatal
 		g.procs[pid] = p
 	}
-	p.Rank, p.Parent = rank, parent
+	p.Rank, p.Parent, p.Orphan = rank, parent, parent == 0 && !g.isRank(pid)
 	return p
 }
 
@@ -198,6 +199,14 @@ func (g *Tree) Close() {
 func (g *Tree) InnerPIDs() (map[int]int, error) {
 	out := map[int]int{}
 	var add func(pid int) error
+	addAll := func(pids []int) error {
+		for _, pid := range pids {
+			if err := add(pid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) {
+				return err
+			}
+		}
+		return nil
+	}
 	add = func(pid int) error {
 		st, err := procfs.ReadStatus(pid)
 		if err != nil {
@@ -208,19 +217,18 @@ func (g *Tree) InnerPIDs() (map[int]int, error) {
 		if err != nil {
 			return err
 		}
-		for _, kid := range kids {
-			if err := add(kid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) {
-				return err
-			}
-		}
-		return nil
+		return addAll(kids)
 	}
 	for _, r := range g.ranks {
 		if err := add(r.PID); err != nil {
 			return nil, fmt.Errorf("rank %d: %w", r.Rank, err)
 		}
 	}
-	return out, nil
+	orphans, err := g.orphans()
+	if err != nil {
+		return nil, err
+	}
+	return out, addAll(orphans)
 }
 
 // eachFrozen runs fn for all frozen processes at the same time. A process that was killed meanwhile

@@ -28,52 +28,22 @@ func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
 	if err != nil {
 		return nil, err
 	}
-	ranks, err := ranksOf(pid)
-	if err != nil {
-		return nil, err
-	}
+	ranks := []pause.Rank{{Rank: 0, PID: pid}}
 	pod.SetRanks(ranks, externals)
 	return ranks, nil
 }
 
-// freezeAll begins a checkpoint; with hold the processes stay frozen until it is written. A second scan
-// finds processes that were orphaned between the scan of the tree and the stop.
+// freezeAll begins a checkpoint; with hold the processes stay frozen until it is written.
 func freezeAll(ctx context.Context, pod *pause.Pod, pid int, extra Outsiders, epoch job.Epoch, hold bool) error {
-	const tries = 20
 	freeze := pod.Freeze
 	if hold {
 		freeze = pod.FreezeHeld
 	}
-	for range tries {
-		ranks, err := setRanks(pod, pid, extra)
-		if err != nil {
-			return err
-		}
-		if _, err := freeze(ctx, epoch); err != nil {
-			return err
-		}
-		if sameOrphans(pid, ranks) {
-			return nil
-		}
-		if err := pod.Abandon(context.WithoutCancel(ctx), epoch); err != nil {
-			return err
-		}
+	_, err := setRanks(pod, pid, extra)
+	if err == nil {
+		_, err = freeze(ctx, epoch)
 	}
-	return fmt.Errorf("process %d: its descendants are left behind by their parents faster than they can be stopped", pid)
-}
-
-// ranksOf returns process pid as rank 0. In the namespaces of `lam proc run` orphaned processes, such
-// as daemons, belong to the program as well: they are children of init, and ranks of their own.
-func ranksOf(pid int) ([]pause.Rank, error) {
-	ranks := []pause.Rank{{Rank: 0, PID: pid}}
-	orphans, err := orphansOf(pid)
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range orphans {
-		ranks = append(ranks, pause.Rank{Rank: ranks[len(ranks)-1].Rank + 1, PID: o})
-	}
-	return ranks, nil
+	return err
 }
 
 // orphansOf returns the other children of pid's parent when that is the init
@@ -144,10 +114,4 @@ func trees(pid int) ([]int, error) {
 		out = append(out, below...)
 	}
 	return out, nil
-}
-
-// sameOrphans reports whether no process has been orphaned since ranks was listed.
-func sameOrphans(pid int, ranks []pause.Rank) bool {
-	now, err := orphansOf(pid)
-	return err == nil && slices.EqualFunc(now, ranks[1:], func(p int, r pause.Rank) bool { return p == r.PID })
 }

@@ -1,0 +1,106 @@
+package proctree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc"
+)
+
+// Member is a frozen process that is in its session already.
+type Member struct {
+	Frozen *proc.Frozen
+	PID    int
+	Group  int // that it belongs in; 0 is one outside of the pid namespace, which cannot be joined
+
+	now int
+}
+
+// Regroup puts processes into their groups. Only the process whose pid is the id of a group can create it, and the
+// group lasts only while it has members. taken lists the processes that stay where they are, because their group
+// is gone and its id belongs to a process that is not a member.
+//
+// Expected errors: those of proc.Batch.Run and proc.Frozen.CloneProcess.
+func Regroup(ctx context.Context, members []*Member) (taken []*Member, err error) {
+	wanted := map[int]bool{}
+	for _, m := range members {
+		st, err := procfs.ReadStatus(m.Frozen.PID)
+		if err != nil {
+			return nil, err
+		}
+		m.now, wanted[m.Group] = st.InnerGroup(), true
+	}
+	if !slices.ContainsFunc(members, (*Member).misplaced) {
+		return nil, nil
+	}
+	for _, m := range members {
+		if !wanted[m.PID] {
+			continue
+		}
+		if err := m.join(ctx, m.PID); err != nil {
+			return nil, err
+		}
+		if m.Group == m.PID {
+			continue
+		}
+		holder, why := m.Frozen.CloneProcess(ctx, proc.CloneArgs{}) // keeps the group alive when m moves on
+		if why != nil {
+			return nil, fmt.Errorf("group %d: %w", m.PID, why)
+		}
+		defer func() { err = errors.Join(err, EndHelper(ctx, m.Frozen, holder)) }()
+	}
+	for _, m := range members {
+		if !m.misplaced() {
+			continue
+		}
+		err := m.join(ctx, m.Group)
+		if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ESRCH) {
+			err = m.joinNew(ctx)
+		}
+		if errors.Is(err, unix.EEXIST) {
+			taken = append(taken, m)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return taken, nil
+}
+
+func (m *Member) misplaced() bool { return m.Group != 0 && m.now != m.Group }
+
+func (m *Member) join(ctx context.Context, group int) error {
+	if m.now == group {
+		return nil
+	}
+	if err := m.Frozen.Inject(ctx, unix.SYS_SETPGID, 0, uint64(group)); err != nil { //nolint:gosec // a pid
+		return fmt.Errorf("process %d: group %d: %w", m.PID, group, err)
+	}
+	m.now = group
+	return nil
+}
+
+// joinNew has a helper with the right pid create the group of m.
+func (m *Member) joinNew(ctx context.Context) error {
+	h, err := m.Frozen.CloneProcess(ctx, proc.CloneArgs{SetTID: []int{m.Group}})
+	if err != nil {
+		return fmt.Errorf("group %d: %w", m.Group, err)
+	}
+	if err = h.Inject(ctx, unix.SYS_SETPGID, 0, 0); err == nil {
+		err = m.join(ctx, m.Group)
+	}
+	return errors.Join(err, EndHelper(ctx, m.Frozen, h))
+}
+
+// EndHelper ends a child of parent, and has parent reap it.
+func EndHelper(ctx context.Context, parent, h *proc.Frozen) error {
+	st, err := procfs.ReadStatus(h.PID)
+	if err = errors.Join(err, h.Kill()); err != nil {
+		return err
+	}
+	return parent.Reap(ctx, st.Inner())
+}
