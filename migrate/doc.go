@@ -6,7 +6,7 @@
 //
 // The pod holds a seed: a program of a few bytes that only waits (SeedFile). It is frozen with internal/proc
 // and made to clone the skeleton of the process tree: clone3 with the wanted pids, the first processes as
-// children of the seed's own parent (pod-init), the others as children of their own parents. Each skeleton
+// children of the seed's own parent (pod-init), the others in the order of package proctree. Each skeleton
 // executes the old program, so that /proc/PID/exe is right, and is stopped at its first instruction; then
 // everything the kernel mapped is unmapped except the vdso, which is moved to its old place. The old mappings
 // are made, pages are stored from outside by several goroutines, and the kernel's state of each process is

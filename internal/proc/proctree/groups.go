@@ -71,6 +71,26 @@ func Regroup(ctx context.Context, members []*Member) (taken []*Member, err error
 	return taken, nil
 }
 
+// Stranded returns the processes of list that Regroup could not put back, given their groups now. A group cannot be
+// created again while a zombie or a session without a leader has its id, so one member has to stay in it throughout.
+func Stranded(list []Process, now map[int]int) []Process {
+	if !slices.ContainsFunc(list, func(p Process) bool { return !p.Zombie && now[p.PID] != p.Group }) {
+		return nil
+	}
+	outer := OuterSession(list)
+	wanted, taken, safe := map[int]bool{}, map[int]bool{}, map[int]bool{0: true}
+	for _, p := range list {
+		wanted[p.Group], taken[p.PID] = true, true
+		taken[p.Session] = taken[p.Session] || p.Session != outer
+	}
+	for _, p := range list {
+		stays := p.Zombie || now[p.PID] == p.Group && !wanted[p.PID]
+		safe[p.Group] = safe[p.Group] || stays
+		safe[p.PID] = safe[p.PID] || !p.Zombie
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(p Process) bool { return safe[p.Group] || !taken[p.Group] })
+}
+
 func (m *Member) misplaced() bool { return m.Group != 0 && m.now != m.Group }
 
 func (m *Member) join(ctx context.Context, group int) error {

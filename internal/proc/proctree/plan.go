@@ -24,6 +24,7 @@ type Step struct {
 // SessionError names a process whose session no order of forks can give it.
 type SessionError struct{ PID, Session int }
 
+// Error names both by their ids in the pid namespace.
 func (e *SessionError) Error() string {
 	return fmt.Sprintf("process %d can neither inherit session %d nor be adopted from it", e.PID, e.Session)
 }

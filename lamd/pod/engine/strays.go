@@ -13,7 +13,7 @@ import (
 
 // strays returns the orphans of a pod whose ranks have all ended. While a rank runs, they are part of its checkpoints.
 func (e *Engine) strays() ([]int, error) {
-	if slices.ContainsFunc(e.cfg.Ranks(), func(r Rank) bool { return r.PID != 0 }) {
+	if slices.ContainsFunc(e.cfg.Ranks(), func(r Rank) bool { return r.PID != 0 && !procfs.Ending(r.PID) }) {
 		return nil, nil
 	}
 	return e.cfg.Processes.Strays()

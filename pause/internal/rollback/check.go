@@ -32,6 +32,7 @@ func (rb *Rollback) checkBack(ctx context.Context) error {
 		return err
 	}
 	if rb.checkProcesses(ctx); len(rb.lost.ranks) == 0 {
+		rb.checkGroups()
 		checkMapped(rb.snap, rb.lost)
 		checkUnmapped(rb.snap, rb.lost)
 		rb.epoch().CheckPidfds(rb.lost.add)

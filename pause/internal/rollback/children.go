@@ -2,6 +2,7 @@ package rollback
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -146,7 +147,11 @@ func (rb *Rollback) endStrangers(ctx context.Context) error {
 func (rb *Rollback) endAllAgain(ctx context.Context) (err error) {
 	var undo []func(context.Context) error
 	for _, c := range rb.snap.Procs {
-		forget, why := endAgain(ctx, rb.group.Known(c.PID), c.Image.Zombies)
+		zombies := slices.Clone(c.Image.Zombies)
+		for i := range zombies { // the parent is not back in its group yet
+			zombies[i].Group = cmp.Or(zombies[i].Group, c.Image.PGID)
+		}
+		forget, why := endAgain(ctx, rb.group.Known(c.PID), zombies)
 		undo = append(undo, forget)
 		if why == nil {
 			continue

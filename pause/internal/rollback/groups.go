@@ -28,6 +28,21 @@ func (rb *Rollback) groups(ctx context.Context) {
 	}
 }
 
+// checkGroups finds processes that could not get back into their group.
+func (rb *Rollback) checkGroups() {
+	now := map[int]int{}
+	for _, c := range rb.snap.Procs {
+		if st, err := procfs.ReadStatus(c.PID); err == nil {
+			now[c.Image.PID] = st.InnerGroup()
+		}
+	}
+	m := rb.snap.Manifest()
+	for _, p := range proctree.Stranded(proctree.Of(m.Processes), now) {
+		rank, _ := m.RankOf(p.PID)
+		rb.lost.add(rank, fmt.Errorf("process %d could not return to process group %d, whose founder has exited", p.PID, p.Group))
+	}
+}
+
 // foreground restores the foreground process group of each session's terminal. The groups are already restored.
 func (rb *Rollback) foreground(ctx context.Context) {
 	for _, j := range rb.jobs {

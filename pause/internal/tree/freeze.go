@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -31,11 +30,10 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 		within, cancel = context.WithTimeout(ctx, limit)
 	}
 	defer cancel()
-	s := &search{}
 	eg, ectx := errgroup.WithContext(within)
 	for i, r := range g.ranks {
 		eg.Go(func() error {
-			err := g.freezeTree(ectx, s, r.Rank, r.PID, 0)
+			err := g.freezeTree(ectx, r.Rank, r.PID, 0)
 			if errors.Is(err, kernel.ErrGone) {
 				lost[i] = true
 				return nil
@@ -47,7 +45,7 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 		})
 	}
 	if err = eg.Wait(); err == nil {
-		err = g.freezeAdopted(within, s)
+		err = g.freezeOrphans(within)
 	}
 	if err != nil {
 		if limit > 0 && ctx.Err() == nil && (errors.Is(err, kernel.ErrTimeout) || errors.Is(err, context.DeadlineExceeded)) {
@@ -73,54 +71,22 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 func (g *Tree) FreezeEach(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, StopLimit)
 	defer cancel()
-	s := &search{}
 	var eg errgroup.Group
 	for _, r := range g.ranks {
 		eg.Go(func() error {
-			if err := g.freezeTree(ctx, s, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
+			if err := g.freezeTree(ctx, r.Rank, r.PID, 0); err != nil && !errors.Is(err, kernel.ErrGone) {
 				return fmt.Errorf("rank %d: %w", r.Rank, err)
 			}
 			return nil
 		})
 	}
-	return errors.Join(eg.Wait(), g.freezeAdopted(ctx, s))
-}
-
-// search is the state of one freeze.
-type search struct {
-	ended sync.Map    // pids that were found to have ended
-	again atomic.Bool // there are new ones among them, so children may have got another parent
-}
-
-// hasEnded reports whether a process has ended, and notes that.
-func (s *search) hasEnded(pid int) bool {
-	if !proc.Ended(pid) {
-		return false
-	}
-	s.note(pid)
-	return true
-}
-
-func (s *search) note(pid int) {
-	if _, known := s.ended.LoadOrStore(pid, true); !known {
-		s.again.Store(true)
-	}
-}
-
-// freezeDescendant is freezeTree for a process that may end at any time.
-func (g *Tree) freezeDescendant(ctx context.Context, s *search, rank job.Rank, pid, parent int) error {
-	err := g.freezeTree(ctx, s, rank, pid, parent)
-	if errors.Is(err, kernel.ErrGone) {
-		s.note(pid)
-		return nil
-	}
-	return err
+	return errors.Join(eg.Wait(), g.freezeOrphans(ctx))
 }
 
 // freezeTree stops pid and then its children; a stopped parent cannot fork more.
-func (g *Tree) freezeTree(ctx context.Context, s *search, rank job.Rank, pid, parent int) error {
+func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) error {
 	p := g.process(rank, pid, parent)
-	p.Kin, p.servers = parent != 0 || p.Orphan, nil
+	p.Kin, p.servers, p.hasZombies = parent != 0 || p.Orphan, nil, false
 	if p.Frozen == nil {
 		f, err := p.Tracer.Freeze(ctx, pid)
 		if err != nil {
@@ -129,24 +95,40 @@ func (g *Tree) freezeTree(ctx context.Context, s *search, rank job.Rank, pid, pa
 		}
 		p.Frozen = f
 	}
-	kids, err := procfs.Children(pid)
-	if err != nil {
-		return err
-	}
-	for _, kid := range kids {
-		if s.hasEnded(kid) {
-			continue // captured as a zombie
+	return eachChild(func() ([]int, error) { return procfs.Children(pid) }, func(kid int) error {
+		if proc.Ended(kid) {
+			p.hasZombies = true
+			return nil
 		}
 		if container.IsServer(kid) {
 			p.servers = append(p.servers, container.Process{PID: kid, Parent: pid})
-			continue
+			return nil
 		}
 		p.Kin = true
-		if err := g.freezeDescendant(ctx, s, rank, kid, pid); err != nil {
+		err := g.freezeTree(ctx, rank, kid, pid)
+		if errors.Is(err, kernel.ErrGone) {
+			p.hasZombies, err = true, nil
+		}
+		return err
+	})
+}
+
+// eachChild calls freeze once for each child, until list shows no new one: init and subreapers adopt processes for
+// as long as any of their descendants runs.
+func eachChild(list func() ([]int, error), freeze func(pid int) error) error {
+	seen := map[int]bool{}
+	for {
+		kids, err := list()
+		if kids = slices.DeleteFunc(kids, func(kid int) bool { return seen[kid] }); err != nil || len(kids) == 0 {
 			return err
 		}
+		for _, kid := range kids {
+			seen[kid] = true
+			if err := freeze(kid); err != nil {
+				return err
+			}
+		}
 	}
-	return nil
 }
 
 // Thaw resumes all frozen processes as nearly simultaneously as possible, because a rank that is ahead

@@ -18,9 +18,11 @@ func checkSessions(procs []*Process, obs *Obstacles) error {
 		if err != nil {
 			return err
 		}
-		zombies, err := process.Zombies(q.PID)
-		if err != nil {
-			return err
+		var zombies []image.Zombie
+		if q.hasZombies {
+			if zombies, err = process.Zombies(q.PID); err != nil {
+				return err
+			}
 		}
 		images[i] = image.Process{PID: st.Inner(), PPID: inner[q.Parent], PGID: st.InnerGroup(), SID: st.InnerSession(), Zombies: zombies}
 		inner[q.PID], holder[st.Inner()] = st.Inner(), q

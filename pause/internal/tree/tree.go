@@ -35,9 +35,10 @@ type Process struct {
 	Frozen *proc.Frozen // nil while it runs
 	Kin    bool         // it was forked by another process of the pod, or forked one
 
-	servers  []container.Process // children that are left running
-	cleanups []func()
-	kept     atomic.Int32 // forked copies that need the tracer, less one once the process is forgotten
+	servers    []container.Process // children that are left running
+	hasZombies bool
+	cleanups   []func()
+	kept       atomic.Int32 // forked copies that need the tracer, less one once the process is forgotten
 }
 
 // Rank is the process that was started for a rank.
