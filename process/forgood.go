@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/host/limits"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -56,7 +57,7 @@ func sameBirth(have, want *image.Process) error {
 }
 
 // checkRights refuses threads that cannot regain the rights in want. A thread that has ended is
-// recreated with the rights of the first thread.
+// recreated with the rights of the first thread, unless a seccomp filter hides clone3.
 func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 	live, err := byInnerID(f)
 	if err != nil {
@@ -64,6 +65,9 @@ func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error
 	}
 	for i := range want.Threads {
 		t := &want.Threads[i]
+		if live[t.TID] == nil && !kernel.CloneSetTID.Available() {
+			return fmt.Errorf("thread %d has ended since the checkpoint: %w", t.TID, kernel.CloneSetTID.Check())
+		}
 		if t.Rights == nil {
 			continue
 		}

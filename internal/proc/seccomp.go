@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -36,7 +37,7 @@ func givenFilters(st *procfs.Status) (int, error) {
 		return st.Filters, nil
 	}
 	at := st
-	for at.Inner() != 1 {
+	for at.Inner() != 1 && at.Tgid != os.Getpid() { // our own helpers have our filters
 		if at.PPid == 0 {
 			return -1, nil // its init is not visible from here
 		}
