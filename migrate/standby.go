@@ -150,7 +150,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, err
 	s.version = o.Version
 	for _, p := range s.b.out.procs {
 		img := o.Shape.Process(p.img.PID)
-		next := slices.DeleteFunc(slices.Clone(img.Maps), func(m image.Mapping) bool { return !bulk.Is(&m) })
+		next := process.Ahead(img, bulk.Is)
 		h := s.held[img.PID]
 		if h == nil && len(next) == 0 {
 			continue
@@ -161,7 +161,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, err
 			s.held[img.PID], err = h, h.execute(ctx)
 		}
 		if err == nil {
-			err = h.advance(ctx, next, o.Present[img.PID], same[img.PID])
+			err = h.advance(ctx, next, kernel.Intersect(kernel.Joined(o.Present[img.PID]), bulk.Ranges(img.Maps)), same[img.PID])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("process %d: %w", img.PID, err)
@@ -184,7 +184,6 @@ func (h *held) advance(ctx context.Context, next []image.Mapping, present, same 
 	if err != nil {
 		return err
 	}
-	present = kernel.Intersect(kernel.Joined(present), bulk.Ranges(next))
 	gone := kernel.Subtract(kernel.Intersect(h.present, kept), present)
 	h.maps, h.present, h.filled = next, present, kernel.Intersect(kernel.Intersect(h.filled, kept), present)
 	h.valid = kernel.Intersect(kernel.Intersect(h.valid, kept), kernel.Intersect(kernel.Joined(same), present))

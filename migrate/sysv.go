@@ -37,7 +37,12 @@ func (b *builder) buildSysV(ctx context.Context) error {
 		if err := b.claimSysV(ctx, f); err != nil {
 			return err
 		}
-		if err := process.RestoreSysV(ctx, f, &image.SysV{}, v); err != nil {
+		attachable := *v
+		attachable.Segments = slices.Clone(v.Segments)
+		for i := range attachable.Segments {
+			attachable.Segments[i].Mode |= process.Attachable
+		}
+		if err := process.RestoreSysV(ctx, f, &image.SysV{}, &attachable); err != nil {
 			return err
 		}
 		for i := range v.Segments {
@@ -98,11 +103,17 @@ func (b *builder) fillSegment(ctx context.Context, f *proc.Frozen, x *image.SysV
 	})
 }
 
-// finishSysV removes the segments that were marked for removal at the epoch, now that they are mapped.
+// finishSysV gives the segments their permissions and their marks for removal, now that they are mapped.
 func (b *builder) finishSysV(ctx context.Context) error {
 	for i := range b.sysv.Segments {
 		s := &b.sysv.Segments[i]
-		if !s.Removed || len(b.out.procs) == 0 {
+		if len(b.out.procs) == 0 {
+			break
+		}
+		if err := process.SetSegmentMode(ctx, b.out.procs[0].f, s.ID, s.Mode|process.Attachable, s.Mode); err != nil {
+			return fmt.Errorf("permissions of segment %d: %w", s.ID, err)
+		}
+		if !s.Removed {
 			continue
 		}
 		if err := b.out.procs[0].f.RemoveSegment(ctx, s.ID); err != nil {

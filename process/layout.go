@@ -1,7 +1,6 @@
 package process
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,13 +19,16 @@ type Backing struct {
 	// File refuses a file that has replaced the epoch's file at the same path.
 	File func(f *image.MappedFile) error
 	// Object returns a descriptor of ours for shared memory, which stays the
-	// callee's, or the number of a System V segment.
+	// callee's, or the number of a System V segment that exists.
 	Object func(id int) (fd int, segment *int, err error)
 	// VDSO is the vdso of the kernel that the program ran on, if this kernel's differs: the program
 	// keeps addresses of its functions.
 	VDSO []byte
 	// Cache may be nil.
 	Cache *MapCache
+	// Mapped, if set, is called when mappings were made, before any is written to. New pieces merge with the rest
+	// of their mapping only if it gives them the same flags.
+	Mapped func()
 }
 
 // Layout changes the mappings of a frozen process to those of want. It writes no memory: new
@@ -57,11 +59,11 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 			return err
 		}
 		steps, err := diffMaps(want.Maps, live)
-		if err != nil || len(steps) == 0 {
+		if err != nil || len(steps) == 0 && len(inPieces(want, live)) == 0 {
 			return err
 		}
 		from.Cache.outdate()
-		if err = remap(ctx, f, steps, from, true); !hasVDSO(want) { // injection may have used code that is unmapped now
+		if err = changeMaps(ctx, f, want, steps, live, from); !hasVDSO(want) { // injection may have used code that is unmapped now
 			err = errors.Join(err, f.VDSOMoved())
 		}
 		if err != nil {
@@ -72,6 +74,51 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		}
 		return lookAgain(f, want.Maps)
 	})
+}
+
+// changeMaps carries out steps in a live process whose mappings were before. Then it replaces the mappings that are
+// still in pieces, unless they were sealed since or their source is out of reach.
+func changeMaps(ctx context.Context, f *proc.Frozen, want *image.Process, steps []mapStep, before []procfs.Map, from Backing) error {
+	var sealed []kernel.Range
+	for i := range before {
+		if before[i].HasFlag("sl") {
+			sealed = append(sealed, before[i].Range)
+		}
+	}
+	var spans []kernel.Range
+	if CallsMremap(f.PID) { // nothing shows which neighbours would still merge
+		for _, s := range anonymousSpans(want) {
+			spans = append(spans, s.Range)
+		}
+	}
+	isSealed := func(r kernel.Range) bool { return overlaps(sealed, r.Start, r.End) }
+	apply := func(steps []mapStep) error {
+		for _, groups := range [][]kernel.Range{relatives(want.Maps), spans} {
+			steps = widen(steps, want.Maps, slices.DeleteFunc(slices.Clone(groups), isSealed))
+		}
+		err := remap(ctx, f, withSpans(steps, want), from, true)
+		if err == nil && from.Mapped != nil && slices.ContainsFunc(steps, func(s mapStep) bool { return s.op == opMap }) {
+			from.Mapped()
+		}
+		return err
+	}
+	if err := apply(steps); err != nil {
+		return err
+	}
+	live, err := f.Maps()
+	if err != nil {
+		return err
+	}
+	return apply(slices.DeleteFunc(inPieces(want, live), func(s mapStep) bool { return isSealed(s.Range) || !from.reaches(s.to) }))
+}
+
+// reaches reports whether the file or object of m can be mapped again.
+func (b *Backing) reaches(m *image.Mapping) bool {
+	if m.Object != 0 {
+		_, _, err := b.Object(m.Object)
+		return err == nil
+	}
+	return m.File == nil || b.File(m.File) == nil
 }
 
 // lookAgain refuses mappings that are not those of want.
@@ -130,7 +177,7 @@ func LayoutAnew(ctx context.Context, f *proc.Frozen, want *image.Process, from B
 		if err != nil {
 			return fmt.Errorf("vdso: %w", err)
 		}
-		if err := errors.Join(remap(ctx, f, mapAll(want, nil), from, false), finish()); err != nil {
+		if err := errors.Join(remap(ctx, f, withSpans(mapAll(want, nil), want), from, false), finish()); err != nil {
 			return err
 		}
 		return finishLayout(ctx, f, want)
@@ -195,280 +242,4 @@ func ranges(want *image.Process) []kernel.Range {
 		out[i] = kernel.Range{Start: v.Start, End: v.End}
 	}
 	return out
-}
-
-// source is what backs a mapping, within the process.
-type source struct {
-	path   string // a file
-	write  bool
-	object int // shared memory
-}
-
-func sourceOf(m *image.Mapping) (s source, ok bool) {
-	switch {
-	case m.Object != 0:
-		return source{object: m.Object}, true
-	case m.File != nil:
-		return source{path: m.File.Path, write: m.Shared && !m.ReadOnly}, true
-	}
-	return s, false
-}
-
-// mapper makes mappings.
-type mapper struct {
-	f        *proc.Frozen
-	from     Backing
-	fds      map[source]uint64 // temporary descriptors of the process
-	segments map[int]int       // System V segments by object
-	lock     bool              // lock mappings that were locked in memory right away
-}
-
-// remap carries the steps out, all of them in one batch.
-func remap(ctx context.Context, f *proc.Frozen, steps []mapStep, from Backing, lock bool) (err error) {
-	if len(steps) == 0 {
-		return nil
-	}
-	m := &mapper{f: f, from: from, fds: map[source]uint64{}, segments: map[int]int{}, lock: lock}
-	defer func() { err = errors.Join(err, m.close(ctx)) }()
-	if err := errors.Join(m.openObjects(ctx, steps), m.openFiles(ctx, steps)); err != nil {
-		return err
-	}
-	b := f.Batch(f.Leader())
-	made := make([][]*proc.Call, len(steps))
-	for i := range steps {
-		s := &steps[i]
-		switch s.op {
-		case opUnmap:
-			made[i] = append(made[i], b.Call(unix.SYS_MUNMAP, s.Start, s.Len()))
-		case opProtect:
-			made[i] = append(made[i], b.Call(unix.SYS_MPROTECT, s.Start, s.Len(), uint64(s.to.Prot)))
-		case opAdvise:
-			for _, n := range advise(s.to.Advice, s.now) {
-				made[i] = append(made[i], b.Call(unix.SYS_MADVISE, s.Start, s.Len(), uint64(n)))
-			}
-			if how := lockOf(s.to.Advice); how != lockOf(s.now) {
-				made[i] = append(made[i], lockMemory(b, s.Start, s.Len(), how))
-			}
-		case opMap:
-			made[i] = m.add(b, s)
-		}
-	}
-	err = b.Run(ctx)
-	for i, calls := range made {
-		for _, c := range calls {
-			if e := c.Err(); e != nil && c.Done {
-				return fmt.Errorf("%v: %w", &steps[i], e)
-			}
-		}
-	}
-	return err
-}
-
-// add appends the calls that make one mapping, or a part of it.
-func (m *mapper) add(b *proc.Batch, s *mapStep) []*proc.Call {
-	to, size := s.to, s.Len()
-	if id, ok := m.segments[to.Object]; ok {
-		const remap, exec = 0o40000, 0o100000 // SHM_REMAP, SHM_EXEC
-		how := uint64(remap)
-		if to.Prot&unix.PROT_WRITE == 0 {
-			how |= unix.SHM_RDONLY
-		}
-		if to.Prot&unix.PROT_EXEC != 0 {
-			how |= exec
-		}
-		return []*proc.Call{b.Call(unix.SYS_SHMAT, uint64(id), to.Start, how)}
-	}
-	flags, fd, offset := uint64(unix.MAP_FIXED|unix.MAP_PRIVATE), ^uint64(0), uint64(0)
-	if to.Shared {
-		flags = unix.MAP_FIXED | unix.MAP_SHARED
-	}
-	if src, ok := sourceOf(to); ok {
-		fd, offset = m.fds[src], to.Offset+s.Start-to.Start
-	} else {
-		flags |= unix.MAP_ANONYMOUS
-	}
-	if to.Grows {
-		flags |= unix.MAP_GROWSDOWN
-	}
-	if slices.Contains(to.Advice, "nr") {
-		flags |= unix.MAP_NORESERVE
-	}
-	calls := []*proc.Call{b.Call(unix.SYS_MMAP, s.Start, size, uint64(to.Prot), flags, fd, offset)}
-	for _, n := range advise(to.Advice, nil) {
-		calls = append(calls, b.Call(unix.SYS_MADVISE, s.Start, size, uint64(n)))
-	}
-	if m.lock && slices.Contains(to.Advice, "lo") {
-		calls = append(calls, lockMemory(b, s.Start, size, lockOf(to.Advice)))
-	}
-	return calls
-}
-
-// advice returns the madvise(2) that sets a VmFlag and the one that takes it off,
-// -1 for none. Source: proc_pid_smaps(5); numbers that x/sys/unix does not have are
-// of asm-generic/mman-common.h.
-func advice(flag string) (on, off int) {
-	const wipeOnFork, keepOnFork = 18, 19
-	switch flag {
-	case "hg":
-		return unix.MADV_HUGEPAGE, -1
-	case "nh":
-		return unix.MADV_NOHUGEPAGE, -1
-	case "dc":
-		return unix.MADV_DONTFORK, unix.MADV_DOFORK
-	case "dd":
-		return unix.MADV_DONTDUMP, unix.MADV_DODUMP
-	case "wf":
-		return wipeOnFork, keepOnFork
-	case "mg":
-		return unix.MADV_MERGEABLE, unix.MADV_UNMERGEABLE
-	case "sr":
-		return unix.MADV_SEQUENTIAL, unix.MADV_NORMAL
-	case "rr":
-		return unix.MADV_RANDOM, unix.MADV_NORMAL
-	}
-	return -1, -1
-}
-
-// advise returns the madvise(2) calls that lead from the VmFlags now to those of
-// want.
-func advise(want, now []string) []int {
-	var list []int
-	for _, f := range now {
-		if _, off := advice(f); off >= 0 && !slices.Contains(want, f) {
-			list = append(list, off)
-		}
-	}
-	for _, f := range want {
-		if on, _ := advice(f); on >= 0 && !slices.Contains(now, f) {
-			list = append(list, on)
-		}
-	}
-	return list
-}
-
-// openObjects gives the process the shared memory that it maps.
-func (m *mapper) openObjects(ctx context.Context, steps []mapStep) error {
-	var keys []source
-	var ours []int
-	for i := range steps {
-		if steps[i].op != opMap || steps[i].to.Object == 0 {
-			continue
-		}
-		key, _ := sourceOf(steps[i].to)
-		if _, ok := m.segments[key.object]; ok || slices.Contains(keys, key) {
-			continue
-		}
-		fd, segment, err := m.from.Object(key.object)
-		if err != nil {
-			return fmt.Errorf("%v: %w", &steps[i], err)
-		}
-		if segment != nil {
-			m.segments[key.object] = *segment
-			continue
-		}
-		keys, ours = append(keys, key), append(ours, fd)
-	}
-	theirs, err := m.f.Receive(ctx, ours)
-	for i, fd := range theirs {
-		m.fds[keys[i]] = uint64(fd)
-	}
-	return err
-}
-
-// openFiles has the process open every file that it maps, also for writing when
-// it maps it shared and that is permitted.
-func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
-	const atFDCWD = ^uint64(99)
-	root, err := procfs.OwnRoot(m.f.PID)
-	if err != nil {
-		return err
-	}
-	calls := map[source]*proc.Call{}
-	b := m.f.Batch(m.f.Leader())
-	for i := range steps {
-		key, ok := sourceOf(cmp.Or(steps[i].to, &image.Mapping{}))
-		if !ok || steps[i].op != opMap || key.object != 0 || calls[key] != nil {
-			continue
-		}
-		if err := m.from.File(steps[i].to.File); err != nil {
-			return fmt.Errorf("%v: %s: %w", &steps[i], key.path, err)
-		}
-		flags := uint64(unix.O_RDONLY | unix.O_CLOEXEC)
-		if key.write {
-			flags = unix.O_RDWR | unix.O_CLOEXEC
-		}
-		name, _ := inside(root, key.path) // CheckBack has verified that it is inside
-		calls[key] = b.Call(unix.SYS_OPENAT, atFDCWD, b.String(name), flags, 0)
-	}
-	if err := b.RunAll(ctx); err != nil {
-		return err
-	}
-	for key, c := range calls {
-		if e := proc.Errno(c.Ret); key.write && (e == unix.EACCES || e == unix.EROFS || e == unix.ETXTBSY) {
-			c = b.Call(unix.SYS_OPENAT, atFDCWD, c.Args[1], unix.O_RDONLY|unix.O_CLOEXEC, 0)
-			if err := b.RunAll(ctx); err != nil {
-				return err
-			}
-		}
-		if err := c.Err(); err != nil {
-			return fmt.Errorf("open %s: %w", key.path, err)
-		}
-		m.fds[key] = uint64(c.Ret)
-	}
-	return nil
-}
-
-// close closes the temporary descriptors.
-func (m *mapper) close(ctx context.Context) error {
-	b := m.f.Batch(m.f.Leader())
-	for _, fd := range m.fds {
-		b.Call(unix.SYS_CLOSE, fd)
-	}
-	return b.RunAll(context.WithoutCancel(ctx))
-}
-
-// lockMemory adds the call that locks or unlocks memory; how is a result of lockOf.
-func lockMemory(b *proc.Batch, at, size uint64, how string) *proc.Call {
-	const onFault = 1
-	switch how {
-	case "lf":
-		return b.Call(unix.SYS_MLOCK2, at, size, onFault)
-	case "lo":
-		return b.Call(unix.SYS_MLOCK, at, size)
-	}
-	return b.Call(unix.SYS_MUNLOCK, at, size)
-}
-
-// LockMemory locks the memory that was locked, once its contents are restored, and seals what was
-// sealed. Nothing may be mapped afterwards. left names what was not permitted. Source: mlock(2),
-// mseal(2).
-//
-// Expected errors: those of proc.Batch.Run.
-func LockMemory(ctx context.Context, f *proc.Frozen, want *image.Process) (left []string, err error) {
-	const mseal = 462 // Linux 6.10
-	b := f.Batch(f.Leader())
-	type made struct {
-		at   uint64
-		what string
-		call *proc.Call
-	}
-	var calls []made
-	for i := range want.Maps {
-		m := &want.Maps[i]
-		if slices.Contains(m.Advice, "lo") {
-			calls = append(calls, made{m.Start, "locked", lockMemory(b, m.Start, m.End-m.Start, lockOf(m.Advice))})
-		}
-		if slices.Contains(m.Advice, "sl") && !isKernels(m) {
-			calls = append(calls, made{m.Start, "sealed", b.Call(mseal, m.Start, m.End-m.Start, 0)})
-		}
-	}
-	if err := b.RunAll(ctx); err != nil {
-		return nil, err
-	}
-	for _, c := range calls {
-		if err := c.call.Err(); err != nil {
-			left = append(left, fmt.Sprintf("memory at %x is no longer %s: %v", c.at, c.what, err))
-		}
-	}
-	return left, nil
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/devices"
@@ -14,7 +16,7 @@ import (
 // isKept reports whether a flag of VmFlags is stored in Mapping.Advice.
 func isKept(flag string) bool {
 	on, _ := advice(flag)
-	return on >= 0 || slices.Contains([]string{"lo", "lf", "nr", "sl"}, flag)
+	return on >= 0 || slices.Contains([]string{"lo", "lf", "nr", "sl", "ac"}, flag)
 }
 
 // CheckKnown refuses a process whose mappings have flags that only a newer release knows.
@@ -39,7 +41,7 @@ func Describe(m *procfs.Map) (v image.Mapping, why string) {
 		if f == "gd" {
 			v.Grows = true
 		}
-		if isKept(f) {
+		if isKept(f) && (f != "ac" || m.Prot&unix.PROT_WRITE == 0) { // writable memory is charged anyway
 			v.Advice = append(v.Advice, f)
 		}
 	}
@@ -107,6 +109,8 @@ const (
 	opProtect mapOp = "mprotect"
 	opAdvise  mapOp = "madvise"
 	opMap     mapOp = "mmap"
+	opSpan    mapOp = "mmap of a span"      // writable, and without advice
+	opShape   mapOp = "mprotect or madvise" // of a part of a span
 )
 
 // mapStep is one change of the mappings.
@@ -116,6 +120,8 @@ type mapStep struct {
 	to  *image.Mapping // except for opUnmap
 	now []string       // VmFlags, for opAdvise
 }
+
+func (s *mapStep) maps() bool { return s.op == opMap || s.op == opSpan }
 
 func (s *mapStep) String() string { return fmt.Sprintf("%s %x-%x", s.op, s.Start, s.End) }
 
@@ -206,7 +212,7 @@ func diffRange(r kernel.Range, s *image.Mapping, l *procfs.Map) ([]mapStep, erro
 		return nil, nil
 	case s == nil:
 		return []mapStep{{Range: r, op: opUnmap}}, nil
-	case l == nil || !sameMapping(s, l):
+	case l == nil || !sameMapping(s, l) || chargedOtherwise(s, l):
 		return []mapStep{{Range: r, op: opMap, to: s}}, nil
 	}
 	var steps []mapStep
@@ -218,6 +224,16 @@ func diffRange(r kernel.Range, s *image.Mapping, l *procfs.Map) ([]mapStep, erro
 		steps = append(steps, mapStep{Range: r, op: opAdvise, to: s, now: l.Flags})
 	}
 	return steps, nil
+}
+
+// chargedOtherwise reports whether anonymous memory counts towards the commit limit in another way than s did, as
+// when a reservation has been put to use. Only a new mapping takes that back.
+func chargedOtherwise(s *image.Mapping, l *procfs.Map) bool {
+	if s.Kind != image.MapAnon || s.Gone != nil || len(l.Flags) == 0 || l.HasFlag("sl") {
+		return false
+	}
+	charged := (s.Prot&unix.PROT_WRITE != 0 || hasFlag(s, "ac")) && !hasFlag(s, "nr")
+	return hasFlag(s, "nr") != l.HasFlag("nr") || charged != l.HasFlag("ac")
 }
 
 // lockOf returns the flag that says how memory is locked: "lf" if pages are locked on first use,

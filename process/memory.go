@@ -63,12 +63,14 @@ func (m *Memory) Write(addr uint64, data []byte) error {
 }
 
 // at returns the mapping that contains addr, or nil.
-func (m *Memory) at(addr uint64) *image.Mapping {
-	i := sort.Search(len(m.maps), func(i int) bool { return m.maps[i].End > addr })
-	if i == len(m.maps) || m.maps[i].Start > addr {
+func (m *Memory) at(addr uint64) *image.Mapping { return mappingAt(m.maps, addr) }
+
+func mappingAt(maps []image.Mapping, addr uint64) *image.Mapping {
+	i := sort.Search(len(maps), func(i int) bool { return maps[i].End > addr })
+	if i == len(maps) || maps[i].Start > addr {
 		return nil
 	}
-	return &m.maps[i]
+	return &maps[i]
 }
 
 // writeChanged writes the pages that differ.

@@ -41,6 +41,34 @@ func SameKernelPages(a, b *image.Process) bool {
 	})
 }
 
+// Ahead returns the mappings to make for the anonymous ones of want that made selects. Each becomes its whole span,
+// so that LayoutRest can cut the others from it. Only advice on huge pages, which must precede the contents, keeps
+// a span in parts.
+func Ahead(want *image.Process, made func(*image.Mapping) bool) (list []image.Mapping) {
+	var selected []image.Mapping
+	var advised []kernel.Range
+	for _, m := range want.Maps {
+		if !made(&m) {
+			continue
+		}
+		m.Advice = slices.DeleteFunc(slices.Clone(m.Advice), func(flag string) bool { return flag != "hg" && flag != "nh" && flag != "nr" })
+		if selected = append(selected, m); len(advise(m.Advice, nil)) > 0 {
+			advised = append(advised, rangeOf(&m))
+		}
+	}
+	spans := anonymousSpans(want)
+	for _, m := range selected {
+		i := slices.IndexFunc(spans, func(s span) bool { return s.Contains(m.Start) })
+		if i >= 0 && !overlaps(advised, spans[i].Start, spans[i].End) {
+			m.Start, m.End = spans[i].Start, spans[i].End
+		}
+		if len(list) == 0 || list[len(list)-1].Start != m.Start {
+			list = append(list, m)
+		}
+	}
+	return list
+}
+
 // Reshape replaces the anonymous mappings have with next, and returns the addresses that kept their
 // contents. Each of next continues one of have at most: the kernel does not merge two mappings that both have
 // pages, and mremap(2) would refuse the result.
@@ -62,7 +90,11 @@ func Reshape(ctx context.Context, f *proc.Frozen, have, next []image.Mapping) (k
 			kept, fresh = append(kept, best), kernel.Subtract(fresh, []kernel.Range{best})
 		}
 		for _, r := range fresh {
-			made = append(made, mapStep{Range: r, op: opMap, to: &next[i]})
+			s := mapStep{Range: r, op: opSpan, to: &next[i]}
+			if len(advise(s.to.Advice, nil)) > 0 {
+				s.op = opMap
+			}
+			made = append(made, s)
 		}
 	}
 	kept = kernel.Joined(kept)
@@ -77,7 +109,10 @@ func Reshape(ctx context.Context, f *proc.Frozen, have, next []image.Mapping) (k
 		if err := f.Avoid(ctx, ranges(&image.Process{Maps: next})); err != nil {
 			return err
 		}
-		return remap(ctx, f, append(steps, made...), Backing{}, false)
+		if err := remap(ctx, f, steps, Backing{}, false); err != nil {
+			return err
+		}
+		return remap(ctx, f, made, Backing{}, false)
 	})
 }
 
@@ -93,7 +128,7 @@ func merged(maps []image.Mapping) (out []image.Mapping) {
 	return out
 }
 
-// LayoutRest completes LayoutBare. made selects the mappings of want that Reshape has made.
+// LayoutRest completes LayoutBare. Reshape has made the result of Ahead for want and made.
 //
 // Expected errors: those of LayoutAnew.
 func LayoutRest(ctx context.Context, f *proc.Frozen, want *image.Process, from Backing, made func(*image.Mapping) bool) error {
@@ -101,7 +136,18 @@ func LayoutRest(ctx context.Context, f *proc.Frozen, want *image.Process, from B
 		if err := f.Avoid(ctx, ranges(want)); err != nil {
 			return err
 		}
-		if err := remap(ctx, f, mapAll(want, made), from, false); err != nil {
+		ahead := ranges(&image.Process{Maps: Ahead(want, made)})
+		there := func(m *image.Mapping) bool { return inUse(m) && overlaps(ahead, m.Start, m.End) }
+		steps := withSpans(mapAll(want, there), want)
+		for i := range want.Maps {
+			if m := &want.Maps[i]; there(m) {
+				steps = append(steps, mapStep{Range: rangeOf(m), op: opShape, to: m})
+			}
+		}
+		for _, hole := range kernel.Subtract(ahead, ranges(want)) {
+			steps = append(steps, mapStep{Range: hole, op: opUnmap})
+		}
+		if err := remap(ctx, f, steps, from, false); err != nil {
 			return err
 		}
 		return finishLayout(ctx, f, want)

@@ -2,6 +2,7 @@ package process
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,9 +33,11 @@ func RestoreSysV(ctx context.Context, f *proc.Frozen, have, want *image.SysV) er
 					return errors.New("it was removed since the epoch, and is still mapped")
 				}
 				if s.Removed && !now.Removed {
-					return f.RemoveSegment(ctx, s.ID)
+					if err := f.RemoveSegment(ctx, s.ID); err != nil {
+						return err
+					}
 				}
-				return nil
+				return SetSegmentMode(ctx, f, s.ID, now.Mode, s.Mode)
 			}),
 		match(have.Semaphores, want.Semaphores, "semaphores", func(s *image.SysVSemaphores) (int, int32) { return s.ID, s.Key },
 			func(s *image.SysVSemaphores) error { return f.RemoveSemaphores(ctx, s.ID) },
@@ -49,6 +52,47 @@ func RestoreSysV(ctx context.Context, f *proc.Frozen, have, want *image.SysV) er
 			func(q *image.SysVQueue) error { return f.RemoveQueue(ctx, q.ID) },
 			func(q *image.SysVQueue) error { return f.MakeQueue(ctx, q) },
 			func(_, q *image.SysVQueue) error { return f.SetQueue(ctx, q) }))
+}
+
+// Attachable are the permissions that a segment has while it is restored: its own may allow less than its
+// attachments do.
+const Attachable = 0o600
+
+// ProvideSegment makes segment s Attachable. If it has been destroyed, it is recreated without its contents, and a
+// newer one with its key is removed.
+//
+// Expected errors: those of RestoreSysV.
+func ProvideSegment(ctx context.Context, f *proc.Frozen, s image.SysVSegment) error {
+	live, err := f.ReadSysV(ctx)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(live.Segments, func(now image.SysVSegment) bool { return now.ID == s.ID }); i >= 0 {
+		return SetSegmentMode(ctx, f, s.ID, live.Segments[i].Mode, live.Segments[i].Mode|Attachable)
+	}
+	s.Mode |= Attachable
+	rivals := slices.DeleteFunc(live.Segments, func(now image.SysVSegment) bool { return s.Key == 0 || now.Key != s.Key })
+	return RestoreSysV(ctx, f, &image.SysV{Segments: rivals}, &image.SysV{Segments: []image.SysVSegment{s}})
+}
+
+// SetSegmentMode changes the permissions of a segment from have to want. Source: shmctl(2), IPC_SET.
+//
+// Expected errors: those of proc.Batch.Run.
+func SetSegmentMode(ctx context.Context, f *proc.Frozen, id int, have, want uint32) error {
+	const size, modeAt = 112, 20 // struct shmid64_ds
+	if have == want {
+		return nil
+	}
+	b := f.Batch(f.Leader())
+	at := b.Alloc(size)
+	b.Call(unix.SYS_SHMCTL, uint64(id), unix.IPC_STAT, at) //nolint:gosec // an id
+	stat, err := b.Query(ctx, at, size)
+	if err != nil {
+		return err
+	}
+	binary.LittleEndian.PutUint32(stat[modeAt:], want)
+	b.Call(unix.SYS_SHMCTL, uint64(id), unix.IPC_SET, b.Bytes(stat)) //nolint:gosec // an id
+	return b.Run(ctx)
 }
 
 // RestoreSemUndo restores the undo adjustments of a process for the semaphores of v. Call it after

@@ -76,19 +76,7 @@ func (l layout) compare(read func(addr uint64, pages []byte) error, seed maphash
 	same = unmoved(clean, l.tables, now.tables)
 	unproven := kernel.Subtract(clean, same)
 	alike := kernel.Subtract(present, unmoved(present, now.tables, now.tables)) // they will be unproven next time
-	now.pages = map[uint64]uint64{}
-	buf := make([]byte, 64*pageSize)
-	for _, r := range kernel.Pieces(kernel.Joined(append(unproven, alike...)), uint64(len(buf))) {
-		if err := read(r.Start, buf[:r.End-r.Start]); err != nil {
-			return nil, now, err
-		}
-		for at := r.Start; at < r.End; at += pageSize {
-			hash := maphash.Bytes(seed, buf[at-r.Start:][:pageSize])
-			now.pages[at] = hash
-			if before, ok := l.pages[at]; ok && before == hash {
-				same = append(same, kernel.Range{Start: at, End: at + pageSize})
-			}
-		}
-	}
-	return kernel.Intersect(kernel.Joined(same), clean), now, nil
+	equal, pages, err := hashPages(read, seed, kernel.Joined(append(unproven, alike...)), l.pages)
+	now.pages = pages
+	return kernel.Intersect(kernel.Joined(append(same, equal...)), clean), now, err
 }

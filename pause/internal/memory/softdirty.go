@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process"
 )
 
 // softDirty finds unchanged pages by their soft-dirty bits, which a write sets and /proc/PID/clear_refs
@@ -25,15 +26,23 @@ type softDirty struct {
 
 // chooseTracking selects soft-dirty bits where userfaultfd cannot track writes. It may add a mapping, so
 // it precedes captureMaps.
+//
+// A mapping that is registered with a userfaultfd never merges with one that is made later, and mremap(2) then
+// refuses the two. So a program that calls it gets soft-dirty bits, too, or else hashes.
 func (q *space) chooseTracking(ctx context.Context) {
 	t := &q.tracker
-	if t.off || t.fd >= 0 || kernel.PagemapScan.Available() || !kernel.SoftDirty.Available() {
-		return
-	}
-	if t.soft == nil {
+	canRegister := kernel.PagemapScan.Available()
+	switch {
+	case t.off || t.on():
+	case canRegister && !process.CallsMremap(q.PID):
+	case kernel.SoftDirty.Available():
 		t.soft = &softDirty{seed: maphash.MakeSeed()}
+	case canRegister:
+		t.hashes = &pageHashes{seed: maphash.MakeSeed()}
 	}
-	t.soft.tokenAt, _ = q.Frozen.Scratch(ctx) //nolint:errcheck // with 0, all pages count as written
+	if t.soft != nil {
+		t.soft.tokenAt, _ = q.Frozen.Scratch(ctx) //nolint:errcheck // with 0, all pages count as written
+	}
 }
 
 // scanSoftDirty determines s.written; with mark, it numbers the scan and clears the bits.

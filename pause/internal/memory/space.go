@@ -51,10 +51,14 @@ func (g *Pool) Maps(q *tree.Process) ([]procfs.Map, error) { return g.space(q).m
 
 // mapKey recognises a mapping from one checkpoint to the next.
 type mapKey struct {
-	start, ino uint64
-	path       string
-	shared     bool
+	kernel.Range
+	ino    uint64
+	path   string
+	prot   uint32
+	shared bool
 }
+
+func keyOf(m *procfs.Map) mapKey { return mapKey{m.Range, m.Ino, m.Path, m.Prot, m.Shared} }
 
 // maps reads the mappings with their VmFlags. Reading the flags walks the page tables (some
 // milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
@@ -64,17 +68,17 @@ func (q *space) maps() ([]procfs.Map, error) {
 	if err != nil {
 		return nil, err
 	}
-	if q.stale.Swap(false) {
+	if q.stale.Swap(false) || q.tracker.hashes != nil { // which read all memory anyway
 		q.flags = nil
 	}
 	known := true
 	for i := range list {
 		m := &list[i]
-		if m.Flags, known = q.flags[mapKey{m.Start, m.Ino, m.Path, m.Shared}]; !known {
+		if m.Flags, known = q.flags[keyOf(m)]; !known {
 			break
 		}
 	}
-	if known {
+	if known && !q.replaced(list) {
 		return list, nil
 	}
 	if list, err = q.Frozen.SMaps(); err != nil {
@@ -82,7 +86,7 @@ func (q *space) maps() ([]procfs.Map, error) {
 	}
 	q.flags = make(map[mapKey][]string, len(list))
 	for _, m := range list {
-		q.flags[mapKey{m.Start, m.Ino, m.Path, m.Shared}] = m.Flags
+		q.flags[keyOf(&m)] = m.Flags
 	}
 	return list, nil
 }

@@ -80,6 +80,9 @@ func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, d
 	}
 	(&Copy{of: q}).classify(im)
 	q.track(ctx, maps)
+	hashes := q.tracker.hashes // they would not describe pages that are read while the process runs
+	q.tracker.hashes = nil
+	defer func() { q.tracker.hashes = hashes }()
 	q.tracker.armed, q.tracker.rest = false, 0 // what it wrote in a whole interval says nothing about the next seconds
 	found, err := q.scan(im, true)
 	if err != nil {

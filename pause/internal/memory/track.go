@@ -22,19 +22,20 @@ import (
 // Scans are numbered. dirty[s] are the pages written between the scans s-1 and
 // s; what is not known counts as written.
 type tracker struct {
-	fd    int        // userfaultfd of the process, ours; -1 without
-	soft  *softDirty // instead of fd; nil without
-	off   bool
-	seq   int
-	dirty map[int][]kernel.Range
-	armed bool // the last scan write-protected what it found
-	rest  int  // checkpoints until arming is tried again
+	fd     int         // userfaultfd of the process, ours; -1 without
+	soft   *softDirty  // instead of fd; nil without
+	hashes *pageHashes // instead of both; nil without
+	off    bool
+	seq    int
+	dirty  map[int][]kernel.Range
+	armed  bool // the last scan write-protected what it found
+	rest   int  // checkpoints until arming is tried again
 	// untracked is memory whose marks say nothing about the time since the last numbered scan.
 	untracked []kernel.Range
 }
 
 // on reports whether writes are tracked.
-func (t *tracker) on() bool { return t.fd >= 0 || t.soft != nil }
+func (t *tracker) on() bool { return t.fd >= 0 || t.soft != nil || t.hashes != nil }
 
 // record numbers a scan.
 func (t *tracker) record(written []kernel.Range) {
@@ -100,6 +101,9 @@ func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
 	s.present = kernel.Intersect(kernel.Joined(append(s.present, unmarked...)), private)
 	if t.soft != nil {
 		return s, q.scanSoftDirty(pm, s, mark)
+	}
+	if t.hashes != nil {
+		return s, q.scanHashes(s, mark)
 	}
 	s.written = kernel.Intersect(kernel.Joined(slices.Concat(s.written, unmarked, t.untracked)), s.present)
 	if mark && t.fd >= 0 {
@@ -210,7 +214,7 @@ func (q *space) readPages(pm *os.File, private []kernel.Range) (*scanned, error)
 	if q.tracker.fd >= 0 {
 		q.closeTracker()
 	}
-	q.tracker.off = q.tracker.soft == nil
+	q.tracker.off = !q.tracker.on()
 	own, err := q.Tracer.Sys().PagemapRead(pm, q.PID, private, func(e uint64) bool {
 		return e&(kernel.EntryPresent|kernel.EntrySwapped) != 0 && e&(kernel.EntryFile|kernel.EntryGuard) == 0
 	})

@@ -10,29 +10,28 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // track makes sure that writes to the process' private memory are tracked,
 // as far as the kernel can. maps are its mappings, with flags.
 func (q *space) track(ctx context.Context, maps []procfs.Map) {
 	t := &q.tracker
-	if t.off || t.soft != nil {
+	if t.off || t.soft != nil || t.hashes != nil {
 		return
 	}
 	opened := t.fd >= 0 // otherwise a registration is somebody else's
 	err := q.openTracker(ctx)
-	for i := range maps {
-		m := &maps[i]
-		if err != nil || m.Shared || m.Special() || m.Prot&unix.PROT_WRITE == 0 || opened && m.HasFlag("uw") {
+	for _, m := range trackable(maps) {
+		if err != nil || opened && m.HasFlag("uw") {
 			continue
 		}
 		err = q.Tracer.Sys().UffdRegister(t.fd, q.PID, m.Range)
 		t.untracked = append(t.untracked, m.Range) // before Linux 6.13, mremap leaves old marks
 		if errors.Is(err, unix.EINVAL) {
 			err = nil // not tracked, hence always taken for written
-		}
-		if key := (mapKey{m.Start, m.Ino, m.Path, m.Shared}); err == nil {
-			q.flags[key] = append(slices.Clone(m.Flags), "uw")
+		} else if err == nil {
+			q.flags[keyOf(m)] = append(slices.Clone(m.Flags), "uw")
 		}
 	}
 	if err == nil {
@@ -44,6 +43,58 @@ func (q *space) track(ctx context.Context, maps []procfs.Map) {
 	again := t.fd >= 0 && (errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EBUSY))
 	q.closeTracker()
 	t.off = !again
+}
+
+// trackable returns the private mappings to register. Parts of a mapping merge again only if all are registered,
+// whatever their protection. But registered files are paged in more slowly, so code and read-only files are left out.
+func trackable(maps []procfs.Map) (list []*procfs.Map) {
+	writable, code := map[uint64]bool{}, map[uint64]bool{} // by inode
+	for i := range maps {
+		m := &maps[i]
+		writable[m.Ino] = writable[m.Ino] || !m.Shared && m.Prot&unix.PROT_WRITE != 0
+		code[m.Ino] = code[m.Ino] || m.Prot&unix.PROT_EXEC != 0
+	}
+	for i := range maps {
+		m := &maps[i]
+		if !m.Shared && !m.Special() && (m.Prot&unix.PROT_WRITE != 0 || m.Ino == 0 || writable[m.Ino] && !code[m.Ino]) {
+			list = append(list, m)
+		}
+	}
+	return list
+}
+
+// Track registers the mappings that a rollback has made, so that they merge with their registered neighbours.
+func (g *Pool) Track(ctx context.Context, p *tree.Process) {
+	q := g.space(p)
+	if q.tracker.fd < 0 {
+		return
+	}
+	if maps, err := q.maps(); err == nil { // else the rollback replaces the mappings that stay in pieces
+		q.track(ctx, maps)
+	}
+}
+
+// replaced reports whether a mapping that was registered may no longer be: another one has taken its place.
+func (q *space) replaced(maps []procfs.Map) bool {
+	var registered []kernel.Range
+	for i := range maps {
+		if q.tracker.fd >= 0 && maps[i].HasFlag("uw") {
+			registered = append(registered, maps[i].Range)
+		}
+	}
+	if len(registered) == 0 {
+		return false
+	}
+	pm, err := q.pagemap()
+	if err != nil {
+		return true
+	}
+	defer func() { _ = pm.Close() }() // read only
+	return slices.ContainsFunc(kernel.Joined(registered), func(r kernel.Range) bool {
+		const allowed = kernel.PageIsWPAllowed
+		found, err := q.Tracer.Sys().PagemapScan(pm, q.PID, kernel.Scan{Start: r.Start, End: r.End, Mask: allowed, Inverted: allowed, Return: allowed})
+		return len(found) > 0 || err != nil
+	})
 }
 
 // openTracker has the process make a userfaultfd, which is bound to its memory,

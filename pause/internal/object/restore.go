@@ -5,14 +5,30 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/process"
 )
 
 // RollBack puts the contents back to what they were.
-func (o *Object) RollBack(ctx context.Context, a *Access, x *process.Descriptions, workers int) error {
+func (o *Object) RollBack(ctx context.Context, a *Access, x *process.Descriptions, workers int) (err error) {
 	if a.fd >= 0 {
 		return o.RollBackFile(ctx, a.fd, x)
+	}
+	for i := range a.segs {
+		s := &a.segs[i]
+		if s.prot&unix.PROT_WRITE != 0 {
+			continue
+		}
+		was, at := s.prot, kernel.Range{Start: s.addr, End: s.addr + s.off.Len()}
+		if why := process.Protect(ctx, s.f, at, unix.PROT_READ|unix.PROT_WRITE); errors.Is(why, unix.EACCES) || errors.Is(why, unix.EPERM) {
+			continue // the program could not write there either
+		} else if why != nil {
+			return why
+		}
+		s.prot = unix.PROT_READ | unix.PROT_WRITE
+		defer func() { err = errors.Join(err, process.Protect(context.WithoutCancel(ctx), s.f, at, was)) }()
 	}
 	kept := kernel.Joined(o.Pages.Ranges())
 	now, err := a.data(ctx, o.Size)

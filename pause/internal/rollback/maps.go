@@ -1,7 +1,10 @@
 package rollback
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -31,14 +34,20 @@ func (u *processRollback) sameFile(f *image.MappedFile) error {
 
 // object finds shared memory of the epoch that the process has unmapped since: by a
 // descriptor or a mapping that a process of the pod still has.
-func (u *processRollback) object(id int) (fd int, segment *int, err error) {
+func (u *processRollback) object(ctx context.Context, id int) (fd int, segment *int, err error) {
 	o := u.rb.snap.Objects[id-1]
 	if o.Kind == image.ObjectSysV {
-		n := int(o.Key.Ino)
-		return -1, &n, nil
+		all := u.rb.snap.Shared.SysV.Segments
+		s := all[slices.IndexFunc(all, func(s image.SysVSegment) bool { return s.Object == id })]
+		u.rb.segments.Lock()
+		defer u.rb.segments.Unlock()
+		return -1, &s.ID, process.ProvideSegment(ctx, u.p.Frozen, s)
 	}
 	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectShm {
 		return u.holdObject(u.openNamed(id, o))
+	}
+	if u.rb.live == nil {
+		return -1, nil, errors.New("shared memory is not mapped ahead of the rollback")
 	}
 	for _, d := range u.rb.live.Descs {
 		if h := d.Holders[0]; h.Key() != o.Key {

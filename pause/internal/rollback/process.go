@@ -44,7 +44,11 @@ func (u *processRollback) layout(ctx context.Context) error {
 		if err := process.EndThreads(ctx, f, &u.c.Image); err != nil {
 			return fmt.Errorf("end threads: %w", err)
 		}
-		if err := process.Layout(ctx, f, &u.c.Image, process.Backing{File: u.sameFile, Object: u.object, Cache: &u.since.Maps}); err != nil {
+		from := process.Backing{
+			File: u.sameFile, Object: func(id int) (int, *int, error) { return u.object(ctx, id) },
+			Cache: &u.since.Maps, Mapped: func() { u.rb.pool.Track(ctx, u.p) },
+		}
+		if err := process.Layout(ctx, f, &u.c.Image, from); err != nil {
 			return fmt.Errorf("mappings: %w", err)
 		}
 		return nil

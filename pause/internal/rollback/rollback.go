@@ -59,6 +59,8 @@ type Rollback struct {
 	places map[string]bool    // those that are rolled back, since Clear
 	jobs   []*processRollback // one for each process, since plan
 	live   *fdtable.Table     // what the processes have open now; nil for Load
+
+	segments sync.Mutex // lets one process at a time recreate a System V segment
 }
 
 // New returns a rollback to snap.

@@ -53,15 +53,27 @@ func reaches(s *snapshot.Snapshot, v image.Mapping) error {
 // Source: proc_pid_map_files(5).
 func openMapped(s *snapshot.Snapshot, key fdkind.FileKey) (int, error) {
 	for _, c := range s.Procs {
-		maps, err := procfs.Maps(c.PID)
-		if err != nil {
-			return -1, err
+		fd, err := -1, error(unix.ENOENT)
+		for try := 0; errors.Is(err, unix.ENOENT) && try < 10; try++ { // its own rollback may be changing its mappings
+			fd, err = openMappedBy(c.PID, key)
 		}
-		for _, m := range maps {
-			if (fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}) == key && m.Shared {
-				return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", c.PID, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
-			}
+		if fd >= 0 || err != nil {
+			return fd, err
 		}
 	}
 	return -1, errors.New("no process has it any more")
+}
+
+// openMappedBy returns -1 if process pid does not map it.
+func openMappedBy(pid int, key fdkind.FileKey) (int, error) {
+	maps, err := procfs.Maps(pid)
+	if err != nil {
+		return -1, err
+	}
+	for _, m := range maps {
+		if (fdkind.FileKey{Dev: m.Dev, Ino: m.Ino}) == key && m.Shared {
+			return unix.Open(fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, m.Start, m.End), unix.O_RDWR|unix.O_CLOEXEC, 0)
+		}
+	}
+	return -1, nil
 }

@@ -40,7 +40,7 @@ func captureMaps(p *tree.Process, c *Process, maps []procfs.Map, files *fdtable.
 		if v.Gone != nil && (files.Writes(m, maps) || mapsExecuted(p.PID, m)) {
 			v.Kind = image.MapPrivate // see viewObjects
 		}
-		v.ReadOnly = v.Kind == image.MapSharedFile && !MayWrite(m)
+		v.ReadOnly = (v.Kind == image.MapSharedFile || process.IsSegment(m.Path)) && !MayWrite(m)
 		c.Image.Maps = append(c.Image.Maps, v)
 	}
 	return errors.Join(obs.Unsupported(p, process.LookAIO(p.Frozen, c.Image.Maps)), noteBirths(p.PID, c.Image.Maps))

@@ -46,7 +46,7 @@ func (pc *podCapture) captureSysV(ctx context.Context) error {
 				if m.File == nil || !process.IsSegment(m.File.Path) || m.File.Ino != uint64(s.ID) {
 					continue
 				}
-				if m.Offset != 0 || m.End-m.Start != whole {
+				if !attachedWhole(c.Image.Maps, m, whole) {
 					return &tree.Refusal{Obstacles: []string{fmt.Sprintf(
 						"rank %d pid %d: mapping %x-%x: a part of a System V segment is not supported", c.Rank, c.PID, m.Start, m.End)}}
 				}
@@ -56,6 +56,16 @@ func (pc *podCapture) captureSysV(ctx context.Context) error {
 		s.Object = pc.add(key, image.Object{Kind: image.ObjectSysV, Size: int64(whole), Mode: s.Mode, Key: s.Key})
 	}
 	return pc.captureSemUndo(ctx)
+}
+
+// attachedWhole reports whether the segment that m is a part of is mapped without a gap, whatever the protections.
+func attachedWhole(maps []image.Mapping, m *image.Mapping, size uint64) bool {
+	for i := range maps {
+		if v := &maps[i]; v.File != nil && *v.File == *m.File && v.Start-v.Offset == m.Start-m.Offset {
+			size -= v.End - v.Start
+		}
+	}
+	return size == 0
 }
 
 // captureSemUndo records the semaphore adjustments (SEM_UNDO) of each process. It refuses processes

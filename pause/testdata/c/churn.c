@@ -7,8 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+// A program that imports mremap would not be tracked by a userfaultfd.
+#define mremap(...) ((void *)syscall(SYS_mremap, __VA_ARGS__))
 
 enum { PAGE = 4096, PAGES = 1024, SIZE = PAGES * PAGE, RW = PROT_READ | PROT_WRITE };
 enum { ANON = 3, MAPPED = 3, SLOTS = 4 }; // slots 0 to 2 are anonymous, and change places

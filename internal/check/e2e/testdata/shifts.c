@@ -7,8 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
+
+// A program that imports mremap would not be tracked by a userfaultfd.
+#define mremap(...) ((void *)syscall(SYS_mremap, __VA_ARGS__))
 #ifdef WITH_MPI
 #include <mpi.h>
 #endif
