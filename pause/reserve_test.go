@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -106,16 +107,25 @@ func TestImageInMemory(t *testing.T) {
 	}
 	const never = 1000
 	for _, shortFrom := range []int{1, 3, never} {
-		checks := 0
+		checks, taken := 0, int64(0)
 		memory := func() (left, size int64, err error) {
+			files, _ := filepath.Glob(top + "/*/*/*")
+			for _, name := range files {
+				if st, err := os.Stat(name); err == nil {
+					taken = max(taken, st.Size())
+				}
+			}
 			if checks++; checks >= shortFrom {
 				return 20 << 20, 100 << 20, nil
 			}
 			return 32 << 20, 100 << 20, nil
 		}
 		_, err := pod.Write(testCtx(t), 1, dir, image.Options{Memory: memory}, Extra{})
-		if shortFrom == never && err != nil || shortFrom != never && (!errors.Is(err, unix.ENOSPC) || checks != shortFrom) {
-			t.Errorf("memory is short from check %d on: after %d checks: %v", shortFrom, checks, err)
+		if shortFrom == never && err != nil || shortFrom != never && (!errors.Is(err, unix.ENOSPC) || taken > 1<<20) {
+			t.Errorf("memory is short from check %d on: after %d checks and %d bytes: %v", shortFrom, checks, taken, err)
+		}
+		if shortFrom == never && taken < 8<<20 {
+			t.Errorf("a whole image shows as %d bytes", taken)
 		}
 	}
 }
