@@ -104,7 +104,7 @@ func (s *Streams) Leaving() (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if slices.ContainsFunc(all, func(p netip.AddrPort) bool { return s.Outside(p.Addr()) }) {
+		if slices.ContainsFunc(all, func(p kernel.TCPPeer) bool { return s.Outside(p.Remote.Addr()) }) {
 			return true, nil
 		}
 	}
