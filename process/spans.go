@@ -3,7 +3,6 @@ package process
 import (
 	"bytes"
 	"cmp"
-	"debug/elf"
 	"slices"
 	"sort"
 
@@ -28,17 +27,7 @@ const maxGap = 256 << 20
 // CallsMremap reports whether the program of a process imports mremap. Such a program may build what it resizes
 // from several calls of mmap(2). The C library and other libraries only resize what one call has made.
 func CallsMremap(pid int) bool {
-	f, err := elf.Open(procfs.Path(pid, "exe"))
-	if err != nil {
-		return false // it may be executed but not read
-	}
-	defer func() { _ = f.Close() }() // read only
-	table := f.Section(".dynstr")
-	if table == nil {
-		return false
-	}
-	names, err := table.Data()
-	return err == nil && bytes.Contains(names, []byte("\x00mremap\x00"))
+	return bytes.Contains(procfs.DynamicNames(pid), []byte("\x00mremap\x00"))
 }
 
 func rangeOf(m *image.Mapping) kernel.Range { return kernel.Range{Start: m.Start, End: m.End} }

@@ -16,7 +16,7 @@ type Announced struct {
 	_    uint32
 	NR   int32 // number of the call
 	_    uint32
-	_    uint64
+	PC   uint64 // behind the instruction of the call
 	Args [6]uint64
 }
 

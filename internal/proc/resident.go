@@ -87,6 +87,9 @@ const CallStop = unix.SIGTRAP | 0x80
 // Restart is the result that makes the kernel repeat a call after any signal handler.
 const Restart = unix.Errno(restartNoIntr)
 
+// Interrupted is the result of an InterruptedCall.
+const Interrupted = unix.Errno(restartSys)
+
 // RestartCall makes a thread repeat its InterruptedCall after the handler.
 func (r *Resident) RestartCall(tid int, regs kernel.Regs) error {
 	arch.SetResult(&regs, errnoResult(Restart))

@@ -11,7 +11,7 @@
 // twice. A call that would block anyway, like a write to a full pipe, keeps its EINTR.
 //
 // Before Linux 5.19 signals also interrupt calls that the listener has received. It then has the
-// caller stopped for the time of the call: see [Hold].
+// caller stopped for the time of the call: see [Hold]. [Tracer.Amend] uses such a stop on any kernel.
 //
 // These processes include shells and Python. So the stop at execve also serves to correct the
 // environment of the programs that a script starts after loading modules: see rankenv.Overrule.

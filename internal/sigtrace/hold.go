@@ -32,6 +32,11 @@ type Hold struct {
 // Expected errors: unix.EINTR if the thread has left the call, which it will repeat; with all
 // others, as when it has another tracer, it may still be waiting.
 func (t *Tracer) Hold(tid int, nr uint64, args [6]uint64) (*Hold, error) {
+	return t.hold(tid, nr, args, func() {})
+}
+
+// hold calls asked, on the tracer's thread, once the thread has been asked to stop.
+func (t *Tracer) hold(tid int, nr uint64, args [6]uint64, asked func()) (*Hold, error) {
 	st, err := procfs.ReadStatus(tid)
 	if err != nil {
 		return nil, err
@@ -41,6 +46,8 @@ func (t *Tracer) Hold(tid int, nr uint64, args [6]uint64) (*Hold, error) {
 	t.post(func() {
 		if err := h.begin(); err != nil {
 			stopped <- err
+		} else {
+			asked()
 		}
 	})
 	// A thread that does not stop is not in the call any more.
@@ -117,9 +124,14 @@ func (h *Hold) Return(result int, errno unix.Errno) {
 	if errno != 0 {
 		result = -int(errno)
 	}
+	h.resumeWith(func(regs *kernel.Regs) { arch.SetResult(regs, uint64(result)) })
+}
+
+// resumeWith changes the thread's registers, and lets it run.
+func (h *Hold) resumeWith(change func(*kernel.Regs)) {
 	h.t.post(func() {
 		if regs, err := h.t.sys.GetRegs(h.tid); err == nil && h.Lasts() {
-			arch.SetResult(&regs, uint64(result))
+			change(&regs)
 			_ = h.t.sys.SetRegs(h.tid, &regs)
 			h.release()
 		}

@@ -49,8 +49,8 @@ func groupWarning(dir string, groups []int) string {
 		if g, err := user.LookupGroupId(name); err == nil {
 			name, word = g.Name, g.Name
 		}
-		return fmt.Sprintf("%s belongs to your group %s, which the job sees as nogroup: copies keep it, but ls, tar archives and "+
-			"rsync to other machines get the wrong group; if that matters, start the job (and lam boot) with sg %s -c 'COMMAND'", path, name, word)
+		return fmt.Sprintf("%s belongs to your group %s, which some programs in the job see as nogroup: cp, rsync and tar keep it, "+
+			"but Python's os.stat and tarfile do not; if that matters, start the job (and lam boot) with sg %s -c 'COMMAND'", path, name, word)
 	}
 	return ""
 }

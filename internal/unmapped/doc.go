@@ -13,6 +13,5 @@
 // call themselves. Their ids are those outside. Both ends are one build, or the server is older: requests
 // may only be added.
 //
-// stat(2) is too frequent to be intercepted, and keeps showing Overflow. [OriginalGroup] finds out what a
-// program means when it passes that on to chown(2).
+// stat(2) is too frequent to be corrected for all. [Programs] tells which need it.
 package unmapped

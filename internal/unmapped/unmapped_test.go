@@ -14,38 +14,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestSources(t *testing.T) {
-	for _, c := range []struct{ line, name, want string }{
-		{"-a src dst", "dst", "src"},
-		{"-a src dst/", "dst/a/b", "src/a/b"},
-		{"-a x/src y/other dir", "src/a", "x/src/a"},
-		{"-a x/src y/other dir", "dir/other", "y/other"},
-		{"-a -t dir /x/src/. other", "./a", "/x/src/./a"},
-		{"-a --target-directory=dir ../src other", "src/a", "../src/a"},
-		{"-a --parents /x/y/src dir", "x/y", "/x/y"},
-		{"-aR x/src other dir", "x/src/a", "x/src/a"},
-		{"-a --exclude *.o src/ dir", "a", "src/a"},
-		{"-a a/file b/renamed", "renamed", "a/file"},
+func TestUsesOwnersByName(t *testing.T) {
+	for want, lines := range map[bool][]string{
+		true: {
+			"cp -a a b", "cp -rpv a b", "cp a b --preserve=ownership", "cp --archive a b", "sed -Ei.bak s/a/b/ f", "sed --in-place p f",
+			"perl5.36.0 -0777pi -e 1", "ls -hl", "ls --full-time", "find . ! -group p", "find -printf %-8g", "gawk -i inplace 1 f", "ssh h",
+		},
+		false: {
+			"cp -r a b", "cp --parents a b", "sed -n /i/p", "perl -Mstrict -Ilib x", "ls -d --color", "find -name user -printf %p",
+			"python3.11 -i", "bash -l", "gawk 1",
+		},
 	} {
-		if got := sourcesIn(strings.Fields(c.line), c.name); !slices.Contains(got, c.want) {
-			t.Errorf("%s, for %s: %q lacks %s", c.line, c.name, got, c.want)
-		}
-	}
-	if got := sourcesIn([]string{"-a", "one", "two", "dir"}, "dir/two/a"); !slices.Equal(got, []string{"two/a"}) {
-		t.Errorf("another operand is taken for the source: %q", got)
-	}
-}
-
-func FuzzSources(f *testing.F) {
-	f.Add("-a -t", ".a.XXXXXX")
-	f.Add("/ . .. //", "/.XXXXXX")
-	f.Fuzz(func(t *testing.T, line, name string) {
-		for _, name := range append(finalNames(name), name) {
-			if args := strings.Split(line, " "); len(sourcesIn(args, name)) > 6*len(args) {
-				t.Error("more than three sources for an operand and a name")
+		for _, line := range lines {
+			args := strings.Fields(line)
+			if got, known := usesOwnersByName(args[0], func() []string { return args }); got != want || !known {
+				t.Errorf("%s: %v, known: %v", line, got, known)
 			}
 		}
-	})
+	}
 }
 
 func aclOf(all ...entry) []byte {

@@ -19,7 +19,7 @@ func (r *request) answer() {
 		r.goOn()
 		return
 	}
-	if r.forTracer() || !r.holdCaller() || answerIDs(r) {
+	if r.forTracer() || placeLibrary(r) || !r.holdCaller() || answerIDs(r) {
 		return
 	}
 	if r.files == nil || r.noteSeen() {

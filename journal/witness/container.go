@@ -125,13 +125,13 @@ func (r *request) followsLast() bool {
 		return flags&unix.O_NOFOLLOW == 0 && flags&exclusive != exclusive
 	case unix.SYS_LINKAT: // its source is read after the new name
 		return len(r.names) > 0 && r.arg(4)&unix.AT_SYMLINK_FOLLOW != 0
-	case unix.SYS_GETXATTRAT, unix.SYS_SETXATTRAT, unix.SYS_REMOVEXATTRAT:
+	case unix.SYS_GETXATTRAT, unix.SYS_SETXATTRAT, unix.SYS_REMOVEXATTRAT, unix.SYS_STATX:
 		return r.arg(2)&unix.AT_SYMLINK_NOFOLLOW == 0
-	case unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT:
+	case unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT, unix.SYS_NEWFSTATAT:
 		return r.arg(3)&unix.AT_SYMLINK_NOFOLLOW == 0
 	case unix.SYS_FCHOWNAT:
 		return r.arg(4)&unix.AT_SYMLINK_NOFOLLOW == 0
-	case arch.SysLchown, unix.SYS_LGETXATTR, unix.SYS_LSETXATTR, unix.SYS_LREMOVEXATTR:
+	case arch.SysLchown, unix.SYS_LGETXATTR, unix.SYS_LSETXATTR, unix.SYS_LREMOVEXATTR, arch.SysLstat:
 		return false
 	}
 	return r.change == journal.Contents || r.change == journal.Attributes

@@ -19,7 +19,7 @@
 // another file tree or is confined by Landlock makes its calls itself, once the journal has noted
 // what they may change. Another process may change the file between the note and the call.
 //
-// Calls that name users and groups are announced, too, even without a journal: see idCall.
+// Calls that name users and groups are announced, too, even without a journal: see idCall and ownersRange.
 //
 // A signal interrupts a call that waits for a worker; package sigtrace hides that from the program.
 //

@@ -37,6 +37,7 @@ const changing = unix.O_ACCMODE | unix.O_CREAT | unix.O_TRUNC
 const (
 	dataNR   = 0
 	dataArch = 4
+	dataPC   = 8
 	dataArgs = 16
 )
 
@@ -54,8 +55,21 @@ type test struct {
 	want bool
 }
 
-// holds evaluates the test as the filter does.
+// callerRange, in place of an argument, is the upper half of the address of the call.
+const callerRange = -1
+
+func (t test) offset() int {
+	if t.arg == callerRange {
+		return dataPC + 4
+	}
+	return dataArgs + 8*t.arg
+}
+
+// holds evaluates the test as the filter does, for a call from any address.
 func (t test) holds(args [6]uint64) bool {
+	if t.arg == callerRange {
+		return true
+	}
 	v := uint32(args[t.arg]) //nolint:gosec // the lower half
 	switch t.op {
 	case unix.BPF_JEQ:
@@ -68,12 +82,14 @@ func (t test) holds(args [6]uint64) bool {
 	return (v&t.k != 0) == t.want
 }
 
+func (r rule) holds(args [6]uint64) bool {
+	return !slices.ContainsFunc(r.tests, func(t test) bool { return !t.holds(args) })
+}
+
 // matcher returns a function that reports whether the rules announce a call.
 func matcher(all []rule) func(nr uint64, args [6]uint64) bool {
 	return func(nr uint64, args [6]uint64) bool {
-		return slices.ContainsFunc(all, func(r rule) bool {
-			return uint64(r.nr) == nr && !slices.ContainsFunc(r.tests, func(t test) bool { return !t.holds(args) })
-		})
+		return slices.ContainsFunc(all, func(r rule) bool { return uint64(r.nr) == nr && r.holds(args) })
 	}
 }
 
@@ -139,7 +155,7 @@ func filter(all []rule) []unix.SockFilter {
 	for i, r := range all {
 		body := []unix.SockFilter{announce}
 		for _, t := range slices.Backward(r.tests) {
-			body = append([]unix.SockFilter{load(dataArgs + 8*t.arg), unless(t, len(body))}, body...)
+			body = append([]unix.SockFilter{load(t.offset()), unless(t, len(body))}, body...)
 		}
 		if slices.ContainsFunc(all[i+1:], func(o rule) bool { return o.nr == r.nr }) {
 			body = append(body, load(dataNR))

@@ -23,6 +23,7 @@ import (
 type idCall struct {
 	*request
 	idLayout
+	isStat bool
 }
 
 // idLayout says where a call has its arguments.
@@ -66,6 +67,15 @@ var idCalls = map[int32]idLayout{
 	unix.SYS_SETRESGID:  {do: func(c idCall) (int, error) { return c.become(3, os.Getegid()) }},
 }
 
+// statCalls are announced by ownerRules. Their first argument after the file is taken to be the result.
+var statCalls = map[int32]idLayout{
+	arch.SysStat:        {idCall.stat, byName, 1, 0},
+	arch.SysLstat:       {idCall.stat, byName, 1, 0},
+	unix.SYS_FSTAT:      {idCall.stat, byDescriptor, 1, 0},
+	unix.SYS_NEWFSTATAT: {idCall.stat, byDirectory, 2, 3},
+	unix.SYS_STATX:      {idCall.statx, byDirectory, 4, 2},
+}
+
 // idRules announce the calls of idCalls, except where they only ask for a size.
 func idRules() (all []rule) {
 	sizes := map[int32]int{unix.SYS_GETXATTR: 3, unix.SYS_LGETXATTR: 3, unix.SYS_FGETXATTR: 3}
@@ -81,11 +91,14 @@ func idRules() (all []rule) {
 
 // answerIDs answers a call that needs the help of package unmapped. It returns false if the call is left to the journal.
 func answerIDs(r *request) bool {
-	layout, ok := idCalls[r.NR]
-	if !ok || !r.unmapped {
+	layout, isStat := statCalls[r.NR]
+	if !isStat {
+		layout = idCalls[r.NR]
+	}
+	if layout.do == nil || !r.unmapped {
 		return false
 	}
-	result, err := layout.do(idCall{r, layout})
+	result, err := layout.do(idCall{r, layout, isStat})
 	var errno unix.Errno
 	switch _, changes := calls[r.NR]; {
 	case errors.Is(err, errRepeated):
@@ -103,9 +116,20 @@ func answerIDs(r *request) bool {
 // errRepeated says that the caller has left its call, and will repeat it if it lives.
 var errRepeated = errors.New("interrupted")
 
-// commit precedes the first effect of a call. The ids of a container are left alone, unless they are ours.
+// hasOurIDs reports whether the caller numbers users as we do. A container may not, and is then left alone.
+func hasOurIDs(r *request) bool {
+	users, err := procfs.UIDMap(int(r.TID))
+	return err == nil && len(users) == 1 && users[0].Inside == os.Geteuid()
+}
+
+// hasSecond reports whether groups has another than the primary one.
+func hasSecond(groups []int) bool {
+	return slices.ContainsFunc(groups, func(g int) bool { return g != os.Getegid() })
+}
+
+// commit precedes the first effect of a call.
 func (c idCall) commit() error {
-	if users, err := procfs.UIDMap(int(c.TID)); err != nil || len(users) != 1 || users[0].Inside != os.Geteuid() {
+	if !hasOurIDs(c.request) {
 		return errHarmless
 	}
 	if !c.getsAnswer() {
@@ -121,15 +145,18 @@ func (c idCall) commit() error {
 	return nil
 }
 
-// target returns a descriptor (O_PATH) of the call's file, and the name that it was given by.
+// target returns a descriptor (O_PATH) of the call's file.
 //
 // Expected errors: errHarmless if the kernel will refuse the call.
-func (c idCall) target() (fd int, name string, err error) {
-	flags := 0
+func (c idCall) target() (fd int, err error) {
+	flags, name := 0, ""
 	if c.flags != 0 {
 		flags = c.arg(c.flags)
 	}
-	isXattrAt := c.flags == 2 // which takes a null pointer for an empty name
+	if c.isStat {
+		flags &^= unix.AT_NO_AUTOMOUNT | unix.AT_STATX_FORCE_SYNC | unix.AT_STATX_DONT_SYNC
+	}
+	isXattrAt := c.flags == 2 && !c.isStat // which takes a null pointer for an empty name
 	if arg := c.by - byName; arg >= 0 && (c.Args[arg] != 0 || !isXattrAt) {
 		name = c.text(arg)
 	}
@@ -140,7 +167,7 @@ func (c idCall) target() (fd int, name string, err error) {
 		fd = c.behind("cwd")
 	default:
 		fd = c.file(0)
-		if c.by == byDescriptor || isXattrAt && name == "" {
+		if c.by == byDescriptor && !c.isStat || isXattrAt && name == "" {
 			if info, err := c.info(int(c.TID), c.arg(0)); err != nil || info.Flags&unix.O_PATH != 0 {
 				c.fail(errKernel)
 			}
@@ -155,9 +182,9 @@ func (c idCall) target() (fd int, name string, err error) {
 		}
 	}
 	if c.err != nil || err != nil {
-		return none, "", errHarmless
+		return none, errHarmless
 	}
-	return fd, name, nil
+	return fd, nil
 }
 
 // change notes a file, and has do change its permissions.
@@ -180,8 +207,8 @@ func (c idCall) getgroups() (int, error) {
 	if err := c.commit(); err != nil {
 		return 0, err
 	}
-	// Programs compare the list with what stat(2) shows: rsync before it keeps a group, Perl for -r and -w.
-	if !slices.Contains(groups, unmapped.Overflow) {
+	// Programs compare the list with what stat(2) shows, as Perl does for -r and -w.
+	if !c.seesOwners() && hasSecond(groups) && !slices.Contains(groups, unmapped.Overflow) {
 		groups = append(groups, unmapped.Overflow)
 	}
 	var list []byte
@@ -242,7 +269,7 @@ func (c idCall) getACL() (int, error) {
 	if !ok || x.size == 0 || x.flags != 0 {
 		return 0, errHarmless
 	}
-	fd, _, err := c.target()
+	fd, err := c.target()
 	if err != nil {
 		return 0, err
 	}
@@ -276,7 +303,7 @@ func (c idCall) setACL() (int, error) {
 	if !unmapped.HasIDs(x.name, value) {
 		return 0, errHarmless
 	}
-	fd, _, err := c.target()
+	fd, err := c.target()
 	if err == nil {
 		err = c.commit()
 	}
@@ -296,7 +323,7 @@ func (c idCall) chown() (int, error) {
 	if ours && (gid == -1 || gid == os.Getegid()) {
 		return 0, errHarmless
 	}
-	fd, name, err := c.target()
+	fd, err := c.target()
 	var st unix.Stat_t
 	if err != nil || unix.Fstat(fd, &st) != nil {
 		return 0, errHarmless
@@ -307,10 +334,14 @@ func (c idCall) chown() (int, error) {
 	if !ours && uid == unmapped.Overflow {
 		return 0, unix.EPERM // as for any other user
 	}
-	if gid == unmapped.Overflow && gid != os.Getegid() {
-		if gid, err = c.meantGroup(fd, name, &st); err != nil {
-			return 0, err
+	if gid == unmapped.Overflow && gid != os.Getegid() && !c.seesOwners() { // it stands for any other group
+		if st.Gid != unmapped.Overflow {
+			if hasSecond(c.groups) {
+				c.losses.Store(c.TID, loss{file: inodeOf(fd)})
+			}
+			return 0, unix.EPERM
 		}
+		gid = -1 // the file has one already, as from a set-group-ID directory
 	}
 	err = c.change(fd, func(path string) error { return unmapped.Chown(path, uid, gid) })
 	if err == nil && gid != -1 {
@@ -329,28 +360,6 @@ func (c idCall) chown() (int, error) {
 	}
 	c.losses.Store(c.TID, loss{file: inodeOf(fd), private: true})
 	return 0, unix.Chmod(procfs.OwnFD(fd), unmapped.ForAnyGroup(st.Mode))
-}
-
-// meantGroup returns the group that a program means by unmapped.Overflow; -1 leaves the file's as it is.
-//
-// Expected errors: EPERM.
-func (c idCall) meantGroup(fd int, name string, st *unix.Stat_t) (int, error) {
-	original, known := unmapped.OriginalGroup(int(c.TID), fd, name)
-	switch {
-	case known && slices.Contains(c.groups, int(original)):
-		return int(original), nil
-	case !known && st.Gid == unmapped.Overflow: // it has such a group already, as from a set-group-ID directory
-		return -1, nil
-	}
-	mayBeOurs := !known && slices.ContainsFunc(c.groups, func(g int) bool { return g != os.Getegid() })
-	if mayBeOurs {
-		c.losses.Store(c.TID, loss{file: inodeOf(fd)})
-	}
-	// rsync asks only because getgroups has Overflow, and takes a refusal for a failure.
-	if unmapped.IsRsync(int(c.TID)) && (!mayBeOurs || unmapped.ForAnyGroup(st.Mode) == st.Mode) {
-		return -1, nil
-	}
-	return -1, unix.EPERM
 }
 
 // isPrivate reports whether a call has failed because its file is on a tmpfs of the job's own, such as the /dev/shm
@@ -380,7 +389,7 @@ func (c idCall) preventWider(mode uint32) error {
 	if !ok || unmapped.ForAnyGroup(mode) == mode {
 		return errHarmless
 	}
-	fd, _, err := c.target()
+	fd, err := c.target()
 	if err != nil || stored.(loss).file != inodeOf(fd) {
 		return errHarmless
 	}

@@ -44,6 +44,7 @@ type Witness struct {
 	unmapped bool     // there is a server for idCall
 	groups   []int    // supplementary ones, as outside
 	losses   sync.Map // thread id -> loss
+	programs unmapped.Programs
 
 	seen   map[int32]onSeen // by the number of the call
 	moving moving
@@ -123,6 +124,9 @@ func (w *Witness) open(o Order) error {
 func (w *Witness) intercept(rules []rule, installed func()) (err error) {
 	if rules = append(rules, tracerRules()...); w.unmapped {
 		rules, w.groups = append(rules, idRules()...), unmapped.Groups()
+	}
+	if hasSecond(w.groups) {
+		rules = append(ownerRules(), rules...)
 	}
 	w.starter = unix.Gettid()
 	if w.heirs, err = inherited(); err != nil {

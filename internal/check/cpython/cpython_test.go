@@ -24,7 +24,7 @@ import (
 // knownDifferences are the tests that may end otherwise under lampause, with the reason. docs/programs.md lists them, too.
 func knownDifferences() map[string]string {
 	return map[string]string{
-		"test.test_os.ChownFileTests.test_chown_gid": "stat(2) shows a supplementary group as nogroup",
+		"test.test_os.ChownFileTests.test_chown_gid": "os.stat shows a supplementary group as nogroup",
 	}
 }
 

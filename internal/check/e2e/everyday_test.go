@@ -119,7 +119,7 @@ func TestEverydayFiles(t *testing.T) {
 	}
 }
 
-// Where the original of a copy cannot be found, the copy is not opened to the user's first group.
+// A program that sees nogroup does not open its copy to the user's first group.
 func TestUnknownGroupFails(t *testing.T) {
 	tier.Cluster(t)
 	usersHere(t)
@@ -163,6 +163,7 @@ echo "Include $0" >/run/.ssh/config; chown -R 1500 /run/.ssh`
 const remoteWork = `HOME=../..; ` + gates + `exec 3</etc/ssh/ssh_config.d/50-redhat.conf; gate a
 ssh -TG server | grep -x 'serveraliveinterval 77'; ssh -n server hostname; read -r line <&3; echo "$line"
 echo text >one; scp -Oq one server:$PWD/two; rsync -a two server:$PWD/three; rsync -a server:$PWD/in/group/ pulled; cat three
+rsync -a pulled/ server:$PWD/pushed
 git init -q --bare remote; git init -q local; cd local; git -c user.name=a -c user.email=a@example.org commit -q --allow-empty -m pushed
 git push -q server:$OLDPWD/remote HEAD:refs/heads/main; git -P -C ../remote log --format=%s main
 [ -w /etc/ssh/ssh_config.d/50-redhat.conf ] || echo read-only`
@@ -222,8 +223,8 @@ func TestEverydaySSH(t *testing.T) {
 			if got := e.run.endsWith(0); got != want {
 				t.Errorf("got\n%swant\n%s%s", got, want, e.run.err.String())
 			}
-			if got := e.must("/usr/bin/stat", "-c", "%g %a", e.work+"/pulled/file"); got != "1600 660\n" {
-				t.Errorf("the file from the server has %s", got)
+			if got := e.must("/usr/bin/stat", "-c", "%g %a", e.work+"/pulled/file", e.work+"/pushed/file"); got != "1600 660\n1600 660\n" {
+				t.Errorf("the files from and to the server have %s", got)
 			}
 		})
 	}

@@ -14,6 +14,7 @@ const (
 	SysFutimesat = unix.SYS_FUTIMESAT
 	SysLchown    = unix.SYS_LCHOWN
 	SysLink      = unix.SYS_LINK
+	SysLstat     = unix.SYS_LSTAT
 	SysMkdir     = unix.SYS_MKDIR
 	SysMknod     = unix.SYS_MKNOD
 	SysOpen      = unix.SYS_OPEN
@@ -21,6 +22,7 @@ const (
 	SysRename    = unix.SYS_RENAME
 	SysRmdir     = unix.SYS_RMDIR
 	SysSelect    = unix.SYS_SELECT
+	SysStat      = unix.SYS_STAT
 	SysSymlink   = unix.SYS_SYMLINK
 	SysUnlink    = unix.SYS_UNLINK
 	SysUtime     = unix.SYS_UTIME

@@ -87,7 +87,15 @@ work() {
 	install -d -g $project -m 2770 out/installed.d
 	setfacl -m "u:$colleague:r,g:$theirs:rw" -m "d:u:$colleague:rx" out/installed.d
 	chown $colleague out/installed 2>out/refused || chgrp $theirs out/installed 2>>out/refused || :
-	id -G | grep -ow $project >out/groups
+	{
+		id -G
+		tar --numeric-owner --sort=name --mtime=@0 -cf - in | tar -tvf -
+		find in -group $project ! -user $me | sort
+		find in -name link -exec stat -c '%n %u %g' {} + | sort
+		ls -lnL --time-style=+ in/*/link
+		stat -Lc %g /dev/stdin <in/group/file
+	} >out/groups
+	(umask 77 && : >out/like && chgrp --reference=in/group/file out/like && chmod 640 out/like)
 	git init -q --shared=group shared/repository
 	git -C shared/repository -c user.name=a -c user.email=a@example.org commit -q --allow-empty -m first
 	git -C shared/repository gc -q
