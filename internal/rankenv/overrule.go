@@ -53,11 +53,20 @@ func Overrule(env []string, exe string, argv []string) []string {
 // launcherIn returns the path of the MPI launcher that a command line runs, also behind a wrapper, or "".
 func launcherIn(exe string, argv []string) string {
 	for _, word := range slices.Concat([]string{exe}, argv) {
-		if matches(filepath.Base(word), "mpirun*", "mpiexec*", "orterun*", "prte*") {
+		if isLauncher(word) {
 			return word
 		}
 	}
 	return ""
+}
+
+func isLauncher(path string) bool {
+	return matches(filepath.Base(path), "mpirun*", "mpiexec*", "orterun*", "prte*")
+}
+
+// WrapsLauncher reports whether a command line is to start a launcher, as those of env and time can.
+func WrapsLauncher(exe string, argv []string) bool {
+	return !isLauncher(exe) && slices.ContainsFunc(argv, isLauncher)
 }
 
 func (v vars) recordChanges(given vars) {

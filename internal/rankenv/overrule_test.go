@@ -72,3 +72,22 @@ func TestUncorrectedPodHasNoPt2pt(t *testing.T) {
 		t.Errorf("with the corrections: osc %q", got)
 	}
 }
+
+func TestOverruleOptions(t *testing.T) {
+	env := Make(nil, Target{Pod: true})
+	for line, want := range map[string]string{
+		"-n 2 --mca btl_tcp_if_include ib0 --prtemca prte_if_include ib0 app":                  "-n 2 --mca btl_tcp_if_include eth0 --prtemca prte_if_include eth0 app",
+		"--mca pml ucx -x PATH -x UCX_NET_DEVICES=mlx5_0:1 -x A=b app":                         "--mca pml ^ucx,cm,yalla -x PATH -x UCX_NET_DEVICES=eth0 -x A=b app",
+		"-iface ib0 -genv I_MPI_OFI_PROVIDER mlx -n 1 a -iface ib0 : -env FI_PROVIDER verbs b": "-iface eth0 -n 1 a -iface ib0 : -env FI_PROVIDER tcp b",
+		"--mca osc ucx --mca btl self,tcp --mca coll ^han app --mca pml ucx":                   "",
+		"--mca pml": "",
+	} {
+		argv := strings.Fields("mpirun " + line)
+		if got := strings.Join(OverruleOptions(env, "/bin/orterun", argv), " "); strings.TrimPrefix(got, "mpirun ") != want {
+			t.Errorf("%s becomes %s", line, got)
+		}
+		if got := OverruleOptions(env, "/bin/echo", argv); got != nil {
+			t.Errorf("the arguments of echo become %q", got)
+		}
+	}
+}

@@ -14,14 +14,15 @@ import (
 
 // execStop lets go of a process that has a new program, and so no handlers any more. Before that program's first
 // instruction, it overrules the MPI settings that a script has made: no other place sees every launcher,
-// whatever its name and path.
+// whatever its name and path. A launcher's wrapper may make further settings, and stays traced.
 func (t *Tracer) execStop(tid int) {
 	regs, err := t.sys.GetRegs(tid)
 	if err != nil {
 		return
 	}
 	go func() { // it may wait for a file server
-		sp, stack := t.overruledStack(tid, &regs)
+		exe, argv := executableOf(tid), readStrings(tid, "cmdline")
+		sp, stack := t.overruledStack(tid, &regs, exe, argv)
 		t.post(func() {
 			if now, err := t.sys.GetRegs(tid); err != nil || now != regs {
 				return // killed meanwhile
@@ -29,6 +30,10 @@ func (t *Tracer) execStop(tid int) {
 			if stack != nil && t.growStack(tid, sp, stack) == nil {
 				arch.SetSP(&regs, sp)
 				_ = t.sys.SetRegs(tid, &regs)
+			}
+			if rankenv.WrapsLauncher(exe, argv) {
+				t.resume(tid, 0)
+				return
 			}
 			p := t.movingOf(tid)
 			t.detach(tid)
@@ -38,6 +43,12 @@ func (t *Tracer) execStop(tid int) {
 			}
 		})
 	}()
+}
+
+// executableOf returns "" for a process that has ended, or may not be inspected.
+func executableOf(tid int) string {
+	exe, _ := os.Readlink(procfs.Path(tid, "exe"))
+	return exe
 }
 
 // growStack writes below the stack pointer. Unlike process_vm_writev(2), /proc/PID/mem extends the mapping for that.
@@ -50,16 +61,15 @@ func (t *Tracer) growStack(tid int, sp uint64, stack []byte) error {
 }
 
 // overruledStack returns a new top for the stack of a process in its exec stop, and the address for it. It is nil
-// if the environment stays, and for programs whose memory cannot be read.
+// if arguments and environment stay, and for programs whose memory cannot be read.
 //
 // The stack begins with argc, the pointers of argv and of envp, each followed by 0, and the auxiliary vector
 // (System V ABI, "Initial Process Stack"). The copy goes below that, and its new strings between the two.
-func (t *Tracer) overruledStack(tid int, regs *kernel.Regs) (sp uint64, stack []byte) {
-	const word, alignment = 8, 16
-	argv, env := readStrings(tid, "cmdline"), readStrings(tid, "environ")
-	exe, _ := os.Readlink(procfs.Path(tid, "exe")) // then argv names the program
-	wanted := rankenv.Overrule(env, exe, argv)
-	if wanted == nil || !arch.Native(regs) {
+func (t *Tracer) overruledStack(tid int, regs *kernel.Regs, exe string, argv []string) (sp uint64, stack []byte) {
+	const alignment = 16
+	env := readStrings(tid, "environ")
+	newArgv, newEnv := rankenv.OverruleOptions(env, exe, argv), rankenv.Overrule(env, exe, argv)
+	if newArgv == nil && newEnv == nil || !arch.Native(regs) {
 		return 0, nil
 	}
 	envp := 1 + len(argv) + 1
@@ -68,17 +78,25 @@ func (t *Tracer) overruledStack(tid int, regs *kernel.Regs) (sp uint64, stack []
 	if err != nil || t.sys.ReadMem(tid, arch.SP(regs), kernel.Bytes(old)) != nil || old[0] != uint64(len(argv)) {
 		return 0, nil
 	}
-	vectors, below := slices.Clone(old[:envp]), arch.SP(regs)
+	below := arch.SP(regs)
 	var texts []byte
-	for _, entry := range wanted {
-		if i := slices.Index(env, entry); i >= 0 {
-			vectors = append(vectors, old[envp+i])
-			continue
+	pointers := func(wanted, given []string, at []uint64) (list []uint64) {
+		if wanted == nil {
+			return at
 		}
-		texts = append([]byte(entry+"\x00"), texts...)
-		vectors = append(vectors, below-uint64(len(texts)))
+		for _, entry := range wanted {
+			if i := slices.Index(given, entry); i >= 0 && !slices.Contains(list, at[i]) {
+				list = append(list, at[i])
+				continue
+			}
+			texts = append([]byte(entry+"\x00"), texts...)
+			list = append(list, below-uint64(len(texts)))
+		}
+		return append(list, 0)
 	}
-	stack = slices.Concat(kernel.Bytes(vectors), make([]byte, word), auxv)
+	args := pointers(newArgv, argv, old[1:envp])
+	vectors := slices.Concat([]uint64{uint64(len(args) - 1)}, args, pointers(newEnv, env, old[envp:]))
+	stack = slices.Concat(kernel.Bytes(vectors), auxv)
 	padding := make([]byte, -(len(stack)+len(texts))&(alignment-1))
 	stack = slices.Concat(stack, padding, texts)
 	return below - uint64(len(stack)), stack

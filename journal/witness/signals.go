@@ -14,7 +14,7 @@ func (w *Witness) Reap() (pid int, status unix.WaitStatus, err error) { return w
 func tracerRules() []rule {
 	// A query has a null pointer. The test takes one of 2^29 addresses for null, too.
 	sets := []test{{1, unix.BPF_JEQ, 0, false}}
-	for _, sig := range sigtrace.Synchronous() {
+	for _, sig := range sigtrace.Uninteresting() {
 		sets = append(sets, test{0, unix.BPF_JEQ, uint32(sig), false}) //nolint:gosec // a signal
 	}
 	all := []rule{{unix.SYS_RT_SIGACTION, sets}}

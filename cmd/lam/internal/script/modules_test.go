@@ -29,7 +29,7 @@ func TestModulesInsideScripts(t *testing.T) {
 		onTwoNodes(story("nodes-openmpi", openMPI)), story("mpich", mpich), onTwoNodes(story("nodes-mpich", mpich)), story("openmpi", openMPI))...)
 }
 
-// loadsModule runs mpicheck through the launcher by three names, and the given parts of it through srun.
+// loadsModule runs mpicheck through the launcher by three names and with settings made in other ways, and the given parts of it through srun.
 func loadsModule(mpi, launcher, options, srunOptions, parts string) func(site) {
 	return func(s site) {
 		path, err := exec.LookPath(launcher)
@@ -37,7 +37,7 @@ func loadsModule(mpi, launcher, options, srunOptions, parts string) func(site) {
 			s.t.Skipf("%s is not installed", launcher)
 		}
 		sources, _ := filepath.Glob("../../../../internal/doctor/selftest/programs/mpicheck/*.c") // the pattern is valid
-		build := exec.CommandContext(s.t.Context(), "mpicc."+mpi, append([]string{"-o", s.Dir + "/mpicheck"}, sources...)...)
+		build := exec.CommandContext(s.t.Context(), "mpicc."+mpi, append([]string{"-o", s.Dir + "/mpicheck", "testdata/finalize.c"}, sources...)...)
 		if out, err := build.CombinedOutput(); err != nil {
 			s.t.Fatalf("%v\n%s", err, out)
 		}
@@ -48,16 +48,20 @@ func loadsModule(mpi, launcher, options, srunOptions, parts string) func(site) {
 		s.write("module", strings.ReplaceAll(module, "ib0", link))
 		s.shell("mkdir mpi; ln -s " + path + " mpi/start; ln -s $(command -v hydra_pmi_proxy) mpi; echo oob_tcp_if_include = " + link + " >mpi/site.conf")
 		line := " " + options + " -n 2 ./mpicheck "
+		named := map[string]string{"openmpi": " --mca pml ucx --mca oob_tcp_if_include ", "mpich": " -genv UCX_TLS rc -iface "}[mpi] + link
+		s.write("Makefile", "export OMPI_MCA_pml=ucx\nexport UCX_TLS=rc\nall:\n\tstart"+line+"1 sizes\n")
 		id := s.submit("#!/bin/bash -e\n. ./module\n"+
-			"start"+line+"$PWD.go sizes >log\n"+
+			`perl -e '@ENV{qw(OMPI_MCA_pml UCX_TLS)} = qw(ucx rc); system(@ARGV) && die for 1, 2' start`+line+"$PWD.go sizes >log\n"+
 			path+line+"1 sizes >>log\n"+
 			"timeout 600 "+launcher+line+"1 sizes >>log\n"+
+			"nice env OMPI_MCA_pml=ucx UCX_TLS=rc "+launcher+named+line+"1 sizes >>log\n"+
+			"make -s >>log\n"+
 			"srun "+srunOptions+" ./mpicheck 1 "+parts+" >>log\n",
 			"--ntasks=2", "--lam-interval=1h")
 		s.AwaitText("log", "# round 1", limit)
 		s.Control("requeue", id)
 		s.resumes(id)
-		if log := s.raw("log"); strings.Count(log, "2 ranks run\n") != 4 || strings.Count(log, "\nsizes ") != 4 {
+		if log := s.raw("log"); strings.Count(log, "2 ranks run\n") != 7 || strings.Count(log, "\nsizes ") != 7 {
 			s.t.Errorf("log:\n%s", log)
 		}
 	}
