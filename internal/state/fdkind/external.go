@@ -46,18 +46,26 @@ func StdioNames() [3]string { return [3]string{"stdin", "stdout", "stderr"} }
 // findStdio adds the standard streams that come from outside to externals: for each number the first one, in the
 // order of the processes, whose other end is not the program's own. It need not belong to the first process: a
 // script may give itself a pipe as output and leave the output that it was started with to the pipe's reader.
+// Streams that the caller has named are not looked for.
 func findStdio(t *Inventory) error {
-	given := map[string]bool{}
+	given, names := map[string]bool{}, StdioNames()
+	known := slices.DeleteFunc(slices.Clone(t.Externals), func(x External) bool { return !x.Inherited && !slices.Contains(names[:], x.Name) })
+	for _, x := range known {
+		given[x.Name] = true
+	}
 	for _, o := range t.Files {
-		inherited := func(x External) bool { return x.Inherited && x.Dev == o.Stat.Dev && x.Ino == o.Stat.Ino }
-		if !t.Stdio || o.Num > 2 || given[StdioNames()[o.Num]] || slices.ContainsFunc(t.Externals, inherited) {
+		isTerminal := o.Format() == unix.S_IFCHR // which may be all three
+		same := func(x External) bool {
+			return (x.Inherited || !isTerminal) && x.Dev == o.Stat.Dev && x.Ino == o.Stat.Ino
+		}
+		if !t.Stdio || o.Num > 2 || given[names[o.Num]] || slices.ContainsFunc(known, same) {
 			continue
 		}
 		outside, err := fromOutside(t, o)
 		if err != nil {
 			return err
 		}
-		if name := StdioNames()[o.Num]; outside {
+		if name := names[o.Num]; outside {
 			given[name] = true
 			t.Externals = append(slices.Clip(t.Externals), External{Name: name, Rank: o.P.Rank, Dev: o.Stat.Dev, Ino: o.Stat.Ino})
 		}

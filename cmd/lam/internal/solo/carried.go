@@ -206,7 +206,8 @@ func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker
 			return nil, err
 		}
 		// Files that the script opened stay external: the code that knows their other contents restores them.
-		if st.Mode&unix.S_IFMT == unix.S_IFREG {
+		// Pipes of output keep their names wherever the program moves them, as by exec 2>&1.
+		if kind := st.Mode & unix.S_IFMT; kind == unix.S_IFREG || kind == unix.S_IFIFO && i > 0 {
 			c.given = append(c.given, pause.External{Name: pause.StdioNames()[i], Dev: st.Dev, Ino: st.Ino})
 		}
 	}
