@@ -15,6 +15,8 @@ import (
 // pipe is a new process in every run, so it is given all of the output again, from a file.
 //
 //	program -> pipe -> pull -> file -> send -> the script's pipe
+//
+// What the file has no room for is passed on from memory, so a full disk holds up checkpoints, and never the program.
 type spool struct {
 	in   int      // our end of the program's pipe, non-blocking; pull closes it
 	end  *os.File // the program's end
@@ -28,8 +30,8 @@ type spool struct {
 
 	mu     sync.Mutex // guards the fields below
 	change *sync.Cond // of any of them
-	have   int64      // bytes in file
-	rest   []byte     // read from the program, and not in file yet
+	have   int64      // bytes of output
+	rest   []byte     // the last of them, which are not in file
 	sent   int64
 	marked int64 // bytes in file that a checkpoint needs
 	unkept error // why the bytes after those are dropped once they are sent
@@ -42,6 +44,9 @@ type spool struct {
 
 // ahead is how much a program may write before its reader has read it.
 const ahead = 1 << 20
+
+// mostUnwritten is how much output waits in memory for room in the file.
+const mostUnwritten = 16 << 20
 
 // newSpool begins to pass on what a program writes, after the first have bytes of
 // the file at path, which come from earlier runs.
@@ -78,30 +83,14 @@ func (s *spool) pull() {
 		{Fd: int32(s.in), Events: unix.POLLIN},        //nolint:gosec // a descriptor
 		{Fd: int32(s.woke.Fd()), Events: unix.POLLIN}, //nolint:gosec // a descriptor
 	}
-	full := time.Time{} // since when there is no room for what was read
 	for {
-		wait := -1
-		if !full.IsZero() {
-			wait = 0
-		}
-		if _, err := unix.Poll(fds, wait); err != nil && !errors.Is(err, unix.EINTR) {
+		if _, err := unix.Poll(fds, -1); err != nil && !errors.Is(err, unix.EINTR) {
 			s.finish(err)
 			return
 		}
 		s.mu.Lock()
 		done, err := s.advance()
 		s.mu.Unlock()
-		if isFull(err) { // the program waits until there is room
-			if full.IsZero() {
-				full = time.Now()
-			}
-			if fds[0].Revents&unix.POLLHUP == 0 || time.Since(full) < patience { // else it has ended, and waits in vain
-				_, _ = unix.Poll(fds[1:], int(tryAgain.Milliseconds())) //nolint:errcheck // the loop looks again
-				err = nil
-			}
-		} else {
-			full = time.Time{}
-		}
 		if done || err != nil || fds[1].Revents != 0 {
 			s.finish(err)
 			return
@@ -114,32 +103,49 @@ func (s *spool) advance() (done bool, err error) {
 	for s.have-s.sent > ahead && !s.over && !s.eager {
 		s.change.Wait()
 	}
-	if s.unkept != nil && (s.have-s.marked > ahead || len(s.rest) > 0) {
-		for s.sent < s.have && !s.over && !s.eager {
-			s.change.Wait()
-		}
-		if s.sent == s.have {
-			s.have, s.sent = s.marked, s.marked
-			if err := s.file.Truncate(s.marked); err != nil {
-				return false, err
-			}
-		}
-	}
 	before := s.have
-	done, err = s.take()
-	switch {
-	case s.unkept != nil:
-	case isFull(err) && s.have-s.marked > smallCopy: // the budget knows nothing of quotas
+	if done, err = s.take(); err != nil {
+		return done, err
+	}
+	if s.unkept != nil {
+		return done, s.dropSent()
+	}
+	switch err := s.write(); {
+	case err != nil && !isFull(err):
+		return done, err
+	case len(s.rest) > mostUnwritten, err != nil && s.have-s.marked > smallCopy: // the budget may not know a quota
 		s.unkept = errNoRoom(s.file.Name(), s.have)
 	case before/ahead != s.have/ahead:
 		s.unkept = s.budget(s.file.Name(), s.have, s.have+ahead)
 	}
-	return done, err
+	return done, nil
+}
+
+// restAt returns the offset of s.rest in the output; s.mu is held.
+func (s *spool) restAt() int64 { return s.have - int64(len(s.rest)) }
+
+// write moves s.rest into the file; s.mu is held.
+func (s *spool) write() error {
+	n, err := s.file.WriteAt(s.rest, s.restAt())
+	s.rest = s.rest[n:]
+	return err
+}
+
+// dropSent frees the memory and the room of what was sent, and no checkpoint needs; s.mu is held.
+func (s *spool) dropSent() error {
+	if s.sent < s.restAt() {
+		return nil
+	}
+	s.rest = s.rest[s.sent-s.restAt():]
+	if st, err := s.file.Stat(); err != nil || st.Size() <= s.marked {
+		return err
+	}
+	return s.file.Truncate(s.marked)
 }
 
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// take moves what is in the pipe; s.mu is held. done is true when nobody can write
+// take reads what is in the pipe; s.mu is held. done is true when nobody can write
 // to it any more.
 func (s *spool) take() (done bool, err error) {
 	if s.over {
@@ -150,16 +156,9 @@ func (s *spool) take() (done bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	limit := s.have + int64(len(s.rest)+size) // a fast writer never lets the pipe run empty
-	for {
-		n, err := s.file.WriteAt(s.rest, s.have)
-		s.have += int64(n)
-		s.rest = s.rest[n:]
-		s.change.Broadcast()
-		if err != nil || s.have > limit {
-			return false, err
-		}
-		n, err = unix.Read(s.in, buf)
+	defer s.change.Broadcast()
+	for limit := s.have + int64(size); s.have <= limit; { // a fast writer never lets the pipe run empty
+		n, err := unix.Read(s.in, buf)
 		switch {
 		case errors.Is(err, unix.EAGAIN):
 			return false, nil
@@ -170,8 +169,9 @@ func (s *spool) take() (done bool, err error) {
 		case n == 0:
 			return true, nil
 		}
-		s.rest = buf[:n]
+		s.rest, s.have = append(s.rest, buf[:n]...), s.have+int64(n)
 	}
+	return false, nil
 }
 
 // setEager turns back-pressure off, or on again.
@@ -191,7 +191,7 @@ func (s *spool) finish(err error) {
 	s.change.Broadcast()
 }
 
-// send gives the file to the reader.
+// send gives the output to the reader.
 func (s *spool) send() {
 	buf := make([]byte, 64<<10)
 	for {
@@ -199,12 +199,19 @@ func (s *spool) send() {
 		for s.sent == s.have && !s.over {
 			s.change.Wait()
 		}
-		n, at := min(int64(len(buf)), s.have-s.sent), s.sent
+		at, inFile := s.sent, s.sent < s.restAt()
+		n := min(int64(len(buf)), s.restAt()-at)
+		if !inFile {
+			n = int64(copy(buf, s.rest[at-s.restAt():]))
+		}
 		s.mu.Unlock()
 		if n == 0 {
 			return
 		}
-		_, err := s.file.ReadAt(buf[:n], at)
+		var err error
+		if inFile {
+			_, err = s.file.ReadAt(buf[:n], at)
+		}
 		if err == nil {
 			_, err = s.to.Write(buf[:n])
 		}
@@ -257,7 +264,8 @@ func (s *spool) mark() (int64, error) {
 	if s.unkept != nil {
 		return 0, s.unkept
 	}
-	if _, err := s.take(); err != nil {
+	_, err := s.take()
+	if err := errors.Join(err, s.write()); err != nil {
 		return 0, err
 	}
 	s.marked = s.have

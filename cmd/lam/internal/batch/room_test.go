@@ -78,3 +78,23 @@ func TestPolledMemory(t *testing.T) {
 		}
 	}
 }
+
+// TestOutputOnAFullDisk: a program that fills the disk of .lam prints on into a pipe, and is stored once there is room.
+func TestOutputOnAFullDisk(t *testing.T) {
+	tier.Engine(t)
+	progtest.InNamespace(t, func(t *testing.T) {
+		bin, dir := t.TempDir(), t.TempDir()
+		install(t, bin)
+		formattest.Must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=50m"))
+		t.Cleanup(func() { formattest.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+		const fill = "cat /dev/zero >big 2>&-; "
+		want := strings.Repeat("y\n", 1<<20) + "gate\n"
+		if out, _ := stopAndResume(t, bin, dir, fill+"yes | head -c 2M; : >big; gate"); out != want {
+			t.Errorf("%d of %d bytes", len(out), len(want))
+		}
+		cmd := batchShell(t, bin, dir, fill+"head -c 40M /dev/zero; exit 3")
+		if out, err := cmd.Output(); cmd.ProcessState.ExitCode() != 3 || len(out) != 40<<20 {
+			t.Errorf("%v after %d bytes", err, len(out))
+		}
+	})
+}
