@@ -34,7 +34,7 @@ func (a *API) drain(w http.ResponseWriter, r *http.Request) {
 		cmd.By = order.By.UnixMilli()
 	}
 	if err == nil {
-		err = a.cfg.Apply(r.Context(), scheduler.Command{Drain: &cmd})
+		err = a.applyRepeatable(r.Context(), scheduler.Command{Drain: &cmd})
 	}
 	if err != nil {
 		apierror.Write(w, err)

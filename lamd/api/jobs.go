@@ -184,7 +184,7 @@ func (a *API) contact(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if said.Last {
-		return said, a.cfg.Apply(r.Context(), scheduler.Command{Unbind: &scheduler.Unbind{Job: j.ID}})
+		return said, a.applyRepeatable(r.Context(), scheduler.Command{Unbind: &scheduler.Unbind{Job: j.ID}})
 	}
 	return a.cfg.Lead.Contact(r.Context(), j, said)
 }
@@ -220,7 +220,7 @@ func (a *API) submit(r *http.Request) (any, error) {
 	if key == "" {
 		key = rand.Text()
 	}
-	if err := a.cfg.Apply(r.Context(), scheduler.Command{Submit: &scheduler.Submit{Key: key, Spec: spec, FromStart: true}}); err != nil {
+	if err := a.applyRepeatable(r.Context(), scheduler.Command{Submit: &scheduler.Submit{Key: key, Spec: spec, FromStart: true}}); err != nil {
 		return nil, err
 	}
 	id, ok := a.cfg.State().Keys[key]

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -75,6 +76,15 @@ func vacatedTo(j *scheduler.Job, dir string) (done control.Checkpointed) {
 		done.Bytes, done.StallMS, done.Stored = e.Bytes, e.StallMS, e.NewBytes()
 	}
 	return done
+}
+
+// applyRepeatable applies a command that is harmless if it comes twice, so that its client may ask the next leader.
+func (a *API) applyRepeatable(ctx context.Context, c scheduler.Command) error {
+	term, _ := a.cfg.Lead.Term()
+	if err := a.cfg.Apply(ctx, c); err != nil {
+		return a.unavailableIfDeposed(term, err)
+	}
+	return nil
 }
 
 // unavailableIfDeposed makes err repeatable if this node has lost the leadership of term, or is handing it over.

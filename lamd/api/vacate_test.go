@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
@@ -93,5 +94,14 @@ func TestVacateSurvivesAChangeOfLeader(t *testing.T) {
 				t.Errorf("a new request; ended: %v; %v", ended, err)
 			}
 		})
+	}
+}
+
+func TestDrainSurvivesAChangeOfLeader(t *testing.T) {
+	a := newWorld().api(t, nil)
+	f := &faultyVacate{leads: 1, step: "apply", err: &scheduler.ErrNotLeader{}}
+	a.cfg.Lead, a.cfg.Apply = f, func(context.Context, scheduler.Command) error { return f.at("apply") }
+	if _, err := serve(t, a).client.Drain(t.Context(), control.Drain{Nodes: []job.NodeID{"n1"}, Off: true}); err != nil || !f.failed.Load() {
+		t.Error(err)
 	}
 }
