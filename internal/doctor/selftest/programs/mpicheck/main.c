@@ -8,6 +8,7 @@
  * MPICHECK_LONGEST=BYTES shortens the messages. Ranks sleep where MPI lets them, as there may
  * be more ranks than cores. */
 #include "mpicheck.h"
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 int rank, size, left, right, longest = LONGEST;
@@ -23,11 +24,19 @@ void describe(const char *name, const struct shape *here, const struct shape *th
 		snprintf(call, sizeof call, "%s of %d numbers as %s and %s: ", name, here->n, here->name, there->name);
 }
 
+/* await_reader gives the launcher five seconds to take what is in a pipe. It drops that when a rank aborts. */
+static void await_reader(int fd)
+{
+	for (int unread, tries = 0; tries < 5000 && !isatty(fd) && !ioctl(fd, FIONREAD, &unread) && unread > 0; tries++)
+		usleep(1000);
+}
+
 void wrong(const char *file, int line, const char *what)
 {
 	const char *name = strrchr(file, '/');
 	fprintf(stderr, "mpicheck: rank %d, round %ld: %snot %s (%s:%d)\n", rank, round_number, call, what,
 		name ? name + 1 : file, line);
+	await_reader(STDERR_FILENO);
 	MPI_Abort(WORLD, 3);
 	exit(3);
 }
@@ -121,8 +130,12 @@ static void run_round(char **names)
 		MPI_Request request;
 		if (!selected(names, parts[i].name))
 			continue;
-		if (rank == 0 && round_number == 0)
+		if (rank == 0 && round_number == 0) {
 			printf("# part %s\n", parts[i].name);
+			await_reader(STDOUT_FILENO);
+		}
+		if (round_number == 0)
+			barrier();
 		digest = 0;
 		describe(NULL, NULL, NULL);
 		parts[i].run();
