@@ -19,7 +19,8 @@ func OfMachine(path string) bool {
 // OfNameService reports whether a socket or cache belongs to a service that looks up users, groups or hosts.
 // Their clients connect again when they find a connection closed.
 func OfNameService(path string) bool {
-	return job.Within(strings.Replace(path, "/var/run/", "/run/", 1), []string{
+	ofSSSD := strings.HasSuffix(path, "/sss/pipes/nss") // wherever it is installed
+	return ofSSSD || job.Within(strings.Replace(path, "/var/run/", "/run/", 1), []string{
 		"/var/lib/sss", "/run/nscd", "/var/cache/nscd", "/var/db/nscd", "/var/lib/nscd", "/run/nslcd",
 		"/run/samba/winbindd", "/run/systemd/userdb", "/run/systemd/resolve",
 	})
