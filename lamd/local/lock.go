@@ -51,6 +51,12 @@ func absent(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
+func sameDir(a, b string) bool {
+	ofA, errA := os.Stat(a)
+	ofB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(ofA, ofB)
+}
+
 func (l *locks) close() {
 	for _, f := range []*os.File{l.runtime, l.state} {
 		if f != nil {
@@ -77,6 +83,9 @@ func claim(ctx context.Context, d paths.Dirs) (l locks, err error) {
 		if err := paths.EnsurePrivate(dir); err != nil {
 			return l, refuse(job.ExitPermission, "cannot use directory: %w", err)
 		}
+	}
+	if sameDir(d.Runtime, d.State) {
+		return l, refuse(job.ExitConfig, "LAM_RUNTIME_DIR and LAM_STATE_DIR are both %s; set one of them to another directory", d.State)
 	}
 	if l.runtime, err = lockRuntime(ctx, d); err != nil {
 		return l, usedError(d, d.Runtime, err)

@@ -119,6 +119,8 @@ func TestClaimExcludes(t *testing.T) {
 	_, err = claim(t.Context(), other)
 	wantRefused(t, err, job.ExitConfig, "LAM_STATE_DIR")
 	l.close()
+	_, err = claim(t.Context(), paths.Dirs{Runtime: d.State, State: d.State})
+	wantRefused(t, err, job.ExitConfig, "are both")
 	l, err = claim(t.Context(), d)
 	if err != nil {
 		t.Fatalf("after the end of the first: %v", err)

@@ -368,7 +368,7 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 	}
 	x := s.kept.Load()
 	if x == nil || x.Epoch != q.Epoch {
-		return podapi.PhaseReply{LostRanks: s.spec.Placement.Ranks}, fmt.Errorf("epoch %d is not kept here", q.Epoch)
+		return podapi.PhaseReply{LostRanks: s.spec.Placement.Ranks}, fmt.Errorf("epoch %d is not in memory, so its image is read", q.Epoch)
 	}
 	if gone := s.endedSince(); len(gone) > 0 {
 		// A pod is rebuilt as a whole: its processes share one pid namespace.

@@ -67,7 +67,7 @@ func (g *Tree) Hidden(err error) error {
 	obs := &Obstacles{}
 	for _, q := range g.List() {
 		if errors.Is(err, fs.ErrPermission) && errors.Is(unix.Access(procfs.Path(q.PID, "fd"), unix.R_OK), unix.EACCES) {
-			obs.Add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, or a program that its user may not read)")
+			obs.Add(q, "only root may look into it: it is not dumpable (PR_SET_DUMPABLE, as in ssh-agent, or a program that its user may not read)")
 		}
 	}
 	return obs.Err()

@@ -219,8 +219,8 @@ static int select_pt2pt(window w, void **base, size_t size, int unit, void *comm
   const int error = select_in_pt2pt(w, base, size, unit, comm, info, flavor, model);
   if (error == NOT_SUPPORTED) {
     (void)fputs(
-        "lam: between nodes, Open MPI 4 has no right windows under MPI_THREAD_MULTIPLE. Ask for a lower level (in "
-        "mpi4py: export MPI4PY_RC_THREAD_LEVEL=serialized), or use Open MPI 5 or MPICH\n",
+        "lam: between nodes or with --fabric, Open MPI 4 has no right windows under MPI_THREAD_MULTIPLE. Ask for a "
+        "lower level (in mpi4py: export MPI4PY_RC_THREAD_LEVEL=serialized), or use Open MPI 5 or MPICH\n",
         stderr);
   }
   if (error) return error;
