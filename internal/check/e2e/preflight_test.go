@@ -44,8 +44,8 @@ func TestPreflightRequest(t *testing.T) {
 		r.awaitText("[0] open")
 		r.awaitText("[1] open")
 		id := c.awaitNewestJob()
-		if got := strings.Join(c.obstacles(id), "\n"); strings.Count(got, "descriptor 9") != 2 || strings.Count(got, "left behind") != 2 {
-			t.Errorf("want a descriptor and an orphan of each rank, got:\n%s", got)
+		if got := strings.Join(c.obstacles(id), "\n"); strings.Count(got, "descriptor 9") != 2 || strings.Count(got, "\n") != 1 {
+			t.Errorf("want a descriptor of each rank, and no orphan, got:\n%s", got)
 		}
 		c.must("lam", "kill", id.String())
 		r.endsWith(137)

@@ -31,9 +31,10 @@ func TestTasksAndRanks(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
+	const ofSlurm = `/tmp/spmix_appdir_.*` // its own PMIx plugin may leave that in the plain job
 	stories := []slurmtest.Story{
-		{Name: "tasks-1", Nodes: 1, Tell: tasksAreAsUnderSrun},
-		{Name: "tasks-2", Nodes: 2, Tell: tasksAreAsUnderSrun},
+		{Name: "tasks-1", Nodes: 1, Tell: tasksAreAsUnderSrun, Leaves: ofSlurm},
+		{Name: "tasks-2", Nodes: 2, Tell: tasksAreAsUnderSrun, Leaves: ofSlurm},
 		{Name: "launchers-2", Nodes: 2, Tell: launchersAreAsInPlainScript},
 		{Name: "launchers-1", Nodes: 1, Tell: launchersAreAsInPlainScript},
 		{Name: "release", Nodes: 1, Tell: resumesTasksOfRelease, Leaves: `/tmp/hydra_hwloc_.*`},
