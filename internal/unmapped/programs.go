@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -15,18 +14,7 @@ import (
 )
 
 // Programs tells which programs act on the owners of files. The zero value is ready, and safe for concurrent use.
-type Programs struct {
-	mu      sync.Mutex
-	imports map[executable]bool
-}
-
-type executable struct {
-	dev, ino uint64
-	changed  unix.Timespec
-}
-
-// mostExecutables bounds what Programs remembers.
-const mostExecutables = 4096
+type Programs struct{ imports remembered[bool] }
 
 // UsesOwners reports whether the program of thread tid needs the real ids from stat(2). Unless usesOwnersByName
 // knows better, that is one which imports a function to change an owner, or to name a group.
@@ -40,24 +28,12 @@ func (p *Programs) UsesOwners(tid int) bool {
 	if known || unix.Stat(procfs.Path(tid, "exe"), &st) != nil {
 		return uses
 	}
-	id := executable{st.Dev, st.Ino, st.Ctim}
-	p.mu.Lock()
-	uses, known = p.imports[id]
-	p.mu.Unlock()
-	if known {
-		return uses
-	}
-	names := procfs.DynamicNames(tid) // without the lock: it may wait for a file server
-	uses = slices.ContainsFunc([]string{"chown", "fchownat", "getgrgid", "getgrgid_r"}, func(name string) bool {
-		return bytes.Contains(names, []byte(name+"\x00"))
+	return p.imports.get(Version{st.Dev, st.Ino, st.Ctim}, func() bool {
+		names := procfs.DynamicNames(tid)
+		return slices.ContainsFunc([]string{"chown", "fchownat", "getgrgid", "getgrgid_r"}, func(name string) bool {
+			return bytes.Contains(names, []byte(name+"\x00"))
+		})
 	})
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.imports == nil || len(p.imports) >= mostExecutables {
-		p.imports = map[executable]bool{}
-	}
-	p.imports[id] = uses
-	return uses
 }
 
 // The options with which these programs use owners.

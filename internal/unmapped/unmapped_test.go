@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -107,5 +108,18 @@ func TestServerGone(t *testing.T) {
 	inherit(t, ours)
 	if _, err := Getxattr(file, AccessACL); !errors.Is(err, unix.EIO) {
 		t.Error(err)
+	}
+}
+
+// A file can change again within one tick of its ctime, so only settled versions are remembered.
+func TestRemembered(t *testing.T) {
+	var r remembered[int]
+	var got []int
+	recent := time.Now().Unix() + 3600
+	for i, ctime := range []int64{1, 1, 2, recent, recent} {
+		got = append(got, r.get(Version{Ctime: unix.Timespec{Sec: ctime}}, func() int { return i }))
+	}
+	if !slices.Equal(got, []int{0, 0, 2, 3, 4}) {
+		t.Error(got)
 	}
 }

@@ -85,6 +85,11 @@ func signatures() []signature {
 		{unix.SYS_DUP3, "ddf"},
 		{unix.SYS_PIDFD_GETFD, "ddf"},
 		{unix.SYS_RT_SIGACTION, "ippi"},
+		{arch.SysStat, "np"},
+		{arch.SysLstat, "np"},
+		{unix.SYS_FSTAT, "dp"},
+		{unix.SYS_NEWFSTATAT, "dnpf"},
+		{unix.SYS_STATX, "dnffp"},
 	}
 }
 
@@ -192,7 +197,13 @@ func FuzzArguments(f *testing.F) {
 	})
 }
 
+// makeFiles gives the files a supplementary group if there is one, so that stat(2) is intercepted.
 func makeFiles(dir string) error {
+	if groups, _ := os.Getgroups(); len(groups) > 0 {
+		if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chown(dir, -1, slices.Max(groups)), os.Chmod(dir, 0o700|os.ModeSetgid)); err != nil {
+			return err
+		}
+	}
 	return errors.Join(os.MkdirAll(dir+"/d", 0o700), os.WriteFile(dir+"/f", []byte("old"), 0o600), os.WriteFile(dir+"/d/f", []byte("old"), 0o600),
 		os.Symlink("f", dir+"/link"), os.Symlink("loop", dir+"/loop"))
 }

@@ -129,7 +129,7 @@ func hasSecond(groups []int) bool {
 
 // commit precedes the first effect of a call.
 func (c idCall) commit() error {
-	if !hasOurIDs(c.request) {
+	if !c.isStat && !hasOurIDs(c.request) { // for stat, placeLibrary has asked
 		return errHarmless
 	}
 	if !c.getsAnswer() {

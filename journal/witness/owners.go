@@ -66,26 +66,27 @@ func (c idCall) stat() (int, error) {
 	if err != nil || unix.Fstat(fd, &st) != nil {
 		return 0, errHarmless
 	}
-	return 0, c.showOwner(fd, &st, &st.Uid, &st.Gid)
+	return 0, c.showOwner(fd, unmapped.Version{Dev: st.Dev, Ino: st.Ino, Ctime: st.Ctim}, &st, &st.Uid, &st.Gid)
 }
 
 func (c idCall) statx() (int, error) {
 	fd, err := c.target()
 	flags := c.arg(c.flags)
 	var st unix.Statx_t
-	if err != nil || unix.Statx(fd, "", flags|unix.AT_EMPTY_PATH, c.arg(3), &st) != nil ||
+	if err != nil || unix.Statx(fd, "", flags|unix.AT_EMPTY_PATH, c.arg(3)|unix.STATX_INO|unix.STATX_CTIME|unix.STATX_UID|unix.STATX_GID, &st) != nil ||
 		st.Attributes&unix.STATX_ATTR_AUTOMOUNT != 0 && flags&unix.AT_NO_AUTOMOUNT == 0 {
 		return 0, errHarmless
 	}
-	return 0, c.showOwner(fd, &st, &st.Uid, &st.Gid)
+	ctime := unix.Timespec{Sec: st.Ctime.Sec, Nsec: int64(st.Ctime.Nsec)}
+	return 0, c.showOwner(fd, unmapped.Version{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Ctime: ctime}, &st, &st.Uid, &st.Gid)
 }
 
 // showOwner gives the caller the status of a file, after correcting its two fields uid and gid.
-func (c idCall) showOwner(fd int, status any, uid, gid *uint32) error {
+func (c idCall) showOwner(fd int, v unmapped.Version, status any, uid, gid *uint32) error {
 	if *uid != unmapped.Overflow && *gid != unmapped.Overflow {
 		return errHarmless
 	}
-	*uid, *gid = unmapped.Owner(procfs.OwnFD(fd), *uid, *gid)
+	*uid, *gid = c.owners.Of(v, procfs.OwnFD(fd), *uid, *gid)
 	data, err := binary.Append(nil, binary.NativeEndian, status)
 	if err := cmp.Or(err, c.commit()); err != nil {
 		return err

@@ -45,6 +45,7 @@ type Witness struct {
 	groups   []int    // supplementary ones, as outside
 	losses   sync.Map // thread id -> loss
 	programs unmapped.Programs
+	owners   unmapped.Owners
 
 	seen   map[int32]onSeen // by the number of the call
 	moving moving

@@ -34,12 +34,17 @@ int main(int argc, char **argv) {
   void *memory = mmap((void *)MEMORY, SIZE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0);
   int *errnos = mmap(NULL, MOST * sizeof(int), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
   if (argc != 3 || !in || chdir(argv[2]) || fread(memory, SIZE, 1, in) != 1) return 1;
+  if (chown(".", -1, -1)) return 1; // a program that imports it has its stat calls intercepted
   int n = fread(calls, sizeof *calls, MOST, in), status;
+  static char words[SIZE];
+  memcpy(words, memory, SIZE);
   if (fork() == 0) { // its calls may close the output
     if (!prepare()) _exit(1);
     for (int i = 0; i < n; i++) {
       long *c = calls[i], got = syscall(c[0], c[1], c[2], c[3], c[4], c[5], c[6]);
       errnos[i] = got == -1 ? errno : 0;
+      if (c[0] == SYS_stat || c[0] == SYS_lstat || c[0] == SYS_fstat || c[0] == SYS_newfstatat || c[0] == SYS_statx)
+        memcpy(memory, words, SIZE); // times and inode numbers differ from run to run
       if (got >= 0 && (c[0] == SYS_open || c[0] == SYS_openat || c[0] == SYS_openat2 || c[0] == SYS_creat)) close(got);
     }
     _exit(0);
