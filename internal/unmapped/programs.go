@@ -19,9 +19,8 @@ type Programs struct{ imports remembered[bool] }
 // UsesOwners reports whether the program of thread tid needs the real ids from stat(2). Unless usesOwnersByName
 // knows better, that is one which imports a function to change an owner, or to name a group.
 func (p *Programs) UsesOwners(tid int) bool {
-	exe, _ := os.Readlink(procfs.Path(tid, "exe")) // it has ended
-	uses, known := usesOwnersByName(path.Base(exe), func() []string {
-		line, _ := procfs.Read(tid, "cmdline") // likewise
+	uses, known := usesOwnersByName(programOf(tid), func() []string {
+		line, _ := procfs.Read(tid, "cmdline") // it has ended
 		return strings.Split(string(line), "\x00")
 	})
 	var st unix.Stat_t
@@ -34,6 +33,18 @@ func (p *Programs) UsesOwners(tid int) bool {
 			return bytes.Contains(names, []byte(name+"\x00"))
 		})
 	})
+}
+
+// ComparesGroups reports whether the program of thread tid looks for the group of a file among its own: Perl for -r and
+// -w, rsync before it keeps a group. If stat(2) shows it Overflow, getgroups(2) has to list that.
+func ComparesGroups(tid int) bool {
+	name := programOf(tid)
+	return strings.HasPrefix(name, "perl") || name == "rsync"
+}
+
+func programOf(tid int) string {
+	exe, _ := os.Readlink(procfs.Path(tid, "exe")) // it has ended
+	return path.Base(exe)
 }
 
 // The options with which these programs use owners.

@@ -207,8 +207,7 @@ func (c idCall) getgroups() (int, error) {
 	if err := c.commit(); err != nil {
 		return 0, err
 	}
-	// Programs compare the list with what stat(2) shows, as Perl does for -r and -w.
-	if !c.seesOwners() && hasSecond(groups) && !slices.Contains(groups, unmapped.Overflow) {
+	if !c.seesOwners() && hasSecond(groups) && unmapped.ComparesGroups(int(c.TID)) && !slices.Contains(groups, unmapped.Overflow) {
 		groups = append(groups, unmapped.Overflow)
 	}
 	var list []byte

@@ -89,6 +89,8 @@ work() {
 	chown $colleague out/installed 2>out/refused || chgrp $theirs out/installed 2>>out/refused || :
 	{
 		id -G
+		echo "${GROUPS[@]}"
+		perl -le 'print -r "in/colleague/file"'
 		tar --numeric-owner --sort=name --mtime=@0 -cf - in | tar -tvf -
 		find in -group $project ! -user $me | sort
 		find in -name link -exec stat -c '%n %u %g' {} + | sort
