@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -472,6 +473,8 @@ func TestRequests(t *testing.T) {
 		p := start(t, Around(name))
 		p.say("ask")
 		p.want("-1")
+		syscall.ForkLock.RLock() // until its execve, the child of a parallel test would keep the name in use
+		defer syscall.ForkLock.RUnlock()
 		for _, c := range []struct {
 			uid   int
 			heard bool
