@@ -139,6 +139,7 @@ func TestStories(t *testing.T) {
 		w = "source [ -e OUT ] || solve, " + b + "withhold b, "
 	)
 	for name, events := range map[string]string{
+		"step starts again":         "begin a, begin b, mkdir d, suspend a, run, begin b, rmdir d, begin a, test ! -e d",
 		"trap removes":              "traps, " + a + "cp OUT first, " + b + "rm *, run, begin b, is OUT b, is first a",
 		"trap writes":               "traps, " + b + "echo x >OUT, run, begin b, refused OUT, is OUT x, run set-aside, begin b, is OUT b, grep -rx x ../aside",
 		"trap is quicker":           "traps, begin b, write b OUT, checkpoint b, write b new, rm *, suspend b, run, begin b, refused OUT new, is OUT b",

@@ -229,8 +229,16 @@ func (h *History) Abandon(ctx context.Context) error {
 
 // putBack restores the latest versions, except where concurrent parts of the script may be at work.
 func (h *History) putBack(ctx context.Context) {
+	// The journal removes the directories of a step that starts again, and no log tells which those are.
+	startedAgain := slices.ContainsFunc(h.stepsIn(running), func(name string) bool {
+		s := h.rec.Steps[name]
+		return s.Concurrent && !s.Resumable
+	})
 	h.restoreAll(ctx, func(f *file) *version {
 		s := h.rec.Steps[f.Step]
+		if v := f.latest(); startedAgain && s == nil && v.dir() && v.By == byProgram {
+			return nil
+		}
 		if f.Step != h.call.Step && (!h.rec.Again || s != nil && s.Concurrent && (s.Phase == stored || f.Rewound)) {
 			return nil
 		}
