@@ -23,8 +23,8 @@ func TestTextsDecideNothing(t *testing.T) {
 		"lamd/metrics/serve.go Serve":                   once,
 		"scheduler/departures.go stay":                  once,
 		"scheduler/step_jobs.go silence":                once,
-		"cmd/lam/internal/batch/slurm.go Over":          "scontrol has one exit status for all its errors",
-		"cmd/lam/internal/batch/pbs.go ended":           "the exit status of qstat is not documented",
+		"cmd/lam/internal/batch/system/slurm.go Over":          "scontrol has one exit status for all its errors",
+		"cmd/lam/internal/batch/system/pbs.go ended":           "the exit status of qstat is not documented",
 		"cmd/lam/internal/cli/root.go flagError":        "rewords what the parser of flags says",
 		"lamd/hosts/examine.go finding":                 "prints the cure on a line of its own",
 	})

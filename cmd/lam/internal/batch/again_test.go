@@ -11,6 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
@@ -23,8 +26,8 @@ type queue struct {
 	run int
 }
 
-func (q *queue) Job(context.Context) (Job, error) {
-	return Job{ID: "7", Run: fmt.Sprint(q.run)}, nil
+func (q *queue) Job(context.Context) (system.Job, error) {
+	return system.Job{ID: "7", Run: fmt.Sprint(q.run)}, nil
 }
 
 // cluster is a program on several nodes.
@@ -55,7 +58,7 @@ func (c *cluster) Start(context.Context, job.Program, Around) (Program, error) {
 
 func (c *cluster) Restart(ctx context.Context, _ *image.JobDir, e job.Epoch, _ Around) (Program, []job.Note, error) {
 	if c.from = e; c.cancel {
-		c.system.set(func() { c.system.outlook.Fate = Cancelled })
+		c.system.set(func() { c.system.outlook.Fate = system.Cancelled })
 		c.signals <- unix.SIGTERM
 		<-ctx.Done()
 		return nil, nil, ctx.Err()
@@ -65,7 +68,7 @@ func (c *cluster) Restart(ctx context.Context, _ *image.JobDir, e job.Epoch, _ A
 }
 
 func (c *cluster) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h Hooks) (Saved, error) {
-	own, err := image.OpenJob(images.Path(), ImageJob)
+	own, err := image.OpenJob(images.Path(), ledger.ImageJob)
 	if err != nil {
 		return Saved{}, err
 	}
@@ -97,17 +100,17 @@ func (c *cluster) runs(t *testing.T, dir string) (runs int, err error) {
 	if c.to == nil {
 		c.to = null
 	}
-	for err = ErrSaved; errors.Is(err, ErrSaved) && runs < 20; {
+	for err = system.ErrSaved; errors.Is(err, system.ErrSaved) && runs < 20; {
 		if runs++; runs > 1 && c.between != nil {
 			c.between()
 		}
-		q := &queue{site{began: time.Now(), outlook: Outlook{Left: 10 * time.Hour}}, c.earlier + runs}
+		q := &queue{site{began: time.Now(), outlook: system.Outlook{Left: 10 * time.Hour}}, c.earlier + runs}
 		c.system, c.signals = q, make(chan os.Signal, 1)
 		c.status, err = Carry(t.Context(), Config{
 			System: q, Engine: c, Cluster: true, Dir: dir, Name: "a", Program: job.Program{Argv: []string{"x"}},
-			Stdio: Stdio{null, c.to, null}, Interval: 10 * time.Minute, Signals: c.signals, Say: func(text string) { t.Log(text) },
+			Stdio: streams.Stdio{null, c.to, null}, Interval: 10 * time.Minute, Signals: c.signals, Say: func(text string) { t.Log(text) },
 		})
-		if errors.Is(err, ErrSaved) != (q.requeues == 1) {
+		if errors.Is(err, system.ErrSaved) != (q.requeues == 1) {
 			t.Errorf("run %d: %v, requeued %d times", runs, err, q.requeues)
 		}
 	}
@@ -138,7 +141,7 @@ func TestRunsInVain(t *testing.T) {
 					t.Errorf("%d runs, %v", runs, err)
 				}
 			})
-			if all, err := List(dir); err != nil || len(all) != 1 || all[0].State != StateWaits || all[0].Epoch == 0 {
+			if all, err := ledger.List(dir); err != nil || len(all) != 1 || all[0].State != ledger.StateWaits || all[0].Epoch == 0 {
 				t.Errorf("%+v, %v", all, err)
 			}
 		})
@@ -155,7 +158,7 @@ func TestNodesInUse(t *testing.T) {
 				time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
 				return
 			}
-			l, err := OpenLedger(t.Context(), dir, Job{ID: "7", Run: fmt.Sprint(c.system.run)})
+			l, err := ledger.Open(t.Context(), dir, system.Job{ID: "7", Run: fmt.Sprint(c.system.run)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -187,7 +190,7 @@ func TestCancelledBeforeItGoesOn(t *testing.T) {
 			t.Errorf("%d runs, %v", runs, err)
 		}
 	})
-	if all, err := List(dir); err != nil || len(all) > 0 || journals(t, work) > 0 {
+	if all, err := ledger.List(dir); err != nil || len(all) > 0 || journals(t, work) > 0 {
 		t.Errorf("%+v, %v, %d journals", all, err, journals(t, work))
 	}
 }
@@ -207,7 +210,7 @@ func TestSameFailure(t *testing.T) {
 // TestAnewAfterAnEarlierCluster: a run that ended before its first checkpoint leaves nothing that
 // would keep the next one from storing its own.
 func TestAnewAfterAnEarlierCluster(t *testing.T) {
-	images := filepath.Join(t.TempDir(), "7", "a", clusterName)
+	images := filepath.Join(t.TempDir(), "7", "a", ledger.ClusterName)
 	if err := os.MkdirAll(filepath.Join(images, "1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -273,13 +276,13 @@ type lostScript struct {
 func loseScript(t *testing.T) *lostScript {
 	t.Helper()
 	l := &lostScript{actor: actor{end: make(chan unix.WaitStatus, 1)}, step: t.TempDir()}
-	images, err := image.OpenJob(l.step, ImageJob)
+	images, err := image.OpenJob(l.step, ledger.ImageJob)
 	if err != nil {
 		t.Fatal(err)
 	}
 	first, err := l.store(t.Context(), images)
 	l.stored = first.Epoch
-	s := &Step{Dir: l.step, Record: Record{Marks: map[job.Epoch]Mark{first.Epoch: {Printed: "0.1:7"}}}}
+	s := &ledger.Step{Dir: l.step, Record: ledger.Record{Marks: map[job.Epoch]ledger.Mark{first.Epoch: {Printed: "0.1:7"}}}}
 	if err = errors.Join(err, images.Close(), s.Save()); err != nil {
 		t.Fatal(err)
 	}
@@ -304,7 +307,7 @@ func (l *lostScript) store(ctx context.Context, images *image.JobDir) (Saved, er
 func TestAttendAlone(t *testing.T) {
 	l := loseScript(t)
 	faketime.Test(t, func(t *testing.T) {
-		q := &queue{site{began: time.Now(), outlook: Outlook{Left: time.Hour}}, 1}
+		q := &queue{site{began: time.Now(), outlook: system.Outlook{Left: time.Hour}}, 1}
 		var at []time.Duration
 		var lasts int
 		store := func(ctx context.Context, last bool) error {
@@ -323,13 +326,13 @@ func TestAttendAlone(t *testing.T) {
 		if n := len(at); err != nil || n < 6 || n > 8 || lasts != 1 || at[0] > firstAfter || at[n-1] < 55*time.Minute || at[n-1] > time.Hour-reserve || q.requeues > 0 {
 			t.Errorf("stored at %v, %d times the last, requeued %d times: %v", at, lasts, q.requeues, err)
 		}
-		q.set(func() { q.outlook.Fate = Cancelled })
+		q.set(func() { q.outlook.Fate = system.Cancelled })
 		told := make(chan struct{})
 		close(told)
-		if err := AttendAlone(t.Context(), q, told, nobody, store); !errors.Is(err, errCancelled) || lasts != 1 {
+		if err := AttendAlone(t.Context(), q, told, nobody, store); !errors.Is(err, system.ErrCancelled) || lasts != 1 {
 			t.Errorf("of a cancelled job: %v", err)
 		}
-		q.set(func() { q.outlook.Fate = Running })
+		q.set(func() { q.outlook.Fate = system.Running })
 		if err := AttendAlone(t.Context(), q, told, nobody, store); err != nil || lasts != 2 {
 			t.Errorf("told to end: %v", err)
 		}
@@ -343,7 +346,7 @@ func TestSlowLastCheckpoint(t *testing.T) {
 	for name, end := range map[string]time.Duration{"preempted": grace, "time limit": limit} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				q := &queue{site{began: time.Now(), outlook: Outlook{Left: limit, Grace: grace}}, 1}
+				q := &queue{site{began: time.Now(), outlook: system.Outlook{Left: limit, Grace: grace}}, 1}
 				told := make(chan struct{})
 				if end == grace {
 					close(told)
@@ -382,8 +385,8 @@ func TestOfNoUse(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	s := &Step{Dir: l.step}
-	if err := readJSON(s.recordFile(), &s.Record); err != nil {
+	s, err := ledger.ReadStep(l.step)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if left, err := s.Newest(); err != nil || len(left) != 1 || left[0] != l.stored {
@@ -422,11 +425,11 @@ func TestEndedWithoutItsScript(t *testing.T) {
 			})
 		}
 		c.between = func() {
-			steps, err := List(dir)
+			steps, err := ledger.List(dir)
 			if err != nil || len(steps) != 1 {
 				t.Fatal(steps, err)
 			}
-			if err := EndAlone(steps[0].Dir, 3<<8, func(_ string, out, _ *os.File) error {
+			if err := ledger.EndAlone(steps[0].Dir, 3<<8, func(_ string, out, _ *os.File) error {
 				_, err := out.WriteString("after\n")
 				return err
 			}); err != nil {

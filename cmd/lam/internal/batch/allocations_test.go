@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/shell"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/sitetest"

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
 )
@@ -29,7 +30,7 @@ func TestAppendedOutputIsRolledBack(t *testing.T) {
 			j.run(os.O_APPEND)
 			j.appendAsOther("old\n")
 			a := j.call("a", nil)
-			a.resumeAppended(&Mark{}, false)
+			a.streams.ResumeAppended(&ledger.Mark{}, false)
 			at := j.mark(a, "1\n")
 			switch when {
 			case "between":
@@ -37,20 +38,20 @@ func TestAppendedOutputIsRolledBack(t *testing.T) {
 			case "same offset":
 				b := j.call("b", nil)
 				say(t, j.out, "other\n")
-				b.resumeAppended(&Mark{}, false)
-				b.streams.drop()
+				b.streams.ResumeAppended(&ledger.Mark{}, false)
+				b.streams.Drop()
 			case "no room aside":
 				a.step.Record.Files.AsideLimit = 1
 			}
 			if say(t, j.out, "2\n"); when == "last" {
 				j.appendAsOther("other\n")
 			}
-			if a.streams.drop(); when == "after the run" {
+			if a.streams.Drop(); when == "after the run" {
 				j.appendAsOther("other\n")
 			}
 			j.run(os.O_APPEND, a)
 			a = j.claim("a")
-			a.step.Record.Marks = map[job.Epoch]Mark{1: *at}
+			a.step.Record.Marks = map[job.Epoch]ledger.Mark{1: *at}
 			formattest.Must(t, a.restart(t.Context(), 1))
 			setAside, status := "2\n", 0
 			if stays != "" {
@@ -64,7 +65,7 @@ func TestAppendedOutputIsRolledBack(t *testing.T) {
 }
 
 // piped is a call whose program prints text into "| cat >> FILE".
-func (j *logged) piped(name string, from *Mark, text string) (*carrier, *Mark) {
+func (j *logged) piped(name string, from *ledger.Mark, text string) (*carrier, *ledger.Mark) {
 	r, w, err := os.Pipe()
 	formattest.Must(j.t, err)
 	cat := exec.CommandContext(j.t.Context(), "cat")
@@ -72,9 +73,10 @@ func (j *logged) piped(name string, from *Mark, text string) (*carrier, *Mark) {
 	c := j.claim(name)
 	c.Stdio[1], c.Stdio[2] = w, w
 	formattest.Must(j.t, cat.Start(), r.Close(), c.openStreams(j.t.Context(), from, true))
-	_, err = io.WriteString(c.streams.program[1], text)
-	var m Mark
-	formattest.Must(j.t, err, c.streams.started(), c.streams.drain(), c.streams.ended(&m), w.Close(), cat.Wait())
+	stdio, _ := c.streams.ForProgram()
+	_, err = io.WriteString(stdio[1], text)
+	var m ledger.Mark
+	formattest.Must(j.t, err, c.streams.Started(), c.streams.Drain(), c.streams.Ended(&m), w.Close(), cat.Wait())
 	return c, &m
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
@@ -51,9 +53,9 @@ func TestAsked(t *testing.T) {
 			a.end <- 0
 		}()
 		_, err := Carry(t.Context(), Config{
-			System: &site{began: time.Now(), outlook: Outlook{Left: 10 * time.Hour}}, Engine: a, Dir: filepath.Join(dir, "lam"),
+			System: &site{began: time.Now(), outlook: system.Outlook{Left: 10 * time.Hour}}, Engine: a, Dir: filepath.Join(dir, "lam"),
 			Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + t.TempDir()}},
-			Stdio:   Stdio{null, null, null}, Interval: time.Hour, Say: func(string) {},
+			Stdio:   streams.Stdio{null, null, null}, Interval: time.Hour, Say: func(string) {},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -83,9 +85,9 @@ func TestAskedBeforeTheLast(t *testing.T) {
 			a.end <- 0
 		}()
 		_, err := Carry(t.Context(), Config{
-			System: &site{began: time.Now(), outlook: Outlook{Left: time.Hour}}, Engine: a, Dir: filepath.Join(dir, "lam"),
+			System: &site{began: time.Now(), outlook: system.Outlook{Left: time.Hour}}, Engine: a, Dir: filepath.Join(dir, "lam"),
 			Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + t.TempDir()}},
-			Stdio:   Stdio{null, null, null}, Interval: 2 * time.Hour, Say: func(string) {},
+			Stdio:   streams.Stdio{null, null, null}, Interval: 2 * time.Hour, Say: func(string) {},
 		})
 		if err != nil {
 			t.Fatal(err)

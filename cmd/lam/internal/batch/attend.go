@@ -10,6 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -20,8 +23,6 @@ const (
 	// askEvery is how often the batch system is asked whether the time limit of the
 	// run has changed. Each query puts load on a system that all users share.
 	askEvery = 10 * time.Minute
-	// tryAgain is the wait after a checkpoint or a request that failed.
-	tryAgain = 2 * time.Second
 )
 
 // ended is the result of a program.
@@ -78,7 +79,7 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 	}
 	c.ask(ctx)
 	for err = c.heard(ctx, c.early); ; {
-		if errors.Is(err, errCancelled) {
+		if errors.Is(err, system.ErrCancelled) {
 			c.room.stop()
 			return c.cancelled(ctx, end, now.end())
 		}
@@ -105,10 +106,12 @@ func (c *carrier) attend(ctx context.Context) (status unix.WaitStatus, err error
 			}
 			now.end()
 			c.room.stop()
-			c.recordResults(ctx)
+			if p, ok := c.program.(Scratcher); ok {
+				c.space.RecordResults(ctx, p.CreatedScratch)
+			}
 			return c.over(ctx, e)
 		case s := <-c.Signals:
-			release := c.streams.inherited.holdEnds()
+			release := c.streams.HoldEnds()
 			err = c.heard(ctx, s)
 			release()
 		case s := <-c.watched.queue:
@@ -141,10 +144,10 @@ func (c *carrier) wait(now *saving) time.Duration {
 		wait, _ := c.next()
 		return min(wait, c.untilMeasuring())
 	}
-	if left := c.left(); (now.last || c.outlook.Fate == Ending || c.rules.apply()) && !c.requeued && left != Unlimited {
-		return max(tryAgain, left-c.requeueTime())
+	if left := c.left(); (now.last || c.outlook.Fate == system.Ending || c.rules.Apply()) && !c.requeued && left != system.Unlimited {
+		return max(system.TryAgain, left-c.requeueTime())
 	}
-	return Unlimited
+	return system.Unlimited
 }
 
 // act begins the checkpoint that is due, unless the batch system has to be asked
@@ -164,7 +167,7 @@ func (c *carrier) act(ctx context.Context, now *saving) {
 		c.ask(ctx)
 		return
 	}
-	if last && c.outlook.Fate == Ending && c.left() < c.requeueTime() {
+	if last && c.outlook.Fate == system.Ending && c.left() < c.requeueTime() {
 		c.insist(ctx) // the run may be killed before the checkpoint is done
 	}
 	wanted := c.wanted
@@ -183,7 +186,7 @@ func (c *carrier) beginSave(ctx context.Context, now *saving, kind saved) {
 		r := c.save(sctx, kind.last)
 		r.wanted, r.extra = kind.wanted, kind.extra
 		if r.err == nil && !kind.last {
-			c.observe(sctx, copyTime)
+			c.guard.Observe(sctx, copyTime)
 		}
 		done <- r
 	}()
@@ -196,21 +199,21 @@ func (c *carrier) outdated(last bool) bool {
 	if last {
 		fresh = reserve / 2
 	}
-	return c.outlook.Fate == Running && time.Since(c.asked) > fresh
+	return c.outlook.Fate == system.Running && time.Since(c.asked) > fresh
 }
 
 // ask asks the batch system for the outlook; without an answer the old one holds.
 func (c *carrier) ask(ctx context.Context) {
 	took := wait.Stopwatch()
 	o, err := c.System.Outlook(ctx)
-	c.latency = max(c.latency, min(took(), askLimit))
+	c.latency = max(c.latency, min(took(), system.AskLimit))
 	switch {
 	case err == nil:
 		c.answers = true
 		c.learn(o)
 		return
 	case c.asked.IsZero():
-		c.outlook.Left = Unlimited
+		c.outlook.Left = system.Unlimited
 		c.Say(fmt.Sprintf("the batch system does not say how long the job may run; until it does, the program is checkpointed every %v only: %v", c.Interval, err))
 	default:
 		c.outlook.Left = c.left()
@@ -220,22 +223,22 @@ func (c *carrier) ask(ctx context.Context) {
 
 // learn records the batch system's answer. A run that is known to end is never
 // Running again.
-func (c *carrier) learn(o Outlook) {
-	if o.Fate == Running && c.outlook.Fate != Running {
+func (c *carrier) learn(o system.Outlook) {
+	if o.Fate == system.Running && c.outlook.Fate != system.Running {
 		return
 	}
-	if o.Fate != Running && c.outlook.Fate == Running {
+	if o.Fate != system.Running && c.outlook.Fate == system.Running {
 		does, err := c.program.Catches(unix.SIGTERM)
 		c.deaf = err == nil && !does
 	}
 	c.outlook, c.asked = o, time.Now()
-	c.resumes.Store(o.Fate == Ending || o.Fate == Returning)
+	c.resumes.Store(o.Fate == system.Ending || o.Fate == system.Returning)
 }
 
 // left is the time until the run ends, as far as it is known.
 func (c *carrier) left() time.Duration {
-	if c.outlook.Left == Unlimited {
-		return Unlimited
+	if c.outlook.Left == system.Unlimited {
+		return system.Unlimited
 	}
 	return max(0, c.outlook.Left-time.Since(c.asked))
 }
@@ -260,27 +263,27 @@ var errSuspended = errors.New("the job is being suspended")
 
 // save takes a checkpoint.
 func (c *carrier) save(ctx context.Context, last bool) saved {
-	var m Mark
+	var m ledger.Mark
 	if last {
-		defer c.streams.inherited.holdEnds()()
+		defer c.streams.HoldEnds()()
 	}
 	_, relayed := c.program.(Remains) // on several nodes: mpirun has to finish its write, whatever the reader does
-	c.streams.setEager(relayed)
-	defer c.streams.setEager(false)
+	c.streams.SetEager(relayed)
+	defer c.streams.SetEager(false)
 	took := wait.Stopwatch()
 	s, err := c.program.Checkpoint(ctx, c.images, last, Hooks{
 		Standing: func(printed string) (err error) {
 			if !last && c.suspended.Load() {
 				return errSuspended
 			}
-			c.streams.setEager(false)
+			c.streams.SetEager(false)
 			if c.watched.canary.dead() {
 				return errTerminated
 			}
-			if m, err = c.streams.standing(); err != nil {
+			if m, err = c.streams.Mark(); err != nil {
 				return err
 			}
-			m.Ran, m.Node, m.Last, m.Printed = c.ran(), nodeName(), last, printed
+			m.Ran, m.Node, m.Last, m.Printed = c.ran(), host.Name(), last, printed
 			m.Temp = true
 			return nil
 		},
@@ -288,16 +291,16 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 		Repeats:       func() { m.Repeats = true },
 		RepeatsStderr: func() { m.RepeatsStderr = true },
 		Written: func(e job.Epoch, bytes int64) error {
-			m.Bytes, m.InputFile = bytes, c.streams.identifyInput(ctx)
+			m.Bytes, m.InputFile = bytes, c.streams.IdentifyInput(ctx)
 			c.keepReads(ctx)
-			if err := c.streams.keep(ctx, &m); err != nil {
+			if err := c.streams.Keep(ctx, &m); err != nil {
 				return err
 			}
-			if err := c.streams.checkInherited(ctx, &m); err != nil {
+			if err := c.streams.CheckInherited(ctx, &m); err != nil {
 				return err
 			}
 			if c.step.Record.Marks == nil {
-				c.step.Record.Marks = map[job.Epoch]Mark{}
+				c.step.Record.Marks = map[job.Epoch]ledger.Mark{}
 			}
 			c.step.Record.Marks[e], c.step.Record.Rescued = m, 0
 			return c.step.Save()
@@ -308,10 +311,6 @@ func (c *carrier) save(ctx context.Context, last bool) saved {
 	return saved{Saved: s, last: last, err: err}
 }
 
-// kept is how many images are kept: the newest, and an older one in case the newest is damaged. They share
-// what did not change.
-const kept = 2
-
 var numbers = regexp.MustCompile(`[0-9]+(\.[0-9])?([kMGT]?B)?`)
 
 // judge records the result of a checkpoint and reports whether it succeeded.
@@ -319,12 +318,12 @@ func (c *carrier) judge(r saved) bool {
 	if r.err != nil {
 		why := numbers.ReplaceAllString(r.err.Error(), "")
 		c.wanted = c.wanted || r.wanted
-		if c.Cluster && isFull(r.err) {
+		if c.Cluster && host.IsFull(r.err) {
 			c.room.afterRefusal(c.images, c.step)
 		}
-		known := why == c.told || c.full && isFull(r.err)
+		known := why == c.told || c.full && host.IsFull(r.err)
 		if c.fails++; !known && !errors.Is(r.err, errSuspended) && !errors.Is(r.err, unix.ESRCH) { // ESRCH: the program has ended, as Wait will report
-			c.told, c.full = why, c.full || isFull(r.err)
+			c.told, c.full = why, c.full || host.IsFull(r.err)
 			c.Say("not checkpointed: " + r.err.Error())
 		}
 		return false
@@ -354,7 +353,7 @@ func (c *carrier) judge(r saved) bool {
 		c.step.Record.Files = r.Files
 	}
 	c.room.stop()
-	if err := errors.Join(c.step.Keep(kept), c.step.Save(), journal.ReleaseStart(c.step.Record.Files)); err != nil {
+	if err := errors.Join(c.step.Keep(ledger.Kept), c.step.Save(), journal.ReleaseStart(c.step.Record.Files)); err != nil {
 		c.Say("old checkpoints stay: " + err.Error())
 	}
 	if !r.last || c.Cluster { // on one node, the last image is checked only by the next run

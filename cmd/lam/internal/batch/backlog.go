@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/job"
 )
 
@@ -50,16 +51,16 @@ func (c *carrier) extraTime() time.Duration {
 
 // untilMeasuring returns the time until the backlog is measured again: the nearer the end, the more often.
 func (c *carrier) untilMeasuring() time.Duration {
-	if _, ok := c.program.(Scratcher); !ok || c.due || c.left() == Unlimited {
-		return Unlimited
+	if _, ok := c.program.(Scratcher); !ok || c.due || c.left() == system.Unlimited {
+		return system.Unlimited
 	}
-	return max(0, max(tryAgain, c.left()/20)-time.Since(c.backlog.measured))
+	return max(0, max(system.TryAgain, c.left()/20)-time.Since(c.backlog.measured))
 }
 
 // measure renews the backlog, and warns once if the time that the last checkpoint gets is too short for it.
 func (c *carrier) measure(ctx context.Context) {
 	b := &c.backlog
-	ctx, cancel := context.WithTimeout(ctx, tryAgain)
+	ctx, cancel := context.WithTimeout(ctx, system.TryAgain)
 	defer cancel()
 	if p, ok := c.program.(Scratcher); ok {
 		if bytes, err := p.UnsavedScratch(ctx); err == nil {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // canary is an idle child process. Some sites end a run with SIGTERM for the batch script alone, others for all
@@ -27,7 +29,7 @@ type canary struct {
 func startCanary(ctx context.Context, fatal func(unix.Signal) bool) (*canary, error) {
 	traps := ""
 	for name := range strings.FieldsSeq("HUP INT QUIT USR1 USR2 ALRM XCPU") {
-		if fatal(SignalNamed(name)) {
+		if fatal(system.SignalNamed(name)) {
 			traps += "trap exit " + name + "; " // without a core dump
 		} else {
 			traps += "trap '' " + name + "; "
@@ -59,7 +61,7 @@ func (c *canary) dead() bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_ = c.conn.SetDeadline(time.Now().Add(askLimit)) // it is a socket
+	_ = c.conn.SetDeadline(time.Now().Add(system.AskLimit)) // it is a socket
 	_, err := c.conn.WriteString("\n")
 	if err == nil {
 		_, err = c.conn.Read(make([]byte, 64))

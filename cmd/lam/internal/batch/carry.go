@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,27 +14,31 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/replay"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/shell"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/startfiles"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
 
 // Config is what Carry works with.
 type Config struct {
-	System   System
+	System   system.System
 	Engine   Engine
-	Dir      string        // outlives the node
-	Name     string        // of the step; empty: of the command
-	Program  job.Program   // with Argv, Env and Dir
-	Stdio    Stdio         // of the script
-	Outputs  []Output      // of the script, where they are known better than by the System
-	Caller   int           // pid of the command in the script, if that is another process
-	Interval time.Duration // between checkpoints
-	Margin   time.Duration // the last one begins that long before the end of the run; 0: as measured
+	Dir      string          // outlives the node
+	Name     string          // of the step; empty: of the command
+	Program  job.Program     // with Argv, Env and Dir
+	Stdio    streams.Stdio   // of the script
+	Outputs  []system.Output // of the script, where they are known better than by the System
+	Caller   int             // pid of the command in the script, if that is another process
+	Interval time.Duration   // between checkpoints
+	Margin   time.Duration   // the last one begins that long before the end of the run; 0: as measured
 	Signals  <-chan os.Signal
 	Say      func(text string) // for people, into the job's log
 	Quiet    bool              // say only what went wrong
@@ -44,16 +47,28 @@ type Config struct {
 	Script     Script        // nil unless the program is the whole batch script
 	Shell      *shell.Script // that has made the call; nil: its lines are not guarded
 	Launch     Launch
-	Inherited  Inherited      // of the script; none with Cluster
-	Scope      journal.Config // Exempt, AsideLimit, and the Dirs that the user has named
-	OnConflict job.OnConflict // what a restart does about files that somebody else has changed
-	Afresh     bool           // start from the beginning where job.ConflictRefuse would refuse
-	Preflight  bool           // end the program at once unless its first checkpoint can be taken and restored
+	Inherited  streams.Inherited // of the script; none with Cluster
+	Scope      journal.Config    // Exempt, AsideLimit, and the Dirs that the user has named
+	OnConflict job.OnConflict    // what a restart does about files that somebody else has changed
+	Afresh     bool              // start from the beginning where job.ConflictRefuse would refuse
+	Preflight  bool              // end the program at once unless its first checkpoint can be taken and restored
 
 	OldPrograms []string // directories with earlier builds of lampause, for a checkpoint without a copy
 
+	// Observe, unless nil, is called when the program runs, and with the results of Carry. The step may be nil
+	// then, or removed from the disk.
+	Observe func(step *ledger.Step, end *End)
+	// Successor, unless nil, submits a job that resumes this one, where the site refuses a requeue. It returns its id.
+	Successor func(context.Context) (string, error)
+
 	// HoldTerm keeps SIGTERM from some shells while ending is true, until release. It may be nil.
 	HoldTerm func(shells []int, ending func() bool) (release func())
+}
+
+// End is the results of Carry.
+type End struct {
+	Status unix.WaitStatus
+	Err    error
 }
 
 // Launch returns what is started for the program of a job's n-th call. If it is nil, that is the program itself.
@@ -67,9 +82,6 @@ func (l Launch) Of(p job.Program, n int) job.Program {
 	return l(p, n)
 }
 
-// ErrSaved says that the program was checkpointed and goes on in the next run.
-var ErrSaved = errors.New("the program goes on in the next run of the job")
-
 // Carry runs the program of one call of lam in a batch script, from its image if it
 // has one, until it ends or the run does.
 //
@@ -77,6 +89,7 @@ var ErrSaved = errors.New("the program goes on in the next run of the job")
 func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 	ctx = context.WithoutCancel(ctx) // Carry handles signals itself
 	c := &carrier{Config: cfg}
+	c.space = c.workspace()
 	if err := c.adoptRules(); err != nil {
 		return 0, err
 	}
@@ -95,6 +108,9 @@ func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 		}
 		err = errors.Join(err, c.step.Close())
 	}
+	if c.Observe != nil {
+		c.Observe(c.step, &End{status, err})
+	}
 	return status, err
 }
 
@@ -104,7 +120,7 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 		return c.unready(ctx, told, err)
 	}
 	if err != nil && told != nil {
-		if o, oerr := c.System.Outlook(ctx); oerr == nil && o.Fate == Cancelled {
+		if o, oerr := c.System.Outlook(ctx); oerr == nil && o.Fate == system.Cancelled {
 			return unix.WaitStatus(number(told)), c.step.Forget(ctx)
 		}
 		err = errors.Join(c.exit(ctx), c.step.Close()) // Rescue looks for steps that nobody runs
@@ -116,25 +132,29 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	if c.step.Record.Status != nil {
 		return c.repeat(ctx)
 	}
+	if c.Observe != nil {
+		c.Observe(c.step, nil)
+	}
 	c.early = told
 	return c.attend(ctx)
 }
 
 // ready finds the step of the call and has its program run, unless it has ended.
 func (c *carrier) ready(ctx context.Context) (err error) {
-	if c.step, err = c.find(ctx); err != nil {
+	if c.step, err = c.find(ctx, c.space); err != nil {
 		return err
 	}
+	c.space.Step, c.guard = c.step, c.newGuard()
 	if c.step.Record.Status != nil {
-		return c.enter(ctx)
+		return c.guard.Enter(ctx)
 	}
 	if err := c.checkRenamed(ctx); err != nil {
 		return err
 	}
-	if err := c.checkRecognised(ctx); err != nil {
+	if err := c.guard.CheckRecognised(ctx); err != nil {
 		return err
 	}
-	if err := c.enter(ctx); err != nil {
+	if err := c.guard.Enter(ctx); err != nil {
 		return err
 	}
 	if err := c.installScript(ctx); err != nil {
@@ -144,10 +164,10 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 }
 
 // find finds the step of the call, and waits until nobody else runs it.
-func (cfg *Config) find(ctx context.Context) (*Step, error) {
-	j, err := jobOf(ctx, cfg.System, cfg.Say)
+func (cfg *Config) find(ctx context.Context, space *workspace.Space) (*ledger.Step, error) {
+	j, err := system.AwaitJob(ctx, cfg.System, cfg.Say)
 	if err == nil {
-		j, err = settled(ctx, cfg.Dir, j, cfg.System, cfg.Say)
+		j, err = ledger.Resolve(ctx, cfg.Dir, j, cfg.System, cfg.Say)
 	}
 	if err != nil {
 		return nil, err
@@ -158,90 +178,61 @@ func (cfg *Config) find(ctx context.Context) (*Step, error) {
 	if err := cfg.checkSuccessor(j); err != nil {
 		return nil, err
 	}
-	l, err := OpenLedger(ctx, cfg.Dir, j)
+	l, err := ledger.Open(ctx, cfg.Dir, j)
 	if err != nil {
 		return nil, err
 	}
-	if j.First || j.sweeps {
-		if err := Sweep(ctx, cfg.Dir, cfg.System); err != nil {
+	if j.First || j.Sweeps {
+		if err := ledger.Sweep(ctx, cfg.Dir, cfg.System); err != nil {
 			cfg.Say("what jobs that are over left in " + cfg.Dir + " stays: " + err.Error())
 		}
 	}
-	into := ""
-	if f, ok, err := regular(cfg.Stdio[1], j.Outputs); err != nil {
+	into, err := streams.OwnFile(cfg.Stdio[1], j.Outputs)
+	if err != nil {
 		return nil, err
-	} else if ok && f.owner == ofCall {
-		into = f.path
 	}
-	call, into := cfg.firstCall(l, into)
+	call, into := space.FirstCall(l, cfg.Name, into)
 	s, err := l.Claim(ctx, cfg.Name, call, into, func(where string) {
 		cfg.Say("waiting: the program still runs " + where)
 	})
-	if err == nil && len(s.beside) > 0 {
-		cfg.Say(fmt.Sprintf("%s writes to %s as well: after another run of the job, lines may be missing there or be there twice (give each a file, or write >>)", strings.Join(s.beside, ", "), into))
+	if err == nil && len(s.Beside) > 0 {
+		cfg.Say(fmt.Sprintf("%s writes to %s as well: after another run of the job, lines may be missing there or be there twice (give each a file, or write >>)", strings.Join(s.Beside, ", "), into))
 	}
 	return s, err
 }
 
 // allOutputs adds the batch system's files to Outputs. A script that redirects itself repeats its first lines there.
-func (cfg *Config) allOutputs(ofSystem []Output) []Output {
-	all := Job{Outputs: slices.Clone(cfg.Outputs)}
+func (cfg *Config) allOutputs(ofSystem []system.Output) []system.Output {
+	all := system.Job{Outputs: slices.Clone(cfg.Outputs)}
 	for _, o := range ofSystem {
-		if info, err := os.Stat(o.Path); cfg.Script == nil && err == nil && info.Mode().IsRegular() && !all.isOutput(info) {
-			all.Outputs = append(all.Outputs, Output{resolved(o.Path), o.Appends})
+		if info, err := os.Stat(o.Path); cfg.Script == nil && err == nil && info.Mode().IsRegular() && !all.IsOutput(info) {
+			all.Outputs = append(all.Outputs, system.Output{Path: host.Resolved(o.Path), Appends: o.Appends})
 		}
 	}
 	return all.Outputs
 }
 
-// patience is how long a batch system may fail to answer when a call in a script begins,
-// or after its program was killed. Without that wait the script would go on without
-// the program.
-const patience = 5 * time.Minute
-
-// jobOf asks the batch system for the job until it answers.
-func jobOf(ctx context.Context, s System, say func(string)) (Job, error) {
-	for begin, told := time.Now(), false; ; {
-		j, err := s.Job(ctx)
-		if errors.Is(err, exec.ErrNotFound) {
-			return j, fmt.Errorf("%w: add the batch system's commands to PATH in the script", err)
-		}
-		if err == nil || errors.Is(err, ErrSaved) || ctx.Err() != nil || time.Since(begin) > patience {
-			return j, err
-		}
-		if !told {
-			told = true
-			say(fmt.Sprintf("waiting up to %v for the batch system: %v", patience, err))
-		}
-		wait.Sleep(ctx, tryAgain)
-	}
-}
-
-// goOn tells people how another job can go on with the programs of this one.
-func (j *Job) goOn() string {
-	return fmt.Sprintf(" (a new job goes on with %s=%s in its environment)", jobVariable, j.ID)
-}
-
 // carrier is a call of lam with its program.
 type carrier struct {
 	Config
-	step    *Step
-	streams streams
+	step    *ledger.Step
+	streams streams.Streams
 	program Program
 	images  *image.JobDir
 	watched scriptSignals
 	covers  []Mount
-	moved   MovedDirs // for a restart
+	space   *workspace.Space
+	guard   *rerun.Guard // nil unless the script starts again in every run
 	backlog backlog
 	room    roomWatch
 
-	start    time.Time     // of the program in this run
-	earlier  time.Duration // how long it ran in earlier runs
-	began    time.Time     // of the last checkpoint, or of the program
-	boundary time.Time     // of the last checkpoint between steps
-	took     time.Duration // the last checkpoint
-	latency  time.Duration // of the slowest answer of the batch system
-	outlook  Outlook       // as the batch system said last
+	start    time.Time      // of the program in this run
+	earlier  time.Duration  // how long it ran in earlier runs
+	began    time.Time      // of the last checkpoint, or of the program
+	boundary time.Time      // of the last checkpoint between steps
+	took     time.Duration  // the last checkpoint
+	latency  time.Duration  // of the slowest answer of the batch system
+	outlook  system.Outlook // as the batch system said last
 	asked    time.Time
 	saves    int         // in this run
 	fails    int         // checkpoints in a row that failed
@@ -258,16 +249,11 @@ type carrier struct {
 	advice   string      // what the user has to do, where the batch system cannot be asked
 	conflict error       // why the program starts afresh
 
-	call    replay.Call
-	entered bool           // the history of files counts the step as running
-	spoiled []job.Conflict // of the history, with Afresh
-	unsaid  []string       // its notes
-
 	suspended atomic.Bool // between SIGTSTP and SIGCONT
 	resumes   atomic.Bool // the run is ending, and another will follow
 
 	retries  bool // the script has lost its nodes, and gets another run even without a checkpoint
-	rules    Rules
+	rules    system.Rules
 	unfollow func() // ends the follower of suspensions; nil if none runs
 	exact    bool   // the last checkpoint has ended the program
 
@@ -285,11 +271,11 @@ func (c *carrier) tell(format string, args ...any) {
 }
 
 // openStreams opens the streams, and reports what that did to the output of others.
-func (c *carrier) openStreams(ctx context.Context, from *Mark, writes bool) error {
-	c.streams.inherited.own, c.streams.inherited.keep = c.Inherited, c.OnConflict == job.ConflictKeep
-	err := c.streams.open(ctx, c.step, c.Stdio, from, writes)
-	if len(c.step.notes) > 0 || len(c.step.Record.ReaderLogs) > 0 {
-		c.report(c.step.notes)
+func (c *carrier) openStreams(ctx context.Context, from *ledger.Mark, writes bool) error {
+	c.streams.Config = streams.Config{Inherited: c.Inherited, KeepChanged: c.OnConflict == job.ConflictKeep, Caller: c.Caller}
+	err := c.streams.Open(ctx, c.step, c.Stdio, from, writes)
+	if len(c.step.Notes) > 0 || len(c.step.Record.ReaderLogs) > 0 {
+		c.report(c.step.Notes)
 		_ = c.step.Save() //nolint:errcheck // they are printed, and count in this run
 	}
 	return err
@@ -298,7 +284,7 @@ func (c *carrier) openStreams(ctx context.Context, from *Mark, writes bool) erro
 // repeat replays the output of a program that ended in an earlier run, and returns its status.
 func (c *carrier) repeat(ctx context.Context) (unix.WaitStatus, error) {
 	end, status := c.step.Record.End, unix.WaitStatus(*c.step.Record.Status)
-	if err := c.checkResults(); err != nil {
+	if err := c.space.CheckResults(); err != nil {
 		return status, err
 	}
 	if err := c.openStreams(ctx, &end, false); err != nil {
@@ -307,12 +293,12 @@ func (c *carrier) repeat(ctx context.Context) (unix.WaitStatus, error) {
 	if status == 0 { // restoring its output may have added a finding
 		status = c.verdict(status)
 	}
-	return status, errors.Join(c.streams.started(), c.streams.drain())
+	return status, errors.Join(c.streams.Started(), c.streams.Drain())
 }
 
 // begin starts the program, or restarts it from its newest image.
 func (c *carrier) begin(ctx context.Context) (err error) {
-	if err := c.step.suit(c.Cluster); err != nil {
+	if err := c.step.SetCluster(c.Cluster); err != nil {
 		return c.elsewhere(ctx, err)
 	}
 	if c.images, err = c.step.Images(); err != nil {
@@ -321,7 +307,7 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	if !c.Cluster {
 		_ = c.step.Keep(math.MaxInt) // what a killed run has half written takes the program's room; judge tries again
 	}
-	run := Run{Node: nodeName(), Began: time.Now()}
+	run := ledger.Run{Node: host.Name(), Began: time.Now()}
 	if late := c.step.Record.Late; late != nil && late.Whole {
 		err = c.passOn(ctx)
 	} else {
@@ -337,9 +323,9 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 	c.start = time.Now()
 	c.began = c.start
 	c.step.Record.Runs, c.step.Record.Unfit = append(c.step.Record.Runs, run), nil
-	err = errors.Join(c.streams.started(), c.step.Save())
-	if c.sayUnsaid(); c.step.begun {
-		c.observe(ctx, minCopyTime) // what the rollback has changed
+	err = errors.Join(c.streams.Started(), c.step.Save())
+	if c.guard.PrintNotes(); c.step.Begun {
+		c.guard.Observe(ctx, rerun.MinCopyTime) // what the rollback has changed
 	}
 	return err
 }
@@ -387,38 +373,38 @@ func (c *carrier) newest(ctx context.Context) (job.Epoch, error) {
 
 // startNew starts the program from the beginning; with afresh, on the files as they are.
 func (c *carrier) startNew(ctx context.Context, afresh bool) error {
-	earlier := Mark{Outputs: maps.Clone(c.step.Record.Start)} // empty in the first run
+	earlier := ledger.Mark{Outputs: maps.Clone(c.step.Record.Start)} // empty in the first run
 	if afresh {
 		clear(c.step.Record.ReaderLogs) // they keep the earlier output, which does not come again
 	}
 	if err := c.openStreams(ctx, nil, true); err != nil {
 		return err
 	}
-	c.resumeAppended(&earlier, afresh)
-	doubled := c.streams.doubled(&earlier, false)
+	c.report(c.streams.ResumeAppended(&earlier, afresh))
+	doubled := c.streams.Duplicates(&earlier, false)
 	if afresh {
 		c.Say(fmt.Sprintf("starting afresh, as %v", c.conflict)) // after the log was truncated
 	} else if err := c.rollBackToStart(ctx); err != nil {
-		c.streams.drop()
+		c.streams.Drop()
 		return err
 	}
 	err := c.checkStart(ctx, afresh)
 	if err != nil {
-		c.streams.drop()
+		c.streams.Drop()
 		return err
 	}
 	c.report(doubled)
 	if c.Cluster {
-		c.warnOfLocalDir()
-		err = empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
+		c.space.WarnOfLocalDir()
+		err = host.Empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {
 		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
-		if err = c.makeTemp(); err == nil {
+		if err = c.space.MakeTemp(); err == nil {
 			err = c.packStart()
 		}
 	}
 	if err == nil {
-		c.cover()
+		c.space.Cover()
 		c.configureSteps(ctx)
 		around := c.around(ctx)
 		around.Covered, around.Preflight = c.keepStart, c.Preflight
@@ -426,13 +412,13 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
 			around.StartDir = d
 		}
-		c.program, err = c.Engine.Start(ctx, c.Launch.Of(c.Program, c.step.number), around)
+		c.program, err = c.Engine.Start(ctx, c.Launch.Of(c.Program, c.step.Number), around)
 	}
 	if err != nil {
-		c.streams.drop()
+		c.streams.Drop()
 		ranBefore := c.Script != nil && len(c.step.Record.Runs) > 0
-		if further, perr := c.step.progress(); c.Cluster && (further || ranBefore) && perr == nil {
-			return c.elsewhere(ctx, errors.Join(err, c.step.Record.final())) // a node may have died meanwhile
+		if further, perr := c.step.Progress(); c.Cluster && (further || ranBefore) && perr == nil {
+			return c.elsewhere(ctx, errors.Join(err, c.step.Record.RemoveJournals())) // a node may have died meanwhile
 		}
 		return errors.Join(err, c.step.Forget(ctx))
 	}
@@ -447,12 +433,12 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	var notes []job.Note
 	var err error
 	around := c.around(ctx)
-	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.moved
-	around.Exact, around.OldPrograms = c.step.Record.exact(e), c.OldPrograms
-	c.resumeAppended(&mark, around.Exact)
-	doubled := c.streams.doubled(&mark, around.Exact)
+	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.space.Moved
+	around.Exact, around.OldPrograms = c.step.Record.Exact(e), c.OldPrograms
+	c.report(c.streams.ResumeAppended(&mark, around.Exact))
+	doubled := c.streams.Duplicates(&mark, around.Exact)
 	if c.program, notes, err = c.Engine.Restart(ctx, c.images, e, around); err != nil {
-		c.streams.drop()
+		c.streams.Drop()
 		if err = c.notRestarted(e, err); errors.Is(err, job.ErrConflict) {
 			return err
 		}
@@ -461,26 +447,22 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	}
 	c.earlier = mark.Ran
 	again := ""
-	if c.streams.replays {
+	if c.streams.Replays {
 		again = "; the reader of its pipe gets all output again"
 	}
 	c.tell("run %d, on %s: goes on from checkpoint %d, taken on %s after %s (%s)%s",
-		len(c.step.Record.Runs)+1, nodeName(), e, mark.Node, short(mark.Ran), job.SizeText(mark.Bytes), again)
+		len(c.step.Record.Runs)+1, host.Name(), e, mark.Node, short(mark.Ran), job.SizeText(mark.Bytes), again)
 	c.report(doubled)
 	c.report(notes)
 	return nil
 }
 
-// exact reports whether the program has not run since an epoch.
-func (r *Record) exact(e job.Epoch) bool {
-	return r.Marks[e].Last && !slices.ContainsFunc(r.Runs, func(run Run) bool { return run.From >= e })
-}
-
 func (c *carrier) around(ctx context.Context) Around {
+	stdio, inherited := c.streams.ForProgram()
 	return Around{
-		Stdio: c.streams.program, Inherited: c.streams.inherited.program, Covers: c.covers, Script: c.Script != nil,
+		Stdio: stdio, Inherited: inherited, Covers: c.covers, Script: c.Script != nil,
 		Files: c.step.Record.Files, Temp: c.step.Record.Temp, Scratch: c.step.Record.Scratch.Scope, Step: c.step.Dir, OnConflict: c.OnConflict,
-		Polled: polledLimit(ctx, c.System, c.Say),
+		Polled: system.PolledLimit(ctx, c.System, c.Say),
 	}
 }
 
@@ -492,7 +474,7 @@ const mostNodes = 5
 func (c *carrier) elsewhere(ctx context.Context, err error) error {
 	r := &c.step.Record
 	several := c.Cluster || r.Cluster
-	if !several && !errors.Is(err, image.ErrMismatch) || ctx.Err() != nil || c.step.ledger.job.ID == "" || len(r.Unfit) == mostNodes {
+	if !several && !errors.Is(err, image.ErrMismatch) || ctx.Err() != nil || c.step.Ledger.Job.ID == "" || len(r.Unfit) == mostNodes {
 		return err
 	}
 	if several { // it may be that another program has the nodes, which would end with this run
@@ -500,7 +482,7 @@ func (c *carrier) elsewhere(ctx context.Context, err error) error {
 			return errors.Join(err, oerr)
 		}
 	}
-	r.Unfit = append(r.Unfit, nodeName())
+	r.Unfit = append(r.Unfit, host.Name())
 	if serr := errors.Join(c.step.Save(), c.exit(ctx)); serr != nil {
 		return errors.Join(err, serr)
 	}
@@ -508,15 +490,7 @@ func (c *carrier) elsewhere(ctx context.Context, err error) error {
 		return errors.Join(err, rerr)
 	}
 	c.Say("tried again in another run: " + err.Error())
-	return ErrSaved
-}
-
-func nodeName() string {
-	name, err := os.Hostname()
-	if err != nil {
-		return "?"
-	}
-	return name
+	return system.ErrSaved
 }
 
 // short is a time for people, in two units at most.
@@ -528,4 +502,8 @@ func short(d time.Duration) string {
 		return fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second)
 	}
 	return fmt.Sprintf("%.1fs", d.Seconds())
+}
+
+func (cfg *Config) workspace() *workspace.Space {
+	return &workspace.Space{Program: &cfg.Program, Scope: &cfg.Scope, Dir: cfg.Dir, Cluster: cfg.Cluster, Script: cfg.Script != nil, Say: cfg.Say}
 }

@@ -12,6 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
@@ -21,9 +25,9 @@ import (
 type site struct {
 	began    time.Time
 	mu       sync.Mutex
-	outlook  Outlook // Left at the begin
-	silent   bool    // does not answer
-	refuses  bool    // to run jobs again
+	outlook  system.Outlook // Left at the begin
+	silent   bool           // does not answer
+	refuses  bool           // to run jobs again
 	requeues int
 }
 
@@ -38,11 +42,11 @@ func (s *site) set(do func()) {
 	do()
 }
 
-func (s *site) answer() (Outlook, error) {
+func (s *site) answer() (system.Outlook, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.silent {
-		return Outlook{}, errSilent
+		return system.Outlook{}, errSilent
 	}
 	o := s.outlook
 	o.Left -= time.Since(s.began)
@@ -51,14 +55,14 @@ func (s *site) answer() (Outlook, error) {
 
 func (s *site) Home() string { return "" }
 
-func (s *site) Job(context.Context) (Job, error) {
+func (s *site) Job(context.Context) (system.Job, error) {
 	_, err := s.answer()
-	return Job{ID: "7", Run: "1"}, err
+	return system.Job{ID: "7", Run: "1"}, err
 }
-func (s *site) Prepare(context.Context) error            { return nil }
-func (s *site) Outlook(context.Context) (Outlook, error) { return s.answer() }
-func (s *site) Warns(unix.Signal) bool                   { return false }
-func (s *site) Over(context.Context, string) bool        { return false }
+func (s *site) Prepare(context.Context) error                   { return nil }
+func (s *site) Outlook(context.Context) (system.Outlook, error) { return s.answer() }
+func (s *site) Warns(unix.Signal) bool                          { return false }
+func (s *site) Over(context.Context, string) bool               { return false }
 
 func (s *site) Requeue(context.Context, bool) error {
 	s.mu.Lock()
@@ -66,14 +70,14 @@ func (s *site) Requeue(context.Context, bool) error {
 	if s.silent {
 		return errSilent
 	}
-	if s.outlook.Fate == Cancelled {
-		return errCancelled
+	if s.outlook.Fate == system.Cancelled {
+		return system.ErrCancelled
 	}
 	if s.refuses {
 		return errRefused
 	}
 	s.requeues++
-	s.outlook.Fate = Returning
+	s.outlook.Fate = system.Returning
 	return nil
 }
 
@@ -111,7 +115,7 @@ func (a *actor) Checkpoint(ctx context.Context, images *image.JobDir, last bool,
 		err = os.MkdirAll(filepath.Join(images.Path(), fmt.Sprint(e), "pod0"), 0o700)
 	}
 	if err == nil {
-		err = images.MarkCommitted(image.Commit{Job: ImageJob, Epoch: e, Pods: pods, SetDigest: image.SetDigest(pods)})
+		err = images.MarkCommitted(image.Commit{Job: ledger.ImageJob, Epoch: e, Pods: pods, SetDigest: image.SetDigest(pods)})
 	}
 	if last && a.slow {
 		<-ctx.Done()
@@ -155,7 +159,7 @@ func (a *actor) Close() error { return nil }
 // checkpoint by then, but where the case says otherwise.
 func TestEnds(t *testing.T) {
 	const exit3 = unix.WaitStatus(3 << 8)
-	running := Outlook{Left: 10 * time.Hour, Grace: 30 * time.Second}
+	running := system.Outlook{Left: 10 * time.Hour, Grace: 30 * time.Second}
 	for _, c := range []struct {
 		name     string
 		handles  bool
@@ -164,68 +168,68 @@ func TestEnds(t *testing.T) {
 		status   unix.WaitStatus
 		err      error // nil for the program's own end
 		requeues int
-		left     State // of the program, for another run; "" when nothing is left
+		left     ledger.State // of the program, for another run; "" when nothing is left
 	}{
-		{name: "its own end", play: func(_ *site, a *actor, _ chan<- os.Signal) { a.end <- exit3 }, status: exit3, left: StateEnded},
-		{name: "time limit", play: func(*site, *actor, chan<- os.Signal) {}, err: ErrSaved, requeues: 1, left: StateWaits},
+		{name: "its own end", play: func(_ *site, a *actor, _ chan<- os.Signal) { a.end <- exit3 }, status: exit3, left: ledger.StateEnded},
+		{name: "time limit", play: func(*site, *actor, chan<- os.Signal) {}, err: system.ErrSaved, requeues: 1, left: ledger.StateWaits},
 		{name: "preempted", play: func(s *site, _ *actor, signals chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate, s.outlook.Left = Ending, 0 })
+			s.set(func() { s.outlook.Fate, s.outlook.Left = system.Ending, 0 })
 			signals <- unix.SIGTERM
-		}, err: ErrSaved, requeues: 1, left: StateWaits},
+		}, err: system.ErrSaved, requeues: 1, left: ledger.StateWaits},
 		{name: "preempted, and nobody answers", handles: true, play: func(s *site, _ *actor, signals chan<- os.Signal) {
 			s.set(func() { s.silent = true })
 			signals <- unix.SIGTERM
 			time.Sleep(5 * time.Minute)
 			s.set(func() { s.silent = false })
-		}, err: ErrSaved, requeues: 1, left: StateWaits},
+		}, err: system.ErrSaved, requeues: 1, left: ledger.StateWaits},
 		{name: "ends while nobody answers", play: func(s *site, a *actor, _ chan<- os.Signal) {
 			s.set(func() { s.silent = true })
 			a.end <- exit3
 			time.Sleep(time.Minute)
 			s.set(func() { s.silent = false })
-		}, status: exit3, left: StateEnded},
+		}, status: exit3, left: ledger.StateEnded},
 		{name: "comes to its end after the warning", fresh: true, play: func(s *site, a *actor, signals chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate, s.outlook.Left = Ending, time.Minute })
+			s.set(func() { s.outlook.Fate, s.outlook.Left = system.Ending, time.Minute })
 			signals <- unix.SIGTERM
 			time.Sleep(time.Second)
 			a.end <- exit3
-		}, err: ErrSaved, requeues: 1, left: StateEnded},
+		}, err: system.ErrSaved, requeues: 1, left: ledger.StateEnded},
 		{name: "cancelled", play: func(s *site, _ *actor, signals chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate = Cancelled })
+			s.set(func() { s.outlook.Fate = system.Cancelled })
 			signals <- unix.SIGTERM
 		}, status: unix.WaitStatus(unix.SIGTERM)},
 		{name: "cancelled during its last checkpoint", play: func(s *site, a *actor, signals chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate, s.outlook.Left, a.slow = Ending, time.Since(s.began)+reserve, true })
+			s.set(func() { s.outlook.Fate, s.outlook.Left, a.slow = system.Ending, time.Since(s.began)+reserve, true })
 			signals <- unix.SIGTERM
 			time.Sleep(time.Second)
-			s.set(func() { s.outlook.Fate = Cancelled })
+			s.set(func() { s.outlook.Fate = system.Cancelled })
 			signals <- unix.SIGTERM
 		}, status: unix.WaitStatus(unix.SIGTERM)},
 		{name: "cancelled once it is stored", play: func(s *site, _ *actor, signals chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate, s.outlook.Left, s.refuses = Ending, 0, true })
+			s.set(func() { s.outlook.Fate, s.outlook.Left, s.refuses = system.Ending, 0, true })
 			signals <- unix.SIGTERM
 			time.Sleep(time.Minute)
-			s.set(func() { s.outlook.Fate, s.refuses = Cancelled, false })
+			s.set(func() { s.outlook.Fate, s.refuses = system.Cancelled, false })
 		}, status: unix.WaitStatus(unix.SIGTERM)},
 		{name: "this program alone is ended", play: func(_ *site, _ *actor, signals chan<- os.Signal) {
 			signals <- unix.SIGTERM
-		}, status: unix.WaitStatus(unix.SIGTERM), left: StateWaits},
+		}, status: unix.WaitStatus(unix.SIGTERM), left: ledger.StateWaits},
 		{name: "killed for lack of memory", play: func(_ *site, a *actor, _ chan<- os.Signal) {
 			a.end <- unix.WaitStatus(unix.SIGKILL)
-		}, status: unix.WaitStatus(unix.SIGKILL), left: StateWaits},
+		}, status: unix.WaitStatus(unix.SIGKILL), left: ledger.StateWaits},
 		{name: "its nodes are lost", play: func(_ *site, a *actor, _ chan<- os.Signal) {
 			a.end <- nodesLost
-		}, err: ErrSaved, requeues: 1, left: StateWaits},
+		}, err: system.ErrSaved, requeues: 1, left: ledger.StateWaits},
 		{name: "killed with its run before it is stored", fresh: true, play: func(s *site, a *actor, _ chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate, s.outlook.Left = Ending, 0 })
+			s.set(func() { s.outlook.Fate, s.outlook.Left = system.Ending, 0 })
 			a.end <- unix.WaitStatus(unix.SIGKILL)
-		}, err: errEarly, left: StateWaits},
+		}, err: errEarly, left: ledger.StateWaits},
 		{name: "the script ends it", play: func(_ *site, _ *actor, signals chan<- os.Signal) {
-			signals <- Passed(unix.SIGTERM)
-		}, status: unix.WaitStatus(unix.SIGTERM), left: StateEnded},
+			signals <- rerun.Passed(unix.SIGTERM)
+		}, status: unix.WaitStatus(unix.SIGTERM), left: ledger.StateEnded},
 		{name: "it handles what ends it alone", handles: true, play: func(_ *site, _ *actor, signals chan<- os.Signal) {
 			signals <- unix.SIGTERM
-		}, left: StateEnded},
+		}, left: ledger.StateEnded},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, temp := t.TempDir(), t.TempDir()
@@ -252,14 +256,14 @@ func TestEnds(t *testing.T) {
 				var said []string
 				status, err := Carry(t.Context(), Config{
 					System: s, Engine: a, Dir: filepath.Join(dir, "lam"), Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + temp}},
-					Stdio: Stdio{null, out, out}, Interval: 10 * time.Minute, Signals: signals, Say: func(text string) { said = append(said, text) },
+					Stdio: streams.Stdio{null, out, out}, Interval: 10 * time.Minute, Signals: signals, Say: func(text string) { said = append(said, text) },
 				})
 				played.Wait()
 				if status != c.status || !errors.Is(err, c.err) || c.err == nil && err != nil || s.requeues != c.requeues {
 					t.Errorf("%#x %v, requeued %d times; want %#x %v %d", status, err, s.requeues, c.status, c.err, c.requeues)
 				}
-				left := State("")
-				steps, err := List(filepath.Join(dir, "lam"))
+				left := ledger.State("")
+				steps, err := ledger.List(filepath.Join(dir, "lam"))
 				if len(steps) > 0 {
 					left = steps[0].State
 				}

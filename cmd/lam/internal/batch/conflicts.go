@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 )
 
 // resumable reports whether the program resumes from epoch e, before any file or output is touched. If
@@ -22,9 +20,9 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
 	if r.Marks[e].Temp && r.Temp != "" {
-		err := c.placeTemp()
+		err := c.space.PlaceTemp()
 		if err == nil {
-			err = c.replaceMissing()
+			err = c.space.ReplaceMissing()
 		}
 		if err != nil {
 			return false, fmt.Errorf("a place for temporary files: %w", err)
@@ -32,12 +30,12 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	}
 	inputs, err := c.inputConflicts(ctx, e)
 	if errors.As(err, new(*helper.MissingError)) { // the batch system may have emptied the log for this run
-		return false, errors.Join(c.notRestarted(e, Refusal{err}), c.restoreOutput(ctx))
+		return false, errors.Join(c.notRestarted(e, ledger.Refusal{Err: err}), c.restoreOutput(ctx))
 	}
 	if errors.Is(err, image.ErrMismatch) {
 		return false, c.elsewhere(ctx, c.notRestarted(e, err))
 	}
-	err = undo.Check(r.Files, e, c.OnConflict, append(inputs, c.spoiled...)...)
+	err = undo.Check(r.Files, e, c.OnConflict, append(inputs, c.guard.Conflicts()...)...)
 	switch {
 	case !errors.Is(err, job.ErrConflict):
 		return true, nil // the rollback checks again, and reports a journal that cannot be read
@@ -52,13 +50,8 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 // says how another job finds the checkpoint.
 func (c *carrier) notRestarted(e job.Epoch, err error) error {
 	hint := ""
-	if j := &c.step.ledger.job; j.ID != "" && (errors.Is(err, job.ErrConflict) || errors.As(err, &Refusal{})) {
-		hint = j.goOn()
+	if j := &c.step.Ledger.Job; j.ID != "" && (errors.Is(err, job.ErrConflict) || errors.As(err, &ledger.Refusal{})) {
+		hint = j.ResumeHint()
 	}
 	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", e, c.step.Dir, hint, err)
-}
-
-// setAside lists what the rollbacks of the program have set aside.
-func (r *Record) setAside() ([]aside.Item, error) {
-	return aside.ListAll(slices.Concat(r.Aside, journal.AsideDirs(r.Files)))
 }

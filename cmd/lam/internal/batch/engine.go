@@ -3,12 +3,12 @@ package batch
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/scratchdir"
@@ -16,28 +16,13 @@ import (
 	"github.com/lampause/lampause/journal"
 )
 
-// Stdio are the standard streams of a program.
-type Stdio [3]*os.File
-
-// Again returns duplicates of the descriptors.
-func (s Stdio) Again() (own Stdio, err error) {
-	for i, f := range s {
-		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
-		if err != nil {
-			return own, fmt.Errorf("standard streams: %w", err)
-		}
-		own[i] = os.NewFile(uintptr(fd), f.Name()) //nolint:gosec // a descriptor
-	}
-	return own, nil
-}
-
 // Mount shows the file Source in the place of Target.
 type Mount struct{ Source, Target string }
 
 // Around is the environment that a program runs in.
 type Around struct {
-	Stdio     Stdio
-	Inherited Inherited
+	Stdio     streams.Stdio
+	Inherited streams.Inherited
 	// Covers are mounted in the program's namespaces, on every node that has their targets.
 	Covers []Mount
 	// Script says that the program is a batch script, whose traps have to run when the job is cancelled.
@@ -53,7 +38,7 @@ type Around struct {
 	// Scratch says which other files on this node belong to the images. Unused with Config.Cluster.
 	Scratch scratchdir.Scope
 	// Moved are the directories of Temp and Scratch that a restart cannot have at their old paths.
-	Moved MovedDirs
+	Moved workspace.MovedDirs
 	// Outside is the value that Hooks.Outside got at the epoch of a restart.
 	Outside []undo.OutsideFile
 	// Step is the directory of what is stored of the program.
@@ -134,4 +119,12 @@ type Saved struct {
 	Files journal.Config // those that are, if the engine chose them; else those of Around
 
 	Rebuilt bool // the trial restore has succeeded
+}
+
+// Scratcher is a Program that knows its node-local files.
+type Scratcher interface {
+	// UnsavedScratch estimates how many bytes of them have changed since the last checkpoint.
+	UnsavedScratch(ctx context.Context) (int64, error)
+	// CreatedScratch lists those that it has created or written, outside of Around.Temp.
+	CreatedScratch(ctx context.Context) ([]string, error)
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // signalSpread is how much later than its children lam may get a signal that is sent to all processes.
@@ -27,7 +30,7 @@ func (c *carrier) interruptible(ctx context.Context, do func(context.Context) er
 			if err == nil || ctx.Err() != nil {
 				return told, err
 			}
-			if !c.unrestored || errors.Is(err, ErrSaved) {
+			if !c.unrestored || errors.Is(err, system.ErrSaved) {
 				return nil, err
 			}
 			late = time.After(signalSpread) // a signal may have killed the processes that were being restored
@@ -62,25 +65,25 @@ func (c *carrier) unready(ctx context.Context, told os.Signal, err error) (unix.
 	}
 	no := number(told)
 	o, oerr := c.System.Outlook(ctx)
-	over := oerr != nil || o.Fate == Ending || o.Fate == Returning || c.System.Warns(no)
+	over := oerr != nil || o.Fate == system.Ending || o.Fate == system.Returning || c.System.Warns(no)
 	if !over || !ends(no) {
 		return unix.WaitStatus(no), nil
 	}
 	saved, err := c.resumesLater(ctx)
 	if err == nil && saved {
-		err = ErrSaved
+		err = system.ErrSaved
 	}
 	return unix.WaitStatus(no), err
 }
 
 // resumesLater reports whether a checkpoint waits for the next run, and requests that run.
 func (c *carrier) resumesLater(ctx context.Context) (bool, error) {
-	if c.step == nil || c.step.ledger.job.ID != "" {
-		return Rescue(ctx, c.System, c.Dir, false)
+	if c.step == nil || c.step.Ledger.Job.ID != "" {
+		return ledger.Rescue(ctx, c.System, c.Dir, false)
 	}
 	epochs, err := c.step.Newest() // outside of a job, other programs in the directory are unrelated
 	if len(epochs) > 0 {
-		c.tell("stopped while restoring checkpoint %d: %v", epochs[0], errNoJob)
+		c.tell("stopped while restoring checkpoint %d: %v", epochs[0], system.ErrNoJob)
 	}
 	return len(epochs) > 0, err
 }

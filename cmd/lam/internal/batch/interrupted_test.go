@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/check/formattest"
@@ -16,13 +18,13 @@ import (
 )
 
 // endless is the call of a program that never ends by itself.
-func endless(t *testing.T, s System, dir string) Config {
+func endless(t *testing.T, s system.System, dir string) Config {
 	t.Helper()
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	formattest.Must(t, err)
 	t.Cleanup(func() { null.Close() })
 	return Config{
-		System: s, Engine: &actor{end: make(chan unix.WaitStatus, 2)}, Dir: dir + "/lam", Stdio: Stdio{null, null, null},
+		System: s, Engine: &actor{end: make(chan unix.WaitStatus, 2)}, Dir: dir + "/lam", Stdio: streams.Stdio{null, null, null},
 		Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + dir}}, Interval: time.Hour, Say: func(text string) { t.Log(text) },
 	}
 }
@@ -43,20 +45,31 @@ func (e terminated) Restart(ctx context.Context, _ *image.JobDir, _ job.Epoch, _
 	return nil, nil, ctx.Err()
 }
 
+// namedRun is a run in a session of its own.
+type namedRun struct {
+	system.System
+	name string
+}
+
+func (r namedRun) Job(ctx context.Context) (system.Job, error) {
+	j, err := r.System.Job(ctx)
+	j.Run = r.name
+	return j, err
+}
+
 func TestSIGTERMDuringRestart(t *testing.T) {
 	for name, env := range map[string]map[string]string{"no job": nil, "no requeue command": {"PBS_JOBID": "7"}} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			faketime.Test(t, func(t *testing.T) {
 				for _, run := range []string{"first", "interrupted", "killed", "resumed"} {
-					cfg := endless(t, &described{
-						s:      Settings{TimeLeft: "60", Signals: []unix.Signal{unix.SIGTERM}},
-						getenv: func(key string) string { return env[key] }, session: run, began: time.Now(),
-					}, dir)
+					s, err := system.Detect(t.Context(), system.Settings{TimeLeft: "60"}, func(key string) string { return env[key] })
+					formattest.Must(t, err)
+					cfg := endless(t, namedRun{s, run}, dir)
 					if signals := make(chan os.Signal); run == "interrupted" || run == "killed" {
 						cfg.Engine, cfg.Signals = terminated{cfg.Engine, signals, run == "killed"}, signals
 					}
-					if status, err := Carry(t.Context(), cfg); !errors.Is(err, ErrSaved) {
+					if status, err := Carry(t.Context(), cfg); !errors.Is(err, system.ErrSaved) {
 						t.Fatalf("%s run: status %d, %v", run, status, err)
 					}
 				}
@@ -68,22 +81,22 @@ func TestSIGTERMDuringRestart(t *testing.T) {
 // slowSite takes nearly askLimit for each answer.
 type slowSite struct{ site }
 
-func (s *slowSite) Outlook(ctx context.Context) (Outlook, error) {
-	time.Sleep(askLimit - time.Second)
+func (s *slowSite) Outlook(ctx context.Context) (system.Outlook, error) {
+	time.Sleep(system.AskLimit - time.Second)
 	return s.site.Outlook(ctx)
 }
 
 func (s *slowSite) Requeue(ctx context.Context, elsewhere bool) error {
-	time.Sleep(requeueCalls * (askLimit - time.Second))
+	time.Sleep(requeueCalls * (system.AskLimit - time.Second))
 	return s.site.Requeue(ctx, elsewhere)
 }
 
 func TestSlowBatchSystemRequeuesInTime(t *testing.T) {
 	dir := t.TempDir()
 	faketime.Test(t, func(t *testing.T) {
-		s := &slowSite{site{began: time.Now(), outlook: Outlook{Left: time.Hour}}}
+		s := &slowSite{site{began: time.Now(), outlook: system.Outlook{Left: time.Hour}}}
 		_, err := Carry(t.Context(), endless(t, s, dir))
-		if left := time.Hour - time.Since(s.began); !errors.Is(err, ErrSaved) || s.requeues != 1 || left <= 0 || left > time.Minute {
+		if left := time.Hour - time.Since(s.began); !errors.Is(err, system.ErrSaved) || s.requeues != 1 || left <= 0 || left > time.Minute {
 			t.Errorf("%v: %d requeues, %v before the limit", err, s.requeues, left)
 		}
 	})

@@ -26,5 +26,5 @@ func (PreflightError) ExitCode() int { return job.ExitUsage }
 
 // failPreflight ends the program and removes what is stored of it. The job is not requeued.
 func (c *carrier) failPreflight(ctx context.Context, cause error) error {
-	return errors.Join(cause, c.program.Close(), c.streams.drain(), c.step.Forget(ctx))
+	return errors.Join(cause, c.program.Close(), c.streams.Drain(), c.step.Forget(ctx))
 }

@@ -1,31 +1,14 @@
 package batch
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
 )
-
-// Output that was appended after the checkpoint stays, so the job does not end with 0.
-func TestAppendedOutputIsAFinding(t *testing.T) {
-	for added, want := range map[string]int{"": 0, "lam: a message\n": 0, "lam: a message\nstep 2\n": job.ExitInternal} {
-		path := filepath.Join(t.TempDir(), "out")
-		err := os.WriteFile(path, []byte("step 1\n"+added), 0o600)
-		f, err2 := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
-		if err := errors.Join(err, err2); err != nil {
-			t.Fatal(err)
-		}
-		s := streams{files: []file{{File: f, path: path, appends: true, number: 1}}}
-		notes := s.doubled(&Mark{Outputs: map[string]int64{path: 7}}, false)
-		if got := job.Verdict(0, job.FilesUndo, notes); f.Close() != nil || got != want {
-			t.Errorf("%q: exit status %d, want %d", added, got, want)
-		}
-	}
-}
 
 // A run ends before its first checkpoint, and has appended to a file, alone or not.
 func TestAppendedOutputWithoutACheckpoint(t *testing.T) {
@@ -42,7 +25,7 @@ func TestAppendedOutputWithoutACheckpoint(t *testing.T) {
 		first := start()
 		say(t, j.out, "step 1\n")
 		j.appendAsOther(added)
-		first.streams.drop()
+		first.streams.Drop()
 		j.run(os.O_APPEND, first)
 		if got := start().verdict(0).ExitStatus(); got != want {
 			t.Errorf("%q: exit status %d, want %d", added, got, want)
@@ -59,17 +42,9 @@ func TestRepeatedStandardErrorIsAFinding(t *testing.T) {
 	j.mark(b, "a2\n")
 	j.run(os.O_APPEND, a, b)
 	a = j.claim("a")
-	a.Stdio[1], a.step.Record.Marks = a.Stdio[0], map[job.Epoch]Mark{1: *at}
+	a.Stdio[1], a.step.Record.Marks = a.Stdio[0], map[job.Epoch]ledger.Mark{1: *at}
 	formattest.Must(t, a.restart(t.Context(), 1))
 	if got := a.verdict(0).ExitStatus(); got != job.ExitInternal {
 		t.Errorf("exit status %d", got)
-	}
-}
-
-// After most recoveries a launcher's complaints are all that is outstanding, so this is no finding.
-func TestReplayOfStandardErrorIsReported(t *testing.T) {
-	notes := new(streams).doubled(&Mark{RepeatsStderr: true}, true)
-	if len(notes) != 1 || job.Verdict(0, job.FilesUndo, notes) != 0 {
-		t.Errorf("%v", notes)
 	}
 }

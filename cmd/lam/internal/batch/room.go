@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -43,7 +44,7 @@ func (w *roomWatch) stop() {
 
 // afterRefusal starts to watch for a cluster that has found no room. Unlike at its restart, the newest epoch is known to be
 // sound then: the cluster has removed any that it had to go back behind.
-func (w *roomWatch) afterRefusal(images *image.JobDir, s *Step) {
+func (w *roomWatch) afterRefusal(images *image.JobDir, s *ledger.Step) {
 	if newest, _ := s.Newest(); len(newest) > 1 { // else nothing can go
 		w.start(images, newest[0], s.Record.Marks[newest[0]].Bytes)
 	}

@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
@@ -15,7 +17,7 @@ import (
 // TestShortLimit: a run that is shorter than the margin still computes.
 func TestShortLimit(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := &carrier{rules: Rules{Leader: 1}, start: time.Now()}
+		c := &carrier{rules: system.Rules{Leader: 1}, start: time.Now()}
 		if wait, last := c.schedule(pace{interval: time.Hour, left: 10 * time.Second}); wait != 5*time.Second || !last {
 			t.Errorf("checkpoint after %v, last: %v", wait, last)
 		}
@@ -31,13 +33,14 @@ func TestExitBeforeLimit(t *testing.T) {
 	defer null.Close()
 	dir, temp := t.TempDir(), t.TempDir()
 	faketime.Test(t, func(t *testing.T) {
-		s := &site{began: time.Now(), outlook: Outlook{Left: time.Hour}}
-		c := &carrier{rules: Rules{Leader: 1}, Config: Config{
+		s := &site{began: time.Now(), outlook: system.Outlook{Left: time.Hour}}
+		c := &carrier{rules: system.Rules{Leader: 1}, Config: Config{
 			System: s, Engine: &actor{slow: true, end: make(chan unix.WaitStatus)}, Dir: dir, Interval: time.Hour,
-			Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + temp}}, Stdio: Stdio{null, null, null}, Say: func(text string) { t.Log(text) },
+			Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + temp}}, Stdio: streams.Stdio{null, null, null}, Say: func(text string) { t.Log(text) },
 		}}
+		c.space = c.workspace()
 		_, err := c.carry(t.Context())
-		if took := time.Since(s.began); !errors.Is(err, ErrSaved) || s.requeues != 1 || took >= time.Hour || took < time.Hour-time.Minute {
+		if took := time.Since(s.began); !errors.Is(err, system.ErrSaved) || s.requeues != 1 || took >= time.Hour || took < time.Hour-time.Minute {
 			t.Fatalf("%v after %v, with %d requeues", err, took, s.requeues)
 		}
 		if err := c.step.Close(); err != nil {

@@ -1,6 +1,10 @@
 package batch
 
-import "time"
+import (
+	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+)
 
 // pace holds what decides when the next checkpoint begins.
 type pace struct {
@@ -33,7 +37,7 @@ const (
 
 // passed subtracts d from the time left in the run, if that is known.
 func (p *pace) passed(d time.Duration) {
-	if p.left != Unlimited {
+	if p.left != system.Unlimited {
 		p.left = max(0, p.left-d)
 	}
 }
@@ -55,8 +59,8 @@ func (p pace) margin() time.Duration {
 // one of the run. It is pure.
 func (p pace) next() (wait time.Duration, last bool) {
 	end := p.left - p.margin()
-	if p.left == Unlimited {
-		end = Unlimited
+	if p.left == system.Unlimited {
+		end = system.Unlimited
 	}
 	interval := max(p.interval, most*p.took)
 	if p.took == 0 {
@@ -82,5 +86,5 @@ func (p pace) again() time.Duration {
 	if p.fails == 0 {
 		return 0
 	}
-	return max(0, tryAgain-p.since)
+	return max(0, system.TryAgain-p.since)
 }

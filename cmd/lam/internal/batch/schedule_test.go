@@ -3,6 +3,8 @@ package batch
 import (
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // TestNext goes through runs: when the next checkpoint begins, and whether it is the
@@ -15,9 +17,9 @@ func TestNext(t *testing.T) {
 		wait time.Duration
 		last bool
 	}{
-		{"no limit, the first tells how long one takes", pace{interval: 10 * m, left: Unlimited}, m, false},
-		{"no limit", pace{interval: 10 * m, left: Unlimited, since: 4 * m, took: s}, 6 * m, false},
-		{"short interval", pace{interval: 5 * s, left: Unlimited}, 5 * s, false},
+		{"no limit, the first tells how long one takes", pace{interval: 10 * m, left: system.Unlimited}, m, false},
+		{"no limit", pace{interval: 10 * m, left: system.Unlimited, since: 4 * m, took: s}, 6 * m, false},
+		{"short interval", pace{interval: 5 * s, left: system.Unlimited}, 5 * s, false},
 		{"a day, first", pace{interval: 10 * m, left: 24 * h}, m, false},
 		{"a day, later", pace{interval: 10 * m, left: 20 * h, since: 10 * m, took: 20 * s}, 0, false},
 		{"slow storage: one part in twenty", pace{interval: 10 * m, left: 20 * h, since: 10 * m, took: 5 * m}, 90 * m, false},

@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	slurmsite "github.com/lampause/lampause/cmd/lam/internal/step/site"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // Script is a program that is a batch script.
@@ -33,12 +32,10 @@ type Script interface {
 	Boundaries() <-chan struct{}
 }
 
-func (s *Step) scriptDir() string { return filepath.Join(s.Dir, "files") }
-
 // requeuedItself reports whether the program is a script that wants to start again from its first line, on
 // its files as they are.
 func (c *carrier) requeuedItself() bool {
-	return c.Script != nil && c.Script.Requeued(c.step.scriptDir())
+	return c.Script != nil && c.Script.Requeued(c.step.ScriptDir())
 }
 
 // installScript prepares this run of a Script.
@@ -47,18 +44,19 @@ func (c *carrier) installScript(ctx context.Context) (err error) {
 		return nil
 	}
 	if c.requeuedItself() { // and was killed before it ended
-		if err := errors.Join(c.step.Forget(ctx), removeAll(c.step.scriptDir()), c.step.Close()); err != nil {
+		if err := errors.Join(c.step.Forget(ctx), host.RemoveAll(c.step.ScriptDir()), c.step.Close()); err != nil {
 			return err
 		}
-		if c.step, err = c.find(ctx); err != nil {
+		if c.step, err = c.find(ctx, c.space); err != nil {
 			return err
 		}
+		c.space.Step = c.step
 	}
 	epochs, err := c.step.Newest()
 	if err != nil {
 		return err
 	}
-	c.Program.Argv, c.covers, err = c.Script.Install(c.step.scriptDir(), len(epochs) > 0)
+	c.Program.Argv, c.covers, err = c.Script.Install(c.step.ScriptDir(), len(epochs) > 0)
 	c.watched.boundaries = c.Script.Boundaries()
 	if err != nil && len(c.step.Record.Runs) == 0 {
 		err = errors.Join(err, c.step.Forget(ctx))
@@ -68,23 +66,11 @@ func (c *carrier) installScript(ctx context.Context) (err error) {
 
 // configureSteps adds the variables that the srun of a Script needs.
 func (c *carrier) configureSteps(ctx context.Context) {
-	slurm, ok := c.System.(*Slurm)
+	slurm, ok := c.System.(*system.Slurm)
 	if c.Script == nil || !ok {
 		return
 	}
 	c.Program.Env = append(slices.Concat(c.Program.Env, c.Script.StepVariables(c.step.Record.Temp)), slurm.SiteVariable(ctx, c.Say))
-}
-
-// SiteVariable returns the site's settings for the srun stand-in, as NAME=VALUE.
-func (s *Slurm) SiteVariable(ctx context.Context, say func(string)) string {
-	config, err := s.Config(ctx)
-	for begin := time.Now(); err != nil && time.Since(begin) < patience && wait.Sleep(ctx, tryAgain); {
-		config, err = s.Config(ctx)
-	}
-	if err != nil {
-		say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
-	}
-	return slurmsite.Variable(config)
 }
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.

@@ -8,20 +8,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // errTerminated says that the batch system has sent SIGTERM to every process. A script then runs its traps, or
 // goes on after a killed command, and must not be resumed from there.
 var errTerminated = errors.New("the batch system has signalled all processes of the script")
-
-// forSteps is a signal that was sent to the steps of a job, and not to its script.
-type forSteps unix.Signal
-
-// Signal implements os.Signal.
-func (forSteps) Signal() {}
-
-// String implements os.Signal.
-func (s forSteps) String() string { return unix.Signal(s).String() }
 
 // scriptSignals is what a carrier needs to tell the signals of a Script apart.
 type scriptSignals struct {
@@ -33,7 +26,7 @@ type scriptSignals struct {
 
 // watchSignals starts the processes of scriptSignals, if the program is a Script or Rules apply.
 func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
-	if c.Script == nil && !c.rules.apply() {
+	if c.Script == nil && !c.rules.Apply() {
 		return func() {}, nil
 	}
 	if c.watched.canary, err = startCanary(ctx, c.endsRun); err != nil {
@@ -44,8 +37,8 @@ func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
 	c.watched.queue = make(chan os.Signal, 16)
 	go func() {
 		defer close(done)
-		if slurm, ok := c.System.(*Slurm); ok {
-			slurm.relayStepSignals(ctx, c.watched.queue)
+		if slurm, ok := c.System.(*system.Slurm); ok {
+			slurm.RelayStepSignals(ctx, c.watched.queue)
 		}
 	}()
 	return func() {
@@ -68,13 +61,13 @@ func (c *carrier) heardByScript(ctx context.Context, sig os.Signal) error {
 	if c.System.Warns(s) || err != nil && ends(s) {
 		c.ending()
 	}
-	_, toSteps := sig.(forSteps)
+	_, toSteps := sig.(system.ForSteps)
 	switch {
-	case c.outlook.Fate == Cancelled, c.outlook.Fate != Running && c.requeuedItself():
-		return errCancelled
+	case c.outlook.Fate == system.Cancelled, c.outlook.Fate != system.Running && c.requeuedItself():
+		return system.ErrCancelled
 	case c.watched.canary.dead():
 		return errTerminated
-	case c.outlook.Fate != Running, c.withholds(s):
+	case c.outlook.Fate != system.Running, c.withholds(s):
 	case toSteps:
 		c.Script.SignalSteps(s)
 	default:
@@ -100,19 +93,19 @@ func (c *carrier) withholds(s unix.Signal) bool {
 }
 
 // scriptFate corrects the fate of a run in which a Script has ended. Running means that the end was its own.
-func (c *carrier) scriptFate(status unix.WaitStatus) Fate {
+func (c *carrier) scriptFate(status unix.WaitStatus) system.Fate {
 	f := c.outlook.Fate
-	if f == Cancelled || c.requeuedItself() {
-		return Cancelled
+	if f == system.Cancelled || c.requeuedItself() {
+		return system.Cancelled
 	}
-	if f != Running {
+	if f != system.Running {
 		time.Sleep(signalSpread)
 	}
 	switch terminated := c.watched.canary.dead(); {
-	case terminated && f == Running:
-		return Ending
+	case terminated && f == system.Running:
+		return system.Ending
 	case !terminated && !c.Cluster && status == 0: // just in time
-		return Running
+		return system.Running
 	}
 	return f
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -16,7 +18,7 @@ func (c *carrier) keepStart(ctx context.Context, files journal.Config) error {
 	if len(files.Dirs) > 0 {
 		_ = journal.KeepStart(ctx, files) //nolint:errcheck // the first checkpoint, or the next run, reports a missing journal
 	}
-	return errors.Join(c.logWrites(files), c.step.Save())
+	return errors.Join(c.guard.LogWrites(files), c.step.Save())
 }
 
 // rollBackToStart undoes what a run without a checkpoint has done to the files, if there was one.
@@ -27,7 +29,7 @@ func (c *carrier) rollBackToStart(ctx context.Context) error {
 			return nil
 		}
 		// Release 88cbb015 covered no shared directory.
-		if _, why := Cover(c.Program.Dir); why != "" || job.SharedDir(c.Program.Dir, homeDir()) != "" {
+		if _, why := workspace.Cover(c.Program.Dir); why != "" || job.SharedDir(c.Program.Dir, host.HomeDir()) != "" {
 			c.report([]job.Note{undo.StartedOn(c.Program.Dir)})
 		}
 		return nil
@@ -36,8 +38,8 @@ func (c *carrier) rollBackToStart(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("roll back the files of the last run: %w", err)
 	}
-	c.tell("run %d, on %s: no checkpoint yet, starting again", len(r.Runs)+1, nodeName())
+	c.tell("run %d, on %s: no checkpoint yet, starting again", len(r.Runs)+1, host.Name())
 	c.report(notes)
-	_ = r.final() //nolint:errcheck // cover tries again, and tells
+	_ = r.RemoveJournals() //nolint:errcheck // cover tries again, and tells
 	return c.step.Save()
 }

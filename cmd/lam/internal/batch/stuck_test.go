@@ -3,6 +3,7 @@ package batch
 import (
 	"testing"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/job"
 )
 
@@ -19,9 +20,9 @@ func TestStuckJobIsNotRequeuedForEver(t *testing.T) {
 		{[]job.Epoch{0, 1, 1, 1}, 1, 1, false},
 	} {
 		said := false
-		c := carrier{Config: Config{Say: func(string) { said = true }}, step: &Step{ledger: &Ledger{}}, fails: tc.fails, saves: tc.saves}
+		c := carrier{Config: Config{Say: func(string) { said = true }}, step: &ledger.Step{Ledger: &ledger.Ledger{}}, fails: tc.fails, saves: tc.saves}
 		for _, e := range tc.from {
-			c.step.Record.Runs = append(c.step.Record.Runs, Run{From: e})
+			c.step.Record.Runs = append(c.step.Record.Runs, ledger.Run{From: e})
 		}
 		if got := c.stuck(); got != tc.want || said != tc.want {
 			t.Errorf("%+v: %v, said %v", tc, got, said)

@@ -27,7 +27,7 @@ const followEvery = 250 * time.Millisecond
 // would record the program as stopped.
 func (c *carrier) follow(ctx context.Context, on bool) {
 	switch {
-	case !c.rules.stopsGroup || on == (c.unfollow != nil):
+	case !c.rules.StopsGroup || on == (c.unfollow != nil):
 		return
 	case !on:
 		c.unfollow()
@@ -41,7 +41,7 @@ func (c *carrier) follow(ctx context.Context, on bool) {
 		err = cmd.Start()
 	}
 	if err != nil {
-		c.rules.stopsGroup = false
+		c.rules.StopsGroup = false
 		c.Say("the program may keep running while the job is suspended: " + err.Error())
 		return
 	}

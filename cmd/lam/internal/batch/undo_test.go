@@ -1,20 +1,21 @@
 package batch
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/journal"
 )
 
 // covered is a call whose program has files that go back with it, and journals of them.
 func covered(t *testing.T, dir string) *carrier {
 	t.Helper()
-	l, err := OpenLedger(t.Context(), t.TempDir(), Job{ID: "7", Run: "1"})
+	l, err := ledger.Open(t.Context(), t.TempDir(), system.Job{ID: "7", Run: "1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +26,9 @@ func covered(t *testing.T, dir string) *carrier {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.step.Close() })
-	c.cover()
+	c.space = c.workspace()
+	c.space.Step = c.step
+	c.space.Cover()
 	write(t, c.step.Record.Files)
 	return c
 }
@@ -64,7 +67,7 @@ func TestJournalsOfAKilledRun(t *testing.T) {
 	dir := t.TempDir()
 	c := covered(t, dir)
 	old := c.step.Record.Files.Key
-	c.cover()
+	c.space.Cover()
 	if n := journals(t, dir); n > 0 || c.step.Record.Files.Key == old {
 		t.Errorf("%d journals are left of a run that nobody returns to", n)
 	}
@@ -105,16 +108,11 @@ func TestCancelledProgramKeepsItsJournals(t *testing.T) {
 	}
 }
 
-// over is a batch system that knows of no job.
-type over struct{ System }
-
-func (over) Over(context.Context, string) bool { return true }
-
 // Journals that cannot be removed at the end of a program, or of its job, are removed later.
 func TestJournalsAreRemovedLater(t *testing.T) {
-	for name, end := range map[string]func(*Step) error{
-		"ended":     func(s *Step) error { return s.Ended(t.Context(), 0, Mark{}) },
-		"forgotten": func(s *Step) error { _ = s.Forget(t.Context()); return nil }, // says so
+	for name, end := range map[string]func(*ledger.Step) error{
+		"ended":     func(s *ledger.Step) error { return s.Ended(t.Context(), 0, ledger.Mark{}) },
+		"forgotten": func(s *ledger.Step) error { _ = s.Forget(t.Context()); return nil }, // says so
 	} {
 		t.Run(name, func(t *testing.T) {
 			top := t.TempDir()
@@ -135,8 +133,8 @@ func TestJournalsAreRemovedLater(t *testing.T) {
 			if err := c.step.Close(); err != nil {
 				t.Fatal(err)
 			}
-			images := filepath.Dir(c.step.ledger.dir)
-			if err := Sweep(t.Context(), images, over{}); err == nil {
+			images := filepath.Dir(c.step.Ledger.Dir)
+			if err := ledger.Sweep(t.Context(), images, over{}); err == nil {
 				t.Error("swept, and the journals cannot be gone")
 			}
 			for _, err := range []error{os.Remove(up), os.Rename(away, up)} {
@@ -144,13 +142,13 @@ func TestJournalsAreRemovedLater(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := Sweep(t.Context(), images, over{}); err != nil {
+			if err := ledger.Sweep(t.Context(), images, over{}); err != nil {
 				t.Error(err)
 			}
 			if n := journals(t, dir); n > 0 {
 				t.Errorf("%d journals are left", n)
 			}
-			if left, err := List(images); err != nil || len(left) > 0 {
+			if left, err := ledger.List(images); err != nil || len(left) > 0 {
 				t.Errorf("%+v, %v", left, err)
 			}
 		})

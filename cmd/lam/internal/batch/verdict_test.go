@@ -2,13 +2,14 @@ package batch
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 )
@@ -50,18 +51,11 @@ func TestConflictIsNotRequeued(t *testing.T) {
 				time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
 			}
 		}}
-		if runs, err := c.runs(t, dir); runs != 2 || !errors.Is(err, job.ErrConflict) || !strings.Contains(err.Error(), jobVariable+"=7") {
+		if runs, err := c.runs(t, dir); runs != 2 || !errors.Is(err, job.ErrConflict) || !strings.Contains(err.Error(), system.JobVariable+"=7") {
 			t.Errorf("%d runs, %v", runs, err)
 		}
 	})
-	if all, err := List(dir); err != nil || len(all) != 1 || all[0].State != StateWaits || all[0].Epoch == 0 {
+	if all, err := ledger.List(dir); err != nil || len(all) != 1 || all[0].State != ledger.StateWaits || all[0].Epoch == 0 {
 		t.Errorf("%+v, %v", all, err)
-	}
-}
-
-func TestSrunKeepsFileOptions(t *testing.T) {
-	c, err := ParseSrun(strings.Fields("--files-exempt *.log --files-dir out -n1 --keep-changed ./a"))
-	if got := fmt.Sprint(c.Own, c.Options, c.Program); err != nil || got != "[--files-exempt *.log --files-dir out --keep-changed] [{ntasks 1 [-n1]}] [./a]" {
-		t.Errorf("%s, %v", got, err)
 	}
 }

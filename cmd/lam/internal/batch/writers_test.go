@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
@@ -14,15 +17,15 @@ import (
 type logged struct {
 	t    *testing.T
 	dir  string
-	job  Job
+	job  system.Job
 	path string
 	out  *os.File
 }
 
 func newLogged(t *testing.T, ofScript bool) *logged {
-	j := &logged{t: t, dir: t.TempDir(), job: Job{ID: "7"}, path: filepath.Join(t.TempDir(), "out")}
+	j := &logged{t: t, dir: t.TempDir(), job: system.Job{ID: "7"}, path: filepath.Join(t.TempDir(), "out")}
 	if ofScript {
-		j.job.Outputs = []Output{{j.path, true}}
+		j.job.Outputs = []system.Output{{Path: j.path, Appends: true}}
 	}
 	return j
 }
@@ -30,7 +33,7 @@ func newLogged(t *testing.T, ofScript bool) *logged {
 // run ends the calls and begins the next run.
 func (j *logged) run(flags int, calls ...*carrier) {
 	for _, c := range calls {
-		c.step.Record.Runs = append(c.step.Record.Runs, Run{From: 1})
+		c.step.Record.Runs = append(c.step.Record.Runs, ledger.Run{From: 1})
 		closeStep(j.t, c.step)
 	}
 	f, err := os.OpenFile(j.path, os.O_CREATE|os.O_WRONLY|flags, 0o600)
@@ -40,28 +43,30 @@ func (j *logged) run(flags int, calls ...*carrier) {
 }
 
 func (j *logged) claim(name string) *carrier {
-	l, err := OpenLedger(j.t.Context(), j.dir, j.job)
+	l, err := ledger.Open(j.t.Context(), j.dir, j.job)
 	formattest.Must(j.t, err)
 	s, err := l.Claim(j.t.Context(), name, command("./a"), "", nobody)
 	null, err2 := os.Open(os.DevNull)
 	formattest.Must(j.t, err, err2)
 	j.t.Cleanup(func() { formattest.Must(j.t, s.Close(), null.Close()) })
-	c := &carrier{step: s, Config: Config{Engine: &actor{}, Stdio: Stdio{null, j.out, j.out}, Say: nobody}}
-	j.t.Cleanup(c.streams.stopWatches)
+	c := &carrier{step: s, Config: Config{Engine: &actor{}, Stdio: streams.Stdio{null, j.out, j.out}, Say: nobody}}
+	c.space = c.workspace()
+	c.space.Step = s
+	j.t.Cleanup(c.streams.Drop)
 	return c
 }
 
-func (j *logged) call(name string, from *Mark) *carrier {
+func (j *logged) call(name string, from *ledger.Mark) *carrier {
 	c := j.claim(name)
 	formattest.Must(j.t, c.openStreams(j.t.Context(), from, true))
 	return c
 }
 
 // mark writes text and takes the mark of a checkpoint.
-func (j *logged) mark(c *carrier, text string) *Mark {
+func (j *logged) mark(c *carrier, text string) *ledger.Mark {
 	say(j.t, j.out, text)
-	m, err := c.streams.standing()
-	formattest.Must(j.t, err, c.streams.keep(j.t.Context(), &m))
+	m, err := c.streams.Mark()
+	formattest.Must(j.t, err, c.streams.Keep(j.t.Context(), &m))
 	return &m
 }
 
@@ -140,12 +145,12 @@ func TestLogOfAProgramThatStartsAfresh(t *testing.T) {
 
 func TestResumingRepeatsLines(t *testing.T) {
 	for name, c := range map[string]struct {
-		runs    []Run
+		runs    []ledger.Run
 		repeats bool
 		status  int
 	}{
 		"once":            {},
-		"twice":           {runs: []Run{{From: 1}}, status: job.ExitInternal},
+		"twice":           {runs: []ledger.Run{{From: 1}}, status: job.ExitInternal},
 		"during a replay": {repeats: true, status: job.ExitInternal},
 	} {
 		j := newLogged(t, false)
@@ -153,7 +158,7 @@ func TestResumingRepeatsLines(t *testing.T) {
 		say(t, j.out, "1\n2\n")
 		a := j.claim("a")
 		a.step.Record.Runs = c.runs
-		a.step.Record.Marks = map[job.Epoch]Mark{1: {Last: true, Repeats: c.repeats, Outputs: map[string]int64{j.path: 2}}}
+		a.step.Record.Marks = map[job.Epoch]ledger.Mark{1: {Last: true, Repeats: c.repeats, Outputs: map[string]int64{j.path: 2}}}
 		formattest.Must(t, a.restart(t.Context(), 1))
 		if got := a.verdict(0).ExitStatus(); got != c.status {
 			t.Errorf("%s: exit status %d, want %d", name, got, c.status)

@@ -17,6 +17,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
@@ -43,7 +47,7 @@ type batchOptions struct {
 	dir, name        string
 	interval, margin time.Duration
 	quiet            bool
-	system           batch.Settings
+	system           system.Settings
 	signals          []string
 	stdio            string         // name of the socket that our standard streams come from
 	spares           int            // of srun on several nodes
@@ -57,7 +61,7 @@ type batchOptions struct {
 	launch           batch.Launch   // of srun
 
 	given func(flag string) bool // on the command line, or preset
-	rules batch.Rules            // of the batch system, once carry has run
+	rules system.Rules           // of the batch system, once carry has run
 
 	scope      journal.Config
 	onConflict job.OnConflict
@@ -101,7 +105,7 @@ func newBatch(a *App) *cobra.Command {
 				return err
 			}
 			if _, err := exec.LookPath(args[0]); errors.Is(err, exec.ErrNotFound) { // a step may have no PATH
-				args[0] = batch.Locate(args[0], a.Env.Get)
+				args[0] = system.Locate(args[0], a.Env.Get)
 			}
 			return a.batch(cmd.Context(), &o, args)
 		},
@@ -150,20 +154,20 @@ func programArg(cmd *cobra.Command, args []string) error {
 }
 
 // batchSystem returns the batch system that we are in.
-func (o *batchOptions) batchSystem(ctx context.Context, getenv func(string) string) (batch.System, error) {
-	if s, ok := batch.NewSlurm(getenv); ok {
+func (o *batchOptions) batchSystem(ctx context.Context, getenv func(string) string) (system.System, error) {
+	if s, ok := system.NewSlurm(getenv); ok {
 		return s, nil
 	}
 	settings := o.system
 	settings.SignalsGiven, settings.GraceGiven = o.given("signal"), o.given("grace")
 	for _, name := range o.signals {
-		no := batch.SignalNamed(name)
+		no := system.SignalNamed(name)
 		if no == 0 {
 			return nil, usage("--signal %s: no such signal", name)
 		}
 		settings.Signals = append(settings.Signals, no)
 	}
-	s, err := batch.Detect(ctx, settings, getenv)
+	s, err := system.Detect(ctx, settings, getenv)
 	if err != nil {
 		return nil, usage("--time-left: %v", err)
 	}
@@ -181,13 +185,13 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 	signal.Notify(unheard, unix.SIGPIPE)
 	defer signal.Stop(unheard)
 	if o.stdio == "" {
-		link := &batch.Link{Stdio: batch.Stdio{os.Stdin, os.Stdout, os.Stderr}}
+		link := &rerun.Link{Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}}
 		if o.script != nil {
-			link.Outputs = batch.ScriptOutputs(a.Env.Get)
+			link.Outputs = system.ScriptOutputs(a.Env.Get)
 		}
 		var closed []string
 		if o.cluster == nil {
-			link.Inherited, closed = batch.Inherit()
+			link.Inherited, closed = streams.Inherit()
 		}
 		for _, text := range closed {
 			a.note("%s", text)
@@ -208,7 +212,7 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 		}
 		return ended(r.ExitCode())
 	}
-	link, err := batch.Take(ctx, o.stdio, signals)
+	link, err := rerun.Take(ctx, o.stdio, signals)
 	if err != nil {
 		return err
 	}
@@ -220,27 +224,27 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 }
 
 // carry runs the program with the streams of link.
-func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals chan os.Signal, link *batch.Link) (r batch.Result, err error) {
-	system, err := o.batchSystem(ctx, a.Env.Get)
+func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals chan os.Signal, link *rerun.Link) (r rerun.Result, err error) {
+	sys, err := o.batchSystem(ctx, a.Env.Get)
 	if o.afresh && o.onConflict != job.ConflictRefuse {
 		err = usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
 	}
 	if err != nil {
-		return batch.Result{Code: apierror.ExitCode(err)}, err
+		return rerun.Result{Code: apierror.ExitCode(err)}, err
 	}
-	if o.rules = batch.RulesOf(system); o.rules.HasSandbox() && !o.given("lam-interval") {
-		o.interval = batch.SandboxInterval
+	if o.rules = system.RulesOf(sys); o.rules.HasSandbox() && !o.given("lam-interval") {
+		o.interval = system.SandboxInterval
 	}
 	wd, err := os.Getwd()
 	dir := ""
 	if err == nil {
-		dir, err = o.directory(system, wd)
+		dir, err = o.directory(sys, wd)
 	}
 	if err != nil {
-		return batch.Result{Code: apierror.ExitCode(err)}, err
+		return rerun.Result{Code: apierror.ExitCode(err)}, err
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
-		if err = o.mayRunPlain(ctx, system, dir, argv, why); err == nil {
+		if err = o.mayRunPlain(ctx, sys, dir, argv, why); err == nil {
 			p := o.launch.Of(job.Program{Argv: argv, Env: os.Environ()}, 0)
 			r.Code, err = solo.RunPlain(ctx, p.Argv, p.Env, link.Stdio, signals, why)
 		}
@@ -256,34 +260,34 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		engine = o.cluster
 	}
 	status, err := batch.Carry(ctx, batch.Config{
-		System: system, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
+		System: sys, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: o.launch,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
-		Shell: batch.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(a.Env.Get),
+		Shell: rerun.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(a.Env.Get),
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})
-	switch stop := errors.As(err, &batch.StopError{}); {
-	case errors.Is(err, batch.ErrSaved):
-		j, jerr := system.Job(ctx)
-		return batch.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
-	case errors.As(err, &batch.Refusal{}):
-		return batch.Result{Code: job.ExitConflict, Stop: stop}, err
+	switch stop := errors.As(err, &rerun.StopError{}); {
+	case errors.Is(err, system.ErrSaved):
+		j, jerr := sys.Job(ctx)
+		return rerun.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
+	case errors.As(err, &ledger.Refusal{}):
+		return rerun.Result{Code: job.ExitConflict, Stop: stop}, err
 	case err != nil:
-		return batch.Result{Code: apierror.ExitCode(err), Stop: stop}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
+		return rerun.Result{Code: apierror.ExitCode(err), Stop: stop}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
 	case o.isJob() && status.Signaled():
 		o.killedBy = status.Signal()
 	}
-	return batch.Result{Code: solo.ExitCode(status)}, nil
+	return rerun.Result{Code: solo.ExitCode(status)}, nil
 }
 
 // mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start
 // again from the beginning, over the files of an earlier run.
-func (o *batchOptions) mayRunPlain(ctx context.Context, s batch.System, dir string, argv []string, why error) error {
+func (o *batchOptions) mayRunPlain(ctx context.Context, s system.System, dir string, argv []string, why error) error {
 	if o.cluster != nil || o.preflight {
 		return WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
 	}
-	stored, err := batch.HasStored(ctx, s, dir, argv)
+	stored, err := ledger.HasStored(ctx, s, dir, argv)
 	if stored {
 		return WithExit(job.ExitConfig, fmt.Errorf("cannot continue the job that is stored in %s: %w", dir, why))
 	}
@@ -291,7 +295,7 @@ func (o *batchOptions) mayRunPlain(ctx context.Context, s batch.System, dir stri
 }
 
 // directory returns where checkpoints are kept.
-func (o *batchOptions) directory(s batch.System, wd string) (string, error) {
+func (o *batchOptions) directory(s system.System, wd string) (string, error) {
 	if o.dir != "" {
 		return filepath.Abs(o.dir)
 	}
@@ -303,7 +307,7 @@ func (o *batchOptions) directory(s batch.System, wd string) (string, error) {
 
 // stopScript ends the script that has called us, and then this command, with an exit code.
 func stopScript(ctx context.Context, code int) error {
-	solo.Terminate(ctx, batch.FindShell(os.Getpid()).Shells(), code)
+	solo.Terminate(ctx, rerun.FindShell(os.Getpid()).Shells(), code)
 	return ended(code)
 }
 

@@ -11,14 +11,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/shell"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/shell"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // exitJob ends a run whose program is stored, where the batch system waits for the job to exit. A script
 // around this process must run neither its next line nor its traps.
-func (a *App) exitJob(ctx context.Context, rules batch.Rules, code int) error {
+func (a *App) exitJob(ctx context.Context, rules system.Rules, code int) error {
 	code = cmp.Or(rules.ExitCode, code)
 	callers := rules.Callers()
 	if len(callers) == 0 {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
@@ -105,7 +105,7 @@ func TestHeir(t *testing.T) {
 			}
 			if c.held {
 				store(t, step)
-				defer batch.Attended(step + ".2")()
+				defer ledger.Attended(step + ".2")()
 			}
 			t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 			a, _, _ := testApp(map[string]string{

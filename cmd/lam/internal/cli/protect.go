@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
@@ -154,7 +154,7 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) er
 	if why := kernel.CanCheckpoint(); why != nil {
 		return a.unprotected(ctx, o, s, why)
 	}
-	if a.allocation().Several(batch.Command{}) {
+	if a.allocation().Several(rerun.Command{}) {
 		return a.protectOnNodes(ctx, o, s.Argv(), len(s.Settings.Variables) > 0)
 	}
 	if o.spares > 0 && !o.quiet {
@@ -168,13 +168,13 @@ func (o *batchOptions) isJob() bool { return o.script != nil && o.script.IsJob()
 
 // unprotected runs a script on a node that cannot take checkpoints, unless it needs them.
 func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script, why error) error {
-	system, err := o.batchSystem(ctx, a.Env.Get)
+	sys, err := o.batchSystem(ctx, a.Env.Get)
 	if err != nil {
 		return err
 	}
-	dir, err := o.directory(system, ".")
+	dir, err := o.directory(sys, ".")
 	if err == nil {
-		err = o.mayRunPlain(ctx, system, dir, s.Argv(), why)
+		err = o.mayRunPlain(ctx, sys, dir, s.Argv(), why)
 	}
 	if err != nil {
 		return err

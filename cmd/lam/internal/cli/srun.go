@@ -13,7 +13,10 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/job"
@@ -57,7 +60,7 @@ func newSrun(a *App) *cobra.Command {
 			if len(args) == 0 || args[0] == "-h" || args[0] == "--help" {
 				return cmd.Help()
 			}
-			c, err := batch.ParseSrun(args)
+			c, err := rerun.ParseSrun(args)
 			if err == nil {
 				err = own.Parse(c.Own)
 			}
@@ -85,7 +88,7 @@ func (a *App) throughStep(ctx context.Context, o *batchOptions, line func(offer 
 	script := os.Getppid()
 	signals := solo.TakeSignals()
 	defer signal.Stop(signals)
-	offer, err := batch.NewOffer(ctx, batch.Stdio{os.Stdin, os.Stdout, os.Stderr}, batch.ScriptOutputs(a.Env.Get))
+	offer, err := rerun.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, system.ScriptOutputs(a.Env.Get))
 	if err != nil {
 		return err
 	}
@@ -114,7 +117,7 @@ func (a *App) throughStep(ctx context.Context, o *batchOptions, line func(offer 
 
 // outcome turns the end of a step into ours. The script goes on only when its program
 // has ended.
-func (a *App) outcome(ctx context.Context, o *batchOptions, offer *batch.Offer, script int, err error) error {
+func (a *App) outcome(ctx context.Context, o *batchOptions, offer *rerun.Offer, script int, err error) error {
 	results, missing := offer.Close()
 	code, saved := 0, false
 	for _, r := range results {
@@ -156,7 +159,7 @@ func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return batch.Rescue(ctx, system, dir, false)
+	return ledger.Rescue(ctx, system, dir, false)
 }
 
 // newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // scriptFlag gives lam in a step one variable of the batch script. With --export=NONE the step has
@@ -14,7 +14,7 @@ const scriptFlag = "lam-script-env"
 
 // scriptSettings returns the flags that give lam in a step the script's settings.
 func (a *App) scriptSettings() (flags []string) {
-	keys := batch.ScriptVariables()
+	keys := system.ScriptVariables()
 	var common pflag.FlagSet
 	new(batchOptions).common(&common)
 	common.VisitAll(func(f *pflag.Flag) { keys = append(keys, presetKey(f)) })

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
@@ -19,13 +21,13 @@ import (
 type srunCall struct {
 	*App
 	options *batchOptions
-	command batch.Command
+	command rerun.Command
 	lam     string
 	args    []string
 }
 
 // srun chooses how the program is started.
-func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command, args []string) error {
+func (a *App) srun(ctx context.Context, o *batchOptions, c rerun.Command, args []string) error {
 	lam, err := os.Executable()
 	if err != nil {
 		return err
@@ -36,7 +38,7 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c batch.Command, args [
 	switch inside := script.Inside(os.Getenv); {
 	case inside && inSlurm && !launcher:
 		return script.Execute(slices.Concat([]string{lam, step.Command}, c.Words(nil), []string{"--"}, c.Program))
-	case !inside && !several && hasSpares && !batch.Continues(a.Env.Get):
+	case !inside && !several && hasSpares && !system.Continues(a.Env.Get):
 		return usage("--lam-spares: the program runs on one node; ask for more with sbatch --nodes")
 	case inside || !inSlurm:
 		return s.withoutStep(ctx, inside)
@@ -67,15 +69,15 @@ func (s srunCall) withoutStep(ctx context.Context, protected bool) error {
 }
 
 func (s srunCall) isOldJob(ctx context.Context) (bool, error) {
-	if !batch.Continues(s.Env.Get) {
+	if !system.Continues(s.Env.Get) {
 		return false, nil
 	}
-	system, _ := batch.NewSlurm(s.Env.Get)
+	system, _ := system.NewSlurm(s.Env.Get)
 	dir, err := s.options.directory(system, ".")
 	if err != nil {
 		return false, err
 	}
-	return batch.BegunByOldRelease(ctx, system, dir)
+	return ledger.BegunByOldRelease(ctx, system, dir)
 }
 
 // asTask has Slurm start the program under lam batch, on this node.

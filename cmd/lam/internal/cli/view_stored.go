@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
 )
@@ -25,7 +25,7 @@ func (a *App) showStored(dir string) error {
 	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
 		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir)", dir)
 	}
-	list, err := batch.List(dir)
+	list, err := ledger.List(dir)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,8 @@ package slurm
 import (
 	"strconv"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -21,14 +22,14 @@ type Allocation struct {
 }
 
 // system returns the client of Slurm's controller.
-func (a *Allocation) system() *batch.Slurm {
-	s, _ := batch.NewSlurm(a.Env.Get)
+func (a *Allocation) system() *system.Slurm {
+	s, _ := system.NewSlurm(a.Env.Get)
 	return s
 }
 
 // Several reports whether a program is to run in a job with more than one node, and not
 // on one of them alone.
-func (a *Allocation) Several(c batch.Command) bool {
+func (a *Allocation) Several(c rerun.Command) bool {
 	n, err := strconv.Atoi(a.Env.Get("SLURM_JOB_NUM_NODES"))
 	return err == nil && n > 1 && (c.Nodes != "1" || c.Words(among(nodeChoices)) != nil)
 }

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel/filesys"
@@ -24,7 +24,7 @@ import (
 // Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.
 //
 // Expected errors: one for users, when the ranks do not fit or this host is not in the job.
-func (a *Allocation) Cluster(ctx context.Context, c batch.Command, spares int, options []string) (*OnNodes, error) {
+func (a *Allocation) Cluster(ctx context.Context, c rerun.Command, spares int, options []string) (*OnNodes, error) {
 	living, err := a.system().Nodes(ctx)
 	if err != nil {
 		living = "" // a busy Slurm: the nodes themselves will tell
@@ -43,7 +43,7 @@ func (a *Allocation) Cluster(ctx context.Context, c batch.Command, spares int, o
 // of the script. It calls Announce.
 //
 // Expected errors: one for users, when an option of c cannot be honoured.
-func (n *OnNodes) Step(ctx context.Context, c batch.Command, quiet bool) ([]string, error) {
+func (n *OnNodes) Step(ctx context.Context, c rerun.Command, quiet bool) ([]string, error) {
 	if err := n.a.heeded(c); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func ofScript(environ []string) (all []string) {
 // heeded refuses srun options that cannot safely be ignored, and names others that have no effect.
 //
 // Expected errors: one for users.
-func (a *Allocation) heeded(c batch.Command) error {
+func (a *Allocation) heeded(c rerun.Command) error {
 	var idle []string
 	for _, g := range c.Options {
 		switch g.Name {
@@ -110,7 +110,7 @@ func (a *Allocation) noSpare() []string {
 }
 
 // command returns the arguments of mpirun for what srun was to run.
-func (a *Allocation) command(c batch.Command, s spread) []string {
+func (a *Allocation) command(c rerun.Command, s spread) []string {
 	args := a.noSpare()
 	if mpi.IsLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)

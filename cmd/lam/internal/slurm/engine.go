@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -123,7 +124,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
 		}
 	}
-	var own batch.Stdio
+	var own streams.Stdio
 	if err == nil {
 		own, err = a.Stdio.Again() // a.Stdio ends with others
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
@@ -20,7 +22,7 @@ import (
 //
 // Expected errors: as Cluster.
 func (a *Allocation) launch(ctx context.Context, argv []string, spares int, options []string) (*OnNodes, error) {
-	n, err := a.Cluster(ctx, batch.Command{Program: argv, PerNode: 1}, spares, nil)
+	n, err := a.Cluster(ctx, rerun.Command{Program: argv, PerNode: 1}, spares, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +80,7 @@ func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
 
 // connect gives mpirun the program's standard streams. It returns, by descriptor, the output files that are
 // rolled back with a script.
-func (n *OnNodes) connect(p *mpirun.Process, own batch.Stdio) map[int]*outputFile {
+func (n *OnNodes) connect(p *mpirun.Process, own streams.Stdio) map[int]*outputFile {
 	p.Stdin, p.Stdout, p.Stderr = own[0], own[1], own[2]
 	if !n.script {
 		return nil

@@ -6,7 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/job"
 )
@@ -63,7 +64,7 @@ func (s spread) crowded(getenv func(string) string, here int) string {
 // error then: a program that is stored goes on with the ranks that it has.
 //
 // Expected errors: one for users, when the ranks do not fit.
-func spreadOver(c batch.Command, spares int, living string, getenv func(string) string) (s spread, err error) {
+func spreadOver(c rerun.Command, spares int, living string, getenv func(string) string) (s spread, err error) {
 	if s.hosts, err = hostfile.ParseList("SLURM_JOB_NODELIST", getenv("SLURM_JOB_NODELIST")); err != nil {
 		return s, err
 	}
@@ -75,7 +76,7 @@ func spreadOver(c batch.Command, spares int, living string, getenv func(string) 
 	if err != nil {
 		return s, err
 	}
-	again := batch.Continues(getenv)
+	again := system.Continues(getenv)
 	if again {
 		spares = min(spares, len(s.hosts)-1)
 	}
@@ -149,7 +150,7 @@ func (s *spread) lostLast(fits []int, living string) (alive int, err error) {
 
 // room returns how many ranks fit on each of n nodes; asked reports that exactly these numbers were
 // requested.
-func room(c batch.Command, n int, getenv func(string) string) (room []int, asked bool, err error) {
+func room(c rerun.Command, n int, getenv func(string) string) (room []int, asked bool, err error) {
 	if c.PerNode > 0 {
 		for range n {
 			room = append(room, c.PerNode)

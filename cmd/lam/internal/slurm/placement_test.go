@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 )
 
 // variables is an environment.
@@ -41,7 +41,7 @@ func TestSpreadOver(t *testing.T) {
 		{"./a", 0, four + "SLURM_NTASKS=1 SLURM_TASKS_PER_NODE=4(x3)", "it is for 3 nodes"},
 		{"./a", 0, four + "SLURM_NTASKS=1 SLURM_TASKS_PER_NODE=4(x", "no number"},
 	} {
-		command, err := batch.ParseSrun(strings.Fields(c.line))
+		command, err := rerun.ParseSrun(strings.Fields(c.line))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +85,7 @@ func TestFewerCPUsThanRanks(t *testing.T) {
 		perNode, here int
 		want          string
 	}{{2, 4, ""}, {2, 1, "n1 has fewer CPUs (1) than ranks (2)"}, {3, 4, "n2 has fewer CPUs (2) than ranks (3)"}} {
-		s, err := spreadOver(batch.Command{PerNode: c.perNode}, 0, "", env)
+		s, err := spreadOver(rerun.Command{PerNode: c.perNode}, 0, "", env)
 		if got, _, _ := strings.Cut(s.crowded(env, c.here), ","); err != nil || got != c.want {
 			t.Errorf("%+v: %q, %v", c, got, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/wait"
@@ -85,7 +86,7 @@ func (h *Heir) NoMajority(ctx context.Context) error {
 // requeue has the job run again, even if nothing is stored yet. If that fails, it cancels the job, which
 // would otherwise idle until its time limit.
 func (h *Heir) requeue(ctx context.Context) error {
-	again, err := batch.Rescue(ctx, h.system(), filepath.Dir(filepath.Dir(h.Dir)), true)
+	again, err := ledger.Rescue(ctx, h.system(), filepath.Dir(filepath.Dir(h.Dir)), true)
 	if err == nil && !again {
 		err = h.system().Requeue(ctx, false)
 	}

@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
@@ -27,7 +29,7 @@ func (n *OnNodes) heir(ctx context.Context, step string) hosts.Heir {
 	a, on := n.a, n.On
 	slurm := a.system()
 	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
-	if all := batch.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
+	if all := system.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
 		said = all[0].Path
 	}
 	out, err := os.Readlink(fdPath(n.stdout))
@@ -83,7 +85,7 @@ func (h *Heir) Run(ctx context.Context, leaving bool) error {
 		told <- struct{}{}
 		stop()
 	}
-	release := batch.Attended(h.Dir)
+	release := ledger.Attended(h.Dir)
 	defer release()
 	code, err := h.follow(ctx, told)
 	leaving = leaving || signalled.Err() != nil
@@ -262,7 +264,7 @@ func (h *Heir) endAlone(ctx context.Context, code int) {
 		jobs, err = h.Client.Jobs(ctx)
 	}
 	if err == nil && len(jobs) > 0 {
-		err = batch.EndAlone(h.Dir, unix.WaitStatus(code<<8), func(printed string, out, errs *os.File) error { //nolint:gosec // an exit code
+		err = ledger.EndAlone(h.Dir, unix.WaitStatus(code<<8), func(printed string, out, errs *os.File) error { //nolint:gosec // an exit code
 			since, err := control.ParseCursor(printed)
 			if err != nil {
 				return err
@@ -279,7 +281,7 @@ func (h *Heir) endAlone(ctx context.Context, code int) {
 // besides reports whether the job has to be run again for programs that ran beside the one that has
 // ended, or is left to the processes that attend them.
 func (h *Heir) besides(ctx context.Context) (again, left bool) {
-	attended, others, err := batch.Beside(ctx, h.system(), h.Dir)
+	attended, others, err := ledger.Beside(ctx, h.system(), h.Dir)
 	if err != nil {
 		h.Note("whether other programs of the job have ended is not known: %v", err)
 	} else if attended+others > 0 {
@@ -297,7 +299,7 @@ func (h *Heir) giveBack(ctx context.Context, goesOn, left bool) {
 		h.Note("%v", err) // Slurm ends them
 	}
 	if goesOn {
-		again, err := batch.Rescue(ctx, h.system(), stored, true)
+		again, err := ledger.Rescue(ctx, h.system(), stored, true)
 		if err != nil {
 			h.Note("%v", err)
 		}
@@ -310,7 +312,7 @@ func (h *Heir) giveBack(ctx context.Context, goesOn, left bool) {
 		return
 	}
 	if !goesOn {
-		if err := batch.Forget(ctx, h.system(), stored); err != nil {
+		if err := ledger.Forget(ctx, h.system(), stored); err != nil {
 			h.Note("what is stored of the job in %s stays: %v", stored, err)
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
@@ -40,7 +41,7 @@ func among(names string) func(string) bool {
 }
 
 // CheckWithoutStandIn refuses the options that only the srun stand-in can follow.
-func CheckWithoutStandIn(c batch.Command) error {
+func CheckWithoutStandIn(c rerun.Command) error {
 	if words := c.Words(among(standInOnly)); words != nil {
 		return fmt.Errorf("option %s cannot be followed with a launcher such as mpirun, outside of Slurm, or in a job that an older release has begun", words[0])
 	}
@@ -53,7 +54,7 @@ type Tasks struct {
 	Cluster *OnNodes // nil on the script's node
 
 	a       *Allocation
-	command batch.Command
+	command rerun.Command
 	lam     string
 	site    string   // NAME=VALUE
 	args    []string // of the stand-in
@@ -69,7 +70,7 @@ const ranksVariable = "LAM_SRUN_RANKS"
 // Tasks plans a call. inStep says that this is the second time; flags are passed to mpirun.
 //
 // Expected errors: one for users, when an option cannot be followed or the tasks do not fit.
-func (a *Allocation) Tasks(ctx context.Context, c batch.Command, spares int, flags []string, inStep bool) (t *Tasks, err error) {
+func (a *Allocation) Tasks(ctx context.Context, c rerun.Command, spares int, flags []string, inStep bool) (t *Tasks, err error) {
 	t = &Tasks{a: a, command: c, site: site.Name + "=" + os.Getenv(site.Name)}
 	if t.lam, err = os.Executable(); err != nil {
 		return nil, err
@@ -116,12 +117,12 @@ func (t *Tasks) plan(env []string) (err error) {
 		return err
 	}
 	if program := &t.args[len(t.args)-len(t.command.Program)]; t.options.Export != "" && !t.options.MultiProg && !strings.Contains(*program, "/") {
-		*program = batch.Locate(*program, t.a.Env.Get) // the tasks may have no PATH
+		*program = system.Locate(*program, t.a.Env.Get) // the tasks may have no PATH
 	}
 	request, err := t.job.Request(t.options)
 	if err == nil {
 		t.layout = request.Place(nil)
-	} else if batch.Continues(t.a.Env.Get) { // a stored program keeps its tasks, also on fewer nodes
+	} else if system.Continues(t.a.Env.Get) { // a stored program keeps its tasks, also on fewer nodes
 		err = nil
 	}
 	return errors.Join(err, mpi.CheckType(t.options.MPI))

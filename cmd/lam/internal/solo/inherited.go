@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause"
 )
@@ -47,8 +48,8 @@ func extrasOf(a *batch.Around) *Extras {
 // meantFor returns the inherited descriptors that `lam proc run` passes on: those that the arguments name, and
 // files as after 3<in or 3>out. They become part of the image, which is wrong for the pipes, logs and locks
 // that ancestors leave open.
-func meantFor(argv []string) batch.Inherited {
-	files, _ := batch.Inherit()
+func meantFor(argv []string) streams.Inherited {
+	files, _ := streams.Inherit()
 	for num, f := range files {
 		named := slices.ContainsFunc(argv, func(arg string) bool { return strings.Contains(arg, fmt.Sprint("/fd/", num)) })
 		if !named && !isRedirection(num, f) {

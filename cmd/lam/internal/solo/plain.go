@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 )
 
 const unprotected = "lam: cannot protect the job, which runs without checkpoints:"
@@ -29,7 +29,7 @@ func execPlain(argv []string, pidFile string, why error) error {
 
 // RunPlain says why a program cannot be protected, and runs it as an ordinary child that gets our
 // signals. It returns the exit code as a shell has it.
-func RunPlain(ctx context.Context, argv, env []string, stdio batch.Stdio, signals <-chan os.Signal, why error) (int, error) {
+func RunPlain(ctx context.Context, argv, env []string, stdio streams.Stdio, signals <-chan os.Signal, why error) (int, error) {
 	fmt.Fprintln(stdio[2], unprotected, why)
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), argv[0], argv[1:]...)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = env, stdio[0], stdio[1], stdio[2]

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
@@ -66,7 +66,7 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	signals := TakeSignals()
 	defer signal.Stop(signals)
 	var c covered
-	c.Files, c.Why = batch.Cover(dir, scope.Dirs...)
+	c.Files, c.Why = workspace.Cover(dir, scope.Dirs...)
 	c.Files = undo.WithScope(c.Files, scope)
 	n, none, err := c.start(ctx, ProgramPID())
 	if err != nil {

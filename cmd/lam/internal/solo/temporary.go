@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel/filesys"
@@ -50,7 +50,7 @@ func localParents(root string, dirs []string) (local []string) {
 }
 
 // namespaceWith is StartNamespace for a program that has to find moved directories at their old paths.
-func namespaceWith(ctx context.Context, moved batch.MovedDirs, spec sandbox.Spec) (*sandbox.Sandbox, error) {
+func namespaceWith(ctx context.Context, moved workspace.MovedDirs, spec sandbox.Spec) (*sandbox.Sandbox, error) {
 	if len(moved) == 0 {
 		return StartNamespace(ctx, spec)
 	}

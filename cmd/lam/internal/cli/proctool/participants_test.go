@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/tier"
@@ -291,7 +292,7 @@ func TestAsks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = null.Close() }()
-	around := batch.Around{Stdio: batch.Stdio{null, null, null}, Temp: t.TempDir(), Step: dir}
+	around := batch.Around{Stdio: streams.Stdio{null, null, null}, Temp: t.TempDir(), Step: dir}
 	p, err := solo.Engine{}.Start(t.Context(), job.Program{Argv: []string{build(t, "asks")}, Env: os.Environ(), Dir: dir}, around)
 	if err != nil {
 		t.Fatal(err)

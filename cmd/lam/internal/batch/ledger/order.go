@@ -1,0 +1,54 @@
+package ledger
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+)
+
+// isOld reports whether the job was begun by a release that did not number its steps.
+func (c *Calls) isOld() bool { return len(c.Steps) > 0 && c.Order == nil }
+
+// number returns the position of a step, which is the same in every run.
+func (c *Calls) number(step string) int {
+	if !c.isOld() && !slices.Contains(c.Order, step) {
+		c.Order = append(c.Order, step)
+	}
+	return max(slices.Index(c.Order, step), 0)
+}
+
+// BegunByOldRelease reports whether the ledger of this job is from a release without the srun stand-in. Its
+// programs are stored under the commands that this release made of the calls.
+//
+// Expected errors: those of the file system and of the batch system.
+func BegunByOldRelease(ctx context.Context, s system.System, dir string) (bool, error) {
+	quiet := func(string) {}
+	j, err := system.AwaitJob(ctx, s, quiet)
+	if err == nil {
+		j, err = Resolve(ctx, dir, j, s, quiet)
+	}
+	var c Calls
+	if err == nil {
+		err = ReadJSON(filepath.Join(dir, j.ID, CallsName), &c)
+	}
+	return c.isOld(), err
+}
+
+// SubmitOnce records successors in the ledgers below dir, and calls submitted for each.
+func SubmitOnce(dir string, submitted func(id string)) system.Once {
+	return func(ctx context.Context, j system.Job, submit func() (string, error)) error {
+		return (&Ledger{Dir: filepath.Join(dir, j.ID), Job: j}).Update(ctx, func(c *Calls) error {
+			if c.Submitter == j.Run {
+				return nil
+			}
+			id, err := submit()
+			if err == nil {
+				c.Submitter, c.Heir = j.Run, system.JobID(id) // a sweep spares the ledger while that job waits
+				submitted(id)
+			}
+			return err
+		})
+	}
+}

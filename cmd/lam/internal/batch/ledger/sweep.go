@@ -1,0 +1,109 @@
+package ledger
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/replay"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+)
+
+const (
+	// sweepMost bounds how many jobs one sweep looks at.
+	sweepMost = 20
+	// sweepFew is how many jobs may stay without a pause before the next sweep.
+	sweepFew = 4
+	// sweepPause keeps the tasks of an array from all asking about each other.
+	sweepPause = 5 * time.Minute
+	// sweptName is the file whose modification time begins that pause.
+	sweptName = ".swept"
+)
+
+// Sweep removes the directories of jobs that are over and have no checkpoint left,
+// only records of programs that ended. Nothing says when a batch script ends, so this
+// is left to later jobs. After a sweep that found many jobs still needed, none runs for sweepPause.
+//
+// Expected errors: those of the file system.
+func Sweep(ctx context.Context, dir string, s system.System) error {
+	stamp := filepath.Join(dir, sweptName)
+	if info, err := os.Stat(stamp); err == nil && time.Since(info.ModTime()).Abs() < sweepPause {
+		return nil
+	}
+	jobs, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // users may share it
+		return nil
+	}
+	jobs = slices.DeleteFunc(jobs, func(e fs.DirEntry) bool { return !e.IsDir() })
+	if len(jobs) > sweepFew {
+		_ = os.WriteFile(stamp, nil, 0o600) //nolint:errcheck // without it, sweeps are only more frequent
+	}
+	rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
+	stay := 0
+	for _, j := range jobs[:min(len(jobs), sweepMost)] {
+		done, jobErr := finished(ctx, dir, j.Name(), s)
+		if done {
+			jobErr = removeJob(filepath.Join(dir, j.Name()))
+		}
+		if err = errors.Join(err, jobErr); !done || jobErr != nil {
+			stay++
+		}
+	}
+	if stay <= sweepFew {
+		_ = os.Remove(stamp)
+	}
+	return err
+}
+
+// finished reports whether dir/id is the directory of a job that nobody needs any more.
+func finished(ctx context.Context, dir, id string, s system.System) (bool, error) {
+	steps, err := listJob(dir, id)
+	if len(steps) == 0 || slices.ContainsFunc(steps, func(one Stored) bool {
+		return one.State == StateRuns || one.State == StateWaits && (one.Epoch > 0 || one.Late)
+	}) {
+		return false, err
+	}
+	var c Calls
+	if err := ReadJSON(filepath.Join(dir, id, CallsName), &c); err != nil {
+		return false, err
+	}
+	return s.Over(ctx, id) && (c.Heir == "" || s.Over(ctx, c.Heir)), nil
+}
+
+// removeIfUnused removes the directory of all jobs if none is left in it.
+func removeIfUnused(dir string) {
+	if f, err := os.Open(dir); err == nil {
+		if names, err := f.Readdirnames(2); err == nil && slices.Equal(names, []string{sweptName}) {
+			_ = os.Remove(filepath.Join(dir, sweptName))
+		}
+		f.Close()
+	}
+	_ = os.Remove(dir) // it may have others in it, or be another's
+}
+
+// removeJob removes the directory of a job, unless a record in it is the only trace of journals that cannot
+// be removed now.
+func removeJob(dir string) error {
+	if err := checkVersions(dir); err != nil {
+		return err
+	}
+	records, err := fs.Glob(os.DirFS(dir), "*/"+RecordName)
+	for _, path := range records {
+		var r Record
+		err = errors.Join(err, ReadJSON(filepath.Join(dir, path), &r))
+		err = errors.Join(err, r.RemoveJournals())
+	}
+	if err == nil {
+		err = replay.Remove(filepath.Join(host.Resolved(dir), replayName))
+	}
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(dir)
+}

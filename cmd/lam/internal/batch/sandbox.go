@@ -1,0 +1,79 @@
+package batch
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
+)
+
+// openSandbox has the carrier work in the sandbox, if there is one.
+func (c *carrier) openSandbox() error {
+	s := c.rules.Sandbox
+	if s == nil {
+		return nil
+	}
+	origin, err := s.Open()
+	if err != nil {
+		return rerun.StopError{Err: err}
+	}
+	if origin != s.Dir {
+		c.space.Moved = workspace.MovedDirs{{Old: origin, New: s.Dir}}
+	}
+	c.Dir, c.Name = s.StateDir(), "program" // its command line may have the path of the sandbox
+	c.space.Dir, c.space.Sandbox = c.Dir, s
+	c.Shell = nil // the archive undoes the lines that a script repeats
+	return nil
+}
+
+// packStart writes the archive of a program that is about to start, if an eviction would carry its files into the
+// next run with or without a checkpoint.
+func (c *carrier) packStart() error {
+	s := c.rules.Sandbox
+	if s == nil || !s.TravelsOnEviction() {
+		return nil
+	}
+	err := c.step.Save()
+	if err == nil {
+		err = s.Pack()
+	}
+	if err != nil {
+		return rerun.StopError{Err: system.Unsuitable{Err: fmt.Errorf("the sandbox cannot be stored; check request_disk: %w", err)}}
+	}
+	return nil
+}
+
+// packSandbox writes the archive, unless the program has changed files since its newest checkpoint.
+func (c *carrier) packSandbox() {
+	s := c.rules.Sandbox
+	if s == nil || !c.exact && c.step.Record.Status == nil {
+		return
+	}
+	err := errors.Join(c.step.Keep(1), c.step.Save())
+	if err == nil {
+		err = s.Pack()
+	}
+	if err != nil {
+		c.Say("this checkpoint stays on this machine; check request_disk: " + err.Error())
+	}
+	if err != nil || c.rules.Leader == os.Getpid() && c.Script != nil { // else the lines before lam run again first
+		s.MarkIntact()
+	}
+}
+
+// closeSandbox removes what HTCondor would send back as output of a job that has ended.
+func (c *carrier) closeSandbox() error {
+	s := c.rules.Sandbox
+	if s == nil {
+		return nil
+	}
+	state := c.step.Ledger.Dir // lastRunName stays, for further calls
+	if c.rules.Leader == os.Getpid() {
+		state = s.StateDir()
+	}
+	return errors.Join(s.Close(), host.RemoveAll(state))
+}

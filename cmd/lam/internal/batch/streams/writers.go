@@ -1,0 +1,159 @@
+package streams
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/job"
+)
+
+// join records in c that the step has opened an output, and reports whether it shares it.
+func (s stepOutputs) join(c *ledger.Calls, path string, writes bool) bool {
+	l := s.Ledger
+	if c.Writers == nil {
+		c.Writers = map[string]map[string]ledger.Writer{}
+	}
+	if c.Writers[path] == nil {
+		c.Writers[path] = map[string]ledger.Writer{}
+	}
+	all := c.Writers[path]
+	own := ledger.Writer{Run: l.Job.Run, Writes: writes, Shared: all[s.Name].Shared}
+	for name, w := range all {
+		if name == s.Name || w.Run != own.Run {
+			continue
+		}
+		if runs, _ := statefile.IsLocked(filepath.Join(l.Dir, name, "lock")); runs { // an error: the step is gone
+			w.Shared, own.Shared = true, true
+			all[name] = w
+		}
+	}
+	all[s.Name] = own
+	return own.Shared
+}
+
+// beginOwn restores a file of the call to from, unless that is nil. Steps that share the file each
+// restore their own version of it; if those disagree, that is a finding.
+func (s stepOutputs) beginOwn(ctx context.Context, f file, from *ledger.Mark, writes bool) error {
+	restore := func(clash bool) error {
+		if clash {
+			s.Notes = append(s.Notes, job.Notef(job.NoteOutput, "lines of %s may be missing or be there twice, as concurrent programs write to it (give each a file)", f.path))
+		}
+		if from == nil {
+			return nil
+		}
+		return s.restore(f, f.copy, from.Written(f.number), clash)
+	}
+	if s.Ledger.Job.ID == "" { // calls know nothing of each other
+		return restore(false)
+	}
+	return s.Ledger.Update(ctx, func(c *ledger.Calls) error {
+		return restore(s.join(c, f.path, writes) && s.clashes(c.Writers[f.path], f, from))
+	})
+}
+
+// clashes reports whether another step of this run has left a shared file other than it was at from.
+func (s stepOutputs) clashes(all map[string]ledger.Writer, f file, from *ledger.Mark) bool {
+	opened, written := false, false
+	for name, w := range all {
+		if name != s.Name && w.Shared && w.Run == s.Ledger.Job.Run {
+			opened, written = true, written || w.Writes
+		}
+	}
+	size, err := f.end()
+	if !opened || err != nil {
+		return opened
+	}
+	if from == nil { // the others' version may have the lines of its last run
+		return len(s.Record.Runs) > 0 && !onlyMessages(f.path, 0, size)
+	}
+	to := from.Written(f.number)
+	both := min(size, to)
+	return size < to && written || !onlyMessages(f.path, both, size) || prefixSum(f.path, both) != prefixSum(f.copy, both)
+}
+
+// prefixSum returns a checksum of the first n bytes of a file, as far as they can be read.
+func prefixSum(path string, n int64) string {
+	h := sha256.New()
+	if f, err := os.Open(path); err == nil {
+		_, _ = io.CopyN(h, f, n) //nolint:errcheck // the sum differs then
+		_ = f.Close()            // only read
+	}
+	return string(h.Sum(nil))
+}
+
+// restore is putBack, but first sets aside what others may have written: with whole all of the file,
+// else the part that is cut off, unless that has only messages and lines that the script has repeated.
+func (s stepOutputs) restore(f file, copied string, to int64, whole bool) error {
+	st, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	known := to
+	if s.Record.Status != nil { // the rest of the copy stays, too
+		known = st.Size()
+	}
+	change := aside.Change{Path: f.path, Writer: aside.Job, Do: func() error { return f.putBack(copied, to) }}
+	switch size := st.Size(); {
+	case whole && size > 0:
+		change.Writer = aside.Unknown
+	case size > to && !onlyKnown(f.path, to, size, firstLines(copied, known)) && !onlyKnown(f.path, lineStart(f.path, to), size, firstLines(copied, known)):
+		change.Writer, change.Ranges = aside.Unknown, []aside.Range{{At: to, End: size}}
+	}
+	out, err := s.Apply(change)
+	if out.Unkept != nil {
+		s.Notes = append(s.Notes, job.Notef(job.NoteInfo, "%s: lines were discarded without a copy: %v", f.path, out.Unkept))
+	}
+	return err
+}
+
+// truncate cuts a file that others may append to from size to a length, and reports whether it did. Bytes
+// of an unknown writer are cut only if they could be set aside.
+func (s stepOutputs) truncate(path string, size, to int64, by aside.Writer) bool {
+	change := aside.Change{Path: path, Writer: by, Ranges: []aside.Range{{At: to, End: size}}, Do: func() error { return nil }}
+	if out, err := s.Apply(change); err != nil || out.Unkept != nil {
+		return false
+	}
+	if st, err := os.Stat(path); err != nil || st.Size() != size {
+		return false
+	}
+	change.Writer, change.Do = aside.Job, func() error { return os.Truncate(path, to) }
+	_, err := s.Apply(change)
+	return err == nil
+}
+
+// lineStart returns where the line at an offset begins, looking back at most a page.
+func lineStart(path string, at int64) int64 {
+	f, err := os.Open(path)
+	if err != nil {
+		return at
+	}
+	defer f.Close()
+	before := make([]byte, min(at, 4096))
+	from := at - int64(len(before))
+	if _, err := f.ReadAt(before, from); err != nil {
+		return at
+	}
+	return from + int64(bytes.LastIndexByte(before, '\n')+1)
+}
+
+// firstLines returns the lines in the first n bytes of a file, up to a megabyte of them.
+func firstLines(path string, n int64) map[string]bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // only read
+	all := map[string]bool{}
+	for lines := bufio.NewScanner(io.LimitReader(f, min(n, 1<<20))); lines.Scan(); {
+		all[lines.Text()] = true
+	}
+	return all
+}

@@ -1,0 +1,146 @@
+package system
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/wait"
+)
+
+// Job says which job of a batch system this process belongs to.
+type Job struct {
+	ID    string // the same in all runs, and a name for files; "" outside of a batch system
+	Run   string // no other run of the job has the same
+	First bool   // nothing of this job can be left from an earlier run
+	// Heir is the job's own ID when it goes on with the programs of another job; ID
+	// is then that of the other one.
+	Heir string
+	// Outputs are the files that the batch system opens for the script. They may be
+	// empty when the next run begins, whatever the flags of the descriptor say.
+	Outputs []Output
+
+	Chained    bool              // an Heir that works under ID even if all programs there have ended
+	Successor  bool              // submitted by the run before
+	Sweeps     bool              // like First, but only for removing what other jobs have left
+	outputKeys map[string]string // for Outputs whose paths differ from run to run
+}
+
+// OutputKey returns the name under which the ledger knows an output.
+func (j *Job) OutputKey(path string) string { return cmp.Or(j.outputKeys[path], path) }
+
+// Output is a file that a batch script writes to.
+type Output struct {
+	Path    string
+	Appends bool // every write of the script goes to its end
+}
+
+// Fate is what becomes of a run of a job.
+type Fate int
+
+// The fates.
+const (
+	Running   Fate = iota // nothing is known to end it
+	Returning             // it ends, and the batch system runs the job again by itself
+	Ending                // it ends before its time, and the job with it, unless it is requeued
+	Cancelled             // its owner does not want it any more
+)
+
+// Outlook is what a batch system says of the run.
+type Outlook struct {
+	Fate  Fate
+	Left  time.Duration // until the batch system ends the run; Unlimited for no limit
+	Grace time.Duration // from the first signal until all processes are killed
+}
+
+// Unlimited is more time than any job has.
+const Unlimited = time.Duration(1<<63 - 1)
+
+// System is a batch system, as seen from within one of its jobs.
+type System interface {
+	// Home is the directory that the job was submitted from; "" when not known.
+	Home() string
+	Job(ctx context.Context) (Job, error)
+	// Prepare does what has to be done while the job runs so that it can be run
+	// again.
+	Prepare(ctx context.Context) error
+	// Outlook queries the batch system again. After an error what was known before still holds.
+	Outlook(ctx context.Context) (Outlook, error)
+	// Warns reports whether s alone says that the run is about to end, for batch
+	// systems that cannot be asked.
+	Warns(s unix.Signal) bool
+	// Over reports whether the job of that ID, as Job gives them, is known to be over
+	// for good.
+	Over(ctx context.Context, id string) bool
+	// Requeue has the job run again, and soon. That ends the run under way, or the
+	// run ends with the caller. With elsewhere, the next run is to be on another
+	// node, as far as the batch system can be told.
+	//
+	// Expected errors: errCancelled, when the owner of the job does not want that.
+	Requeue(ctx context.Context, elsewhere bool) error
+}
+
+// AskLimit bounds every question to a batch system: a busy one answers late, one
+// that is down never.
+const AskLimit = 15 * time.Second
+
+// ErrSaved says that the program was checkpointed and goes on in the next run.
+var ErrSaved = errors.New("the program goes on in the next run of the job")
+
+// Patience is how long a batch system may fail to answer when a call in a script begins,
+// or after its program was killed. Without that wait the script would go on without
+// the program.
+const Patience = 5 * time.Minute
+
+// AwaitJob asks the batch system for the job until it answers.
+func AwaitJob(ctx context.Context, s System, say func(string)) (Job, error) {
+	for begin, told := time.Now(), false; ; {
+		j, err := s.Job(ctx)
+		if errors.Is(err, exec.ErrNotFound) {
+			return j, fmt.Errorf("%w: add the batch system's commands to PATH in the script", err)
+		}
+		if err == nil || errors.Is(err, ErrSaved) || ctx.Err() != nil || time.Since(begin) > Patience {
+			return j, err
+		}
+		if !told {
+			told = true
+			say(fmt.Sprintf("waiting up to %v for the batch system: %v", Patience, err))
+		}
+		wait.Sleep(ctx, TryAgain)
+	}
+}
+
+// ResumeHint tells people how another job can go on with the programs of this one.
+func (j *Job) ResumeHint() string {
+	return fmt.Sprintf(" (a new job goes on with %s=%s in its environment)", JobVariable, j.ID)
+}
+
+// ErrCancelled says that the owner of the job does not want it any more.
+var ErrCancelled = errors.New("cancelled")
+
+// IsOutput reports whether a file is an output of the script.
+func (j *Job) IsOutput(st os.FileInfo) bool {
+	return slices.ContainsFunc(j.Outputs, func(o Output) bool {
+		other, err := os.Stat(o.Path)
+		return err == nil && os.SameFile(st, other)
+	})
+}
+
+// TryAgain is the wait after a checkpoint or a request that failed.
+const TryAgain = 2 * time.Second
+
+// Own returns the ID of the job itself, whichever ledger it works in.
+func (j *Job) Own() string { return cmp.Or(j.Heir, j.ID) }
+
+// Shape is what the batch system has given to a run; zero if it does not say.
+type Shape struct {
+	Nodes int    `json:"nodes"`
+	First string `json:"first"` // its name for the script's node
+}
