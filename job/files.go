@@ -117,3 +117,8 @@ type Stay struct {
 	Outside []string `json:"outside,omitempty"` // changed files in none of the job's directories, some of them
 	Notes   []string `json:"notes,omitempty"`   // lines for people: what is not kept, and why
 }
+
+// ExemptPath returns the pattern for Exempt that matches an absolute path, whatever characters it has.
+func ExemptPath(path string) string {
+	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace(path)
+}

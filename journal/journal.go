@@ -171,7 +171,7 @@ func (j *Journal) Drop(before job.Epoch) error {
 		if from < v.oldest && v.nearlyFull() {
 			from = v.oldest
 		}
-		errs = append(errs, v.drop(func(e job.Epoch) bool { return e < from }))
+		errs = append(errs, v.drop(func(e job.Epoch) bool { return e < from }), dropLogs(v, from))
 	}
 	j.sweep()
 	return errors.Join(errs...)
@@ -233,6 +233,9 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 		}
 	}
 	j.settled, j.changedScratch = map[string]bool{}, nil
+	if notes, err = backLogs(j.volumes[0], to, claim); err != nil {
+		return notes, fmt.Errorf("journal: output files: %w", err)
+	}
 	for _, v := range j.volumes { // first: a playback would look like a change by somebody else
 		more, err := v.backOutside(ctx, to)
 		if notes = append(notes, more...); err != nil {

@@ -52,7 +52,14 @@ func (j *Journal) Note(at At, c Change) error {
 
 // NoteFile records the state of the file behind a descriptor, for a call on the descriptor that the
 // program makes itself: ftruncate, fallocate, fchmod, fchown, futimens, fsetxattr.
-func (j *Journal) NoteFile(fd int, c Change) error { return j.noteOpen(j.spotOf, fd, c) }
+func (j *Journal) NoteFile(fd int, c Change) error {
+	err := j.noteOpen(j.spotOf, fd, c)
+	if c == Contents && errors.Is(err, ErrOutside) {
+		name, _ := pathOf(fd) // without one it is no log
+		noteLog(j, name)
+	}
+	return err
+}
 
 // noteNamed notes the attributes of a file whose writes are announced, if it has a name. One without
 // was noted when it was opened, or at the epoch, unless it is new. A record would make a new file

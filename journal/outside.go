@@ -33,6 +33,9 @@ const (
 // has no links.
 func (j *Journal) NoteOutside(name string, c OutsideChange) {
 	j.noteScratch(name, outsideOp(c), 0)
+	if c != OutsideAttributes {
+		noteLog(j, name)
+	}
 	if c != OutsideAttributes && j.LogsOutside(name) {
 		j.logOutside(name, outsideEvent{Op: outsideOp(c)})
 	}
@@ -70,6 +73,9 @@ func (j *Journal) NoteInContainer(name string) {
 // Expected errors: ErrOutside, when the program is to make the call itself; those of openat(2).
 func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announce bool) (int, error) {
 	j.noteScratch(name, opOpen, flags)
+	if flags&unix.O_ACCMODE != unix.O_RDONLY {
+		noteLog(j, name)
+	}
 	if !j.LogsOutside(name) || flags&(unix.O_ACCMODE|unix.O_TRUNC) == 0 && !exclusive(flags) {
 		return -1, ErrOutside
 	}
@@ -238,6 +244,7 @@ func (v *volume) addOutside(ev outsideEvent) {
 // file is not examined, as that would block. It is left to the engine, like one in a mount below a covered directory.
 func (j *Journal) holdOutside(w Writer, late bool) {
 	name := w.path()
+	noteHeldLog(j, name)
 	late = late || j.concerns(name) && !w.Map && j.inOtherMount(name) // w.File may be in another mount namespace
 	if !j.LogsOutside(name) && (!j.concerns(name) || !late && !w.Imaged) {
 		return

@@ -1,0 +1,208 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+// The output files of a batch job are restored by lam, and are among Config.Exempt. The journal records where the
+// job writes to them by name, as lam sees only what comes through standard output and error.
+
+// Entries beside the epochs, each followed by a digest of a Log's path. All are symbolic links.
+const (
+	logDeclared = "log-"         // to its LogPolicy
+	logByName   = "log-by-name-" // exists once the job has opened the file for writing
+	logLength   = "log-length-"  // and an epoch: to the length before the first such write since, and the path
+	logCut      = "log-cut-"     // to the length that the latest rollback has left, and its claim
+)
+
+// LogPolicy is what a rollback does about the lines that the job has added to a Log by name.
+type LogPolicy string
+
+// The policies.
+const (
+	LogLeave  LogPolicy = "leave"  // the caller has dealt with them
+	LogCut    LogPolicy = "cut"    // they are set aside with all that follows
+	LogReport LogPolicy = "report" // they are a finding, as others may write to the file
+)
+
+// Log is an output file of a job.
+type Log struct {
+	Files Config
+	Path  string
+}
+
+func logEntry(kind, path string) string { return kind + string(handleID([]byte(path))) }
+
+func lengthEntry(path string, e job.Epoch) string {
+	return fmt.Sprint(logEntry(logLength, path), "@", int64(e))
+}
+
+func lengthText(path string) string {
+	var st unix.Stat_t
+	if fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0); err == nil { // that asks a file server
+		_ = unix.Fstat(fd, &st)
+		unix.Close(fd)
+	}
+	return fmt.Sprint(st.Size, " ", path)
+}
+
+func parseLength(text string) (length int64, rest string, ok bool) {
+	number, rest, _ := strings.Cut(text, " ")
+	length, err := strconv.ParseInt(number, 10, 64)
+	return length, rest, err == nil
+}
+
+func (l Log) read(entry string) string {
+	for _, place := range l.Files.places() {
+		if text, err := os.Readlink(filepath.Join(place, entry)); err == nil {
+			return text
+		}
+	}
+	return ""
+}
+
+// Declare says that the file is as at an epoch. It is called in every run, after KeepStart and before the job runs.
+//
+// Expected errors: those of the file system.
+func (l Log) Declare(e job.Epoch, p LogPolicy) error {
+	links := map[string]string{logEntry(logDeclared, l.Path): string(p)}
+	if l.ByName() { // the job may still have it open
+		links[lengthEntry(l.Path, e)] = lengthText(l.Path)
+	}
+	var errs []error
+	for _, place := range l.Files.places() {
+		names, _ := list(unix.AT_FDCWD, place) // most places do not exist
+		for _, name := range names {
+			if links[name] != "" || strings.HasPrefix(name, logEntry(logLength, l.Path)) || name == logEntry(logCut, l.Path) {
+				errs = append(errs, os.Remove(filepath.Join(place, name)))
+			}
+		}
+		for name, text := range links {
+			if len(names) > 0 {
+				errs = append(errs, os.Symlink(text, filepath.Join(place, name)))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Declared reports whether the journal records anything of the file.
+func (l Log) Declared() bool { return l.read(logEntry(logDeclared, l.Path)) != "" }
+
+// ByName reports whether the job has ever opened the file for writing.
+func (l Log) ByName() bool { return l.read(logEntry(logByName, l.Path)) != "" }
+
+// Length returns the length before the job could write by name in an epoch; false if it could not.
+func (l Log) Length(e job.Epoch) (int64, bool) {
+	length, _, ok := parseLength(l.read(lengthEntry(l.Path, e)))
+	return length, ok
+}
+
+// LastCut returns the length that a rollback of this run has cut the file to, and its claim; "" if none has.
+func (l Log) LastCut() (length int64, claim string) {
+	length, claim, _ = parseLength(l.read(logEntry(logCut, l.Path)))
+	return length, claim
+}
+
+// noteLog is noteHeldLog for a call of the job.
+func noteLog(j *Journal, name string) {
+	if job.Exempt(name, j.cfg.Exempt) {
+		j.mu.RLock()
+		defer j.mu.RUnlock()
+		noteHeldLog(j, name)
+	}
+}
+
+// noteHeldLog records that the job can write to a file, if that is a Log. The caller holds Journal.mu.
+func noteHeldLog(j *Journal, name string) {
+	if len(j.volumes) == 0 || !slices.Contains(j.cfg.Exempt, job.ExemptPath(name)) {
+		return
+	}
+	v := j.volumes[0]
+	if _, err := readLink(v.place.fd, logEntry(logDeclared, name)); err != nil {
+		return
+	}
+	_ = v.apart(func(e *epoch) error { // it reports its own failure
+		if e == nil {
+			return nil
+		}
+		for entry, text := range map[string]string{logEntry(logByName, name): "-", lengthEntry(name, e.n): lengthText(name)} {
+			if err := unix.Symlinkat(text, v.place.fd, entry); err != nil && !errors.Is(err, unix.EEXIST) {
+				e.warn(handleID([]byte(name)), fmt.Sprintf("%s is not rolled back: its change could not be recorded: %v", name, err))
+			}
+		}
+		return nil
+	})
+}
+
+// logLengths calls do for each entry of logLength.
+func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
+	names, err := list(v.place.fd, ".")
+	for _, name := range names {
+		_, number, _ := strings.Cut(name, "@")
+		if n, err := strconv.ParseInt(number, 10, 64); err == nil && strings.HasPrefix(name, logLength) {
+			do(name, job.Epoch(n))
+		}
+	}
+	return err
+}
+
+// dropLogs removes the lengths of the epochs before one.
+func dropLogs(v *volume, before job.Epoch) error {
+	return logLengths(v, func(entry string, e job.Epoch) {
+		if e < before {
+			_ = unix.Unlinkat(v.place.fd, entry, 0) // another node may be quicker
+		}
+	})
+}
+
+// backLogs applies the policies to what the job has written by name since an epoch. Every node may do so.
+func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err error) {
+	lengths := map[string]int64{}
+	err = logLengths(v, func(entry string, e job.Epoch) {
+		text, _ := readLink(v.place.fd, entry)
+		length, name, ok := parseLength(text)
+		if least, seen := lengths[name]; ok && e >= to && (!seen || length < least) {
+			lengths[name] = length
+		}
+	})
+	for name, length := range lengths {
+		policy, _ := readLink(v.place.fd, logEntry(logDeclared, name))
+		size, _, _ := parseLength(lengthText(name))
+		switch {
+		case size == length, LogPolicy(policy) == LogLeave:
+		case size < length:
+			notes = append(notes, job.Notef(job.NoteOutput, "%s was emptied, moved or removed after the checkpoint, and is not rolled back", name))
+		case LogPolicy(policy) == LogReport:
+			notes = append(notes, job.Notef(job.NoteOutput, "lines that the job has added to %s by name may be there twice: give each job its own output file", name))
+		default:
+			if note := cutLog(v, name, aside.Range{At: length, End: size}, claim); note.Text != "" {
+				notes = append(notes, note)
+			}
+		}
+	}
+	return notes, err
+}
+
+// cutLog removes the end of a file, unless another node does.
+func cutLog(v *volume, name string, r aside.Range, claim string) job.Note {
+	entry, text := logEntry(logCut, name), fmt.Sprint(r.At, " ", claim)
+	if errors.Is(unix.Symlinkat("-", v.place.fd, logEntry(entry, claim)), unix.EEXIST) {
+		return job.Note{}
+	}
+	return discardOutside(v.asideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
+		_ = unix.Unlinkat(v.place.fd, entry, 0) // there may be none
+		return errors.Join(unix.Symlinkat(text, v.place.fd, entry), unix.Truncate(name, r.At))
+	}})
+}
