@@ -138,6 +138,7 @@ type Restart struct {
 
 	OnConflict  job.OnConflict `json:"on_conflict,omitempty"`
 	OldPrograms []string       `json:"old_programs,omitempty"` // replaces that of the job's Spec
+	FilesExempt []string       `json:"files_exempt,omitempty"` // are added to those of its Spec
 }
 
 // Started says that all pods of a launch run their ranks.

@@ -242,7 +242,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 		return refuse(apierror.NoSuch, job.ExitUsage, "job %v has no committed epoch %d that could be restarted", id, want)
 	}
 	j.Spec.NoSpare, j.Spec.Class = cmp.Or(c.NoSpare, j.Spec.NoSpare), cmp.Or(c.Class, j.Spec.Class)
-	j.Spec.OldPrograms = c.OldPrograms
+	j.Spec.OldPrograms, j.Spec.FilesExempt = c.OldPrograms, withPatterns(j.Spec.FilesExempt, c.FilesExempt)
 	if j.Spec.Validate() != nil {
 		return refuse(apierror.Malformed, job.ExitUsage, "%v", j.Spec.Validate())
 	}
@@ -394,3 +394,8 @@ func (s *State) tightNode(j *Job, e *Epoch, pod job.PodIndex) job.NodeID {
 
 // String names the job for people.
 func (j *Job) String() string { return fmt.Sprintf("job %v (%s)", j.ID, j.Spec.Name) }
+
+// withPatterns returns have and those of more that it lacks.
+func withPatterns(have, more []string) []string {
+	return append(slices.Clip(have), slices.DeleteFunc(slices.Clone(more), func(p string) bool { return slices.Contains(have, p) })...)
+}

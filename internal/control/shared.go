@@ -22,6 +22,7 @@ type Shared struct {
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // "" is job.ConflictRefuse
 
 	OldPrograms string `json:"old_programs,omitempty"` // directories with earlier builds of lampause, separated by colons
+	FilesExempt string `json:"files_exempt,omitempty"` // patterns beyond the job's own, separated by NUL
 }
 
 // CheckpointTo is Checkpoint, and returns once the epoch is whole and durable in the shared

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"strings"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -90,6 +91,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	unread := a.unread(r.Context(), &j, from.Dir, printed)
 	j.Life = "" // the images are in the directory, whichever life wrote them
 	cmd := scheduler.Restart{Job: j, Epoch: from.Epoch, NoSpare: from.NoSpare, OnConflict: from.OnConflict, OldPrograms: filepath.SplitList(from.OldPrograms)}
+	cmd.FilesExempt = strings.FieldsFunc(from.FilesExempt, func(r rune) bool { return r == 0 })
 	if cmd.Job.ID = 0; j.Born == 0 {
 		cmd.Job.Born = j.ID
 	}
