@@ -65,6 +65,15 @@ type Clock struct {
 	MonotonicNS int64     `json:"monotonic_ns"`
 	BoottimeNS  int64     `json:"boottime_ns"`
 	Wall        time.Time `json:"wall"` // for people only; nothing decides by it
+
+	Usage Usage `json:"usage,omitzero"`
+}
+
+// Usage is what processes have used since they were started or restored, with the children that they have reaped.
+// It is for people only.
+type Usage struct {
+	CPU     time.Duration `json:"cpu_ns"`
+	Written int64         `json:"written_bytes"` // to disks and file servers
 }
 
 // ObjectKind tells stored memory objects apart by how they are restored.

@@ -26,3 +26,14 @@ func CPUTime(pid int) (time.Duration, error) {
 		return sum, nil
 	})
 }
+
+// WrittenBytes returns how much a process and the children that it has reaped have sent to storage.
+//
+// Source: proc_pid_io(5).
+func WrittenBytes(pid int) (int64, error) {
+	return parsed(pid, "io", func(text []byte) (n int64, err error) {
+		_, rest, _ := bytes.Cut(text, []byte("\nwrite_bytes:"))
+		_, err = fmt.Sscan(string(rest), &n)
+		return n, err
+	})
+}

@@ -158,6 +158,10 @@ func externalsOf(t *Inventory, o *Descriptor) (list []External, err error) {
 		if x.Dev != o.Stat.Dev || x.Ino != o.Stat.Ino {
 			continue
 		}
+		readsLog := o.Format() == unix.S_IFREG && o.Info.Flags&unix.O_ACCMODE == unix.O_RDONLY && (x.Name == "stdout" || x.Name == "stderr")
+		if readsLog && o.Num != 1 && o.Num != 2 { // it has opened the file by name
+			continue
+		}
 		if x.FD == 0 {
 			list = append(list, x)
 			continue

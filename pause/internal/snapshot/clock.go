@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause/internal/tree"
 )
 
@@ -18,6 +19,11 @@ func readClock(ctx context.Context, procs []*tree.Process) (image.Clock, error) 
 	c := image.Clock{Wall: time.Now()}
 	if len(procs) == 0 {
 		return c, nil // all have ended
+	}
+	for _, p := range procs { // what cannot be read counts as 0
+		cpu, _ := procfs.CPUTime(p.PID)
+		written, _ := procfs.WrittenBytes(p.PID)
+		c.Usage.CPU, c.Usage.Written = c.Usage.CPU+cpu, c.Usage.Written+written
 	}
 	f := procs[0].Frozen
 	b := f.Batch(f.Leader())
