@@ -105,7 +105,7 @@ func layers() []struct {
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
-			"internal/kernel/filesys", "cmd/lam/internal/batch", "job", "image", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
+			"internal/kernel/filesys", "cmd/lam/internal/batch", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
 			"internal/engine/undo", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "cmd/lam/internal/step", "internal/rankenv",
 		}, "steps and clusters in an allocation; knows no flags"},
 		{"cmd/lam/internal/solo", []string{

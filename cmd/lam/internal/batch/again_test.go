@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/machine"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
@@ -129,7 +130,7 @@ func TestRunsInVain(t *testing.T) {
 				c.begun = func(c *cluster) {
 					after := time.Second
 					if c.starts == 1 {
-						after = 2 * firstAfter
+						after = 2 * machine.FirstAfter
 						c.starts++
 					} else if refuse != nil {
 						return
@@ -155,7 +156,7 @@ func TestNodesInUse(t *testing.T) {
 		c := &cluster{refuse: errors.New("a port is in use")}
 		c.begun = func(c *cluster) {
 			if c.system.run == 1 {
-				time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
+				time.AfterFunc(2*machine.FirstAfter, func() { c.end <- nodesLost })
 				return
 			}
 			l, err := ledger.Open(t.Context(), dir, system.Job{ID: "7", Run: fmt.Sprint(c.system.run)})
@@ -184,7 +185,7 @@ func TestCancelledBeforeItGoesOn(t *testing.T) {
 	write(t, files)
 	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{cancel: true, files: files, begun: func(c *cluster) {
-			time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
+			time.AfterFunc(2*machine.FirstAfter, func() { c.end <- nodesLost })
 		}}
 		if runs, err := c.runs(t, dir); runs != 2 || err != nil {
 			t.Errorf("%d runs, %v", runs, err)
@@ -198,9 +199,10 @@ func TestCancelledBeforeItGoesOn(t *testing.T) {
 // TestSameFailure: what keeps a program from being checkpointed is said once.
 func TestSameFailure(t *testing.T) {
 	said := 0
-	c := &carrier{Config: Config{Say: func(string) { said++ }}}
+	step := &ledger.Step{Dir: t.TempDir(), Record: ledger.Record{Runs: []ledger.Run{{}}}}
+	s := &saver{carrier: &carrier{step: step, Config: Config{Say: func(string) { said++ }}}}
 	for e := range 3 {
-		c.judge(saved{err: fmt.Errorf("epoch %d: no room", e)})
+		s.record(saved{err: fmt.Errorf("epoch %d: no room", e)})
 	}
 	if said != 1 {
 		t.Errorf("said %d times", said)
@@ -241,7 +243,7 @@ func TestRemains(t *testing.T) {
 				c.end <- 0
 				return
 			}
-			time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
+			time.AfterFunc(2*machine.FirstAfter, func() { c.end <- nodesLost })
 		}
 		if runs, err := c.runs(t, dir); runs != 2 || err != nil || c.from != 2 {
 			t.Errorf("%d runs, the last from %d: %v", runs, c.from, err)
@@ -254,7 +256,7 @@ func TestRemainsOfARefusedRecovery(t *testing.T) {
 	dir := t.TempDir()
 	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{left: true}
-		c.begun = func(c *cluster) { time.AfterFunc(2*firstAfter, func() { c.end <- recoveryRefused }) }
+		c.begun = func(c *cluster) { time.AfterFunc(2*machine.FirstAfter, func() { c.end <- recoveryRefused }) }
 		if runs, err := c.runs(t, dir); runs != 1 || !errors.Is(err, job.ErrConflict) {
 			t.Fatalf("%d runs: %v", runs, err)
 		}
@@ -323,7 +325,7 @@ func TestAttendAlone(t *testing.T) {
 			})
 		}
 		err := AttendAlone(t.Context(), q, nil, func(text string) { t.Error(text) }, store)
-		if n := len(at); err != nil || n < 6 || n > 8 || lasts != 1 || at[0] > firstAfter || at[n-1] < 55*time.Minute || at[n-1] > time.Hour-reserve || q.requeues > 0 {
+		if n := len(at); err != nil || n < 6 || n > 8 || lasts != 1 || at[0] > machine.FirstAfter || at[n-1] < 55*time.Minute || at[n-1] > time.Hour-machine.Reserve || q.requeues > 0 {
 			t.Errorf("stored at %v, %d times the last, requeued %d times: %v", at, lasts, q.requeues, err)
 		}
 		q.set(func() { q.outlook.Fate = system.Cancelled })
@@ -419,7 +421,7 @@ func TestEndedWithoutItsScript(t *testing.T) {
 			if _, err := to.WriteString("before\n"); err != nil {
 				t.Error(err)
 			}
-			time.AfterFunc(2*firstAfter, func() {
+			time.AfterFunc(2*machine.FirstAfter, func() {
 				_, _ = to.WriteString("lost")
 				c.end <- nodesLost
 			})

@@ -20,50 +20,6 @@ func (j *logged) appendAsOther(text string) *os.File {
 	return f
 }
 
-func TestAppendedOutputIsRolledBack(t *testing.T) {
-	for when, stays := range map[string]string{
-		"never": "", "between": "other\n2\n", "last": "2\nother\n", "after the run": "2\nother\n",
-		"same offset": "other\n2\n", "no room aside": "2\n",
-	} {
-		t.Run(when, func(t *testing.T) {
-			j := newLogged(t, false)
-			j.run(os.O_APPEND)
-			j.appendAsOther("old\n")
-			a := j.call("a", nil)
-			a.streams.ResumeAppended(&ledger.Mark{}, false)
-			at := j.mark(a, "1\n")
-			switch when {
-			case "between":
-				formattest.Must(t, j.appendAsOther("other\n").Close())
-			case "same offset":
-				b := j.call("b", nil)
-				say(t, j.out, "other\n")
-				b.streams.ResumeAppended(&ledger.Mark{}, false)
-				b.streams.Drop()
-			case "no room aside":
-				a.step.Record.Files.AsideLimit = 1
-			}
-			if say(t, j.out, "2\n"); when == "last" {
-				j.appendAsOther("other\n")
-			}
-			if a.streams.Drop(); when == "after the run" {
-				j.appendAsOther("other\n")
-			}
-			j.run(os.O_APPEND, a)
-			a = j.claim("a")
-			a.step.Record.Marks = map[job.Epoch]ledger.Mark{1: *at}
-			formattest.Must(t, a.restart(t.Context(), 1))
-			setAside, status := "2\n", 0
-			if stays != "" {
-				setAside, status = "", job.ExitInternal
-			}
-			if j.want("old\n1\n"+stays, setAside); a.verdict(0).ExitStatus() != status {
-				t.Errorf("findings: %v", a.step.Record.Findings)
-			}
-		})
-	}
-}
-
 // piped is a call whose program prints text into "| cat >> FILE".
 func (j *logged) piped(name string, from *ledger.Mark, text string) (*carrier, *ledger.Mark) {
 	r, w, err := os.Pipe()

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/machine"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
@@ -199,7 +200,9 @@ func TestEnds(t *testing.T) {
 			signals <- unix.SIGTERM
 		}, status: unix.WaitStatus(unix.SIGTERM)},
 		{name: "cancelled during its last checkpoint", play: func(s *site, a *actor, signals chan<- os.Signal) {
-			s.set(func() { s.outlook.Fate, s.outlook.Left, a.slow = system.Ending, time.Since(s.began)+reserve, true })
+			s.set(func() {
+				s.outlook.Fate, s.outlook.Left, a.slow = system.Ending, time.Since(s.began)+machine.Reserve, true
+			})
 			signals <- unix.SIGTERM
 			time.Sleep(time.Second)
 			s.set(func() { s.outlook.Fate = system.Cancelled })
@@ -249,7 +252,7 @@ func TestEnds(t *testing.T) {
 				played.Go(func() {
 					time.Sleep(time.Second)
 					if !c.fresh {
-						time.Sleep(2 * firstAfter)
+						time.Sleep(2 * machine.FirstAfter)
 					}
 					c.play(s, a, signals)
 				})

@@ -19,6 +19,7 @@ import (
 func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
+	c.exemptOutput(new(r.Marks[e]))
 	if r.Marks[e].Temp && r.Temp != "" {
 		err := c.space.PlaceTemp()
 		if err == nil {
@@ -29,8 +30,8 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 		}
 	}
 	inputs, err := c.inputConflicts(ctx, e)
-	if errors.As(err, new(*helper.MissingError)) { // the batch system may have emptied the log for this run
-		return false, errors.Join(c.notRestarted(e, ledger.Refusal{Err: err}), c.restoreOutput(ctx))
+	if errors.As(err, new(*helper.MissingError)) {
+		return false, c.notRestarted(e, ledger.Refusal{Err: err})
 	}
 	if errors.Is(err, image.ErrMismatch) {
 		return false, c.elsewhere(ctx, c.notRestarted(e, err))
@@ -50,8 +51,8 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 // says how another job finds the checkpoint.
 func (c *carrier) notRestarted(e job.Epoch, err error) error {
 	hint := ""
-	if j := &c.step.Ledger.Job; j.ID != "" && (errors.Is(err, job.ErrConflict) || errors.As(err, &ledger.Refusal{})) {
-		hint = j.ResumeHint()
+	if errors.Is(err, job.ErrConflict) || errors.As(err, &ledger.Refusal{}) {
+		hint = c.resumeHint()
 	}
 	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", e, c.step.Dir, hint, err)
 }

@@ -5,22 +5,20 @@
 //	run 1   program starts ----- checkpoint ----- last checkpoint | requeue
 //	run 2                       put output back, restart --------- ... ---- end
 //
-// The batch script is the same in every run and begins at its first line each time.
-// So every call of `lam batch` in it has to find out which program it stands for: one
-// that has not begun yet, one that goes on from its image, or one that has ended,
-// whose exit code is all that is left to report (ledger.go).
+// The program is a whole batch script, or one call of lam in a script that begins at its first line in every run.
+// [Carry] claims its step in the ledger, and starts it, resumes it, or repeats the result that it had. From then on
+// package machine decides, and a driver acts. The caller provides an [Engine], which starts, checkpoints and
+// restarts the program.
 //
 // # Parts
 //
-//	System    what the batch system says and does (slurm.go, detect.go, settings.go)
-//	Ledger    what is kept from run to run, in a directory that outlives the node
-//	outputs   files and pipes that the program writes to, so that they end up as
-//	          those of an undisturbed run (outputs.go, pipes.go)
-//	guard     results that the repeated lines would spoil (guard.go, stop.go)
-//	schedule  when the next checkpoint begins; pure (schedule.go)
-//	Carry     the loop over all of these (carry.go)
-//
-// The caller provides an [Engine], which starts, checkpoints and restarts the program.
+//	machine    what happens next in a run; pure
+//	system     what the batch system says and does
+//	ledger     what is kept from run to run
+//	streams    the program's input and output
+//	workspace  its temporary, scratch and covered directories
+//	rerun      the repeated lines of a script; frozen
+//	host       files and processes of this node
 //
 // # Goroutines
 //

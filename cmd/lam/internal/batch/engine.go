@@ -23,6 +23,8 @@ type Mount struct{ Source, Target string }
 type Around struct {
 	Stdio     streams.Stdio
 	Inherited streams.Inherited
+	// Relays are for an engine that writes the output of a script itself.
+	Relays map[int]streams.Relay
 	// Covers are mounted in the program's namespaces, on every node that has their targets.
 	Covers []Mount
 	// Script says that the program is a batch script, whose traps have to run when the job is cancelled.

@@ -4,19 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
-
-// copyTime returns how long copies may take without putting the next run at risk.
-func (c *carrier) copyTime() time.Duration {
-	return min(max(rerun.MinCopyTime, (c.left()-c.requeueTime())/3), rerun.MaxCopyTime)
-}
 
 // holdTraps keeps the script's traps from running at the end of a run before the program and its files are safe.
 // Where lam ends the script itself, no trap runs.
@@ -25,24 +18,6 @@ func (c *carrier) holdTraps() (release func()) {
 		return func() {}
 	}
 	return c.HoldTerm(c.Shell.Trapping(), c.resumes.Load)
-}
-
-// restoreOutput gives the call's output, which the script has emptied, what the program has printed so far.
-func (c *carrier) restoreOutput(ctx context.Context) error {
-	if c.streams.Opened() {
-		return nil
-	}
-	mark := &c.step.Record.End
-	if c.step.Record.Status == nil {
-		var err error
-		if mark, err = c.step.NewestMark(); mark == nil {
-			return err
-		}
-	}
-	if err := c.openStreams(ctx, mark, false); err != nil {
-		return err
-	}
-	return errors.Join(c.streams.Started(), c.streams.Drain())
 }
 
 // newGuard returns nil unless the call belongs to a script that starts again in every run.
@@ -54,7 +29,7 @@ func (c *carrier) newGuard() *rerun.Guard {
 }
 
 func (c *carrier) exit(ctx context.Context) error {
-	return c.guard.Exit(ctx, c.copyTime(), c.outlook.Fate != system.Running || c.due)
+	return c.guard.Exit(ctx, rerun.MinCopyTime, c.resumes.Load())
 }
 
 // conclude turns the result of a call into a StopError if the script must not go on.
@@ -62,6 +37,9 @@ func (c *carrier) conclude(ctx context.Context, status unix.WaitStatus, err erro
 	if c.Shell != nil && c.Script == nil && errors.As(err, &ledger.Refusal{}) && c.step == nil {
 		c.Say(rerun.StopAdvice)
 		return rerun.StopError{Err: err}
+	}
+	if c.guard != nil && errors.As(err, &storedError{}) {
+		return rerun.StopError{Err: errors.Join(err, c.restoreOutput(ctx), c.exit(ctx))}
 	}
 	return c.guard.Conclude(ctx, status, cmp.Or(err, c.exit(ctx)), c.restoreOutput)
 }

@@ -10,11 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/machine"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
-// signalSpread is how much later than its children lam may get a signal that is sent to all processes.
-const signalSpread = 100 * time.Millisecond
+// restoreError is the failure of an engine to restart the program.
+type restoreError struct{ error }
+
+func (e restoreError) Unwrap() error { return e.error }
 
 // interruptible calls do, which may take long, and cancels it when a signal asks us
 // to end; told is that signal, unless do has failed for another reason.
@@ -30,10 +33,10 @@ func (c *carrier) interruptible(ctx context.Context, do func(context.Context) er
 			if err == nil || ctx.Err() != nil {
 				return told, err
 			}
-			if !c.unrestored || errors.Is(err, system.ErrSaved) {
+			if !errors.As(err, &restoreError{}) {
 				return nil, err
 			}
-			late = time.After(signalSpread) // a signal may have killed the processes that were being restored
+			late = time.After(machine.SignalSpread) // a signal may have killed the processes that were being restored
 		case <-late:
 			if told != nil {
 				c.Say(fmt.Sprintf("interrupted by %s: %v", unix.SignalName(number(told)), err))
@@ -44,9 +47,9 @@ func (c *carrier) interruptible(ctx context.Context, do func(context.Context) er
 			case no == unix.SIGINT, no == unix.SIGQUIT:
 				told = sig
 				cancel()
-			case ends(no):
+			case machine.Terminates(no):
 				told = sig
-				defer time.AfterFunc(together, cancel).Stop()
+				defer time.AfterFunc(machine.NoticeSpread, cancel).Stop()
 			case c.Script != nil: // it may run already
 				select {
 				case c.watched.queue <- sig:
@@ -66,7 +69,7 @@ func (c *carrier) unready(ctx context.Context, told os.Signal, err error) (unix.
 	no := number(told)
 	o, oerr := c.System.Outlook(ctx)
 	over := oerr != nil || o.Fate == system.Ending || o.Fate == system.Returning || c.System.Warns(no)
-	if !over || !ends(no) {
+	if !over || !machine.Terminates(no) {
 		return unix.WaitStatus(no), nil
 	}
 	saved, err := c.resumesLater(ctx)

@@ -87,7 +87,7 @@ func (s *slowSite) Outlook(ctx context.Context) (system.Outlook, error) {
 }
 
 func (s *slowSite) Requeue(ctx context.Context, elsewhere bool) error {
-	time.Sleep(requeueCalls * (system.AskLimit - time.Second))
+	time.Sleep(2 * (system.AskLimit - time.Second)) // it takes two answers
 	return s.site.Requeue(ctx, elsewhere)
 }
 

@@ -24,6 +24,8 @@ func (c *carrier) passOn(ctx context.Context) error {
 	if err := c.openStreams(ctx, from, true); err != nil {
 		return err
 	}
+	c.streams.Config.Relayed = false
+	c.rollBackOutput(from, false)
 	p := &past{step: c.step.Dir, status: unix.WaitStatus(c.step.Record.Late.Status)}
 	stdio, _ := c.streams.ForProgram()
 	if p.to, err = stdio.Again(); err != nil {
@@ -32,12 +34,9 @@ func (c *carrier) passOn(ctx context.Context) error {
 	}
 	c.program = p
 	c.tell("run %d, on %s: the program had ended after its script was lost, and is not run again", len(c.step.Record.Runs)+1, host.Name())
-	if from == nil {
-		c.report(c.streams.Duplicates(&ledger.Mark{Outputs: c.step.Record.Start}, false))
-		return nil
+	if from != nil {
+		c.earlier = from.Ran
 	}
-	c.earlier = from.Ran
-	c.report(c.streams.Duplicates(from, false))
 	return nil
 }
 

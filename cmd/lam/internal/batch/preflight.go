@@ -1,17 +1,10 @@
 package batch
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/lampause/lampause/job"
 )
-
-// preflightAfter is when the first checkpoint of Config.Preflight begins: the program should have loaded its
-// libraries and opened its files. The pause grows by as much after each transient failure.
-const preflightAfter = 2 * time.Second
 
 // PreflightError is the error of Program.Checkpoint that ends a program with Around.Preflight.
 type PreflightError struct{ Cause error }
@@ -24,7 +17,5 @@ func (e PreflightError) Error() string {
 // ExitCode returns job.ExitUsage, as `mpirun --preflight` does.
 func (PreflightError) ExitCode() int { return job.ExitUsage }
 
-// failPreflight ends the program and removes what is stored of it. The job is not requeued.
-func (c *carrier) failPreflight(ctx context.Context, cause error) error {
-	return errors.Join(cause, c.program.Close(), c.streams.Drain(), c.step.Forget(ctx))
-}
+// awaitsPreflight reports whether this run has to take the checkpoint of Config.Preflight. A cluster does that by itself.
+func (c *carrier) awaitsPreflight() bool { return c.Preflight && !c.Cluster && c.run().From == 0 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/machine"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/wait"
@@ -21,20 +22,17 @@ type Remains interface {
 }
 
 // salvage stores what is left of a program that is lost, and then ends it.
-func (c *carrier) salvage(ctx context.Context) {
-	if p, ok := c.program.(Remains); ok {
-		limit := c.left()
-		if limit != system.Unlimited {
-			limit -= reserve / 2 // for the request of another run
-		}
+func (d *driver) salvage(ctx context.Context, limit time.Duration) {
+	d.room.stop()
+	if p, ok := d.program.(Remains); ok {
 		ctx, cancel := wait.WithTimeout(ctx, limit)
 		defer cancel()
-		if err := adopt(ctx, c.step, p.Remains); err != nil && !errors.Is(err, errNotBefore) { // it then starts from scratch
-			c.Say("the checkpoints on the nodes are lost with them: " + err.Error())
+		if err := adopt(ctx, d.step, p.Remains); err != nil && !errors.Is(err, errNotBefore) { // it then starts from scratch
+			d.Say("the checkpoints on the nodes are lost with them: " + err.Error())
 		}
 	}
-	if err := c.program.Close(); err != nil {
-		c.Say(err.Error())
+	if err := d.program.Close(); err != nil {
+		d.Say(err.Error())
 	}
 }
 
@@ -45,15 +43,20 @@ func (c *carrier) salvage(ctx context.Context) {
 // Expected errors: ctx's; if the run is told to end, the reason why there is no last checkpoint: the
 // program goes on.
 func AttendAlone(ctx context.Context, s system.System, told <-chan struct{}, say func(string), store func(ctx context.Context, last bool) error) error {
-	p := pace{interval: askEvery, left: system.Unlimited}
+	left, since, took := system.Unlimited, time.Duration(0), time.Duration(0)
+	pass := func(d time.Duration) {
+		if since += d; left != system.Unlimited {
+			left = max(0, left-d)
+		}
+	}
 	said := ""
 	for ending, failed := false, false; ; {
 		begun := time.Now()
 		o, err := s.Outlook(ctx)
 		if err == nil {
-			p.left = o.Left
+			left = o.Left
 		}
-		pause, last := p.next()
+		pause, last := machine.Unattended(left, since, took)
 		switch {
 		case err == nil && o.Fate == system.Cancelled:
 			return system.ErrCancelled
@@ -68,16 +71,14 @@ func AttendAlone(ctx context.Context, s system.System, told <-chan struct{}, say
 			continue
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(min(pause, askEvery)):
+		case <-time.After(min(pause, machine.AskEvery)):
 		}
-		p.since += time.Since(begun)
-		p.passed(time.Since(begun))
-		if pause > askEvery || last && pause > reserve {
+		pass(time.Since(begun))
+		if pause > machine.AskEvery || last && pause > machine.Reserve {
 			continue // the limit may have been moved, as by a suspension
 		}
-		took := wait.Stopwatch()
+		elapsed := wait.Stopwatch()
 		if last {
-			left := p.left
 			if ending {
 				left = min(left, o.Grace)
 			}
@@ -85,15 +86,16 @@ func AttendAlone(ctx context.Context, s system.System, told <-chan struct{}, say
 		} else {
 			err = store(context.WithoutCancel(ctx), false)
 		}
-		if p.since = took(); err == nil && last || ending {
+		spent := elapsed()
+		if err == nil && last || ending {
 			return err
 		}
 		if failed = err != nil; failed && numbers.ReplaceAllString(err.Error(), "") != said {
 			said = numbers.ReplaceAllString(err.Error(), "")
 			say("not checkpointed: " + err.Error())
 		}
-		p.took = max(p.since, time.Second)
-		p.passed(p.since)
+		since, took = 0, max(spent, time.Second)
+		pass(spent)
 	}
 }
 
@@ -102,7 +104,7 @@ func AttendAlone(ctx context.Context, s system.System, told <-chan struct{}, say
 func insisting(ctx context.Context, s system.System, left time.Duration, store func(ctx context.Context, last bool) error) error {
 	done := make(chan error, 1)
 	go func() { done <- store(ctx, true) }()
-	for wait := max(system.TryAgain, left-reserve/2); ; {
+	for wait := max(system.TryAgain, left-machine.Reserve/2); ; {
 		select {
 		case err := <-done:
 			return err

@@ -23,9 +23,10 @@ func TestAppendedOutputWithoutACheckpoint(t *testing.T) {
 			return c
 		}
 		first := start()
-		say(t, j.out, "step 1\n")
+		stdio, _ := first.streams.ForProgram()
+		say(t, stdio[1], "step 1\n")
 		j.appendAsOther(added)
-		first.streams.Drop()
+		first.streams.Close()
 		j.run(os.O_APPEND, first)
 		if got := start().verdict(0).ExitStatus(); got != want {
 			t.Errorf("%q: exit status %d, want %d", added, got, want)

@@ -14,16 +14,6 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// TestShortLimit: a run that is shorter than the margin still computes.
-func TestShortLimit(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		c := &carrier{rules: system.Rules{Leader: 1}, start: time.Now()}
-		if wait, last := c.schedule(pace{interval: time.Hour, left: 10 * time.Second}); wait != 5*time.Second || !last {
-			t.Errorf("checkpoint after %v, last: %v", wait, last)
-		}
-	})
-}
-
 // TestExitBeforeLimit: a job that has to exit for its next run does so before its limit.
 func TestExitBeforeLimit(t *testing.T) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)

@@ -47,24 +47,6 @@ func (c *carrier) packStart() error {
 	return nil
 }
 
-// packSandbox writes the archive, unless the program has changed files since its newest checkpoint.
-func (c *carrier) packSandbox() {
-	s := c.rules.Sandbox
-	if s == nil || !c.exact && c.step.Record.Status == nil {
-		return
-	}
-	err := errors.Join(c.step.Keep(1), c.step.Save())
-	if err == nil {
-		err = s.Pack()
-	}
-	if err != nil {
-		c.Say("this checkpoint stays on this machine; check request_disk: " + err.Error())
-	}
-	if err != nil || c.rules.Leader == os.Getpid() && c.Script != nil { // else the lines before lam run again first
-		s.MarkIntact()
-	}
-}
-
 // closeSandbox removes what HTCondor would send back as output of a job that has ended.
 func (c *carrier) closeSandbox() error {
 	s := c.rules.Sandbox
@@ -76,4 +58,22 @@ func (c *carrier) closeSandbox() error {
 		state = s.StateDir()
 	}
 	return errors.Join(s.Close(), host.RemoveAll(state))
+}
+
+// packSandbox writes the archive, unless the program has changed files since its newest checkpoint.
+func (d *driver) packSandbox() {
+	s := d.rules.Sandbox
+	if s == nil || d.saver.final == 0 && d.step.Record.Status == nil {
+		return
+	}
+	err := errors.Join(d.step.Keep(1), d.step.Save())
+	if err == nil {
+		err = s.Pack()
+	}
+	if err != nil {
+		d.Say("this checkpoint stays on this machine; check request_disk: " + err.Error())
+	}
+	if err != nil || d.rules.Leader == os.Getpid() && d.Script != nil { // else the lines before lam run again first
+		s.MarkIntact()
+	}
 }

@@ -3,13 +3,11 @@ package batch
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
@@ -43,15 +41,6 @@ func (c *carrier) installScript(ctx context.Context) (err error) {
 	if c.Script == nil {
 		return nil
 	}
-	if c.requeuedItself() { // and was killed before it ended
-		if err := errors.Join(c.step.Forget(ctx), host.RemoveAll(c.step.ScriptDir()), c.step.Close()); err != nil {
-			return err
-		}
-		if c.step, err = c.find(ctx, c.space); err != nil {
-			return err
-		}
-		c.space.Step = c.step
-	}
 	epochs, err := c.step.Newest()
 	if err != nil {
 		return err
@@ -75,22 +64,10 @@ func (c *carrier) configureSteps(ctx context.Context) {
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.
 func (c *carrier) forgetScript(ctx context.Context) {
-	isJob := c.Script != nil && c.Script.IsJob() || c.rules.Leader == os.Getpid()
-	if !isJob || c.step.Record.Status == nil {
+	if !c.isJob() || c.step.Record.Status == nil {
 		return
 	}
 	if err := c.step.Forget(ctx); err != nil {
 		c.Say("cannot remove " + c.step.Dir + ": " + err.Error())
 	}
-}
-
-// saveAtBoundary begins an extra checkpoint, unless another is near. Between steps a script is small, so this
-// one changes neither the schedule nor the estimate of how long the last one takes.
-func (c *carrier) saveAtBoundary(ctx context.Context, now *saving) {
-	gap := max(firstAfter, most*c.took)
-	if next, _ := c.next(); now.done != nil || min(next, time.Since(c.began), time.Since(c.boundary)) < gap {
-		return
-	}
-	c.boundary = time.Now()
-	c.beginSave(ctx, now, saved{extra: true})
 }

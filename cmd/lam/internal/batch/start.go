@@ -8,6 +8,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -18,6 +19,7 @@ func (c *carrier) keepStart(ctx context.Context, files journal.Config) error {
 	if len(files.Dirs) > 0 {
 		_ = journal.KeepStart(ctx, files) //nolint:errcheck // the first checkpoint, or the next run, reports a missing journal
 	}
+	c.streams.Declare(0)
 	return errors.Join(c.guard.LogWrites(files), c.step.Save())
 }
 
@@ -42,4 +44,55 @@ func (c *carrier) rollBackToStart(ctx context.Context) error {
 	c.report(notes)
 	_ = r.RemoveJournals() //nolint:errcheck // cover tries again, and tells
 	return c.step.Save()
+}
+
+// startNew starts the program from the beginning; with afresh, on the files as they are.
+func (c *carrier) startNew(ctx context.Context, afresh bool) error {
+	if afresh {
+		clear(c.step.Record.ReaderLogs) // they keep the earlier output, which does not come again
+	}
+	if err := c.openStreams(ctx, nil, true); err != nil {
+		return err
+	}
+	c.rollBackOutput(nil, afresh)
+	if afresh {
+		c.Say(fmt.Sprintf("starting afresh, as %v", c.conflict)) // after the log was truncated
+	} else if err := c.rollBackToStart(ctx); err != nil {
+		c.streams.Drop()
+		return err
+	}
+	err := c.checkStart(ctx, afresh)
+	if err != nil {
+		c.streams.Drop()
+		return err
+	}
+	if c.Cluster {
+		c.space.WarnOfLocalDir()
+		err = host.Empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
+	} else {
+		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
+		if err = c.space.MakeTemp(); err == nil {
+			err = c.packStart()
+		}
+	}
+	if err == nil {
+		c.space.Cover()
+		c.exemptOutput(nil)
+		c.configureSteps(ctx)
+		around := c.around(ctx)
+		around.Covered, around.Preflight = c.keepStart, c.Preflight
+		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
+			around.StartDir = d
+		}
+		c.program, err = c.Engine.Start(ctx, c.Launch.Of(c.Program, c.step.Number), around)
+	}
+	if err != nil {
+		c.streams.Drop()
+		ranBefore := c.Script != nil && len(c.step.Record.Runs) > 0
+		if further, perr := c.step.Progress(); c.Cluster && (further || ranBefore) && perr == nil {
+			return c.elsewhere(ctx, errors.Join(err, c.step.Record.RemoveJournals())) // a node may have died meanwhile
+		}
+		return errors.Join(err, c.step.Forget(ctx))
+	}
+	return nil
 }

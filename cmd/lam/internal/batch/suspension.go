@@ -23,15 +23,22 @@ const FollowCommand = "follow-stops"
 
 const followEvery = 250 * time.Millisecond
 
-// follow starts or ends the follower, if the batch system needs one. None runs during a checkpoint, which
+// follower is that process.
+type follower struct {
+	needed bool
+	say    func(string)
+	end    func() // nil if none runs
+}
+
+// set starts or ends the follower, if the batch system needs one. None runs during a checkpoint, which
 // would record the program as stopped.
-func (c *carrier) follow(ctx context.Context, on bool) {
+func (f *follower) set(ctx context.Context, on bool) {
 	switch {
-	case !c.rules.StopsGroup || on == (c.unfollow != nil):
+	case !f.needed || on == (f.end != nil):
 		return
 	case !on:
-		c.unfollow()
-		c.unfollow = nil
+		f.end()
+		f.end = nil
 		return
 	}
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", FollowCommand, strconv.Itoa(os.Getpid()))
@@ -41,11 +48,11 @@ func (c *carrier) follow(ctx context.Context, on bool) {
 		err = cmd.Start()
 	}
 	if err != nil {
-		c.rules.StopsGroup = false
-		c.Say("the program may keep running while the job is suspended: " + err.Error())
+		f.needed = false
+		f.say("the program may keep running while the job is suspended: " + err.Error())
 		return
 	}
-	c.unfollow = func() {
+	f.end = func() {
 		lifeline.Close()
 		_ = cmd.Wait() // the batch system may have killed it
 	}

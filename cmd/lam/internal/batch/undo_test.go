@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/machine"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/journal"
 )
@@ -73,16 +74,10 @@ func TestJournalsOfAKilledRun(t *testing.T) {
 	}
 }
 
-// running is a program that ends when it is told to.
+// running is a program that runs until it is closed.
 type running struct {
 	Program
-	end    chan ended
 	closed func()
-}
-
-func (r *running) Signal(s unix.Signal) error {
-	r.end <- ended{status: unix.WaitStatus(s)}
-	return nil
 }
 
 func (r *running) Close() error {
@@ -94,13 +89,13 @@ func (r *running) Close() error {
 func TestCancelledProgramKeepsItsJournals(t *testing.T) {
 	dir := t.TempDir()
 	c := covered(t, dir)
-	p := &running{end: make(chan ended, 1), closed: func() {
+	p := &running{closed: func() {
 		if journals(t, dir) == 0 {
 			t.Error("removed while the program runs")
 		}
 	}}
-	c.program = p
-	if status, err := c.cancelled(t.Context(), p.end, false); err != nil || status.Signal() != unix.SIGTERM {
+	c.program, c.step.Record.Runs = p, []ledger.Run{{}}
+	if status, err := (&driver{carrier: c}).end(t.Context(), machine.End{Outcome: machine.Discarded, Status: unix.WaitStatus(unix.SIGTERM)}); err != nil || status.Signal() != unix.SIGTERM {
 		t.Errorf("%#x, %v", status, err)
 	}
 	if n := journals(t, dir); n > 0 {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/machine"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
@@ -25,7 +26,7 @@ func TestFindingsOutliveRuns(t *testing.T) {
 			c := &cluster{begun: func(c *cluster) {
 				switch c.notes = nil; c.system.run {
 				case 1:
-					time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
+					time.AfterFunc(2*machine.FirstAfter, func() { c.end <- nodesLost })
 				case 2:
 					c.notes = job.Notes(want.kind, "/run/out")
 					c.end <- nodesLost
@@ -48,7 +49,7 @@ func TestConflictIsNotRequeued(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{refuse: &job.ConflictError{}, begun: func(c *cluster) {
 			if c.system.run == 1 {
-				time.AfterFunc(2*firstAfter, func() { c.end <- nodesLost })
+				time.AfterFunc(2*machine.FirstAfter, func() { c.end <- nodesLost })
 			}
 		}}
 		if runs, err := c.runs(t, dir); runs != 2 || !errors.Is(err, job.ErrConflict) || !strings.Contains(err.Error(), system.JobVariable+"=7") {

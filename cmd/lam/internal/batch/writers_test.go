@@ -52,7 +52,7 @@ func (j *logged) claim(name string) *carrier {
 	c := &carrier{step: s, Config: Config{Engine: &actor{}, Stdio: streams.Stdio{null, j.out, j.out}, Say: nobody}}
 	c.space = c.workspace()
 	c.space.Step = s
-	j.t.Cleanup(c.streams.Drop)
+	j.t.Cleanup(c.streams.Close)
 	return c
 }
 

@@ -60,8 +60,10 @@ type batchOptions struct {
 	killedBy         unix.Signal    // that has ended the script
 	launch           batch.Launch   // of srun
 
-	given func(flag string) bool // on the command line, or preset
-	rules system.Rules           // of the batch system, once carry has run
+	given   func(flag string) bool // on the command line, or preset
+	carried bool                   // batch.Carry was called
+	limits  batch.Limits
+	rules   system.Rules // of the batch system, once carry has run
 
 	scope      journal.Config
 	onConflict job.OnConflict
@@ -80,6 +82,7 @@ func (o *batchOptions) common(f *pflag.FlagSet) {
 	f.DurationVar(&o.margin, "lam-margin", 0, "the last checkpoint begins that long before the time limit (default: as measured)")
 	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
 	f.BoolVar(&o.preflight, "preflight", false, "take an early checkpoint and rebuild it on trial; end with 64 if either fails")
+	addLimits(f, &o.limits)
 	fileflags.Scope(f, &o.scope)
 	fileflags.Dirs(f, &o.scope)
 	fileflags.Choice(f, &o.onConflict)
@@ -259,11 +262,12 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		o.cluster.Hear(signals, link.Stdio[1])
 		engine = o.cluster
 	}
+	o.carried = true
 	status, err := batch.Carry(ctx, batch.Config{
 		System: sys, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: o.launch,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
-		Scope: o.scope, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
+		Scope: o.scope, Limits: o.limits, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
 		Shell: rerun.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(a.Env.Get),
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	})

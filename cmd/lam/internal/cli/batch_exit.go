@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/shell"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -63,5 +64,20 @@ func newFollowStops() *cobra.Command {
 			}
 			return err
 		},
+	}
+}
+
+// restoreOutput refills the job's output, which the batch system has emptied, if a run fails before batch.Carry.
+func (a *App) restoreOutput(ctx context.Context, o *batchOptions, failure error) {
+	s, ok := system.NewSlurm(a.Env.Get)
+	if failure == nil || o.carried || !ok || !o.isJob() || !system.Continues(a.Env.Get) {
+		return
+	}
+	dir, _ := o.directory(s, ".") // then nothing is found
+	if err := batch.RestoreOutput(ctx, batch.Config{
+		System: s, Dir: dir, Script: o.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: system.ScriptOutputs(a.Env.Get),
+		Say: func(text string) { a.note("%s", text) },
+	}); err != nil {
+		a.note("the output of earlier runs comes back when the job resumes: %v", err)
 	}
 }

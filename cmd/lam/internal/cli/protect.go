@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
@@ -141,7 +140,8 @@ func withSubmitted(getenv func(string) string, variables []string) func(string) 
 }
 
 // protect runs a batch script as the one program of its job.
-func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) error {
+func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) (err error) {
+	defer func() { a.restoreOutput(ctx, o, err) }()
 	if a.Env.Get("SLURM_HET_SIZE") != "" {
 		return usage("heterogeneous jobs are not supported")
 	}
@@ -154,7 +154,7 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) er
 	if why := kernel.CanCheckpoint(); why != nil {
 		return a.unprotected(ctx, o, s, why)
 	}
-	if a.allocation().Several(rerun.Command{}) {
+	if a.needsCluster(ctx, o) {
 		return a.protectOnNodes(ctx, o, s.Argv(), len(s.Settings.Variables) > 0)
 	}
 	if o.spares > 0 && !o.quiet {

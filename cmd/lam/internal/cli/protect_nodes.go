@@ -3,6 +3,9 @@ package cli
 import (
 	"context"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/lamd/hosts"
 )
@@ -46,4 +49,20 @@ func (a *App) batchOn(ctx context.Context, cluster *slurm.OnNodes, o *batchOptio
 	defer release()
 	o.cluster = cluster
 	return a.batch(ctx, o, argv)
+}
+
+// needsCluster reports whether a script runs in a cluster. A stored one resumes as it started, whatever nodes
+// this run has.
+func (a *App) needsCluster(ctx context.Context, o *batchOptions) bool {
+	several := a.allocation().Several(rerun.Command{})
+	s, ok := system.NewSlurm(a.Env.Get)
+	if !ok || !system.Continues(a.Env.Get) {
+		return several
+	}
+	dir, _ := o.directory(s, ".")
+	stored, err := ledger.Resumable(ctx, s, dir)
+	if stored == nil || err != nil { // the run meets the error again
+		return several
+	}
+	return stored.Record.Cluster
 }

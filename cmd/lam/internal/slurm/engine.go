@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -89,7 +90,9 @@ func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) erro
 
 // Restart implements batch.Engine.
 func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
-	p, err := n.run(ctx, a, os.Environ(), &control.Shared{Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict, OldPrograms: strings.Join(a.OldPrograms, ":")})
+	p, err := n.run(ctx, a, os.Environ(), &control.Shared{
+		Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict, OldPrograms: strings.Join(a.OldPrograms, ":"), FilesExempt: strings.Join(a.Files.Exempt, "\x00"),
+	})
 	if apierror.ExitCode(err) == job.ExitConflict {
 		err = conflictError{err}
 	}
@@ -133,6 +136,12 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 		return nil, err
 	}
 	r.files = n.connect(&p, own)
+	for fd, f := range r.files {
+		f.record = a.Relays[fd].Record
+		for _, path := range a.Relays[fd].Paths {
+			f.names = append(f.names, journal.Log{Files: a.Files, Path: path})
+		}
+	}
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	covered := make(chan struct{})
 	if a.Covered == nil {
@@ -141,6 +150,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 		p.Submitting = func(s *job.Spec) error {
 			defer close(covered)
 			n.describe(ctx, s, a)
+			s.FilesExempt = undo.WithScope(undo.FilesOf(s), a.Files).Exempt
 			return a.Covered(ctx, undo.FilesOf(s))
 		}
 	}

@@ -2,12 +2,16 @@ package slurm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"regexp"
 	"slices"
 	"sync"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/journal"
 )
 
 // maxUnfinished is the length above which a line is written before it is complete. Shorter lines are not
@@ -18,13 +22,16 @@ const maxUnfinished = 64 << 10
 // If that would disturb other writers, or a stored checkpoint, the repeated output is compared instead.
 // It is safe for concurrent use.
 type outputFile struct {
-	file *os.File
+	file   *os.File
+	record *streams.Appends // may be nil
+	names  []journal.Log    // by which the job may write to the file itself
 
 	mu         sync.Mutex
 	parts      []part // of the stream in the file, in order
 	written    int64  // offset in the stream up to which the file has it
 	unfinished []byte // follows written
 	fixed      int64  // bytes of the stream below this offset stay in the file
+	lastCut    string // the claim of the last rollback that has cut the file
 	differs    bool   // such bytes came out differently after a rollback
 }
 
@@ -40,7 +47,21 @@ func newOutputFile(file *os.File, written int64) *outputFile {
 func (o *outputFile) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.file.Write(b)
+	if _, err := o.write(b, true); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
+// write appends to the file, and returns where.
+func (o *outputFile) write(b []byte, message bool) (at int64, err error) {
+	if _, err := o.file.Write(b); err != nil {
+		return 0, err
+	}
+	end, err := o.file.Seek(0, io.SeekCurrent)
+	at = end - int64(len(b))
+	o.record.Wrote(at, end, message)
+	return at, err
 }
 
 // Put makes the stream end with data at offset, and returns how much of the stream is in the file.
@@ -48,6 +69,9 @@ func (o *outputFile) Write(b []byte) (int, error) {
 func (o *outputFile) Put(offset int64, data []byte) (written int64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if len(data) == 0 || offset < o.written {
+		o.followCut(offset)
+	}
 	if offset < o.written {
 		if data, err = o.rewind(offset, data); err != nil {
 			return 0, fmt.Errorf("roll the output back: %w", err)
@@ -71,18 +95,39 @@ func (o *outputFile) emit(n int) error {
 	if n == 0 {
 		return nil
 	}
-	if _, err := o.file.Write(o.unfinished[:n]); err != nil {
+	at, err := o.write(o.unfinished[:n], false)
+	if err != nil {
 		return err
 	}
-	end, err := o.file.Seek(0, io.SeekCurrent)
-	p := part{offset: o.written, at: end - int64(n), size: int64(n)}
+	p := part{offset: o.written, at: at, size: int64(n)}
 	if last := len(o.parts) - 1; last >= 0 && o.parts[last].at-o.parts[last].offset == p.at-p.offset {
 		o.parts[last].size += p.size
 	} else {
 		o.parts = append(o.parts, p)
 	}
 	o.written, o.unfinished = o.written+p.size, slices.Delete(o.unfinished, 0, n)
-	return err
+	return nil
+}
+
+// followCut forgets the parts that a rollback to an offset has cut off, with lines that the job had added by name.
+func (o *outputFile) followCut(offset int64) {
+	for _, named := range o.names {
+		length, claim := named.LastCut()
+		if claim == "" || claim == o.lastCut {
+			continue
+		}
+		o.lastCut = claim
+		i := slices.IndexFunc(o.parts, func(p part) bool { return p.at+p.size > length })
+		if i < 0 {
+			continue
+		}
+		wroteSince := !slices.IsSortedFunc(o.parts[i:], func(a, b part) int { return cmp.Compare(a.at, b.at+b.size) })
+		p := &o.parts[i]
+		p.size = max(0, length-p.at)
+		p.at = length - p.size
+		o.written, o.parts, o.unfinished = p.offset+p.size, o.parts[:i+1], nil
+		o.fixed, o.differs = min(o.fixed, o.written), o.differs || wroteSince || o.written < offset
+	}
 }
 
 // rewind goes back to an offset below written, and returns the part of data that the file then lacks.
@@ -130,7 +175,7 @@ func (o *outputFile) cut(r *os.File, offset int64) error {
 	if _, err := o.file.Seek(0, io.SeekEnd); err != nil {
 		return err
 	}
-	_, err = o.file.Write(messages)
+	_, err = o.write(messages, true)
 	return err
 }
 
@@ -187,5 +232,5 @@ func (o *outputFile) finish() error {
 	if err := o.emit(len(o.unfinished)); err != nil || !o.differs {
 		return err
 	}
-	return fmt.Errorf("%s keeps lines that came out differently after a rollback, as others write to it too: give each job its own output file", pathOf(o.file))
+	return fmt.Errorf("%s could not be rolled back exactly, as it is also written by name: give each job its own output file, and write to it through standard output", pathOf(o.file))
 }

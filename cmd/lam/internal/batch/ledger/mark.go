@@ -26,6 +26,7 @@ type Mark struct {
 	RepeatsStderr bool       `json:"repeats_stderr,omitempty"` // see Hooks.RepeatsStderr
 	InputFile     *InputFile `json:"input_file,omitempty"`     // the file that At is in
 
+	Logs      map[int]LogMark       `json:"logs,omitempty"`    // by descriptor
 	Outside   []undo.OutsideFile    `json:"outside,omitempty"` // see Hooks.Outside
 	Inherited map[int]InheritedMark `json:"inherited,omitempty"`
 }
@@ -103,3 +104,17 @@ const (
 	RolePlain  Role = "plain"  // a directory or terminal, which is passed on as it is
 	RoleDevice Role = "device" // such as /dev/null, which the image holds
 )
+
+// LogMark is where an output file stood. Its history is in output.FD of the step, from From to Mark.Written.
+type LogMark struct {
+	Given  string `json:"given"`           // its path when the run began
+	Path   string `json:"path"`            // and at the mark; "" if it was removed
+	Alias  string `json:"alias,omitempty"` // its path in the first job, if that has the job's id in it
+	Size   int64  `json:"size_bytes"`
+	Sum    uint32 `json:"sum"`              // CRC-32 of its last page
+	Behind int64  `json:"behind,omitempty"` // how far the program's offset was before its end
+	From   int64  `json:"from,omitempty"`
+
+	Replacement *ReaderLog `json:"replacement,omitempty"` // another file at Given, kept in output.FD.replacement
+	Incomplete  bool       `json:"incomplete,omitempty"`  // lines from before the epoch follow Size
+}

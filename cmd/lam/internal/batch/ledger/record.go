@@ -46,6 +46,7 @@ type Record struct {
 
 	Updated map[int]*InputFile `json:"updated,omitempty"` // inherited files that are open for update, when its last run began
 
+	StartLogs  map[int]LogMark `json:"start_logs,omitempty"`  // its logs when it last started from the beginning
 	StartFiles []job.StartFile `json:"start_files,omitempty"` // its code and inputs when it started
 	StartDir   *job.StartDir   `json:"start_dir,omitempty"`   // its working directory then
 	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input
@@ -74,6 +75,7 @@ type Run struct {
 	Cost    time.Duration `json:"cost_ns,omitempty"`  // the part of Took in which the program waited for lam: start, restore, checkpoints
 	Idle    bool          `json:"idle,omitempty"`     // the program printed nothing and hardly computed
 	AtLimit bool          `json:"at_limit,omitempty"` // the job ended after it because of --lam-max-time or --lam-max-runs
+	Failed  bool          `json:"failed,omitempty"`   // or with a Failure
 }
 
 // Failure is the end of a job whose last checkpoint is kept. Record.Status stays nil.
@@ -81,7 +83,7 @@ type Failure struct {
 	Status uint32    `json:"status"`           // wait status
 	Killed bool      `json:"killed,omitempty"` // by SIGKILL or for lack of memory, also one of its processes
 	Job    string    `json:"job,omitempty"`    // as system.Job.Own
-	Named  bool      `json:"named,omitempty"`  // that job worked under another ID
+	Named  bool      `json:"named,omitempty"`  // as in system.Job
 	Until  time.Time `json:"until"`            // Sweep removes the step afterwards
 }
 
@@ -164,3 +166,19 @@ const (
 	NoticeSuffix = ".unfinished"                          // of its name
 	NoticeStart  = "lam: this command has not finished: " // of its text
 )
+
+// FirstShape returns the shape of the run in which the program last started from its beginning.
+func (r *Record) FirstShape() (first system.Shape) {
+	for _, run := range r.Runs {
+		if run.From == 0 {
+			first = run.Shape
+		}
+	}
+	return first
+}
+
+// Repeated reports whether j is the failed command once more, which starts afresh unless it was killed. A job
+// that names the failed one resumes it. f may be nil.
+func (f *Failure) Repeated(j *system.Job) bool {
+	return f != nil && !f.Killed && (j.Own() == f.Job || j.Chained && f.Named)
+}

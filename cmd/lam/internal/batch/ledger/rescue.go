@@ -54,7 +54,7 @@ func Rescue(ctx context.Context, s system.System, dir string, dead bool) (bool, 
 		return false, err
 	}
 	at := slices.IndexFunc(steps, func(one Stored) bool {
-		return (one.Epoch != 0 || one.Late) && (one.State == StateWaits || dead && one.State == StateRuns)
+		return (one.Epoch != 0 || one.Late) && failureOf(one) == nil && (one.State == StateWaits || dead && one.State == StateRuns)
 	})
 	if at < 0 {
 		return false, nil
@@ -109,4 +109,26 @@ func Forget(ctx context.Context, s system.System, dir string) error {
 		return err
 	}
 	return removeJob(filepath.Join(dir, j.ID))
+}
+
+// Resumable returns a program of the job that has a checkpoint below dir; nil if none has.
+//
+// Expected errors: those of the file system and of the batch system.
+func Resumable(ctx context.Context, s system.System, dir string) (*Step, error) {
+	quiet := func(string) {}
+	j, err := system.AwaitJob(ctx, s, quiet)
+	if err == nil {
+		j, err = Resolve(ctx, dir, j, s, quiet)
+	}
+	if err != nil {
+		return nil, err
+	}
+	steps, err := listJob(dir, j.ID)
+	for _, one := range steps {
+		if step, err := ReadStep(one.Dir); one.Epoch > 0 && !step.Record.Failure.Repeated(&j) {
+			step.Ledger = &Ledger{Dir: filepath.Dir(one.Dir), Job: j}
+			return step, err
+		}
+	}
+	return nil, err
 }

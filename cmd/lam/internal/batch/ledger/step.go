@@ -238,3 +238,30 @@ func (s *Step) Discard(ctx context.Context) (err error) {
 	}
 	return errors.Join(s.Forget(ctx), s.Close())
 }
+
+// GetsFurther reports whether another run would get further than this one.
+func (s *Step) GetsFurther() (bool, error) {
+	if newest, err := s.Newest(); err != nil || len(newest) > 0 || s.Record.Late != nil {
+		return err == nil, err
+	}
+	return s.Progress()
+}
+
+// Failed notes the failure of the program, and keeps only its newest image.
+func (s *Step) Failed(f Failure) error {
+	r := &s.Record
+	r.Failure, r.Returned, r.Runs[len(r.Runs)-1].Failed = &f, true, true
+	if err := s.Save(); err != nil {
+		return err
+	}
+	return errors.Join(r.RemoveTemp(), s.Keep(1), s.Save())
+}
+
+// NoteNotRequeued stores Record.NotRequeued and the runs. Nothing else is saved, as a refused run changes nothing.
+func (s *Step) NoteNotRequeued(why string) {
+	s.Record.NotRequeued = why
+	if stored, err := ReadStep(s.Dir); s.lock != nil && err == nil && len(stored.Record.Runs) > 0 {
+		stored.Record.NotRequeued, stored.Record.Runs = why, s.Record.Runs
+		_ = stored.Save() // the log has the reason, too
+	}
+}

@@ -22,12 +22,13 @@ const (
 	sweepFew = 4
 	// sweepPause keeps the tasks of an array from all asking about each other.
 	sweepPause = 5 * time.Minute
-	// sweptName is the file whose modification time begins that pause.
+	// sweptName is the entry whose modification time begins that pause: an empty directory, which git does not show.
 	sweptName = ".swept"
 )
 
 // Sweep removes the directories of jobs that are over and have no checkpoint left,
-// only records of programs that ended. Nothing says when a batch script ends, so this
+// only records of programs that ended, or of a Failure whose time is up.
+// Nothing says when a batch script ends, so this
 // is left to later jobs. After a sweep that found many jobs still needed, none runs for sweepPause.
 //
 // Expected errors: those of the file system.
@@ -40,9 +41,9 @@ func Sweep(ctx context.Context, dir string, s system.System) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // users may share it
 		return nil
 	}
-	jobs = slices.DeleteFunc(jobs, func(e fs.DirEntry) bool { return !e.IsDir() })
+	jobs = slices.DeleteFunc(jobs, func(e fs.DirEntry) bool { return !e.IsDir() || e.Name() == sweptName })
 	if len(jobs) > sweepFew {
-		_ = os.WriteFile(stamp, nil, 0o600) //nolint:errcheck // without it, sweeps are only more frequent
+		_ = errors.Join(os.RemoveAll(stamp), os.Mkdir(stamp, 0o700)) // without it, sweeps are only more frequent
 	}
 	rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 	stay := 0
@@ -65,7 +66,9 @@ func Sweep(ctx context.Context, dir string, s system.System) error {
 func finished(ctx context.Context, dir, id string, s system.System) (bool, error) {
 	steps, err := listJob(dir, id)
 	if len(steps) == 0 || slices.ContainsFunc(steps, func(one Stored) bool {
-		return one.State == StateRuns || one.State == StateWaits && (one.Epoch > 0 || one.Late)
+		f := failureOf(one)
+		expired := f != nil && time.Now().After(f.Until)
+		return one.State == StateRuns || one.State == StateWaits && (one.Epoch > 0 || one.Late) && !expired
 	}) {
 		return false, err
 	}
@@ -74,6 +77,12 @@ func finished(ctx context.Context, dir, id string, s system.System) (bool, error
 		return false, err
 	}
 	return s.Over(ctx, id) && (c.Heir == "" || s.Over(ctx, c.Heir)), nil
+}
+
+// failureOf returns the Failure of a program, or nil.
+func failureOf(one Stored) *Failure {
+	s, _ := ReadStep(one.Dir) // it has just been read
+	return s.Record.Failure
 }
 
 // removeIfUnused removes the directory of all jobs if none is left in it.

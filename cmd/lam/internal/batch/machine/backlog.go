@@ -1,7 +1,6 @@
-package batch
+package machine
 
 import (
-	"context"
 	"fmt"
 	"time"
 
@@ -21,7 +20,7 @@ const (
 type backlog struct {
 	bytes    int64
 	rate     float64 // 0 until it is measured
-	measured time.Time
+	measured time.Duration
 	slowest  time.Duration // of the checkpoints of this run
 	warned   bool
 }
@@ -34,7 +33,7 @@ func (b *backlog) duration() time.Duration {
 	return time.Duration(float64(b.bytes) / rate * float64(time.Second))
 }
 
-func (b *backlog) saved(s Saved) {
+func (b *backlog) saved(s Checkpointed) {
 	if b.bytes, b.slowest = 0, max(b.slowest, s.Took); s.New >= largeCheckpoint && s.Took > 0 {
 		b.rate = float64(s.New) / s.Took.Seconds()
 	}
@@ -42,35 +41,30 @@ func (b *backlog) saved(s Saved) {
 
 // extraTime is pace.extra. The scratch files of other nodes cannot be measured from here, so the slowest
 // checkpoint stands in for them.
-func (c *carrier) extraTime() time.Duration {
-	if c.Cluster {
-		return max(0, c.backlog.slowest-c.took)
+func (s *State) extraTime() time.Duration {
+	if s.policy.Cluster {
+		return max(0, s.backlog.slowest-s.checkpoints.took)
 	}
-	return c.backlog.duration()
+	return s.backlog.duration()
 }
 
 // untilMeasuring returns the time until the backlog is measured again: the nearer the end, the more often.
-func (c *carrier) untilMeasuring() time.Duration {
-	if _, ok := c.program.(Scratcher); !ok || c.due || c.left() == system.Unlimited {
+func (s *State) untilMeasuring() time.Duration {
+	if !s.policy.Scratch || s.checkpoints.urgent || s.left() == system.Unlimited {
 		return system.Unlimited
 	}
-	return max(0, max(system.TryAgain, c.left()/20)-time.Since(c.backlog.measured))
+	return max(0, max(system.TryAgain, s.left()/20)-(s.now-s.backlog.measured))
 }
 
-// measure renews the backlog, and warns once if the time that the last checkpoint gets is too short for it.
-func (c *carrier) measure(ctx context.Context) {
-	b := &c.backlog
-	ctx, cancel := context.WithTimeout(ctx, system.TryAgain)
-	defer cancel()
-	if p, ok := c.program.(Scratcher); ok {
-		if bytes, err := p.UnsavedScratch(ctx); err == nil {
-			b.bytes = bytes
-		}
+// onMeasured renews the backlog, and warns once if the time that the last checkpoint gets is too short for it.
+func (s *State) onMeasured(e Measured) {
+	b, margin := &s.backlog, s.policy.Margin
+	if b.measured = s.now; !e.Failed {
+		b.bytes = e.Bytes
 	}
-	b.measured = time.Now()
-	if need := b.duration(); !b.warned && c.Margin > 0 && need > c.Margin {
+	if need := b.duration(); !b.warned && margin > 0 && need > margin {
 		b.warned = true
-		c.Say(fmt.Sprintf("%s of new scratch files need about %v to be stored, more than the margin of %v: the last checkpoint will begin earlier",
-			job.SizeText(b.bytes), need.Round(time.Second), c.Margin))
+		s.do(Say{Text: fmt.Sprintf("%s of new scratch files need about %v to be stored, more than the margin of %v: the last checkpoint will begin earlier",
+			job.SizeText(b.bytes), need.Round(time.Second), margin)})
 	}
 }

@@ -1,4 +1,4 @@
-package batch
+package machine
 
 import (
 	"testing"
@@ -7,8 +7,8 @@ import (
 
 func TestMarginCoversNewScratch(t *testing.T) {
 	var b backlog
-	b.saved(Saved{New: 1 << 30, Took: 10 * time.Second})
-	b.saved(Saved{New: 1 << 20, Took: time.Second})
+	b.saved(Checkpointed{New: 1 << 30, Took: 10 * time.Second})
+	b.saved(Checkpointed{New: 1 << 20, Took: time.Second})
 	b.bytes = 30 << 30
 	for _, chosen := range []time.Duration{0, time.Minute} {
 		p := pace{interval: time.Hour, before: chosen, left: 9 * time.Minute, took: time.Second}

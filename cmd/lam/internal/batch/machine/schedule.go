@@ -1,4 +1,4 @@
-package batch
+package machine
 
 import (
 	"time"
@@ -24,23 +24,16 @@ type pace struct {
 const (
 	// most bounds the time spent on writing, to one part in most.
 	most = 20
-	// firstAfter is when the first checkpoint begins at the latest: it measures how long a
+	// FirstAfter is when the first checkpoint begins at the latest: it measures how long a
 	// checkpoint takes.
-	firstAfter = time.Minute
-	// reserve is kept for what follows the last checkpoint: the batch system has to
+	FirstAfter = time.Minute
+	// Reserve is kept for what follows the last checkpoint: the batch system has to
 	// be asked for another run.
-	reserve = 10 * time.Second
+	Reserve = 10 * time.Second
 	// requeueCalls is how many answers of the batch system a requeue takes. One more precedes the last
 	// checkpoint.
 	requeueCalls = 2
 )
-
-// passed subtracts d from the time left in the run, if that is known.
-func (p *pace) passed(d time.Duration) {
-	if p.left != system.Unlimited {
-		p.left = max(0, p.left-d)
-	}
-}
 
 // margin is how long before the end of the run the last checkpoint has to begin:
 // twice the duration of the previous checkpoint, as storage is slower at some times.
@@ -48,9 +41,9 @@ func (p pace) margin() time.Duration {
 	if p.before > 0 {
 		return max(p.before, 2*p.extra)
 	}
-	asking := reserve + (1+requeueCalls)*p.latency + 2*p.extra
+	asking := Reserve + (1+requeueCalls)*p.latency + 2*p.extra
 	if p.took == 0 { // not measured yet: a quarter of what is left, if that is little
-		return asking + min(firstAfter, p.left/4)
+		return asking + min(FirstAfter, p.left/4)
 	}
 	return asking + 2*p.took
 }
@@ -64,12 +57,12 @@ func (p pace) next() (wait time.Duration, last bool) {
 	}
 	interval := max(p.interval, most*p.took)
 	if p.took == 0 {
-		interval = min(interval, firstAfter, max(reserve, p.left/4))
+		interval = min(interval, FirstAfter, max(Reserve, p.left/4))
 	}
 	if p.asked {
 		interval = 0
 	}
-	wait = max(0, interval-p.since, time.Duration(p.fails)*firstAfter-p.since)
+	wait = max(0, interval-p.since, time.Duration(p.fails)*FirstAfter-p.since)
 	if p.preflight {
 		wait = min(wait, max(0, time.Duration(p.fails+1)*preflightAfter-p.since))
 	}
@@ -87,4 +80,14 @@ func (p pace) again() time.Duration {
 		return 0
 	}
 	return max(0, system.TryAgain-p.since)
+}
+
+// preflightAfter is when the first checkpoint of Config.Preflight begins: the program should have loaded its
+// libraries and opened its files. The pause grows by as much after each transient failure.
+const preflightAfter = 2 * time.Second
+
+// Unattended is the schedule of a program whose script is lost: the wait for its next checkpoint, and whether that is
+// the last. The previous one began since ago, and took 0 if there was none.
+func Unattended(left, since, took time.Duration) (wait time.Duration, last bool) {
+	return pace{interval: AskEvery, left: left, since: since, took: took}.next()
 }

@@ -88,9 +88,8 @@ func (g *Guard) Conclude(ctx context.Context, status unix.WaitStatus, err error,
 	}
 	if errors.As(err, &spoiledError{}) {
 		g.Step.Record.DirID = g.Step.BeforeID // the record may be saved
-		err = errors.Join(err, restoreOutput(ctx))
 	}
-	return g.stop(ctx, err)
+	return g.stop(ctx, errors.Join(err, restoreOutput(ctx)))
 }
 
 // stop leaves files and output as the last run did, and keeps this run's other calls from going on.

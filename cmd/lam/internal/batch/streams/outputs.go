@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // owner says to whom an output file belongs, and so what may be done to it.
@@ -31,7 +32,8 @@ type file struct {
 	appends bool // every write goes to its end, whoever makes it
 	owner   owner
 	number  int    // of the descriptor
-	copy    string // of a file of the call
+	copy    string // of a file of the call, or of a log
+	start   int64  // where its bytes begin in the copy
 }
 
 // regular returns f as a file with a name; ok is false for everything else.
@@ -99,7 +101,7 @@ func (f file) fill(copied string, to int64) error {
 	if err != nil {
 		return err
 	}
-	n, err := io.Copy(dst, io.LimitReader(src, to))
+	n, err := io.Copy(dst, io.NewSectionReader(src, f.start, to))
 	if err == nil && n < to {
 		err = fmt.Errorf("%s: %w", copied, io.ErrUnexpectedEOF)
 	}
@@ -109,7 +111,7 @@ func (f file) fill(copied string, to int64) error {
 // copyTo brings a copy of the first to bytes of the file up to date, durably; the copy already has the bytes
 // below from.
 func (f file) copyTo(copied string, from, to int64) error {
-	src, err := os.Open(f.path)
+	src, err := os.Open(procfs.OwnFD(int(f.Fd())))
 	if err != nil {
 		return err
 	}

@@ -160,7 +160,7 @@ func TestAppendedOutputIsAFinding(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := Streams{files: []file{{File: f, path: path, appends: true, number: 1}}}
-		notes := s.Duplicates(&ledger.Mark{Outputs: map[string]int64{path: 7}}, false)
+		notes := s.duplicates(&ledger.Mark{Outputs: map[string]int64{path: 7}}, false)
 		if got := job.Verdict(0, job.FilesUndo, notes); f.Close() != nil || got != want {
 			t.Errorf("%q: exit status %d, want %d", added, got, want)
 		}
@@ -169,7 +169,7 @@ func TestAppendedOutputIsAFinding(t *testing.T) {
 
 // After most recoveries a launcher's complaints are all that is outstanding, so this is no finding.
 func TestReplayOfStandardErrorIsReported(t *testing.T) {
-	notes := new(Streams).Duplicates(&ledger.Mark{RepeatsStderr: true}, true)
+	notes := new(Streams).duplicates(&ledger.Mark{RepeatsStderr: true}, true)
 	if len(notes) != 1 || job.Verdict(0, job.FilesUndo, notes) != 0 {
 		t.Errorf("%v", notes)
 	}

@@ -115,13 +115,18 @@ func awaitIdle(pid int, deadline time.Time) {
 
 // endSum returns a checksum of the page before an offset. It tells a file that was written anew.
 func endSum(path string, end int64) uint32 {
-	sum := crc32.NewIEEE()
-	if f, err := os.Open(path); err == nil {
-		n := min(end, 4096)
-		_, _ = io.Copy(sum, io.NewSectionReader(f, end-n, n)) //nolint:errcheck // the sum differs then
-		_ = f.Close()                                         // only read
+	f, err := os.Open(path)
+	if err != nil {
+		return 0
 	}
-	return sum.Sum32()
+	defer f.Close()
+	return endSumOf(f, end)
+}
+
+func endSumOf(f *os.File, end int64) uint32 {
+	page := make([]byte, max(0, min(end, 4096)))
+	n, _ := f.ReadAt(page, end-int64(len(page))) // the sum differs then
+	return crc32.ChecksumIEEE(page[:n])
 }
 
 // onlyCopy reports whether a part of a file has nothing but the beginning of another, and messages of lam.

@@ -10,9 +10,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Duplicates returns a note for each file that may have lines twice when a program resumes from m: others
+// duplicates returns a note for each file that may have lines twice when a program resumes from m: others
 // write to it, too, so it cannot be truncated. exact is as in Around.
-func (t *Streams) Duplicates(m *ledger.Mark, exact bool) (notes []job.Note) {
+func (t *Streams) duplicates(m *ledger.Mark, exact bool) (notes []job.Note) {
 	if m.Repeats {
 		notes = job.Notes(job.NoteOutput, "lines of the output may be there twice: the checkpoint was taken before the program had caught up with its output from before a recovery")
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,18 +37,26 @@ type Streams struct {
 	input   *os.File       // a pipe at standard input; nil for anything else
 	refill  sync.WaitGroup // ends when the script has written all of its own pipe again
 
+	logs         []*log
+	unused       ledger.Mark      // the histories of outputs that are neither files nor pipes in this run
+	earlierStart map[string]int64 // Record.Start before this run
+	startSizes   map[int]int64    // of the outputs, by number
+	hangUp       *hangUp          // nil unless input has had a writer
+
 	inherited inheritance
 	inputFile *ledger.InputFile // at the last checkpoint
-	unwatch   []func()          // each stops an appendWatch
+	unwatch   []func()          // they end the goroutines of watches
 }
 
 // Open makes the streams as they were at from, nil for the start of the program.
 // writes is false for a program that ended in an earlier run.
 func (t *Streams) Open(ctx context.Context, step *ledger.Step, own Stdio, from *ledger.Mark, writes bool) error {
 	*t = Streams{program: own, own: own, step: stepOutputs{step}, Config: t.Config, spools: map[int]*spool{}, inherited: inheritance{own: t.Config.Inherited, keep: t.Config.KeepChanged}}
+	t.earlierStart, t.unused.Logs = maps.Clone(step.Record.Start), map[int]ledger.LogMark{}
 	more, same, err := t.openInherited(ctx, from)
 	if err != nil {
 		t.Drop()
+		t.step.Step = nil // no output was restored
 		return err
 	}
 	err = t.openInput(ctx, from)
@@ -118,6 +127,12 @@ func (t *Streams) openOutput(ctx context.Context, i int, from *ledger.Mark, writ
 	}
 	f.number, f.copy = i, filepath.Join(t.step.Dir, fmt.Sprintf("output.%d", i))
 	t.Replays = t.Replays || isPipe(st) && from != nil && from.Written(i) > 0
+	if _, marked := t.step.Record.Start[f.path]; marked && f.owner == ofCall && t.Config.Sole { // an earlier run had it as its script's
+		f.owner = ofScript
+	}
+	if ok && t.isLog(f) {
+		return "", t.openLog(f, from)
+	}
 	if isPipe(st) || ok && t.again && (f.owner == ofScript || f.owner == ofCall && i < len(t.own)) {
 		if ok && f.owner == ofScript {
 			err = t.step.begin(ctx, f, from, true, writes)
@@ -125,6 +140,9 @@ func (t *Streams) openOutput(ctx context.Context, i int, from *ledger.Mark, writ
 		return f.copy, err
 	}
 	if !ok {
+		if from != nil && i < len(t.own) {
+			t.unused.Pipes[i], t.unused.Logs[i] = from.Pipes[i], ledger.LogMark{From: from.Logs[i].From}
+		}
 		return "", nil
 	}
 	t.files = append(t.files, f)
@@ -135,8 +153,6 @@ func (t *Streams) openOutput(ctx context.Context, i int, from *ledger.Mark, writ
 		if err = t.step.beginOwn(ctx, f, from, writes); err != nil {
 			err = fmt.Errorf("put %s back to where it was: %w", f.path, err)
 		}
-	case from == nil:
-		t.step.beganAt(f.path, st.Size())
 	}
 	if f.owner == ofCall && err == nil { // what follows it in the copy was lost
 		err = cut(f.copy, from, i)
@@ -154,12 +170,18 @@ func (t *Streams) spool(i int, path string, from *ledger.Mark) error {
 	if err != nil {
 		return err
 	}
-	if t.spools[i] = s; i < len(t.program) {
-		t.program[i] = s.end
-	} else {
-		t.inherited.program[i] = s.end
-	}
+	t.spools[i] = s
+	t.give(i, s.end)
 	return nil
+}
+
+// give has the program write to f as its descriptor i.
+func (t *Streams) give(i int, f *os.File) {
+	if i < len(t.program) {
+		t.program[i] = f
+	} else {
+		t.inherited.program[i] = f
+	}
 }
 
 // openScripts puts the output of the script back where the program does not write to
@@ -177,6 +199,9 @@ func (t *Streams) openScripts(ctx context.Context, inherited []int, from *ledger
 		st, err := os.Stat(o.Path)
 		if err != nil || !o.Appends || !st.Mode().IsRegular() || slices.ContainsFunc(seen, func(s os.FileInfo) bool { return os.SameFile(s, st) }) {
 			continue // another node's, or nothing that could be put back
+		}
+		if t.Config.Sole && !t.again && (t.step.Ledger.Job.ID == "" || slices.ContainsFunc(t.logs, func(l *log) bool { return l.state.Given == o.Path })) {
+			continue // nobody repeats its lines
 		}
 		seen = append(seen, st)
 		out, err := os.OpenFile(o.Path, os.O_RDWR|os.O_APPEND, 0)
@@ -212,6 +237,9 @@ func (t *Streams) openInput(ctx context.Context, from *ledger.Mark) error {
 		}
 	}
 	if from == nil || !from.Piped {
+		if t.input != nil {
+			t.watchInput()
+		}
 		return nil
 	}
 	if t.input != nil { // its writer must not see a broken pipe
@@ -233,108 +261,12 @@ func (t *Streams) openInput(ctx context.Context, from *ledger.Mark) error {
 
 // Started closes our copies of what only the program needs, once it runs.
 func (t *Streams) Started() error {
+	t.startSizes = t.sizes()
 	var err error
 	for _, s := range t.spools {
 		err = errors.Join(err, s.end.Close())
 	}
 	return err
-}
-
-// errOpenPipe says why a program that reads from a pipe is not checkpointed yet.
-var errOpenPipe = errors.New("standard input is a pipe that somebody still writes to: what the program has read of it would be missing in the next run (run the whole pipeline below lam: sh -c '... | ...')")
-
-// Mark returns where the streams are; the program is frozen.
-func (t *Streams) Mark() (m ledger.Mark, err error) {
-	if t.input != nil {
-		left, whole, err := leftInPipe(t.input)
-		if err != nil {
-			return m, err
-		}
-		if !whole {
-			return m, errOpenPipe
-		}
-		m.Piped, m.Input = true, left
-	}
-	if err = t.written(&m); err == nil {
-		err = t.sampleOutputs(&m)
-	}
-	return m, err
-}
-
-// written notes how much the program has written, and read from a file.
-func (t *Streams) written(m *ledger.Mark) (err error) {
-	if st, serr := t.own[0].Stat(); serr == nil && st.Mode().IsRegular() {
-		if m.At, err = t.own[0].Seek(0, io.SeekCurrent); err != nil {
-			return err
-		}
-	}
-	if err := t.markInherited(m); err != nil {
-		return err
-	}
-	for i, s := range t.spools {
-		at, err := s.mark()
-		if err != nil {
-			return fmt.Errorf("keep what was written to a pipe: %w", err)
-		}
-		m.SetWritten(i, at)
-	}
-	m.Outputs = map[string]int64{}
-	for _, f := range t.files {
-		at, err := f.end()
-		if err != nil {
-			return err
-		}
-		if f.owner == ofCall {
-			m.SetWritten(f.number, at)
-		} else {
-			m.Outputs[t.step.Ledger.Job.OutputKey(f.path)] = at
-		}
-	}
-	return nil
-}
-
-// Ended notes how the streams were left by a program that has ended.
-func (t *Streams) Ended(m *ledger.Mark) error {
-	if t.input != nil {
-		_, whole, err := leftInPipe(t.input)
-		if err != nil {
-			return err
-		}
-		m.Piped = whole // else its writer sees a broken pipe
-	}
-	if err := t.written(m); err != nil {
-		return err
-	}
-	return t.keepWhole(m)
-}
-
-// Keep copies the files up to their marks, so that the next run can put them back.
-func (t *Streams) Keep(ctx context.Context, m *ledger.Mark) error {
-	var err error
-	script := false
-	for _, f := range t.files {
-		script = script || f.owner == ofScript
-		if f.owner == ofCall {
-			err = errors.Join(err, f.keepOwn(m.Written(f.number)))
-		}
-	}
-	if !script || err != nil {
-		return err
-	}
-	l := t.step.Ledger
-	return l.Update(ctx, func(c *ledger.Calls) error {
-		for _, f := range t.files {
-			if f.owner != ofScript {
-				continue
-			}
-			key := l.Job.OutputKey(f.path)
-			if err := checkBudget(l.CopyOf(key), c.Outputs[key].Copied, m.Outputs[key]); err != nil {
-				return err
-			}
-			err = errors.Join(err, t.step.mark(c, f, m.Outputs[key]))
-		}
-		return err
-	})
 }
 
 // SetEager turns the back-pressure of readers off, or on again.
@@ -351,7 +283,6 @@ func (t *Streams) Drain() error {
 		err = errors.Join(err, s.drain())
 	}
 	t.refill.Wait()
-	t.stopWatches()
 	return err
 }
 
@@ -361,13 +292,14 @@ func (t *Streams) Drop() {
 	for _, s := range t.spools {
 		s.drop()
 	}
-	t.stopWatches()
 }
 
-func (t *Streams) stopWatches() {
+// Close ends the watches. The program must have ended.
+func (t *Streams) Close() {
 	for _, stop := range t.unwatch {
 		stop()
 	}
+	t.unwatch = nil
 }
 
 // Config is set before the streams are opened.
@@ -375,6 +307,11 @@ type Config struct {
 	Inherited   Inherited
 	KeepChanged bool // as job.ConflictKeep
 	Caller      int  // pid of the command in the script, if that is another process
+
+	Sole    bool // no script around the program repeats its lines in the next run
+	Exact   bool // the program has not run since the mark
+	Cluster bool // it may be rolled back within a run
+	Relayed bool // its engine writes its output, and tells Relay.Record
 }
 
 // Opened reports whether the streams have been opened.

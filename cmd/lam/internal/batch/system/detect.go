@@ -81,6 +81,7 @@ func (s *Settings) setDefaults(grace time.Duration, signals ...unix.Signal) {
 func (d *detected) job(own, shared string) Job {
 	j := Job{ID: own, Run: d.session, Outputs: outputsOf(d.rules.Leader)}
 	if named := d.getenv(JobVariable); named != "" {
+		j.Named = true
 		if shared = JobID(named); strings.HasPrefix(named, "slurm-") {
 			shared = FileName(named)
 		}

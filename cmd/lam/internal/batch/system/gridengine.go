@@ -96,6 +96,7 @@ func (g *gridEngine) name(sep string) string {
 // Job implements System.
 func (g *gridEngine) Job(context.Context) (Job, error) {
 	j := g.job(JobID(g.name("_")), "")
+	j.Tags, j.Appends = []string{g.name(`\D+`)}, true
 	j.Sweeps = g.getenv("RESTARTED") == "0"
 	return j, nil
 }

@@ -26,7 +26,8 @@ type Slurm struct {
 	grace  time.Duration // KillWait, once it is known
 	until  string        // end of the grace period after a preemption, as Slurm has it
 
-	lazyProlog bool // nodes run a prolog, and only at the first step of a job
+	first      Shape // see KeepShape
+	lazyProlog bool  // nodes run a prolog, and only at the first step of a job
 }
 
 // NewSlurm returns the job of Slurm that the environment names; ok is false
@@ -91,7 +92,7 @@ func (s *Slurm) Home() string { return s.getenv("SLURM_SUBMIT_DIR") }
 // Expected errors: ErrSaved, when the job is to be run again already, and this run is
 // about to end.
 func (s *Slurm) Job(ctx context.Context) (Job, error) {
-	j := Job{ID: s.prefix() + s.ID()}
+	j := Job{ID: s.prefix() + s.ID(), Number: s.ID()}
 	r, err := s.record(ctx)
 	if err != nil {
 		return j, err
@@ -99,10 +100,25 @@ func (s *Slurm) Job(ctx context.Context) (Job, error) {
 	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > s.restarts() {
 		return j, ErrSaved
 	}
+	j.Tags, j.Appends = []string{strings.Replace(s.ID(), "_", `\D+0*`, 1)}, s.appends(ctx)
+	if own := s.getenv("SLURM_JOB_ID"); own != s.getenv("SLURM_ARRAY_JOB_ID") {
+		j.Tags = append(j.Tags, own)
+	}
 	j.First = s.restarts() == 0
 	j.Run = fmt.Sprintf("%s %d %s", s.ID(), s.restarts(), r["StartTime"])
 	j.Outputs = []Output{{r["StdOut"], true}, {r["StdErr"], true}}
 	return inherit(j, s.getenv), nil
+}
+
+var fileAppend = regexp.MustCompile(`(?mi)^JobFileAppend *= *(1|yes)`)
+
+// appends is Job.Appends. Source: --open-mode in sbatch(1).
+func (s *Slurm) appends(ctx context.Context) bool {
+	if mode := s.getenv("SLURM_OPEN_MODE"); mode != "" {
+		return strings.EqualFold(mode[:1], "a")
+	}
+	config, _ := s.Config(ctx) // then Slurm's default holds
+	return fileAppend.MatchString(config)
 }
 
 // ScriptOutputs returns the files that the batch script with the environment getenv
@@ -319,6 +335,9 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 	if err == nil || s.returns(ctx) {
 		return s.settle(ctx, id, elsewhere)
 	}
+	if r, _ := s.record(ctx); r["Requeue"] == "0" {
+		return fmt.Errorf("%w: %w", ErrRequeueDisabled, err)
+	}
 	return err
 }
 
@@ -343,6 +362,7 @@ func (s *Slurm) Cancel(ctx context.Context) error {
 // KillWait away at most.
 func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	const spare = 5 // seconds
+	s.requestNodeCount(ctx, id)
 	if !s.wouldSkipProlog(ctx) {
 		start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
 		_, _ = s.control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer

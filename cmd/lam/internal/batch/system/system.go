@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
@@ -22,10 +24,15 @@ type Job struct {
 	First bool   // nothing of this job can be left from an earlier run
 	// Heir is the job's own ID when it goes on with the programs of another job; ID
 	// is then that of the other one.
-	Heir string
+	Heir   string
+	Number string // by which users of Slurm know it; "" elsewhere
+	Named  bool   // JobVariable is set, in a Chained job
 	// Outputs are the files that the batch system opens for the script. They may be
 	// empty when the next run begins, whatever the flags of the descriptor say.
 	Outputs []Output
+	// Appends says that the batch system never empties them, so that jobs can share one.
+	Appends bool
+	Tags    []string // a file with one of these patterns in its name belongs to this job alone
 
 	Chained    bool              // an Heir that works under ID even if all programs there have ended
 	Successor  bool              // submitted by the run before
@@ -143,4 +150,15 @@ func (j *Job) Own() string { return cmp.Or(j.Heir, j.ID) }
 type Shape struct {
 	Nodes int    `json:"nodes"`
 	First string `json:"first"` // its name for the script's node
+}
+
+// ErrRequeueDisabled says that the site does not let this job be requeued.
+var ErrRequeueDisabled = errors.New("this site does not requeue the job")
+
+// Names reports whether a file's name has the job's id in it, so that no other job writes there.
+func (j *Job) Names(path string) bool {
+	return slices.ContainsFunc(j.Tags, func(tag string) bool {
+		found, _ := regexp.MatchString(`(^|[^[:alnum:]]|\.[oe]|[jJ]ob)0*`+tag+`(\D|$)`, filepath.Base(path))
+		return found
+	})
 }

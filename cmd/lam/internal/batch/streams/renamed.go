@@ -1,0 +1,112 @@
+package streams
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+)
+
+// followRename has the log continue in the file that it was renamed to, and undoes the opening of its first name.
+func (t *Streams) followRename(l *log, was ledger.LogMark) error {
+	flags := os.O_WRONLY | os.O_CREATE
+	if l.appends {
+		flags |= os.O_APPEND
+	}
+	target := cmp.Or(was.Path, l.copy+".removed")
+	to, err := os.OpenFile(target, flags, 0o666)
+	if errors.Is(err, fs.ErrNotExist) { // its directory is gone
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	if was.Path == "" {
+		defer os.Remove(target)
+	}
+	if sameEnd(to, l.File) {
+		return nil
+	}
+	if err := t.restoreGiven(l, was); err != nil {
+		return err
+	}
+	moved := []*os.File{l.File}
+	if l.number == 1 && sameEnd(t.own[2], l.File) {
+		moved = append(moved, t.own[2])
+	}
+	for _, f := range moved { // lam's own messages follow
+		err = errors.Join(err, unix.Dup3(int(to.Fd()), int(f.Fd()), 0))
+	}
+	l.path = target
+	return err
+}
+
+// restoreGiven puts back what was at the first name of a renamed log.
+func (t *Streams) restoreGiven(l *log, was ledger.LogMark) error {
+	switch r, size := was.Replacement, sizeOf(l.File); {
+	case l.shared && size > 0:
+		return nil
+	case r == nil || l.path != was.Given:
+		change := aside.Change{Path: l.path, Removes: true, Writer: aside.Job, Do: func() error { return os.Remove(l.path) }}
+		if !onlyKnown(l.path, 0, size, firstLines(l.copy, l.copied)) {
+			change.Writer = aside.Unknown
+		}
+		_, err := t.step.Apply(change)
+		return err
+	case endSum(l.replacementCopy(), r.Bytes) != r.Sum:
+		t.step.Notes = append(t.step.Notes, job.Notef(job.NoteOutput, "%s was emptied for this run, and its copy is of a later checkpoint", l.path))
+		return nil
+	default:
+		return t.step.restore(l.file, l.replacementCopy(), r.Bytes, false)
+	}
+}
+
+func (l *log) replacementCopy() string { return l.copy + ".replacement" }
+
+// keepReplacement copies a file that has taken the log's first name, as after sed -i. The next run empties it.
+func (l *log) keepReplacement(m *ledger.LogMark) error {
+	if m.Replacement = nil; m.Path == m.Given || l.shared {
+		return nil
+	}
+	f, err := os.OpenFile(m.Given, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	size := sizeOf(f)
+	m.Replacement = &ledger.ReaderLog{Bytes: size, Sum: endSumOf(f, size)}
+	return writeAt(l.replacementCopy(), 0, io.NewSectionReader(f, 0, size))
+}
+
+// linkAlias has the name by which a script knows its log lead to that of the job which resumes it.
+func (l *log) linkAlias() []job.Note {
+	alias := l.state.Alias
+	old, err := os.Stat(alias)
+	if now, _ := l.Stat(); err != nil || os.SameFile(old, now) || l.path != l.state.Given {
+		return nil
+	}
+	kept := alias + ".1"
+	for n := 2; unix.Access(kept, unix.F_OK) == nil; n++ {
+		kept = fmt.Sprint(alias, ".", n)
+	}
+	if err = os.Rename(alias, kept); err == nil && os.Link(l.path, alias) != nil {
+		err = os.Symlink(l.path, alias)
+	}
+	if err != nil {
+		return []job.Note{job.Notef(job.NoteOutput, "%s, which the script takes for its output, does not continue: %v", alias, err)}
+	}
+	return []job.Note{job.Notef(job.NoteInfo, "%s is now this file, too; what it had is in %s", alias, filepath.Base(kept))}
+}
