@@ -117,7 +117,7 @@ func (j *Journal) Rename(from, to At, flags uint) error {
 	if flags == unix.RENAME_NOREPLACE && j.hitsOutsideDir(from, to) {
 		return unix.EEXIST
 	}
-	return j.pair(from, to, func(e *epoch, a, b *spot) error {
+	do := func(e *epoch, a, b *spot) error {
 		if flags == 0 {
 			defer e.unlinking(b)()
 			if done, err := e.replace(a, b); done {
@@ -125,7 +125,13 @@ func (j *Journal) Rename(from, to At, flags uint) error {
 			}
 		}
 		return call(a.at(), b.at())
-	}, call)
+	}
+	return resolved(j, func() (spots, error) { return j.spots(from, to) }, func(s spots) error {
+		if s.from.v == nil && flags&^unix.RENAME_NOREPLACE == 0 && isLog(j, s.from.path()) {
+			return moveLog(j, s, flags)
+		}
+		return s.change(do)
+	}, func() error { return call(from, to) })
 }
 
 // hitsOutsideDir reports whether a rename leads from a covered file to the name of a directory outside, as mv
@@ -229,9 +235,14 @@ func (s spots) change(do func(e *epoch, a, b *spot) error) error {
 	if v == nil || a.dir.mount != b.dir.mount {
 		return ErrOutside
 	}
+	replacesLog := b.v == nil && isLog(v.j, b.path())
+	if replacesLog {
+		noteLog(v.j, b.path())
+	}
 	return v.change(func(e *epoch) error {
-		e.keepName(a)
-		e.keepName(b)
+		if e.keepName(a); !replacesLog {
+			e.keepName(b)
+		}
 		defer e.moving(a, b)()
 		err := do(e, a, b)
 		if err == nil {

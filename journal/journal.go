@@ -51,7 +51,8 @@ func (c Config) filled() Config {
 // calling thread, with its rights and umask, and note the previous state first. Their errors are
 // those of the system call, as a unix.Errno, or ErrOutside.
 type Journal struct {
-	writes lazyWriteLog
+	writes    lazyWriteLog
+	movedLogs sync.Map // the paths that this node has renamed a Log to
 
 	outsideNames outsideNames
 	scratch      *scratchdir.Names // nil without TrackScratch

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -117,7 +116,7 @@ func (l Log) LastCut() (length int64, claim string) {
 
 // noteLog is noteHeldLog for a call of the job.
 func noteLog(j *Journal, name string) {
-	if job.Exempt(name, j.cfg.Exempt) {
+	if isLog(j, name) {
 		j.mu.RLock()
 		defer j.mu.RUnlock()
 		noteHeldLog(j, name)
@@ -126,13 +125,10 @@ func noteLog(j *Journal, name string) {
 
 // noteHeldLog records that the job can write to a file, if that is a Log. The caller holds Journal.mu.
 func noteHeldLog(j *Journal, name string) {
-	if len(j.volumes) == 0 || !slices.Contains(j.cfg.Exempt, job.ExemptPath(name)) {
+	if !isLog(j, name) {
 		return
 	}
 	v := j.volumes[0]
-	if _, err := readLink(v.place.fd, logEntry(logDeclared, name)); err != nil {
-		return
-	}
 	_ = v.apart(func(e *epoch) error { // it reports its own failure
 		if e == nil {
 			return nil
@@ -169,10 +165,21 @@ func dropLogs(v *volume, before job.Epoch) error {
 
 // backLogs applies the policies to what the job has written by name since an epoch. Every node may do so.
 func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err error) {
-	lengths := map[string]int64{}
+	if v.j.onConflict != job.ConflictLeave { // a restart, for which the files were restored
+		return nil, nil
+	}
+	moves, lengths := logMoves(v.place.path, to), map[string]int64{}
+	if err := UndoLogMoves(v.j.cfg, to, func(from, to string) error { return os.Rename(to, from) }); err != nil {
+		return nil, err
+	}
 	err = logLengths(v, func(entry string, e job.Epoch) {
 		text, _ := readLink(v.place.fd, entry)
 		length, name, ok := parseLength(text)
+		for _, m := range moves {
+			if name == m.to {
+				name = m.from
+			}
+		}
 		if least, seen := lengths[name]; ok && e >= to && (!seen || length < least) {
 			lengths[name] = length
 		}

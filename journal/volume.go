@@ -197,7 +197,7 @@ func (v *volume) furnish() error {
 
 // volume returns where the journal of a name is, nil when the name is not covered.
 func (j *Journal) volume(s *spot) *volume {
-	if job.Exempt(s.path(), j.cfg.Exempt) {
+	if _, log := j.movedLogs.Load(s.path()); log || job.Exempt(s.path(), j.cfg.Exempt) {
 		return nil
 	}
 	for _, v := range j.volumes {

@@ -7,4 +7,5 @@
 //
 // The kinds are in faults_test.go, the points in testdata/solve.c. "# spares: N" adds nodes as spares,
 // "# status: N" is an exit status other than 0, and "# task: N" is the array task that suffers the faults.
+// "# next nodes: N..." are the nodes of the run after each fault. With "# sets aside" a rollback may keep lines.
 package scripts

@@ -25,6 +25,12 @@ func (r *run) arm(f fault) {
 // of the job has another first node than the one before.
 func (r *run) suffer(s script) int {
 	faults, between := s.faults, s.between
+	if s.nextNodes != nil {
+		between = func(f fault) {
+			n := s.nextNodes[slices.Index(faults, f)]
+			r.c.Control("update", "JobId="+r.id, "NumNodes="+n+"-"+n)
+		}
+	}
 	release := func() {}
 	for i, f := range faults {
 		link := filepath.Join(r.holds, f.point)
@@ -36,6 +42,9 @@ func (r *run) suffer(s script) int {
 		release()
 		if ended(job) {
 			return i
+		}
+		if i > 0 && s.nextNodes != nil && job["NumNodes"] != s.nextNodes[i-1] {
+			r.t.Errorf("run %d has %s nodes", i+1, job["NumNodes"])
 		}
 		release = r.inject(f, job)
 		if !f.losesNode() || s.spares == 0 && between != nil {

@@ -66,7 +66,9 @@ func (r *run) play(s script, sbatch ...string) result {
 		}
 	}()
 	faults := r.suffer(s)
-	got = r.collect()
+	if got = r.collect(); strings.Contains(s.text, "# sets aside") {
+		maps.DeleteFunc(got.files, func(name, _ string) bool { return strings.Contains(name, ".lampause.aside-") })
+	}
 	job := c.Job(r.id)
 	got.id, got.status, got.faults = r.id, job["JobState"]+" "+job["ExitCode"], faults
 	return got

@@ -19,6 +19,8 @@ type script struct {
 	status     int
 	task       int // 0 unless it is an array
 
+	nextNodes []string // by fault
+
 	between func(fault) // if set, it is called while the job waits for the run after a fault
 }
 
@@ -40,6 +42,9 @@ func readScript(t *testing.T, path string) script {
 	s.nodes, s.spares, s.status, s.task = s.number("--nodes="), s.number("# spares: "), s.number("# status: "), s.number("# task: ")
 	for _, m := range regexp.MustCompile(`(\w+)@(\w+\.\d)`).FindAllStringSubmatch(s.text, -1) {
 		s.faults = append(s.faults, fault{kind: m[1], point: m[2]})
+	}
+	if m := regexp.MustCompile(`# next nodes: (.*)`).FindStringSubmatch(s.text); m != nil {
+		s.nextNodes = strings.Fields(m[1])
 	}
 	if len(s.faults) < 2 {
 		t.Fatalf("%s has fewer than two faults", path)

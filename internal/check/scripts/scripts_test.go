@@ -23,7 +23,7 @@ func TestScripts(t *testing.T) {
 	var one, several, repeated []slurmtest.Story
 	for _, s := range readScripts(t) {
 		nodes := s.nodes + s.spares + 1 // one to move to
-		if s.losesNode() && !s.faults[len(s.faults)-1].losesNode() {
+		if s.losesNode() && !s.faults[len(s.faults)-1].losesNode() || s.nextNodes != nil {
 			nodes++
 		}
 		whole := slurmtest.Story{Name: "sbatch-" + s.name, Nodes: nodes, Tell: s.equalUnderSbatch}
@@ -75,6 +75,12 @@ func (s script) equalUnder(t *testing.T, c *slurmtest.Cluster, sbatch ...string)
 	want := s.undisturbed(t, c)
 	got := runScript(t, c, "protected", s, sbatch...)
 	progtest.WantSettled(t, got.messages)
+	if s.status != 0 && !strings.Contains(got.messages, "had ended after its script was lost") {
+		if got.files[".lam"] == "" || !strings.Contains(got.messages, "is kept until") {
+			t.Errorf("the failed job has no checkpoint:\n%s", got.messages)
+		}
+		delete(got.files, ".lam")
+	}
 	if d := got.differences(want); d != "" {
 		t.Fatal(d)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 )
@@ -58,7 +59,10 @@ func (c *carrier) begin(ctx context.Context) (err error) {
 func (c *carrier) goOn(ctx context.Context) (job.Epoch, error) {
 	epoch, err := c.newest(ctx)
 	resumes := false
-	if epoch > 0 {
+	if err == nil {
+		err = streams.UndoMoves(c.step, epoch, c.Stdio)
+	}
+	if epoch > 0 && err == nil {
 		resumes, err = c.resumable(ctx, epoch)
 	}
 	switch {

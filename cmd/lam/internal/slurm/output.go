@@ -27,12 +27,13 @@ type outputFile struct {
 	names  []journal.Log    // by which the job may write to the file itself
 
 	mu         sync.Mutex
-	parts      []part // of the stream in the file, in order
-	written    int64  // offset in the stream up to which the file has it
-	unfinished []byte // follows written
-	fixed      int64  // bytes of the stream below this offset stay in the file
-	lastCut    string // the claim of the last rollback that has cut the file
-	differs    bool   // such bytes came out differently after a rollback
+	parts      []part   // of the stream in the file, in order
+	written    int64    // offset in the stream up to which the file has it
+	unfinished []byte   // follows written
+	fixed      int64    // bytes of the stream below this offset stay in the file
+	end        int64    // of the file, unless others have changed it since the last part
+	cuts       []string // the claims of the rollbacks that have cut the file
+	differs    bool     // such bytes came out differently after a rollback
 }
 
 // part is a contiguous piece of the stream in the file.
@@ -59,7 +60,9 @@ func (o *outputFile) write(b []byte, message bool) (at int64, err error) {
 		return 0, err
 	}
 	end, err := o.file.Seek(0, io.SeekCurrent)
-	at = end - int64(len(b))
+	if at = end - int64(len(b)); at == o.end || !message {
+		o.end = end
+	}
 	o.record.Wrote(at, end, message)
 	return at, err
 }
@@ -69,7 +72,7 @@ func (o *outputFile) write(b []byte, message bool) (at int64, err error) {
 func (o *outputFile) Put(offset int64, data []byte) (written int64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(data) == 0 || offset < o.written {
+	if info, err := o.file.Stat(); err != nil || info.Size() != o.end || offset < o.written {
 		o.followCut(offset)
 	}
 	if offset < o.written {
@@ -111,12 +114,15 @@ func (o *outputFile) emit(n int) error {
 
 // followCut forgets the parts that a rollback to an offset has cut off, with lines that the job had added by name.
 func (o *outputFile) followCut(offset int64) {
-	for _, named := range o.names {
+	if len(o.names) == 0 {
+		return
+	}
+	for _, named := range append(slices.Clip(o.names), journal.Log{Files: o.names[0].Files, Path: pathOf(o.file)}) { // it may have been renamed
 		length, claim := named.LastCut()
-		if claim == "" || claim == o.lastCut {
+		if claim == "" || slices.Contains(o.cuts, claim) {
 			continue
 		}
-		o.lastCut = claim
+		o.cuts = append(o.cuts, claim)
 		i := slices.IndexFunc(o.parts, func(p part) bool { return p.at+p.size > length })
 		if i < 0 {
 			continue

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/job"
 )
 
 // busy is a batch system whose jobs all run.
@@ -47,3 +49,22 @@ func TestTasksOfAnArrayShareOneSweep(t *testing.T) {
 type over struct{ system.System }
 
 func (over) Over(context.Context, string) bool { return true }
+
+// Only the checkpoint of a failure expires.
+func TestSweepOfFailedJobs(t *testing.T) {
+	dir, pods := t.TempDir(), map[job.PodIndex]string{0: "x"}
+	for id, f := range map[string]*Failure{"expired": {Until: time.Now().Add(-time.Hour)}, "failed": {Until: time.Now().Add(time.Hour)}, "refused": nil} {
+		l, err := Open(t.Context(), dir, system.Job{ID: id, Run: "1"})
+		formattest.Must(t, err)
+		s, err := l.Claim(t.Context(), "a", command("./a"), "", nobody)
+		formattest.Must(t, err)
+		images, err := s.Images()
+		formattest.Must(t, err, os.MkdirAll(s.Dir+"/1/pod0", 0o700))
+		s.Record.Marks, s.Record.Failure = map[job.Epoch]Mark{1: {}}, f
+		formattest.Must(t, images.MarkCommitted(image.Commit{Job: ImageJob, Epoch: 1, Pods: pods, SetDigest: image.SetDigest(pods)}), images.Close(), s.Save(), s.Close())
+	}
+	formattest.Must(t, Sweep(t.Context(), dir, over{}))
+	if left, err := List(dir); err != nil || len(left) != 2 || left[0].Job != "failed" {
+		t.Errorf("left: %+v, %v", left, err)
+	}
+}

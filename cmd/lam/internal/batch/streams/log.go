@@ -8,7 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -51,12 +55,16 @@ func (t *Streams) openLog(f file, from *ledger.Mark) (err error) {
 		}
 	}
 	if l.reader, err = os.Open(procfs.OwnFD(int(f.Fd()))); err != nil {
-		return fmt.Errorf("%s has to be readable to be continued in the next run: %w", f.path, err)
+		l.reader = f.File // it is another user's; a checkpoint reports that if it needs a copy
 	}
 	t.logs = append(t.logs, l)
 	size := sizeOf(l.reader)
 	l.intact = known && l.path == was.Path && size >= was.Size && l.sum(was.Size) == was.Sum
 	refills := from != nil && (!l.shared || size == 0 && f.owner == ofScript)
+	if from == nil && l.intact && !l.shared && !onlyMessages(l.path, was.Size, size) { // the batch system has not emptied it
+		t.step.truncate(l.path, size, was.Size, aside.Unknown)
+		_, _ = l.Seek(0, io.SeekEnd) // it is a regular file
+	}
 	if untouched := l.intact && t.Config.Exact && j.Number != ""; refills && !untouched {
 		if err := t.refillLog(l, was); err != nil {
 			return fmt.Errorf("put %s back to where it was: %w", l.path, err)
@@ -75,10 +83,13 @@ func (t *Streams) openLog(f file, from *ledger.Mark) (err error) {
 	}
 	l.state.Sum = l.sum(l.state.Size)
 	if l.shared { // with an offset of its own, which shows where its writes end
-		l.own, err = os.OpenFile(procfs.OwnFD(int(f.Fd())), os.O_WRONLY|os.O_APPEND, 0)
-		t.give(f.number, l.own)
+		flags := host.OpenFlags(os.Getpid(), int(f.Fd())) & (unix.O_ACCMODE | unix.O_APPEND | unix.O_SYNC)
+		if own, err := os.OpenFile(procfs.OwnFD(int(f.Fd())), flags, 0); err == nil {
+			l.own = own
+			t.give(f.number, own)
+		}
 	}
-	return err
+	return nil
 }
 
 // logMark returns where a log stood at from, or when the program first started if that is nil.

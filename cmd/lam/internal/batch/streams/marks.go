@@ -88,7 +88,9 @@ func (t *Streams) Ended(m *ledger.Mark) error {
 func (t *Streams) Keep(ctx context.Context, m *ledger.Mark) error {
 	var err error
 	for _, l := range t.logs {
-		err = errors.Join(err, l.keep(m))
+		if t.Config.Sole { // a repeated script appends to the same file again
+			err = errors.Join(err, l.keep(m))
+		}
 	}
 	script := false
 	for _, f := range t.files {

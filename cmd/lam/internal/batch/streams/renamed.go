@@ -8,12 +8,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 )
 
 // followRename has the log continue in the file that it was renamed to, and undoes the opening of its first name.
@@ -109,4 +112,31 @@ func (l *log) linkAlias() []job.Note {
 		return []job.Note{job.Notef(job.NoteOutput, "%s, which the script takes for its output, does not continue: %v", alias, err)}
 	}
 	return []job.Note{job.Notef(job.NoteInfo, "%s is now this file, too; what it had is in %s", alias, filepath.Base(kept))}
+}
+
+// UndoMoves takes back the renames of logs since an epoch, before the streams are opened. A file that this run has
+// at the old name gets the contents instead.
+func UndoMoves(step *ledger.Step, since job.Epoch, own Stdio) error {
+	return journal.UndoLogMoves(step.Record.Files, since, func(from, to string) error {
+		moved, err := os.Open(to)
+		if err != nil {
+			return err
+		}
+		defer moved.Close()
+		at := slices.IndexFunc(own[:], func(f *os.File) bool { return host.Target(os.Getpid(), int(f.Fd())) == from })
+		change := aside.Change{Path: from, Removes: true, Do: func() error { return os.Rename(to, from) }}
+		if at > 0 {
+			change.Removes, change.Do = false, func() error {
+				if err := writeAt(from, 0, io.NewSectionReader(moved, 0, sizeOf(moved))); err != nil {
+					return err
+				}
+				return os.Remove(to)
+			}
+		}
+		if !host.HasBytes(from) {
+			return change.Do()
+		}
+		_, err = step.Apply(change)
+		return err
+	})
 }

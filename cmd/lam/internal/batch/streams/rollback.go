@@ -68,13 +68,10 @@ func (t *Streams) rollBackShared(l *log, was ledger.LogMark, ran, afresh bool) {
 	}
 	size = sizeOf(l.reader)
 	a.add(min(settled, size), size, byOutsider, writing)
-	switch {
-	case t.Config.Relayed:
+	if t.Config.Relayed {
 		t.unwatch = append(t.unwatch, a.close)
-	case filesys.KindOf(int(l.Fd())).Local(): // else writers on other nodes cause no events
-		if w, err := t.newWatch(l); err == nil { // else all that follows is unknown
-			t.unwatch = append(t.unwatch, w.start(), a.close)
-		}
+	} else if w, err := t.newWatch(l); err == nil { // else all that follows is unknown
+		t.unwatch = append(t.unwatch, w.start(), a.close)
 	}
 }
 

@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/wait"
 )
@@ -19,18 +21,20 @@ import (
 // Pace of a watch.
 const (
 	recordPause    = 10 * time.Millisecond // between records, while the file grows
+	remotePause    = time.Second           // the same on a file server, where each record sends what was written
 	streamingAfter = 3                     // records in a row that found it grown
 	streamingSlack = 10 * recordPause      // how long after the last record such a program may have written
-	scanPause      = 2 * time.Second       // between searches for other processes that have the file open
+	scanPause      = time.Second / 2       // between searches for other processes that have the file open
 )
 
-// watch records the writers of a local log that the program appends to directly: to intercept its writes would
+// watch records the writers of a log that the program appends to directly: to intercept its writes would
 // slow down all of them. The program has an open file of its own, whose offset the kernel leaves at the end of its
 // last write. Bytes beyond that are another writer's. Those before it are the program's if nobody else had the
 // file open for writing meanwhile, and otherwise unknown.
 type watch struct {
 	*log
 	launcher []*os.File // through which lam and its callers write to it
+	remote   bool       // writers on other nodes cause no events
 	caller   int
 	events   *os.File // inotify
 
@@ -41,7 +45,7 @@ type watch struct {
 }
 
 func (t *Streams) newWatch(l *log) (*watch, error) {
-	w := &watch{log: l, launcher: []*os.File{l.File}, caller: t.Config.Caller}
+	w := &watch{log: l, launcher: []*os.File{l.File}, caller: t.Config.Caller, remote: !filesys.KindOf(int(l.Fd())).Local()}
 	if sameEnd(t.own[2], l.File) {
 		w.launcher = append(w.launcher, t.own[2])
 	}
@@ -60,18 +64,21 @@ func (t *Streams) newWatch(l *log) (*watch, error) {
 // start records the file whenever it changes, until stop is called.
 func (w *watch) start() (stop func()) {
 	var done sync.WaitGroup
-	stopping := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background())
+	pause := recordPause
+	if w.remote {
+		pause = remotePause
+	}
 	done.Go(func() {
 		for last := false; !last; {
 			events := w.readEvents(w.grown == 0)
-			last = wait.Closed(stopping)
-			if w.update(events); !last {
-				time.Sleep(recordPause)
-			}
+			last = ctx.Err() != nil
+			w.update(events)
+			wait.Sleep(ctx, pause)
 		}
 	})
 	return func() {
-		close(stopping)
+		cancel()
 		_ = w.events.SetReadDeadline(time.Now()) // inotify can be polled
 		done.Wait()
 		w.events.Close()
@@ -119,13 +126,13 @@ func (w *watch) update(events uint32) {
 	then := writing
 	if w.grown == 0 {
 		then = silent
-	} else if w.grown >= streamingAfter && !contended && own == size {
+	} else if w.grown >= streamingAfter && !contended && !w.remote && own == size {
 		then = streaming
 	}
 	switch {
 	case !a.current():
 		a.add(0, size, byUnknown, writing)
-	case own > from && contended:
+	case own > from && (contended || w.remote):
 		a.add(from, min(own, size), byUnknown, then)
 	default:
 		a.add(from, max(from, min(own, size)), byProgram, then)
@@ -149,13 +156,15 @@ func (w *watch) contended(events uint32) bool {
 	if w.opened = w.opened || events&unix.IN_OPEN != 0; (w.opened || closed) && time.Since(w.scanned) > scanPause {
 		w.others, w.opened, w.scanned = othersWriteTo(w.File, w.caller) || w.others && !closed, false, time.Now()
 	}
-	return before || closed || w.others
+	return before || closed || w.others || w.opened
 }
 
 // othersWriteTo reports whether the file of f is open for writing in a process that is neither an ancestor nor a
 // descendant of this one, or of caller.
 func othersWriteTo(f *os.File, caller int) bool {
 	path, ours := host.Target(os.Getpid(), int(f.Fd())), append(host.Lineage(os.Getpid()), host.Lineage(caller)...)
+	below, _ := procfs.Tree(os.Getpid()) // only saves time: ranks have many descriptors
+	ours = append(ours, below...)
 	return slices.ContainsFunc(host.Numbered("/proc"), func(pid int) bool {
 		writes := func() bool {
 			return slices.ContainsFunc(host.Numbered(procfs.Path(pid, "fd")), func(fd int) bool {

@@ -1,0 +1,46 @@
+package batch_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+// TestResumedByHand repeats a command outside of any job, as people do.
+func TestResumedByHand(t *testing.T) {
+	tier.Engine(t)
+	bin := t.TempDir()
+	install(t, bin)
+	const prelude = `mkdir job; cd job; export G=$PWD/../gate
+job='echo "first $RUN"; echo own >state; : >$G.waits; until [ -e $G ]; do sleep 0.05; done; . $G; echo second'
+run() { lam batch --files-exempt 'gate*' "$@" bash -c "$job"; }
+await() { until eval "$1"; do sleep 0.05; done; }
+store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ]'; kill $!; wait; }
+`
+	for name, c := range map[string][2]string{
+		"detached first":  {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"into a pipe":     {`store setsid >out; : >$G; run | cat`, "first 1\nsecond\n"},
+		"refused":         {`store >out; echo mine >state; run >out; echo $?; cat out`, "65\nfirst 1\n"},
+		"after a kill":    {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
+		"after a failure": {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
+		"at its limit":    {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
+		"in a repository": {`git init -q; store >out; git status --porcelain`, "?? out\n?? state\n"},
+		"input killed with it": {`line='(until [ -e $G ]; do sleep 0.05; done; echo late) | lam batch sh -c ": >waits; cat; until [ -e $G ]; do sleep 0.05; done"'
+setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wait; : >$G; bash -c "$line" >out; cat out`, "late\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			cmd := exec.CommandContext(ctx, "bash", "-c", "PATH=$0:$PATH; exec 2>err; "+prelude+c[0], bin)
+			cmd.Dir, cmd.WaitDelay = t.TempDir(), time.Second
+			if out, err := cmd.Output(); err != nil || string(out) != c[1] {
+				said, _ := os.ReadFile(cmd.Dir + "/err")
+				t.Errorf("%q, want %q: %v\n%s", out, c[1], err, said)
+			}
+		})
+	}
+}

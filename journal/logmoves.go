@@ -1,0 +1,96 @@
+package journal
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+// The batch system makes a new file at a Log's name for every run, so a playback cannot move the old one back there.
+// Its renames have records of their own, and it stays a Log under its new name.
+
+// logMoved, a number and an epoch name a symbolic link to the two quoted paths of a rename.
+const logMoved = "log-moved-"
+
+// logMove is such a rename.
+type logMove struct{ entry, from, to string }
+
+// isLog reports whether a path is that of a Log.
+func isLog(j *Journal, name string) bool {
+	if _, moved := j.movedLogs.Load(name); moved {
+		return true
+	}
+	if len(j.volumes) == 0 || !job.Exempt(name, j.cfg.Exempt) {
+		return false
+	}
+	_, err := readLink(j.volumes[0].place.fd, logEntry(logDeclared, name))
+	return err == nil
+}
+
+// moveLog is Rename for a Log.
+func moveLog(j *Journal, s spots, flags uint) error {
+	defer s.close()
+	v, from, to := j.volumes[0], s.from.path(), s.to.path()
+	source, _ := look(s.from.dir.fd, s.from.name) // else the rename fails
+	if old, _ := look(s.to.dir.fd, s.to.name); flags == 0 && source.is(unix.S_IFREG) && old.id != source.id && s.from.dir.mount == s.to.dir.mount {
+		_ = j.Unlink(s.to.at(), 0) // the journal keeps a file that is replaced
+	}
+	if err := unix.Renameat2(s.from.dir.fd, s.from.call, s.to.dir.fd, s.to.call, flags); err != nil {
+		return err
+	}
+	j.movedLogs.Store(to, true)
+	policy, _ := readLink(v.place.fd, logEntry(logDeclared, from))
+	_ = unix.Symlinkat(policy, v.place.fd, logEntry(logDeclared, to)) // it may be declared
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	_ = v.apart(func(e *epoch) error { // it reports its own failure
+		if e == nil {
+			return nil
+		}
+		entry := fmt.Sprintf("%s%06d@%d", logMoved, len(logMoves(v.place.path, 0)), e.n)
+		if err := unix.Symlinkat(fmt.Sprintf("%q %q", from, to), v.place.fd, entry); err != nil {
+			e.warn(handleID([]byte(from)), fmt.Sprintf("%s is not moved back: its change could not be recorded: %v", from, err))
+		}
+		return nil
+	})
+	return nil
+}
+
+// logMoves returns the renames since an epoch, the newest first.
+func logMoves(place string, since job.Epoch) (moves []logMove) {
+	entries, _ := os.ReadDir(place) // most places do not exist
+	for _, entry := range slices.Backward(entries) {
+		var number int
+		var e job.Epoch
+		if _, err := fmt.Sscanf(entry.Name(), logMoved+"%d@%d", &number, &e); err != nil || e < since {
+			continue
+		}
+		m := logMove{entry: filepath.Join(place, entry.Name())}
+		text, _ := os.Readlink(m.entry) // another node may have undone it
+		if _, err := fmt.Sscanf(text, "%q %q", &m.from, &m.to); err == nil {
+			moves = append(moves, m)
+		}
+	}
+	return moves
+}
+
+// UndoLogMoves calls undo for each rename of a Log since an epoch, the newest first, and forgets it. It precedes the
+// check for conflicts of a restart; a rollback within a run needs no call.
+//
+// Expected errors: those of undo.
+func UndoLogMoves(c Config, since job.Epoch, undo func(from, to string) error) error {
+	for _, place := range c.places() {
+		for _, m := range logMoves(place, since) {
+			if err := undo(m.from, m.to); err != nil && !absent(err) {
+				return err
+			}
+			_ = os.Remove(m.entry) // another node may be quicker
+		}
+	}
+	return nil
+}
