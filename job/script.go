@@ -14,6 +14,8 @@ type Script struct {
 	Outputs []string `json:"outputs,omitempty"`
 	// Covers are pairs of paths: every pod shows the first file in the place of the second.
 	Covers []string `json:"covers,omitempty"`
+	// Masked are directories of checkpoints, which look empty in every pod.
+	Masked []string `json:"masked,omitempty"`
 	// Servers run on the nodes after which pods are named. Each such pod forwards their ports to them.
 	Servers map[string][]netip.AddrPort `json:"servers,omitempty"`
 }
@@ -21,7 +23,7 @@ type Script struct {
 // MarshalJSON implements json.Marshaler.
 func (s Script) MarshalJSON() ([]byte, error) {
 	type plain Script
-	s.Input, s.Covers = toText(s.Input), toTexts(s.Covers)
+	s.Input, s.Covers, s.Masked = toText(s.Input), toTexts(s.Covers), toTexts(s.Masked)
 	return json.Marshal(plain(s))
 }
 
@@ -31,5 +33,5 @@ func (s *Script) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(s)); err != nil {
 		return err
 	}
-	return decode(new(string), &s.Input, s.Covers)
+	return decode(new(string), &s.Input, s.Covers, s.Masked)
 }

@@ -36,7 +36,7 @@ func (c call) blocks() bool {
 		return c.openBlocks(c.fd(0), c.args[1], c.args[2])
 	case unix.SYS_OPENAT2:
 		return c.openBlocks(c.fd(0), c.args[1], c.word(c.args[2]))
-	case unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_PWRITEV2:
+	case unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_PWRITEV2, unix.SYS_CONNECT:
 		return c.waitsFor(0, unix.POLLOUT)
 	case unix.SYS_SENDMSG:
 		return c.args[2]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLOUT)

@@ -22,7 +22,7 @@ func (r *Restored) relocate() error {
 			return k.named("look for the address of", err)
 		}
 		if !here {
-			moved[old] = inner(old)
+			moved[old] = Substitute(old)
 		}
 		if !here && slices.ContainsFunc(r.sockets, func(k *socket) bool { return k.local.Addr() == old && !k.over() }) {
 			r.Notes = append(r.Notes, fmt.Sprintf("address %v is not one of this machine: sockets that had it have %v, where only this machine reaches them", old, moved[old]))
@@ -37,9 +37,9 @@ func (r *Restored) relocate() error {
 	return nil
 }
 
-// inner returns the loopback address that replaces a. Different IPv4 addresses
+// Substitute returns the loopback address that replaces a. Different IPv4 addresses
 // mostly get different ones, so that equal ports do not collide.
-func inner(a netip.Addr) netip.Addr {
+func Substitute(a netip.Addr) netip.Addr {
 	if !a.Is4() {
 		return netip.IPv6Loopback()
 	}

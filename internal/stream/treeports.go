@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rs/zerolog"
+
 	"github.com/lampause/lampause/internal/kernel"
 )
 
@@ -59,4 +61,13 @@ func taken(a netip.AddrPort, err error) error {
 		return fmt.Errorf("address %v cannot be had here: %w", a, err)
 	}
 	return err
+}
+
+// Listens reports whether any process of the caller's network listens at a TCP address.
+func Listens(at netip.AddrPort) bool {
+	family := unix.AF_INET6
+	if at.Addr().Is4() {
+		family = unix.AF_INET
+	}
+	return NewTree(kernel.New(nil), zerolog.Nop()).listens(family, at)
 }

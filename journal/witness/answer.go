@@ -19,7 +19,7 @@ func (r *request) answer() {
 		r.goOn()
 		return
 	}
-	if r.forTracer() || placeLibrary(r) || !r.holdCaller() || answerIDs(r) {
+	if r.forTracer() || placeLibrary(r) || !r.holdCaller() || redirect(r) || answerIDs(r) {
 		return
 	}
 	if r.files == nil || r.noteSeen() {
@@ -30,6 +30,9 @@ func (r *request) answer() {
 	r.change = c.change
 	for _, n := range c.names {
 		r.names = append(r.names, r.at(n[0], n[1]))
+	}
+	if spareMask(r) {
+		return
 	}
 	r.noteWatched()
 	r.awaitRelay()

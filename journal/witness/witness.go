@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,11 @@ const workers = 8
 
 // Witness lives in the init of a pid namespace. The zero value covers no files yet.
 type Witness struct {
+	// Redirect, unless nil, returns the address that bind(2) or connect(2) takes in the place of at.
+	Redirect func(at netip.AddrPort, connects bool) netip.AddrPort
+	// Masked are directories of lampause that look empty to the processes. Both are set before Open.
+	Masked []string
+
 	files   *journal.Journal // nil before Open, and without a journal
 	calls   *kernel.Announcer
 	tracer  *sigtrace.Tracer
@@ -98,7 +104,7 @@ func (w *Witness) open(o Order) error {
 	case errors.Is(err, statefile.ErrNewer):
 		return err
 	case err != nil:
-		if w.unmapped {
+		if w.unmapped || w.Redirect != nil {
 			_ = w.intercept(nil, func() {}) // where listeners are forbidden, programs run without one
 		}
 		return fmt.Errorf("%w: %w", ErrNone, err)
@@ -125,6 +131,9 @@ func (w *Witness) open(o Order) error {
 func (w *Witness) intercept(rules []rule, installed func()) (err error) {
 	if rules = append(rules, tracerRules()...); w.unmapped {
 		rules, w.groups = append(rules, idRules()...), unmapped.Groups()
+	}
+	if w.Redirect != nil {
+		rules = append(rules, rule{nr: unix.SYS_BIND}, rule{nr: unix.SYS_CONNECT})
 	}
 	if hasSecond(w.groups) {
 		rules = append(ownerRules(), rules...)

@@ -36,19 +36,36 @@ func nameHosts(c *Host, node string) error {
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	return mountHosts(append(pods, siteHosts(string(site), node)...))
+	var names []string
+	for _, h := range c.Hosts {
+		names = append(names, h.Name)
+	}
+	return mountHosts(append(pods, siteHosts(string(site), node, names...)...))
 }
 
-// siteHosts returns the entries of a node's hosts(5) that hold in a pod. The pod defines localhost itself,
-// and its loopback does not lead to the node.
-func siteHosts(file, node string) string {
+// siteHosts returns the entries of a node's hosts(5) that hold in a pod. The pod defines localhost and the names
+// of the pods itself, and its loopback does not lead to the node.
+func siteHosts(file, node string, pods ...string) string {
 	node, _, _ = strings.Cut(node, ".")
+	return hostsWithout(file, func(address, name string) bool {
+		loopback := strings.HasPrefix(address, "127.") || address == "::1"
+		return among(pods, name) || loopback && (name == "localhost" || strings.HasPrefix(name+".", node+"."))
+	})
+}
+
+func among(names []string, name string) bool {
+	return slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) })
+}
+
+// hostsWithout returns the entries of a hosts(5) without some names. The resolver would add the addresses of
+// a second entry to those of the first.
+func hostsWithout(file string, omit func(address, name string) bool) string {
 	var out strings.Builder
 	for line := range strings.Lines(file) {
 		line, _, _ = strings.Cut(line, "#")
 		f := strings.Fields(line)
-		if len(f) > 0 && (strings.HasPrefix(f[0], "127.") || f[0] == "::1") {
-			f = slices.DeleteFunc(f, func(name string) bool { return name == "localhost" || strings.HasPrefix(name+".", node+".") })
+		if len(f) > 0 {
+			f = append(f[:1], slices.DeleteFunc(f[1:], func(name string) bool { return omit(f[0], name) })...)
 		}
 		if len(f) > 1 {
 			out.WriteString(strings.Join(f, " ") + "\n")

@@ -17,3 +17,9 @@ func TestSiteHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestPodHasOneAddress(t *testing.T) {
+	if got := siteHosts("10.1.0.1 N1 licence\n10.1.0.2 n2\n10.1.0.3 n3\n", "n1", "n1", "n2"); got != "10.1.0.1 licence\n10.1.0.3 n3\n" {
+		t.Error(got)
+	}
+}

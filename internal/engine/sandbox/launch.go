@@ -78,7 +78,7 @@ func Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 //
 // Expected errors: EPERM and the like where namespaces are forbidden; those of pid1.Client.Ready.
 func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
-	if a := Isolate(cfg.Cmd.SysProcAttr, cfg.Owner); cfg.Host != nil {
+	if a := Isolate(cfg.Cmd.SysProcAttr, cfg.Owner); cfg.Host != nil || cfg.Origin != nil && cfg.Origin.Hostname != "" {
 		a.Cloneflags |= unix.CLONE_NEWUTS
 	}
 	server, err := serverOfIDs(cfg)

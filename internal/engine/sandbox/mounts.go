@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/unmapped"
 )
 
@@ -28,6 +30,9 @@ func (s *Spec) mount() (err error) {
 			return err
 		}
 	}
+	if err := hide(s.Masked); err != nil {
+		return err
+	}
 	sources := make([]*os.File, len(s.Binds)) // opened before a mount covers them
 	for i, b := range s.Binds {
 		if b.Source == "" {
@@ -40,6 +45,8 @@ func (s *Spec) mount() (err error) {
 	}
 	if s.Host != nil {
 		err = s.Host.mount()
+	} else if s.Origin != nil {
+		err = s.Origin.mount()
 	}
 	for i, b := range s.Binds {
 		if err == nil && sources[i] != nil {
@@ -51,6 +58,28 @@ func (s *Spec) mount() (err error) {
 	}
 	return kernel.HoldQueues()
 }
+
+// hide masks directories, unless this node has no place for mask.Spool.
+func hide(dirs []string) error {
+	if len(dirs) == 0 || !canList(filepath.Dir(mask.Spool)) {
+		return nil
+	}
+	err := makeMountPoint(mask.Spool, "")
+	if err == nil {
+		err = unix.Mount("lam", mask.Spool, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755")
+	}
+	if err != nil {
+		return fmt.Errorf("make %s: %w", mask.Spool, err)
+	}
+	for _, dir := range dirs {
+		if err := mask.Mount(dir); err != nil && canList(dir) { // else its job has ended
+			return err
+		}
+	}
+	return nil
+}
+
+func canList(dir string) bool { return unix.Access(dir, unix.R_OK|unix.X_OK) == nil }
 
 // OwnProc gives the new mount namespace of this process the /proc of its pid namespace.
 func OwnProc() error {

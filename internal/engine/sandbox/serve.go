@@ -19,8 +19,12 @@ const socketFD, specFD = 3, 4
 
 // Spec says how init sets up its namespaces. With the zero value only /proc differs from the node's file tree.
 type Spec struct {
-	Host  *Host // nil: the processes see the node
-	Binds []Bind
+	Host *Host // nil: the processes see the node
+	// Origin, in place of Host, is the node that they take this one for. Without a Hostname they see this one's.
+	Origin *Origin
+	// Masked are directories that look empty (package mask). One that this node lacks is skipped.
+	Masked []string
+	Binds  []Bind
 	// Covers show files in the place of others. A target that this node lacks is skipped.
 	Covers []Bind
 	// Home is the programs' home directory, if it is not init's.
@@ -50,6 +54,10 @@ func Serve(ctx context.Context) error {
 	setUp := func() error {
 		var s Spec
 		err := s.complete()
+		files.Masked = s.Masked
+		if s.Origin != nil && len(s.Origin.Lost) > 0 {
+			files.Redirect = s.Origin.redirect
+		}
 		if !s.Lasting {
 			context.AfterFunc(ctx, end)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/migrate"
@@ -30,16 +31,17 @@ func (in Inputs) Conflicts(ctx context.Context, m *image.Manifest) ([]job.Confli
 	if lost := journal.LostDirs(in.Files); len(lost) > 0 {
 		return lost, nil
 	}
+	unseen := func(path string) bool { return in.Root == "" && job.Within(path, []string{mask.Spool}) } // the restart checks it
 	j, err := journal.Find(in.Files)
 	if err != nil { // the rollback reports that
-		return migrate.Conflicts(ctx, cfg, in.Root, m, nil)
+		return migrate.Conflicts(ctx, cfg, in.Root, m, unseen)
 	}
 	var overruled []job.Conflict
 	if in.OnConflict == job.ConflictSetAside {
 		overruled, err = journal.Conflicts(in.Files, in.Epoch)
 	}
 	found, failed := migrate.Conflicts(ctx, cfg, in.Root, m, func(path string) bool {
-		return j.Pending(in.Epoch, path) || names(overruled, path)
+		return unseen(path) || j.Pending(in.Epoch, path) || names(overruled, path)
 	})
 	return found, errors.Join(err, failed, j.Close())
 }

@@ -26,6 +26,20 @@ func TCPSockets() ([]Socket, error) {
 	return ParseSockets(string(text)), err
 }
 
+// ListeningPorts lists the TCP ports that have a listener in the caller's network namespace.
+func ListeningPorts() (ports []uint16) {
+	for _, table := range []string{"net/tcp", "net/tcp6"} {
+		text, _ := Read(Self, table) // a kernel may lack IPv6
+		for _, s := range ParseSockets(string(text)) {
+			if _, port, _ := strings.Cut(s.Local, ":"); s.State == unix.BPF_TCP_LISTEN {
+				ports = append(ports, uint16(number(port, 16)))
+			}
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
 // ParseSockets parses the text of /proc/net/tcp, or of a table like it.
 func ParseSockets(text string) (all []Socket) {
 	for line := range strings.Lines(text) {

@@ -55,8 +55,12 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: true}
+	var masked []string
+	if s := p.cfg.Spec.Script; s != nil {
+		masked = s.Masked
+	}
 	init, err := sandbox.Launch(ctx, sandbox.Config{
-		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Home: homeIn(p.cfg.Spec.Env), Confine: true},
+		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Masked: masked, Home: homeIn(p.cfg.Spec.Env), Confine: true},
 		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone,
 	})
 	if err != nil {

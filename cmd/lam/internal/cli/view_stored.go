@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
 )
 
@@ -25,7 +26,7 @@ func (a *App) showStored(dir string) error {
 	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
 		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir)", dir)
 	}
-	list, err := ledger.List(dir)
+	list, err := ledger.List(mask.Reach(dir))
 	if err != nil {
 		return err
 	}

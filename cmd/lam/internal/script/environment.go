@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/cmd/lam/internal/step"
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/rankenv"
 )
 
@@ -87,7 +88,7 @@ func (v variables) revert(plain variables) {
 
 // plainEnv returns the environment that the script would have started with without lampause.
 func plainEnv(dir string) (variables, error) {
-	text, err := os.ReadFile(filepath.Join(dir, environmentName))
+	text, err := os.ReadFile(filepath.Join(mask.Reach(dir), environmentName))
 	return parseEnv(strings.Split(string(text), "\x00")), err
 }
 
@@ -140,6 +141,9 @@ func Start(dir string, argv []string) error {
 	v[insideVariable], v[dirVariable] = "1", dir
 	if job := otherJob(os.Getenv); job != "" {
 		v[jobVariable] = job
+	}
+	if i := slices.Index(argv, filepath.Join(dir, spoolName)); i >= 0 {
+		argv[i] = mask.Reach(argv[i])
 	}
 	return execute(argv, v.list())
 }

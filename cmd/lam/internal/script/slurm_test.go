@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/mask"
 )
 
 const limit = 5 * time.Minute
@@ -335,7 +336,7 @@ func inherited(s site) {
 	s.Await(s.submit("#!/bin/bash\nother/sbatch --parsable -w $SLURMD_NODENAME -o path second >next\n"), limit, "COMPLETED")
 	id := strings.TrimSpace(s.raw("next"))
 	s.Await(id, limit, "COMPLETED")
-	s.want("path", s.Dir+"/.lam/slurm-lam-"+id+"/script/files/slurm_script\n")
+	s.want("path", mask.Spool+"/.lam/slurm-lam-"+id+"/script/files/slurm_script\n")
 }
 
 // survivesTerm has a script that lives on after SIGTERM, in a state that must not be resumed.

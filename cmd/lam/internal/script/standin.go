@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/mask"
 )
 
 // StandIn runs in the place of the Slurm command argv[0]. srun and sbcast become lam's own. The others are
@@ -44,6 +45,7 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 		}
 		_, dir, _ = strings.Cut(string(text), "\n")
 	}
+	dir = mask.Reach(dir)
 	plain, err := plainEnv(dir)
 	if err != nil {
 		return err

@@ -62,7 +62,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	if err != nil {
 		return nil, err
 	}
-	n, err := StartNamespace(ctx, sandboxFor(&a))
+	n, err := firstSandbox(ctx, &a)
 	if err != nil {
 		return nil, err
 	}
@@ -96,14 +96,6 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 	}
 	c.requests, c.changed = requests, changed
 	return c, nil
-}
-
-func sandboxFor(a *batch.Around) sandbox.Spec {
-	spec := sandbox.Spec{Lasting: a.Script}
-	for _, m := range a.Covers {
-		spec.Covers = append(spec.Covers, sandbox.Bind(m))
-	}
-	return spec
 }
 
 // hear listens for the program's checkpoint requests, under a name that is the same for all its runs by
@@ -140,7 +132,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, img.Close()) }()
-	n, err := namespaceWith(ctx, a.Moved, sandboxFor(&a))
+	n, notes, err := nextSandbox(ctx, &a)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -175,7 +167,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	if err = errors.Join(err, built.Close()); err != nil {
 		return nil, nil, errors.Join(err, requests.Close(), n.Close())
 	}
-	return c, slices.Concat(stay, built.Notes(), job.Notes(job.NoteCallback, late...)), nil
+	return c, slices.Concat(notes, stay, built.Notes(), job.Notes(job.NoteCallback, late...)), nil
 }
 
 // rollBackFiles starts the witness in n, and restores the files to their state at an epoch.
@@ -197,7 +189,7 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch
 // newCarried makes the pod of a program that does not run yet.
 func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a batch.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Files.Dirs, preflight: a.Preflight, polled: a.Polled}
-	if len(a.Moved) > 0 {
+	if len(a.Moved) > 0 || a.Script {
 		files.Root = procfs.Root(n.PID())
 	}
 	for i, f := range a.Stdio {
