@@ -78,6 +78,8 @@ type Spec struct {
 	// Crowded says that nodes of the job share processors, which its launcher does not
 	// know: each would bind its first process to the same core. Set by the scheduler.
 	Crowded bool `json:"crowded,omitempty"`
+	// BatchJob is the id of the batch job whose cluster runs this job. Messages use it, and name no command of a cluster.
+	BatchJob string `json:"batch_job,omitempty"`
 	// Hostnames name the pods of a launcher after the nodes of a Slurm allocation; empty = lam-jJOB-pPOD.
 	Hostnames []string `json:"hostnames,omitempty"`
 	Script    *Script  `json:"script,omitempty"` // nil unless the launcher is a batch script

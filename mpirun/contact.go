@@ -95,9 +95,9 @@ func (s *session) takeLeave(ctx context.Context) bool {
 
 // forsaken returns the exit code and the message for a job that this mpirun has given up.
 func (s *session) forsaken() (code int, text string) {
-	text = fmt.Sprintf("no majority of the cluster for %v: job %v was given up (--no-quorum abort), and its ranks never run again", s.noQuorum, s.id)
+	text = fmt.Sprintf("no majority of the cluster for %v: job %v was given up (--no-quorum abort), and its ranks never run again", s.noQuorum, s.label())
 	if s.epoch.Load() == 0 {
 		return job.ExitNoNodes, text + "; it had no checkpoint yet"
 	}
-	return job.ExitCheckpoint, text + fmt.Sprintf("; boot the cluster anew (lam halt, lam boot), then `lam restart %v --attach` goes on from its newest checkpoint", s.id)
+	return job.ExitCheckpoint, text + s.label().Hint("; boot the cluster anew (lam halt, lam boot), then `lam restart %v --attach` goes on from its newest checkpoint", s.id)
 }

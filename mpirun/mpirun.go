@@ -41,6 +41,7 @@ type Process struct {
 	Begun    func(*Watched) // called just before output starts; may be nil
 	Earlier  Earlier        // a restarted job to follow instead of submitting a new one
 	Ranks    int            // if the command line gives no number of ranks; 0: one
+	BatchJob string         // as in job.Spec
 	FilesKey string         // of the job's files, "": a new one
 
 	Submitting func(*job.Spec) error // called before a job is submitted, when its directories are known; may be nil
@@ -358,7 +359,7 @@ func Attach(ctx context.Context, p Process, id job.ID, o AttachOptions) int {
 		look.prefix = rankPrefix
 	}
 	s := &session{p: p, client: client, id: id, early: early, style: look, late: true, resume: !o.FromStart, ckpt: ckptSignal(is.Spec.CkptSignal)}
-	s.key, s.merged = is.Key, is.Spec.Launcher != ""
+	s.key, s.merged, s.p.BatchJob = is.Key, is.Spec.Launcher != "", is.Spec.BatchJob
 	return s.run(ctx)
 }
 

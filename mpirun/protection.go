@@ -20,7 +20,7 @@ import (
 // promised, when it has it again, and which spares do not fit. It follows the state of
 // the job, not events, so a client that comes late or was cut off says so, too.
 func (s *session) tellProtection(ctx context.Context) {
-	exposed := exposure{id: s.id}
+	exposed := exposure{id: s.label()}
 	known := control.Protection{}
 	for past := s.late; ; {
 		p, err := s.client.Protection(ctx, s.id, known)
@@ -38,13 +38,13 @@ func (s *session) tellProtection(ctx context.Context) {
 			continue
 		}
 		if p.Silent != known.Silent {
-			s.note(silentText(s.id, known.Silent, p.Silent))
+			s.note(silentText(s.label(), known.Silent, p.Silent))
 		}
 		if p.SharedNodes != known.SharedNodes {
-			s.note(sharedText(s.id, p.SharedNodes))
+			s.note(sharedText(s.label(), p.SharedNodes))
 		}
 		if p.YieldsTo != known.YieldsTo {
-			s.note(yieldText(s.id, p))
+			s.note(yieldText(s.label(), p))
 		}
 		known = p
 		s.tellWarnings(p.Warnings)
@@ -74,7 +74,7 @@ func (s *session) tellWarnings(all []string) {
 	s.warnMu.Lock()
 	defer s.warnMu.Unlock()
 	for ; s.warned < len(all); s.warned++ {
-		s.note(fmt.Sprintf("job %v: %s", s.id, all[s.warned]))
+		s.note(fmt.Sprintf("job %v: %s", s.label(), all[s.warned]))
 	}
 }
 
@@ -97,7 +97,7 @@ func (s *session) awaitReports() {
 }
 
 // silentText reports that ranks cannot reach each other, or make no progress, or that this has ended.
-func silentText(id job.ID, was, silent string) string {
+func silentText(id job.Label, was, silent string) string {
 	switch {
 	case silent == "" && strings.Contains(was, "stand still"):
 		return fmt.Sprintf("job %v: its ranks go on", id)
@@ -108,15 +108,15 @@ func silentText(id job.ID, was, silent string) string {
 }
 
 // sharedText reports the nodes where ranks compete for processors, or that they no longer do.
-func sharedText(id job.ID, nodes string) string {
+func sharedText(id job.Label, nodes string) string {
 	if nodes == "" {
 		return fmt.Sprintf("job %v: its ranks share no processors any more", id)
 	}
-	return fmt.Sprintf("job %v: there is no spare, so ranks share the processors of %s and run slower (--no-spare share)", id, nodes)
+	return fmt.Sprintf("job %v: there is no spare, so ranks share the processors of %s and run slower", id, nodes) + id.Hint(" (--no-spare share)")
 }
 
 // yieldText reports that ranks are suspended for an urgent job, or that they no longer are.
-func yieldText(id job.ID, p control.Protection) string {
+func yieldText(id job.Label, p control.Protection) string {
 	switch {
 	case p.YieldsTo != 0:
 		return fmt.Sprintf("job %v stands still until urgent job %v has ended", id, p.YieldsTo)
@@ -133,13 +133,13 @@ const askAgain = time.Second
 // so only after a checkpoint interval, as that does not matter to a short job.
 func (s *session) tellSmall(ctx context.Context, after time.Duration) {
 	if wait.Sleep(ctx, after) {
-		s.note(fmt.Sprintf("job %v ends if a node dies: it takes %d nodes to agree on the loss of one", s.id, enoughNodes))
+		s.note(fmt.Sprintf("job %v %s if a node dies: it takes %d nodes to agree on the loss of one", s.label(), s.label().Either("ends", "is requeued"), enoughNodes))
 	}
 }
 
 // exposure remembers what the user was told.
 type exposure struct {
-	id    job.ID
+	id    job.Label
 	told  map[string]bool     // reasons, without their numbers
 	unfit []job.Misfit        // already reported
 	hosts map[netip.Addr]bool // outside of the job, already reported
@@ -155,7 +155,7 @@ func (e *exposure) stranded(why string) string {
 		return ""
 	}
 	e.stuck = why
-	return fmt.Sprintf("job %v: one of its nodes is being drained (`lam nodes` says which, and when), and %s", e.id, why)
+	return fmt.Sprintf("job %v: one of its nodes is being drained%s, and %s", e.id, e.id.Hint(" (`lam nodes` says which, and when)"), why)
 }
 
 // pace returns the warning that the checkpoint interval has grown, "" for nothing new: the loss of a node
@@ -165,7 +165,8 @@ func (e *exposure) pace(p job.Pace) string {
 		return ""
 	}
 	e.every = p.Every
-	return fmt.Sprintf("job %v: a checkpoint costs %v of run time, so there is one every %v (--ckpt-interval %v changes that)", e.id, p.Cost(), p.Every, usualInterval)
+	return fmt.Sprintf("job %v: a checkpoint costs %v of run time, so there is one every %v (%s%v changes that)",
+		e.id, p.Cost(), p.Every, e.id.Either("--ckpt-interval ", "LAM_CKPT_INTERVAL="), usualInterval)
 }
 
 // outside returns the warning about connections that a recovery resets, "" for nothing

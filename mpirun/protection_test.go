@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ import (
 // What is told of a job as its protection changes, in turn.
 func TestExposureText(t *testing.T) {
 	const none, since = "job 3 is not protected against the loss of a node: ", "job 3 has had no checkpoint since epoch 4: "
-	e := exposure{id: 3}
+	e := exposure{id: job.Label{ID: 3}}
 	for i, c := range []struct {
 		exposed string
 		epoch   job.Epoch
@@ -46,7 +47,7 @@ func TestExposureText(t *testing.T) {
 
 // Ranks that cannot leave a node in time are told once, also when they could for a while.
 func TestStrandedAreTold(t *testing.T) {
-	e := exposure{id: 3}
+	e := exposure{id: job.Label{ID: 3}}
 	const told = "job 3: one of its nodes is being drained (`lam nodes` says which, and when), and "
 	for i, c := range [][2]string{{"", ""}, {"rank 0 cannot go elsewhere", told + "rank 0 cannot go elsewhere"}, {"", ""}, {"rank 0 cannot go elsewhere", ""}, {"rank 1 cannot", told + "rank 1 cannot"}} {
 		if got := e.stranded(c[0]); got != c[1] {
@@ -57,7 +58,7 @@ func TestStrandedAreTold(t *testing.T) {
 
 // Spares that do not fit are told once, together when they lack the same.
 func TestMisfitsAreTold(t *testing.T) {
-	e := exposure{id: 3}
+	e := exposure{id: job.Label{ID: 3}}
 	both, avx := []job.NodeID{"n1", "n2"}, "the CPU lacks avx"
 	for i, c := range []struct {
 		unfit []job.Misfit
@@ -88,7 +89,7 @@ func TestMisfitsAreTold(t *testing.T) {
 
 // Connections to the outside are told once for each host.
 func TestOutsideIsTold(t *testing.T) {
-	e := exposure{id: 3}
+	e := exposure{id: job.Label{ID: 3}}
 	to := func(r job.Rank, at string) job.Outside { return job.Outside{Rank: r, To: netip.MustParseAddrPort(at)} }
 	const head = "job 3 has connections to the outside, which are reset if a node dies or their rank moves, and what was sent there is not taken back: "
 	for i, c := range []struct {
@@ -113,7 +114,7 @@ func TestOutsideIsTold(t *testing.T) {
 
 // Files that stay are told once for each directory outside, and once for each reason.
 func TestStayIsTold(t *testing.T) {
-	e := exposure{id: 3}
+	e := exposure{id: job.Label{ID: 3}}
 	const head, tail = "job 3 changes files that may not be rolled back if a node dies: ", "; --files-dir DIR covers those in DIR"
 	for i, c := range []struct {
 		stay job.Stay
@@ -159,7 +160,7 @@ func TestYieldText(t *testing.T) {
 		"job 3 has its processors back, and is still suspended": {Suspended: true},
 		"job 3 has its processors back, and goes on":            {},
 	} {
-		if got := yieldText(3, p); got != want {
+		if got := yieldText(job.Label{ID: 3}, p); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
@@ -207,5 +208,16 @@ func TestProtectionIsTold(t *testing.T) {
 		"mpirun: files are not as they were:\nmpirun:   /out\n"
 	if stderr.String() != want {
 		t.Errorf("stderr %q, want %q", stderr.String(), want)
+	}
+}
+
+func TestMessagesOfABatchJob(t *testing.T) {
+	s := &session{p: Process{BatchJob: "4711_2"}, id: 1}
+	e := exposure{id: s.label()}
+	_, lines := s.result(errGivenUp, nil, control.Ended{})
+	for _, text := range append(lines, e.pace(job.Pace{Every: time.Hour}), e.stranded("stays"), sharedText(e.id, "n1")) {
+		if !strings.Contains(text, "job 4711_2") || strings.Contains(text, "--") || strings.Contains(text, "lam ") {
+			t.Error(text)
+		}
 	}
 }

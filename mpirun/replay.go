@@ -27,6 +27,7 @@ type sink interface {
 // connection, and the program does so after a rollback. A file of one stream is truncated then; for
 // every other sink dedup drops the repeated lines. It is not safe for concurrent use.
 type replay struct {
+	job     job.Label
 	sinks   [3]sink // by descriptor, 1 and 2
 	streams map[control.Stream]*stream
 	notice  func(string)
@@ -221,12 +222,13 @@ func (r *replay) verdict() error {
 	if r.missing {
 		return errors.New("bytes are missing (see above)")
 	}
+	cure := r.job.Either("--output committed", "LAM_OUTPUT=committed") + " avoids that"
 	if r.torn {
-		return errors.New("some lines are repeated: the launcher mixed pieces of lines of different ranks, in another way after the rollback; --output committed avoids that")
+		return errors.New("some lines are repeated: the launcher mixed pieces of lines of different ranks, in another way after the rollback; " + cure)
 	}
 	for _, name := range r.names() {
 		if s := r.streams[name]; s.Repeated || s.Unchecked && r.merged {
-			return fmt.Errorf("%s: lines may be repeated or missing, as a rollback went back further than they can be compared; --output committed avoids that", describe(name))
+			return fmt.Errorf("%s: lines may be repeated or missing, as a rollback went back further than they can be compared; %s", describe(name), cure)
 		}
 	}
 	return nil

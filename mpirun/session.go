@@ -72,6 +72,8 @@ type session struct {
 	warned   int           // warnings that were printed
 }
 
+func (s *session) label() job.Label { return job.Label{ID: s.id, Batch: s.p.BatchJob} }
+
 // note prints one line on stderr, on a line of its own.
 func (s *session) note(text string) {
 	s.noteMu.Lock()
@@ -181,7 +183,7 @@ func (s *session) run(ctx context.Context) int {
 // accompany starts the goroutines for signals, warnings and stdin. They end with ctx.
 func (s *session) accompany(ctx context.Context, cancel context.CancelCauseFunc) {
 	w := &warden{
-		to: s.client, id: s.id, signals: s.p.Signals, early: s.early, stop: s.p.Stop, note: s.tell, broken: s.broken, ckpt: s.ckpt,
+		to: s.client, id: s.label(), signals: s.p.Signals, early: s.early, stop: s.p.Stop, note: s.tell, broken: s.broken, ckpt: s.ckpt,
 		jobEnded: s.jobEnded, stuck: s.flow.stuck,
 		limit: s.limit, expired: &s.expired,
 		detach: func() { cancel(errDetached) },
@@ -228,7 +230,7 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 	}
 	finish = func() error { return errors.Join(ends[1](), ends[2](), files.close()) }
 	out = newReplay(sinks[1], sinks[2], s.note)
-	out.late, out.merged, s.acks = s.late, s.merged, newAcks()
+	out.job, out.late, out.merged, s.acks = s.label(), s.late, s.merged, newAcks()
 	out.rings, out.resumed = pos.ring, s.resume
 	if c := s.p.Earlier.Printed; c != nil {
 		pos.start(c)
@@ -248,7 +250,7 @@ func (s *session) output(pos *positions) (out *replay, finish func() error, err 
 			pos.start(c)
 		}
 		if pos.setGuessed(false) && !out.handed && s.key != "" {
-			s.note(fmt.Sprintf("there is no record here of what job %v printed after its checkpoint; any such lines are printed again", s.id))
+			s.note(fmt.Sprintf("there is no record here of what job %v printed after its checkpoint; any such lines are printed again", s.label()))
 		}
 	}
 	return out, finish, nil
@@ -280,7 +282,7 @@ func (s *session) suspendOutput(ctx context.Context, out *replay, pos *positions
 		}
 	}
 	if err != nil {
-		s.note(fmt.Sprintf("the next client of job %v may print lines again: %v", s.id, err))
+		s.note(fmt.Sprintf("the next client of job %v may print lines again: %v", s.label(), err))
 	}
 	return out.verdict()
 }
@@ -354,19 +356,19 @@ func (f *flow) watch(ctx context.Context, jobEnded <-chan struct{}, cancel conte
 func (s *session) result(waitErr, readErr error, ended control.Ended) (code int, lines []string) {
 	switch {
 	case errors.Is(waitErr, errDetached) && s.private:
-		return 129, []string{fmt.Sprintf("hung up; job %v is checkpointed and stopped", s.id)}
+		return 129, []string{fmt.Sprintf("hung up; job %v is checkpointed and stopped", s.label())}
 	case errors.Is(waitErr, errDetached):
 		if s.noQuorum > 0 && !s.left {
-			return 129, []string{fmt.Sprintf("hung up; no daemon answered, so job %v ends in %v (--no-quorum abort)", s.id, s.noQuorum)}
+			return 129, []string{fmt.Sprintf("hung up; no daemon answered, so job %v ends in %v (--no-quorum abort)", s.label(), s.noQuorum)}
 		}
-		return 129, []string{fmt.Sprintf("hung up; job %v goes on: lam attach %v", s.id, s.id)}
+		return 129, []string{fmt.Sprintf("hung up; job %v goes on", s.label()) + s.label().Hint(": lam attach %v", s.label())}
 	case errors.Is(waitErr, errNoQuorum):
 		code, text := s.forsaken()
 		return code, []string{text}
 	case errors.Is(waitErr, errGivenUp):
-		return 128 + int(syscall.SIGINT), []string{fmt.Sprintf("no daemon confirmed in time that job %v has ended; it may still run: lam kill %v", s.id, s.id)}
+		return 128 + int(syscall.SIGINT), []string{fmt.Sprintf("no daemon confirmed in time that job %v has ended", s.label()) + s.label().Hint("; it may still run: lam kill %v", s.label())}
 	case waitErr != nil:
-		err := fmt.Errorf("job %v: %w; it may still run: lam job %v", s.id, waitErr, s.id)
+		err := fmt.Errorf("job %v: %w%s", s.label(), waitErr, s.label().Hint("; it may still run: lam job %v", s.label()))
 		return apierror.ExitCode(err), []string{err.Error()}
 	}
 	if s.expired.Load() {
@@ -383,7 +385,7 @@ func (s *session) result(waitErr, readErr error, ended control.Ended) (code int,
 	case errors.Is(readErr, syscall.EPIPE):
 		return 128 + int(syscall.SIGPIPE), lines // as if the signal had killed us: nobody reads
 	case readErr != nil:
-		lines = append(lines, fmt.Sprintf("output of job %v is not complete: %v", s.id, readErr))
+		lines = append(lines, fmt.Sprintf("output of job %v is not complete: %v", s.label(), readErr))
 		if ended.ExitCode == 0 {
 			return job.ExitInternal, lines
 		}

@@ -39,7 +39,7 @@ func forwarded() []os.Signal {
 // warden turns signals to this process into orders to the job.
 type warden struct {
 	to      orders
-	id      job.ID
+	id      job.Label
 	signals <-chan os.Signal
 	early   []os.Signal  // taken from signals, and not handled yet
 	stop    func()       // stops this process until SIGCONT
@@ -133,7 +133,7 @@ func (w *warden) handle(ctx context.Context, s os.Signal) {
 	case syscall.SIGHUP:
 		w.detach()
 	case syscall.SIGTSTP:
-		w.order(ctx, "suspend", func() error { return w.to.Do(ctx, w.id, control.Suspend) })
+		w.order(ctx, "suspend", func() error { return w.to.Do(ctx, w.id.ID, control.Suspend) })
 		w.suspended = true
 		if next, ok := w.pending(); ok {
 			// A stopped process would not handle the signal that came meanwhile, most
@@ -145,11 +145,11 @@ func (w *warden) handle(ctx context.Context, s os.Signal) {
 	case syscall.SIGCONT:
 		if w.suspended { // else somebody stopped mpirun alone
 			w.suspended = false
-			w.order(ctx, "resume", func() error { return w.to.Do(ctx, w.id, control.Resume) })
+			w.order(ctx, "resume", func() error { return w.to.Do(ctx, w.id.ID, control.Resume) })
 		}
 	case syscall.SIGUSR1, syscall.SIGUSR2:
 		n, _ := s.(syscall.Signal)
-		w.order(ctx, "signal", func() error { return w.to.Signal(ctx, w.id, int(n)) })
+		w.order(ctx, "signal", func() error { return w.to.Signal(ctx, w.id.ID, int(n)) })
 	}
 }
 
@@ -160,7 +160,7 @@ func (w *warden) checkpoint(ctx context.Context) {
 		if !wait.For(ctx, w.wanted) {
 			return
 		}
-		done, err := w.to.Checkpoint(ctx, w.id)
+		done, err := w.to.Checkpoint(ctx, w.id.ID)
 		switch {
 		case err == nil:
 			w.note(fmt.Sprintf("job %v: %v", w.id, done))
@@ -189,13 +189,13 @@ func (w *warden) end(ctx context.Context) {
 	if w.ending {
 		w.deadline = nil
 		time.AfterFunc(lastWait, w.giveUp)
-		w.order(ctx, "kill", func() error { return w.to.Do(ctx, w.id, control.Kill) })
+		w.order(ctx, "kill", func() error { return w.to.Do(ctx, w.id.ID, control.Kill) })
 		return
 	}
 	w.ending = true
 	w.deadline = time.After(grace)
-	w.note(fmt.Sprintf("ending job %v; once more to kill it at once", w.id))
-	w.order(ctx, "terminate", func() error { return w.to.Signal(ctx, w.id, int(syscall.SIGTERM)) })
+	w.note(fmt.Sprintf("ending job %v", w.id) + w.id.Hint("; once more to kill it at once"))
+	w.order(ctx, "terminate", func() error { return w.to.Signal(ctx, w.id.ID, int(syscall.SIGTERM)) })
 }
 
 // late kills the ranks when they did not end within grace. It is called again after
@@ -208,7 +208,7 @@ func (w *warden) late(ctx context.Context) {
 		}
 		return
 	}
-	kill := func() error { return w.to.Do(ctx, w.id, control.Kill) }
+	kill := func() error { return w.to.Do(ctx, w.id.ID, control.Kill) }
 	if w.killing {
 		go func() {
 			// The first kill's error was reported. Hung daemons would block this call for ever.

@@ -43,7 +43,7 @@ func idleLinks(taken []control.Node, spec *job.Spec) []string {
 	if tcp := have[0].TCP; tcp != (job.Speed{}) {
 		text += fmt.Sprintf("; TCP had %v between the hosts when they were booted", tcp)
 	}
-	return []string{text + "; see --fabric rdma"}
+	return []string{text + "; see " + job.Label{Batch: spec.BatchJob}.Either("--fabric", "--lam-fabric") + " rdma"}
 }
 
 // spreads reports whether a job needs more than one of its nodes.
@@ -80,19 +80,20 @@ const (
 
 // promotion turns promotion off where it cannot work, and returns what a user who asked for it has to know.
 func promotion(nodes []control.Node, spec *job.Spec) (text string) {
+	flag := job.Label{Batch: spec.BatchJob}.Either("--promote", "--lam-promotion")
 	asked := spec.Promote && !spec.PromoteMPIOnly
 	switch {
 	case spec.Fabric != "":
 		spec.Promote = false
-		text = "--promote has no effect: with --fabric, connections are closed at every checkpoint"
+		text = flag + " has no effect: with --fabric, connections are closed at every checkpoint"
 	case !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Network == "tap" }):
 		spec.Promote = false
-		text = "--promote has no effect: this cluster already uses the kernel's network, without a switch in user space"
+		text = flag + " has no effect: this cluster already uses the kernel's network, without a switch in user space"
 	case spec.OnFailure == job.OnFailureAbort:
 		spec.Promote = false
-		text = "--promote has no effect: it needs a job that is recovered after a failure (--on-failure, 3 nodes)"
+		text = flag + " has no effect: it needs a job that is recovered after a failure (--on-failure, 3 nodes)"
 	case spec.CkptInterval == 0:
-		text = "--promote waits for the second `lam checkpoint`, as periodic checkpoints are off"
+		text = flag + " waits for the second `lam checkpoint`, as periodic checkpoints are off"
 	}
 	if spec.PromoteMPIOnly = spec.PromoteMPIOnly && spec.Promote; !asked {
 		return ""

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -21,7 +20,7 @@ func (j *Job) Blocked() string {
 	if !j.backlogFull() {
 		return ""
 	}
-	return fmt.Sprintf("its ranks are blocked until their output is read; if no mpirun follows the job, run `lam attach %v`", j.ID)
+	return "its ranks are blocked until their output is read" + j.Label().Hint("; if no mpirun follows the job, run `lam attach %v`", j.ID)
 }
 
 func (j *Job) backlogFull() bool {

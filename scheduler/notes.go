@@ -79,3 +79,6 @@ func (t *txn) warn(c *Warn) *apierror.Error {
 	t.changed(j.ID)
 	return nil
 }
+
+// Label returns how messages name the job.
+func (j *Job) Label() job.Label { return job.Label{ID: j.ID, Batch: j.Spec.BatchJob} }

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -13,11 +14,11 @@ func (t *txn) beginEpoch(c *BeginEpoch) *apierror.Error {
 	case r != nil:
 		return r
 	case j.State != job.Running:
-		return refuse(apierror.Busy, job.ExitUsage, "job %v is %s: no checkpoint now", c.Job, j.State)
+		return refuse(apierror.Busy, job.ExitUsage, "job %v is %s: no checkpoint now", j.Label(), j.State)
 	case j.Tentative != nil && j.Tentative.Term == c.Term && j.Tentative.Attempt == c.Attempt:
 		return nil
 	case j.Tentative != nil:
-		return refuse(apierror.Busy, job.ExitInternal, "job %v: the checkpoint of epoch %d is still under way", c.Job, j.Tentative.Epoch)
+		return refuse(apierror.Busy, job.ExitInternal, "job %v: the checkpoint of epoch %d is still under way", j.Label(), j.Tentative.Epoch)
 	}
 	j.LastEpoch++
 	j.Tentative = &TentativeEpoch{Epoch: j.LastEpoch, Term: c.Term, Attempt: c.Attempt}
@@ -35,7 +36,7 @@ func (t *txn) commit(c *Commit) *apierror.Error {
 	}
 	switch {
 	case j.State != job.Running:
-		return refuse(apierror.Busy, job.ExitInternal, "job %v is %s: epoch %d cannot be committed", c.Job, j.State, c.Epoch)
+		return refuse(apierror.Busy, job.ExitInternal, "job %v is %s: epoch %d cannot be committed", j.Label(), j.State, c.Epoch)
 	case j.Tentative == nil || j.Tentative.Epoch != c.Epoch:
 		return refuse(apierror.Stale, job.ExitInternal, "job %v: epoch %d is not tentative", c.Job, c.Epoch)
 	case len(c.Images) != len(j.Pods):
@@ -57,7 +58,7 @@ func (t *txn) commit(c *Commit) *apierror.Error {
 		}
 		im.Holders, im.Machine = held, t.s.Nodes[j.Pods[i].Node].Machine
 		if len(im.Holders) == 0 {
-			return refuse(apierror.Stale, job.ExitInternal, "job %v: no living node holds the image of pod %d at epoch %d", c.Job, i, c.Epoch)
+			return refuse(apierror.Stale, job.ExitInternal, "job %v: no living node holds the image of %s at epoch %d", j.Label(), j.Label().Either(fmt.Sprint("pod ", i), string(j.Pods[i].Node)), c.Epoch)
 		}
 		e.Images = append(e.Images, im)
 		e.Bytes += im.Bytes

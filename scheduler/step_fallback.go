@@ -109,7 +109,7 @@ func (t *txn) stop(j *Job, reason string) *End {
 		}
 		return noImages(j, reason+";", withoutImage(newest, rec))
 	}
-	return &End{Code: job.ExitCheckpoint, Keep: true, Reason: fmt.Sprintf("%s; `lam restart %v` goes on from epoch %d", reason, j.ID, e.Epoch)}
+	return &End{Code: job.ExitCheckpoint, Keep: true, Reason: reason + j.Label().Hint("; `lam restart %v` goes on from epoch %d", j.ID, e.Epoch)}
 }
 
 // noImages returns the end of a job when no living node holds the images of the
@@ -117,8 +117,8 @@ func (t *txn) stop(j *Job, reason string) *End {
 // disk.
 func noImages(j *Job, reason string, gone []job.PodIndex) *End {
 	return &End{Code: job.ExitNoNodes, Keep: true, Reason: fmt.Sprintf(
-		"%s no intact image of %s at epoch %d is left, nor a whole older epoch; if lost nodes come back with their disks, try `lam restart %v`",
-		reason, ranksText(j, gone), j.Newest().Epoch, j.ID)}
+		"%s no intact image of %s at epoch %d is left, nor a whole older epoch%s",
+		reason, ranksText(j, gone), j.Newest().Epoch, j.Label().Hint("; if lost nodes come back with their disks, try `lam restart %v`", j.ID))}
 }
 
 // refind replaces the holders of a job's images by those found in the stores:

@@ -342,7 +342,7 @@ func eachRankOnce(j *Job) bool {
 
 // noRestart explains why a restart has no node for p.
 func (s *State) noRestart(j *Job, e *Epoch, p *Pod) *apierror.Error {
-	text := fmt.Sprintf("job %v needs %d nodes with %d free slots each: add nodes or end other jobs", j.ID, len(j.Pods), p.processes())
+	text := fmt.Sprintf("job %v needs %d nodes with %d free slots each: add nodes or end other jobs", j.Label(), len(j.Pods), p.processes())
 	if j.Spec.NoSpare != job.NoSpareShare {
 		text += fmt.Sprintf(", or have ranks share the nodes that there are: `lam restart --no-spare share %v`", j.ID)
 	}

@@ -94,7 +94,7 @@ func (t *txn) recover(l loss) {
 		return
 	}
 	if l.why == WhyLost && j.Spec.OnFailure == job.OnFailureAbort {
-		t.finish(j, t.stop(j, t.lostText(j, l)+" (--on-failure abort)"))
+		t.finish(j, t.stop(j, t.lostText(j, l)+j.Label().Hint(" (--on-failure abort)")))
 		return
 	}
 	if j.Spec.OnFailure == job.OnFailureRestart && l.live == 0 {
@@ -118,7 +118,7 @@ func (t *txn) recover(l loss) {
 	t.placeLost(j, epoch, rec, l)
 	if rec.Waiting && j.Spec.NoSpare == job.NoSpareAbort {
 		t.s.Nodes, t.moved, j.Pods = nodes, moved, pods
-		t.finish(j, t.stop(j, t.lostText(j, l)+" and "+noSpareText(t.s.unfit(j, epoch, rec))+" (--no-spare abort)"))
+		t.finish(j, t.stop(j, t.lostText(j, l)+" and "+noSpareText(t.s.unfit(j, epoch, rec))+j.Label().Either(" (--no-spare abort)", " (--lam-spares)")))
 		return
 	}
 	t.voidCheckpoint(j, "a recovery began: "+l.cause)
@@ -433,8 +433,14 @@ func names2text(refs []NodeRef) string {
 // ranksText names the ranks of pods, with runs shortened: "ranks 2, 4-7".
 func ranksText(j *Job, pods []job.PodIndex) string {
 	var ranks []job.Rank
+	var names []string
 	for _, p := range pods {
-		ranks = append(ranks, j.Pods[p].Ranks...)
+		if ranks = append(ranks, j.Pods[p].Ranks...); int(p) < len(j.Spec.Hostnames) {
+			names = append(names, j.Spec.Hostnames[p])
+		}
+	}
+	if len(names) > 0 {
+		return "the processes of " + strings.Join(names, ", ")
 	}
 	word := j.Spec.Member()
 	if len(ranks) > 1 {

@@ -21,6 +21,7 @@ type Shared struct {
 	NoSpare    string         `json:"no_spare,omitempty"`    // replaces that of the job, unless it is empty
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // "" is job.ConflictRefuse
 
+	BatchJob    string `json:"batch_job,omitempty"`    // replaces that of the job's Spec
 	OldPrograms string `json:"old_programs,omitempty"` // directories with earlier builds of lampause, separated by colons
 	FilesExempt string `json:"files_exempt,omitempty"` // patterns beyond the job's own, separated by NUL
 }

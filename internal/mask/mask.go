@@ -5,8 +5,10 @@ package mask
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -49,4 +51,13 @@ func Reach(path string) string {
 		}
 	}
 	return path
+}
+
+// Jobs is Reach for a directory of jobs, which may be masked one by one. It then has only those.
+func Jobs(dir string) string {
+	moved, _ := os.ReadDir(Spool) // none outside of a job
+	if slices.ContainsFunc(moved, func(e fs.DirEntry) bool { return Is(filepath.Join(dir, e.Name())) }) {
+		return Spool
+	}
+	return Reach(dir)
 }

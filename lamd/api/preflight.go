@@ -27,9 +27,9 @@ func (a *API) preflight(r *http.Request) (any, error) {
 	case !leads:
 		return nil, nodeapi.ErrNotLeading
 	case j.State.Final():
-		return nil, apierror.New(apierror.Refused, "job %v is not running", j.ID)
+		return nil, apierror.New(apierror.Refused, "job %v is not running", j.Label())
 	case j.State != job.Running:
-		return nil, apierror.New(apierror.NotNow, "job %v is %s", j.ID, j.State)
+		return nil, apierror.New(apierror.NotNow, "job %v is %s", j.Label(), j.State)
 	}
 	h := podapi.Header{Term: term, Job: j.ID, Incarnation: j.Incarnation}
 	found, errs := make([][]string, len(j.Pods)), make([]error, len(j.Pods))

@@ -30,7 +30,7 @@ func (a *API) protection(r *http.Request) (any, error) {
 		}
 		p.SharedNodes, p.Warnings = job.NodeList(st.SharedNodes(j)), j.Warnings
 		if after, err := strconv.ParseUint(q.Get("reported"), 10, 64); err == nil { // else the client wants none
-			p.Reports, p.Reported = recoveryReports(st.Events, j.ID, after)
+			p.Reports, p.Reported = recoveryReports(st.Events, j.Label(), after)
 		}
 		news := p.Exposed != q.Get("known") || len(p.Reports) > 0
 		for name, now := range map[string]string{"unfit": p.UnfitNodes(), "silent": p.Silent, "shared": p.SharedNodes, "outside": p.OutsideHosts(), "every": p.Pace.Every.String(), "stay": p.StayMark(), "stranded": p.Stranded, "yields": p.YieldsTo.String(), "warnings": strconv.Itoa(len(p.Warnings))} {
@@ -159,14 +159,14 @@ func notesText(j *scheduler.Job) []string {
 			continue
 		}
 		if more := len(lines) - shownNotes; more > 0 {
-			lines = append(lines[:shownNotes], fmt.Sprintf("  and %d more: lam job %v", more, j.ID))
+			lines = append(lines[:shownNotes], fmt.Sprintf("  and %d more", more)+j.Label().Hint(": lam job %v", j.ID))
 		}
 		if overwritten && j.Spec.Files != string(job.FilesUndo) {
-			lines = append(lines, "  with --files undo, all files in the job's directories go back with it")
+			lines = append(lines, "  with "+j.Label().Either("--files undo", "LAM_FILES=undo")+", all files in the job's directories go back with it")
 		} else if overwritten {
 			lines = append(lines, "  with --files-dir DIR, what is in another directory goes back with the job, too")
 		}
-		out = append(append(out, fmt.Sprintf("job %v (%s): %s:", j.ID, j.Spec.Name, k.head)), lines...)
+		out = append(append(out, fmt.Sprintf("job %v (%s): %s:", j.Label(), j.Spec.Name, k.head)), lines...)
 	}
 	return out
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )
 
@@ -25,7 +26,7 @@ func TestRecoveryReports(t *testing.T) {
 		{Text: "job 7: recovered, resumed from epoch 4", Done: true},
 	}
 	for after, want := range map[uint64][]control.RecoveryReport{0: all, 5: all[2:], 6: nil} {
-		if got, last := recoveryReports(events, 7, after); !slices.Equal(got, want) || last != 6 {
+		if got, last := recoveryReports(events, job.Label{ID: 7}, after); !slices.Equal(got, want) || last != 6 {
 			t.Errorf("after %d: %v up to %d, want %v", after, got, last, want)
 		}
 	}

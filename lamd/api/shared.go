@@ -83,7 +83,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	if c.UID != j.Spec.UID { // root reads there with its own rights
 		return nil, apierror.New(apierror.Forbidden, "the job in %s belongs to another user", from.Dir)
 	}
-	j.Spec.GID, j.Spec.Groups = c.GID, c.Groups
+	j.Spec.GID, j.Spec.Groups, j.Spec.BatchJob = c.GID, c.Groups, from.BatchJob
 	former, err := a.awaitTwins(r.Context(), j.Key)
 	if err != nil {
 		return nil, err

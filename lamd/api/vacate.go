@@ -46,7 +46,7 @@ func (a *API) vacate(r *http.Request) (any, error) {
 
 func (a *API) storeAndEnd(r *http.Request, j *scheduler.Job, dir string) (control.Checkpointed, error) {
 	if j.State.Final() {
-		return control.Checkpointed{}, apierror.New(apierror.Refused, "job %v is not running", j.ID)
+		return control.Checkpointed{}, apierror.New(apierror.Refused, "job %v is not running", j.Label())
 	}
 	done, err := a.saved(r, dir, conduct.VerbSave)
 	if err != nil {

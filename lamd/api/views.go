@@ -140,14 +140,14 @@ func endedView(j *scheduler.Job) control.Ended {
 		e.ExitCode = *j.ExitCode
 	}
 	if j.Reason != "" && (j.Spec.Script == nil || !j.Own) { // the exit status of a script needs no comment
-		e.Message = fmt.Sprintf("job %d (%s): %s", j.ID, j.Spec.Name, j.Reason)
+		e.Message = fmt.Sprintf("job %v (%s): %s", j.Label(), j.Spec.Name, j.Reason)
 	}
 	if j.Recoveries > 0 {
 		e.Summary = summary(j)
 	}
 	e.Notes, e.Warnings = notesText(j), j.Warnings
 	if away := j.Away(); len(away) > 0 {
-		e.Notes = append(e.Notes, fmt.Sprintf("job %d (%s): do not resume %s: replaced ranks there could still write to the job's files; power off or reboot instead", j.ID, j.Spec.Name, job.NodeList(away)))
+		e.Notes = append(e.Notes, fmt.Sprintf("job %v (%s): do not resume %s: replaced ranks there could still write to the job's files; power off or reboot instead", j.Label(), j.Spec.Name, job.NodeList(away)))
 	}
 	return e
 }
@@ -185,5 +185,5 @@ func summary(j *scheduler.Job) string {
 	if j.Restarts > 0 {
 		parts = append(parts, usertext.Count(j.Restarts, "restart", "restarts"))
 	}
-	return fmt.Sprintf("job %d (%s): %s", j.ID, usertext.Printable(j.Spec.Name), strings.Join(append(parts, skipped...), "; "))
+	return fmt.Sprintf("job %v (%s): %s", j.Label(), usertext.Printable(j.Spec.Name), strings.Join(append(parts, skipped...), "; "))
 }

@@ -169,6 +169,9 @@ func (s *supervisor) owners() map[int]string {
 	whose := map[int]string{}
 	for pid, r := range s.procs.Everybody() {
 		whose[pid] = fmt.Sprintf("%s %d", s.spec.Spec.Member(), r)
+		if len(s.spec.Spec.Hostnames) > 0 {
+			whose[pid] = "node " + string(s.spec.Node)
+		}
 	}
 	return whose
 }

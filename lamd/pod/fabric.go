@@ -33,7 +33,8 @@ func (s *supervisor) fabricUnused() bool {
 // warnUnusedFabric covers the programs that mpirun cannot inspect, such as those of a script.
 func (s *supervisor) warnUnusedFabric() {
 	if s.fabricUnused() {
-		s.events.Warn(fmt.Sprintf("no rank on %s has used --fabric %s: that takes an MPI which loads libfabric.so.1", s.spec.Node, s.spec.Spec.Fabric))
+		s.events.Warn(fmt.Sprintf("no rank on %s %s %s: that takes an MPI which loads libfabric.so.1",
+			s.spec.Node, job.Label{Batch: s.spec.Spec.BatchJob}.Either("has used --fabric", "has used --lam-fabric"), s.spec.Spec.Fabric))
 	}
 }
 

@@ -329,7 +329,7 @@ func (c *conductor) committedCheckpoint(r *checkpoint) {
 func (c *conductor) vacated(v Verb, r *checkpoint) {
 	c.l.propose(&scope{}, scheduler.Command{End: &scheduler.End{
 		Job: c.id, Incarnation: c.inc, Code: job.ExitCheckpoint, Keep: true,
-		Reason: fmt.Sprintf("vacated; `lam restart %v` goes on from epoch %d", c.id, r.epoch),
+		Reason: "vacated" + c.j.Label().Hint("; `lam restart %v` goes on from epoch %d", c.id, r.epoch),
 	}}, func(d Done) {
 		c.answer(v, Answer{Failure: d.Failure, Epoch: r.epoch, Bytes: r.bytes, StallMS: r.stallMS})
 	})

@@ -356,6 +356,9 @@ func (c *conductor) where(p job.PodIndex) scheduler.NodeRef {
 
 // podText names a pod for people.
 func (c *conductor) podText(p job.PodIndex) string {
+	if len(c.j.Spec.Hostnames) > 0 {
+		return "node " + string(c.j.Pods[p].Node)
+	}
 	ranks := c.j.Pods[p].Ranks
 	if len(ranks) == 1 {
 		return fmt.Sprintf("%s %d on %s", c.j.Spec.Member(), ranks[0], c.j.Pods[p].Node)

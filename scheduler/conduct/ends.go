@@ -103,7 +103,7 @@ func (c *conductor) podGone(ev PodGone) {
 	switch c.mode {
 	case recovering:
 		if c.rec.began(ev.Pod) {
-			c.redo(scheduler.Recover{Pods: []job.PodIndex{ev.Pod}, Why: scheduler.WhyRedo, Cause: fmt.Sprintf("the pod of %s ended: %s", c.podText(ev.Pod), ev.Text)})
+			c.redo(scheduler.Recover{Pods: []job.PodIndex{ev.Pod}, Why: scheduler.WhyRedo, Cause: fmt.Sprintf("the %s of %s ended: %s", c.j.Label().Either("pod", "processes"), c.podText(ev.Pod), ev.Text)})
 		}
 	}
 }
@@ -242,7 +242,7 @@ func (c *conductor) podOf(r job.Rank) job.PodIndex {
 // lossText says what ended, for people.
 func (c *conductor) lossText() string {
 	if len(c.bad) == 0 {
-		return fmt.Sprintf("the pod of %s ended: %s", c.podText(c.gone[0]), c.goneWhy)
+		return fmt.Sprintf("the %s of %s ended: %s", c.j.Label().Either("pod", "processes"), c.podText(c.gone[0]), c.goneWhy)
 	}
 	if c.why != "" {
 		return c.why

@@ -317,7 +317,7 @@ func (c *conductor) restore(p job.PodIndex) {
 			c.finish(scheduler.End{Code: f.Exit, Reason: "not started again after a loss before its first checkpoint (run it again to use the new files): " + f.Text})
 		case f.Exit == job.ExitConflict:
 			r.refused = true
-			choices := advice(f, fmt.Sprintf("put the old files back and run `lam restart %v`, or add --keep-changed", c.id))
+			choices := advice(f, "put the old files back"+c.j.Label().Hint(" and run `lam restart %v`", c.id)+", or add --keep-changed")
 			c.finish(scheduler.End{Code: f.Exit, Keep: true, Reason: fmt.Sprintf("not resumed from epoch %d%s: %s: %s", r.r.Epoch, choices, c.podText(p), f.Text)})
 		default:
 			c.lose(p, true, "restore", f)

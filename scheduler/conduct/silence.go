@@ -123,7 +123,7 @@ func (s *silence) judge(p job.PodIndex, missed []job.PodIndex, w *podapi.Silence
 	case w.Never && c.j.Incarnation > 1: // in the first incarnation, an epoch proves that the ranks communicated
 		c.finish(scheduler.End{
 			Code: job.ExitCheckpoint, Keep: true,
-			Reason: fmt.Sprintf("%s; then `lam restart %v` goes on from epoch %d", text, c.id, e.Epoch),
+			Reason: text + c.j.Label().Hint("; then `lam restart %v` goes on from epoch %d", c.id, e.Epoch),
 		})
 	default:
 		s.propose(text)

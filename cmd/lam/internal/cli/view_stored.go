@@ -26,7 +26,7 @@ func (a *App) showStored(dir string) error {
 	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
 		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir)", dir)
 	}
-	list, err := ledger.List(mask.Reach(dir))
+	list, err := ledger.List(mask.Jobs(dir))
 	if err != nil {
 		return err
 	}

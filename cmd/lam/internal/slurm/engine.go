@@ -91,7 +91,8 @@ func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) erro
 // Restart implements batch.Engine.
 func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
 	p, err := n.run(ctx, a, os.Environ(), &control.Shared{
-		Dir: images.Path(), Epoch: e, OnConflict: a.OnConflict, OldPrograms: strings.Join(a.OldPrograms, ":"), FilesExempt: strings.Join(a.Files.Exempt, "\x00"),
+		Dir: images.Path(), Epoch: e, BatchJob: n.a.system().ID(), OnConflict: a.OnConflict,
+		OldPrograms: strings.Join(a.OldPrograms, ":"), FilesExempt: strings.Join(a.Files.Exempt, "\x00"),
 	})
 	if apierror.ExitCode(err) == job.ExitConflict {
 		err = conflictError{err}
@@ -122,7 +123,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	if err == nil {
 		release() // batch.Carry handles the signals
 		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.placed.ranks
-		p.Environ, p.Become = env, nil
+		p.Environ, p.Become, p.BatchJob = env, nil, n.a.system().ID()
 		if from != nil {
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
 		}

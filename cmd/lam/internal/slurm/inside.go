@@ -57,7 +57,7 @@ func (a *Allocation) Script(ctx context.Context, spares int, options []string) (
 
 // describe adds to a job what mpirun has no options for.
 func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
-	s.StartDir = a.StartDir
+	s.StartDir, s.BatchJob = a.StartDir, n.a.system().ID()
 	if n.view == nil {
 		return
 	}
