@@ -156,3 +156,23 @@ func (v *volume) findRoots() {
 		v.roots = append(v.roots, r)
 	}
 }
+
+// Existing lists the directories of the journals, and reports whether a rollback has begun in one of them and
+// not finished. It changes nothing.
+//
+// Expected errors: those of CheckVersion and of the file system.
+func Existing(c Config) (dirs []string, unfinished bool, _ error) {
+	errs := []error{CheckVersion(c)}
+	for _, place := range slices.Compact(slices.Sorted(slices.Values(c.places()))) {
+		if _, err := os.Lstat(place); absent(err) {
+			continue
+		}
+		dirs = append(dirs, place)
+		if mark, err := os.Lstat(filepath.Join(place, playing)); err == nil {
+			unfinished = unfinished || mark.Size() > 0
+		} else if !absent(err) {
+			errs = append(errs, err)
+		}
+	}
+	return dirs, unfinished, errors.Join(errs...)
+}

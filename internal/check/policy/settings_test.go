@@ -35,6 +35,8 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_SRUN_RANKS":     "set for the step of lam srun",
 		"LAM_STEP_SITE":      "set for the srun stand-in",
 		"LAM_OLD_PROGRAMS":   "earlier releases, which read the same files, would refuse the key",
+		"LAM_BATCH_INDEX":    "likewise",
+		"LAM_SBATCH":         "set for a wrapper of sbatch",
 		"LAM_LOG_LEVEL":      "for debugging",
 	})
 	defer ex.check(t)

@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
@@ -62,6 +63,7 @@ type batchOptions struct {
 
 	given   func(flag string) bool // on the command line, or preset
 	carried bool                   // batch.Carry was called
+	flags   *pflag.FlagSet         // of a whole script
 	limits  batch.Limits
 	rules   system.Rules // of the batch system, once carry has run
 
@@ -248,6 +250,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		if err = o.mayRunPlain(ctx, sys, dir, argv, why); err == nil {
+			batchjobs.Unprotected(ctx, a.Env.Get, sys, dir, why)
 			p := o.launch.Of(job.Program{Argv: argv, Env: os.Environ()}, 0)
 			r.Code, err = solo.RunPlain(ctx, p.Argv, p.Env, link.Stdio, signals, why)
 		}
@@ -263,14 +266,14 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		engine = o.cluster
 	}
 	o.carried = true
-	status, err := batch.Carry(ctx, batch.Config{
+	status, err := batch.Carry(ctx, tracker(a, o, dir).Attach(ctx, batch.Config{
 		System: sys, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: o.launch,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,
 		Scope: o.scope, Limits: o.limits, OnConflict: o.onConflict, Afresh: o.afresh, Preflight: o.preflight, Caller: link.Caller, Inherited: link.Inherited,
 		Shell: rerun.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(a.Env.Get),
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
-	})
+	}))
 	switch stop := errors.As(err, &rerun.StopError{}); {
 	case errors.Is(err, system.ErrSaved):
 		j, jerr := sys.Job(ctx)

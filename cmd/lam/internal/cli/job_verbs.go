@@ -267,22 +267,6 @@ func newSuspend(a *App) *cobra.Command {
 no checkpoint is taken.`)
 }
 
-func newResume(a *App) *cobra.Command {
-	cmd := a.verb(control.Resume, "Resume a suspended job", `Resume a suspended job. A preempted job stays paused until the urgent job has ended.`)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return a.withJob(args[0], func(c *control.Client, id job.ID) error {
-			if err := c.Do(cmd.Context(), id, control.Resume); err != nil {
-				return err
-			}
-			if j, err := c.Job(cmd.Context(), id); err == nil && j.YieldsTo != 0 { // it is resumed in any case
-				a.note("job %v stands still until urgent job %v has ended", id, j.YieldsTo)
-			}
-			return nil
-		})
-	}
-	return cmd
-}
-
 func newVacate(a *App) *cobra.Command {
 	var to string
 	cmd := a.verb(control.Vacate, "Checkpoint a job and free its nodes",

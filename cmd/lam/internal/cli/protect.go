@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
@@ -37,6 +38,7 @@ func (o *batchOptions) scriptFlags() *pflag.FlagSet {
 	f.SetInterspersed(false)
 	f.Usage = func() {}
 	o.common(f)
+	o.flags = f
 	_ = f.MarkHidden("lam-name") // the flag exists
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	f.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
@@ -145,11 +147,14 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) (e
 	if a.Env.Get("SLURM_HET_SIZE") != "" {
 		return usage("heterogeneous jobs are not supported")
 	}
+	if err := s.CheckResumes(); err != nil {
+		return WithExit(job.ExitConfig, err)
+	}
 	if line := s.Repeated(); line != "" {
 		a.note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
 	}
 	if o.script, s.PassWarning = s, o.passWarning; s.IsJob() {
-		o.name = "script" // its path changes from run to run
+		o.name = batchjobs.ScriptStep
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		return a.unprotected(ctx, o, s, why)
@@ -179,6 +184,7 @@ func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script
 	if err != nil {
 		return err
 	}
+	batchjobs.Unprotected(ctx, a.Env.Get, sys, dir, why)
 	a.note("cannot protect the job, which runs without checkpoints: %v", why)
 	return s.Exec()
 }

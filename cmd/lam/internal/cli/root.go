@@ -59,7 +59,7 @@ func newRoot(a *App) *cobra.Command {
 	}
 	group("that run a program", newSbatch(a), newProtect(a), newRun(a), newSrun(a), newBatch(a), proctool.Command())
 	group("that show jobs", newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
-	group("that control a job", newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a))
+	group("that control a job", newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a), newClean(a))
 	group("for a cluster", newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
 	group("that try lampause", newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
 	root.AddCommand(newVersion(a), newCompletion(a), newHeir(a), newPrivate(a))

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
@@ -27,6 +28,7 @@ of nodes. Write lam sbatch in place of sbatch, and leave the script as it is:
 
 The script is checkpointed with everything it runs, periodically and before the time
 limit. The job is then requeued, and the script continues where it was. See docs/slurm.md.
+It is submitted with --requeue, which overrides --no-requeue. "lam jobs" lists it.
 
 All options but those below go to sbatch, and the output and exit status are sbatch's.
 Variables preset the options below: LAM_BATCH_INTERVAL=30m means --lam-interval=30m.`
@@ -42,6 +44,9 @@ func newSbatch(a *App) *cobra.Command {
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := script.Parse(args, own, func(name, next string) bool { return script.SiteFlag(cmd.Context(), name, next) })
+			if err == nil && script.Wrapped() {
+				return passExit(script.PassOn(cmd.Context(), c))
+			}
 			if slices.Contains(c.Options, "-h") || slices.Contains(c.Options, "--help") {
 				return cmd.Help()
 			}
@@ -59,9 +64,10 @@ func newSbatch(a *App) *cobra.Command {
 			if s.Lam, err = os.Executable(); err != nil {
 				return err
 			}
-			if s.Settings, err = a.submittedSettings(&o, own); err != nil {
+			if s.Settings, err = a.submittedSettings(&o); err != nil {
 				return err
 			}
+			s.Accepted = accepted(cmd.Context(), a, &o, &s)
 			return passExit(s.Run(cmd.Context()))
 		},
 	}
@@ -70,24 +76,30 @@ func newSbatch(a *App) *cobra.Command {
 }
 
 // submittedSettings returns the options in a form that holds in any directory and environment.
-func (a *App) submittedSettings(o *batchOptions, own *pflag.FlagSet) (s script.Settings, err error) {
+func (a *App) submittedSettings(o *batchOptions) (s script.Settings, err error) {
 	if o.dir != "" {
 		if o.dir, err = filepath.Abs(o.dir); err != nil {
 			return s, err
 		}
 	}
-	s.Flags = append(fileflags.ScopeArgs(o.scope), fileflags.ChoiceArgs(o.onConflict)...)
-	own.Visit(func(f *pflag.Flag) {
-		if value := f.Value.String(); value != "" { // those of fileflags have none
-			s.Flags = append(s.Flags, "--"+f.Name+"="+value)
-		}
-	})
+	s.Flags, s.Variables = o.args(), []string{batchjobs.IndexOf(a.Env.Get).Variable()}
 	for _, key := range append(system.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE", helper.Variable) {
 		if value := os.Getenv(key); value != "" && (key != "LAM_BATCH_JOB" || !script.Inside(os.Getenv)) {
 			s.Variables = append(s.Variables, key+"="+value)
 		}
 	}
 	return s, nil
+}
+
+// args returns the flags that were given to a whole script, or preset.
+func (o *batchOptions) args() []string {
+	args := append(fileflags.ScopeArgs(o.scope), fileflags.ChoiceArgs(o.onConflict)...)
+	o.flags.Visit(func(f *pflag.Flag) {
+		if value := f.Value.String(); value != "" { // those of fileflags have none
+			args = append(args, "--"+f.Name+"="+value)
+		}
+	})
+	return args
 }
 
 // passExit ends with the status of a command that has printed its own error.

@@ -26,6 +26,10 @@ For each checkpoint, NEW is the part not shared with earlier ones, STALL the tim
 which ranks were frozen, and COPIES the memory taken by copies of the ranks. The phases
 of a recovery overlap, so their times do not add up to the total.
 
+JOB may also be a batch job: 4711, 4711_3, or in full slurm-CLUSTER-4711. The command
+then shows whether it is protected, its last checkpoint, its runs and what they cost;
+see docs/jobs.md. If the cluster has a job of that number, it is the one that is meant.
+
 Without JOB, list the programs that "lam sbatch", "lam srun" and "lam batch" have stored.`
 
 func newJob(a *App) *cobra.Command {
@@ -44,13 +48,25 @@ func newJob(a *App) *cobra.Command {
 			if len(args) == 0 {
 				return a.showStored(dir)
 			}
+			only := ""
+			if cmd.Flags().Changed("lam-dir") {
+				only = dir
+			}
+			switch jobs, err := batchNamed(cmd.Context(), a, findBatch(a, only), args[0]); {
+			case err != nil:
+				return err
+			case len(jobs) == 1:
+				return describeBatchJob(a, jobs[0])
+			case len(jobs) > 1:
+				return showBatchJobs(a, jobs)
+			}
 			return a.withJob(args[0], func(c *control.Client, id job.ID) error {
 				d, err := c.Job(cmd.Context(), id)
 				if apierror.CodeOf(err) == apierror.NoSuch && slices.ContainsFunc(a.storedJobs(cmd.Context(), c), func(j control.Job) bool { return j.Job == id }) {
 					return usage("job %[1]v was stopped before this cluster was booted; `lam restart %[1]v` resumes it", id)
 				}
 				if err != nil {
-					return err
+					return orNoBatchJob(args[0], err)
 				}
 				items, err := setAsideBy(&d.Spec)
 				if err != nil && !errors.Is(err, fs.ErrPermission) { // the job may be another user's

@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/usertext"
@@ -19,6 +22,9 @@ import (
 
 const jobsLong = `List the running and ended jobs of the cluster, and jobs of earlier clusters whose
 checkpoints are still on its nodes.
+
+Your batch jobs follow in a table of their own, which docs/jobs.md explains. JSON has
+them in place of the cluster's jobs with --batch, or if there is no cluster.
 
 Columns:
   STATE      STARTING, RUNNING, CHECKPOINTING, RECOVERING, SUSPENDED, DONE or FAILED;
@@ -29,20 +35,63 @@ Columns:
   RECOV      number of recoveries; only JSON counts restarts and requeues, too
   OBSTACLE   why checkpoints fail, or the job is blocked`
 
+// batchEvery is how often a watched listing asks Slurm again.
+const batchEvery = 15 * time.Second
+
 func newJobs(a *App) *cobra.Command {
-	return listing(a, &cobra.Command{
+	var watch, onlyBatch bool
+	var dir string
+	cmd := &cobra.Command{
 		Use:   "jobs",
-		Short: "List the jobs of the cluster",
+		Short: "List your batch jobs, and the jobs of the cluster",
 		Long:  jobsLong,
-	}, func(c *control.Client, ctx context.Context) ([]control.Job, error) {
-		jobs, err := c.Jobs(ctx)
-		if err != nil || len(jobs) > 0 && jobs[0].Old {
-			return jobs, err
-		}
+		Args:  exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := a.Client()
+			if err != nil {
+				return err
+			}
+			var found []*batchjobs.Job
+			var asked time.Time
+			batch := func() []*batchjobs.Job {
+				if time.Since(asked) > batchEvery {
+					s := findBatch(a, dir)
+					found, asked = s.Inspect(cmd.Context(), s.Jobs), time.Now()
+				}
+				return found
+			}
+			return a.list(cmd.Context(), watch, func(a *App) error {
+				if onlyBatch || dir != "" {
+					return showBatchJobs(a, batch())
+				}
+				return showAllJobs(cmd.Context(), a, c, batch)
+			})
+		},
+	}
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, watchHelp)
+	cmd.Flags().BoolVar(&onlyBatch, "batch", false, "list only batch jobs")
+	cmd.Flags().StringVar(&dir, "lam-dir", "", lamDirHelp)
+	return cmd
+}
+
+// showAllJobs prints the jobs of the cluster, and then the batch jobs. JSON has one kind only.
+func showAllJobs(ctx context.Context, a *App, c *control.Client, batch func() []*batchjobs.Job) error {
+	jobs, err := c.Jobs(ctx)
+	switch {
+	case noCluster(err) && len(batch()) > 0:
+		return showBatchJobs(a, batch())
+	case errors.Is(err, control.ErrNoDaemon):
+		return fmt.Errorf("%w; no batch job is known either", err)
+	case err != nil:
+		return err
+	case len(jobs) == 0 || !jobs[0].Old:
 		jobs = append(jobs, a.storedJobs(ctx, c)...)
 		slices.SortFunc(jobs, func(x, y control.Job) int { return cmp.Compare(x.Job, y.Job) })
-		return jobs, nil
-	}, (*App).showJobs)
+	}
+	if err := a.showJobs(jobs); err != nil || a.Format == formatJSON || len(batch()) == 0 {
+		return err
+	}
+	return cmp.Or(a.say(""), showBatchJobs(a, batch()))
 }
 
 // storedJobs returns the jobs of earlier clusters. A failure is only noted, as the others can still be shown.

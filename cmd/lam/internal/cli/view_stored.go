@@ -24,7 +24,7 @@ func (a *App) showStored(dir string) error {
 		a.note("cannot list what was set aside: %v", err)
 	}
 	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
-		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir)", dir)
+		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir); lam jobs lists those of all directories", dir)
 	}
 	list, err := ledger.List(mask.Jobs(dir))
 	if err != nil {

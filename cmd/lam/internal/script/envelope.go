@@ -15,6 +15,26 @@ type Settings struct {
 	Signal    string   // sbatch's --signal, unless only the script has it
 	Path      string   // of the user's script, if it was a file
 	Submitted string   // of the copy that sbatch has read
+	Resumes   string   // the ledger that the job has to find
+
+	// For Request. Releases up to c984175b sealed none of them.
+	Dir     string   // where sbatch was called
+	Options []string // of sbatch
+	Env     []string // of sbatch; in a submitted script only SBATCH_*
+}
+
+func (s *Settings) values() url.Values {
+	return url.Values{
+		"flag": s.Flags, "variable": s.Variables, "signal": {s.Signal}, "path": {s.Path}, "submitted": {s.Submitted},
+		"resumes": {s.Resumes}, "dir": {s.Dir}, "option": s.Options, "env": s.Env,
+	}
+}
+
+func settingsOf(v url.Values) Settings {
+	return Settings{
+		Flags: v["flag"], Variables: v["variable"], Signal: v.Get("signal"), Path: v.Get("path"), Submitted: v.Get("submitted"),
+		Resumes: v.Get("resumes"), Dir: v.Get("dir"), Options: v["option"], Env: v["env"],
+	}
 }
 
 // trailer begins the last line of a submitted script.
@@ -24,7 +44,8 @@ const trailer = "\n# lam sbatch: "
 // lines keep their numbers, which sbatch's messages refer to.
 func seal(text, firstLine string, s Settings) string {
 	first, _, _ := strings.Cut(text, "\n")
-	v := url.Values{"first": {first}, "flag": s.Flags, "variable": s.Variables, "signal": {s.Signal}, "path": {s.Path}, "submitted": {s.Submitted}}
+	v := s.values()
+	v.Set("first", first)
 	return firstLine + text[len(first):] + trailer + v.Encode() + "\n"
 }
 
@@ -39,8 +60,7 @@ func unseal(text string) (_ string, _ Settings, sealed bool) {
 	if err != nil || !v.Has("first") {
 		return text, Settings{}, false
 	}
-	s := Settings{Flags: v["flag"], Variables: v["variable"], Signal: v.Get("signal"), Path: v.Get("path"), Submitted: v.Get("submitted")}
-	return v.Get("first") + text[strings.IndexByte(text, '\n'):at] + added, s, true
+	return v.Get("first") + text[strings.IndexByte(text, '\n'):at] + added, settingsOf(v), true
 }
 
 // maxFirstLine is how much of a #! line the kernel reads. Source: execve(2).

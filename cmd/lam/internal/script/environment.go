@@ -95,6 +95,9 @@ func plainEnv(dir string) (variables, error) {
 // Disinherit cleans the environment of a job that a protected script has submitted past the stand-ins, as
 // through a library. The job would otherwise count as protected already.
 func Disinherit() error {
+	if err := os.Unsetenv(triedVariable); err != nil {
+		return err
+	}
 	v := parseEnv(os.Environ())
 	if v[dirVariable] == "" {
 		return nil

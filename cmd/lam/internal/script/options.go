@@ -3,6 +3,7 @@ package script
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -105,4 +106,77 @@ func directives(text string) (words []string) {
 func isComment(line string) bool {
 	line = strings.TrimSpace(line)
 	return line == "" || line[0] == '#'
+}
+
+// option is an option of sbatch with its value.
+type option struct {
+	name  string // long, and maybe abbreviated; empty for a letter that lam need not know
+	words []string
+}
+
+// is reports whether the option has one of some long names.
+func (o option) is(names []string) bool {
+	return len(o.name) > 1 && slices.ContainsFunc(names, func(full string) bool { return strings.HasPrefix(full, o.name) })
+}
+
+// split groups the words of Command.Options or of #SBATCH lines.
+func split(words []string) (all []option) {
+	long := map[byte]string{
+		'a': "array", 'b': "begin", 'd': "dependency", 'e': "error", 'H': "hold", 'M': "clusters", 'o': "output",
+		'Q': "quiet", 's': "oversubscribe", 'W': "wait",
+	}
+	open := false // the last word was a letter that takes a value
+	for _, word := range words {
+		switch name, _, _ := strings.Cut(word, "="); {
+		case open || len(word) < 2 || word[0] != '-':
+			if open = false; len(all) == 0 {
+				all = append(all, option{})
+			}
+			all[len(all)-1].words = append(all[len(all)-1].words, word)
+		case word[1] == '-':
+			all = append(all, option{name[2:], []string{word}})
+		default:
+			for len(word) > 2 && strings.Contains(bareShort, word[1:2]) {
+				all, word = append(all, option{long[word[1]], []string{word[:2]}}), "-"+word[2:]
+			}
+			all, open = append(all, option{long[word[1]], []string{word}}), len(word) == 2 && !strings.Contains(bareShort+"k", word[1:])
+		}
+	}
+	return all
+}
+
+// has reports whether words give one of some options.
+func has(words []string, names ...string) bool {
+	return slices.ContainsFunc(split(words), func(o option) bool { return o.is(names) })
+}
+
+// without returns words without some options.
+func without(words []string, names ...string) (rest []string) {
+	for _, o := range split(words) {
+		if !o.is(names) {
+			rest = append(rest, o.words...)
+		}
+	}
+	return rest
+}
+
+// directiveWord matches a word of an #SBATCH line with its quotes, or the comment after the last one.
+var directiveWord = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\\.|[^\s#])+|#.*`)
+
+// withoutDirectives returns a script without some options in its #SBATCH lines.
+func withoutDirectives(text string, names ...string) string {
+	var head strings.Builder
+	for line := range strings.Lines(text) {
+		if !isComment(line) {
+			break
+		}
+		text = text[len(line):]
+		if rest, ok := strings.CutPrefix(line, "#SBATCH"); ok {
+			if words := directiveWord.FindAllString(rest, -1); has(words, names...) {
+				line = "#SBATCH " + strings.Join(without(words, names...), " ") + "\n"
+			}
+		}
+		head.WriteString(line)
+	}
+	return head.String() + text
 }

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 )
 
 // Submission is a call of sbatch.
@@ -24,6 +26,13 @@ type Submission struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Warn           func(text string)
+	// Accepted is called as soon as sbatch has printed the job's number. cluster is empty for the default one.
+	Accepted func(number, cluster string)
+
+	env      []string               // of sbatch; nil: our own
+	plain    bool                   // the script is not to be sealed
+	text     atomic.Pointer[string] // as sbatch gets it
+	accepted bool
 }
 
 // SiteFlag reports whether the help of sbatch lists an option without a value, as plugins add them. It asks
@@ -32,7 +41,7 @@ func SiteFlag(ctx context.Context, name, next string) bool {
 	if !strings.HasPrefix(next, "-") && findScript(next) == "" {
 		return false
 	}
-	help, _ := exec.CommandContext(ctx, "sbatch", "--help").Output() // the submission reports a broken sbatch
+	help, _ := sbatchCommand(ctx, nil, "--help").Output() // the submission reports a broken sbatch
 	listed, _ := regexp.Match(`(?m)^ {1,8}--`+regexp.QuoteMeta(name)+`(\[=|  |$)`, help)
 	return listed
 }
@@ -58,6 +67,8 @@ func findScript(name string) string {
 // Expected errors: *exec.ExitError, after sbatch has printed the reason; exec.ErrNotFound.
 func (s *Submission) Run(ctx context.Context) error {
 	s.Settings.Signal = cmp.Or(s.Signal, os.Getenv("SBATCH_SIGNAL"))
+	s.Settings.Dir, _ = syscall.Getwd() // sbatch fails without one
+	s.Settings.Options, s.Settings.Env = s.Options, sbatchVariables(os.Environ())
 	switch {
 	case slices.ContainsFunc(s.Options, func(o string) bool { return slices.Contains([]string{"-V", "--version", "--usage"}, o) }):
 		return s.sbatch(ctx, nil)
@@ -78,8 +89,7 @@ func (s *Submission) Run(ctx context.Context) error {
 		return err
 	}
 	if s.Settings.Path = path; !filepath.IsAbs(path) {
-		wd, _ := syscall.Getwd() // sbatch fails without one
-		s.Settings.Path = wd + "/" + path
+		s.Settings.Path = s.Settings.Dir + "/" + path
 	}
 	return s.submitAs(ctx, filepath.Base(path), text, s.Script[1:]...)
 }
@@ -102,9 +112,10 @@ func (s *Submission) submitInput(ctx context.Context) error {
 			cancel(err)
 			return
 		}
+		s.text.Store(&sealed)
 		_, _ = w.WriteString(sealed) // fails only if sbatch has failed
 	}()
-	err = s.sbatch(ctx, r)
+	err = s.submit(ctx, r)
 	return cmp.Or(context.Cause(ctx), err)
 }
 
@@ -124,12 +135,13 @@ func (s *Submission) submitAs(ctx context.Context, name, text string, args ...st
 	if err := os.WriteFile(s.Settings.Submitted, []byte(text), 0o600); err != nil {
 		return err
 	}
-	return s.sbatch(ctx, s.Stdin, append([]string{s.Settings.Submitted}, args...)...)
+	s.text.Store(&text)
+	return s.submit(ctx, s.Stdin, append([]string{s.Settings.Submitted}, args...)...)
 }
 
 // seal returns what sbatch has to read. A script that sbatch refuses stays as it is.
 func (s *Submission) seal(text string) (string, error) {
-	if !strings.HasPrefix(text, "#!") || strings.Contains(text, "\r\n") || strings.Contains(text, "\x00") {
+	if s.plain || !strings.HasPrefix(text, "#!") || strings.Contains(text, "\r\n") || strings.Contains(text, "\x00") {
 		return text, nil
 	}
 	if hetJob.MatchString(text) {
@@ -138,6 +150,9 @@ func (s *Submission) seal(text string) (string, error) {
 	if warning := s.roomWarning(text); warning != "" {
 		s.Warn(warning)
 	}
+	if _, set := parseEnv(s.Settings.Env)["SBATCH_NO_REQUEUE"]; !has(s.Options, "requeue") && (set || has(directives(text), "no-requeue")) || has(s.Options, "no-requeue") {
+		s.Warn("--no-requeue is overridden: the job is requeued to continue from its checkpoint; --lam-max-runs=1 allows one run only")
+	}
 	first, err := firstLineFor(s.Lam, ProtectCommand)
 	text, _, _ = unseal(text) // it may come from "scontrol write batch_script"
 	return seal(text, first, s.Settings), err
@@ -145,13 +160,40 @@ func (s *Submission) seal(text string) (string, error) {
 
 var hetJob = regexp.MustCompile(`(?m)^#SBATCH\s+(het|pack)job`)
 
-func (s *Submission) sbatch(ctx context.Context, stdin io.Reader, args ...string) error {
-	cmd := exec.CommandContext(ctx, "sbatch", slices.Concat(s.Options, args)...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, s.Stdout, s.Stderr
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	err := cmd.Run()
-	if errors.Is(err, exec.ErrNotFound) {
-		return fmt.Errorf("sbatch: %w; without Slurm, use lam batch", exec.ErrNotFound)
+// submit asks for --requeue, as some sites let nobody set that later. Where that option alone is refused, it
+// submits the job without.
+func (s *Submission) submit(ctx context.Context, stdin io.Reader, args ...string) error {
+	requeued := append([]string{"--requeue"}, args...)
+	err := s.sbatch(ctx, stdin, requeued...)
+	text := s.text.Load()
+	if err == nil || s.accepted || text == nil {
+		return err
 	}
-	return err
+	passes := func(args []string) bool {
+		cmd := s.command(ctx, append([]string{"--test-only"}, args...))
+		cmd.Stdin = strings.NewReader(*text)
+		return cmd.Run() == nil
+	}
+	if !passes(args) || passes(requeued) {
+		return err
+	}
+	s.Warn("this site refuses --requeue, so the job is submitted without it; at its time limit it continues as a new job")
+	return s.sbatch(ctx, strings.NewReader(*text), args...)
+}
+
+// Request returns what is known of a job that sbatch has accepted.
+func (s *Submission) Request() *Request {
+	return &Request{Settings: s.Settings, Text: *cmp.Or(s.text.Load(), new(string))}
+}
+
+// DefaultDir returns where such a job keeps its checkpoints without --lam-dir.
+func (s *Submission) DefaultDir() string {
+	dir := s.Request().value("--chdir", "-D")
+	if host.Writable(s.Settings.Dir) {
+		dir = ""
+	}
+	if !filepath.IsAbs(dir) {
+		dir = filepath.Join(s.Settings.Dir, dir)
+	}
+	return filepath.Join(dir, ".lam")
 }

@@ -28,7 +28,7 @@ func TestStepsAreResumed(t *testing.T) {
 	defer func() { t.Log(readFile(t, log.Name())) }()
 	start := func() *exec.Cmd {
 		cmd := exec.CommandContext(ctx, bin+"/lam", "batch", "--requeue", "touch "+bin+"/go", "bash", "-c", readFile(t, "testdata/resume.sh"))
-		cmd.Env = append(os.Environ(), "LAM_BATCH_JOB=job-steps", "PATH="+bin+":"+os.Getenv("PATH"), "GO="+bin+"/go")
+		cmd.Env = append(os.Environ(), "LAM_BATCH_JOB=job-steps", "LAM_BATCH_INDEX=off", "PATH="+bin+":"+os.Getenv("PATH"), "GO="+bin+"/go")
 		cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = dir, log, log, &syscall.SysProcAttr{Setsid: true}
 		check(t, cmd.Start())
 		return cmd

@@ -31,6 +31,8 @@ type Stored struct {
 	Late    bool          `json:"late,omitempty"` // it has ended, and its script does not know that yet
 
 	SetAside []aside.Item `json:"set_aside,omitempty"` // by its rollbacks
+
+	Record *Record `json:"-"`
 }
 
 // State is the state of a stored program.
@@ -49,7 +51,7 @@ const (
 func List(dir string) ([]Stored, error) {
 	all, err := listSteps(dir, "*/*/")
 	for i := 0; i < len(all) && err == nil; i++ {
-		all[i].Bytes, err = onDisk(all[i].Dir)
+		all[i].Bytes, err = OnDisk(all[i].Dir)
 	}
 	return all, err
 }
@@ -87,7 +89,7 @@ func (s *Step) stored() (Stored, error) {
 	r := &s.Record
 	out := Stored{
 		Job: filepath.Base(filepath.Dir(s.Dir)), Step: s.Name, Dir: s.Dir, Program: r.Program,
-		State: StateWaits, Status: r.Status, Runs: len(r.Runs), Ran: r.End.Ran, Late: r.Late != nil,
+		State: StateWaits, Status: r.Status, Runs: len(r.Runs), Ran: r.End.Ran, Late: r.Late != nil, Record: r,
 	}
 	out.SetAside, _ = r.setAside() // an unreadable store must not keep a job from running; lam aside reports it
 	if n := len(r.Runs); n > 0 {
@@ -112,9 +114,9 @@ func (s *Step) stored() (Stored, error) {
 	return out, nil
 }
 
-// onDisk returns what the files below dir take on disk; hard links count once, and
+// OnDisk returns what the files below dir take on disk; hard links count once, and
 // files that are removed meanwhile not at all.
-func onDisk(dir string) (int64, error) {
+func OnDisk(dir string) (int64, error) {
 	var total int64
 	seen := map[uint64]bool{}
 	err := filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {

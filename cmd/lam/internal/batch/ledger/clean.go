@@ -1,0 +1,133 @@
+package ledger
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/journal"
+)
+
+// Removable returns the reason why the ledger of a job that is over has to stay, or nil.
+func (c *Contents) Removable() error {
+	for _, s := range c.Steps {
+		if err := cmp.Or(s.removable(), delivered(filepath.Join(s.Dir, "output.1"), c.Calls.Steps[s.Step].Into, math.MaxInt64)); err != nil {
+			return err
+		}
+	}
+	for path, o := range c.Calls.Outputs {
+		if err := delivered((&Ledger{Dir: c.Dir}).CopyOf(path), path, o.Copied); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(JournalsRemovable(c.Journals()), ledgerFormat.CheckFile(filepath.Join(c.Dir, replayName, "history.json")),
+		filepath.WalkDir(c.Dir, func(path string, e fs.DirEntry, err error) error {
+			if err == nil && strings.HasPrefix(e.Name(), aside.Prefix) {
+				return fmt.Errorf("data was set aside in %s", path)
+			}
+			return err
+		}))
+}
+
+func (s *Stored) removable() error {
+	if s.State == StateRuns {
+		return fmt.Errorf("its program still runs on %s", s.Node)
+	}
+	if was := s.Record.Stored; was != "" && host.Resolved(was) != host.Resolved(s.Dir) && host.HasBytes(filepath.Join(was, RecordName)) {
+		return fmt.Errorf("it is a copy of %s, and shares its journals", was)
+	}
+	for fd := 1; fd <= 2; fd++ {
+		if rest := RestOf(s.Dir, fd); host.HasBytes(rest) {
+			return fmt.Errorf("undelivered output is in %s: move that file away", rest)
+		}
+	}
+	images, err := (&Step{Dir: s.Dir, Record: *s.Record}).Images()
+	if err != nil {
+		return err
+	}
+	epochs, err := images.Epochs()
+	for _, e := range epochs {
+		if _, newer := images.Committed(e.Epoch); errors.Is(newer, image.ErrVersion) {
+			err = newer
+		}
+	}
+	return errors.Join(err, images.Close())
+}
+
+// delivered returns an error if the first bytes of a copy are not in its output, as after a run that emptied the
+// output and ended. An output that the user has removed or renamed needs no copy.
+func delivered(copied, output string, size int64) error {
+	want, size, err := digest(copied, size)
+	var got uint32
+	if err == nil {
+		got, _, err = digest(output, size)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && got != want {
+		return fmt.Errorf("output that %s lacks is in %s: move that copy away", output, copied)
+	}
+	return err
+}
+
+// digest returns the checksum and the number of the first bytes of a file.
+func digest(path string, most int64) (uint32, int64, error) {
+	f, err := statefile.Open(path, os.O_RDONLY, math.MaxInt64)
+	if err != nil {
+		return 0, 0, err
+	}
+	h := crc32.NewIEEE()
+	n, err := io.Copy(h, io.LimitReader(f, most))
+	return h.Sum32(), n, errors.Join(err, f.Close())
+}
+
+// JournalsRemovable is Removable for journals.
+func JournalsRemovable(all []journal.Config) error {
+	for _, files := range all {
+		dirs, unfinished, err := journal.Existing(files)
+		if err != nil {
+			return err
+		}
+		if unfinished {
+			return fmt.Errorf("the rollback of %s is unfinished: resume the job to finish it", strings.Join(files.Dirs, ", "))
+		}
+		if _, open, err := journal.Needed(files); err != nil || open {
+			return cmp.Or(err, fmt.Errorf("a process still uses %s", strings.Join(dirs, ", ")))
+		}
+	}
+	return nil
+}
+
+// Remove removes a ledger that is Removable, with its journals.
+//
+// Expected errors: those of Reserve and of the file system.
+func (c *Contents) Remove(ctx context.Context) error {
+	reserved, err := c.Reserve(ctx)
+	if err != nil {
+		return err
+	}
+	err = (&Ledger{Dir: c.Dir}).Locked(ctx, func() error {
+		if now, err := Read(c.Dir); err != nil || now.Calls.Run != c.Calls.Run {
+			return cmp.Or(err, errors.New("the job has just been resumed"))
+		}
+		return removeJob(c.Dir)
+	})
+	if err = errors.Join(err, reserved.Close()); err != nil && os.Remove(c.Dir) != nil { // NFS keeps open locks in it
+		return err
+	}
+	removeIfUnused(filepath.Dir(c.Dir))
+	return nil
+}

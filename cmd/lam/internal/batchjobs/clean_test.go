@@ -1,0 +1,140 @@
+package batchjobs
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+)
+
+// fixture is a stored job slurm-c-7, and a Slurm whose squeue is a script.
+type fixture struct {
+	*testing.T
+	top  string
+	step *ledger.Step
+}
+
+func newFixture(t *testing.T) fixture {
+	f := fixture{T: t, top: t.TempDir()}
+	f.command("scontrol", "echo ClusterName = c")
+	f.command("squeue", "")
+	l, err := ledger.Open(t.Context(), f.top+"/work/.lam", system.Job{ID: "slurm-c-7", Run: "1"})
+	formattest.Must(t, err)
+	f.step, err = l.Claim(t.Context(), ScriptStep, job.Program{Argv: []string{"job"}}, "", nil)
+	formattest.Must(t, err)
+	f.step.Record.Files = journal.Config{Dirs: []string{f.top + "/work"}, Key: "K"}
+	f.write(".lampause-K/playing", "")
+	formattest.Must(t, f.step.Save(), f.step.Close(), IndexOf(f.getenv).update("slurm-c-7", func(e *entry) {
+		e.Ledger, e.Journals = l.Dir, []journal.Config{f.step.Record.Files}
+	}))
+	return f
+}
+
+func (f fixture) getenv(key string) string {
+	return map[string]string{"HOME": f.top, "PATH": f.top}[key]
+}
+
+func (f fixture) write(name, text string) { formattest.Write(f.T, filepath.Join(f.top, name), text) }
+
+func (f fixture) command(name, text string) {
+	formattest.Must(f.T, os.WriteFile(filepath.Join(f.top, name), []byte("#!/bin/sh\n"+text), 0o700))
+}
+
+func (f fixture) find() *Survey { return Find(f.getenv, func(err error) { f.Error(err) }) }
+
+func (f fixture) jobs() []*Job {
+	s := f.find()
+	return s.Inspect(f.Context(), s.Jobs)
+}
+
+func (f fixture) calls(change func(*ledger.Calls)) {
+	formattest.Must(f.T, f.step.Ledger.Update(f.Context(), func(c *ledger.Calls) error { change(c); return nil }))
+}
+
+func TestWhatStays(t *testing.T) {
+	const dir = "work/.lam/slurm-c-7/"
+	for reason, prepare := range map[string]func(fixture){
+		"7 is queued": func(f fixture) { f.command("squeue", "echo '7|SOME_NEW_STATE'") },
+		"8 is running": func(f fixture) {
+			f.command("squeue", "echo '8|RUNNING'")
+			f.calls(func(c *ledger.Calls) { c.Heir = "slurm-c-8" })
+		},
+		"unknown whether": func(f fixture) { f.command("squeue", "exit 1") },
+		"no such cluster": func(f fixture) {
+			f.command("scontrol", "echo ClusterName = d")
+			f.command("squeue", "case $* in *--clusters=c) echo no such cluster >&2; exit 1; esac")
+		},
+		"is unfinished":      func(f fixture) { f.write(".lampause-K/playing", "..") },
+		"undelivered output": func(f fixture) { f.write(dir+"script/rest.1", "result") },
+		"log lacks": func(f fixture) {
+			f.write("log", "")
+			formattest.Write(f.T, f.step.Ledger.CopyOf(f.top+"/log"), "result")
+			f.calls(func(c *ledger.Calls) { c.Outputs = map[string]ledger.Output{f.top + "/log": {Bytes: 6, Copied: 6}} })
+		},
+		"set aside in":                     func(f fixture) { f.write(dir+aside.Prefix+"K/data", "mine") },
+		"step.json: written by a newer":    func(f fixture) { f.write(dir+"script/step.json", `{"version":99}`) },
+		"history.json: written by a newer": func(f fixture) { f.write(dir+".replay/history.json", `{"version":99}`) },
+	} {
+		f := newFixture(t)
+		prepare(f)
+		if err := f.jobs()[0].Removable(false); err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%v; want %q", err, reason)
+		}
+	}
+}
+
+func TestRemove(t *testing.T) {
+	for _, byHand := range []string{"nothing", ".lam"} {
+		f := newFixture(t)
+		f.write(aside.Prefix+"K/data", "mine")
+		formattest.Must(t, os.RemoveAll(f.top+"/work/"+byHand))
+		j := f.jobs()[0]
+		formattest.Must(t, j.Removable(false), j.Remove(t.Context()))
+		if !gone(f.top+"/work/.lam") || !gone(f.top+"/.lampause-K") || gone(f.top+"/"+aside.Prefix+"K/data") {
+			t.Errorf("after the user has removed %s: %v", byHand, journal.Glance(f.top))
+		}
+		e := f.jobs()[0].last()
+		e.Time = e.Time.Add(-remembered)
+		formattest.Must(t, format.Save(IndexOf(f.getenv).path(e.Job), &e))
+		if len(f.jobs()) > 0 || len(f.find().Jobs) > 0 {
+			t.Error("an old job is still listed")
+		}
+	}
+}
+
+func TestResumedMeanwhile(t *testing.T) {
+	f := newFixture(t)
+	j := f.jobs()[0]
+	formattest.Must(t, j.ledger.SetHeir(t.Context(), "slurm-c-8"))
+	if j.Remove(t.Context()) == nil || gone(f.step.Dir) {
+		t.Error("the job was removed")
+	}
+}
+
+func TestNamed(t *testing.T) {
+	f := newFixture(t)
+	for _, name := range []string{"slurm-far_2-7", "slurm-c-9_10", "slurm-c-9_2", "job-5.server"} {
+		formattest.Must(t, IndexOf(f.getenv).Submitted(name, "", f.top+"/"+name, time.Now()))
+	}
+	for word, want := range map[string]string{"7": "7 7 doubt", "slurm-c-7": "7 ", "9": "9_2 9_10 ", "9_2": "9_2 ", "5": "5.server ", "2": "", "": ""} {
+		jobs, err := f.find().Named(word)
+		got := ""
+		for _, j := range jobs {
+			got += j.ID + " "
+		}
+		if err != nil {
+			got += "doubt"
+		}
+		if got != want {
+			t.Errorf("%q names %q; want %q", word, got, want)
+		}
+	}
+}
