@@ -149,6 +149,9 @@ func (t *Tracker) successor(ctx context.Context, after string) (id string, _ err
 		Command: script.Command{Options: []string{"--dependency=afterany:" + after}},
 		Stdout:  io.Discard, Stderr: &said, Warn: func(string) {}, Accepted: func(number, _ string) { id = number },
 	})
+	if errors.Is(err, ledger.ErrTakenOver) {
+		return t.successor(ctx, after)
+	}
 	if err != nil && id == "" {
 		return "", fmt.Errorf("sbatch: %w: %s", err, strings.TrimSpace(said.String()))
 	}

@@ -17,7 +17,7 @@ func TestGetBack(t *testing.T) {
 	tier.Site(t)
 	stories := slurmtest.Sample(t, 2, story("memory", outOfMemory), story("task", resumedTask), story("protect", resumedProtect),
 		story("srun", resumedSrun), story("wrappers", wrappers), story("no-request", withoutRequest),
-		onTwoNodes(story("nodes-protect", resumedProtect)))
+		story("no-requeue", requeueForbidden), story("limit", resumedAtLimit), onTwoNodes(story("nodes-protect", resumedProtect)))
 	run(t, slurmtest.StartSite(t, 3, "KillWait=60"), stories...)
 }
 
@@ -129,6 +129,29 @@ func withoutRequest(s site) {
 	s.abandon(id, "out", "before")
 	s.says("rm .lam/*/.request.json; cd /; lam job "+id, "no batch job")
 	s.resumes(s.resume(id, "--lam-dir="+s.Dir+"/.lam"))
+	s.want("out", "before\nafter\n")
+}
+
+// requeueForbidden has a job that crosses its time limit in a successor.
+func requeueForbidden(s site) {
+	id := s.submit("#!/bin/bash\n"+waiting, "--time=10", "--lam-margin=592s")
+	s.AwaitText("out", "before", limit)
+	s.Control("update", "JobId="+id, "Requeue=0")
+	s.AwaitText("out", "from checkpoint", limit)
+	s.release()
+	j := s.look(id)
+	if j.Current() == id {
+		s.t.Errorf("no successor: %+v", j)
+	}
+	s.ends(j.Current(), "COMPLETED")
+	s.want("out", "before\nafter\n")
+}
+
+func resumedAtLimit(s site) {
+	id := s.submit("#!/bin/bash\n"+waiting, "--time=10", "--lam-margin=597s", "--lam-max-runs=1")
+	s.Await(id, limit, "FAILED")
+	s.says("lam job "+id, "STORED.*exit code 75", "--lam-max-runs")
+	s.resumes(s.resume(id, "--lam-margin=1m"))
 	s.want("out", "before\nafter\n")
 }
 

@@ -121,7 +121,7 @@ func (c *Contents) Remove(ctx context.Context) error {
 	}
 	err = (&Ledger{Dir: c.Dir}).Locked(ctx, func() error {
 		if now, err := Read(c.Dir); err != nil || now.Calls.Run != c.Calls.Run {
-			return cmp.Or(err, errors.New("the job has just been resumed"))
+			return cmp.Or(err, ErrTakenOver)
 		}
 		return removeJob(c.Dir)
 	})

@@ -30,8 +30,12 @@ func Read(dir string) (c Contents, err error) {
 	return c, errors.Join(err, ReadJSON(filepath.Join(dir, CallsName), &c.Calls))
 }
 
-// Reserve keeps other commands from resuming or removing the job, until the file is closed. It fails if a job has
-// taken the ledger over since Read.
+// ErrTakenOver says that another job has taken a ledger over since Read.
+var ErrTakenOver = errors.New("the job has just been resumed")
+
+// Reserve keeps other commands from resuming or removing the job, until the file is closed.
+//
+// Expected errors: ErrTakenOver; those of the file system.
 func (c *Contents) Reserve(ctx context.Context) (*os.File, error) {
 	ctx, cancel := wait.WithTimeout(ctx, system.AskLimit)
 	defer cancel()
@@ -41,7 +45,7 @@ func (c *Contents) Reserve(ctx context.Context) (*os.File, error) {
 	}
 	var now Calls
 	if err = ReadJSON(filepath.Join(c.Dir, CallsName), &now); err == nil && (now.Heir != c.Calls.Heir || now.Run != c.Calls.Run) {
-		err = errors.New("the job has just been resumed")
+		err = ErrTakenOver
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
