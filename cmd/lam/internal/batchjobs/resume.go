@@ -51,7 +51,7 @@ func (j *Job) Request(warn func(string)) (*script.Request, error) {
 			return nil, err
 		}
 		if outputs := slices.Collect(maps.Keys(j.ledger.Calls.Outputs)); len(outputs) == 1 {
-			r.ContinueIn(outputs[0], outputs[0])
+			r.Options = append(r.Options, "--output="+strings.ReplaceAll(outputs[0], "%", "%%")) // releases know it by its path
 		}
 		warn(fmt.Sprintf("the command line of job %s is not recorded: it gets its #SBATCH lines, %s, and the options given now", j.ID, words(r.Options)))
 		return r, nil

@@ -35,7 +35,6 @@ type Tracker struct {
 // Attach returns cfg with the hooks of the tracker.
 func (t *Tracker) Attach(ctx context.Context, cfg batch.Config) batch.Config {
 	ctx, t.cfg = context.WithoutCancel(ctx), cfg
-	outputs := system.ScriptOutputs(t.Getenv) // before the script can rename them
 	slurm, inSlurm := cfg.System.(*system.Slurm)
 	if inSlurm {
 		cfg.Successor = func(ctx context.Context) (string, error) { return t.successor(ctx, slurm.ID()) }
@@ -46,7 +45,7 @@ func (t *Tracker) Attach(ctx context.Context, cfg batch.Config) batch.Config {
 		}
 		if end == nil {
 			if t.ledger = step.Ledger; inSlurm {
-				t.missing = t.keepRequest(ctx, slurm.ID(), outputs)
+				t.missing = t.keepRequest(ctx, slurm.ID())
 			}
 		}
 		t.observe(step, end)
@@ -107,7 +106,7 @@ func Unprotected(ctx context.Context, getenv func(string) string, s system.Syste
 }
 
 // keepRequest stores how the job was submitted, unless an earlier run or call has done so.
-func (t *Tracker) keepRequest(ctx context.Context, id string, outputs []system.Output) error {
+func (t *Tracker) keepRequest(ctx context.Context, id string) error {
 	path, kept := filepath.Join(t.ledger.Dir, requestName), request{}
 	if format.Load(path, &kept) == nil && kept.Job == t.ledger.Job.Own() && kept.Request != nil {
 		t.request = kept.Request
@@ -123,9 +122,6 @@ func (t *Tracker) keepRequest(ctx context.Context, id string, outputs []system.O
 		r.Plain, r.Flags = false, t.Flags
 		if chdir := "--chdir=" + t.cfg.Program.Dir; !slices.Contains(r.Options, chdir) {
 			r.Options = append(r.Options, chdir)
-		}
-		if len(outputs) == 2 {
-			r.ContinueIn(outputs[0].Path, outputs[1].Path)
 		}
 	}
 	return format.Save(path, request{t.ledger.Job.Own(), r})

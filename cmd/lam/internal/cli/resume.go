@@ -16,8 +16,8 @@ import (
 )
 
 const resumeLong = `Submit a batch job again, to continue from its last checkpoint. It gets the script,
-arguments, options, environment and directory that it had, and its output continues in
-the same file. Options of sbatch and of "lam sbatch" replace the earlier ones:
+arguments, options, environment and directory that it had, and its log begins with the
+earlier output. Options of sbatch and of "lam sbatch" replace the earlier ones:
 
   lam resume 4711 --mem=64G
 

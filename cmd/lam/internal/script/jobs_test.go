@@ -59,7 +59,6 @@ func (s site) abandon(id, file, text string) {
 func outOfMemory(s site) {
 	s.write("job", "#!/bin/bash -e\n#SBATCH --mem-per-cpu=200M --hold\n"+waiting+"dd if=/dev/zero of=/dev/null bs=400M count=1 status=none\necho $1 | tee -a result\n")
 	id := s.SubmitBy([]string{"lam", "sbatch", "--lam-interval=3s"}, "", "job", "solved")
-	log := "slurm-" + id + ".out"
 	s.says("rm job; cd /; lam jobs", id+" +job +QUEUED")
 	s.Control("release", id)
 	s.Until(id, limit, "protected", func(map[string]string) bool { return s.look(id).Protected == "YES" })
@@ -74,7 +73,7 @@ func outOfMemory(s site) {
 	s.says("lam resume "+id, "job "+next+" is queued", "exit 64")
 	s.Control("release", next)
 	s.ends(next, "COMPLETED")
-	s.want(log, "before\nafter\nsolved\n")
+	s.want("slurm-"+next+".out", "before\nafter\nsolved\n")
 	s.want("result", "solved\n")
 	if j := s.look(next); j.ID != id || j.State != batchjobs.Done || j.Runs != 2 || j.Computed == 0 || j.Cost == 0 {
 		s.t.Errorf("%+v", j)
@@ -90,6 +89,7 @@ func resumedTask(s site) {
 	s.abandon(id+"_2", "out.2", "before")
 	s.abandon(id+"_3", "out.3", "before")
 	s.says("lam job "+id+"; lam resume "+id, "_2 +sbatch +STORED", "name one task")
+	s.says(": >out.3; lam clean --remove "+id+"_3", "kept: output that .*out.3 lacks", "exit 1")
 	left := s.look(id + "_2").Left
 	s.says("cd /; lam clean --remove "+id+"_2; ls -d "+strings.Join(left, " ")+" 2>/dev/null", `\.lampause-.* removed\nexit 2`)
 	next := s.resume(id+"_3", "--mem=1500M") + "_3"
@@ -128,14 +128,14 @@ func withoutRequest(s site) {
 	id := s.SubmitBy([]string{"env", "LAM_BATCH_INDEX=/proc/unwritable", "lam", "sbatch", "--output=out"}, "#!/bin/bash\n"+waiting)
 	s.abandon(id, "out", "before")
 	s.says("rm .lam/*/.request.json; cd /; lam job "+id, "no batch job")
-	s.resumes(s.resume(id, "--lam-dir="+s.Dir+"/.lam"))
+	s.resumes(s.resume(id, "--lam-dir="+s.Dir+"/.lam", "--output=out"))
 	s.want("out", "before\nafter\n")
 }
 
 // requeueForbidden has a job that crosses its time limit in a successor.
 func requeueForbidden(s site) {
-	id := s.submit("#!/bin/bash\n"+waiting, "--time=10", "--lam-margin=592s")
-	s.AwaitText("out", "before", limit)
+	id := s.submit("#!/bin/bash\n"+waiting, "--time=10", "--lam-margin=588s", "--lam-interval=1s")
+	s.AwaitFile(".lam/*/*/*/COMMITTED", limit)
 	s.Control("update", "JobId="+id, "Requeue=0")
 	s.AwaitText("out", "from checkpoint", limit)
 	s.release()

@@ -122,7 +122,7 @@ func (o option) is(names []string) bool {
 // split groups the words of Command.Options or of #SBATCH lines.
 func split(words []string) (all []option) {
 	long := map[byte]string{
-		'a': "array", 'b': "begin", 'd': "dependency", 'e': "error", 'H': "hold", 'M': "clusters", 'o': "output",
+		'a': "array", 'b': "begin", 'd': "dependency", 'H': "hold", 'M': "clusters",
 		'Q': "quiet", 's': "oversubscribe", 'W': "wait",
 	}
 	open := false // the last word was a letter that takes a value

@@ -128,18 +128,6 @@ func (r *Request) adopt(record string) {
 	r.Dir = env["SLURM_SUBMIT_DIR"]
 }
 
-// ContinueIn has a new job append to the output files of this one, whose names may hold its number.
-func (r *Request) ContinueIn(stdout, stderr string) {
-	if !filepath.IsAbs(stdout) || !filepath.IsAbs(stderr) || strings.Contains(stdout+stderr, `\`) { // Slurm drops backslashes
-		return
-	}
-	r.drop("output", "error", "open-mode")
-	r.Options = append(r.Options, "--open-mode=append", "--output="+strings.ReplaceAll(stdout, "%", "%%"))
-	if stderr != stdout {
-		r.Options = append(r.Options, "--error="+strings.ReplaceAll(stderr, "%", "%%"))
-	}
-}
-
 // drop removes options from the command line and from the script.
 func (r *Request) drop(names ...string) {
 	r.Options, r.Text = without(r.Options, names...), withoutDirectives(r.Text, names...)

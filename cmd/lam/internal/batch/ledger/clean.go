@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -23,12 +24,12 @@ import (
 // Removable returns the reason why the ledger of a job that is over has to stay, or nil.
 func (c *Contents) Removable() error {
 	for _, s := range c.Steps {
-		if err := cmp.Or(s.removable(), delivered(filepath.Join(s.Dir, "output.1"), c.Calls.Steps[s.Step].Into, math.MaxInt64)); err != nil {
+		if err := cmp.Or(s.removable(), s.delivered(c.Calls.Steps[s.Step].Into)); err != nil {
 			return err
 		}
 	}
 	for path, o := range c.Calls.Outputs {
-		if err := delivered((&Ledger{Dir: c.Dir}).CopyOf(path), path, o.Copied); err != nil {
+		if err := delivered((&Ledger{Dir: c.Dir}).CopyOf(path), o.Copied, path, o.Copied, o.Copied); err != nil {
 			return err
 		}
 	}
@@ -66,13 +67,28 @@ func (s *Stored) removable() error {
 	return errors.Join(err, images.Close())
 }
 
-// delivered returns an error if the first bytes of a copy are not in its output, as after a run that emptied the
-// output and ended. An output that the user has removed or renamed needs no copy.
-func delivered(copied, output string, size int64) error {
-	want, size, err := digest(copied, size)
+// delivered checks the outputs that the step has copies of. into is as in Call.
+func (s *Stored) delivered(into string) (err error) {
+	m := s.Record.Marks[s.Epoch]
+	if s.State == StateEnded {
+		m = s.Record.End
+	}
+	logs := map[int]LogMark{1: {Path: into, Size: m.Written(1)}}
+	maps.Copy(logs, m.Logs)
+	for fd, l := range logs {
+		end := m.Written(fd)
+		err = cmp.Or(err, delivered(filepath.Join(s.Dir, fmt.Sprint("output.", fd)), end, l.Path, l.Size, min(l.Size, end-l.From)))
+	}
+	return err
+}
+
+// delivered returns an error if a copy and its output differ in the n bytes before their ends, as after a run that
+// emptied the output and ended. An output that the user has removed or renamed needs no copy.
+func delivered(copied string, copyEnd int64, output string, outputEnd, n int64) error {
+	want, err := digest(copied, copyEnd-n, n)
 	var got uint32
 	if err == nil {
-		got, _, err = digest(output, size)
+		got, err = digest(output, outputEnd-n, n)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -83,15 +99,15 @@ func delivered(copied, output string, size int64) error {
 	return err
 }
 
-// digest returns the checksum and the number of the first bytes of a file.
-func digest(path string, most int64) (uint32, int64, error) {
+// digest returns the checksum of a part of a file.
+func digest(path string, from, n int64) (uint32, error) {
 	f, err := statefile.Open(path, os.O_RDONLY, math.MaxInt64)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	h := crc32.NewIEEE()
-	n, err := io.Copy(h, io.LimitReader(f, most))
-	return h.Sum32(), n, errors.Join(err, f.Close())
+	_, err = io.Copy(h, io.NewSectionReader(f, from, n))
+	return h.Sum32(), errors.Join(err, f.Close())
 }
 
 // JournalsRemovable is Removable for journals.
