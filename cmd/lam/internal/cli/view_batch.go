@@ -93,6 +93,10 @@ func batchFacts(j *batchjobs.Job) [][2]string {
 	if j.State == batchjobs.Stored {
 		next = fmt.Sprintf("`lam resume %s` continues it, `lam clean --remove %[1]s` removes it", j.ID)
 	}
+	cost := spanText(j.Cost) + " for starts, checkpoints and restores"
+	if j.Cost == 0 && j.Computed > 0 { // by a release
+		cost = "not recorded"
+	}
 	return [][2]string{
 		{"state", state},
 		{"resumed as", strings.Join(j.ResumedAs, ", ")},
@@ -100,7 +104,7 @@ func batchFacts(j *batchjobs.Job) [][2]string {
 		{"checkpoint", checkpoint},
 		{"runs", strconv.Itoa(j.Runs)},
 		{"computed", spanText(j.Computed)},
-		{"cost", spanText(j.Cost) + " for starts, checkpoints and restores"},
+		{"cost", cost},
 		{"disk", disk},
 		{"note", strings.Join(j.Notes, "\n")},
 		{"next", next},
