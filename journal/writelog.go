@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/writelog"
 )
 
@@ -37,7 +38,7 @@ func (v *volume) writeLog() *writelog.Writer {
 	l := &v.j.writes
 	l.once.Do(func() {
 		if dir, err := readLink(v.place.fd, writeLogLink); err == nil && !v.j.found {
-			l.writer = writelog.Create(dir)
+			l.writer = writelog.Create(mask.Reach(dir))
 		}
 	})
 	return l.writer

@@ -190,6 +190,9 @@ func forbidden(from, to string) string {
 
 // outOfLayer is forbidden for the table of layers.
 func outOfLayer(from, to string) string {
+	if a, b := batchRoom(from), batchRoom(to); a >= 0 && b > a {
+		return "a part of batch imports only those before it in batchRoom"
+	}
 	if to == "internal/wait" && !underAny(from, []string{"job", "internal/kernel"}) {
 		return "" // an extension of the standard library
 	}
@@ -329,4 +332,10 @@ func TestUnsafeStaysInKernel(t *testing.T) {
 			t.Errorf("%s: named _unsafe without need", f.path)
 		}
 	}
+}
+
+// batchRoom returns the position of a package among the parts of batch, or -1.
+func batchRoom(pkg string) int {
+	rooms := []string{"/host", "/system", "/machine", "/rerun/shell", "/rerun/replay", "/ledger", "/workspace", "/streams", "/rerun", ""}
+	return slices.IndexFunc(rooms, func(room string) bool { return under(pkg, "cmd/lam/internal/batch"+room) })
 }

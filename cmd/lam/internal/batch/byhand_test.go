@@ -28,6 +28,7 @@ store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e
 		"after a kill":    {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
 		"after a failure": {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
 		"at its limit":    {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
+		"looks around":    {`lam batch find . -mindepth 2; echo $?`, "0\n"},
 		"in a repository": {`git init -q; store >out; git status --porcelain`, "?? out\n?? state\n"},
 		"input killed with it": {`line='(until [ -e $G ]; do sleep 0.05; done; echo late) | lam batch sh -c ": >waits; cat; until [ -e $G ]; do sleep 0.05; done"'
 setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wait; : >$G; bash -c "$line" >out; cat out`, "late\n"},

@@ -55,7 +55,9 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 		forget()
 		err = errors.Join(err, c.program.Close(), c.images.Close())
 	}()
-	if err := c.System.Prepare(ctx); err != nil {
+	if err := c.System.Prepare(ctx); err != nil && c.Successor != nil {
+		c.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
+	} else if err != nil {
 		c.step.Record.NotRequeued = err.Error()
 		c.Say("the job may not be run again when its time is over: " + err.Error())
 	}

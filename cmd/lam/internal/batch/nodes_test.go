@@ -90,7 +90,7 @@ func losesNode(t *testing.T, c *slurmtest.Cluster) {
 func isCancelled(t *testing.T, c *slurmtest.Cluster) {
 	id := protected(t, c, "turn 100000 10000")
 	c.Cancel(id)
-	if said := says(t, c, id, "CANCELLED"); !strings.Contains(said, "ending job 1") {
+	if said := says(t, c, id, "CANCELLED"); !strings.Contains(said, "ending job "+id) {
 		t.Errorf("not ended in order:\n%s", said) // but killed with its nodes
 	}
 	if left, err := os.ReadDir(filepath.Join(c.Dir, ".lam")); len(left) > 0 {

@@ -46,11 +46,14 @@ func (d *driver) requeue(ctx context.Context, orSuccessor bool) machine.RequeueR
 	if errors.Is(err, system.ErrRequeueDisabled) {
 		result = machine.Refused
 	}
-	if result == machine.Refused && orSuccessor && d.Successor != nil {
+	if result == machine.Refused && d.Successor != nil {
+		if !orSuccessor {
+			return result
+		}
 		if d.successor, err = d.Successor(ctx); err == nil {
 			return machine.SuccessorSubmitted
 		}
-		d.Successor = nil // it may have been submitted all the same
+		d.Successor, before = nil, nil // it may have been submitted all the same
 		d.Say("cannot submit a job that continues this one: " + err.Error())
 	}
 	if before == nil {

@@ -97,7 +97,7 @@ rm -rf $LAM_RUNTIME_DIR $LAM_STATE_DIR # lam halt removes those that hold nothin
 		t.Fatalf("%v: %s", err, out)
 	}
 	c.Await(id, limit, "COMPLETED")
-	if text, err := os.ReadFile(filepath.Join(c.Dir, "out")); err != nil || !regexp.MustCompile(`job 1: epoch \d+ committed`).Match(text) {
+	if text, err := os.ReadFile(filepath.Join(c.Dir, "out")); err != nil || !regexp.MustCompile(`job `+id+`: epoch \d+ committed`).Match(text) {
 		t.Errorf("%v: no checkpoint:\n%s", err, text)
 	}
 }

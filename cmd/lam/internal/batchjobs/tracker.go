@@ -120,9 +120,11 @@ func (t *Tracker) keepRequest(ctx context.Context, id string) error {
 	}
 	if t.request = r; t.Whole {
 		r.Plain, r.Flags = false, t.Flags
-		if chdir := "--chdir=" + t.cfg.Program.Dir; !slices.Contains(r.Options, chdir) {
-			r.Options = append(r.Options, chdir)
+		fixed := []string{"--chdir=" + t.cfg.Program.Dir}
+		if !t.cfg.Cluster { // its processes stay together
+			fixed = append(fixed, "--nodes=1")
 		}
+		r.Options = append(r.Options, slices.DeleteFunc(fixed, func(o string) bool { return slices.Contains(r.Options, o) })...)
 	}
 	return format.Save(path, request{t.ledger.Job.Own(), r})
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -309,7 +310,7 @@ func (o *batchOptions) directory(s system.System, wd string) (string, error) {
 	if home := s.Home(); home != "" && (o.script == nil || unix.Access(home, unix.W_OK) == nil) { // sbatch --chdir
 		wd = home
 	}
-	return filepath.Join(wd, ".lam"), nil
+	return mask.Reach(filepath.Join(wd, ".lam")), nil
 }
 
 // stopScript ends the script that has called us, and then this command, with an exit code.

@@ -66,8 +66,6 @@ func sandboxFor(a *batch.Around) sandbox.Spec {
 	for _, m := range a.Covers {
 		spec.Covers = append(spec.Covers, sandbox.Bind(m))
 	}
-	if a.Script {
-		spec.Masked = mask.Choose(filepath.Dir(a.Step), a.Files.Dirs)
-	}
+	spec.Masked = mask.Choose(filepath.Dir(a.Step), a.Files.Dirs)
 	return spec
 }

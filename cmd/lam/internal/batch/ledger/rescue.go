@@ -54,7 +54,7 @@ func Rescue(ctx context.Context, s system.System, dir string, dead bool) (bool, 
 		return false, err
 	}
 	at := slices.IndexFunc(steps, func(one Stored) bool {
-		return (one.Epoch != 0 || one.Late) && failureOf(one) == nil && (one.State == StateWaits || dead && one.State == StateRuns)
+		return (one.Epoch != 0 || one.Late) && one.Record.Failure == nil && (one.State == StateWaits || dead && one.State == StateRuns)
 	})
 	if at < 0 {
 		return false, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/replay"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/journal"
 )
 
 const (
@@ -66,8 +67,8 @@ func Sweep(ctx context.Context, dir string, s system.System) error {
 func finished(ctx context.Context, dir, id string, s system.System) (bool, error) {
 	steps, err := listJob(dir, id)
 	if len(steps) == 0 || slices.ContainsFunc(steps, func(one Stored) bool {
-		f := failureOf(one)
-		expired := f != nil && time.Now().After(f.Until)
+		f := one.Record.Failure
+		expired := f != nil && time.Now().After(f.Until) && one.removable() == nil && JournalsRemovable([]journal.Config{one.Record.Files}) == nil
 		return one.State == StateRuns || one.State == StateWaits && (one.Epoch > 0 || one.Late) && !expired
 	}) {
 		return false, err
@@ -77,12 +78,6 @@ func finished(ctx context.Context, dir, id string, s system.System) (bool, error
 		return false, err
 	}
 	return s.Over(ctx, id) && (c.Heir == "" || s.Over(ctx, c.Heir)), nil
-}
-
-// failureOf returns the Failure of a program, or nil.
-func failureOf(one Stored) *Failure {
-	s, _ := ReadStep(one.Dir) // it has just been read
-	return s.Record.Failure
 }
 
 // removeIfUnused removes the directory of all jobs if none is left in it.

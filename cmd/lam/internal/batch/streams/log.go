@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
@@ -24,11 +25,12 @@ type log struct {
 	state  ledger.LogMark // as of the copy
 	copied int64          // length of the copy
 
-	shared  bool     // it is appended to, never emptied for a run, and may have other writers
-	private bool     // its name is this job's alone
-	intact  bool     // it was found as at the mark, but for its end
-	own     *os.File // what the program is given
-	record  *Appends // nil unless it is shared or relayed
+	shared   bool     // it is appended to, never emptied for a run, and may have other writers
+	private  bool     // its name is this job's alone
+	intact   bool     // it was found as at the mark, but for its end
+	refilled bool     // from the copy
+	own      *os.File // what the program is given
+	record   *Appends // nil unless it is shared or relayed
 }
 
 // isLog reports whether f is a log. Otherwise the calls of a repeated script share it, or a release up to
@@ -38,16 +40,23 @@ func (t *Streams) isLog(f file) bool {
 	return f.owner == others || t.Config.Sole && !t.again && !begun && f.number < len(t.own)
 }
 
+// newLog decides whose file a log is.
+func newLog(f file, j *system.Job, was ledger.LogMark) *log {
+	l := &log{file: f, own: f.File, shared: f.appends && (f.owner == others || j.ID == "" || j.Appends)}
+	l.private = f.owner == ofScript && j.Names(f.path)
+	l.state = ledger.LogMark{Given: f.path, Alias: was.Alias, From: was.From}
+	if was.Given == "" && l.private && j.Number != "" {
+		l.state.Alias = f.path
+	}
+	return l
+}
+
 // openLog gives a file the output that it lacks. It removes nothing from one that may be shared.
 func (t *Streams) openLog(f file, from *ledger.Mark) (err error) {
-	j := &t.step.Ledger.Job
-	l := &log{file: f, own: f.File, shared: f.appends && (f.owner == others || j.ID == "" || j.Appends), private: f.owner == ofScript && j.Names(f.path)}
 	was, known := t.logMark(f, from)
-	l.state = ledger.LogMark{Given: f.path, Alias: was.Alias, From: was.From}
+	l := newLog(f, &t.step.Ledger.Job, was)
 	if from != nil {
 		l.copied = from.Written(f.number)
-	} else if l.private && j.Number != "" && !known {
-		l.state.Alias = f.path
 	}
 	if was.Path != was.Given && (f.path == was.Given || f.owner == ofScript) {
 		if err := t.followRename(l, was); err != nil {
@@ -58,28 +67,9 @@ func (t *Streams) openLog(f file, from *ledger.Mark) (err error) {
 		l.reader = f.File // it is another user's; a checkpoint reports that if it needs a copy
 	}
 	t.logs = append(t.logs, l)
-	size := sizeOf(l.reader)
-	l.intact = known && l.path == was.Path && size >= was.Size && l.sum(was.Size) == was.Sum
-	refills := from != nil && (!l.shared || size == 0 && f.owner == ofScript)
-	if from == nil && l.intact && !l.shared && !onlyMessages(l.path, was.Size, size) { // the batch system has not emptied it
-		t.step.truncate(l.path, size, was.Size, aside.Unknown)
-		_, _ = l.Seek(0, io.SeekEnd) // it is a regular file
-	}
-	if untouched := l.intact && t.Config.Exact && j.Number != ""; refills && !untouched {
-		if err := t.refillLog(l, was); err != nil {
-			return fmt.Errorf("put %s back to where it was: %w", l.path, err)
-		}
-	}
-	switch {
-	case l.intact:
-		l.state.Size = was.Size
-	case refills:
-		l.state.Size = l.copied - was.From
-	case l.shared:
-		l.state.Size = size
-	}
-	if from == nil && !l.shared {
-		l.state.Size = 0
+	l.intact = known && l.path == was.Path && sizeOf(l.reader) >= was.Size && l.sum(was.Size) == was.Sum
+	if l.state.Size, err = t.restoreLog(l, was, from != nil); err != nil {
+		return fmt.Errorf("put %s back to where it was: %w", l.path, err)
 	}
 	l.state.Sum = l.sum(l.state.Size)
 	if l.shared { // with an offset of its own, which shows where its writes end
@@ -104,15 +94,33 @@ func (t *Streams) logMark(f file, from *ledger.Mark) (ledger.LogMark, bool) {
 	return was, known
 }
 
-// refillLog makes the file the history of the log.
-func (t *Streams) refillLog(l *log, was ledger.LogMark) error {
-	l.start = was.From
-	if err := t.step.restore(l.file, l.copy, l.copied-was.From, false); err != nil {
-		return err
+// restoreLog makes the file the history of the log, where that is needed. It returns the offset from which the copy
+// continues.
+func (t *Streams) restoreLog(l *log, was ledger.LogMark, resumes bool) (int64, error) {
+	j, size := &t.step.Ledger.Job, sizeOf(l.reader)
+	end, _ := l.end() // it is a regular file
+	// Elsewhere the lines before lam protect are repeated into a file that was not emptied.
+	onlyOthersWrote := (j.Number != "" || j.ID == "") && end == size && was.Behind == 0
+	switch {
+	case !resumes && !l.shared:
+		if l.intact && !onlyMessages(l.path, was.Size, size) && t.step.truncate(l.path, size, was.Size, aside.Unknown) { // it was not emptied
+			_, _ = l.Seek(0, io.SeekEnd) // it is a regular file
+		}
+		return 0, nil
+	case l.intact && (l.shared || t.Config.Exact && onlyOthersWrote):
+		return was.Size, nil
+	case l.shared && (!resumes || size > 0 || l.owner != ofScript):
+		return size, nil
 	}
-	l.intact = l.intact && was.Size == l.copied-was.From
+	l.start = was.From
+	notEmptied := j.Appends || l.path != l.state.Given
+	foreign := notEmptied && !l.intact && !onlyMessages(l.path, 0, size)
+	if err := t.step.restore(l.file, l.copy, l.copied-was.From, foreign); err != nil {
+		return 0, err
+	}
+	l.refilled = true
 	_, err := l.Seek(-was.Behind, io.SeekEnd)
-	return err
+	return l.copied - was.From, err
 }
 
 func sizeOf(f *os.File) int64 {

@@ -94,24 +94,34 @@ func (l *log) keepReplacement(m *ledger.LogMark) error {
 	return writeAt(l.replacementCopy(), 0, io.NewSectionReader(f, 0, size))
 }
 
-// linkAlias has the name by which a script knows its log lead to that of the job which resumes it.
-func (l *log) linkAlias() []job.Note {
+// linkAlias has the name by which a script knows its log lead to that of the job which resumes it. The earlier
+// file gets a number, if it has lines that no other has.
+func (l *log) linkAlias(was ledger.LogMark, exact bool) []job.Note {
 	alias := l.state.Alias
 	old, err := os.Stat(alias)
 	if now, _ := l.Stat(); err != nil || os.SameFile(old, now) || l.path != l.state.Given {
 		return nil
 	}
-	kept := alias + ".1"
-	for n := 2; unix.Access(kept, unix.F_OK) == nil; n++ {
-		kept = fmt.Sprint(alias, ".", n)
+	previous, _ := os.Stat(was.Given)
+	linked := was.Given != alias && os.SameFile(old, previous)
+	copied := exact && l.refilled && endSum(alias, was.Size) == was.Sum && onlyMessages(alias, was.Size, old.Size())
+	text := alias + " is now this file, too"
+	if linked || copied {
+		err = os.Remove(alias)
+	} else {
+		kept := alias + ".1"
+		for n := 2; unix.Access(kept, unix.F_OK) == nil; n++ {
+			kept = fmt.Sprint(alias, ".", n)
+		}
+		text, err = text+"; what it had is in "+filepath.Base(kept), os.Rename(alias, kept)
 	}
-	if err = os.Rename(alias, kept); err == nil && os.Link(l.path, alias) != nil {
+	if err == nil && os.Link(l.path, alias) != nil {
 		err = os.Symlink(l.path, alias)
 	}
 	if err != nil {
 		return []job.Note{job.Notef(job.NoteOutput, "%s, which the script takes for its output, does not continue: %v", alias, err)}
 	}
-	return []job.Note{job.Notef(job.NoteInfo, "%s is now this file, too; what it had is in %s", alias, filepath.Base(kept))}
+	return job.Notes(job.NoteInfo, text)
 }
 
 // UndoMoves takes back the renames of logs since an epoch, before the streams are opened. A file that this run has

@@ -30,12 +30,12 @@ func (t *Streams) RollBack(from *ledger.Mark, afresh bool) []job.Note {
 			t.note(job.NoteOutput, "%s may lack lines that the job added by name during the checkpoint", l.path)
 		}
 		if l.shared {
-			t.rollBackShared(l, was, known && l.path == was.Path && !t.Config.Exact, afresh)
+			t.rollBackShared(l, was, known && l.path == was.Path && !t.Config.Exact && !l.refilled, afresh)
 		} else if t.Config.Relayed {
 			l.record = &Appends{log: l.reader}
 		}
 		if from != nil {
-			t.step.Notes = append(t.step.Notes, l.linkAlias()...)
+			t.step.Notes = append(t.step.Notes, l.linkAlias(was, t.Config.Exact)...)
 		}
 		start[l.number], _ = l.mark() // the first checkpoint reports the error
 	}

@@ -102,6 +102,10 @@ func (w *Space) PlaceTemp() error {
 	case w.Sandbox != nil: // it has moved as a whole
 	case w.Moved.Path(was) != was:
 		r.TempAt = w.Moved.Path(r.Temp)
+	case was != now && vacated(was) && slices.Contains(r.Scratch.Scope.PerJob, was) && !slices.Contains(w.ScratchScope().PerJob, now):
+		// All of a per-job directory is stored, and this one has the files of others.
+		w.Moved = slices.Insert(w.Moved, 0, MovedDir{Old: was, New: r.TempAt})
+		return errors.Join(r.RemoveTemp(), os.Mkdir(r.TempAt, 0o700))
 	case was != now && vacated(was): // the program also finds what the script has staged again
 		w.Moved = slices.Insert(w.Moved, 0, MovedDir{Old: was, New: now})
 	case host.Writable(was):
