@@ -2,6 +2,7 @@ package mpirun
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -13,7 +14,14 @@ import (
 
 // inScript reports whether this process is part of a protected program, whose checkpoint has to hold the ranks.
 func (p Process) inScript() bool {
-	return p.Become != nil && (getenv(p.Environ, rankenv.ScriptVariable) == "1" || getenv(p.Environ, rankenv.SrunVariable) == "1")
+	return p.Become != nil && (getenv(p.Environ, rankenv.ScriptVariable) == "1" || getenv(p.Environ, rankenv.SrunVariable) == "1" || belowBatch())
+}
+
+// belowBatch reports whether this process is in the pid namespace of lam batch or lam proc run. No variable can
+// tell, as the jobs that are submitted from there inherit it.
+func belowBatch() bool {
+	line, _ := os.ReadFile("/proc/1/cmdline") // the host's init may be hidden
+	return strings.HasSuffix(string(line), "\x00proc\x00init\x00")
 }
 
 // becomeLauncher replaces this process by the launcher of the program's MPI. It returns only an error.
@@ -22,7 +30,19 @@ func (p Process) becomeLauncher(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return fail(job.ExitUsage, "start %s: %w", argv[0], syscall.Exec(argv[0], argv, p.Environ))
+	return fail(job.ExitUsage, "start %s: %w", argv[0], syscall.Exec(argv[0], argv, p.launcherEnv()))
+}
+
+// launcherEnv has Open MPI accept what this mpirun does: root and, outside of Slurm, more ranks than cores.
+func (p Process) launcherEnv() []string {
+	defaults := []string{"OMPI_ALLOW_RUN_AS_ROOT=1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1"}
+	if getenv(p.Environ, "SLURM_JOB_ID") == "" {
+		defaults = append(defaults, "OMPI_MCA_rmaps_base_oversubscribe=1", "PRTE_MCA_rmaps_default_mapping_policy=:oversubscribe")
+	}
+	return slices.Concat(p.Environ, slices.DeleteFunc(defaults, func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return getenv(p.Environ, name) != ""
+	}))
 }
 
 // launcherLine returns the command line for an MPI's own launcher, without lampause's options. For a
