@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
@@ -105,6 +106,9 @@ func newProtect(a *App) *cobra.Command {
 				return s.Exec()
 			}
 			a.Env.Get = withSubmitted(a.Env.Get, s.Settings.Variables)
+			if s.CountsTasks() {
+				a.Env.Get = withSettings(a.Env.Get, []string{slurm.CountedVariable + "=1"})
+			}
 			s.Lam, s.Getenv = lam, a.Env.Get
 			if err := a.parseScriptFlags(cmd, &o, own, slices.Concat(s.Settings.Flags, args)); err != nil {
 				return err

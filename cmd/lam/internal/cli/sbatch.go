@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
@@ -68,6 +69,9 @@ func newSbatch(a *App) *cobra.Command {
 				return err
 			}
 			s.Accepted = accepted(cmd.Context(), a, &o, &s)
+			if c.CountsTasks() {
+				s.Settings.Variables = append(s.Settings.Variables, slurm.CountedVariable+"=1")
+			}
 			return passExit(s.Run(cmd.Context()))
 		},
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/kernel/filesys"
@@ -135,11 +136,21 @@ func (a *Allocation) steps(s spread) hosts.Options {
 		Daemon: []string{"--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
 		Say:    func(string) {},              // the script's output is the program's
 		// A step has all that the job has on its host, unless it asks for less, as by these variables.
-		Launcher: append(without(exactVariables()),
+		Launcher: append(append(without(exactVariables()), a.unexported()...),
 			"srun", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
 			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL", "--nodelist",
 		),
 	}
+}
+
+// unexported returns the variables by which the submitter found Slurm, as far as the job lacks them (--export).
+func (a *Allocation) unexported() (all []string) {
+	for _, key := range system.ScriptVariables() {
+		if value := a.Env.Get(key); value != "" && value != os.Getenv(key) {
+			all = append(all, key+"="+value)
+		}
+	}
+	return all
 }
 
 // Apart gives a cluster directories that no other cluster of the job uses: programs may run side by side. All

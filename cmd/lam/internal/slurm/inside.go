@@ -38,7 +38,7 @@ func (a *Allocation) launch(ctx context.Context, argv []string, spares int, opti
 			n.placed.hosts[i].Slots = v.tasks[i]
 		}
 	}
-	n.view, n.placed.ranks, n.On = &v, v.totalTasks(), a.steps(n.placed)
+	n.view, n.placed.ranks, n.placed.moved, n.On = &v, v.totalTasks(), v.moved, a.steps(n.placed)
 	n.args, n.command = slices.Concat(options, a.noSpare(), []string{"--launcher", job.LauncherNone, "--"}), argv
 	return n, nil
 }

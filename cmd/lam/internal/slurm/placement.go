@@ -18,6 +18,7 @@ type spread struct {
 	hosts  []hostfile.Entry // with the ranks that they have, or may get, as slots
 	ranks  int
 	spares int
+	moved  int // as in view
 }
 
 // String is for users.
@@ -47,7 +48,11 @@ func (s spread) crowded(getenv func(string) string, here int) string {
 	}
 	cpus[getenv("SLURMD_NODENAME")] = here
 	for _, h := range s.hosts[:len(s.hosts)-s.spares] {
-		if n, known := cpus[h.Host]; known && n < h.Slots {
+		switch n, known := cpus[h.Host]; {
+		case known && s.moved > 0 && n < h.Slots*cpusPerTask(getenv):
+			return fmt.Sprintf("the spares leave their tasks to the other nodes, so %d tasks share the %d CPUs and the memory that the job has on %s: "+
+				"to give them room, ask for --nodes and --ntasks-per-node in place of --ntasks", h.Slots, n, h.Host)
+		case known && n < h.Slots:
 			return fmt.Sprintf("%s has fewer CPUs (%d) than ranks (%d), which slows the job down: ask sbatch for a CPU for each rank", h.Host, n, h.Slots)
 		}
 	}
@@ -57,8 +62,8 @@ func (s spread) crowded(getenv func(string) string, here int) string {
 // spreadOver follows srun: the program has as many ranks as the command or the job says, on
 // as many nodes as they need, each node at least one of them, and the first nodes the most.
 // The last nodes are kept free, as many as spares says. The ranks that the job allocates to those nodes
-// are left out, unless the command says how many there are. Nodes missing from living were lost, and count as
-// used-up spares; "" means that all are alive.
+// are left out, unless the command or the job says how many there are. Nodes missing from living were lost, and
+// count as used-up spares; "" means that all are alive.
 //
 // A job that is run again may have fewer nodes than before. What does not fit there is no
 // error then: a program that is stored goes on with the ranks that it has.
@@ -90,6 +95,14 @@ func spreadOver(c rerun.Command, spares int, living string, getenv func(string) 
 			return s, fmt.Errorf("--nodes=%s: %d nodes can have ranks", c.Nodes, use)
 		}
 		use = min(n, use)
+	} else if asked && c.PerNode == 0 && spares > 0 {
+		v, err := viewOf(use, getenv)
+		if err != nil {
+			return s, err
+		}
+		if s.moved = v.moved; v.moved > 0 {
+			copy(fits, v.tasks)
+		}
 	}
 	fit := 0
 	for _, n := range fits[:use] {

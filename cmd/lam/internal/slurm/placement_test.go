@@ -15,7 +15,7 @@ func (v variables) get(key string) string { return v[key] }
 
 // TestSpreadOver places ranks as srun would, and keeps spares free.
 func TestSpreadOver(t *testing.T) {
-	const four, asked = "SLURM_JOB_NODELIST=n[1-4] SLURM_JOB_CPUS_PER_NODE=8(x4) ", "SLURM_NTASKS=16 SLURM_TASKS_PER_NODE=4(x4)"
+	const four, asked = "SLURM_JOB_NODELIST=n[1-4] SLURM_JOB_CPUS_PER_NODE=8(x4) ", "SLURM_NTASKS=16 SLURM_NTASKS_PER_NODE=4 SLURM_TASKS_PER_NODE=4(x4)"
 	for _, c := range []struct {
 		line   string
 		spares int
@@ -24,6 +24,9 @@ func TestSpreadOver(t *testing.T) {
 	}{
 		{"./a", 0, four + asked, "16: 4 4 4 4"},
 		{"./a", 1, four + asked, "12: 4 4 4 [4]"},
+		{"./a", 1, four + asked + " SLURM_NTASKS_PER_NODE=", "16: 6 5 5 [6]"},
+		{"./a", 1, four + asked + " " + CountedVariable + "=1", "16: 6 5 5 [6]"},
+		{"./a", 1, four + "SLURM_NTASKS=6 SLURM_TASKS_PER_NODE=2(x2),1(x2) SLURM_JOB_CPUS_PER_NODE=2,4,1(x2)", "6: 2 3 1 [3]"},
 		{"-n 2 ./a", 0, four + asked, "2: 1 1 [1] [1]"},
 		{"-n 9 ./a", 1, four + asked, "9: 7 1 1 [7]"},
 		{"-N 2 ./a", 0, four + asked, "8: 4 4 [4] [4]"},

@@ -128,7 +128,7 @@ func exactVariables() []string {
 
 // without is the start of a command line that runs the rest without some variables.
 func without(variables []string) []string {
-	line := []string{"env"}
+	line := []string{envProgram}
 	for _, name := range variables {
 		line = append(line, "-u", name)
 	}

@@ -170,8 +170,10 @@ func (t *Tasks) fitCluster(ctx context.Context, flags []string) (err error) {
 		}
 	}
 	n := t.Cluster
-	n.view.whole, n.view.tasks = true, slots // Launch gives the tasks their variables
-	n.placed.ranks = n.view.totalTasks()
+	n.view.whole, n.view.tasks = true, slots   // Launch gives the tasks their variables
+	if n.view.totalTasks() != n.placed.ranks { // the call has a size of its own
+		n.placed.ranks, n.placed.moved = n.view.totalTasks(), 0
+	}
 	for i := range n.placed.hosts {
 		if n.placed.hosts[i].Slots = slices.Max(slots); i < len(slots) {
 			n.placed.hosts[i].Slots = max(slots[i], 1)

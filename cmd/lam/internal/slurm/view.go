@@ -16,6 +16,7 @@ type view struct {
 	tasks []int // by node
 	cpus  []int
 	whole bool // there are no spares
+	moved int  // tasks that Slurm has allocated on the spares
 }
 
 // viewOf returns the view of the allocation's first n nodes.
@@ -38,7 +39,47 @@ func viewOf(n int, getenv func(string) string) (view, error) {
 	for _, h := range all[:n] {
 		v.nodes = append(v.nodes, h.Host)
 	}
+	v.fill(countedTasks(len(all), getenv), cpusPerTask(getenv))
 	return v, nil
+}
+
+// CountedVariable is 1 in Allocation.Env if the job is known to have the option --ntasks.
+const CountedVariable = "LAM_COUNTED_TASKS"
+
+// countedTasks returns the --ntasks of a job on so many nodes; 0 if its tasks follow from its nodes. Slurm sets
+// SLURM_NTASKS for --ntasks-per-node, too.
+func countedTasks(nodes int, getenv func(string) string) int {
+	tasks, _ := strconv.Atoi(getenv("SLURM_NTASKS")) // 0 if unset
+	perNode, _ := strconv.Atoi(getenv("SLURM_NTASKS_PER_NODE"))
+	if tasks == nodes*perNode && getenv(CountedVariable) == "" {
+		return 0
+	}
+	return tasks
+}
+
+func cpusPerTask(getenv func(string) string) int {
+	n, _ := strconv.Atoi(getenv("SLURM_CPUS_PER_TASK")) // 0 if unset
+	return max(n, 1)
+}
+
+// fill adds the tasks of the spares, up to total, each where the CPUs are least loaded. A node that lacks CPUs
+// for them shows more than it has, so that the job's steps fit.
+func (v *view) fill(total, cpusEach int) {
+	if v.whole {
+		return
+	}
+	has := slices.Clone(v.cpus)
+	v.moved = max(total-v.totalTasks(), 0)
+	for range v.moved {
+		best := 0
+		for i := range v.tasks {
+			if (v.tasks[i]+1)*has[best] < (v.tasks[best]+1)*has[i] {
+				best = i
+			}
+		}
+		v.tasks[best]++
+		v.cpus[best] = max(has[best], v.tasks[best]*cpusEach)
+	}
 }
 
 func (v view) totalTasks() (sum int) {
@@ -59,6 +100,9 @@ func (v view) environ(env []string) []string {
 		"SLURM_JOB_NUM_NODES": nodes, "SLURM_NNODES": nodes,
 		"SLURM_NTASKS": tasks, "SLURM_NPROCS": tasks,
 		"SLURM_TASKS_PER_NODE": layout.Counts(v.tasks), "SLURM_JOB_CPUS_PER_NODE": layout.Counts(v.cpus),
+	}
+	if v.moved > 0 {
+		values["SLURM_NTASKS_PER_NODE"] = strconv.Itoa(slices.Max(v.tasks))
 	}
 	env = slices.Clone(env)
 	for i, entry := range env {
