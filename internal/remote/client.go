@@ -17,56 +17,6 @@ import (
 	"github.com/lampause/lampause/internal/wait"
 )
 
-// Request is a command for another host of the job.
-type Request struct {
-	Host    string
-	Command string // for its shell
-	NoInput bool   // -n: the command's standard input is empty
-}
-
-// valued are the options of ssh(1) and rsh(1) that take a value.
-const valued = "BbcDEeFIiJLlmOopQRSWw"
-
-// ParseArgs reads the arguments of ssh(1) and rsh(1). Options that matter between
-// machines only, such as keys and ports, have no meaning here and are ignored.
-//
-// Expected errors: one that says what is missing.
-func ParseArgs(args []string) (Request, error) {
-	var r Request
-	for len(args) > 0 && strings.HasPrefix(args[0], "-") && len(args[0]) > 1 {
-		word := args[0]
-		args = args[1:]
-		if word == "--" {
-			break
-		}
-		for i, c := range word[1:] {
-			if c == 'G' { // without a Host, a script gets the system's ssh
-				return r, errors.New("-G: there is no configuration for the hosts of a job")
-			}
-			r.NoInput = r.NoInput || c == 'n'
-			if !strings.ContainsRune(valued, c) {
-				continue
-			}
-			if i == len(word)-2 && len(args) > 0 { // "-p 22", and not "-p22"
-				args = args[1:]
-			}
-			break
-		}
-	}
-	if len(args) == 0 {
-		return r, fmt.Errorf("no host given: ssh HOST COMMAND")
-	}
-	r.Host, args = args[0], args[1:]
-	if _, host, named := strings.Cut(r.Host, "@"); named {
-		r.Host = host
-	}
-	if len(args) == 0 {
-		return r, fmt.Errorf("no command for %s: sessions without one are not possible between the hosts of a job", r.Host)
-	}
-	r.Command = strings.Join(args, " ")
-	return r, nil
-}
-
 var errLost = errors.New("connection lost")
 
 // Run runs a command on another host and returns its exit status.
@@ -78,6 +28,11 @@ func Run(ctx context.Context, r Request, stdin io.Reader, stdout, stderr io.Writ
 	if err != nil {
 		return 0, err
 	}
+	return r.runOver(conn, stdin, stdout, stderr)
+}
+
+// runOver is Run on a connection to a keeper, which it closes.
+func (r Request) runOver(conn net.Conn, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
 	defer func() { _ = conn.Close() }() // all has been read
 	w := &frameWriter{to: conn}
 	if err := w.write(frameRun, []byte(r.Command)); err != nil {

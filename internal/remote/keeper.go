@@ -180,6 +180,9 @@ func (k *keeper) run(command string, from io.Reader, to *frameWriter, input *syn
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return 0, err // out of descriptors: those already open are closed at exit
 	}
+	if os.Getenv("SHELL") == "" { // sshd always sets it, and without it GNU parallel runs nothing
+		command = "export SHELL=" + shell() + "; " + command
+	}
 	_, end, err := k.children.start([]string{shell(), "-c", command}, home(), stdin, stdout, stderr)
 	for _, f := range []*os.File{stdin, stdout, stderr} {
 		_ = f.Close() // the command has its copies

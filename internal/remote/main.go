@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
+	"syscall"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Keeper is the subcommand that makes the program a keeper.
@@ -23,12 +27,12 @@ func Main(ctx context.Context, name string, args []string) int {
 	}
 	parent := os.Getppid()
 	r, err := ParseArgs(args)
-	if leavesJob(r.Host) {
+	if os.Getenv("LAM_SCRIPT") == "1" && !Serves(ctx, args, os.Getenv) { // a launcher must not leave its job
 		err = becomeOriginal(name, args)
 	}
 	if err == nil {
 		var code int
-		if code, err = Run(ctx, r, os.Stdin, os.Stdout, os.Stderr); err == nil {
+		if code, err = r.session(ctx); err == nil {
 			return code
 		}
 	}
@@ -38,6 +42,29 @@ func Main(ctx context.Context, name string, args []string) int {
 		complain(err)
 	}
 	return notRun
+}
+
+// session runs the command with the streams of this process.
+func (r Request) session(ctx context.Context) (int, error) {
+	inherited, err := procfs.FDs(procfs.Self)
+	if err != nil {
+		return 0, err
+	}
+	for _, fd := range inherited { // the caller's descriptors do not reach the command
+		syscall.CloseOnExec(fd)
+	}
+	if r.background {
+		_, err := syscall.ForkExec("/proc/self/exe", []string{"ssh", "-n", "--", r.Host, r.Command}, &syscall.ProcAttr{
+			Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Setsid: true},
+		})
+		return 0, err
+	}
+	if _, noPod := hosts(); noPod == nil || os.Getenv("LAM_SCRIPT") != "1" {
+		return Run(ctx, r, os.Stdin, os.Stdout, os.Stderr)
+	}
+	near, far := net.Pipe() // a script on one node has no keeper
+	go (&keeper{children: newChildren()}).answer(far, func() {})
+	return r.runOver(near, os.Stdin, os.Stdout, os.Stderr)
 }
 
 // complain prints an error for the user: what programs in the job write is the job's output.

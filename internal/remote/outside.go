@@ -1,36 +1,69 @@
 package remote
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
 
 // jobHost returns the host of the job that a name, a qualified name or an address stands for; "" for none.
 func jobHost(known map[netip.Addr]string, host string) (found string) {
-	if host == "localhost" {
+	if isLoopback(host) {
 		host, _ = os.Hostname() // else no host matches
 	}
 	for ip, name := range known {
 		if host == name || host == ip.String() {
 			return name
 		}
-		if strings.HasPrefix(host, name+".") {
+		if sameName(host, name) {
 			found = name
 		}
 	}
 	return found
 }
 
-// leavesJob reports whether a batch script means another machine, as when it copies its results away. A
-// launcher must not leave its job.
-func leavesJob(host string) bool {
-	known, err := hosts()
-	return os.Getenv("LAM_SCRIPT") == "1" && err == nil && jobHost(known, host) == ""
+// sameName reports whether two names are equal, except that one may have a domain.
+func sameName(a, b string) bool {
+	return strings.HasPrefix(a+".", b+".") || strings.HasPrefix(b, a+".")
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// Serves reports whether a batch script's arguments of ssh ask for a command on a node of its job. All else, as
+// when it copies its results away, is for the system's ssh. getenv is that of the job.
+func Serves(ctx context.Context, args []string, getenv func(string) string) bool {
+	r, err := ParseArgs(args)
+	switch known, noPod := hosts(); {
+	case err != nil && (!r.subsystem || r.Host == ""):
+		return false
+	case isLoopback(r.Host) && (r.tunnel || cmp.Or(r.port, "22") != "22"): // the near end of a tunnel
+		return false
+	case noPod == nil:
+		return jobHost(known, r.Host) != ""
+	}
+	ownUser := slices.Contains([]string{"", getenv("SLURM_JOB_USER"), getenv("USER")}, r.user)
+	return ownUser && !r.tunnel && (sameName(r.Host, getenv("SLURMD_NODENAME")) || isThisNode(ctx, r.Host))
+}
+
+// isThisNode reports whether host is what hostname(1) prints, as a name or an address.
+func isThisNode(ctx context.Context, host string) bool {
+	own, _ := os.Hostname() // else nothing matches
+	if isLoopback(host) || sameName(host, own) {
+		return true
+	}
+	if net.ParseIP(host) == nil {
+		return false
+	}
+	addresses, _ := net.DefaultResolver.LookupHost(ctx, own) // likewise
+	return slices.Contains(addresses, host)
 }
 
 // becomeOriginal replaces this process by the system's own ssh or rsh.

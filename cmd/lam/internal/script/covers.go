@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,9 +16,9 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 )
 
-// standIns returns the mounts that put StandIn in the place of Slurm's commands. The mounted file is only a
-// #! line, so no process has it open or mapped at a checkpoint.
-func (s *Script) standIns() (covers []batch.Mount, err error) {
+// standIns returns the mounts that put StandIn in the place of Slurm's commands and ssh. The mounted file is
+// only a #! line, so no process has it open or mapped at a checkpoint.
+func (s *Script) standIns(resumes bool) (covers []batch.Mount, err error) {
 	standIn := filepath.Join(s.dir, standInName)
 	line, err := firstLineFor(s.Lam, StandInCommand)
 	if err == nil {
@@ -29,7 +30,14 @@ func (s *Script) standIns() (covers []batch.Mount, err error) {
 	if err := unix.Access(standIn, unix.X_OK); err != nil {
 		return nil, fmt.Errorf("programs cannot run from %s: %w; choose another file system with --lam-dir", s.dir, err)
 	}
-	for _, name := range append(step.Names(), "sbatch", "salloc", "scontrol") {
+	names := append(step.Names(), "sbatch", "salloc", "scontrol")
+	for _, name := range []string{"scancel", "squeue", "ssh"} {
+		// A release did not cover these, so its checkpoint may hold a process that runs the file itself.
+		if kept, _ := fs.Glob(os.DirFS(s.dir), "slurm-*/bin/"+name+"*"); !resumes || len(kept) > 0 {
+			names = append(names, name)
+		}
+	}
+	for _, name := range names {
 		for _, path := range s.installed(name) {
 			switch {
 			case slices.Contains(step.Names(), name):

@@ -37,7 +37,7 @@ func (s *Script) Install(dir string, resumes bool) (argv []string, covers []batc
 		return nil, nil, fmt.Errorf("the checkpoint is of a script with other commands: submit those of %s to resume, or start a job without LAM_BATCH_JOB", stored)
 	}
 	if err == nil && s.Getenv("SLURM_JOB_ID") != "" {
-		covers, err = s.standIns()
+		covers, err = s.standIns(resumes)
 	}
 	return append([]string{s.Lam, StartCommand, dir}, s.command(path)...), covers, err
 }

@@ -120,6 +120,8 @@ func (m *monitor) record(e event) {
 
 func (m *monitor) handle(s syscall.Signal) {
 	switch {
+	case s == TaskSignalBase+syscall.SIGKILL:
+		m.kill()
 	case s > TaskSignalBase:
 		m.signal(s - TaskSignalBase)
 	case s == syscall.SIGUSR1 || s == syscall.SIGUSR2:

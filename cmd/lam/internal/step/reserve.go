@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -45,7 +47,7 @@ func (j *Job) Request(o *options.Options) (layout.Request, error) {
 
 // reserver is the job's registry, on this node or another.
 type reserver interface {
-	Reserve(ctx context.Context, request layout.Request, waiting func()) (*registry.Grant, error)
+	Reserve(ctx context.Context, request layout.Request, by registry.Srun, waiting func()) (*registry.Grant, error)
 	io.Closer
 }
 
@@ -67,8 +69,8 @@ type remoteRegistry struct {
 }
 
 // Reserve implements reserver.
-func (r remoteRegistry) Reserve(_ context.Context, request layout.Request, waiting func()) (*registry.Grant, error) {
-	r.Send(node.Order{Reserve: &node.Reserve{Path: r.path, Request: request}})
+func (r remoteRegistry) Reserve(_ context.Context, request layout.Request, by registry.Srun, waiting func()) (*registry.Grant, error) {
+	r.Send(node.Order{Reserve: &node.Reserve{Path: r.path, Request: request, By: by}})
 	for {
 		if report, err := r.Receive(); err != nil || report.Grant != nil {
 			return report.Grant, err
@@ -86,11 +88,15 @@ func (r *runner) reserve(ctx context.Context, steps reserver) (*registry.Grant, 
 	if err != nil {
 		return nil, err
 	}
+	by := registry.Srun{Host: r.job.here, PID: os.Getpid(), Name: filepath.Base(r.options.Program[0])}
+	if r.options.OnCommandLine("job-name") {
+		by.Name = r.options.Name
+	}
 	var grant *registry.Grant
 	waiting, done := make(chan struct{}, 1), make(chan struct{})
 	go func() { // if it is left behind, the process is about to end
 		defer close(done)
-		grant, err = steps.Reserve(ctx, request, func() { waiting <- struct{}{} })
+		grant, err = steps.Reserve(ctx, request, by, func() { waiting <- struct{}{} })
 	}()
 	var notice, limit <-chan time.Time
 	for {

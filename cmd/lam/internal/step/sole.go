@@ -25,7 +25,7 @@ const RankFlag = "--lam-rank"
 type soleStep struct{ job *Job }
 
 // Reserve implements reserver.
-func (s soleStep) Reserve(_ context.Context, request layout.Request, _ func()) (*registry.Grant, error) {
+func (s soleStep) Reserve(_ context.Context, request layout.Request, _ registry.Srun, _ func()) (*registry.Grant, error) {
 	id, err := strconv.Atoi(s.job.soleID)
 	g := &registry.Grant{ID: id, Layout: request.Place(nil)}
 	if !s.job.inPod { // a step of Slurm confines this process to the share
@@ -72,7 +72,7 @@ func becomeRank(ctx context.Context, args []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	grant, err := soleStep{job}.Reserve(ctx, request, nil)
+	grant, err := soleStep{job}.Reserve(ctx, request, registry.Srun{}, nil)
 	if err != nil {
 		return 0, err
 	}

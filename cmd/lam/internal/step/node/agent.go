@@ -68,6 +68,12 @@ func (a *agent) serve(ctx context.Context, first Order) error {
 		return a.store(first.Store)
 	case first.Reserve != nil:
 		return a.reserve(ctx, first.Reserve)
+	case first.List != "":
+		steps, err := registry.Running(first.List)
+		if err == nil {
+			a.Send(Report{Steps: steps})
+		}
+		return err
 	}
 	return errAbandoned
 }
@@ -79,7 +85,7 @@ func (a *agent) reserve(ctx context.Context, r *Reserve) error {
 	}
 	failed := make(chan error, 1)
 	go func() {
-		if grant, err := steps.Reserve(ctx, r.Request, func() { a.Send(Report{Waiting: true}) }); err != nil {
+		if grant, err := steps.Reserve(ctx, r.Request, r.By, func() { a.Send(Report{Waiting: true}) }); err != nil {
 			failed <- err
 		} else {
 			a.Send(Report{Grant: grant})

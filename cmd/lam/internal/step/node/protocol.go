@@ -48,6 +48,7 @@ type Order struct {
 	Launch  *Launch
 	Store   *Store
 	Reserve *Reserve
+	List    string // the path of a registry, whose running steps are asked for
 
 	Data    []byte // standard input of the tasks, or content of the file
 	DataEnd bool
@@ -62,6 +63,7 @@ type Report struct {
 	Exits          []Exit
 	Waiting        bool
 	Grant          *registry.Grant
+	Steps          []registry.Grant
 	MPI            *mpi.Message
 
 	Done    bool   // the last message
@@ -112,6 +114,7 @@ type Store struct {
 type Reserve struct {
 	Path    string
 	Request layout.Request
+	By      registry.Srun
 }
 
 // sender is safe for concurrent use.

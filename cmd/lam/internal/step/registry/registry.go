@@ -16,6 +16,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +39,15 @@ const retryInterval = 50 * time.Millisecond
 type Grant struct {
 	ID     int
 	Layout layout.Layout
+	Srun   Srun
+	Began  time.Time
+}
+
+// Srun is the process that runs a step. Release c984175b does not record it.
+type Srun struct {
+	Host string
+	PID  int
+	Name string // of the step
 }
 
 // format is the version of the file and of its locks. Steps from a checkpoint share them with those of the release
@@ -48,6 +58,8 @@ type table struct {
 	Version statefile.Format `json:"version"`
 	NextID  int
 	Steps   []Grant
+	// Overlapping steps take nothing from the others.
+	Overlapping []Grant
 }
 
 // Registry is one step's handle. Closing it frees what the step has reserved.
@@ -75,15 +87,15 @@ func (r *Registry) Close() error { return r.file.Close() }
 // requests only one looks for room; the others sleep on a lock, and do not heed ctx until it is their turn.
 //
 // Expected errors: those of the file; that of ctx.
-func (r *Registry) Reserve(ctx context.Context, request layout.Request, waiting func()) (*Grant, error) {
-	if g, err := r.try(request); g != nil || err != nil {
+func (r *Registry) Reserve(ctx context.Context, request layout.Request, by Srun, waiting func()) (*Grant, error) {
+	if g, err := r.try(request, by); g != nil || err != nil {
 		return g, err
 	}
 	waiting()
 	queue := queueLocks + int64(crc32.ChecksumIEEE(fmt.Append(nil, request)))
 	return r.locked(queue, func() (*Grant, error) {
 		for {
-			if g, err := r.try(request); g != nil || err != nil {
+			if g, err := r.try(request, by); g != nil || err != nil {
 				return g, err
 			}
 			if !wait.Sleep(ctx, retryInterval) {
@@ -94,33 +106,63 @@ func (r *Registry) Reserve(ctx context.Context, request layout.Request, waiting 
 }
 
 // try returns nil if there is no room.
-func (r *Registry) try(request layout.Request) (*Grant, error) {
+func (r *Registry) try(request layout.Request, by Srun) (*Grant, error) {
 	return r.locked(tableLock, func() (*Grant, error) {
-		old, at, err := r.read()
+		t, at, err := r.current()
 		if err != nil {
-			return nil, fmt.Errorf("list of steps %s: %w", r.file.Name(), err)
+			return nil, err
 		}
-		next := table{Version: format, NextID: old.NextID + 1}
 		var running []layout.Share
-		for _, step := range old.Steps {
-			if holder, err := r.fcntl(unix.F_OFD_GETLK, unix.F_WRLCK, stepLocks+int64(step.ID)); err != nil {
-				return nil, err
-			} else if holder != unix.F_UNLCK {
-				next.Steps, running = append(next.Steps, step), append(running, step.Layout...)
-			}
+		for _, step := range t.Steps {
+			running = append(running, step.Layout...)
 		}
-		g := &Grant{ID: old.NextID, Layout: request.Place(running)}
-		if g.Layout == nil {
+		g := &Grant{ID: t.NextID, Layout: request.Place(running), Srun: by, Began: time.Now()}
+		switch {
+		case g.Layout == nil:
 			return nil, nil
-		}
-		if !request.Overlap {
-			next.Steps = append(next.Steps, *g)
+		case request.Overlap:
+			t.Overlapping = append(t.Overlapping, *g)
+		default:
+			t.Steps = append(t.Steps, *g)
 		}
 		if _, err := r.fcntl(unix.F_OFD_SETLK, unix.F_WRLCK, stepLocks+int64(g.ID)); err != nil {
 			return nil, err
 		}
-		return g, r.write(next, at)
+		t.Version, t.NextID = format, g.ID+1
+		return g, r.write(t, at)
 	})
+}
+
+// current returns the table without the steps that have ended. The caller holds tableLock.
+func (r *Registry) current() (table, extent, error) {
+	t, at, err := r.read()
+	if err != nil {
+		return t, at, fmt.Errorf("list of steps %s: %w", r.file.Name(), err)
+	}
+	ended := func(step Grant) bool {
+		holder, lockErr := r.fcntl(unix.F_OFD_GETLK, unix.F_WRLCK, stepLocks+int64(step.ID))
+		err = cmp.Or(err, lockErr)
+		return holder == unix.F_UNLCK
+	}
+	t.Steps, t.Overlapping = slices.DeleteFunc(t.Steps, ended), slices.DeleteFunc(t.Overlapping, ended)
+	return t, at, err
+}
+
+// Running lists the steps of the registry at path, by number.
+//
+// Expected errors: as Open; those of the file.
+func Running(path string) (steps []Grant, err error) {
+	r, err := Open(path)
+	if err != nil {
+		return nil, err
+	}
+	_, err = r.locked(tableLock, func() (*Grant, error) {
+		t, _, err := r.current()
+		steps = slices.Concat(t.Steps, t.Overlapping)
+		return nil, err
+	})
+	slices.SortFunc(steps, func(a, b Grant) int { return a.ID - b.ID })
+	return steps, errors.Join(err, r.Close())
 }
 
 // extent is the file's header: the place of the table. A new table is written beside the old one, so that

@@ -27,7 +27,7 @@ func TestStepsWaitForRoom(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			g, err := r.Reserve(t.Context(), request, func() {
+			g, err := r.Reserve(t.Context(), request, Srun{}, func() {
 				if waiting.Add(1) == steps-cpus {
 					close(queued)
 				}
@@ -59,7 +59,7 @@ func TestVersions(t *testing.T) {
 		formattest.Write(t, path, string(header)+text)
 		r, openErr := Open(path)
 		formattest.Must(t, err, openErr)
-		if g, err := r.try(request); !released {
+		if g, err := r.try(request, Srun{}); !released {
 			formattest.Names(t, err, path)
 		} else if err != nil || g.ID != 7 {
 			t.Errorf("in the registry of a release: %v, %v", g, err)
