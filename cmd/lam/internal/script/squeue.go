@@ -30,6 +30,7 @@ type query struct {
 	table table
 	steps bool
 	ids   []string // the list of steps
+	dated bool     // the date comes first
 	whole bool     // it prints all fields, in their full length
 }
 
@@ -42,7 +43,7 @@ func parseQuery(args []string, getenv func(string) string) (q query, err error) 
 			q.steps, q.args = true, append(q.args, "--steps")
 		case "json", "yaml":
 			q.whole = true
-		case "format", "Format":
+		case "format", "Format", "long":
 		default:
 			q.args = append(q.args, strings.TrimSuffix("--"+g.Name+"="+g.Value, "="))
 		}
@@ -53,7 +54,9 @@ func parseQuery(args []string, getenv func(string) string) (q query, err error) 
 	}
 	q.args, q.ids = append(q.args, operands...), strings.Fields(strings.ReplaceAll(list, ",", " "))
 	short, long := values["format"], values["Format"]
-	if _, fixed := values["long"]; short+long == "" && !fixed {
+	_, fixed := values["long"]
+	q.dated = fixed && !slices.Contains(q.args, "--noheader")
+	if short+long == "" && !fixed {
 		short, long = getenv("SQUEUE_FORMAT"), getenv("SQUEUE_FORMAT2")
 	}
 	if short+long == "" && q.steps {
@@ -64,12 +67,12 @@ func parseQuery(args []string, getenv func(string) string) (q query, err error) 
 }
 
 // squeue runs the original, cmd, and corrects what Slurm does not know: the script's path and its steps.
-func squeue(ctx context.Context, cmd *exec.Cmd, job variables) error {
+func squeue(ctx context.Context, cmd *exec.Cmd, job variables, dir string) error {
 	q, err := parseQuery(cmd.Args[1:], os.Getenv)
 	own, _ := job.splitSteps(q.ids)
 	hasPath := slices.ContainsFunc(q.table.columns, func(c column) bool { return c.name == "o" || c.name == "command" })
 	if q.whole {
-		return showJob(cmd, job[dirVariable])
+		return showJob(cmd, dir)
 	}
 	if err != nil || !q.steps && !hasPath || len(q.ids) > 0 && len(own) == 0 {
 		return become(cmd)
@@ -81,7 +84,7 @@ func squeue(ctx context.Context, cmd *exec.Cmd, job variables) error {
 		}
 	}
 	cmd.Args = slices.Concat(cmd.Args[:1], []string{q.table.option(q.steps)}, q.args)
-	text, err := outputWithPath(cmd, job[dirVariable])
+	text, err := outputWithPath(cmd, dir)
 	out := q.table.print(text, func(id string, cells []string) (rows [][]string) {
 		if of, ok := strings.CutSuffix(id, ".batch"); ok && job.isOwnJob(of) {
 			for _, s := range running {
@@ -96,6 +99,9 @@ func squeue(ctx context.Context, cmd *exec.Cmd, job variables) error {
 		}
 		return rows
 	})
+	if q.dated {
+		out = time.Now().Format("Mon Jan 02 15:04:05 2006\n") + out
+	}
 	_, werr := io.WriteString(os.Stdout, out)
 	return cmp.Or(err, werr)
 }

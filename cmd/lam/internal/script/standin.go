@@ -67,7 +67,7 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 	case strings.HasPrefix(name, "scancel"):
 		return scancel(ctx, cmd, job)
 	case strings.HasPrefix(name, "squeue"):
-		return squeue(ctx, cmd, job)
+		return squeue(ctx, cmd, job, dir)
 	case !strings.HasPrefix(name, "scontrol") || len(words) < 2:
 	case strings.HasPrefix(words[0], "requeue") && slices.ContainsFunc(words[1:], plain.isOwnJob):
 		return requeue(cmd, dir)
@@ -91,7 +91,7 @@ func (v variables) atStart(plain variables, dir string) variables {
 			delete(start, key)
 		}
 	}
-	start[insideVariable], start[dirVariable], start[changeVariable] = "1", dir, v[changeVariable]
+	start[insideVariable], start[dirVariable], start[changeVariable] = "1", cmp.Or(v[dirVariable], dir), v[changeVariable]
 	return start
 }
 

@@ -17,7 +17,7 @@ func TestCommandsOfAScript(t *testing.T) {
 	spare.Nodes = 3
 	staged := onTwoNodes(story("nodes-staging", staging))
 	staged.Leaves = `/tmp/stage\..*` // on the node of the first run
-	stories := slurmtest.Sample(t, 3, spare, story("steps", ownSteps), story("staging", staging), story("mpirun", mpirunBelowBatch),
+	stories := slurmtest.Sample(t, 3, spare, story("steps", ownSteps), story("staging", staging), story("below-batch", mpirunBelowBatch),
 		onTwoNodes(story("nodes-steps", ownSteps)), staged, onTwoNodes(story("module", slurmAsModule)))
 	run(t, slurmtest.StartSite(t, 4, "KillWait=60"), stories...)
 }

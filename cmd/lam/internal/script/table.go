@@ -76,7 +76,7 @@ func (t table) print(text string, replace func(id string, cells []string) [][]st
 			out.WriteString(row)
 			continue
 		}
-		start := strings.LastIndexByte(cells[0], '\n') + 1 // a line with the date or the cluster may come first
+		start := strings.LastIndexByte(cells[0], '\n') + 1 // a line with the cluster's name may come first
 		out.WriteString(row[:start])
 		for _, cells := range replace(cells[0][start:], cells[1:]) {
 			out.WriteString(t.prefix)

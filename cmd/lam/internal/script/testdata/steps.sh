@@ -23,6 +23,7 @@ await ready
 	squeue -s -j $id -o '%i %.10j %u %A %N'
 	squeue --steps=$id.1,$id.2 -O StepName,StepID:
 	squeue -hs $id.0 | awk '{ print $1, $2, $3, $4, $6 }'
+	squeue -l -s -j $id | awk '{ print NF }'
 } | sed "s/\b$id\./JOB./"
 scancel $id.2 -s USR1
 await signalled
