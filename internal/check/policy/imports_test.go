@@ -81,6 +81,7 @@ func layers() []struct {
 		{"internal/cpus", []string{"job", "internal/usertext"}, "a leaf"},
 		{"internal/host/limits", []string{"job"}, "a leaf"},
 		{"internal/treeload", []string{"job", "lamd/nodeapi", "membership/tree"}, "a wire format, for the daemon and its simulation"},
+		{"internal/remote", []string{"internal/kernel/procfs", "internal/usertext"}, "ssh between the hosts of a job"},
 		{"internal/xsave", nil, "a leaf"},
 		{"internal/wait", nil, "a leaf"},
 		{"internal/meter", []string{"job"}, "counts bytes"},

@@ -33,6 +33,7 @@ func TestVariablesAreSettings(t *testing.T) {
 		"LAM_STEP_ID":        "set for the srun stand-in",
 		"LAM_SRUN":           "set for the program of lam srun",
 		"LAM_SRUN_RANKS":     "set for the step of lam srun",
+		"LAM_COUNTED_TASKS":  "set by lam sbatch for its job",
 		"LAM_STEP_SITE":      "set for the srun stand-in",
 		"LAM_OLD_PROGRAMS":   "earlier releases, which read the same files, would refuse the key",
 		"LAM_BATCH_INDEX":    "likewise",
