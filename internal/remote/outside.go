@@ -53,7 +53,7 @@ func Serves(ctx context.Context, args []string, getenv func(string) string) bool
 	return ownUser && !r.tunnel && (sameName(r.Host, getenv("SLURMD_NODENAME")) || isThisNode(ctx, r.Host))
 }
 
-// isThisNode reports whether host is what hostname(1) prints, as a name or an address.
+// isThisNode reports whether host is the name or an address of this node.
 func isThisNode(ctx context.Context, host string) bool {
 	own, _ := os.Hostname() // else nothing matches
 	if isLoopback(host) || sameName(host, own) {
@@ -62,8 +62,15 @@ func isThisNode(ctx context.Context, host string) bool {
 	if net.ParseIP(host) == nil {
 		return false
 	}
-	addresses, _ := net.DefaultResolver.LookupHost(ctx, own) // likewise
-	return slices.Contains(addresses, host)
+	// After a move, a socket that is bound to an address of the first node gets one of the loopback.
+	probe, err := new(net.ListenConfig).ListenPacket(ctx, "udp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return false
+	}
+	defer probe.Close()
+	bound := probe.LocalAddr().(*net.UDPAddr).IP
+	local, _ := net.InterfaceAddrs() // with ip_nonlocal_bind, any address can be bound
+	return bound.IsLoopback() || slices.ContainsFunc(local, func(a net.Addr) bool { return strings.HasPrefix(a.String(), bound.String()+"/") })
 }
 
 // becomeOriginal replaces this process by the system's own ssh or rsh.
