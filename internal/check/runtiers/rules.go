@@ -30,6 +30,7 @@ var concerns = map[string][]string{
 	"packaging/monitoring/": {"lamd/metrics *"},
 	"packaging/rebuild internal/state/helper/": {"internal/check/e2e TestOldProgramIsBuiltAgain"},
 	"README.md docs/ examples/":                {"internal/check/e2e TestManualExamples"},
+	"docs/workflows.md":                        {"internal/check/workflows *"},
 	"internal/unmapped/":                       {"journal/witness *", "internal/check/e2e TestEveryday*"},
 	"include/":                                 {"process/wishes *", "internal/check/e2e TestRanksThatTakePart"},
 	"internal/state/container/":                {"internal/check/e2e Test*Contain*"},
@@ -41,7 +42,7 @@ var concerns = map[string][]string{
 		"journal *", "journal/witness *", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
 	},
 	"cmd/lam/internal/batch/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
-		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *",
+		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",
 	},
 	"lamd/ scheduler/ membership/ mpirun/ pmi/ internal/remote/ internal/mpilib/ internal/rankenv/": {"internal/check/e2e *"},
 }

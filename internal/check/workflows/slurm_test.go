@@ -1,0 +1,78 @@
+package workflows
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/slurmtest"
+)
+
+// workflow is a shell script that has a tool run two programs, with a time limit of 1440 minutes.
+type workflow struct {
+	name   string
+	nodes  int // that its jobs take at most
+	script string
+}
+
+// crossLimit runs the workflows side by side on one Slurm.
+func crossLimit(t *testing.T, workflows ...workflow) {
+	var stories []slurmtest.Story
+	nodes := 0
+	for _, w := range workflows {
+		stories = append(stories, slurmtest.Story{Name: w.name, Nodes: 2 * w.nodes, Tell: w.equalsPlainRun})
+		nodes += 2 * w.nodes
+	}
+	c := slurmtest.StartSite(t, nodes, "KillWait=10")
+	install(t, c.Dir)
+	c.Beside(t, stories...)
+}
+
+func (w workflow) equalsPlainRun(t *testing.T, c *slurmtest.Cluster) {
+	// The tools submit by themselves, so a reservation keeps them to the story's nodes.
+	reservation := "ReservationName=" + w.name
+	c.Control("create", reservation, "Nodes="+strings.Join(c.Nodes, ","), "Users="+c.User.Username, "StartTime=now", "Duration=UNLIMITED")
+	drained := map[string]bool{}
+	defer func() {
+		must(t, c.Command("scancel", "--reservation="+w.name).Run())
+		c.Control("delete", reservation)
+		for nodes := range drained {
+			c.Control("update", "NodeName="+nodes, "State=UNDRAIN")
+		}
+	}()
+	want := w.play(t, c, "plain", withoutLam(w.script), func([]string) {})
+	got := w.play(t, c, "protected", strings.ReplaceAll(w.script, "=1440", "=1"), func(ids []string) {
+		restarts := map[string]string{}
+		for _, id := range ids {
+			job := c.Await(id, limit, "RUNNING")
+			restarts[id], drained[job["NodeList"]] = job["Restarts"], true
+			c.Control("update", "NodeName="+job["NodeList"], "State=DRAIN", "Reason=test") // the next run gets other nodes
+		}
+		for _, id := range ids {
+			c.Until(id, limit, "requeued", func(job map[string]string) bool { return job["Restarts"] != restarts[id] })
+		}
+	})
+	wantEqual(t, got, want)
+}
+
+// play runs a script and returns its result. It calls midway with the jobs, between the two phases.
+func (w workflow) play(t *testing.T, c *slurmtest.Cluster, name, script string, midway func(ids []string)) string {
+	t.Helper()
+	r := start(t, c.Command("env", "SBATCH_RESERVATION="+w.name, "sh"), filepath.Join(c.Dir, name), script)
+	r.awaitPrograms()
+	out, err := c.Command("squeue", "--noheader", "--format=%i", "--reservation="+w.name).Output()
+	ids := strings.Fields(string(out))
+	if err != nil || len(ids) == 0 {
+		t.Fatalf("squeue lists no jobs: %v", err)
+	}
+	midway(ids)
+	r.setPhase("second")
+	for _, id := range ids {
+		c.Await(id, limit, "COMPLETED")
+	}
+	result := r.result()
+	if left := r.glob(".lam/*/*/*"); len(left) > 0 {
+		t.Errorf("the jobs have left %q", left)
+	}
+	return result
+}
