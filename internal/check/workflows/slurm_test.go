@@ -41,7 +41,9 @@ func (w workflow) equalsPlainRun(t *testing.T, c *slurmtest.Cluster) {
 		}
 	}()
 	want := w.play(t, c, "plain", withoutLam(w.script), func([]string) {})
-	got := w.play(t, c, "protected", strings.ReplaceAll(w.script, "=1440", "=1"), func(ids []string) {
+	// On a busy machine, the last checkpoints of all jobs at once can outlast the measured margin.
+	short := "export LAM_BATCH_MARGIN=25s\n" + strings.ReplaceAll(w.script, "=1440", "=1")
+	got := w.play(t, c, "protected", short, func(ids []string) {
 		restarts := map[string]string{}
 		for _, id := range ids {
 			job := c.Await(id, limit, "RUNNING")

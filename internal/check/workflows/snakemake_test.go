@@ -65,4 +65,7 @@ func TestSnakemakeRetries(t *testing.T) {
 	r.await("the retries", func() bool { return len(attempts()) == 4 })
 	r.setPhase("second")
 	wantEqual(t, r.result(), plain.result())
+	if n := strings.Count(read(t, r.dir+"/tool.log"), "Trying to restart"); n != 2 {
+		t.Errorf("Snakemake's log has %d retries, want 2", n)
+	}
 }
