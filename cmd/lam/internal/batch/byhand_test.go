@@ -29,6 +29,10 @@ store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e
 		"after a failure": {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
 		"at its limit":    {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
 		"looks around":    {`lam batch find . -mindepth 2; echo $?`, "0\n"},
+		"without its own TMPDIR": {`mkdir ../4711; export PBS_JOBID=4711; job='echo >$TMPDIR/own; '$job
+TMPDIR=${PWD%/*}/4711 RUN=1 setsid bash -c 'lam batch --files-exempt "gate*" bash -c "$0" & echo $! >$G.pid; wait' "$job" >out &
+await '[ -e $G.waits ]'; kill $(cat $G.pid); await 'grep -q "submit it again" ../err'; kill $!; wait; rm -r ../4711
+echo 'ls $TMPDIR | grep -v lam-' >$G; unset TMPDIR; setsid lam batch --files-exempt 'gate*' bash -c "$job" >out; cat out`, "first 1\nown\nsecond\n"},
 		"in a repository": {`git init -q; store >out; git status --porcelain`, "?? out\n?? state\n"},
 		"input killed with it": {`line='(until [ -e $G ]; do sleep 0.05; done; echo late) | lam batch sh -c ": >waits; cat; until [ -e $G ]; do sleep 0.05; done"'
 setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wait; : >$G; bash -c "$line" >out; cat out`, "late\n"},

@@ -54,9 +54,6 @@ func (s *Stored) removable() error {
 			return fmt.Errorf("undelivered output is in %s: move that file away", rest)
 		}
 	}
-	if err := s.logsDelivered(); err != nil {
-		return err
-	}
 	images, err := (&Step{Dir: s.Dir, Record: *s.Record}).Images()
 	if err != nil {
 		return err
@@ -148,18 +145,5 @@ func (c *Contents) Remove(ctx context.Context) error {
 		return err
 	}
 	removeIfUnused(filepath.Dir(c.Dir))
-	return nil
-}
-
-// logsDelivered is delivered for the logs of the newest checkpoint. Only a shorter file counts: another job of the
-// same script may have written it anew.
-func (s *Stored) logsDelivered() error {
-	m := s.Record.Marks[s.Epoch]
-	for fd, l := range m.Logs {
-		copied := filepath.Join(s.Dir, fmt.Sprint("output.", fd))
-		if st, err := os.Stat(l.Path); err == nil && st.Size() < m.Written(fd)-l.From && host.HasBytes(copied) {
-			return fmt.Errorf("output that %s lacks is in %s: move that copy away", l.Path, copied)
-		}
-	}
 	return nil
 }
