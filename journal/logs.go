@@ -83,7 +83,7 @@ func (l Log) Declare(e job.Epoch, p LogPolicy) error {
 	for _, place := range l.Files.places() {
 		names, _ := list(unix.AT_FDCWD, place) // most places do not exist
 		for _, name := range names {
-			if links[name] != "" || strings.HasPrefix(name, logEntry(logLength, l.Path)) || name == logEntry(logCut, l.Path) {
+			if links[name] != "" || strings.HasPrefix(name, logEntry(logLength, l.Path)+"@") || name == logEntry(logCut, l.Path) {
 				errs = append(errs, os.Remove(filepath.Join(place, name)))
 			}
 		}

@@ -43,7 +43,7 @@ func TestGridEngine(t *testing.T) {
 			s.qsub("job.sh")
 			s.interrupt("", tier.Pick([]int{1, 2}, []int{1})...)
 			s.gridResults("", "")
-			s.wantClean()
+			s.wantKept()
 		},
 		"one-line": func(s *story) { // neither the next line nor the trap may run early
 			s.script("trap 'echo trap >>ends' EXIT", "echo before", "lam batch "+shortRuns+" bash work.sh", "s=$?; echo after | tee -a ends; exit $s")
@@ -66,7 +66,7 @@ func TestGridEngine(t *testing.T) {
 			s.qsub("-q main -l h_rt=30 -b y lam batch bash work.sh")
 			s.interrupt("", 1)
 			s.gridResults("", "")
-			s.wantClean()
+			s.wantKept()
 		},
 		"flags-overrule": func(s *story) {
 			s.script("lam batch --time-left 10:00 " + shortRuns + " --requeue '$SGE_BINARY_PATH/qmod -rj $JOB_ID' bash work.sh")

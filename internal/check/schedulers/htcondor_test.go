@@ -119,7 +119,7 @@ func TestHTCondor(t *testing.T) {
 			s.condorSubmit("should_transfer_files = no")
 			s.evict(1)
 			s.wantResults("", "")
-			s.wantClean()
+			s.wantKept()
 		},
 		"not-transferred": func(s *story) {
 			s.script("#!/bin/bash", "touch result", "lam batch true")

@@ -64,7 +64,7 @@ func TestPBSStandIn(t *testing.T) {
 					"job.sh my account 2 1:ncpus=1:mem=1gb\n")
 			}
 			s.wantResults("", "")
-			s.wantClean()
+			s.wantKept()
 		},
 		"two-calls": func(s *story) { // side by side, with one successor
 			s.script(pbsHead, `cd "$PBS_O_WORKDIR"; echo before`,

@@ -183,5 +183,13 @@ func (s *story) wantClean() {
 	s.want("left behind", s.sh("find . -name '.lam*' -not -name '.lampause.aside-*'"), "")
 }
 
+// wantKept checks that a failed job has kept its checkpoint, and that lam clean removes all of it.
+func (s *story) wantKept() {
+	s.Helper()
+	s.want("checkpoints", s.sh("find .lam -name COMMITTED -printf kept -quit"), "kept")
+	s.sh("lam clean --remove --ended $(ls .lam)")
+	s.wantClean()
+}
+
 // shortRuns makes a run with a limit of ten minutes last four seconds, and still be far from being killed.
 const shortRuns = "--lam-margin=596s"

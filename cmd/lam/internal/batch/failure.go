@@ -21,7 +21,8 @@ func (c *carrier) isJob() bool {
 // job or a kill. It reports whether it did.
 func (d *driver) keepFailed(status unix.WaitStatus) (bool, error) {
 	outOfMemory := host.OOMKills() > d.saver.oomKills
-	childKilled := status.ExitStatus() == 128+int(unix.SIGKILL) && d.Launch == nil // srun also kills the tasks of an aborted program
+	inScript := d.guard != nil && len(d.Shell.Callers) > 0 // which may go on, and needs the same status in its next run
+	childKilled := status.ExitStatus() == 128+int(unix.SIGKILL) && !inScript
 	killed := childKilled || outOfMemory && status != 0
 	failed := d.isJob() && (status != 0 || outOfMemory && !d.Cluster) // a cluster removes the journals of a job that succeeds
 	if !killed && !failed || d.Limits.Keep == 0 || d.rules.HasSandbox() || d.step.Record.Late != nil {
@@ -34,6 +35,9 @@ func (d *driver) keepFailed(status unix.WaitStatus) (bool, error) {
 	j, until := &d.step.Ledger.Job, time.Now().Add(d.Limits.Keep)
 	if err := d.step.Failed(ledger.Failure{Status: uint32(status), Killed: killed, Job: j.Own(), Named: j.Named, Until: until}); err != nil {
 		return true, err
+	}
+	if d.saver.count > 0 { // else the newest one may be damaged
+		_ = d.step.Keep(1) // it only takes room
 	}
 	what := "the job has failed"
 	if outOfMemory {

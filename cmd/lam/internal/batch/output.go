@@ -46,6 +46,7 @@ func RestoreOutput(ctx context.Context, cfg Config) error {
 func (c *carrier) openStreams(ctx context.Context, from *ledger.Mark, writes bool) error {
 	s := &c.streams.Config
 	s.Inherited, s.KeepChanged, s.Caller = c.Inherited, c.OnConflict == job.ConflictKeep, c.Caller
+	s.Overruled = c.OnConflict != job.ConflictRefuse || c.Afresh
 	s.Sole = c.step.Ledger.Job.ID == "" || c.Script != nil && c.Script.IsJob()
 	s.Cluster, s.Relayed, s.Exact = c.Cluster, c.Cluster && c.Script != nil, s.Exact || !writes
 	err := c.streams.Open(ctx, c.step, c.Stdio, from, writes)

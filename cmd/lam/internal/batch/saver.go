@@ -64,7 +64,7 @@ func (s *saver) join(abort bool) machine.Checkpointed {
 	}
 	r := <-s.done
 	if s.done = nil; abort && r.err != nil {
-		return machine.Checkpointed{Failed: true}
+		return machine.Checkpointed{Failed: true, Aborted: true}
 	}
 	return s.record(r)
 }
@@ -131,7 +131,7 @@ var numbers = regexp.MustCompile(`[0-9]+(\.[0-9])?([kMGT]?B)?`)
 func (s *saver) record(r saved) machine.Checkpointed {
 	if r.err != nil {
 		s.recordFailure(r.err)
-		return machine.Checkpointed{Failed: true}
+		return machine.Checkpointed{Failed: true, Disturbed: errors.Is(r.err, errTerminated)}
 	}
 	rec, cost := &s.step.Record, r.Stall
 	s.count, s.oomKills, s.failure, rec.NotCheckpointed = s.count+1, r.oomKills, "", ""

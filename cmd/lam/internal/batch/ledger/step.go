@@ -247,14 +247,11 @@ func (s *Step) GetsFurther() (bool, error) {
 	return s.Progress()
 }
 
-// Failed notes the failure of the program, and keeps only its newest image.
+// Failed notes the failure of the program, and keeps its images.
 func (s *Step) Failed(f Failure) error {
 	r := &s.Record
 	r.Failure, r.Returned, r.Runs[len(r.Runs)-1].Failed = &f, true, true
-	if err := s.Save(); err != nil {
-		return err
-	}
-	return errors.Join(r.RemoveTemp(), s.Keep(1), s.Save())
+	return errors.Join(s.Save(), r.RemoveTemp())
 }
 
 // NoteNotRequeued stores Record.NotRequeued and the runs. Nothing else is saved, as a refused run changes nothing.

@@ -150,6 +150,8 @@ func (s *State) onCheckpointed(e Checkpointed) {
 		s.stop(false)
 	case s.phase == exited:
 		s.examineExit()
+	case e.Disturbed && s.Resumes():
+		s.stop(false)
 	case e.Fatal:
 		s.end(Unfit, 0)
 	}
@@ -159,7 +161,9 @@ func (s *State) record(e Checkpointed) {
 	c := &s.checkpoints
 	k := c.current
 	if c.current = none; e.Failed {
-		c.fails++
+		if !e.Aborted {
+			c.fails++
+		}
 		c.requested = c.requested || k == requested
 		return
 	}

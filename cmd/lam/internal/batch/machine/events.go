@@ -31,10 +31,12 @@ type (
 
 	// Checkpointed ends a Checkpoint.
 	Checkpointed struct {
-		Failed bool
-		Fatal  bool // --preflight ends the program for it
-		Took   time.Duration
-		New    int64 // bytes written
+		Failed    bool
+		Aborted   bool // by Join
+		Disturbed bool // as in Answer: it has failed for that
+		Fatal     bool // --preflight ends the program for it
+		Took      time.Duration
+		New       int64 // bytes written
 	}
 
 	// Exited is the end of the program.

@@ -199,7 +199,7 @@ func (w *world) perform(a Action) Event {
 			defer func() { w.inbox = slices.Delete(w.inbox, i, i+1) }()
 			return w.inbox[i]
 		}
-		return Checkpointed{Failed: true}
+		return Checkpointed{Failed: true, Aborted: true}
 	case Measure:
 		return Measured{}
 	case Forward:
@@ -249,7 +249,7 @@ func (w *world) answer(q Ask) Answer {
 
 func (w *world) checkpoint(last bool) {
 	w.check(w.saving == nil, "two checkpoints at once")
-	done, work := Checkpointed{Took: time.Second + w.upTo(time.Second), Failed: !w.alive || w.disturbed}, w.from+w.now
+	done, work := Checkpointed{Took: time.Second + w.upTo(time.Second), Failed: !w.alive || w.disturbed, Disturbed: w.disturbed}, w.from+w.now
 	if !w.calm && w.chance(4) {
 		done.Failed, done.Took = done.Failed || w.chance(2), w.upTo(time.Minute)
 	}

@@ -167,7 +167,8 @@ func (a *Appends) importReleased(path string) {
 	if r.Busy {
 		then = streaming
 	}
-	a.add(0, own, byUnknown, then)
+	a.add(0, min(r.Began, own), byOutsider, then) // that run has dealt with them
+	a.add(min(r.Began, own), own, byUnknown, then)
 	a.add(own, max(own, min(r.Size, st.Size)), byProgram, then)
 	a.spans[len(a.spans)-1].Modified = r.Modified
 }

@@ -284,7 +284,9 @@ func (t *Streams) readerPrints(num int) bool {
 	self := os.Getpid()
 	outputs := []string{host.Target(self, int(t.own[1].Fd())), host.Target(self, int(t.own[2].Fd()))}
 	for _, o := range t.step.Ledger.Job.Outputs {
-		outputs = append(outputs, o.Path)
+		if t.step.Ledger.Job.ID != "" { // else they are only those of some session
+			outputs = append(outputs, o.Path)
+		}
 	}
 	pipe := host.Target(self, int(t.ownFile(num).Fd()))
 	return slices.ContainsFunc(host.Numbered("/proc"), func(pid int) bool {

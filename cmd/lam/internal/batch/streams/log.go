@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -15,6 +16,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal"
 )
 
 // log is a regular file that gets a program's output, and that no other call of lam restores. Its history is
@@ -33,11 +35,11 @@ type log struct {
 	record   *Appends // nil unless it is shared or relayed
 }
 
-// isLog reports whether f is a log. Otherwise the calls of a repeated script share it, or a release up to
-// c984175b has begun it that way.
+// isLog reports whether f is a log. Otherwise the calls of a repeated script share it, the reader of a pipe
+// may write to it, or a release up to c984175b has begun it that way.
 func (t *Streams) isLog(f file) bool {
 	_, begun := t.step.Record.Start[t.step.Ledger.Job.OutputKey(f.path)]
-	return f.owner == others || t.Config.Sole && !t.again && !begun && f.number < len(t.own)
+	return f.owner == others || t.Config.Sole && !begun && f.number < len(t.own) && (!t.again || !anyWriter(f.File, func(pid int) bool { return pid == os.Getpid() }))
 }
 
 // newLog decides whose file a log is.
@@ -109,11 +111,21 @@ func (t *Streams) restoreLog(l *log, was ledger.LogMark, resumes bool) (int64, e
 		return 0, nil
 	case l.intact && (l.shared || t.Config.Exact && onlyOthersWrote):
 		return was.Size, nil
+	case l.shared && l.path == was.Path && !t.Config.Exact && slices.ContainsFunc(t.names(l), journal.Log.ByName): // the job may have emptied it
+		if resumes && l.copied-was.From == was.Size {
+			break
+		}
+		if t.Config.Overruled {
+			return size, nil
+		}
+		return 0, ledger.Refusal{Err: errors.New("it was emptied or replaced after the checkpoint, and lam has no copy of all its lines\n" +
+			"Not restarted, as the rollback would remove copies that the job has made. Save those, and repeat the command with --keep-changed")}
+	case resumes && l.private && l.path != was.Path: // of the job that resumes it
 	case l.shared && (!resumes || size > 0 || l.owner != ofScript):
 		return size, nil
 	}
 	l.start = was.From
-	notEmptied := j.Appends || l.path != l.state.Given
+	notEmptied := l.shared && l.path == was.Path || l.path != l.state.Given
 	foreign := notEmptied && !l.intact && !onlyMessages(l.path, 0, size)
 	if err := t.step.restore(l.file, l.copy, l.copied-was.From, foreign); err != nil {
 		return 0, err
@@ -146,6 +158,10 @@ func (l *log) mark() (ledger.LogMark, error) {
 	if now, named, _ := regular(l.File, nil); named && !strings.HasPrefix(filepath.Base(now.path), ".nfs") { // else it was removed
 		m.Path = now.path
 	}
+	m.Replacement = nil
+	if st, err := os.Stat(m.Given); m.Path != m.Given && err == nil && st.Mode().IsRegular() {
+		m.Replacement = &ledger.ReaderLog{Bytes: st.Size(), Sum: endSum(m.Given, st.Size())}
+	}
 	return m, err
 }
 
@@ -166,7 +182,7 @@ func (l *log) keep(mark *ledger.Mark) error {
 	if err != nil && l.shared { // the file itself keeps its lines
 		m.From, end, err = l.copied, l.copied, nil
 	}
-	if err = errors.Join(err, l.keepReplacement(&m)); err != nil {
+	if err = errors.Join(err, l.keepReplacement(m)); err != nil {
 		return fmt.Errorf("keep a copy of %s: %w", l.path, err)
 	}
 	l.state, l.copied, mark.Logs[l.number] = m, end, m

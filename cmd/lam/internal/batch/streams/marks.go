@@ -15,6 +15,11 @@ var errOpenPipe = errors.New("standard input is a pipe that somebody still write
 
 // Mark returns where the streams are; the program is frozen.
 func (t *Streams) Mark() (m ledger.Mark, err error) {
+	for _, f := range t.spooled {
+		if now, _, _ := regular(f.File, nil); now.path != f.path && t.Config.Sole {
+			return m, fmt.Errorf("%s was renamed or removed, and cannot be continued beside a pipe (redirect below lam: sh -c '... >FILE')", f.path)
+		}
+	}
 	if t.input != nil {
 		left, whole, err := leftInPipe(t.input)
 		if err != nil {

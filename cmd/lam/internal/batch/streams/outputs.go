@@ -13,7 +13,6 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // owner says to whom an output file belongs, and so what may be done to it.
@@ -111,7 +110,7 @@ func (f file) fill(copied string, to int64) error {
 // copyTo brings a copy of the first to bytes of the file up to date, durably; the copy already has the bytes
 // below from.
 func (f file) copyTo(copied string, from, to int64) error {
-	src, err := os.Open(procfs.OwnFD(int(f.Fd())))
+	src, err := os.Open(f.path)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,10 @@ func (t *Streams) followRename(l *log, was ledger.LogMark) error {
 // restoreGiven puts back what was at the first name of a renamed log.
 func (t *Streams) restoreGiven(l *log, was ledger.LogMark) error {
 	switch r, size := was.Replacement, sizeOf(l.File); {
-	case l.shared && size > 0:
+	case l.shared && l.path == was.Given && (size > 0 || r != nil):
+		if now := (ledger.ReaderLog{Bytes: size, Sum: endSum(l.path, size)}); !t.Config.Exact && (r == nil || *r != now) {
+			t.note(job.NoteOutput, "%s has changed since the checkpoint, and is not rolled back, as others may write to it", l.path)
+		}
 		return nil
 	case r == nil || l.path != was.Given:
 		change := aside.Change{Path: l.path, Removes: true, Writer: aside.Job, Do: func() error { return os.Remove(l.path) }}
@@ -77,21 +80,16 @@ func (t *Streams) restoreGiven(l *log, was ledger.LogMark) error {
 func (l *log) replacementCopy() string { return l.copy + ".replacement" }
 
 // keepReplacement copies a file that has taken the log's first name, as after sed -i. The next run empties it.
-func (l *log) keepReplacement(m *ledger.LogMark) error {
-	if m.Replacement = nil; m.Path == m.Given || l.shared {
+func (l *log) keepReplacement(m ledger.LogMark) error {
+	if m.Replacement == nil || l.shared {
 		return nil
 	}
-	f, err := os.OpenFile(m.Given, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	f, err := os.Open(m.Given)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	size := sizeOf(f)
-	m.Replacement = &ledger.ReaderLog{Bytes: size, Sum: endSumOf(f, size)}
-	return writeAt(l.replacementCopy(), 0, io.NewSectionReader(f, 0, size))
+	return writeAt(l.replacementCopy(), 0, io.NewSectionReader(f, 0, m.Replacement.Bytes))
 }
 
 // linkAlias has the name by which a script knows its log lead to that of the job which resumes it. The earlier
@@ -134,19 +132,17 @@ func UndoMoves(step *ledger.Step, since job.Epoch, own Stdio) error {
 		}
 		defer moved.Close()
 		at := slices.IndexFunc(own[:], func(f *os.File) bool { return host.Target(os.Getpid(), int(f.Fd())) == from })
-		change := aside.Change{Path: from, Removes: true, Do: func() error { return os.Rename(to, from) }}
-		if at > 0 {
-			change.Removes, change.Do = false, func() error {
-				if err := writeAt(from, 0, io.NewSectionReader(moved, 0, sizeOf(moved))); err != nil {
-					return err
-				}
-				return os.Remove(to)
+		if host.HasBytes(from) {
+			if _, err := step.Apply(aside.Change{Path: from, Do: func() error { return os.Truncate(from, 0) }}); err != nil {
+				return err
 			}
 		}
-		if !host.HasBytes(from) {
-			return change.Do()
+		if at <= 0 {
+			return os.Rename(to, from)
 		}
-		_, err = step.Apply(change)
+		if err = writeAt(from, 0, io.NewSectionReader(moved, 0, sizeOf(moved))); err == nil { // others may have changed it
+			_, err = step.Apply(aside.Change{Path: to, Removes: true, Do: func() error { return os.Remove(to) }})
+		}
 		return err
 	})
 }

@@ -59,7 +59,7 @@ func (t *Streams) rollBackShared(l *log, was ledger.LogMark, ran, afresh bool) {
 		a.add(0, size, byUnknown, stopped)
 	}
 	settled := a.last().End
-	if ran && size > 0 {
+	if ran && size+was.Size > 0 {
 		spans := a.between(was.Size, size, rest)
 		if !l.intact || afresh && !l.private && hasWriter(spans, byProgram) || !t.removeOwn(l, spans) {
 			t.note(job.NoteOutput, "what the program wrote to %s in an earlier run may be there twice (give it a file of its own, with > or with the job's id in its name)", l.path)

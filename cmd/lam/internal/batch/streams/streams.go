@@ -37,6 +37,7 @@ type Streams struct {
 	input   *os.File       // a pipe at standard input; nil for anything else
 	refill  sync.WaitGroup // ends when the script has written all of its own pipe again
 
+	spooled      []file // that get their output through a spool
 	logs         []*log
 	unused       ledger.Mark      // the histories of outputs that are neither files nor pipes in this run
 	earlierStart map[string]int64 // Record.Start before this run
@@ -134,6 +135,9 @@ func (t *Streams) openOutput(ctx context.Context, i int, from *ledger.Mark, writ
 		return "", t.openLog(f, from)
 	}
 	if isPipe(st) || ok && t.again && (f.owner == ofScript || f.owner == ofCall && i < len(t.own)) {
+		if ok {
+			t.spooled = append(t.spooled, f)
+		}
 		if ok && f.owner == ofScript {
 			err = t.step.begin(ctx, f, from, true, writes)
 		}
@@ -308,10 +312,11 @@ type Config struct {
 	KeepChanged bool // as job.ConflictKeep
 	Caller      int  // pid of the command in the script, if that is another process
 
-	Sole    bool // no script around the program repeats its lines in the next run
-	Exact   bool // the program has not run since the mark
-	Cluster bool // it may be rolled back within a run
-	Relayed bool // its engine writes its output, and tells Relay.Record
+	Sole      bool // no script around the program repeats its lines in the next run
+	Overruled bool // the user has said what to do about changed files
+	Exact     bool // the program has not run since the mark
+	Cluster   bool // it may be rolled back within a run
+	Relayed   bool // its engine writes its output, and tells Relay.Record
 }
 
 // Opened reports whether the streams have been opened.

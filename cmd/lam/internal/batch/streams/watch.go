@@ -38,10 +38,11 @@ type watch struct {
 	caller   int
 	events   *os.File // inotify
 
-	grown   int  // records in a row
-	opened  bool // by somebody, since the last search
-	others  bool // somebody else may have it open for writing
-	scanned time.Time
+	grown    int  // records in a row
+	opened   bool // by somebody, since the last search
+	unclosed int  // of those
+	others   bool // somebody else may have it open for writing
+	scanned  time.Time
 }
 
 func (t *Streams) newWatch(l *log) (*watch, error) {
@@ -54,7 +55,7 @@ func (t *Streams) newWatch(l *log) (*watch, error) {
 		return nil, err
 	}
 	w.events = os.NewFile(uintptr(fd), "inotify")
-	if _, err = unix.InotifyAddWatch(fd, procfs.OwnFD(int(l.Fd())), unix.IN_MODIFY|unix.IN_OPEN|unix.IN_CLOSE_WRITE); err != nil {
+	if _, err = unix.InotifyAddWatch(fd, procfs.OwnFD(int(l.Fd())), unix.IN_MODIFY|unix.IN_OPEN|unix.IN_CLOSE); err != nil {
 		return nil, errors.Join(err, w.events.Close())
 	}
 	w.others = othersWriteTo(l.File, w.caller)
@@ -92,7 +93,12 @@ func (w *watch) readEvents(block bool) (mask uint32) {
 		for n := len(buf); n == len(buf); {
 			n, _ = unix.Read(int(fd), buf[:])
 			for at := 0; at < n; at += unix.SizeofInotifyEvent {
-				mask |= binary.NativeEndian.Uint32(buf[at+4:])
+				event := binary.NativeEndian.Uint32(buf[at+4:])
+				if mask |= event; event&unix.IN_OPEN != 0 {
+					w.unclosed++
+				} else if event&unix.IN_CLOSE != 0 {
+					w.unclosed = max(0, w.unclosed-1)
+				}
 			}
 		}
 		return mask != 0
@@ -154,27 +160,28 @@ func (w *watch) contended(events uint32) bool {
 	closed := events&(unix.IN_CLOSE_WRITE|unix.IN_Q_OVERFLOW) != 0
 	before := w.others
 	if w.opened = w.opened || events&unix.IN_OPEN != 0; (w.opened || closed) && time.Since(w.scanned) > scanPause {
-		w.others, w.opened, w.scanned = othersWriteTo(w.File, w.caller) || w.others && !closed, false, time.Now()
+		w.others, w.opened, w.unclosed, w.scanned = othersWriteTo(w.File, w.caller) || w.others && !closed, false, 0, time.Now()
 	}
-	return before || closed || w.others || w.opened
+	return before || closed || w.others || w.unclosed > 0
 }
 
 // othersWriteTo reports whether the file of f is open for writing in a process that is neither an ancestor nor a
 // descendant of this one, or of caller.
 func othersWriteTo(f *os.File, caller int) bool {
-	path, ours := host.Target(os.Getpid(), int(f.Fd())), append(host.Lineage(os.Getpid()), host.Lineage(caller)...)
-	below, _ := procfs.Tree(os.Getpid()) // only saves time: ranks have many descriptors
-	ours = append(ours, below...)
-	return slices.ContainsFunc(host.Numbered("/proc"), func(pid int) bool {
-		writes := func() bool {
-			return slices.ContainsFunc(host.Numbered(procfs.Path(pid, "fd")), func(fd int) bool {
-				return host.Target(pid, fd) == path && host.OpenFlags(pid, fd)&unix.O_ACCMODE != unix.O_RDONLY
-			})
-		}
-		if slices.Contains(ours, pid) || !writes() {
-			return false
-		}
+	ancestors := append(host.Lineage(os.Getpid()), host.Lineage(caller)...)
+	return anyWriter(f, func(pid int) bool {
 		above := host.Lineage(pid)
-		return !slices.Contains(above, os.Getpid()) && !slices.Contains(above, caller) && writes() // it may have ended
+		return slices.Contains(ancestors, pid) || slices.Contains(above, os.Getpid()) || slices.Contains(above, caller)
+	})
+}
+
+// anyWriter reports whether some process has the file of f open for writing, with exceptions.
+func anyWriter(f *os.File, except func(pid int) bool) bool {
+	path := host.Target(os.Getpid(), int(f.Fd()))
+	return slices.ContainsFunc(host.Numbered("/proc"), func(pid int) bool {
+		fds := host.Numbered(procfs.Path(pid, "fd"))
+		return len(fds) > 0 && !except(pid) && slices.ContainsFunc(fds, func(fd int) bool {
+			return host.Target(pid, fd) == path && host.OpenFlags(pid, fd)&unix.O_ACCMODE != unix.O_RDONLY
+		})
 	})
 }

@@ -100,7 +100,10 @@ func (s *Slurm) Job(ctx context.Context) (Job, error) {
 	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > s.restarts() {
 		return j, ErrSaved
 	}
-	j.Tags, j.Appends = []string{strings.Replace(s.ID(), "_", `\D+0*`, 1)}, s.appends(ctx)
+	if j.Appends, err = s.appends(ctx); err != nil && Continues(s.getenv) { // a first run removes nothing
+		return j, err
+	}
+	j.Tags = []string{strings.Replace(s.ID(), "_", `\D+0*`, 1)}
 	if own := s.getenv("SLURM_JOB_ID"); own != s.getenv("SLURM_ARRAY_JOB_ID") {
 		j.Tags = append(j.Tags, own)
 	}
@@ -113,12 +116,12 @@ func (s *Slurm) Job(ctx context.Context) (Job, error) {
 var fileAppend = regexp.MustCompile(`(?mi)^JobFileAppend *= *(1|yes)`)
 
 // appends is Job.Appends. Source: --open-mode in sbatch(1).
-func (s *Slurm) appends(ctx context.Context) bool {
+func (s *Slurm) appends(ctx context.Context) (bool, error) {
 	if mode := s.getenv("SLURM_OPEN_MODE"); mode != "" {
-		return strings.EqualFold(mode[:1], "a")
+		return strings.EqualFold(mode[:1], "a"), nil
 	}
-	config, _ := s.Config(ctx) // then Slurm's default holds
-	return fileAppend.MatchString(config)
+	config, err := s.Config(ctx)
+	return fileAppend.MatchString(config), err
 }
 
 // ScriptOutputs returns the files that the batch script with the environment getenv
