@@ -354,3 +354,27 @@ func (f *outsideFile) edit(change func(*os.File) error) error {
 	}
 	return errors.Join(change(file), file.Close())
 }
+
+// RemovedOutside lists files of an epoch that the job has removed since, and that no rollback brings back.
+//
+// Expected errors: those of Conflicts.
+func RemovedOutside(cfg Config, since job.Epoch) (paths []string, err error) {
+	j, err := Find(cfg)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range j.volumes {
+		logs, err := v.readOutside(since)
+		if err != nil {
+			return nil, errors.Join(err, j.Close())
+		}
+		for _, f := range logs.files {
+			name := string(f.now.Path)
+			hasCopy := len(f.atEpoch) == 0 && int64(len(f.former)) == f.first.Size && unix.Access(path.Dir(name), unix.F_OK) == nil
+			if f.removed && f.now.File.ID == "" && f.first.Size > 0 && f.scratch == scratchdir.Other && !f.imaged && !hasCopy && !v.inTempDir(name) {
+				paths = append(paths, name)
+			}
+		}
+	}
+	return paths, j.Close()
+}

@@ -130,7 +130,7 @@ type PhaseRequest struct {
 	RaftIndex  uint64             `json:"raft_index,omitempty"` // Commit
 	Claim      string             `json:"claim,omitempty"`      // Files: the same for all pods, and unique to this attempt
 	Oldest     job.Epoch          `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
-	Suspended  bool               `json:"suspended,omitempty"`  // Release: the ranks stay stopped, and execute nothing before OpContinue
+	Suspended  bool               `json:"suspended,omitempty"`  // Resume, Release: the ranks stay stopped, and execute nothing before OpContinue
 	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
 
 	// Live is set in a move, whose epoch is on no disk. From its Freeze on the ranks stand, even after Resume,

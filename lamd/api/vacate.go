@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -32,6 +33,11 @@ func (a *API) vacate(r *http.Request) (any, error) {
 	done, err := a.storeAndEnd(r, j, dir)
 	if now := a.cfg.State().Jobs[j.ID]; now != nil {
 		j = now
+	}
+	if err != nil && j.Spec.BatchJob != "" && !j.State.Final() && !j.Suspended { // it may stand since its checkpoint
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), time.Minute)
+		defer cancel()
+		_, _ = a.cfg.Lead.Verb(ctx, conduct.Verb{Job: j.ID, Kind: conduct.VerbResume}) // a new leader continues it, too
 	}
 	if err != nil {
 		if done = vacatedTo(j, dir); done.Epoch == 0 || r.URL.Query().Get("again") != "1" {

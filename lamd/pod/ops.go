@@ -215,6 +215,11 @@ func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch, leave
 // resume ends the stall. A torn pod reports that in an event, which reaches every leader.
 func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	s.stood.Store(0)
+	if q.Suspended {
+		if err := s.procs.Holds.Take(ctx, launch.ByUser); err != nil {
+			return podapi.PhaseReply{}, err
+		}
+	}
 	r, err := s.engine.Resume(ctx, q.Peers, q.Promote)
 	switch {
 	case err == nil && q.Live: // PMI and input stand, too

@@ -222,8 +222,14 @@ func (c *conductor) resume(r *checkpoint) {
 		}, nil, func() { c.sendLast(r) })
 		return
 	}
-	promote := c.mayPromote()
-	fill := func(p job.PodIndex, q *podapi.PhaseRequest) { q.Peers, q.Promote = peers[p], promote }
+	last := c.suspend.lastWanted && slices.ContainsFunc(r.verbs, func(v Verb) bool { return v.Kind == VerbSave })
+	if last {
+		c.suspend.afterLast, c.suspend.now, c.suspend.ever = true, true, true
+	}
+	promote := !last && c.mayPromote()
+	fill := func(p job.PodIndex, q *podapi.PhaseRequest) {
+		q.Peers, q.Promote, q.Suspended = peers[p], promote, last
+	}
 	count := func(_ job.PodIndex, rep *podapi.PhaseReply) {
 		r.promoted, r.held = r.promoted+rep.Promoted, r.held || rep.Held
 	}
@@ -349,6 +355,7 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 		return
 	}
 	verbs := r.verbs
+	c.suspend.afterLast = false
 	c.voidCheckpoint(r, reason, retry)
 	if e := c.j.Newest(); e != nil && r.phase == podapi.OpWrite && r.full {
 		c.collectBefore(e.Epoch) // a newer checkpoint is worth more than a fallback epoch

@@ -17,6 +17,9 @@ type suspension struct {
 	sending bool
 	waiting []Verb
 	exposed bool // the job yields without a checkpoint, as it could not have one
+
+	// A batch job does not run on after the checkpoint of a VerbSave, or its next run would repeat lines of its script.
+	lastWanted, afterLast bool
 }
 
 // stands returns why the ranks should be suspended, "" when they should run. A job that yields for long
@@ -26,6 +29,8 @@ func (c *conductor) stands() string {
 	switch {
 	case c.j.Suspended:
 		return "the job is suspended: resume it first"
+	case c.suspend.afterLast:
+		return "the job is being stored, and then ends"
 	case c.j.YieldsTo != 0 && !c.unsaved() && !c.asked(VerbVacate, VerbDrain, VerbSave) && !c.mustLeave():
 		return fmt.Sprintf("the job stands still until urgent job %v has ended", c.j.YieldsTo)
 	}
@@ -61,7 +66,7 @@ func (c *conductor) run(adopted bool, was mode) {
 	if was == recovering || was == launching {
 		c.suspend.now = false
 	}
-	c.schedule = schedule{}
+	c.schedule, c.suspend.afterLast = schedule{}, false
 	c.promoteSoon()
 	c.planCheckpoint(c.l.now)
 	if o := c.j.Tentative; o != nil && adopted {
@@ -151,6 +156,9 @@ func (c *conductor) answer(v Verb, a Answer) {
 }
 
 func (c *conductor) verb(v Verb) {
+	if v.Kind == VerbSave || v.Kind == VerbResume {
+		c.suspend.lastWanted, c.suspend.afterLast = v.Kind == VerbSave && c.j.Spec.BatchJob != "", false
+	}
 	switch v.Kind {
 	case VerbCheckpoint, VerbVacate, VerbDrain, VerbSave, verbYield:
 		if why := c.stands(); why != "" && (c.j.Suspended || v.Kind == VerbCheckpoint) {

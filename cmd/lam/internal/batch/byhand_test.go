@@ -19,7 +19,7 @@ func TestResumedByHand(t *testing.T) {
 job='echo "first $RUN"; echo own >state; : >$G.waits; until [ -e $G ]; do sleep 0.05; done; . $G; echo second'
 run() { lam batch --files-exempt 'gate*' "$@" bash -c "$job"; }
 await() { until eval "$1"; do sleep 0.05; done; }
-crash() { echo "$1; : >$G.done; sleep 60" >$G; lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.done ]'; sleep 1; kill -9 $!; wait; sleep 1; echo "$1" >$G; }
+crash() { echo "$1; : >$G.done; sleep 60" >$G; eval "lam batch --files-exempt 'gate*' bash -c \"\$job\" $2 &"; await '[ -e $G.done ]'; sleep 1; kill -9 $!; wait; sleep 1; echo "$1" >$G; }
 store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ]'; kill $!; wait; }
 `
 	for name, c := range map[string][2]string{
@@ -34,13 +34,14 @@ store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e
 TMPDIR=${PWD%/*}/4711 RUN=1 setsid bash -c 'lam batch --files-exempt "gate*" bash -c "$0" & echo $! >$G.pid; wait' "$job" >out &
 await '[ -e $G.waits ]'; kill $(cat $G.pid); await 'grep -q "submit it again" ../err'; kill $!; wait; rm -r ../4711
 echo 'ls $TMPDIR | grep -v lam-' >$G; unset TMPDIR; setsid lam batch --files-exempt 'gate*' bash -c "$job" >out; cat out`, "first 1\nown\nsecond\n"},
-		"like a message":       {`store >>out; crash 'cat out out >/dev/null; echo lam: 0.4' >>out; run >>out; echo $?; cat out`, "0\nfirst 1\nlam: 0.4\nsecond\n"},
-		"log emptied":          {`store >>out; crash 'cp out saved; : >out' >>out; run >>out; echo $?; cat saved`, "0\nfirst 1\n"},
-		"older log emptied":    {`echo old >out; store >>out; crash 'cp out saved; : >out' >>out; run >>out; echo $?; cat saved`, "65\nold\nfirst 1\n"},
-		"renamed log replaced": {`store >out; crash 'mv out final' >out; echo mine >final; run >out; cat final; grep -rh mine .lampause.aside-*`, "first 1\nsecond\nmine\n"},
+		"like a message":       {`store >>out; crash 'cat out out >/dev/null; echo lam: 0.4' '>>out'; run >>out; echo $?; cat out`, "0\nfirst 1\nlam: 0.4\nsecond\n"},
+		"log emptied":          {`store >>out; crash 'cp out saved; : >out' '>>out'; run >>out; echo $?; cat saved`, "0\nfirst 1\n"},
+		"older log emptied":    {`echo old >out; store >>out; crash 'cp out saved; : >out' '>>out'; run >>out; echo $?; cat saved`, "65\nold\nfirst 1\n"},
+		"renamed log replaced": {`store >out; crash 'mv out final' '>out'; echo mine >final; run >out; cat final; grep -rh mine .lampause.aside-*`, "first 1\nsecond\nmine\n"},
 		"renamed beside a pipe": {`job='mv out final; test -f /dev/stdout || exit; '$job; { RUN=1 lam batch --lam-max-time 2s --files-exempt 'gate*' bash -c "$job" 2>&1 >out
 : >$G; lam batch bash -c "$job" 2>&1 >out; } | cat >&2; cat final; ls`, "first 1\nsecond\nfinal\nstate\n"},
-		"in a repository": {`git init -q; store >out; git status --porcelain`, "?? out\n?? state\n"},
+		"appended by a reader": {`store >out; : >$G; run | tee -a out >/dev/null; cat out`, "first 1\nsecond\n"},
+		"in a repository":      {`git init -q; store >out; git status --porcelain`, "?? out\n?? state\n"},
 		"input killed with it": {`line='(until [ -e $G ]; do sleep 0.05; done; echo late) | lam batch sh -c ": >waits; cat; until [ -e $G ]; do sleep 0.05; done"'
 setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wait; : >$G; bash -c "$line" >out; cat out`, "late\n"},
 	} {

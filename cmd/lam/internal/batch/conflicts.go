@@ -20,6 +20,12 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
 	c.exemptOutput(new(r.Marks[e]))
+	if err := c.checkRemoved(e); err != nil && c.Afresh {
+		c.conflict, r.Findings = err, nil
+		return false, c.step.Keep(0)
+	} else if err != nil && c.OnConflict != job.ConflictKeep {
+		return false, c.notRestarted(e, err)
+	}
 	if r.Marks[e].Temp && r.Temp != "" {
 		err := c.space.PlaceTemp()
 		if err == nil {

@@ -66,7 +66,7 @@ func (d *driver) finish(ctx context.Context, a machine.Finish) error {
 	var kept bool
 	var err error
 	if !a.Replayed {
-		kept, err = d.keepFailed(a.Status)
+		kept, err = d.keepFailed(ctx, a.Status)
 	}
 	if !kept {
 		err = d.recordEnd(ctx)

@@ -34,7 +34,7 @@ func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
 		if j.Current() != j.ID {
 			notes = append([]string{"resumed as " + j.Current()}, notes...)
 		}
-		note, _, _ := strings.Cut(strings.Join(notes, "; "), "\n")
+		note, _, _ := strings.Cut(strings.Replace(strings.Join(notes, "; "), ":\n ", ":", 1), "\n") // with the first item of a list
 		rows = append(rows, []string{
 			id, j.Name, string(j.State), protected, age, size, strconv.Itoa(j.Runs), spanText(j.Computed), spanText(j.Cost),
 			job.SizeText(j.Bytes), exitText(j.ExitCode), note,

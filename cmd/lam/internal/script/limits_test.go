@@ -15,7 +15,8 @@ func TestEndsOfJobs(t *testing.T) {
 	stories := slurmtest.Sample(t, 3,
 		story("max-runs", maxRuns), story("max-time", maxTime), onTwoNodes(story("nodes-max-time", maxTime)),
 		story("failure", failure), onTwoNodes(story("nodes-failure", failure)), story("failure-requeued", failureRequeued),
-		story("shared-log", sharedLog), onTwoNodes(story("nodes-shared-log", sharedLog)), story("refused-log", refusedLog))
+		story("shared-log", sharedLog), onTwoNodes(story("nodes-shared-log", sharedLog)), story("refused-log", refusedLog),
+		onTwoNodes(story("nodes-stop-at-once", stopsAtItsCheckpoint)), story("rescued-by-a-trap", rescuedByATrap), story("stored-in-a-trap", storedInATrap))
 	run(t, slurmtest.StartSite(t, 6, "KillWait=60"), stories...)
 }
 
@@ -103,5 +104,43 @@ func refusedLog(s site) {
 	s.Control("release", id)
 	s.fails(id, "65", "before\n")
 	s.resumes(s.continueAs(id, text, "--keep-changed"))
+	s.want("out", "before\nafter\n")
+}
+
+// stopsAtItsCheckpoint: what no rollback undoes is not repeated after a requeue.
+func stopsAtItsCheckpoint(s site) {
+	id := s.submit("#!/bin/bash\necho before\nuntil [ -e $PWD.go ]; do ((++i)); echo $i | tee -a sent >>out; sleep 0.05; done\nseq $i >all\n", "--files-exempt=sent")
+	s.hold(id)
+	s.Control("release", id)
+	s.resumes(id)
+	s.want("sent", s.raw("all"))
+	s.want("out", "before\n"+s.raw("all"))
+}
+
+func rescuedByATrap(s site) {
+	const text = "#!/bin/sh\nmkdir $PWD.work\ntrap 'cp $PWD.work/result .; rm -r $PWD.work' EXIT\necho 42 >$PWD.work/result\n" + waiting + "exit 3\n"
+	id := s.submit(text)
+	s.hold(id)
+	s.release()
+	s.Control("release", id)
+	s.fails(id, "3", "cannot resume without")
+	s.fails(s.continueAs(id, text), "65", ".work")
+	s.want("result", "42\n")
+}
+
+// storedInATrap: the newest checkpoint is from after the failure.
+func storedInATrap(s site) {
+	const text = "#!/bin/sh\n" + waiting + "[ -e $PWD.mended ] || { echo failing; until [ -e $PWD.mended ]; do sleep 0.2; done; exit 3; }\n"
+	id := s.submit(text)
+	s.hold(id)
+	s.release()
+	s.Control("release", id)
+	s.AwaitText("out", "failing", limit)
+	s.hold(id)
+	s.write("../"+filepath.Base(s.Dir)+".mended", "")
+	s.Control("release", id)
+	s.fails(id, "3", "is kept until")
+	s.fails(s.continueAs(id, text), "3", "the one before")
+	s.resumes(s.continueAs(id, text))
 	s.want("out", "before\nafter\n")
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -138,10 +137,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	}
 	r.files = n.connect(&p, own)
 	for fd, f := range r.files {
-		f.record = a.Relays[fd].Record
-		for _, path := range a.Relays[fd].Paths {
-			f.names = append(f.names, journal.Log{Files: a.Files, Path: path})
-		}
+		f.record, f.log = a.Relays[fd].Record, a.Relays[fd].Log
 	}
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	covered := make(chan struct{})

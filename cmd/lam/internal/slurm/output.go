@@ -24,7 +24,7 @@ const maxUnfinished = 64 << 10
 type outputFile struct {
 	file   *os.File
 	record *streams.Appends // may be nil
-	names  []journal.Log    // by which the job may write to the file itself
+	log    journal.Log      // knows where the job has written to the file by name
 
 	mu         sync.Mutex
 	parts      []part   // of the stream in the file, in order
@@ -114,10 +114,7 @@ func (o *outputFile) emit(n int) error {
 
 // followCut forgets the parts that a rollback to an offset has cut off, with lines that the job had added by name.
 func (o *outputFile) followCut(offset int64) {
-	if len(o.names) == 0 {
-		return
-	}
-	for _, named := range append(slices.Clip(o.names), journal.Log{Files: o.names[0].Files, Path: pathOf(o.file)}) { // it may have been renamed
+	for _, named := range []journal.Log{o.log, {Files: o.log.Files, Path: pathOf(o.file)}} { // it may have been renamed
 		length, claim := named.LastCut()
 		if claim == "" || slices.Contains(o.cuts, claim) {
 			continue

@@ -1,8 +1,6 @@
 package streams
 
 import (
-	"slices"
-
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -13,7 +11,7 @@ import (
 func (t *Streams) Exempt(m *ledger.Mark) (patterns []string) {
 	var paths []string
 	for _, l := range t.logs {
-		paths = append(paths, l.path, l.state.Given, l.state.Alias)
+		paths = append(paths, l.path, l.state.Given)
 	}
 	for _, f := range t.files {
 		if f.owner == ofScript && f.appends && !t.Config.Cluster {
@@ -42,36 +40,25 @@ func (t *Streams) Declare(e job.Epoch) {
 		} else if t.Config.Cluster {
 			policy = journal.LogReport
 		}
-		for _, named := range t.names(l) {
-			_ = named.Declare(e, policy) // then lines of unknown writers count as the job's
-		}
+		_ = t.named(l).Declare(e, policy) // then lines of unknown writers count as the job's
 	}
 }
 
-// names returns the names by which the job may open a log.
-func (t *Streams) names(l *log) []journal.Log {
-	all := []journal.Log{{Files: t.step.Record.Files, Path: l.path}}
-	if alias := l.state.Alias; alias != "" && alias != l.path && l.path == l.state.Given {
-		all = append(all, journal.Log{Files: t.step.Record.Files, Path: alias})
-	}
-	return all
+func (t *Streams) named(l *log) journal.Log {
+	return journal.Log{Files: t.step.Record.Files, Path: l.path}
 }
 
 // Relay is what the writer of a relayed log needs.
 type Relay struct {
 	Record *Appends
-	Paths  []string // as in journal.Log
+	Log    journal.Log
 }
 
 // Relays returns those by descriptor.
 func (t *Streams) Relays() map[int]Relay {
 	all := map[int]Relay{}
 	for _, l := range t.logs {
-		r := Relay{Record: l.record}
-		for _, named := range t.names(l) {
-			r.Paths = append(r.Paths, named.Path)
-		}
-		all[l.number] = r
+		all[l.number] = Relay{l.record, t.named(l)}
 	}
 	return all
 }
@@ -88,18 +75,16 @@ func (t *Streams) Extend(m *ledger.Mark, e job.Epoch) {
 			m.Logs[l.number] = now
 			continue
 		}
-		at, end, names := m.Logs[l.number], now.Size, t.names(l)
-		for _, named := range names {
-			if length, ok := named.Length(e); ok {
-				end = min(end, length)
-			}
+		at, end, named := m.Logs[l.number], now.Size, t.named(l)
+		if length, ok := named.Length(e); ok {
+			end = min(end, length)
 		}
 		spans := l.record.between(at.Size, end, byName)
 		for len(spans) > 0 && spans[0].By != byProgram {
 			at.Size, spans = spans[0].End, spans[1:]
 		}
 		at.Sum, at.Incomplete = l.sum(at.Size), hasWriter(spans, byName)
-		if slices.ContainsFunc(names, journal.Log.ByName) {
+		if named.ByName() {
 			m.Logs[l.number] = at
 		}
 	}

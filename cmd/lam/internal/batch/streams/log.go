@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -16,7 +16,6 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/journal"
 )
 
 // log is a regular file that gets a program's output, and that no other call of lam restores. Its history is
@@ -42,10 +41,12 @@ func (t *Streams) isLog(f file) bool {
 	return f.owner == others || t.Config.Sole && !begun && f.number < len(t.own) && (!t.again || !anyWriter(f.File, func(pid int) bool { return pid == os.Getpid() }))
 }
 
+var digits = regexp.MustCompile(`\d+`)
+
 // newLog decides whose file a log is.
 func newLog(f file, j *system.Job, was ledger.LogMark) *log {
 	l := &log{file: f, own: f.File, shared: f.appends && (f.owner == others || j.ID == "" || j.Appends)}
-	l.private = f.owner == ofScript && j.Names(f.path)
+	l.private = f.owner == ofScript && (j.Names(f.path) || f.path == was.Alias)
 	l.state = ledger.LogMark{Given: f.path, Alias: was.Alias, From: was.From}
 	if was.Given == "" && l.private && j.Number != "" {
 		l.state.Alias = f.path
@@ -59,6 +60,9 @@ func (t *Streams) openLog(f file, from *ledger.Mark) (err error) {
 	l := newLog(f, &t.step.Ledger.Job, was)
 	if from != nil {
 		l.copied = from.Written(f.number)
+	}
+	if l.shared && !l.private && f.owner == ofScript && t.step.Ledger.Job.Heir != "" && digits.ReplaceAllString(f.path, "") == digits.ReplaceAllString(was.Given, "") {
+		was.Given = f.path // a task of an array that is resumed under a new id stays in the log of that array
 	}
 	if was.Path != was.Given && (f.path == was.Given || f.owner == ofScript) {
 		if err := t.followRename(l, was); err != nil {
@@ -111,7 +115,7 @@ func (t *Streams) restoreLog(l *log, was ledger.LogMark, resumes bool) (int64, e
 		return 0, nil
 	case l.intact && (l.shared || t.Config.Exact && onlyOthersWrote):
 		return was.Size, nil
-	case l.shared && l.path == was.Path && !t.Config.Exact && slices.ContainsFunc(t.names(l), journal.Log.ByName): // the job may have emptied it
+	case l.shared && l.path == was.Path && !t.Config.Exact && t.named(l).ByName(): // the job may have emptied it
 		if resumes && l.copied-was.From == was.Size {
 			break
 		}

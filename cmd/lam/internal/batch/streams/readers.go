@@ -40,6 +40,7 @@ func (t *Streams) rewindReaders(i int, spooled string, resumes bool) {
 		}
 		size, key := st.Size(), fmt.Sprintf("%d:%s", i, path)
 		was, known := s.Record.ReaderLogs[key]
+		known = known || resumes && onlyCopy(path, 0, size, spooled) // the last run has overwritten it
 		switch {
 		case !printed || !known || size <= was.Bytes || endSum(path, was.Bytes) != was.Sum || onlyMessages(path, was.Bytes, size):
 		case s.cutCopies(path, key, size, spooled, by):

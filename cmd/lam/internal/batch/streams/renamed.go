@@ -92,34 +92,35 @@ func (l *log) keepReplacement(m ledger.LogMark) error {
 	return writeAt(l.replacementCopy(), 0, io.NewSectionReader(f, 0, m.Replacement.Bytes))
 }
 
-// linkAlias has the name by which a script knows its log lead to that of the job which resumes it. The earlier
-// file gets a number, if it has lines that no other has.
-func (l *log) linkAlias(was ledger.LogMark, exact bool) []job.Note {
-	alias := l.state.Alias
-	old, err := os.Stat(alias)
-	if now, _ := l.Stat(); err != nil || os.SameFile(old, now) || l.path != l.state.Given {
-		return nil
+// moveToAlias puts the log of a job that resumes another where the script expects it, and leaves a link at its own
+// name. The earlier file gets a number, if it has lines that this one lacks.
+func (t *Streams) moveToAlias(l *log, was ledger.LogMark) {
+	alias, own := l.state.Alias, l.path
+	if alias == "" || alias == own || own != l.state.Given {
+		return
 	}
-	previous, _ := os.Stat(was.Given)
-	linked := was.Given != alias && os.SameFile(old, previous)
-	copied := exact && l.refilled && endSum(alias, was.Size) == was.Sum && onlyMessages(alias, was.Size, old.Size())
-	text := alias + " is now this file, too"
-	if linked || copied {
-		err = os.Remove(alias)
-	} else {
+	text := "the output continues in " + alias
+	var err error
+	if old, missing := os.Stat(alias); missing == nil && !(t.Config.Exact && l.refilled && endSum(alias, was.Size) == was.Sum && onlyMessages(alias, was.Size, old.Size())) {
 		kept := alias + ".1"
 		for n := 2; unix.Access(kept, unix.F_OK) == nil; n++ {
 			kept = fmt.Sprint(alias, ".", n)
 		}
-		text, err = text+"; what it had is in "+filepath.Base(kept), os.Rename(alias, kept)
+		text, err = text+"; what that had is in "+filepath.Base(kept), os.Rename(alias, kept)
 	}
-	if err == nil && os.Link(l.path, alias) != nil {
-		err = os.Symlink(l.path, alias)
+	if err == nil && l.refilled && os.Rename(own, alias) == nil {
+		l.path, l.state.Given = alias, alias
+		way, _ := filepath.Rel(filepath.Dir(own), alias) // both are absolute
+		err = os.Symlink(way, own)
+	} else if err == nil { // it is on another file system, or has the lines of others
+		_ = os.Remove(alias) // its lines are in the copy
+		err, l.state.Alias = os.Symlink(own, alias), ""
 	}
 	if err != nil {
-		return []job.Note{job.Notef(job.NoteOutput, "%s, which the script takes for its output, does not continue: %v", alias, err)}
+		t.note(job.NoteOutput, "%s, which the script takes for its output, does not continue: %v", alias, err)
+	} else {
+		t.note(job.NoteInfo, "%s", text)
 	}
-	return job.Notes(job.NoteInfo, text)
 }
 
 // UndoMoves takes back the renames of logs since an epoch, before the streams are opened. A file that this run has

@@ -12,7 +12,6 @@ import (
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 )
 
 // mostMoved bounds the bytes of others that a rollback moves up in a log.
@@ -35,7 +34,7 @@ func (t *Streams) RollBack(from *ledger.Mark, afresh bool) []job.Note {
 			l.record = &Appends{log: l.reader}
 		}
 		if from != nil {
-			t.step.Notes = append(t.step.Notes, l.linkAlias(was, t.Config.Exact)...)
+			t.moveToAlias(l, was)
 		}
 		start[l.number], _ = l.mark() // the first checkpoint reports the error
 	}
@@ -62,7 +61,7 @@ func (t *Streams) rollBackShared(l *log, was ledger.LogMark, ran, afresh bool) {
 	if ran && size+was.Size > 0 {
 		spans := a.between(was.Size, size, rest)
 		if !l.intact || afresh && !l.private && hasWriter(spans, byProgram) || !t.removeOwn(l, spans) {
-			t.note(job.NoteOutput, "what the program wrote to %s in an earlier run may be there twice (give it a file of its own, with > or with the job's id in its name)", l.path)
+			t.note(job.NoteOutput, "what the program wrote to %s in an earlier run may be there twice (give it a file of its own, with >, or with %%j or %%A_%%a in its name)", l.path)
 		}
 		settled = min(settled, was.Size)
 	}
@@ -97,7 +96,7 @@ func (t *Streams) unrecordedWriter(l *log) writer {
 // removeOwn takes the job's bytes out of the spans at the end of a log, after it has set all of them aside. It
 // reports whether none is left.
 func (t *Streams) removeOwn(l *log, spans []span) bool {
-	named := journal.Log{Files: t.step.Record.Files, Path: l.path}
+	named := t.named(l)
 	opensIt := named.ByName() || !named.Declared()
 	doubtful := func(s span) bool { return s.By == byUnknown || s.By == byName && opensIt }
 	if slices.ContainsFunc(spans, doubtful) && !l.private {
