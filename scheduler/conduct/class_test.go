@@ -143,6 +143,18 @@ func TestYieldAndSave(t *testing.T) {
 	s.answer(Done{}, "suspend 0", "suspend 1")
 }
 
+// A batch job stands from its last checkpoint on, until it is resumed because that could not be stored.
+func TestBatchJobStandsAfterSave(t *testing.T) {
+	s := newStepped(t, 1, func(sp *job.Spec) { sp.BatchJob = "4711" })
+	s.tell(Verb{Ticket: 1, Job: 1, Kind: VerbSave})
+	s.written()
+	if got := s.answers(); len(got) != 1 || got[0].Failure != nil || s.waits("continue 0") {
+		t.Errorf("%+v, or it runs on", got)
+	}
+	s.tell(Verb{Ticket: 2, Job: 1, Kind: VerbResume})
+	s.answer(Done{}, "continue 0", "continue 1")
+}
+
 // drained takes n2 out of use, without a word to the job.
 func (s *stepped) drained() {
 	s.t.Helper()
