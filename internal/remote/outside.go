@@ -67,7 +67,7 @@ func isThisNode(ctx context.Context, host string) bool {
 	if err != nil {
 		return false
 	}
-	defer probe.Close()
+	defer func() { _ = probe.Close() }()
 	bound := probe.LocalAddr().(*net.UDPAddr).IP
 	local, _ := net.InterfaceAddrs() // with ip_nonlocal_bind, any address can be bound
 	return bound.IsLoopback() || slices.ContainsFunc(local, func(a net.Addr) bool { return strings.HasPrefix(a.String(), bound.String()+"/") })

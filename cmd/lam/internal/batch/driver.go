@@ -55,12 +55,7 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 		forget()
 		err = errors.Join(err, c.program.Close(), c.images.Close())
 	}()
-	if err := c.System.Prepare(ctx); err != nil && c.Successor != nil {
-		c.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
-	} else if err != nil {
-		c.step.Record.NotRequeued = err.Error()
-		c.Say("the job may not be run again when its time is over: " + err.Error())
-	}
+	c.allowRequeue(ctx)
 	end, err := d.handle(ctx, machine.Started{})
 	for e := machine.Event(d.signal(early)); end == nil && err == nil; {
 		if end, err = d.handle(ctx, e); end == nil && err == nil {

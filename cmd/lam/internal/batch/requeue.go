@@ -120,3 +120,16 @@ func (c *carrier) keepShape() system.Shape {
 	s.KeepShape(first)
 	return s.Shape()
 }
+
+// allowRequeue does what the batch system needs while the job runs, to run it again.
+func (c *carrier) allowRequeue(ctx context.Context) {
+	if err := c.System.Prepare(ctx); err != nil && c.Successor != nil {
+		c.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
+	} else if err != nil {
+		c.step.Record.NotRequeued = err.Error()
+		c.Say("the job may not be run again when its time is over: " + err.Error())
+	}
+	if s, ok := c.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
+		c.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
+	}
+}

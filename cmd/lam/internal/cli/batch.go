@@ -278,7 +278,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	switch stop := errors.As(err, &rerun.StopError{}); {
 	case errors.Is(err, system.ErrSaved):
 		j, jerr := sys.Job(ctx)
-		return rerun.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil
+		return rerun.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil //nolint:nilerr // only a batch system fails to answer
 	case errors.As(err, &ledger.Refusal{}):
 		return rerun.Result{Code: job.ExitConflict, Stop: stop}, err
 	case err != nil:

@@ -15,7 +15,7 @@ func TestEndsOfJobs(t *testing.T) {
 	stories := slurmtest.Sample(t, 3,
 		story("max-runs", maxRuns), story("max-time", maxTime), onTwoNodes(story("nodes-max-time", maxTime)),
 		story("failure", failure), onTwoNodes(story("nodes-failure", failure)), story("failure-requeued", failureRequeued),
-		story("shared-log", sharedLog), onTwoNodes(story("nodes-shared-log", sharedLog)), story("refused-log", refusedLog),
+		story("shared-log", sharedLog), onTwoNodes(story("nodes-shared-log", sharedLog)), story("refused-log", refusedLog), story("no-requeue", noRequeue),
 		onTwoNodes(story("nodes-stop-at-once", stopsAtItsCheckpoint)), story("rescued-by-a-trap", rescuedByATrap), story("stored-in-a-trap", storedInATrap))
 	run(t, slurmtest.StartSite(t, 6, "KillWait=60"), stories...)
 }
@@ -143,4 +143,9 @@ func storedInATrap(s site) {
 	s.fails(s.continueAs(id, text), "3", "the one before")
 	s.resumes(s.continueAs(id, text))
 	s.want("out", "before\nafter\n")
+}
+
+func noRequeue(s site) {
+	s.ends(s.Submit("#!/bin/sh\neval \"$(lam protect)\"\n", "--no-requeue", "--output=out"), "COMPLETED")
+	s.AwaitText("out", "--no-requeue is overridden", limit)
 }

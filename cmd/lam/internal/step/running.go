@@ -24,7 +24,7 @@ func (j *Job) Steps(ctx context.Context) ([]registry.Grant, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	conn.Send(node.Order{List: path})
 	report, err := conn.Receive()
 	return report.Steps, err

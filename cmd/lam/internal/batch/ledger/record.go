@@ -161,7 +161,6 @@ func (r *Record) RemoveNotice() {
 // The next run may empty the job's output and then end before it calls lam, as with mkdir under set -e. So a notice
 // beside that output says what is unfinished, until the script calls the step again. It is there while the program runs
 // if the script may skip the call after a crash.
-
 const (
 	NoticeSuffix = ".unfinished"                          // of its name
 	NoticeStart  = "lam: this command has not finished: " // of its text

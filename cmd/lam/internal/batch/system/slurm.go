@@ -27,7 +27,8 @@ type Slurm struct {
 	until  string        // end of the grace period after a preemption, as Slurm has it
 
 	first      Shape // see KeepShape
-	lazyProlog bool  // nodes run a prolog, and only at the first step of a job
+	overrode   bool
+	lazyProlog bool // nodes run a prolog, and only at the first step of a job
 }
 
 // NewSlurm returns the job of Slurm that the environment names; ok is false
@@ -168,8 +169,15 @@ func (s *Slurm) Prepare(ctx context.Context) error {
 		return err
 	}
 	_, err = s.control(ctx, "update", "JobId="+s.ID(), "Requeue=1")
+	config, _ := s.Config(ctx) // without it, the cause is not known
+	s.overrode = err == nil && requeuesByDefault.MatchString(config)
 	return err
 }
+
+var requeuesByDefault = regexp.MustCompile(`(?mi)^JobRequeue *= *(1|yes)`)
+
+// OverrodeNoRequeue reports whether Prepare has overridden that option of the job.
+func (s *Slurm) OverrodeNoRequeue() bool { return s.overrode }
 
 // Outlook implements System.
 func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
