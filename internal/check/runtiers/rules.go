@@ -20,7 +20,7 @@ var always = []string{
 }
 
 // alwaysWithRace are the packages whose quick tests every sample repeats with the race detector. Others take turns.
-var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "cmd/lam/internal/batch"}
+var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "cmd/lam/internal/batch", "cmd/lam/internal/batch/streams"}
 
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
 var concerns = map[string][]string{
@@ -41,7 +41,7 @@ var concerns = map[string][]string{
 	"journal/ internal/aside/ internal/sigtrace/ internal/engine/undo/": {
 		"journal *", "journal/witness *", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
 	},
-	"cmd/lam/internal/batch/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
+	"cmd/lam/internal/batch/ cmd/lam/internal/batchjobs/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
 		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",
 	},
 	"lamd/ scheduler/ membership/ mpirun/ pmi/ internal/remote/ internal/mpilib/ internal/rankenv/": {"internal/check/e2e *"},

@@ -40,7 +40,8 @@ type ended struct {
 // drive checkpoints the program and handles signals until the program or its run ends. early is a signal that
 // came before the program ran, or nil.
 func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitStatus, err error) {
-	d := &driver{carrier: c, state: machine.New(c.policy()), exits: make(chan ended, 1)}
+	d := &driver{carrier: c, exits: make(chan ended, 1)}
+	d.state = machine.New(d.policy())
 	d.saver.carrier, d.saver.oomKills = c, host.OOMKills()
 	d.follower = follower{needed: c.rules.StopsGroup, say: c.Say}
 	waiting, forget := context.WithCancel(ctx)
@@ -55,7 +56,7 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 		forget()
 		err = errors.Join(err, c.program.Close(), c.images.Close())
 	}()
-	c.allowRequeue(ctx)
+	d.allowRequeue(ctx)
 	end, err := d.handle(ctx, machine.Started{})
 	for e := machine.Event(d.signal(early)); end == nil && err == nil; {
 		if end, err = d.handle(ctx, e); end == nil && err == nil {
@@ -69,19 +70,19 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 	return d.end(ctx, *end)
 }
 
-func (c *carrier) policy() machine.Policy {
-	runs := c.step.Record.Runs
-	from := c.run().From
+func (d *driver) policy() machine.Policy {
+	runs := d.step.Record.Runs
+	from := d.run().From
 	p := machine.Policy{
-		Form: machine.Call{}, Interval: c.Interval, Margin: c.Margin, Preflight: c.awaitsPreflight(),
-		InJob: c.step.Ledger.Job.ID != "", Cluster: c.Cluster,
-		MustExit: c.rules.Apply(), Transfers: c.rules.HasSandbox(), RerunCodes: c.rules.RerunCodes,
+		Form: machine.Call{}, Interval: d.Interval, Margin: d.Margin, Preflight: d.awaitsPreflight(),
+		InJob: d.step.Ledger.Job.ID != "", Cluster: d.Cluster,
+		MustExit: d.rules.Apply(), Transfers: d.rules.HasSandbox(), RerunCodes: d.rules.RerunCodes,
 		Repeats: from > 0 && len(runs) >= ledger.MostEarlyEnds && runs[len(runs)-ledger.MostEarlyEnds].From == from,
 	}
-	_, p.Scratch = c.program.(Scratcher)
-	p.TimeLeft, p.LastRun = c.Limits.left(runs)
-	if c.Script != nil {
-		warning, before := c.Script.Warning()
+	_, p.Scratch = d.program.(Scratcher)
+	p.TimeLeft, p.LastRun = d.Limits.left(runs)
+	if d.Script != nil {
+		warning, before := d.Script.Warning()
 		p.Form = machine.Script{Warning: warning, Before: before}
 	}
 	return p

@@ -63,12 +63,12 @@ func (c *carrier) endAtLimit() error {
 const idleShare = 0.03
 
 // noteIdleRun points out a run in which the program did nothing, after its last checkpoint.
-func (c *carrier) noteIdleRun(e job.Epoch) {
-	ran := c.step.Record.Marks[e].Ran - c.earlier
-	used, known := usage(c.images, e)
-	if known && used.Written == 0 && used.CPU.Seconds() < idleShare*ran.Seconds() && !c.printed(e) {
-		c.run().Idle = true
-		c.Say(fmt.Sprintf("the job did nothing in this run: it wrote nothing, and used %s of processor time in %s. If it hangs, cancel it; --lam-max-time sets a limit", short(used.CPU), short(ran)))
+func (d *driver) noteIdleRun(e job.Epoch) {
+	ran := d.step.Record.Marks[e].Ran - d.earlier
+	used, known := usage(d.images, e)
+	if known && used.Written == 0 && used.CPU.Seconds() < idleShare*ran.Seconds() && !d.printed(e) {
+		d.run().Idle = true
+		d.Say(fmt.Sprintf("the job did nothing in this run: it wrote nothing, and used %s of processor time in %s. If it hangs, cancel it; --lam-max-time sets a limit", short(used.CPU), short(ran)))
 	}
 }
 

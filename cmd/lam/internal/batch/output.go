@@ -73,11 +73,11 @@ func (c *carrier) countMessages() {
 }
 
 // printed reports whether the program has printed anything in this run, up to its last checkpoint e.
-func (c *carrier) printed(e job.Epoch) bool {
-	if c.Cluster {
-		return c.step.Record.Marks[e].Printed != c.printedBefore
+func (d *driver) printed(e job.Epoch) bool {
+	if d.Cluster {
+		return d.step.Record.Marks[e].Printed != d.printedBefore
 	}
-	return c.streams.Grown(c.said.Load())
+	return d.streams.Grown(d.said.Load())
 }
 
 // rollBackOutput follows openStreams for a program that is about to run.

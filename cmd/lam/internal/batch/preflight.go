@@ -18,4 +18,4 @@ func (e PreflightError) Error() string {
 func (PreflightError) ExitCode() int { return job.ExitUsage }
 
 // awaitsPreflight reports whether this run has to take the checkpoint of Config.Preflight. A cluster does that by itself.
-func (c *carrier) awaitsPreflight() bool { return c.Preflight && !c.Cluster && c.run().From == 0 }
+func (d *driver) awaitsPreflight() bool { return d.Preflight && !d.Cluster && d.run().From == 0 }

@@ -122,14 +122,14 @@ func (c *carrier) keepShape() system.Shape {
 }
 
 // allowRequeue does what the batch system needs while the job runs, to run it again.
-func (c *carrier) allowRequeue(ctx context.Context) {
-	if err := c.System.Prepare(ctx); err != nil && c.Successor != nil {
-		c.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
+func (d *driver) allowRequeue(ctx context.Context) {
+	if err := d.System.Prepare(ctx); err != nil && d.Successor != nil {
+		d.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
 	} else if err != nil {
-		c.step.Record.NotRequeued = err.Error()
-		c.Say("the job may not be run again when its time is over: " + err.Error())
+		d.step.Record.NotRequeued = err.Error()
+		d.Say("the job may not be run again when its time is over: " + err.Error())
 	}
-	if s, ok := c.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
-		c.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
+	if s, ok := d.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
+		d.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
 	}
 }
