@@ -66,6 +66,7 @@ func (s script) losesNode() bool { return slices.ContainsFunc(s.faults, fault.lo
 // withLamSrun returns the script as a user of lam srun would write it.
 func (s script) withLamSrun() script {
 	s.text = regexp.MustCompile(`(?m)\bsrun |^(solve |mpiexec\.|mpirun\.)`).ReplaceAllString(s.text, "lam srun $1")
+	s.nextNodes = nil // its calls resume only on as many nodes as they had
 	return s
 }
 

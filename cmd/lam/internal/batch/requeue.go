@@ -68,7 +68,7 @@ func (c *carrier) resumeHint() string {
 	case j.ID == "":
 		return ""
 	case c.Successor != nil && j.Number != "":
-		return fmt.Sprintf(" (lam resume %s continues it)", j.Number)
+		return fmt.Sprintf(" (lam resume %s continues it, or a job with %s=%s in its environment)", j.Number, system.JobVariable, j.ID)
 	default:
 		return j.ResumeHint()
 	}
