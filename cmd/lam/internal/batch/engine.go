@@ -45,6 +45,8 @@ type Around struct {
 	Outside []undo.OutsideFile
 	// Step is the directory of what is stored of the program.
 	Step string
+	// Ledger is the directory of its job, which is hidden from it; "" hides nothing.
+	Ledger string
 	// Printed is the value that Hooks.Standing got at the epoch of a restart.
 	Printed string
 	// Exact says that the program has not run since the epoch of a restart.

@@ -68,7 +68,7 @@ func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
 	}
 	if n.script {
 		s.Script = &job.Script{Input: pathOf(a.Stdio[0]), JoinOutput: sameFile(a.Stdio[1], a.Stdio[2]), Servers: n.servers(ctx)}
-		s.Name, s.Script.Masked = "script", mask.Choose(filepath.Dir(a.Step), undo.FilesOf(s).Dirs)
+		s.Name, s.Script.Masked = "script", mask.Choose(a.Ledger, undo.FilesOf(s).Dirs)
 		for _, f := range a.Stdio[1:] {
 			if path := pathOf(f); regular(path) {
 				s.Script.Outputs = append(s.Script.Outputs, filepath.Base(path))

@@ -66,6 +66,8 @@ func sandboxFor(a *batch.Around) sandbox.Spec {
 	for _, m := range a.Covers {
 		spec.Covers = append(spec.Covers, sandbox.Bind(m))
 	}
-	spec.Masked = mask.Choose(filepath.Dir(a.Step), a.Files.Dirs)
+	if a.Ledger != "" {
+		spec.Masked = mask.Choose(a.Ledger, a.Files.Dirs)
+	}
 	return spec
 }
