@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -127,8 +128,9 @@ func (j *Job) note(format string, args ...any) {
 func (j *Job) read() {
 	e, runs := j.last(), 0
 	j.Name, j.ExitCode, j.failing = cmp.Or(e.Name, j.Name), e.ExitCode, e.Unprotected
-	if !gone(filepath.Join(j.Dir, ledger.CallsName)) {
-		j.ledger, j.unread = ledger.Read(j.Dir)
+	if dir := mask.Reach(j.Dir); !gone(filepath.Join(dir, ledger.CallsName)) {
+		j.ledger, j.unread = ledger.Read(dir)
+		j.ledger.Dir = j.Dir // from inside a job it can only be looked at
 		j.Left, j.journals = []string{j.Dir}, j.ledger.Journals()
 		j.addHeir(j.ledger.Calls.Heir)
 	}
@@ -153,7 +155,7 @@ func (j *Job) read() {
 	}
 	j.Left = slices.Compact(slices.Sorted(slices.Values(j.Left)))
 	for _, dir := range j.Left {
-		bytes, _ := ledger.OnDisk(dir) // a journal may hold directories that nobody can read
+		bytes, _ := ledger.OnDisk(mask.Reach(dir)) // a journal may hold directories that nobody can read
 		j.Bytes += bytes
 	}
 	slices.SortFunc(j.History, func(a, b ledger.Run) int { return a.Began.Compare(b.Began) })
