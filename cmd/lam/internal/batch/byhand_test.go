@@ -41,7 +41,7 @@ echo 'ls $TMPDIR | grep -v lam-' >$G; unset TMPDIR; setsid lam batch --files-exe
 		"renamed beside a pipe": {`job='mv out final; test -f /dev/stdout || exit; '$job; { RUN=1 lam batch --lam-max-time 2s --files-exempt 'gate*' bash -c "$job" 2>&1 >out
 : >$G; lam batch bash -c "$job" 2>&1 >out; } | cat >&2; cat final; ls`, "first 1\nsecond\nfinal\nstate\n"},
 		"appended by a reader": {`store >out; : >$G; run | tee -a out >/dev/null; cat out`, "first 1\nsecond\n"},
-		"in a repository":      {`git init -q; store >out; git status --porcelain`, "?? out\n?? state\n"},
+		"in a repository":      {`git init -q ..; store >out; git status --porcelain -uall`, "?? err\n?? gate.waits\n?? job/out\n?? job/state\n"},
 		"input killed with it": {`line='(until [ -e $G ]; do sleep 0.05; done; echo late) | lam batch sh -c ": >waits; cat; until [ -e $G ]; do sleep 0.05; done"'
 setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wait; : >$G; bash -c "$line" >out; cat out`, "late\n"},
 	} {

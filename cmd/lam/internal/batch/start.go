@@ -19,6 +19,10 @@ func (c *carrier) keepStart(ctx context.Context, files journal.Config) error {
 	if len(files.Dirs) > 0 {
 		_ = journal.KeepStart(ctx, files) //nolint:errcheck // the first checkpoint, or the next run, reports a missing journal
 	}
+	places, _, _ := journal.Existing(files) // likewise
+	for _, dir := range places {
+		host.GitIgnore(dir)
+	}
 	c.streams.Declare(0)
 	return errors.Join(c.guard.LogWrites(files), c.step.Save())
 }

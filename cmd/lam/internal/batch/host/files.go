@@ -83,3 +83,10 @@ func DirID(dir string) string {
 	}
 	return fmt.Sprint(st.Ino, " ", birth)
 }
+
+// GitIgnore has git ignore a directory. No job depends on that.
+func GitIgnore(dir string) {
+	if path := filepath.Join(dir, ".gitignore"); !HasBytes(path) {
+		_ = os.WriteFile(path, []byte("*\n"), 0o600)
+	}
+}

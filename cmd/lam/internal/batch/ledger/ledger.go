@@ -120,9 +120,7 @@ func (l *Ledger) make() error {
 	if err := os.MkdirAll(filepath.Join(l.Dir, outputsName), 0o700); err != nil {
 		return fmt.Errorf("directory for checkpoints: %w", err)
 	}
-	if ignore := filepath.Join(l.Dir, ".gitignore"); !host.HasBytes(ignore) { // here, as the parent may be the user's
-		_ = os.WriteFile(ignore, []byte("*\n"), 0o600) // the job does not depend on it
-	}
+	host.GitIgnore(l.Dir) // its parent may be the user's
 	return nil
 }
 
