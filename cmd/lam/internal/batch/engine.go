@@ -45,7 +45,7 @@ type Around struct {
 	Outside []undo.OutsideFile
 	// Step is the directory of what is stored of the program.
 	Step string
-	// Ledger is the directory of its job, which is hidden from it; "" hides nothing.
+	// Ledger is the directory of its job. It is hidden from a script, and from a program whose directories hold it.
 	Ledger string
 	// Printed is the value that Hooks.Standing got at the epoch of a restart.
 	Printed string

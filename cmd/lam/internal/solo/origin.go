@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/mask"
@@ -66,7 +67,7 @@ func sandboxFor(a *batch.Around) sandbox.Spec {
 	for _, m := range a.Covers {
 		spec.Covers = append(spec.Covers, sandbox.Bind(m))
 	}
-	if a.Ledger != "" {
+	if a.Script || job.Within(host.Resolved(a.Ledger), a.Files.Dirs) { // a script may have left the submit directory
 		spec.Masked = mask.Choose(a.Ledger, a.Files.Dirs)
 	}
 	return spec
