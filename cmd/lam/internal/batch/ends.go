@@ -68,7 +68,7 @@ func (d *driver) finish(ctx context.Context, a machine.Finish) error {
 	if !a.Replayed {
 		kept, err = d.keepFailed(ctx, a.Status)
 	}
-	if !kept {
+	if !kept && err == nil { // recordEnd removes the checkpoints
 		err = d.recordEnd(ctx)
 	}
 	if err != nil {
