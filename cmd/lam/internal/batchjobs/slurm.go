@@ -119,6 +119,4 @@ func (s *Slurm) queueOf(ctx context.Context, name string) *queue {
 }
 
 // isOver reports whether a job in a state of queue has ended for good.
-func isOver(state string) bool {
-	return slices.Contains([]string{"", "COMPLETED", "FAILED", "CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL", "OUT_OF_MEMORY", "BOOT_FAIL", "DEADLINE"}, state)
-}
+func isOver(state string) bool { return state == "" || system.SlurmEnded(state) }

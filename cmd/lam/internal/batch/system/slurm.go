@@ -327,7 +327,12 @@ func (s *Slurm) Over(ctx context.Context, id string) bool {
 	if err != nil {
 		return strings.Contains(err.Error(), "Invalid job id")
 	}
-	switch jobRecord(text, "")["JobState"] {
+	return SlurmEnded(jobRecord(text, "")["JobState"])
+}
+
+// SlurmEnded reports whether a job in that state is over for good.
+func SlurmEnded(state string) bool {
+	switch state {
 	case "COMPLETED", "FAILED", "CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL", "OUT_OF_MEMORY", "BOOT_FAIL", "DEADLINE":
 		return true
 	}
