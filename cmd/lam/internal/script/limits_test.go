@@ -16,7 +16,8 @@ func TestEndsOfJobs(t *testing.T) {
 		story("max-runs", maxRuns), story("max-time", maxTime), onTwoNodes(story("nodes-max-time", maxTime)),
 		story("failure", failure), onTwoNodes(story("nodes-failure", failure)), story("failure-requeued", failureRequeued),
 		story("shared-log", sharedLog), onTwoNodes(story("nodes-shared-log", sharedLog)), story("refused-log", refusedLog), story("no-requeue", noRequeue),
-		onTwoNodes(story("nodes-stop-at-once", stopsAtItsCheckpoint)), story("rescued-by-a-trap", rescuedByATrap), story("stored-in-a-trap", storedInATrap))
+		onTwoNodes(story("nodes-stop-at-once", stopsAtItsCheckpoint)), story("rescued-by-a-trap", rescuedByATrap), story("stored-in-a-trap", storedInATrap),
+		onTwoNodes(story("nodes-stored-in-a-trap", storedInATrap)), onTwoNodes(story("nodes-rescued-by-a-trap", rescuedByATrap)))
 	run(t, slurmtest.StartSite(t, 6, "KillWait=60"), stories...)
 }
 
