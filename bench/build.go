@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-//go:embed nas/*.c nas/*.h mpi/*.c mpi/*.h mpi/*.sh
+//go:embed nas/*.c nas/*.h mpi/*.c mpi/*.h mpi/*.sh story/melt.lammps
 var sources embed.FS
 
 // Kernels are the NAS kernels of this package and Classes their sizes, small
@@ -40,6 +40,9 @@ const Reconnect = "reconnect"
 
 // The programs of SpeedParts, each in bench/mpi/NAME.c.
 const heap, churn, scribe, meter = "heap", "churn", "scribe", "meter"
+
+// Those of FullParts.
+const wide, linked, huge = "wide", "linked", "huge"
 
 // Build compiles programs ("ep.S", "cg.B", Ballast, Trips) with the compiler of MPICH to
 // dir/NAME; dir must exist. A program that is there already is compiled again, which
@@ -102,7 +105,10 @@ func scripts(dir string) error {
 
 func compile(ctx context.Context, mpicc, src, dir, name string) error {
 	args := []string{"-O3", "-std=gnu11", "-o", filepath.Join(dir, name)}
-	if slices.Contains([]string{Ballast, Trips, Reconnect, heap, churn, scribe, meter}, name) {
+	if name == linked {
+		args = append(args, "-fPIE", "-pie") // or nothing is relocated
+	}
+	if slices.Contains([]string{Ballast, Trips, Reconnect, heap, churn, scribe, meter, wide, linked, huge}, name) {
 		args = append(args, "-Wl,--as-needed", name+".c", "-ldl") // not all of them call MPI
 	} else {
 		kernel, class, ok := strings.Cut(name, ".")

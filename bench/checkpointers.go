@@ -145,13 +145,19 @@ const lookEvery = 50 * time.Millisecond
 // stored is what a checkpoint of one process took.
 type stored struct{ durable, stall, cpu time.Duration }
 
-// storing returns the command that stores the program.
-func (p *subject) storing(ctx context.Context, more ...string) (_ *exec.Cmd, err error) {
-	id := []byte(strconv.Itoa(p.top.Process.Pid))
-	if p.launch != nil {
-		id, err = os.ReadFile(filepath.Join(p.dir, idFile))
+// id is what the checkpointer's commands call the program.
+func (p *subject) id() (string, error) {
+	if p.launch == nil {
+		return strconv.Itoa(p.top.Process.Pid), nil
 	}
-	return p.command(ctx, append(p.store(strings.TrimSpace(string(id))), more...)), err
+	id, err := os.ReadFile(filepath.Join(p.dir, idFile))
+	return strings.TrimSpace(string(id)), err
+}
+
+// storing returns the command that stores the program.
+func (p *subject) storing(ctx context.Context, more ...string) (*exec.Cmd, error) {
+	id, err := p.id()
+	return p.command(ctx, append(p.store(id), more...)), err
 }
 
 // vacate stores the program and ends it.

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,15 +16,15 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
-// onCluster makes a turn of what is done on a new cluster of two nodes and a spare. Jobs have the
-// empty directory work.
-func (s *speed) onCluster(network string, do func(ctx context.Context, c *Cluster, work string) error) turn {
+// onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has today's
+// programs and one slot a node, unless o says otherwise. Jobs have the empty directory work.
+func (s *speed) onCluster(o BootOptions, do func(ctx context.Context, c *Cluster, work string) error) turn {
 	return func(ctx context.Context, dir string) error {
 		work := filepath.Join(dir, "work")
 		if err := os.Mkdir(work, 0o700); err != nil {
 			return err
 		}
-		c, err := Boot(ctx, BootOptions{Lam: s.Lam, Dir: dir, Nodes: 2, Spares: 1, Slots: 1, Network: network})
+		c, err := Boot(ctx, BootOptions{Lam: cmp.Or(o.Lam, s.Lam), Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: o.Network})
 		if err != nil {
 			return err
 		}
@@ -36,6 +37,9 @@ type load struct {
 	mb, percent int      // memory of a rank, and how much of it changes
 	secondMB    int      // memory of the second rank; 0: mb
 	flags       []string // of lam run
+
+	lam     string // "": today's
+	program string // "": churn
 }
 
 // churning is a job of the program churn that has its memory, and takes no checkpoint by itself.
@@ -48,17 +52,22 @@ type churning struct {
 
 // churning makes a turn of what is done to such a job.
 func (s *speed) churning(l load, do func(context.Context, *churning) error) turn {
-	words := []string{s.path(churn), strconv.Itoa(l.percent), strconv.Itoa(l.mb)}
+	words := []string{s.path(cmp.Or(l.program, churn)), strconv.Itoa(l.percent), strconv.Itoa(l.mb)}
 	if l.secondMB > 0 {
 		words = append(words, strconv.Itoa(l.secondMB))
 	}
-	return s.onCluster("", func(ctx context.Context, c *Cluster, work string) error {
-		r, err := c.Submit(ctx, churn, nil, lamArgs(2, 1, "off", slices.Concat(l.flags, []string{"-wdir", work}, words)...)...)
+	return s.ticking(l, 2, 1, words, do)
+}
+
+// ticking is churning for any program that ticks, and any number of ranks.
+func (s *speed) ticking(l load, ranks, perNode int, words []string, do func(context.Context, *churning) error) turn {
+	return s.onCluster(BootOptions{Lam: l.lam, Slots: perNode}, func(ctx context.Context, c *Cluster, work string) error {
+		r, err := c.Submit(ctx, filepath.Base(words[0]), nil, lamArgs(ranks, perNode, "off", slices.Concat(l.flags, []string{"-wdir", work}, words)...)...)
 		if err != nil {
 			return err
 		}
-		defer func() { _ = r.Kill(ctx) }() // the halt ends it otherwise
 		j := &churning{Cluster: c, load: l, run: r}
+		defer func() { _ = j.run.Kill(ctx) }() // the halt ends it otherwise
 		if _, err := j.pass(ctx); err != nil {
 			return err
 		}
@@ -107,14 +116,19 @@ const (
 	settleLimit      = 2 * time.Minute
 )
 
-// protect takes a checkpoint, and waits until the job is protected and the spare has done whatever it
-// does with new images, as it has for most of an interval. Then the ranks change their memory.
+// protect takes a checkpoint, and lets the job settle.
 func (j *churning) protect(ctx context.Context) error {
 	began := time.Now()
 	if _, err := j.Checkpoint(ctx, j.run.ID); err != nil {
 		return err
 	}
 	j.stored = time.Since(began)
+	return j.settle(ctx)
+}
+
+// settle waits until the job is protected and the spare has done whatever it does with new images, as
+// it has for most of an interval. Then the ranks change their memory.
+func (j *churning) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, settleLimit,
 		fmt.Errorf("%v after a checkpoint, the job is not protected or the spare is still busy", settleLimit))
 	defer cancel()

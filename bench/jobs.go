@@ -186,7 +186,7 @@ func (s *speed) tap(ctx context.Context, _ int) error {
 		return err
 	}
 	var ours, plain Sample
-	err := s.inTurns(ctx, s.onCluster("tap", func(ctx context.Context, c *Cluster, work string) error {
+	err := s.inTurns(ctx, s.onCluster(BootOptions{Network: "tap"}, func(ctx context.Context, c *Cluster, work string) error {
 		r, err := c.Start(ctx, Trips, nil, "-n", "2", "-ppn", "1", "-wdir", work, s.path(Trips), tapSeconds)
 		if err != nil {
 			return err

@@ -38,7 +38,7 @@ func (s *Suite) overhead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	epochs, err := s.eventsAfter(ctx, after, "checkpoint.committed")
+	epochs, err := s.cluster.eventsAfter(ctx, after, "checkpoint.committed")
 	if err != nil {
 		return err
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
-func (s *Suite) eventsAfter(ctx context.Context, after uint64, name string) ([]control.Event, error) {
+func (c *Cluster) eventsAfter(ctx context.Context, after uint64, name string) ([]control.Event, error) {
 	var out []control.Event
-	err := s.cluster.client.Events(ctx, control.EventFilter{After: after}, func(e control.Event) error {
+	err := c.client.Events(ctx, control.EventFilter{After: after}, func(e control.Event) error {
 		if e.Event == name {
 			out = append(out, e)
 		}
@@ -41,7 +41,7 @@ func (s *Suite) stall(ctx context.Context) error {
 			return err
 		}
 	}
-	events, err := s.eventsAfter(ctx, after, "checkpoint.committed")
+	events, err := s.cluster.eventsAfter(ctx, after, "checkpoint.committed")
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strconv"
-	"strings"
+	"time"
 )
 
 // heapChanges is how many words of its memory the process changes in a millisecond.
@@ -36,7 +36,7 @@ func (s *speed) ifItRuns(c checkpointer, t turn) turn {
 			return nil
 		}
 		if err := t(ctx, dir); err != nil {
-			s.broken[c.name] = "does not run here: " + strings.ReplaceAll(err.Error(), "|", "/")
+			s.broken[c.name] = "does not run here: " + oneLine(err)
 		}
 		return context.Cause(ctx)
 	}
@@ -44,11 +44,16 @@ func (s *speed) ifItRuns(c checkpointer, t turn) turn {
 
 // rival adds what a rival took, with the ratio of ours to that, or why there is no figure.
 func (s *speed) rival(name string, ours, theirs Sample, bar float64, note string) {
+	s.rivalIn("s", name, ours, theirs, bar, note)
+}
+
+// rivalIn is rival for another unit than seconds.
+func (s *speed) rivalIn(unit, name string, ours, theirs Sample, bar float64, note string) {
 	if theirs.N < ours.N {
 		s.add("  "+name, "", Sample{}, s.broken[name])
 		return
 	}
-	s.add("  "+name, "s", theirs, note)
+	s.add("  "+name, unit, theirs, note)
 	s.ratio("ratio to "+name, ours, theirs, bar)
 }
 
@@ -86,6 +91,44 @@ func (s *speed) durable(ctx context.Context, mb int) error {
 	for i, c := range rivals() {
 		s.rival(c.name, ours.durable, theirs[i].durable, 0, stood(theirs[i]))
 	}
+	return nil
+}
+
+// inPlace compares a rollback with a restart, each from an image that was just written.
+func (s *speed) inPlace(ctx context.Context, mb int) error {
+	var rollback, restart Sample
+	c := lamProc("lampause", s.Lam)
+	err := s.inTurns(ctx, s.on(c, mb, heapChanges, func(ctx context.Context, p *subject) error {
+		if _, err := p.checkpoint(ctx); err != nil {
+			return err
+		}
+		pid, err := p.id()
+		if err == nil {
+			err = pause(ctx, time.Second) // for changes to undo
+		}
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		if err := execute(p.command(ctx, []string{s.Lam, "proc", "rollback", "--pid", pid, imageDir})); err != nil {
+			return err
+		}
+		rollback.Add(time.Since(began).Seconds())
+		_, err = p.ticksUntil(ctx, time.Now())
+		return err
+	}), s.on(c, mb, heapChanges, func(ctx context.Context, p *subject) error {
+		if err := p.vacate(ctx); err != nil {
+			return err
+		}
+		took, err := p.start(ctx, p.restart)
+		restart.Add(took.Seconds())
+		return err
+	}))
+	if err != nil {
+		return err
+	}
+	s.add(fmt.Sprintf("lam proc rollback of %d MB", mb), "s", rollback, "")
+	s.rival("lam proc restart", rollback, restart, inPlaceBar, "")
 	return nil
 }
 

@@ -31,7 +31,7 @@ const (
 	tapBar       = 1.1
 )
 
-// speed is the measurement of SpeedParts. Every run has its own program and cluster, so that none
+// speed is the measurement of sizedParts. Every run has its own program and cluster, so that none
 // finds the memory, the images or the caches of another.
 type speed struct {
 	*Suite
@@ -40,15 +40,19 @@ type speed struct {
 	broken map[string]string // other checkpointers that do not run here, and why
 }
 
-// speedPart is one of SpeedParts.
+// speedPart is one of sizedParts.
 type speedPart struct {
 	run  func(ctx context.Context, mb int) error
 	once bool // only for the largest size
+	most int  // larger sizes are reduced to this; 0: none is
 
 	// What it needs, in multiples of a rank's memory. A rank has two copies beside it, and two or
 	// three epochs on the disk.
 	memory, disk int
 }
+
+// size is the memory of a rank with which p is measured in place of mb.
+func (p speedPart) size(mb int) int { return min(mb, cmp.Or(p.most, mb)) }
 
 func (s *speed) parts() map[string]speedPart {
 	return map[string]speedPart{
@@ -61,12 +65,22 @@ func (s *speed) parts() map[string]speedPart {
 		"move":     {run: s.move, memory: 6, disk: 11},
 		"files":    {run: s.files, once: true},
 		"tap":      {run: s.tap, once: true},
+		"inplace":  {run: s.inPlace, memory: 3, disk: 2},
+		"srun":     {run: s.srun, once: true, most: 1500, memory: 3},
+		"wide":     {run: s.wide, once: true},
+		"idle":     {run: s.idle, once: true},
+		"crowd":    {run: s.crowd, once: true},
+		"huge":     {run: s.huge, once: true, most: 256, memory: 6, disk: 7},
+		"lost":     {run: s.lost, once: true, memory: 6, disk: 7},
+		"serial":   {run: s.serial, once: true, memory: 3, disk: 3},
+		LAMMPSPart: {run: s.lammps, once: true},
 	}
 }
 
 // Wants reports whether a part is among those that Run measures.
 func (s *Suite) Wants(part string) bool {
-	return len(s.Parts) == 0 || slices.Contains(s.Parts, part) || slices.Contains(s.Parts, "speed") && hasWord(SpeedParts, part)
+	in := func(group, parts string) bool { return slices.Contains(s.Parts, group) && hasWord(parts, part) }
+	return len(s.Parts) == 0 && part != LAMMPSPart || slices.Contains(s.Parts, part) || in("speed", SpeedParts) || in("full", "durable "+FullParts)
 }
 
 // wanted returns those of some parts that are asked for.
@@ -109,8 +123,9 @@ func (r room) fits(name string, p speedPart, mb int) error {
 // check refuses, before any work, what the machine has no room for.
 func (s *speed) check() error {
 	r, err := roomAt(s.dir)
-	for _, name := range s.wanted(SpeedParts) {
-		err = cmp.Or(err, r.fits(name, s.parts()[name], slices.Max(s.SizesMB)))
+	for _, name := range s.wanted(sizedParts) {
+		p := s.parts()[name]
+		err = cmp.Or(err, r.fits(name, p, p.size(slices.Max(s.SizesMB))))
 	}
 	if s.Wants("files") {
 		err = cmp.Or(err, s.checkFiles(r))
@@ -123,18 +138,18 @@ func (s *speed) check() error {
 
 // measure runs the parts that are asked for. One that fails does not keep the others from running.
 func (s *speed) measure(ctx context.Context) error {
-	names := s.wanted(SpeedParts)
+	names := s.wanted(sizedParts)
 	if len(names) == 0 {
 		return nil
 	}
-	if err := Build(ctx, s.dir, heap, churn, scribe, meter, Trips); err != nil {
+	if err := Build(ctx, s.dir, heap, churn, scribe, meter, huge, Trips); err != nil {
 		return err
 	}
 	var errs []error
 	for _, name := range names {
 		p, sizes := s.parts()[name], s.SizesMB
 		if p.once {
-			sizes = []int{slices.Max(sizes)}
+			sizes = []int{p.size(slices.Max(sizes))}
 		}
 		for _, mb := range sizes {
 			began := time.Now()
@@ -175,7 +190,11 @@ func (s *speed) inTurns(ctx context.Context, turns ...turn) error {
 }
 
 func (s *speed) take(ctx context.Context, t turn) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, turnLimit, fmt.Errorf("no end after %v", turnLimit))
+	limit := turnLimit
+	if s.Wants(LAMMPSPart) {
+		limit += 2 * s.LAMMPSTime
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no end after %v", limit))
 	defer cancel()
 	dir, err := os.MkdirTemp(s.dir, "")
 	if err != nil {

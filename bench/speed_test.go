@@ -91,6 +91,7 @@ func TestSpeedRefuses(t *testing.T) {
 	for want, s := range map[string]*Suite{
 		"each must be from 10":   {SizesMB: []int{250, 0}},
 		"at least one is needed": {Rounds: -1},
+		"both must be positive":  {PerNode: -1},
 		"part durable needs":     {SizesMB: []int{1 << 20}, Parts: []string{"durable"}},
 		"part files needs":       {FilesScale: 1e9, Parts: []string{"files"}},
 		"must be positive":       {FilesScale: -1, Parts: []string{"files"}},
@@ -103,13 +104,16 @@ func TestSpeedRefuses(t *testing.T) {
 }
 
 func TestPartsAreSelected(t *testing.T) {
-	every := AllParts + " " + SpeedParts
-	for given, want := range map[string]string{"": every, "speed": SpeedParts, "tap stall": "stall tap"} {
+	every := AllParts + " " + sizedParts
+	for given, want := range map[string]string{
+		"": AllParts + " " + SpeedParts + " " + FullParts, "speed": SpeedParts, "tap stall": "stall tap",
+		"full": "durable " + FullParts, "lammps": "lammps",
+	} {
 		if got := (&Suite{Parts: strings.Fields(given)}).wanted(every); strings.Join(got, " ") != want {
 			t.Errorf("%q selects %q", given, got)
 		}
 	}
-	for name := range strings.FieldsSeq(SpeedParts) {
+	for name := range strings.FieldsSeq(sizedParts) {
 		if new(speed).parts()[name].run == nil {
 			t.Errorf("nothing measures %s", name)
 		}

@@ -26,11 +26,20 @@ type Suite struct {
 	Rounds  int    // pairs per comparison and repetitions of a recovery; 0: 5, and 3 in SpeedParts
 	MB      int    // memory of all ranks together for stall and recovery, in MB; 0: 500
 	Kernels []string
-	Parts   []string // of AllParts, FabricPart and SpeedParts; empty: all
+	Parts   []string // of AllParts, FabricPart, SpeedParts and FullParts; empty: all. LAMMPSPart must be named
 	Log     zerolog.Logger
 
 	SizesMB     []int  // memory of a rank in SpeedParts; empty: 250 and 2500
 	BaselineLam string // the lam program of Baseline; "": there is none to compare with
+
+	// Of FullParts and LAMMPSPart.
+	ReleaseLam string        // the lam program of Release; "": there is none to compare with
+	PerNode    int           // ranks a node; 0: 64
+	LAMMPSTime time.Duration // of one run; 0: 20 minutes
+
+	// WithSlurm calls do once, with a directory that the nodes of a Slurm share, and with the variables by
+	// which its commands find it; or it says why there is none. Without it, parts that need Slurm are skipped.
+	WithSlurm func(do func(dir string, env []string)) error
 
 	// Of the part "files".
 	FilesOnly     []string      // names of workloads; empty: all
@@ -197,7 +206,7 @@ func (s *Suite) complete() error {
 		s.Kernels = strings.Fields(DefaultKernels)
 	}
 	for _, p := range s.Parts {
-		if known := AllParts + " " + FabricPart + " " + SpeedParts + " speed"; !hasWord(known, p) {
+		if known := AllParts + " " + FabricPart + " " + sizedParts + " speed full"; !hasWord(known, p) {
 			return fmt.Errorf("bench: part %q: not one of %s", p, known)
 		}
 	}
@@ -207,10 +216,14 @@ func (s *Suite) complete() error {
 	if least, most := slices.Min(s.SizesMB), slices.Max(s.SizesMB); least < 10 || most > megabyte {
 		return fmt.Errorf("bench: sizes %v: each must be from 10 to %d MB", s.SizesMB, megabyte)
 	}
+	s.PerNode, s.LAMMPSTime = cmp.Or(s.PerNode, 64), cmp.Or(s.LAMMPSTime, 20*time.Minute)
+	if s.PerNode < 1 || s.LAMMPSTime < 0 {
+		return fmt.Errorf("bench: %d ranks a node, %v of LAMMPS: both must be positive", s.PerNode, s.LAMMPSTime)
+	}
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap "+FabricPart)) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap huge lost serial "+FabricPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

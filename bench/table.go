@@ -52,7 +52,7 @@ func writeTable(w io.Writer, r Result) error {
 	for _, x := range r.Rows() {
 		s := x.Sample
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
-			x.Name, x.Unit, figure(s.Median), figure(s.Min), figure(s.Max), s.N, x.Bar, x.Verdict, x.Note)
+			x.Name, x.Unit, s.figure(s.Median), s.figure(s.Min), s.figure(s.Max), s.N, x.Bar, x.Verdict, x.Note)
 	}
 	return t.Flush()
 }
@@ -68,9 +68,9 @@ func writeMarkdown(w io.Writer, r Result) error {
 			name = "– " + part
 		}
 		s := x.Sample
-		value := strings.TrimSuffix(figure(s.Median)+" "+x.Unit, " ")
+		value := strings.TrimSuffix(s.figure(s.Median)+" "+x.Unit, " ")
 		if s.N > 1 {
-			value += fmt.Sprintf(" (%s to %s, %d)", figure(s.Min), figure(s.Max), s.N)
+			value += fmt.Sprintf(" (%s to %s, %d)", s.figure(s.Min), s.figure(s.Max), s.N)
 		}
 		if s.N == 0 && x.Note != "" {
 			value = x.Note
@@ -87,10 +87,13 @@ func writeMarkdown(w io.Writer, r Result) error {
 	return err
 }
 
-func figure(v float64) string {
+// figure prints one of the figures of s.
+func (s Sample) figure(v float64) string {
 	switch {
-	case v == 0:
+	case v == 0 && s.N == 0:
 		return "-"
+	case v == 0:
+		return "0"
 	case v < 10:
 		return fmt.Sprintf("%.3f", v)
 	default:

@@ -4,6 +4,7 @@
  * until it is killed, or a rank finds a page or a partner that is not as it should be. */
 #include <mpi.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 
 #include "tick.h"
 
@@ -20,6 +21,35 @@ static void require(int good, const char *what, long step)
 	MPI_Abort(MPI_COMM_WORLD, 3);
 }
 
+#ifdef HUGE_PAGES
+static void *allocate(size_t bytes)
+{
+	void *memory = aligned_alloc(2 << 20, bytes);
+
+	madvise(memory, bytes, MADV_HUGEPAGE); /* tell_huge shows whether that worked */
+	return memory;
+}
+
+/* tell_huge prints "huge RANK KILOBYTES" after every pass. */
+static void tell_huge(int rank, int passed)
+{
+	FILE *sums = passed ? fopen("/proc/self/smaps_rollup", "r") : NULL;
+	char line[256];
+	long kb;
+
+	if (sums == NULL)
+		return;
+	while (fgets(line, sizeof line, sums) != NULL)
+		if (sscanf(line, "AnonHugePages: %ld", &kb) == 1)
+			printf("huge %d %ld\n", rank, kb);
+	fclose(sums);
+	fflush(stdout);
+}
+#else
+#define allocate(bytes) aligned_alloc(PAGE_WORDS * sizeof(uint64_t), bytes)
+#define tell_huge(rank, passed)
+#endif
+
 int main(int argc, char **argv)
 {
 	int rank, size;
@@ -31,7 +61,7 @@ int main(int argc, char **argv)
 	const size_t pages = (size_t)atol(argv[rank > 0 && argc > 3 ? 3 : 2]) * (MB_WORDS / PAGE_WORDS);
 	const size_t hot = (pages * (size_t)atol(argv[1]) + 99) / 100;
 	const uint64_t seed = (uint64_t)rank << 48;
-	uint64_t *memory = aligned_alloc(PAGE_WORDS * sizeof *memory, pages * PAGE_WORDS * sizeof *memory);
+	uint64_t *memory = allocate(pages * PAGE_WORDS * sizeof *memory);
 	uint64_t written = 0, checked = 0;
 
 	require(memory != NULL && hot > 0 && hot <= pages, "no memory to change", 0);
@@ -54,6 +84,7 @@ int main(int argc, char **argv)
 		}
 		MPI_Allreduce(&step, &sum, 1, MPI_LONG, MPI_SUM, MPI_COMM_WORLD);
 		require(sum == step * size, "the ranks are out of step", step);
+		tell_huge(rank, written % hot < STEP_PAGES);
 		if (rank == 0)
 			tick(step);
 	}

@@ -1,4 +1,4 @@
-/* What heap.c and churn.c share: contents that neither compress nor repeat, and the lines
+/* What heap.c, churn.c and wide.c share: contents that neither compress nor repeat, and the lines
  * by which a program tells when it ran. */
 #include <stdint.h>
 #include <stdio.h>

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 
 	"github.com/lampause/lampause/bench"
 )
@@ -22,9 +23,31 @@ tar -xf source.tar
 CGO_ENABLED=0 go build -trimpath -buildvcs=false -o built/ ./cmd/lam ./cmd/lamd
 mv -T built "$2"`
 
-// baseline returns the lam of bench.Baseline, which is built from the history the first time.
-func baseline(ctx context.Context, s *bench.Suite) (string, error) {
-	dir, err := filepath.Abs(filepath.Join("bench", "out", bench.Baseline))
+// earlier returns the lam of a commit: the one that the user has named, by itself or by its directory; or
+// else one from the history, if one of the parts is wanted. It is "" if there is none.
+func earlier(ctx context.Context, s *bench.Suite, commit, named string, parts ...string) (string, error) {
+	if named != "" {
+		if info, err := os.Stat(named); err == nil && info.IsDir() {
+			named = filepath.Join(named, "lam")
+		}
+		if _, err := os.Stat(named); err != nil {
+			return "", err
+		}
+		return filepath.Abs(named)
+	}
+	if !slices.ContainsFunc(parts, s.Wants) {
+		return "", nil
+	}
+	lam, err := built(ctx, s, commit)
+	if err != nil {
+		s.Log.Warn().Err(err).Msg("no programs of " + commit + "; a shallow clone needs git fetch --unshallow")
+	}
+	return lam, nil
+}
+
+// built returns the lam of a commit, which is built from the history the first time.
+func built(ctx context.Context, s *bench.Suite, commit string) (string, error) {
+	dir, err := filepath.Abs(filepath.Join("bench", "out", commit))
 	if err != nil {
 		return "", err
 	}
@@ -32,8 +55,8 @@ func baseline(ctx context.Context, s *bench.Suite) (string, error) {
 	if _, err := os.Stat(lam); err == nil {
 		return lam, nil
 	}
-	s.Log.Info().Str("commit", bench.Baseline).Msg("building")
-	if said, err := exec.CommandContext(ctx, "sh", "-ec", buildBaseline, "sh", bench.Baseline, dir).CombinedOutput(); err != nil {
+	s.Log.Info().Str("commit", commit).Msg("building")
+	if said, err := exec.CommandContext(ctx, "sh", "-ec", buildBaseline, "sh", commit, dir).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, bytes.TrimSpace(said))
 	}
 	return lam, nil

@@ -1,7 +1,7 @@
 // Command run measures lampause on this machine: ./run bench. It prints a table
 // (-o md: as Markdown; -o json: everything) and with -json FILE
 // writes the figures there. It needs bin/lam and bin/lamd (./run build), MPICH,
-// Open MPI and a quiet machine; it refuses to run more ranks than there are cores.
+// Open MPI and a quiet machine; it refuses to run more polling ranks than there are cores.
 package main
 
 import (
@@ -17,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -30,8 +31,8 @@ func run() int {
 	var kernels, parts, workloads, out, format string
 	flag.StringVar(&s.Lam, "lam", filepath.Join(os.Getenv("LAM_BIN"), "lam"), "the lam program (default: in $LAM_BIN, else bin/lam)")
 	flag.IntVar(&s.Ranks, "ranks", 0, "number of ranks (default: the cores, at most 4)")
-	flag.IntVar(&s.Rounds, "rounds", 0, "repetitions (default: 5, and 3 in the parts of speed)")
-	flag.Func("sizes", "memory of a rank in the parts of speed, a list of `MB` (default 250,2500)", func(list string) error {
+	flag.IntVar(&s.Rounds, "rounds", 0, "repetitions (default: 5, and 3 in the parts of speed and full)")
+	flag.Func("sizes", "memory of a rank in the parts of speed and full, a list of `MB` (default 250,2500)", func(list string) error {
 		for _, word := range words(list) {
 			mb, err := strconv.Atoi(word)
 			if err != nil {
@@ -41,19 +42,24 @@ func run() int {
 		}
 		return nil
 	})
-	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of commit "+bench.Baseline+", for the part cpu (default: built from git, once)")
+	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of commit "+bench.Baseline+", or its directory, for the part cpu (default: built from git, once)")
+	flag.StringVar(&s.ReleaseLam, "release", "", "the lam `program` of commit "+bench.Release+", or its directory, for the parts of full (default: likewise)")
+	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide and serial; crowd has twice as many")
+	flag.DurationVar(&s.LAMMPSTime, "lammps-time", 20*time.Minute, "length of one run in the part "+bench.LAMMPSPart)
 	flag.StringVar(&workloads, "files-only", "", "the `workloads` of the part files, by the names in its report (default: all)")
 	flag.Float64Var(&s.FilesScale, "files-scale", 1, "`factor` for the sizes of these workloads")
 	flag.DurationVar(&s.FilesInterval, "files-interval", 0, "time between their checkpoints, such as 2s (default: that of lam batch)")
 	flag.IntVar(&s.MB, "mb", 500, "memory of all ranks together for stall and recovery, MB")
 	flag.StringVar(&kernels, "kernels", bench.DefaultKernels, "NAS kernels that are compared")
-	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+" (default: all)")
+	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+
+		"; full, which is durable "+bench.FullParts+"; "+bench.LAMMPSPart+" (default: all but the last)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()
 	if s.Lam == "lam" {
 		s.Lam = "bin/lam"
 	}
+	s.WithSlurm = withSlurm
 	s.Kernels = words(kernels)
 	s.Parts = words(parts)
 	s.FilesOnly = words(workloads)
@@ -82,17 +88,11 @@ func measure(ctx context.Context, s *bench.Suite, format, out string) error {
 		return err
 	}
 	var err error
-	if s.BaselineLam != "" {
-		if s.BaselineLam, err = filepath.Abs(s.BaselineLam); err == nil {
-			_, err = os.Stat(s.BaselineLam)
-		}
-		if err != nil {
-			return fmt.Errorf("-baseline: %w", err)
-		}
-	} else if s.Wants("cpu") {
-		if s.BaselineLam, err = baseline(ctx, s); err != nil {
-			s.Log.Warn().Err(err).Msg("no programs of " + bench.Baseline + "; a shallow clone needs git fetch --unshallow")
-		}
+	if s.BaselineLam, err = earlier(ctx, s, bench.Baseline, s.BaselineLam, "cpu"); err != nil {
+		return fmt.Errorf("-baseline: %w", err)
+	}
+	if s.ReleaseLam, err = earlier(ctx, s, bench.Release, s.ReleaseLam, "wide", "idle", "huge", "lost"); err != nil {
+		return fmt.Errorf("-release: %w", err)
 	}
 	result, failed := s.Run(ctx)
 	if result.Ranks == 0 {

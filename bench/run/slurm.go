@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/slurmtest"
+)
+
+// withSlurm is bench.Suite.WithSlurm: the Slurm in PATH if that answers, else the one of the tests.
+func withSlurm(do func(dir string, env []string)) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	if exec.CommandContext(ctx, "sinfo").Run() == nil {
+		do(".", nil) // where jobs are submitted from, nodes can read and write
+		return nil
+	}
+	if os.Geteuid() == 0 { // the commands of the tests' Slurm would have to change user and namespaces
+		return errors.New("no Slurm answers, and root gets none of its own: run as an ordinary user")
+	}
+	var err error
+	testing.Init()
+	testing.Benchmark(func(b *testing.B) {
+		c := slurmtest.Start(telling{b, &err})
+		do(c.Dir, c.Command("sbatch").Env)
+		b.SkipNow() // or it may be repeated
+	})
+	return err
+}
+
+// telling keeps why a benchmark gave up, which testing.Benchmark discards.
+type telling struct {
+	*testing.B
+	why *error
+}
+
+func (t telling) Fatal(args ...any)                { t.Fatalf("%s", fmt.Sprint(args...)) }
+func (t telling) Skip(args ...any)                 { t.Fatal(args...) }
+func (t telling) Skipf(format string, args ...any) { t.Fatalf(format, args...) }
+
+func (t telling) Fatalf(format string, args ...any) {
+	*t.why = fmt.Errorf("no Slurm answers, and none could be started: %s", fmt.Sprintf(format, args...))
+	t.FailNow()
+}

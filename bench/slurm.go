@@ -1,0 +1,284 @@
+package bench
+
+// The parts that submit jobs to Slurm.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// slurm is a Slurm that answers.
+type slurm struct {
+	dir string // its nodes see it
+	env []string
+}
+
+// onSlurm measures with a Slurm, or adds a row that says why it cannot.
+func (s *speed) onSlurm(title string, measure func(slurm) error) (err error) {
+	missing := errors.New("no Slurm was given")
+	if s.WithSlurm != nil {
+		missing = s.WithSlurm(func(shared string, env []string) {
+			// Jobs get default settings, and the nodes' own temporary directory.
+			at := slurm{env: append(slices.DeleteFunc(os.Environ(), func(v string) bool {
+				return strings.HasPrefix(v, "LAM_") || strings.HasPrefix(v, "TMPDIR=")
+			}), env...)}
+			if shared, err = filepath.Abs(shared); err == nil {
+				at.dir, err = os.MkdirTemp(shared, "lambench")
+			}
+			if err == nil {
+				err = errors.Join(measure(at), os.RemoveAll(at.dir))
+			}
+		})
+	}
+	if missing != nil {
+		s.add(title, "", Sample{}, "skipped: "+oneLine(missing))
+	}
+	return err
+}
+
+// batchJob is a submitted script. Its output and its list of jobs are beside its working directory.
+type batchJob struct {
+	slurm
+	id string
+}
+
+// submitted makes a turn of what is done to a job of one node. sbatch is a command with its options.
+func (at slurm) submitted(sbatch []string, script string, do func(context.Context, batchJob) error) turn {
+	return func(ctx context.Context, _ string) error {
+		dir, err := os.MkdirTemp(at.dir, "")
+		if err != nil {
+			return err
+		}
+		j := batchJob{slurm: slurm{dir, slices.Concat(at.env, []string{"LAM_BATCH_INDEX=" + filepath.Join(dir, "index"), "SLURM_TIME_FORMAT=%s"})}}
+		if err := errors.Join(os.Mkdir(j.path("work"), 0o700), os.WriteFile(j.path("job.sh"), []byte("#!/bin/sh\n"+script+"\n"), 0o600)); err != nil {
+			return err
+		}
+		id, err := j.ask(ctx, slices.Concat(sbatch, []string{"--parsable", "--nodes=1", "--output", j.path("output"), j.path("job.sh")})...)
+		if err != nil {
+			return err
+		}
+		j.id, _, _ = strings.Cut(id, ";") // the name of the cluster may follow
+		if err = do(ctx, j); err != nil {
+			err = fmt.Errorf("job %s: %w: %s", j.id, err, lastLines(j.output()))
+		}
+		return errors.Join(err, j.cancel(ctx), os.RemoveAll(dir))
+	}
+}
+
+func (at slurm) path(name string) string { return filepath.Join(at.dir, name) }
+
+// output is empty until the job has started.
+func (j batchJob) output() []byte {
+	text, _ := os.ReadFile(j.path("output"))
+	return text
+}
+
+// ask runs a command where the job is submitted, and returns what it prints.
+func (j batchJob) ask(ctx context.Context, words ...string) (string, error) {
+	cmd := command(ctx, slices.Concat(j.env, []string{"PWD=" + j.path("work")}), words[0], words[1:]...)
+	var said bytes.Buffer
+	cmd.Dir, cmd.Stderr = j.path("work"), &said
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", filepath.Base(words[0]), err, lastLines(said.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// field returns what squeue prints of the job in a format.
+func (j batchJob) field(ctx context.Context, format string) (string, error) {
+	return j.ask(ctx, "squeue", "--noheader", "--states=all", "--jobs", j.id, "--format", format)
+}
+
+// await waits until the job has ended, and returns its state; or until done, if there is one, and returns "".
+func (j batchJob) await(ctx context.Context, every time.Duration, done func() (bool, error)) (string, error) {
+	for {
+		state, err := j.field(ctx, "%T")
+		if err != nil || !hasWord("PENDING CONFIGURING RUNNING COMPLETING", state) {
+			return state, err
+		}
+		if done != nil {
+			if over, err := done(); over || err != nil {
+				return "", err
+			}
+		}
+		if err := pause(ctx, every); err != nil {
+			return "", err
+		}
+	}
+}
+
+// cancel ends the job, also when ctx has ended.
+func (j batchJob) cancel(ctx context.Context) error {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Minute)
+	defer stop()
+	_, err := j.ask(ctx, "scancel", "--quiet", j.id)
+	if err == nil {
+		_, err = j.await(ctx, time.Second/2, nil)
+	}
+	return err
+}
+
+// storedBytes reads the size of the last checkpoint from lam jobs --batch -o json; 0 if there is none.
+func storedBytes(listed string) (int64, error) {
+	var jobs []struct {
+		Checkpoint struct {
+			Bytes int64 `json:"size_bytes"`
+		} `json:"checkpoint"`
+	}
+	if err := json.Unmarshal([]byte(listed), &jobs); err != nil || len(jobs) == 0 {
+		return 0, err
+	}
+	return jobs[0].Checkpoint.Bytes, nil
+}
+
+// longestPause waits for a checkpoint of so many megabytes, and returns the program's longest pause until then.
+func (j batchJob) longestPause(ctx context.Context, lam string, mb int) (longest time.Duration, err error) {
+	var stored time.Time
+	state, err := j.await(ctx, time.Second, func() (bool, error) {
+		if !stored.IsZero() {
+			all := parseTicks(string(j.output()))
+			longest, _ = all.pauses(time.Time{})
+			return len(all.after(stored)) > 0, nil
+		}
+		listed, err := j.ask(ctx, lam, "jobs", "--batch", "-o", "json")
+		if err != nil {
+			return false, err
+		}
+		size, err := storedBytes(listed)
+		if size >= int64(mb)*megabyte {
+			stored = time.Now()
+		}
+		return false, err
+	})
+	if state != "" {
+		err = fmt.Errorf("%s before its checkpoint", state)
+	}
+	return longest, err
+}
+
+// srun compares the stall of a task of srun with that of a program that the script starts itself.
+func (s *speed) srun(ctx context.Context, mb int) error {
+	title := fmt.Sprintf("stall of %d MB under lam sbatch and srun", mb)
+	return s.onSlurm(title, func(at slurm) error {
+		if err := Build(ctx, at.dir, heap); err != nil {
+			return err
+		}
+		timed := func(launcher string, ms *Sample) turn {
+			// The start of srun takes a checkpoint, which is not to have a part of the memory.
+			script := fmt.Sprintf("%s sh -c 'sleep 2; exec ../../%s %d %d'", launcher, heap, mb, heapChanges)
+			sbatch := []string{s.Lam, "sbatch", "--lam-interval=8s", "--time=20", fmt.Sprintf("--mem=%dM", 2*mb+900)}
+			return at.submitted(sbatch, script, func(ctx context.Context, j batchJob) error {
+				longest, err := j.longestPause(ctx, s.Lam, mb)
+				ms.Add(Millis(longest))
+				return err
+			})
+		}
+		var task, direct Sample
+		if err := s.inTurns(ctx, timed("srun", &task), timed("", &direct)); err != nil {
+			return err
+		}
+		s.add(title, "ms", task, "as the program sees it")
+		s.add("  without srun", "ms", direct, "")
+		s.ratio("ratio", task, direct, srunBar)
+		return nil
+	})
+}
+
+// finish waits for the job to succeed, and returns for how many seconds Slurm has run it.
+func (j batchJob) finish(ctx context.Context) (float64, error) {
+	state, err := j.await(ctx, 5*time.Second, nil)
+	if err != nil || state != "COMPLETED" {
+		return 0, cmp.Or(err, fmt.Errorf("it is %s", state))
+	}
+	times, err := j.field(ctx, "%S %e")
+	if err != nil {
+		return 0, err
+	}
+	var start, end float64
+	if _, err := fmt.Sscan(times, &start, &end); err != nil {
+		return 0, fmt.Errorf("squeue: %q are not a start and an end: %w", times, err)
+	}
+	return end - start, nil
+}
+
+// loopSeconds reads the time of its steps from the output of LAMMPS.
+func loopSeconds(output string) (seconds float64, err error) {
+	_, rest, _ := strings.Cut(output, "Loop time of ")
+	if _, err := fmt.Sscan(rest, &seconds); err != nil || seconds <= 0 {
+		return 0, errors.New("LAMMPS has not printed its loop time")
+	}
+	return seconds, nil
+}
+
+// trialSteps is the length of the run that finds the pace of LAMMPS.
+const trialSteps = 1000
+
+// lammps compares whole jobs of lam sbatch and sbatch, whose results must be equal.
+func (s *speed) lammps(ctx context.Context, _ int) error {
+	const title = "LAMMPS under lam sbatch"
+	lmp, err := exec.LookPath("lmp")
+	mpirun, noMPI := OpenMPI("").launcher(ctx)
+	if err := cmp.Or(err, noMPI); err != nil {
+		s.add(title, "", Sample{}, "skipped: "+oneLine(err))
+		return nil
+	}
+	return s.onSlurm(title, func(at slurm) error {
+		if err := unpack(at.dir); err != nil {
+			return err
+		}
+		options := []string{"sbatch", "--ntasks=" + strconv.Itoa(s.Ranks), "--time=" + strconv.Itoa(int(2*s.LAMMPSTime.Minutes())+10)}
+		script := func(steps int) string {
+			return fmt.Sprintf("'%s' -n %d '%s' -in ../../melt.lammps -var steps %d", mpirun, s.Ranks, lmp, steps)
+		}
+		var steps int
+		if err := s.take(ctx, at.submitted(options, script(trialSteps), func(ctx context.Context, j batchJob) error {
+			if _, err := j.finish(ctx); err != nil {
+				return err
+			}
+			took, err := loopSeconds(string(j.output()))
+			if err == nil {
+				steps = 1 + int(trialSteps*s.LAMMPSTime.Seconds()/took)
+			}
+			return err
+		})); err != nil {
+			return err
+		}
+		var first []byte
+		timed := func(sbatch []string, seconds *Sample) turn {
+			return at.submitted(sbatch, script(steps), func(ctx context.Context, j batchJob) error {
+				took, err := j.finish(ctx)
+				if err != nil {
+					return err
+				}
+				seconds.Add(took)
+				atoms, err := os.ReadFile(j.path("work/final.dump"))
+				if first == nil {
+					first = atoms
+				}
+				if err == nil && !bytes.Equal(atoms, first) {
+					err = errors.New("final.dump differs from that of the first run")
+				}
+				return err
+			})
+		}
+		var ours, plain Sample
+		if err := s.inTurns(ctx, timed(append([]string{s.Lam}, options...), &ours), timed(options, &plain)); err != nil {
+			return err
+		}
+		s.add(title, "s", ours, fmt.Sprintf("%d steps, default settings", steps))
+		s.rival("sbatch", ours, plain, lammpsBar, "")
+		return nil
+	})
+}
