@@ -105,6 +105,8 @@ type Object struct {
 	// Owner is set for memfds, deleted files and those of temporary directories that
 	// nobody has open; nil in older images.
 	Owner *FileMeta `json:"owner,omitempty"`
+
+	Placement *Placement `json:"placement,omitempty"` // only Pages
 }
 
 // FileMeta is what a file has besides its contents.

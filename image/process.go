@@ -53,6 +53,8 @@ type Process struct {
 	Container int    `json:"container,omitempty"` // 1-based index into Manifest.Containers
 	CwdInside string `json:"cwd_inside,omitempty"`
 
+	Placement *Placement `json:"placement,omitempty"`
+
 	// Attributes are small numbers, by name: see process/attributes.go. Those that the
 	// kernel does not know are missing.
 	Attributes map[string]int64 `json:"attributes,omitempty"`

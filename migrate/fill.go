@@ -1,13 +1,21 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
-	"sync/atomic"
+	"runtime"
+	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
 )
 
@@ -77,30 +85,88 @@ func (b *builder) reopenReadOnly(id int) error {
 	return old.Close()
 }
 
-// fill stores the image's pages in the process, with several goroutines.
-func (b *builder) fill(ctx context.Context, p *rebuilt) error {
-	mem, err := process.NewMemory(p.f, p.img, false)
+// fill stores the image's pages in the process, except those in the ascending ranges of held.
+func (b *builder) fill(ctx context.Context, p *rebuilt, held []kernel.Range) (stored int64, _ error) {
+	want := b.expected.Process(p.img.PID)
+	mem, err := process.NewMemory(p.f, want, false)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := mem.Guard(ctx, nil, p.img.Guards); err != nil {
-		return fmt.Errorf("process %d: %w", p.img.PID, err)
+		return 0, err
 	}
-	var bytes atomic.Int64
-	err = p.pages.Each(ctx, b.cfg.Workers, func(r image.Run, data []byte) error {
+	data, zeroes := toStore(want, p.pages)
+	data, zeroes = kernel.Subtract(data, held), kernel.Subtract(zeroes, held)
+	if err := placement.KeepSmall(ctx, p.f, want, kernel.Joined(slices.Concat(data, zeroes)), held); err != nil {
+		return 0, err
+	}
+	store := func(r image.Run, data []byte) error {
 		if r.Zero {
 			return mem.Zero(r)
 		}
-		bytes.Add(int64(len(data)))
 		return mem.Write(r.Addr, data)
-	})
-	b.mu.Lock()
-	b.out.Bytes += bytes.Load()
-	b.mu.Unlock()
-	if err != nil {
-		return fmt.Errorf("process %d: store memory: %w", p.img.PID, err)
 	}
-	return nil
+	stored = kernel.Total(data)
+	workers := cmp.Or(b.cfg.Workers, share(stored, b.r.MemoryBytes()))
+	if len(held) == 0 {
+		err = p.pages.Each(ctx, workers, store) // in the order of the files
+	} else {
+		err = eachPart(ctx, p.pages, workers, kernel.Subtract([]kernel.Range{{End: arch.UserEnd}}, held), store)
+	}
+	if err == nil {
+		err = writeZeroes(ctx, workers, zeroes, mem.Write)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("store memory: %w", err)
+	}
+	return stored, nil
+}
+
+// rangesOf returns the pages of a page file that have data, and those of zeroes; both ascend.
+func rangesOf(pages *image.PageReader) (data, zeroes []kernel.Range) {
+	for _, run := range pages.Runs() {
+		if r := (kernel.Range{Start: run.Addr, End: run.End()}); run.Zero {
+			zeroes = append(zeroes, r)
+		} else {
+			data = append(data, r)
+		}
+	}
+	return kernel.Joined(data), kernel.Joined(zeroes)
+}
+
+// toStore is rangesOf without the zeroes that p can be left to allocate itself.
+func toStore(p *image.Process, pages *image.PageReader) (data, zeroes []kernel.Range) {
+	data, zeroes = rangesOf(pages)
+	return data, placement.Zeroes(p, data, zeroes)
+}
+
+// writeZeroes passes zeroes for the ranges to write, from several goroutines.
+func writeZeroes(ctx context.Context, workers int, list []kernel.Range, write func(addr uint64, data []byte) error) error {
+	const piece = 2 << 20
+	zeroes := make([]byte, min(piece, kernel.Total(list)))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(workers)
+	for _, r := range kernel.Pieces(list, piece) {
+		g.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return write(r.Start, zeroes[:r.Len()])
+		})
+	}
+	return g.Wait()
+}
+
+// minWorkers keep a disk busy, however few cores there are.
+const minWorkers = 4
+
+// allWorkers is how many goroutines read and store pages: one for each core, as the ranks do not run yet.
+func allWorkers() int { return max(minWorkers, runtime.GOMAXPROCS(0)) }
+
+// share returns the part of allWorkers for some of the bytes that are stored at the same time, so that large and
+// small processes end together. With two, one reads while the other stores.
+func share(some, all int64) int {
+	return max(2, int(math.Ceil(float64(allWorkers())*float64(some)/float64(max(1, some, all)))))
 }
 
 // lockMemory locks what was locked, as far as that is permitted.

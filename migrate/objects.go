@@ -2,16 +2,19 @@ package migrate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -27,7 +30,7 @@ func (b *builder) buildObjects(ctx context.Context) error {
 		}
 	}
 	for i := range b.m.Objects {
-		o := &b.m.Objects[i]
+		o := &b.expected.Objects[i]
 		if o.Kind == image.ObjectAbsent {
 			if !b.puts() {
 				continue
@@ -131,22 +134,31 @@ func (b *builder) fillObject(ctx context.Context, f *os.File, id int, o *image.O
 			return nil
 		}
 	}
-	var kept []kernel.Range
-	for _, r := range pages.Overlapping(0, 1<<62) {
-		if !r.Zero {
-			kept = append(kept, kernel.Range{Start: r.Addr, End: r.End()})
-		}
-	}
-	err = b.newDescriptions().RestoreObject(int(f.Fd()), o, kept, func(fn func(uint64, []byte) error) error {
-		return pages.Each(ctx, b.cfg.Workers, func(r image.Run, data []byte) error {
-			if r.Zero {
-				return nil
-			}
-			return fn(r.Addr, data)
-		})
-	})
-	if err != nil {
+	kept, each := objectContents(ctx, &b.cfg, o, pages)
+	if err := b.newDescriptions().RestoreObject(int(f.Fd()), o, kept, each); err != nil {
 		return err
 	}
 	return errors.Join(process.SetOwner(int(f.Fd()), o), process.Seal(int(f.Fd()), o))
+}
+
+// objectContents returns the ascending pages that o gets, and a function that supplies them. Zeroes stay holes,
+// unless they have a NUMA node to be on.
+func objectContents(ctx context.Context, cfg *Config, o *image.Object, pages *image.PageReader) ([]kernel.Range, func(func(uint64, []byte) error) error) {
+	data, zeroes := rangesOf(pages)
+	if len(placement.Of(o.Placement)) == 0 {
+		zeroes = nil
+	}
+	workers := cmp.Or(cfg.Workers, allWorkers())
+	return kernel.Joined(slices.Concat(data, zeroes)), func(write func(uint64, []byte) error) error {
+		err := pages.Each(ctx, workers, func(r image.Run, data []byte) error {
+			if r.Zero {
+				return nil
+			}
+			return write(r.Addr, data)
+		})
+		if err != nil {
+			return err
+		}
+		return writeZeroes(ctx, workers, zeroes, write)
+	}
 }

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/internal/state/container"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
@@ -40,7 +42,7 @@ type Config struct {
 	Undone  func(path string) bool // files that the caller has already restored; nil: none
 	Permit  process.Permit
 	Guard   func() process.Guard // nil: the zero Guard
-	Workers int                  // goroutines that store pages, per process; default 4
+	Workers int                  // goroutines that store pages, per process; default: its share of the cores
 	// Fatal has processes that are not released yet die with this one, instead of running on.
 	Fatal bool
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.
@@ -73,8 +75,6 @@ type Config struct {
 	// is no longer installed do not know the path of their program.
 	Tmpfs func(context.Context) (*os.File, error)
 }
-
-const defaultWorkers = 4
 
 // Restored are the rebuilt processes of a pod, all frozen.
 type Restored struct {
@@ -117,11 +117,9 @@ type rebuilt struct {
 func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err error) {
 	ctx, task := meter.Begin(ctx, meter.Load, r.MemoryBytes())
 	defer task.End(&err)
-	if cfg.Workers < 1 {
-		cfg.Workers = defaultWorkers
-	}
+	cfg.Workers = max(0, cfg.Workers)
 	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}, restored: map[string]bool{}}
-	b.tree = proctree.Of(b.m.Processes)
+	b.tree, b.expected = proctree.Of(b.m.Processes), placement.Expect(b.m)
 	run := b.run
 	if cfg.Ahead != nil {
 		run = b.runAhead
@@ -140,6 +138,8 @@ type builder struct {
 	tree []proctree.Process // of m
 	out  *Restored
 	root string // the pod's file tree, seen from here
+
+	expected *image.Manifest // m with the NUMA nodes that pages are stored on
 
 	ahead bool      // the files are not back yet
 	built time.Time // when processes and descriptions were both there
@@ -265,7 +265,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 		return nil, err
 	}
 	if !b.cfg.Verified {
-		if err := b.r.Verify(ctx, b.cfg.Workers); err != nil {
+		if err := b.r.Verify(ctx, cmp.Or(b.cfg.Workers, allWorkers())); err != nil {
 			return nil, err
 		}
 	}
@@ -297,7 +297,16 @@ func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, i int, members
 			err = fmt.Errorf("process %d: %w", p.img.PID, err)
 			break
 		}
-		fills.Go(func() error { return b.fill(fillCtx, p) })
+		fills.Go(func() error {
+			stored, err := b.fill(fillCtx, p, nil)
+			if err != nil {
+				return fmt.Errorf("process %d: %w", p.img.PID, err)
+			}
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.out.Bytes += stored
+			return nil
+		})
 	}
 	start = time.Now()
 	err = errors.Join(err, fills.Wait())

@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
 )
 
@@ -35,6 +36,7 @@ type held struct {
 	f       *proc.Frozen
 	img     *image.Process
 	maps    []image.Mapping
+	nodes   placement.Runs
 	present []kernel.Range // the pages of the version; all others are zero
 	valid   []kernel.Range // those of them that have their contents
 	filled  []kernel.Range // those of them that take memory, whatever their contents
@@ -148,8 +150,9 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, err
 		same = nil
 	}
 	s.version = o.Version
+	shape := placement.Expect(o.Shape)
 	for _, p := range s.b.out.procs {
-		img := o.Shape.Process(p.img.PID)
+		img := shape.Process(p.img.PID)
 		next := process.Ahead(img, bulk.Is)
 		h := s.held[img.PID]
 		if h == nil && len(next) == 0 {
@@ -162,6 +165,9 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, err
 		}
 		if err == nil {
 			err = h.advance(ctx, next, kernel.Intersect(kernel.Joined(o.Present[img.PID]), bulk.Ranges(img.Maps)), same[img.PID])
+		}
+		if err == nil {
+			h.nodes, err = placement.Of(img.Placement), placement.KeepSmall(ctx, h.f, img, h.present, h.filled)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("process %d: %w", img.PID, err)
@@ -206,7 +212,7 @@ func (s *Standby) Write(fill func(bulk.Access) error) error {
 		if h == nil || slices.ContainsFunc(remote, func(r kernel.Range) bool { return !within(h.present, r) }) {
 			return fmt.Errorf("%w: memory of process %d that was not asked for", image.ErrCorrupt, pid)
 		}
-		if err := h.f.WriteMemV(local, remote); err != nil {
+		if err := h.write(local, remote); err != nil {
 			return fmt.Errorf("process %d: store memory: %w", pid, err)
 		}
 		b.mu.Lock()
@@ -219,6 +225,20 @@ func (s *Standby) Write(fill func(bulk.Access) error) error {
 		h.valid, h.filled = kernel.Joined(slices.Concat(list, h.valid)), kernel.Joined(slices.Concat(list, h.filled))
 	}
 	return err
+}
+
+// write stores the ranges, each from its buffer.
+func (h *held) write(local [][]byte, remote []kernel.Range) error {
+	var bufs [][]byte
+	var ranges []kernel.Range // those that need no NUMA node go in one call
+	for i, r := range remote {
+		if len(h.nodes) == 0 || within(h.filled, r) {
+			bufs, ranges = append(bufs, local[i]), append(ranges, r)
+		} else if err := h.nodes.Write(r.Start, local[i], h.f.WriteMem); err != nil {
+			return err
+		}
+	}
+	return h.f.WriteMemV(bufs, ranges)
 }
 
 // within reports whether r lies in one of the ascending ranges.
@@ -254,17 +274,14 @@ func OutlineOf(r, before *image.Reader) (*bulk.Outline, error) {
 		if err != nil {
 			return nil, err
 		}
-		var present []kernel.Range
-		for _, run := range pages.Runs() {
-			if !run.Zero {
-				present = append(present, kernel.Range{Start: run.Addr, End: run.End()})
-			}
-		}
-		o.Present[p.PID] = kernel.Intersect(kernel.Joined(present), bulk.Ranges(p.Maps))
+		data, zeroes := toStore(p, pages)
+		o.Present[p.PID] = kernel.Intersect(kernel.Joined(slices.Concat(data, zeroes)), bulk.Ranges(p.Maps))
 		if before == nil {
 			continue
 		}
 		if old, err := before.Process(p.PID); err == nil {
+			_, were := rangesOf(old)
+			o.Same[p.PID] = kernel.Intersect(zeroes, were)
 			for _, s := range pages.Unchanged(old) {
 				o.Same[p.PID] = append(o.Same[p.PID], kernel.Range(s))
 			}
@@ -279,16 +296,24 @@ func OutlineOf(r, before *image.Reader) (*bulk.Outline, error) {
 func (s *Standby) Load(ctx context.Context, r *image.Reader, pages bulk.Pages) error {
 	return s.Write(func(write bulk.Access) error {
 		g, ctx := errgroup.WithContext(ctx)
-		g.SetLimit(defaultWorkers)
+		g.SetLimit(allWorkers())
+		all := pages.Bytes()
 		for pid, list := range pages {
 			g.Go(func() error {
 				from, err := r.Process(pid)
 				if err != nil {
 					return err
 				}
-				return eachPart(ctx, from, defaultWorkers, list, func(part image.Run, data []byte) error {
-					return write(pid, [][]byte{data}, []kernel.Range{{Start: part.Addr, End: part.End()}})
-				})
+				store := func(addr uint64, data []byte) error {
+					return write(pid, [][]byte{data}, []kernel.Range{{Start: addr, End: addr + uint64(len(data))}})
+				}
+				_, zeroes := rangesOf(from)
+				workers := share(kernel.Total(list), all)
+				err = eachPart(ctx, from, workers, kernel.Subtract(list, zeroes), func(part image.Run, data []byte) error { return store(part.Addr, data) })
+				if err != nil {
+					return err
+				}
+				return writeZeroes(ctx, workers, kernel.Intersect(list, zeroes), store)
 			})
 		}
 		return g.Wait()

@@ -33,7 +33,10 @@ func (b *builder) state(ctx context.Context) error {
 	for _, l := range left {
 		b.note(l.Note(""))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return seatThreads(ctx, b)
 }
 
 // PrepareProcesses builds the processes, unless that was done ahead, and the descriptions that refer to them.
@@ -45,6 +48,7 @@ func (b *builder) PrepareProcesses(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	settlePages(ctx, b)
 	b.built = time.Now()
 	if err := b.each(ctx, b.checkRegisters, b.lockMemory, b.zombies); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
 )
 
@@ -95,11 +96,11 @@ func (b *builder) fillSegment(ctx context.Context, f *proc.Frozen, x *image.SysV
 		return fmt.Errorf("attach: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Detach(context.WithoutCancel(ctx), addr)) }()
-	return pages.Each(ctx, b.cfg.Workers, func(r image.Run, data []byte) error {
-		if r.Zero {
-			return nil
-		}
-		return f.WriteMem(addr+r.Addr, data)
+	o := &b.expected.Objects[x.Object-1]
+	nodes := placement.Of(o.Placement)
+	_, each := objectContents(ctx, &b.cfg, o, pages)
+	return each(func(off uint64, data []byte) error {
+		return nodes.Write(off, data, func(off uint64, data []byte) error { return f.WriteMem(addr+off, data) })
 	})
 }
 

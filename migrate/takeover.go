@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/process"
@@ -51,24 +49,7 @@ func (b *builder) takeOver(ctx context.Context, s *Standby) error {
 		if err != nil {
 			return err
 		}
-		return b.fillRest(ctx, p)
-	})
-}
-
-// fillRest is fill without the bulk.
-func (b *builder) fillRest(ctx context.Context, p *rebuilt) error {
-	mem, err := process.NewMemory(p.f, p.img, false)
-	if err != nil {
+		_, err = b.fill(ctx, p, bulk.Ranges(p.img.Maps))
 		return err
-	}
-	if err := mem.Guard(ctx, nil, p.img.Guards); err != nil {
-		return err
-	}
-	rest := kernel.Subtract([]kernel.Range{{End: arch.UserEnd}}, bulk.Ranges(p.img.Maps))
-	return eachPart(ctx, p.pages, b.cfg.Workers, rest, func(r image.Run, data []byte) error {
-		if r.Zero {
-			return mem.Zero(r)
-		}
-		return mem.Write(r.Addr, data)
 	})
 }

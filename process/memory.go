@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/placement"
 )
 
 // Memory writes the contents of private mappings. It may be used from several
@@ -19,6 +20,7 @@ import (
 type Memory struct {
 	f       *proc.Frozen
 	maps    []image.Mapping
+	nodes   placement.Runs
 	compare bool
 	always  []kernel.Range // see Overwrite
 }
@@ -28,7 +30,7 @@ type Memory struct {
 //
 // Expected errors: those of proc.Frozen.OpenMem.
 func NewMemory(f *proc.Frozen, want *image.Process, shares bool) (*Memory, error) {
-	return &Memory{f: f, maps: want.Maps, compare: shares}, f.OpenMem()
+	return &Memory{f: f, maps: want.Maps, nodes: placement.Of(want.Placement), compare: shares}, f.OpenMem()
 }
 
 // Overwrite makes Write store the pages in the ascending ranges even if they are equal.
@@ -40,8 +42,10 @@ func (m *Memory) overwrites(addr uint64) bool {
 }
 
 // Write stores whole pages at addr. Pages that the process itself may not write are compared
-// first, as they have rarely changed.
-func (m *Memory) Write(addr uint64, data []byte) error {
+// first, as they have rarely changed. New pages come from the NUMA nodes that they were on.
+func (m *Memory) Write(addr uint64, data []byte) error { return m.nodes.Write(addr, data, m.write) }
+
+func (m *Memory) write(addr uint64, data []byte) error {
 	for len(data) > 0 {
 		v := m.at(addr)
 		if v == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 )
 
@@ -171,11 +172,7 @@ func WriteObject(fd int, o *image.Object, may Permit, kept []kernel.Range, each 
 	if err := hole((uint64(o.Size) + image.PageSize - 1) &^ (image.PageSize - 1)); err != nil {
 		return err
 	}
-	return each(func(off uint64, data []byte) error {
-		if err := may.ask(o.Name); err != nil {
-			return err
-		}
-		data = data[:min(uint64(len(data)), uint64(o.Size)-min(off, uint64(o.Size)))]
+	write := func(off uint64, data []byte) error {
 		for len(data) > 0 {
 			n, err := unix.Pwrite(fd, data, int64(off))
 			if err != nil {
@@ -184,6 +181,13 @@ func WriteObject(fd int, o *image.Object, may Permit, kept []kernel.Range, each 
 			data, off = data[n:], off+uint64(n)
 		}
 		return nil
+	}
+	nodes := placement.Of(o.Placement)
+	return each(func(off uint64, data []byte) error {
+		if err := may.ask(o.Name); err != nil {
+			return err
+		}
+		return nodes.Write(off, data[:min(uint64(len(data)), uint64(o.Size)-min(off, uint64(o.Size)))], write)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 )
 
@@ -53,6 +54,9 @@ var errUnsettled = errors.New("it does not stay as it was set")
 func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []Left, err error) {
 	err = f.Tracer().Do(func() error {
 		if err := stop(f, unix.Signal(want.Stopped)); err != nil {
+			return err
+		}
+		if err := placement.Bind(ctx, f, want.Placement); err != nil {
 			return err
 		}
 		threads, now, err := makeThreads(ctx, f, want)

@@ -1,12 +1,15 @@
 package process
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -16,21 +19,21 @@ const (
 	maxNodes      = 1024 // of a node mask
 )
 
-// placement holds the queries of a batch for the scheduling of a thread.
-type placement struct {
+// schedulingQuery holds the queries of a batch for the scheduling of a thread.
+type schedulingQuery struct {
 	attr, mode, nodes uint64 // where the answers are
 	sched, memory     *proc.Call
 }
 
-func askScheduling(b *proc.Batch) *placement {
-	q := &placement{attr: b.Alloc(schedAttrSize), mode: b.Alloc(8), nodes: b.Alloc(maxNodes / 8)}
+func askScheduling(b *proc.Batch) *schedulingQuery {
+	q := &schedulingQuery{attr: b.Alloc(schedAttrSize), mode: b.Alloc(8), nodes: b.Alloc(maxNodes / 8)}
 	q.sched = b.Call(unix.SYS_SCHED_GETATTR, 0, q.attr, schedAttrSize, 0)
 	q.memory = b.Call(unix.SYS_GET_MEMPOLICY, q.mode, q.nodes, maxNodes, 0, 0)
 	return q
 }
 
 // answer copies the results that the kernel supplied into t.
-func (q *placement) answer(b *proc.Batch, t *image.Thread) error {
+func (q *schedulingQuery) answer(b *proc.Batch, t *image.Thread) error {
 	raw, err := b.Read(q.attr, int(q.nodes-q.attr)+maxNodes/8)
 	if err != nil {
 		return err
@@ -109,4 +112,32 @@ func scheduling(have, want *image.Thread) []change {
 		add("memory nodes", false, unix.SYS_SET_MEMPOLICY, num(p[0]), words(p[1:]...), num(64*len(p[1:])+1))
 	}
 	return list
+}
+
+// Seat has threads run on a processor for a moment; seats has it by their ids. Linux then wakes them there or
+// nearby, although their affinities are as before.
+//
+// Expected errors: those of proc.Batch.RunAll, and of sched_setaffinity(2) for the affinity that a thread had.
+func Seat(ctx context.Context, f *proc.Frozen, seats map[int]int) error {
+	for _, th := range f.Threads {
+		st, err := procfs.ReadStatus(th.TID)
+		if err != nil {
+			return err
+		}
+		cpu, ok := seats[st.Inner()]
+		var was, one unix.CPUSet
+		one.Set(cpu)
+		if !ok || unix.SchedGetaffinity(th.TID, &was) != nil || unix.SchedSetaffinity(th.TID, &one) != nil {
+			continue
+		}
+		b := f.Batch(th)
+		b.Call(unix.SYS_GETTID)
+		if err = f.CheckThread(st); err == nil {
+			err = b.RunAll(ctx)
+		}
+		if err = errors.Join(err, unix.SchedSetaffinity(th.TID, &was)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

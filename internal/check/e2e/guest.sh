@@ -10,6 +10,8 @@
 # rolls it back and restarts it. `./run test guests` fetches the kernels and runs all cases.
 #
 #   GUEST_CPU      qemu's -cpu; max
+#   GUEST_NODES    NUMA nodes, with a processor and 512 MB each; without it, one processor
+#   GUEST_SLOW     how many times slower the clocks of such a guest go, by faketime; 10
 #   GUEST_DISK     an ext4 image for /data, which then outlives the guest
 #   GUEST_SETUP    a script that root's shell sources before SCRIPT starts
 #   GUEST_MODULES  more kernel modules
@@ -58,11 +60,22 @@ echo 127.0.0.1 localhost guest >"$root/etc/hosts"
 chmod -R a+rX "$root"
 disk=()
 [ -z "${GUEST_DISK:-}" ] || disk=(-drive "file=$GUEST_DISK,format=raw,if=virtio")
+# Time follows the guest's instructions, or a slow machine misses deadlines. Several processors
+# do not start that way; their clocks are slowed down instead.
+qemu=(qemu-system-x86_64 -accel "tcg,thread=single" -icount "shift=1,sleep=off" -m 2048) options=
+if [ -n "${GUEST_NODES:-}" ]; then
+	qemu=(env "LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketimeMT.so.1)" FAKETIME_DISABLE_SHM=1
+		"FAKETIME=+0 x$(awk "BEGIN { print 1 / ${GUEST_SLOW:-10} }")"
+		qemu-system-x86_64 -accel tcg -m $((512 * GUEST_NODES)) -smp "$GUEST_NODES,sockets=$GUEST_NODES")
+	for ((n = 0; n < GUEST_NODES; n++)); do
+		qemu+=(-object "memory-backend-ram,id=m$n,size=512M" -numa "node,cpus=$n,memdev=m$n")
+	done
+	options="no_timer_check mitigations=off init_on_alloc=0 cryptomgr.notests tsc=reliable"
+fi
 
 pack "$tmp/initrd"
-# Time follows the guest's instructions, or a slow machine misses deadlines.
-timeout --foreground 600 qemu-system-x86_64 -M q35 -accel tcg,thread=single -icount shift=1,sleep=off -cpu "${GUEST_CPU:-max}" -m 2048 \
+timeout --foreground $((600 * ${GUEST_NODES:-1})) "${qemu[@]}" -M q35 -cpu "${GUEST_CPU:-max}" \
 	-nodefaults -display none -no-reboot -serial "file:$tmp/log" -kernel "$kernel" -initrd "$tmp/initrd" \
-	-append "console=ttyS0 rdinit=/init panic=-1 quiet" "${disk[@]}" || echo "qemu ended with status $?"
+	-append "console=ttyS0 rdinit=/init panic=-1 quiet $options" "${disk[@]}" || echo "qemu ended with status $?"
 tr -d '\r' <"$tmp/log"
 grep -q '^exit status 0' "$tmp/log"

@@ -18,6 +18,7 @@ type guestCase struct {
 	sources []string // C programs for the guest's PATH
 	cpus    []string // one boot with each, all with the same /data; none: one boot
 	modules string
+	nodes   string // how many NUMA nodes; empty: one
 	// install adds files to root, the guest's /, and returns more programs for its PATH.
 	install func(t *testing.T, root string) []string
 }
@@ -26,6 +27,7 @@ var cases = []guestCase{
 	{name: "doctor", modules: "tun"},
 	{name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: pauseTests},
 	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms},
+	{name: "numa", sources: []string{"testdata/placed.c"}, nodes: "4", cpus: []string{"max,-la57,-erms,-smap,-aes,-vaes,-pclmulqdq,-avx2,-ssse3,-sse4.2"}, install: clusterPrograms},
 	{name: "another-cpu", sources: []string{"testdata/vectors.c"}, cpus: []string{"Haswell-noTSX", "Haswell-noTSX,+mpx", "Haswell-noTSX,+pku"}},
 	{name: "files", sources: []string{"testdata/churn.c"}},
 	{name: "cgroup", sources: []string{"testdata/churn.c"}},
@@ -78,7 +80,7 @@ func (c guestCase) run(t *testing.T, kernel string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	env := []string{"GUEST_DISK=" + disk, "GUEST_FILES=" + root, "GUEST_MODULES=" + c.modules}
+	env := []string{"GUEST_DISK=" + disk, "GUEST_FILES=" + root, "GUEST_MODULES=" + c.modules, "GUEST_NODES=" + c.nodes}
 	if _, err := os.Stat(script + ".root.sh"); err == nil {
 		env = append(env, "GUEST_SETUP="+script+".root.sh")
 	}

@@ -88,6 +88,7 @@ type puppet struct {
 	replies *os.File
 	lines   *bufio.Reader
 
+	pid       int
 	box       *sandbox.Sandbox
 	pod       *pause.Pod
 	images    *image.JobDir
@@ -131,6 +132,7 @@ func start(t tester, program string, backing pause.Backing, session bool) *puppe
 
 func (p *puppet) attach(pid int) {
 	p.pod = pause.New(pause.Config{Job: 1, Node: "n", Incarnation: 1, Stdio: true, Files: job.FilesSave, Backing: p.backing, Fatal: true})
+	p.pid = pid
 	p.pod.SetRanks([]pause.Rank{{PID: pid}}, nil)
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 
@@ -30,8 +31,9 @@ type mounter interface {
 	Tmpfs(ctx context.Context) (*os.File, error)
 }
 
-// maxSeeds bounds the ranks that are rebuilt at the same time.
-const maxSeeds = 4
+// maxSeeds bounds the ranks whose mappings and threads are rebuilt at the same time: one for each core, as far as
+// that repays starting the seeds in turn. Memory is stored on all cores in any case.
+func maxSeeds() int { return min(max(4, runtime.GOMAXPROCS(0)), 32) }
 
 // Pod is a pod that is being rebuilt. Nothing runs and nothing is sent before Release. The zero value is
 // empty; Close follows every use, also a failed one.
@@ -127,7 +129,7 @@ func (p *Pod) Close() (err error) {
 
 // startSeeds starts the seeds for the processes of m. The caller ends them, also after an error.
 func startSeeds(ctx context.Context, init Init, m *image.Manifest) (seeds []pid1.Process, pids []int, _ error) {
-	for i := range min(len(m.Ranks), maxSeeds) {
+	for i := range min(len(m.Ranks), maxSeeds()) {
 		s, err := startSeed(ctx, init, m.LastPID()+1+i)
 		if err != nil {
 			return seeds, pids, fmt.Errorf("seed: %w", err)

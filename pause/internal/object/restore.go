@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
 )
 
@@ -41,7 +42,7 @@ func (o *Object) RollBack(ctx context.Context, a *Access, x *process.Description
 			return fmt.Errorf("remove pages: %w", err)
 		}
 	}
-	return o.Pages.Each(ctx, workers, func(off uint64, data []byte) error {
+	write := func(off uint64, data []byte) error {
 		r := kernel.Range{Start: off, End: off + uint64(len(data))}
 		err := a.walk(r, func(s *segment, addr uint64, at, n int) error {
 			return s.f.WriteMem(addr, data[at:at+n])
@@ -50,7 +51,9 @@ func (o *Object) RollBack(ctx context.Context, a *Access, x *process.Description
 			return a.compare(r, data, err)
 		}
 		return nil
-	})
+	}
+	nodes := placement.Of(o.Placement)
+	return o.Pages.Each(ctx, workers, func(off uint64, data []byte) error { return nodes.Write(off, data, write) })
 }
 
 // compare returns the error why unless the contents already equal data.

@@ -98,6 +98,9 @@ func (s *Snapshot) captureOne(ctx context.Context, q *tree.Process, c *Process, 
 	}
 	begin := time.Now()
 	if err = captureProcess(ctx, q, c); err == nil {
+		err = notePlacement(ctx, q, c)
+	}
+	if err == nil {
 		err = s.Tree.Refuse(s.Tree.Containers.Translate(q.PID, &c.Image))
 	}
 	times["state"] = timing.MS(time.Since(begin))

@@ -41,6 +41,7 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timi
 	if err := pc.keepObjects(ctx); err != nil {
 		return err
 	}
+	pc.snap.noteObjectPlacement()
 	if err := pc.keepScratch(ctx); err != nil {
 		return err
 	}

@@ -5,7 +5,9 @@ import (
 	"fmt"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -26,10 +28,13 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 				}
 				return q.Frozen.LeaveVDSO(ctx, process.VDSO(maps))
 			})
+			if err == nil {
+				err = captureProcess(ctx, q, c)
+			}
 			if err != nil {
 				return err
 			}
-			return captureProcess(ctx, q, c)
+			return placement.Record(ctx, q.Frozen, &c.Image, func() []kernel.Range { return b.Present })
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("rank %d: %w", q.Rank, err)

@@ -56,7 +56,7 @@ type rebuilder struct {
 }
 
 func newRebuilder(sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (*rebuilder, error) {
-	cfg.Sys, cfg.Log, cfg.Workers, cfg.Sources = sys, logTo(), Workers, outside{extra}
+	cfg.Sys, cfg.Log, cfg.Sources = sys, logTo(), outside{extra}
 	usable, err := cpus.Usable()
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 	var failed error // of check or restoreFiles, which a second attempt does not cure
 	files := func(check func(context.Context, int) error) error {
 		if !tried {
-			if tried, failed = true, check(ctx, Workers); failed == nil {
+			if tried, failed = true, check(ctx, Workers()); failed == nil {
 				failed = restoreFiles()
 			}
 		}

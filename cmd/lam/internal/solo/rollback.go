@@ -119,7 +119,7 @@ const filesLimit = 10 * opLimit
 
 // podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.
 func podOf(ctx context.Context, pid int, img *image.Reader, way *procFiles, extra Outsiders) (*pause.Pod, error) {
-	if err := img.Verify(ctx, Workers); err != nil {
+	if err := img.Verify(ctx, Workers()); err != nil {
 		return nil, err
 	}
 	pod, err := newPodWith(kernel.New(nil), pid, string(way.policy), extra, way)

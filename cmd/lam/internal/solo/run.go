@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -29,8 +30,9 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Workers is how many goroutines read or store memory.
-const Workers = 4
+// Workers is how many goroutines read an image while its program does not run: one for each core, and enough to
+// keep a disk busy.
+func Workers() int { return max(4, runtime.GOMAXPROCS(0)) }
 
 // FirstPID is the lowest pid, inside its namespace, of a program that run starts. It is high so that
 // nothing else in a namespace ever gets it.
