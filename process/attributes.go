@@ -74,12 +74,15 @@ func canonicalIOPriority(value int64) int64 {
 	return value
 }
 
+// Subreaper names the attribute that is set by PR_SET_CHILD_SUBREAPER.
+const Subreaper = "subreaper"
+
 // processAttributes are those of the whole process. Source: prctl(2), membarrier(2).
 func processAttributes() []attribute {
 	const registrations = 1 << 9 // MEMBARRIER_CMD_GET_REGISTRATIONS, Linux 6.3
 	const setMerge, getMerge = 67, 68
 	return append([]attribute{
-		{name: "subreaper", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_CHILD_SUBREAPER)}}, stored: true, set: one(unix.SYS_PRCTL, num(unix.PR_SET_CHILD_SUBREAPER))},
+		{name: Subreaper, get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_CHILD_SUBREAPER)}}, stored: true, set: one(unix.SYS_PRCTL, num(unix.PR_SET_CHILD_SUBREAPER))},
 		{name: "no huge pages", get: call{unix.SYS_PRCTL, []arg{num(unix.PR_GET_THP_DISABLE)}}, set: one(unix.SYS_PRCTL, num(unix.PR_SET_THP_DISABLE))},
 		{name: "merging of equal pages", get: call{unix.SYS_PRCTL, []arg{num(getMerge)}}, set: one(unix.SYS_PRCTL, num(setMerge))},
 		{name: "memory barriers", get: call{unix.SYS_MEMBARRIER, []arg{num(registrations), num(0)}}, bits: barrierTrials(), set: func(v int64) []call {

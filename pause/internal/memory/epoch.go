@@ -2,6 +2,7 @@ package memory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -42,10 +43,15 @@ func (g *Pool) Begin() (_ *Epoch, resident int64) {
 // copies in any case. Call Process and Object, then done, then Wait. The copying outlives ctx, but keeps its values.
 //
 // Expected errors: *tree.Refusal, if not even the buffers for writing an image have room.
-func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done func(), err error) {
+func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done func() error, err error) {
 	g := s.pool
-	if done, err = g.reserve(s); err != nil {
+	release, err := g.reserve(s)
+	if err != nil {
 		return nil, err
+	}
+	done = func() error {
+		release()
+		return g.resumeReapers(ctx)
 	}
 	s.lean = g.Options.Backing != backingDisk && (lean || !g.copiesFit())
 	if s.lean && g.Options.ImagesInMemory {
@@ -53,9 +59,8 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	}
 	if g.Options.Backing != backingCopy || s.lean {
 		begin := time.Now()
-		if err := g.askReapers(ctx); err != nil {
-			done()
-			return nil, err
+		if err := g.suspendReapers(ctx); err != nil {
+			return nil, errors.Join(err, done())
 		}
 		times["reapers"] = timing.MS(time.Since(begin))
 	}
@@ -63,8 +68,9 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	for _, q := range g.tree.List() {
 		s.procs = append(s.procs, &Copy{pool: g, of: g.space(q)})
 	}
-	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	s.copies, s.copyCtx = errgroup.WithContext(ctx)
+	copying, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	s.cancel = cancel
+	s.copies, s.copyCtx = errgroup.WithContext(copying)
 	g.fixLimit(true)
 	s.room = s.forkRoom(lean)
 	return done, nil

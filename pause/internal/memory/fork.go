@@ -14,40 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/pause/internal/tree"
 )
-
-// askReapers finds out which processes have an ancestor in the pod that reaps orphans: that ancestor would
-// become the parent of the forked copies. A process that is a reaper itself is detected when it is forked.
-func (g *Pool) askReapers(ctx context.Context) error {
-	procs := g.tree.List()
-	if !slices.ContainsFunc(procs, func(q *tree.Process) bool { return q.Parent != 0 }) {
-		return nil
-	}
-	err := g.tree.Each(ctx, func(ctx context.Context, q *tree.Process) error {
-		b := q.Frozen.Batch(q.Frozen.Leader())
-		flag := b.Alloc(8)
-		pid := b.Call(unix.SYS_GETPID)
-		b.Call(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, flag)
-		raw, err := b.Query(ctx, flag, 4)
-		if errors.Is(err, proc.ErrUnsupported) {
-			return nil // its capture names the reason
-		} else if err != nil {
-			return fmt.Errorf("look for reapers: %w", err)
-		}
-		g.space(q).reaper = pid.Ret == 1 || !slices.Equal(raw, make([]byte, 4))
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	for _, q := range procs { // parents first
-		if up := g.space(g.tree.Known(q.Parent)); up != nil && up.reaper {
-			g.space(q).reaper = true
-		}
-	}
-	return nil
-}
 
 // fork makes a frozen copy of the process that c describes, without shared memory: the program would see the
 // copy in the number of attachments of a System V segment, and could not seal a memfd. The copy also lacks

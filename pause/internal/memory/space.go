@@ -20,8 +20,10 @@ type space struct {
 	// orphaned lists private mappings of deleted files. Their contents exist nowhere else, so all their
 	// pages count as the process's own.
 	orphaned []kernel.Range
-	reaper   bool // the program would reap its orphans; see askReapers
 	habits   habits
+
+	reaper    bool // the program would reap its orphans; see suspendReapers
+	suspended bool // its role as a subreaper is
 
 	// Set by the copying that goes on after a stall.
 	stale     atomic.Bool  // flags are out of date

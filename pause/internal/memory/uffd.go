@@ -46,7 +46,8 @@ func (q *space) track(ctx context.Context, maps []procfs.Map) {
 }
 
 // trackable returns the private mappings to register. Parts of a mapping merge again only if all are registered,
-// whatever their protection. But registered files are paged in more slowly, so code and read-only files are left out.
+// whatever their protection. But registered files are paged in more slowly, so code and read-only files are left out,
+// unless they were writable once ("ac"), as the relocated data of a library.
 func trackable(maps []procfs.Map) (list []*procfs.Map) {
 	writable, code := map[uint64]bool{}, map[uint64]bool{} // by inode
 	for i := range maps {
@@ -56,7 +57,7 @@ func trackable(maps []procfs.Map) (list []*procfs.Map) {
 	}
 	for i := range maps {
 		m := &maps[i]
-		if !m.Shared && !m.Special() && (m.Prot&unix.PROT_WRITE != 0 || m.Ino == 0 || writable[m.Ino] && !code[m.Ino]) {
+		if !m.Shared && !m.Special() && (m.Prot&unix.PROT_WRITE != 0 || m.Ino == 0 || m.HasFlag("ac") || writable[m.Ino] && !code[m.Ino]) {
 			list = append(list, m)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
 )
 
 // Options say which files and how much memory a capture keeps. pause.Config explains the fields.
@@ -35,7 +36,6 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 	if err != nil {
 		return err
 	}
-	defer done()
 	s.Shared.Containers, s.root = s.Tree.Containers.Containers, s.Tree.Containers.Root
 	s.Procs = make([]*Process, len(procs))
 	var eg errgroup.Group
@@ -84,7 +84,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 		pc := &podCapture{cfg: o, snap: s, files: files, byKey: map[fdkind.FileKey]int{}}
 		err = pc.run(ctx, procs, times)
 	}
-	if err != nil {
+	if err = errors.Join(err, done()); err != nil {
 		return errors.Join(err, s.Memory.WaitCopies())
 	}
 	return nil
@@ -102,6 +102,9 @@ func (s *Snapshot) captureOne(ctx context.Context, q *tree.Process, c *Process, 
 	}
 	if err == nil {
 		err = s.Tree.Refuse(s.Tree.Containers.Translate(q.PID, &c.Image))
+	}
+	if err == nil && c.Pages.Subreaper() {
+		c.Image.Attributes[process.Subreaper] = 1
 	}
 	times["state"] = timing.MS(time.Since(begin))
 	return err
