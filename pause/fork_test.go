@@ -317,3 +317,24 @@ func TestParseBacking(t *testing.T) {
 		t.Errorf("ParseBacking: %v", err)
 	}
 }
+
+// TestForkBelowSubreaper: the children of a subreaper, such as the tasks of srun, are forked without its notice.
+func TestForkBelowSubreaper(t *testing.T) {
+	p := start(t, build(t, "adopter"))
+	pod, dir := newPodBacked(t, nil, BackingDisk, p)
+	for e := job.Epoch(1); e <= 3; e++ {
+		r, err := capture(testCtx(t), pod, e)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if left := copies(t, p); r.Held || len(left) != 2 {
+			t.Fatalf("backing is %q, with the forks %v", r.Backing, left)
+		}
+		keepEpoch(t, pod, dir, e)
+		rollBack(t, pod, e, uint64(e))
+	}
+	if err := unix.Kill(p.pid(), unix.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	p.wait()
+}

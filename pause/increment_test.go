@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -139,5 +142,30 @@ func comparePages(t *testing.T, want *memory.Copy, pr *image.PageReader, e job.E
 	data, zero := pr.Pages()
 	if n := int64(data+zero) * image.PageSize; n != want.Bytes() { //nolint:gosec // counts of pages
 		t.Errorf("epoch %d: %d bytes in the image, %d in the copy", e, n, want.Bytes())
+	}
+}
+
+// TestIdleProgramWritesLittle: no page counts as written but those that the kernel and the freeze touch. In particular,
+// the data that the loader has relocated and made read-only does not.
+func TestIdleProgramWritesLittle(t *testing.T) {
+	if !tracksWrites() {
+		t.Skip("this kernel does not track writes: everything is written")
+	}
+	pod, dir := newPodBacked(t, nil, BackingCopy, start(t, build(t, "passes"), "1", "1"))
+	checkpoint(t, pod, dir, 1)
+	writeCheckpoint(t, pod, dir, 2)
+	c := pod.tentative.Procs[0]
+	changed := kernel.Subtract(c.Pages.Ranges(), c.Pages.Unwritten(pod.committed.Procs[0].Pages))
+	kept := 0
+	for _, m := range c.Image.Maps {
+		if r := []kernel.Range{{Start: m.Start, End: m.End}}; m.Kind == image.MapPrivate && m.Prot == unix.PROT_READ {
+			kept += len(kernel.Intersect(c.Pages.Ranges(), r))
+			if again := kernel.Intersect(changed, r); len(again) > 0 {
+				t.Errorf("%x of %s counts as written", again, m.File.Path)
+			}
+		}
+	}
+	if kept == 0 {
+		t.Error("the program has no relocated data")
 	}
 }

@@ -174,6 +174,7 @@ func (p *Pod) Close() error {
 	p.dropTentative()
 	p.committed.release()
 	p.committed = nil
+	p.pool.AwaitHugePages()
 	p.tree.Close()
 	p.pool.Close()
 	p.cfg.Scratch.Close()

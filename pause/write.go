@@ -149,7 +149,7 @@ func (p *Pod) increment(snap *keptEpoch) (inc snapshot.Increment, base job.Epoch
 	done := before.use()
 	p.mu.Unlock()
 	defer done()
-	inc.CompareObjects(snap.Snapshot, before.Snapshot)
+	inc.Compare(snap.Snapshot, before.Snapshot)
 	if inc.Shares() || p.cfg.KeepInputs { // their copies are shared even if no memory is
 		base = before.epoch
 	}

@@ -20,6 +20,7 @@ const (
 	DontneedLocked          Feature = "madv-dontneed-locked"
 	WaitKillable            Feature = "wait-killable-recv"
 	InotifyFlags            Feature = "inotify-flags"
+	Collapse                Feature = "madv-collapse"
 	TimeNamespaceAtExec     Feature = "timens-exec"
 	MemfdExec               Feature = "mfd-exec"
 	LocalPortRange          Feature = "ip-local-port-range"
@@ -50,6 +51,7 @@ var features = []FeatureInfo{
 	{DontneedLocked, "MADV_DONTNEED_LOCKED", "5.18", Optional, "locked memory is unlocked for a moment in a rollback", cached(probeDontneedLocked)},
 	{WaitKillable, "SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV", "5.19", Optional, "a thread is stopped by ptrace while it opens a file for writing or changes a name, which takes longer", cached(probeWaitKillable)},
 	{InotifyFlags, "flags of inotify watches in /proc", "5.19", Optional, "a checkpoint refuses inotify watches", cached(probeInotifyFlags)},
+	{Collapse, "MADV_COLLAPSE", "6.1", Optional, "huge pages that a checkpoint splits return only as fast as khugepaged works", cached(probeCollapse)},
 	{TimeNamespaceAtExec, "entering a time namespace at exec", "6.2", Optional, "nothing is lost: restored processes enter it at fork", cached(probeTimeNamespaceAtExec)},
 	{MemfdExec, "MFD_EXEC", "6.3", Optional, "nothing is lost", cached(probeMemfdExec)},
 	{LocalPortRange, "IP_LOCAL_PORT_RANGE", "6.3", Optional, "restored connections get their ports by bind", cached(probeLocalPortRange)},

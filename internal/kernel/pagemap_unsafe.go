@@ -3,6 +3,7 @@ package kernel
 import (
 	"fmt"
 	"os"
+	"sync"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +17,7 @@ const (
 	PageIsPresent   = 1 << 3
 	PageIsSwapped   = 1 << 4 // also while the kernel moves it; also write-protect and guard markers
 	PageIsPFNZero   = 1 << 5
+	PageIsHuge      = 1 << 6 // mapped as a huge page
 	PageIsGuard     = 1 << 8 // guard region of madvise(2); EINVAL before Linux 6.16
 )
 
@@ -51,6 +53,8 @@ type pmScanArg struct {
 	inverted, mask, anyOf, ret       uint64
 }
 
+var scanVectors = sync.Pool{New: func() any { return new([1024]PageRegion) }}
+
 // PagemapScan returns the runs of pages of the process behind pagemap (opened
 // /proc/PID/pagemap) that match scan, ascending. Start and End are multiples
 // of the page size.
@@ -67,7 +71,8 @@ func (s *Sys) PagemapScan(pagemap *os.File, pid int, scan Scan) ([]PageRegion, e
 		return nil, PagemapScan.Check()
 	}
 	var out []PageRegion
-	vec := make([]PageRegion, 1024)
+	vec := scanVectors.Get().(*[1024]PageRegion) //nolint:errcheck,forcetypeassert // as New returns
+	defer scanVectors.Put(vec)
 	for scan.Start < scan.End {
 		arg := pmScanArg{
 			size: uint64(unsafe.Sizeof(pmScanArg{})), flags: scan.Flags, start: scan.Start, end: scan.End,

@@ -114,6 +114,8 @@ func probeQuotactlFD() error { return answers(unix.EBADF, unix.SYS_QUOTACTL_FD, 
 
 func probePopulateWrite() error { return answers(0, unix.SYS_MADVISE, 0, 0, unix.MADV_POPULATE_WRITE) }
 
+func probeCollapse() error { return answers(0, unix.SYS_MADVISE, 0, 0, unix.MADV_COLLAPSE) }
+
 func probeDontneedLocked() error {
 	return answers(0, unix.SYS_MADVISE, 0, 0, unix.MADV_DONTNEED_LOCKED)
 }

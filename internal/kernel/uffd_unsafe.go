@@ -20,6 +20,7 @@ const (
 
 	uffdioAPI        = 0xc018aa3f // _IOWR(0xAA, 0x3F, struct uffdio_api)
 	uffdioRegister   = 0xc020aa00 // _IOWR(0xAA, 0x00, struct uffdio_register)
+	uffdioProtect    = 0xc018aa06 // _IOWR(0xAA, 0x06, struct uffdio_writeprotect)
 	uffdioUnregister = 0x8010aa01 // _IOR(0xAA, 0x01, struct uffdio_range)
 )
 
@@ -54,6 +55,16 @@ func (s *Sys) UffdRegister(fd, pid int, r Range) error {
 	arg := uffdioRegisterArg{start: r.Start, length: r.Len(), mode: uffdRegisterModeWP}
 	return s.do("uffd register", pid, func() error {
 		return ioctlPtr(fd, uffdioRegister, unsafe.Pointer(&arg))
+	})
+}
+
+// UffdUnprotect makes the pages of r count as written.
+//
+// Expected errors: *Error with ENOENT (it is not registered), ESRCH.
+func (s *Sys) UffdUnprotect(fd, pid int, r Range) error {
+	arg := [3]uint64{r.Start, r.Len(), 0}
+	return s.do("uffd unprotect", pid, func() error {
+		return ioctlPtr(fd, uffdioProtect, unsafe.Pointer(&arg[0]))
 	})
 }
 

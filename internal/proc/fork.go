@@ -37,7 +37,7 @@ const forkEvents = unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTR
 // EPERM; ErrUnsupported. f is as before then. Source: clone(2), close_range(2),
 // ptrace(2), prctl(2) PR_SET_CHILD_SUBREAPER.
 func (f *Frozen) Fork(ctx context.Context) (child *Frozen, err error) {
-	child, err = onThread(f.t, func() (*Frozen, error) { return f.fork(ctx) })
+	child, err = onThread(f.t, func() (*Frozen, error) { return f.fork(ctx, 0) })
 	if err != nil {
 		return nil, errorf(f.PID, "fork: %w", err)
 	}
@@ -48,7 +48,8 @@ func (f *Frozen) Fork(ctx context.Context) (child *Frozen, err error) {
 // namespace, or has set PR_SET_CHILD_SUBREAPER.
 var ErrReaper = errors.New("the program reaps orphans, and would see a fork")
 
-func (f *Frozen) fork(ctx context.Context) (child *Frozen, err error) {
+// fork makes the orphan, with further flags of clone(2).
+func (f *Frozen) fork(ctx context.Context, flags uint64) (child *Frozen, err error) {
 	if err := f.ensureStub(ctx, f.Leader()); err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func (f *Frozen) fork(ctx context.Context) (child *Frozen, err error) {
 	b = &Batch{f: helper, th: helper.Leader(), addr: f.stub + stubData}
 	b.Call(unix.SYS_CLOSE_RANGE, 0, uint64(^uint32(0)), unix.CLOSE_RANGE_UNSHARE)
 	b.Call(unix.SYS_SETSID)
-	return helper.forkFrom(ctx, b, forkEvents|exitOnKill, unix.CLONE_FILES)
+	return helper.forkFrom(ctx, b, forkEvents|exitOnKill, unix.CLONE_FILES|flags)
 }
 
 // forkFrom has the leader of f carry out the calls of b, and then clone3 with flags and no exit

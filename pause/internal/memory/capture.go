@@ -57,7 +57,11 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 	if s.still {
 		c.setAside(im, found)
 	}
-	return c, s.retain(ctx, q, c, found, obs)
+	c.unprotected = q.huge.unprotected
+	if err = s.retain(ctx, q, c, found, obs); err == nil {
+		s.collapseLater(ctx, c)
+	}
+	return c, err
 }
 
 // classify finds the mappings that cannot be copied or forked in the usual way.

@@ -29,12 +29,16 @@ type Copy struct {
 	// unkept is private memory that the program has excluded from checkpoints.
 	unkept []kernel.Range
 
+	// unprotected are huge pages that count as written in any case.
+	unprotected []kernel.Range
+
 	bulk *Bulk // of a still epoch, whose pages lack it
 
 	choice   choice         // of the backing
 	apart    []kernel.Range // private memory that a fork does not copy
 	shared   []kernel.Range // mappings
 	child    *proc.Frozen   // the copy that a fork made, to be copied from; nil for none
+	unforked *signal        // a fork was made, and has ended; nil if there was none
 	later    []kernel.Range // what is copied from child, after the stall
 	copyTook time.Duration  // the copy within the stall
 }
@@ -104,15 +108,22 @@ func (c *Copy) Unwritten(before *Copy) []kernel.Range {
 	return kernel.Subtract(kernel.Intersect(c.Ranges(), before.Ranges()), written)
 }
 
+// EqualUnprotected is EqualPages for the huge pages of a process whose writes were not tracked since before.
+func (c *Copy) EqualUnprotected(before *Copy) []kernel.Range {
+	return c.equal(before, before.unprotected)
+}
+
 // EqualPages returns the pages that are equal in both copies; none if either copy is not, or no longer,
 // in memory.
-func (c *Copy) EqualPages(before *Copy) []kernel.Range {
+func (c *Copy) EqualPages(before *Copy) []kernel.Range { return c.equal(before, c.Ranges()) }
+
+func (c *Copy) equal(before *Copy, within []kernel.Range) []kernel.Range {
 	old, now := before.inRAM(), c.inRAM()
 	if old == nil || now == nil {
 		return nil
 	}
 	var same []kernel.Range
-	for _, r := range kernel.Intersect(now.runs, old.runs) {
+	for _, r := range kernel.Intersect(kernel.Intersect(now.runs, old.runs), within) {
 		a, b := now.view(r), old.view(r)
 		for at := 0; at < len(a); at += pageSize {
 			if !bytes.Equal(a[at:at+pageSize], b[at:at+pageSize]) {

@@ -16,10 +16,11 @@ import (
 // Epoch is the memory of a pod at a checkpoint. The zero value stands for memory that is in an image.
 type Epoch struct {
 	pool     *Pool
-	resident int64  // bytes that the processes had at the freeze
-	claim    *claim // until it is written; may be nil
-	lean     bool   // memory is short: processes are copied only if they cannot be forked
-	still    bool   // see Still
+	resident int64   // bytes that the processes had at the freeze
+	claim    *claim  // until it is written; may be nil
+	lean     bool    // memory is short: processes are copied only if they cannot be forked
+	still    bool    // see Still
+	resumed  *signal // the stall is over; nil before Start
 	procs    []*Copy
 	objects  []*Copy
 
@@ -57,14 +58,12 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	if s.lean && g.Options.ImagesInMemory {
 		g.DropSpares()
 	}
-	if g.Options.Backing != backingCopy || s.lean {
-		begin := time.Now()
-		if err := g.suspendReapers(ctx); err != nil {
-			return nil, errors.Join(err, done())
-		}
-		times["reapers"] = timing.MS(time.Since(begin))
+	begin := time.Now()
+	if err := g.suspendReapers(ctx); err != nil {
+		return nil, errors.Join(err, done())
 	}
-	s.procs = nil
+	times["reapers"] = timing.MS(time.Since(begin))
+	s.procs, s.resumed = nil, newSignal()
 	for _, q := range g.tree.List() {
 		s.procs = append(s.procs, &Copy{pool: g, of: g.space(q)})
 	}
@@ -135,6 +134,9 @@ func (s *Epoch) sources() (out []*source) {
 
 // LetGo stops reading from processes that are about to resume and, if all is set, from forked copies too.
 func (s *Epoch) LetGo(all bool) {
+	if s.resumed != nil {
+		s.resumed.send()
+	}
 	if s.copies != nil { // of a checkpoint that failed
 		s.cancel()
 		_ = s.WaitCopies() // what is dropped need not be whole

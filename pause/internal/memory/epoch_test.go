@@ -88,7 +88,7 @@ func (p *program) capture() (s *Epoch, c *Copy, backing string) {
 	p.t.Cleanup(func() { s.Release()() })
 	done, err := s.Start(ctx, false, timing.Parts{})
 	must(p.t, err)
-	defer done()
+	defer func() { must(p.t, done()) }()
 	c, err = s.Process(ctx, q, im, func([]procfs.Map) error { *im = *p.layout(); return nil }, obs, timing.Parts{})
 	must(p.t, errors.Join(err, obs.Err()))
 	_, _, backing, err = s.Wait()

@@ -45,7 +45,14 @@ func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
 	// If memory runs out, the kernel should kill the copy and not the program: then only an epoch is
 	// lost. If this write fails, the kernel picks the victim by itself.
 	_ = os.WriteFile(procfs.Path(child.PID, "oom_score_adj"), []byte("1000"), 0)
+	c.unforked = newSignal()
 	return child, nil
+}
+
+// discard ends the fork of c.
+func (c *Copy) discard(child *proc.Frozen) error {
+	defer c.unforked.send()
+	return child.Discard()
 }
 
 // advise has the process call madvise(2) for each of the ranges.
@@ -116,7 +123,7 @@ func copyChild(ctx context.Context, c *Copy) (err error) {
 	q, m := c.of, c.inRAM() // only RAM copies have children
 	faults := minorFaults(q.PID)
 	defer func() {
-		err = errors.Join(err, c.child.Discard())
+		err = errors.Join(err, c.discard(c.child))
 		if err != nil {
 			m.scan = 0 // it is of no use for the next copy
 			err = fmt.Errorf("rank %d: copy memory after the fork: %w", q.Rank, err)
@@ -211,7 +218,7 @@ func (s *Epoch) endForks() {
 		if c.child == nil {
 			continue
 		}
-		_ = c.child.Discard() // it dies with its tracer at the latest
+		_ = c.discard(c.child) // it dies with its tracer at the latest
 		if m, ok := c.pages.(*ramCopy); ok {
 			m.scan = 0 // never filled
 		}

@@ -41,6 +41,7 @@ type Pool struct {
 	tree      *tree.Tree
 	available func(pids ...int) int64
 	gauge     *gauge
+	collapses sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below while ranks are worked on in parallel
 	spaces  map[*tree.Process]*space

@@ -66,6 +66,9 @@ func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, 
 	if err := mem.Guard(ctx, imageRanges(live.guards), im.Guards); err != nil {
 		return nil, err
 	}
+	if err := q.collapseNow(ctx, kernel.Joined(kept)); err != nil {
+		return nil, fmt.Errorf("restore huge pages: %w", err)
+	}
 	lazy, err := q.lazilyFreed(kept, since.Maps.Seen())
 	if err != nil {
 		return nil, err

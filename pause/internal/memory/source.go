@@ -274,7 +274,7 @@ func (s *Epoch) leaveFork(ctx context.Context, q *space, c *Copy, src *source) e
 		if m != nil {
 			s.pool.giveBuffer(m.buf)
 		}
-		_ = child.Discard() // a forked copy dies with its tracer at the latest
+		_ = c.discard(child) // a forked copy dies with its tracer at the latest
 	}
 	src.drop = func(ctx context.Context, ranges ...kernel.Range) error {
 		ranges = kernel.Intersect(kernel.Joined(ranges), inherited)

@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"context"
 	"sort"
 	"sync/atomic"
 
@@ -22,6 +23,9 @@ type space struct {
 	orphaned []kernel.Range
 	habits   habits
 
+	huge           hugePages
+	cancelCollapse context.CancelFunc // may be nil
+
 	reaper    bool // the program would reap its orphans; see suspendReapers
 	suspended bool // its role as a subreaper is
 
@@ -40,6 +44,7 @@ func (g *Pool) space(q *tree.Process) *space {
 	s := &space{Process: q, tracker: tracker{fd: -1, off: g.Options.NoTracking}}
 	g.spaces[q] = s
 	q.OnForget(func() {
+		s.endCollapse()
 		s.closeTracker()
 		g.mu.Lock()
 		defer g.mu.Unlock()

@@ -82,7 +82,8 @@ func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, d
 	q.track(ctx, maps)
 	hashes := q.tracker.hashes // they would not describe pages that are read while the process runs
 	q.tracker.hashes = nil
-	defer func() { q.tracker.hashes = hashes }()
+	q.tracker.moving = true
+	defer func() { q.tracker.hashes, q.tracker.moving = hashes, false }()
 	q.tracker.armed, q.tracker.rest = false, 0 // what it wrote in a whole interval says nothing about the next seconds
 	found, err := q.scan(im, true)
 	if err != nil {

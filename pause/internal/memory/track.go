@@ -29,6 +29,7 @@ type tracker struct {
 	seq    int
 	dirty  map[int][]kernel.Range
 	armed  bool // the last scan write-protected what it found
+	moving bool // the scan is for a move, which protects huge pages too
 	rest   int  // checkpoints until arming is tried again
 	// untracked is memory whose marks say nothing about the time since the last numbered scan.
 	untracked []kernel.Range
@@ -51,6 +52,7 @@ func (t *tracker) record(written []kernel.Range) {
 type scanned struct {
 	present []kernel.Range // pages of the process' own, ascending
 	written []kernel.Range // those of them written since the scan before
+	huge    []kernel.Range // those of them in huge pages
 	guards  []kernel.Range // guard pages, as far as the kernel reports them
 }
 
@@ -85,6 +87,7 @@ func (q *space) closeTracker() {
 // scan finds the present and the written pages of the private mappings, which are those of im. With
 // mark, what it found is protected again, and the scan gets a number.
 func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
+	q.endCollapse()
 	private := rangesOf(im, nil)
 	pm, err := q.pagemap()
 	if err != nil {
@@ -99,6 +102,7 @@ func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
 	t := &q.tracker
 	unmarked := kernel.Subtract(kernel.Intersect(kernel.Joined(q.orphaned), private), s.present)
 	s.present = kernel.Intersect(kernel.Joined(append(s.present, unmarked...)), private)
+	q.huge.note(s)
 	if t.soft != nil {
 		return s, q.scanSoftDirty(pm, s, mark)
 	}
@@ -121,7 +125,7 @@ func (q *space) findPages(pm *os.File, private, anonymous []kernel.Range) (*scan
 	if err != nil {
 		return nil, err
 	}
-	var present, written, guards []kernel.Range
+	var present, written, huge, guards []kernel.Range
 	for _, r := range found {
 		at := kernel.Range{Start: r.Start, End: r.End}
 		if r.Categories&kernel.PageIsGuard != 0 {
@@ -129,6 +133,9 @@ func (q *space) findPages(pm *os.File, private, anonymous []kernel.Range) (*scan
 			continue
 		}
 		present = append(present, at)
+		if r.Categories&kernel.PageIsHuge != 0 {
+			huge = append(huge, at)
+		}
 		// Where a written page was dropped the kernel leaves a marker, which looks
 		// like a swapped page that was not written. Only pages that are present can
 		// therefore count as unwritten.
@@ -137,7 +144,7 @@ func (q *space) findPages(pm *os.File, private, anonymous []kernel.Range) (*scan
 			written = append(written, at)
 		}
 	}
-	return &scanned{present: present, written: written, guards: kernel.Intersect(kernel.Joined(guards), private)}, nil
+	return &scanned{present: present, written: written, huge: kernel.Joined(huge), guards: kernel.Intersect(kernel.Joined(guards), private)}, nil
 }
 
 func (q *space) pagemap() (*os.File, error) {
@@ -152,7 +159,7 @@ func (q *space) pagemap() (*os.File, error) {
 // moves a page, to make room for huge ones, the page counts as swapped and not as present, and would
 // otherwise be missed.
 func (q *space) scanPages(pm *os.File, anonymous []kernel.Range) ([]kernel.PageRegion, error) {
-	const categories = kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed
+	const categories = kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed | kernel.PageIsHuge
 	found, err := q.scanParts(pm, anonymous, categories|kernel.PageIsGuard)
 	if !errors.Is(err, unix.EINVAL) {
 		return found, err
@@ -240,7 +247,8 @@ func (q *space) sharedPages(list []kernel.Range) ([]kernel.Range, error) {
 func (q *space) mark(pm *os.File, s *scanned) error {
 	t := &q.tracker
 	t.record(s.written)
-	if t.armed && kernel.Total(s.written) > kernel.Total(s.present)*9/10 {
+	watched := func(list []kernel.Range) int64 { return kernel.Total(kernel.Subtract(list, q.huge.unprotected)) }
+	if t.armed && watched(s.written) > watched(s.present)*9/10 {
 		t.armed, t.rest = false, restCheckpoints
 	}
 	if t.rest > 0 {
@@ -248,12 +256,19 @@ func (q *space) mark(pm *os.File, s *scanned) error {
 		t.armed = false
 		return nil
 	}
+	if q.huge.unprotected = nil; !t.moving {
+		q.huge.chooseUnprotected(s.written, q.Frozen.ReadForce)
+	}
 	const pages = kernel.PageIsWritten | kernel.PageIsWPAllowed | kernel.PageIsPresent
-	_, err := q.Tracer.Sys().PagemapScan(pm, q.PID, kernel.Scan{
-		End: arch.UserEnd, Flags: kernel.ScanWPMatching, Mask: pages, Return: kernel.PageIsWritten,
-	})
-	t.armed = err == nil
-	return err
+	t.armed = false
+	for _, r := range kernel.Subtract([]kernel.Range{{End: arch.UserEnd}}, q.huge.unprotected) {
+		scan := kernel.Scan{Start: r.Start, End: r.End, Flags: kernel.ScanWPMatching, Mask: pages, Return: kernel.PageIsWritten}
+		if _, err := q.Tracer.Sys().PagemapScan(pm, q.PID, scan); err != nil {
+			return err
+		}
+	}
+	t.armed = true
+	return nil
 }
 
 // since returns the pages written after scan number seq, up to the last one;

@@ -2,7 +2,11 @@ package snapshot
 
 import (
 	"context"
+	"runtime"
 	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
 )
@@ -18,30 +22,51 @@ type Increment struct {
 // Anything unknown counts as changed.
 func (s *Snapshot) Since(before *Snapshot) Increment {
 	inc := Increment{same: map[int][]kernel.Range{}}
-	for _, c := range s.Procs {
-		k := slices.IndexFunc(before.Procs, func(o *Process) bool { return o.PID == c.PID && o.Image.PID == c.Image.PID })
-		if k < 0 {
-			continue
-		}
-		if same := c.Pages.Unwritten(before.Procs[k].Pages); len(same) > 0 {
-			inc.same[c.PID] = same
-		}
-	}
+	s.eachPair(before, func(c, was *Process) { inc.add(c, c.Pages.Unwritten(was.Pages)) })
 	return inc
 }
 
-// CompareObjects completes inc with memory that processes share. Any process that maps it may write to
-// it, so writes are not tracked; the two copies are compared instead, while the program runs.
-func (inc *Increment) CompareObjects(snap, before *Snapshot) {
-	inc.objects = map[int][]kernel.Range{}
-	for i, o := range snap.Objects[:min(len(snap.Objects), len(before.Objects))] {
-		if o.Key != before.Objects[i].Key {
-			continue
-		}
-		if same := o.Pages.EqualPages(before.Objects[i].Pages); len(same) > 0 {
-			inc.objects[i+1] = same
+// eachPair calls fn for the processes that both snapshots have.
+func (s *Snapshot) eachPair(before *Snapshot, fn func(c, was *Process)) {
+	for _, c := range s.Procs {
+		if k := slices.IndexFunc(before.Procs, func(o *Process) bool { return o.PID == c.PID && o.Image.PID == c.Image.PID }); k >= 0 {
+			fn(c, before.Procs[k])
 		}
 	}
+}
+
+func (inc *Increment) add(c *Process, same []kernel.Range) {
+	if len(same) > 0 {
+		inc.same[c.PID] = kernel.Joined(append(same, inc.same[c.PID]...))
+	}
+}
+
+// Compare completes inc with memory whose writes are not tracked: what processes share, and huge pages that
+// they are likely to write. The two copies are compared instead, while the program runs.
+func (inc *Increment) Compare(snap, before *Snapshot) {
+	inc.objects = map[int][]kernel.Range{}
+	var mu sync.Mutex // guards inc
+	var eg errgroup.Group
+	eg.SetLimit(runtime.GOMAXPROCS(0))
+	compare := func(equal func() []kernel.Range, add func([]kernel.Range)) {
+		eg.Go(func() error {
+			if same := equal(); len(same) > 0 {
+				mu.Lock()
+				defer mu.Unlock()
+				add(same)
+			}
+			return nil
+		})
+	}
+	snap.eachPair(before, func(c, was *Process) {
+		compare(func() []kernel.Range { return c.Pages.EqualUnprotected(was.Pages) }, func(same []kernel.Range) { inc.add(c, same) })
+	})
+	for i, o := range snap.Objects[:min(len(snap.Objects), len(before.Objects))] {
+		if was := before.Objects[i]; o.Key == was.Key {
+			compare(func() []kernel.Range { return o.Pages.EqualPages(was.Pages) }, func(same []kernel.Range) { inc.objects[i+1] = same })
+		}
+	}
+	_ = eg.Wait() // none fails
 }
 
 // bytes returns how much of the memory of snap has to be written.

@@ -87,7 +87,7 @@ func TestStoreAndAdopt(t *testing.T) {
 	_, err = file.WriteAt([]byte("y"), image.PageSize)
 	must(t, err)
 	var inc Increment
-	if inc.CompareObjects(capture(t, g, pool), first); !slices.Equal(inc.objects[1], []kernel.Range{{End: image.PageSize}}) {
+	if inc.Compare(capture(t, g, pool), first); !slices.Equal(inc.objects[1], []kernel.Range{{End: image.PageSize}}) {
 		t.Errorf("unchanged: %v, want the first page", inc.objects)
 	}
 
