@@ -18,7 +18,7 @@ import (
 //	24   8   number of blobs
 //	32   8   length of all blobs together
 //	40   32  SHA-256 of everything else: bytes 0..39 and 72 to the end
-//	72       JSON of Manifest, its big byte fields left out
+//	72       JSON of Manifest, its big byte fields left out, and what repeats in tables (tables.go)
 //	         blob lengths, 8 bytes each; all ones for a nil blob
 //	         blobs
 //
@@ -68,7 +68,9 @@ func encodeManifest(m *Manifest) ([]byte, error) {
 	for i, f := range fields {
 		blobs[i], *f = *f, nil
 	}
-	text, err := json.Marshal(escapeNames(m))
+	stored := escapeNames(m)
+	stored.Manifest, stored.Tables = tabulate(stored.Manifest)
+	text, err := json.Marshal(stored)
 	for i, f := range fields {
 		*f = blobs[i]
 	}
@@ -137,6 +139,9 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	m := new(Manifest)
 	stored := storedManifest{Manifest: m}
 	if err := Decode("manifest", rest[:textLen], &stored); err != nil {
+		return nil, err
+	}
+	if err := stored.Tables.expand(m); err != nil {
 		return nil, err
 	}
 	if err := stored.unescapeNames(); err != nil {

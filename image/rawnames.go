@@ -15,7 +15,8 @@ const rawPrefix = "\x00"
 // storedManifest is the JSON part of a manifest.
 type storedManifest struct {
 	*Manifest
-	RawNames bool `json:"raw_names,omitempty"` // some name has rawPrefix
+	RawNames bool    `json:"raw_names,omitempty"` // some name has rawPrefix
+	Tables   *tables `json:"tables,omitempty"`
 }
 
 // names lists the fields that hold a name from the kernel.
@@ -52,7 +53,7 @@ func escapeNames(m *Manifest) storedManifest {
 			*name = rawPrefix + hex.EncodeToString([]byte(*name))
 		}
 	}
-	return storedManifest{m, true}
+	return storedManifest{Manifest: m, RawNames: true}
 }
 
 // unescapeNames reverses escapeNames in place.
