@@ -1,14 +1,18 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
@@ -207,7 +211,7 @@ func (r *Reader) partNamed(name string) (*PageReader, error) {
 	return nil, fmt.Errorf("%w: no file %s", ErrIncomplete, name)
 }
 
-// Verify reads the whole image once with workers goroutines per file and
+// Verify reads the whole image once with workers goroutines and
 // checks every byte by XXH3, also those of shared files that this epoch does
 // not use.
 //
@@ -230,13 +234,36 @@ func (r *Reader) verifyFiles(ctx context.Context, files []*pageFile, workers int
 	}
 	ctx, task := beginVerify(ctx, files)
 	defer task.End(&err)
-	for _, f := range files {
-		if err := f.verify(ctx, workers); err != nil {
-			return fmt.Errorf("image %s: %w", r.dir.Name(), err)
-		}
+	if err := eachFile(ctx, files, workers, func(ctx context.Context, f *pageFile, share int) error { return f.verify(ctx, share) }); err != nil {
+		return fmt.Errorf("image %s: %w", r.dir.Name(), err)
 	}
 	return nil
 }
+
+// eachFile calls fn for several files at a time, until the first error. Each gets a share of the workers by its size.
+func eachFile(ctx context.Context, files []*pageFile, workers int, fn func(ctx context.Context, f *pageFile, share int) error) error {
+	var total int64
+	for _, f := range files {
+		total += f.size
+	}
+	all := int64(max(1, workers))
+	free := semaphore.NewWeighted(all)
+	g, gctx := errgroup.WithContext(ctx)
+	for _, f := range files {
+		share := (all*f.size + total - 1) / total
+		if free.Acquire(gctx, share) != nil {
+			return cmp.Or(g.Wait(), ctx.Err())
+		}
+		g.Go(func() error {
+			defer free.Release(share)
+			return fn(gctx, f, int(share))
+		})
+	}
+	return g.Wait()
+}
+
+// Workers is how many goroutines read an image at full speed: one for each core, and enough to keep a disk busy.
+func Workers() int { return max(4, runtime.GOMAXPROCS(0)) }
 
 // files returns all page files.
 func (r *Reader) files() []*pageFile {
@@ -254,7 +281,7 @@ func (r *Reader) files() []*pageFile {
 func (r *Reader) VerifyDigests(ctx context.Context) (err error) {
 	ctx, task := beginVerify(ctx, r.files())
 	defer task.End(&err)
-	for _, p := range r.files() {
+	return eachFile(ctx, r.files(), Workers(), func(ctx context.Context, p *pageFile, _ int) error {
 		listed := r.manifest.Files[p.part.name()]
 		got, err := hashLike(ctx, p.f, listed)
 		if err != nil {
@@ -263,8 +290,8 @@ func (r *Reader) VerifyDigests(ctx context.Context) (err error) {
 		if got != listed {
 			return fmt.Errorf("image %s: %w: digest of %s", r.dir.Name(), ErrCorrupt, p.part.name())
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // Written describes the files of the image, as its writer did. It does not

@@ -2,11 +2,14 @@ package pause
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 )
@@ -110,6 +113,31 @@ func (p *Pod) adopt(ctx context.Context, a args) error {
 	p.committed.release()
 	p.committed = &keptEpoch{Snapshot: snap, epoch: a.reader.Manifest().Epoch, whole: true, reader: a.reader}
 	return nil
+}
+
+// VerifyAdopted checks all of the image that p has adopted. Where there is room it keeps the memory of the processes,
+// so that a rollback need not read it again.
+//
+// Expected errors: ErrUnknownEpoch; those of image.Reader.Verify.
+func VerifyAdopted(ctx context.Context, p *Pod) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	snap := p.committed
+	if snap == nil || snap.reader == nil {
+		return ErrUnknownEpoch
+	}
+	var copies []*memory.Copy
+	for _, c := range snap.Procs {
+		copies = append(copies, c.Pages)
+	}
+	snap.reader.ReadOnce()
+	switch err := p.pool.Load(ctx, snap.Memory, copies); {
+	case errors.Is(err, memory.ErrBudget):
+		return snap.reader.Verify(ctx, image.Workers())
+	case err != nil:
+		return fmt.Errorf("image %s: %w", snap.reader.Dir(), err)
+	}
+	return snap.reader.VerifyRest(ctx, image.Workers())
 }
 
 // DistrustImage makes the next image share no memory with that of the committed epoch, which may be damaged.

@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -15,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // Writer is a regular file that the ranks have open for writing.
@@ -69,6 +71,13 @@ func (p *Pod) Writers() ([]Writer, error) {
 // mappedWriters lists the files that can be written through a mapping, each once.
 func (p *Pod) mappedWriters() (out []Writer, err error) {
 	writable := map[string]bool{}
+	err = p.tree.Each(context.Background(), func(_ context.Context, q *tree.Process) error {
+		_, err := p.pool.Maps(q) // they are kept
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	for _, q := range p.tree.List() {
 		if q.Frozen == nil {
 			continue

@@ -71,6 +71,7 @@ type Frozen struct {
 	stub   uint64 // address of the stub, 0 when not mapped
 	gadget uint64 // address of a syscall instruction, 0 when not searched
 	avoid  []kernel.Range
+	maps   []procfs.Map // see KnownMaps; nil when they have to be read
 	// helpers are children that Fork made and the process must reap.
 	helpers []int
 	lags    map[int]time.Duration // by processor
@@ -182,6 +183,21 @@ func (f *Frozen) OpenMem() error {
 func (f *Frozen) Maps() ([]procfs.Map, error) {
 	maps, err := procfs.Maps(f.PID)
 	return f.withoutStub(maps), err
+}
+
+// KnownMaps is f.Maps, but reads them again only if a call was injected since the last time. So it misses what others
+// do meanwhile to the names of mapped files. All callers get the same list.
+func KnownMaps(f *Frozen) ([]procfs.Map, error) {
+	return onThread(f.t, func() ([]procfs.Map, error) {
+		if f.maps != nil {
+			return f.maps, nil
+		}
+		maps, err := f.Maps()
+		if err == nil {
+			f.maps = maps
+		}
+		return maps, err
+	})
 }
 
 // SMaps is Maps with VmFlags.

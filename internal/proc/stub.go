@@ -79,7 +79,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 			return errorf(f.PID, "inject: the program takes its own system calls (PR_SET_SYSCALL_USER_DISPATCH): %w", ErrUnsupported)
 		}
 	}
-	maps, err := procfs.Maps(f.PID)
+	maps, err := KnownMaps(f)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	default:
 		return &kernel.Error{Op: "inject mmap", PID: f.PID, Errno: errno}
 	}
-	f.stub = uint64(ret)
+	f.stub, f.maps = uint64(ret), maps // they leave out the stub
 	code := make([]byte, forkEntry, forkEntry+16)
 	copy(code, append(loopCode(), stopCode()...))
 	if err := f.WriteMem(f.stub, append(code, forkCode()...)); err != nil {
@@ -260,7 +260,7 @@ func (f *Frozen) stepOver(th *Thread, deadline time.Time) (int64, error) {
 
 // load gives th registers of ours and blocks its signals. On an error the caller must call settle.
 func (f *Frozen) load(th *Thread, r *kernel.Regs) error {
-	th.foreign = true
+	th.foreign, f.maps = true, nil
 	if err := f.sys.SetSigMask(th.TID, ^uint64(sigTrapBit)); err != nil {
 		return err
 	}

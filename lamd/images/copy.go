@@ -155,8 +155,6 @@ func (k *Keeper) Check(ctx context.Context, r nodeapi.CheckRequest) (nodeapi.Che
 	return nodeapi.CheckReply{}, err
 }
 
-const verifyWorkers = 4
-
 // checkImage reads a stored image whole, as a recovery will use it, and makes sure
 // that it is the one that was announced. If the disk fails to read it twice (EIO),
 // that is damage; other errors of reading are not.
@@ -192,7 +190,7 @@ func verifyImage(ctx context.Context, dir *image.JobDir, r nodeapi.CheckRequest)
 	if r.Digests {
 		err = rd.VerifyDigests(ctx)
 	} else {
-		err = rd.Verify(ctx, verifyWorkers)
+		err = rd.Verify(ctx, image.Workers())
 	}
 	if err != nil {
 		return fmt.Errorf("check image: %w", err)

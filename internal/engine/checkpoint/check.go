@@ -32,9 +32,6 @@ type Candidate struct {
 	Accept func(*image.Reader) error
 }
 
-// checkWorkers is how many goroutines read pages; the ranks need the cores.
-const checkWorkers = 2
-
 // Check refuses an image that could not be restored. The refusal counts as transient unless the previous
 // image had the same fault, because the program has run on and may have caused it after the epoch.
 //
@@ -70,9 +67,9 @@ func (c Candidate) check(ctx context.Context, pages *image.Verifier) error {
 	}
 	err = errors.Join(migrate.Check(r.Manifest()), c.Accept(r))
 	if err == nil && c.Urgent {
-		err = pages.VerifyShared(ctx, r, checkWorkers)
+		err = pages.VerifyShared(ctx, r, image.Workers())
 	} else if err == nil {
-		err = pages.Verify(ctx, r, checkWorkers)
+		err = pages.Verify(ctx, r, image.Workers())
 	}
 	return errors.Join(err, r.Close())
 }

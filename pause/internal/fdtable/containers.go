@@ -18,7 +18,7 @@ func (t *Table) listServers() error {
 		p := &fdkind.Process{Rank: parent.Rank, PID: s.PID}
 		err := t.openPidfd(p.PID)
 		for i := 0; err == nil && i < len(s.FDs); i++ {
-			err = t.look(&fdkind.Descriptor{P: p, Num: s.FDs[i]})
+			_, err = t.look(p, s.FDs[i])
 		}
 		if err != nil {
 			return fmt.Errorf("rank %d: %s: %w", p.Rank, s.Image.Exe, err)

@@ -9,9 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -53,10 +55,12 @@ func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obs
 			t.Close()
 		}
 	}()
+	var list []*fdkind.Process
 	for _, p := range procs {
-		if err := t.list(ctx, &fdkind.Process{Rank: p.Rank, PID: p.PID, Frozen: p.Frozen}); err != nil {
-			return nil, err
-		}
+		list = append(list, &fdkind.Process{Rank: p.Rank, PID: p.PID, Frozen: p.Frozen})
+	}
+	if err := t.list(ctx, list...); err != nil {
+		return nil, err
 	}
 	if err := t.listServers(); err != nil {
 		return nil, err
@@ -98,30 +102,30 @@ func (t *Table) Close() {
 	t.pidfds, t.Held = nil, nil
 }
 
-// list adds a process and its descriptors to the table.
-func (t *Table) list(ctx context.Context, p *fdkind.Process) error {
-	t.Procs = append(t.Procs, p)
-	if err := t.openPidfd(p.PID); err != nil {
+// list adds processes and their descriptors to the table.
+func (t *Table) list(ctx context.Context, procs ...*fdkind.Process) error {
+	found := make([][]*fdkind.Descriptor, len(procs))
+	var eg errgroup.Group
+	eg.SetLimit(runtime.GOMAXPROCS(0))
+	for i, p := range procs {
+		eg.Go(func() (err error) {
+			found[i], err = readDescriptors(ctx, p)
+			return err
+		})
+	}
+	if err := eg.Wait(); err != nil {
 		return err
 	}
-	nums, err := procfs.FDs(p.PID)
-	for _, num := range nums {
-		if err := ctx.Err(); err != nil {
+	for i, p := range procs {
+		t.Procs = append(t.Procs, p)
+		if err := t.openPidfd(p.PID); err != nil {
 			return err
 		}
-		o := &fdkind.Descriptor{P: p, Num: num}
-		err := t.look(o)
-		if err == nil && o.IsTerminal() && o.Info.Flags&unix.O_CLOEXEC != 0 { // or so /proc says
-			var closes bool
-			if closes, err = process.ClosesOnExec(ctx, p.Frozen, num); !closes {
-				o.Info.Flags &^= unix.O_CLOEXEC
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("rank %d descriptor %d: %w", p.Rank, num, err)
+		for _, o := range found[i] {
+			t.add(o)
 		}
 	}
-	return err
+	return nil
 }
 
 func (t *Table) openPidfd(pid int) error {
@@ -136,8 +140,8 @@ func (t *Table) openPidfd(pid int) error {
 }
 
 func (t *Table) addInFlight(rank job.Rank, fd int) (*fdkind.Descriptor, error) {
-	o := &fdkind.Descriptor{P: &fdkind.Process{Rank: rank, PID: os.Getpid()}, Num: fd}
-	if err := errors.Join(t.openPidfd(o.P.PID), t.look(o)); err != nil {
+	o, err := t.look(&fdkind.Process{Rank: rank, PID: os.Getpid()}, fd)
+	if err = errors.Join(t.openPidfd(os.Getpid()), err); err != nil {
 		return nil, err
 	}
 	if err := t.join(o); err != nil {
@@ -146,17 +150,54 @@ func (t *Table) addInFlight(rank job.Rank, fd int) (*fdkind.Descriptor, error) {
 	return o, t.checkLease(t.Descs[o.Desc-1])
 }
 
-// look adds one descriptor to the table.
-func (t *Table) look(o *fdkind.Descriptor) (err error) {
-	if o.Link, err = os.Readlink(o.Path()); err != nil {
-		return err
+// readDescriptors returns the descriptors of p as /proc shows them.
+func readDescriptors(ctx context.Context, p *fdkind.Process) ([]*fdkind.Descriptor, error) {
+	nums, err := procfs.FDs(p.PID)
+	if err != nil {
+		return nil, err
 	}
-	if err := unix.Stat(o.Path(), &o.Stat); err != nil {
-		return fmt.Errorf("stat: %w", err)
+	dir, err := procfs.OpenDescriptors(p.PID)
+	if err != nil {
+		return nil, err
 	}
-	if o.Info, err = procfs.ReadFDInfo(o.P.PID, o.Num); err != nil {
-		return err
+	defer dir.Close()
+	list := make([]*fdkind.Descriptor, len(nums))
+	for i, num := range nums {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		o := &fdkind.Descriptor{P: p, Num: num}
+		o.Link, o.Info, err = dir.Read(num, &o.Stat)
+		if err == nil && o.IsTerminal() && o.Info.Flags&unix.O_CLOEXEC != 0 { // or so /proc says
+			var closes bool
+			if closes, err = process.ClosesOnExec(ctx, p.Frozen, num); !closes {
+				o.Info.Flags &^= unix.O_CLOEXEC
+			}
+		}
+		if list[i] = o; err != nil {
+			return nil, fmt.Errorf("rank %d descriptor %d: %w", p.Rank, num, err)
+		}
 	}
+	return list, nil
+}
+
+// look adds one descriptor of a process that is not listed.
+func (t *Table) look(p *fdkind.Process, num int) (*fdkind.Descriptor, error) {
+	dir, err := procfs.OpenDescriptors(p.PID)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	o := &fdkind.Descriptor{P: p, Num: num}
+	if o.Link, o.Info, err = dir.Read(num, &o.Stat); err != nil {
+		return nil, err
+	}
+	t.add(o)
+	return o, nil
+}
+
+// add adds one descriptor to the table.
+func (t *Table) add(o *fdkind.Descriptor) {
 	t.translate(o)
 	if path, gone := strings.CutSuffix(o.Link, fdkind.DeletedSuffix); gone && o.Stat.Nlink > 0 && o.Format() == unix.S_IFREG {
 		if root := t.Tree(o.P.PID); t.links.Root != root {
@@ -173,7 +214,6 @@ func (t *Table) look(o *fdkind.Descriptor) (err error) {
 	}
 	o.Dup = func() (int, error) { return t.Sys.PidfdGetfd(t.pidfds[o.P.PID], o.P.PID, o.Num) }
 	t.Files, t.byNum[[2]int{o.P.PID, o.Num}] = append(t.Files, o), o
-	return nil
 }
 
 // join finds the description of a descriptor.

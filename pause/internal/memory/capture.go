@@ -111,7 +111,7 @@ func (s *Epoch) keep(ctx context.Context, q *space, c *Copy, m *ramCopy, wanted 
 	c.copied = changed
 	room := int64(0)
 	if s.pool.Options.Backing != backingCopy {
-		room = s.pool.room() / int64(len(s.procs))
+		room = s.spare() / int64(len(s.procs))
 	}
 	if l := s.pool.Options.Polled; l.Virtual > 0 || l.IsSet() && room < present { // it would count a tight fork in full
 		room = 0
@@ -188,7 +188,10 @@ const (
 // Expected errors: ErrBudget, if freezing the processes for longer would not preserve the object.
 func (s *Epoch) Object(ctx context.Context, w Writers, runs []kernel.Range, read func(kernel.Range, []byte) error, done func()) (*Copy, error) {
 	g, c := s.pool, &Copy{pool: s.pool}
-	s.objects, runs = append(s.objects, c), kernel.Pieces(runs, unitSize)
+	s.mu.Lock()
+	s.objects = append(s.objects, c)
+	s.mu.Unlock()
+	runs = kernel.Pieces(runs, unitSize)
 	lend := func() (*Copy, error) {
 		c.pages = &source{runs: runs, held: w != Immutable, read: read, end: done}
 		return c, nil

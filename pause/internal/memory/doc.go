@@ -8,6 +8,6 @@
 //	in place  in a fork or in the frozen process, until the image is written (source.go)
 //	on disk   in the image, once it is settled
 //
-// Epoch.Process and Pool.Restore may run for several processes at once, and a Copy may be stored while
+// Epoch.Process, Epoch.Object and Pool.Restore may run for several at once, and a Copy may be stored while
 // the pod takes further steps. The caller serializes everything else.
 package memory

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -16,13 +17,14 @@ import (
 // Epoch is the memory of a pod at a checkpoint. The zero value stands for memory that is in an image.
 type Epoch struct {
 	pool     *Pool
-	resident int64   // bytes that the processes had at the freeze
-	claim    *claim  // until it is written; may be nil
-	lean     bool    // memory is short: processes are copied only if they cannot be forked
-	still    bool    // see Still
-	resumed  *signal // the stall is over; nil before Start
+	resident int64        // bytes that the processes had at the freeze
+	claim    *claim       // until it is written; may be nil
+	lean     bool         // memory is short: processes are copied only if they cannot be forked
+	still    bool         // see Still
+	resumed  *signal      // the stall is over; nil before Start
+	spare    func() int64 // Pool.room, for the processes of a stall
 	procs    []*Copy
-	objects  []*Copy
+	objects  []*Copy // guarded by mu during the capture
 
 	later   *background // copying after the stall; nil for none
 	copies  *errgroup.Group
@@ -71,7 +73,10 @@ func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done 
 	s.cancel = cancel
 	s.copies, s.copyCtx = errgroup.WithContext(copying)
 	g.fixLimit(true)
-	s.room = s.forkRoom(lean)
+	s.room, s.spare = s.forkRoom(lean), g.room
+	if g.Options.Budget == 0 { // one look at the machine serves all
+		s.spare = sync.OnceValue(g.room)
+	}
 	return done, nil
 }
 
@@ -101,6 +106,16 @@ func (s *Epoch) WaitCopies() error {
 		return fmt.Errorf("copy memory: %w", err)
 	}
 	return nil
+}
+
+// Writers returns how many of the epoch's page files are written at a time: one for each core, so that all ranks are
+// held up together, and more that wait for the disk. Memory that is read in place takes buffers, which must have room.
+func (s *Epoch) Writers() int {
+	n := runtime.GOMAXPROCS(0) + leastWorkers
+	if len(s.sources()) == 0 {
+		return n
+	}
+	return max(leastWriters, min(n, int(s.pool.available()/8/(sourceBuffers*sourceBytes))))
 }
 
 // Hold records that the processes must stay frozen until the image is written, and why.

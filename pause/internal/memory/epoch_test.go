@@ -137,7 +137,7 @@ func TestTightFork(t *testing.T) {
 	must(t, p.freeze().Frozen.ReadForce(array.Start, want))
 	p.tell(unix.SIGUSR1)
 	c.freeOutdated()
-	must(t, copyTight(ctx, c, c.inRAM()))
+	must(t, copyTight(ctx, c, c.inRAM(), 2))
 	if !bytes.Equal(c.inRAM().view(array), want) {
 		t.Error("the copy is not the memory of the epoch")
 	}

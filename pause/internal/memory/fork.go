@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"time"
 
@@ -93,7 +94,8 @@ func (s *Epoch) CopyLater(ctx context.Context) {
 	b := &background{cancel: cancel, hurry: hurry, done: make(chan struct{})}
 	s.later = b
 	eg, ctx := errgroup.WithContext(ctx)
-	eg.SetLimit(backgroundCopies)
+	eg.SetLimit(runtime.GOMAXPROCS(0))
+	workers := max(1, runtime.GOMAXPROCS(0)/len(forked))
 	go func() {
 		for _, c := range forked { // also those whose turn is late: their ranks write already
 			if c.choice.tight {
@@ -102,7 +104,7 @@ func (s *Epoch) CopyLater(ctx context.Context) {
 		}
 		<-urgent.Done()
 		for _, c := range forked {
-			eg.Go(func() error { return copyChild(ctx, c) })
+			eg.Go(func() error { return copyChild(ctx, c, workers) })
 		}
 		b.err = eg.Wait()
 		cancel()
@@ -113,13 +115,9 @@ func (s *Epoch) CopyLater(ctx context.Context) {
 // graceOfPeers is how long other pods may need to resume their ranks.
 const graceOfPeers = 100 * time.Millisecond
 
-// backgroundCopies is how many processes are copied at a time while the ranks run. It is a trade-off:
-// the ranks need the cores, but pay a page copy for each page that they write meanwhile.
-const backgroundCopies = 2
-
 // copyChild copies from the child what was not copied in the stall, and ends the child. It records
 // what the fork cost the program.
-func copyChild(ctx context.Context, c *Copy) (err error) {
+func copyChild(ctx context.Context, c *Copy, workers int) (err error) {
 	q, m := c.of, c.inRAM() // only RAM copies have children
 	faults := minorFaults(q.PID)
 	defer func() {
@@ -137,9 +135,9 @@ func copyChild(ctx context.Context, c *Copy) (err error) {
 		return err
 	}
 	if c.choice.tight {
-		return copyTight(ctx, c, m)
+		return copyTight(ctx, c, m, workers)
 	}
-	return copyForced(ctx, c.child, m, kernel.Intersect(m.runs, c.later), 1)
+	return copyForced(ctx, c.child, m, kernel.Intersect(m.runs, c.later), workers)
 }
 
 // tightBytes is how much copyTight copies before the child drops it.
@@ -156,12 +154,12 @@ func (c *Copy) freeOutdated() {
 
 // copyTight follows freeOutdated. The child drops the pages that are copied, so that each takes memory in the
 // child or in m, never in both.
-func copyTight(ctx context.Context, c *Copy, m *ramCopy) error {
+func copyTight(ctx context.Context, c *Copy, m *ramCopy, workers int) error {
 	wanted := kernel.Intersect(m.runs, c.later)
 	inherited := kernel.Subtract(kernel.Joined(m.runs), c.apart)
 	var from uint64
 	for _, unit := range cut(wanted, tightBytes) {
-		if err := copyForced(ctx, c.child, m, unit, 1); err != nil {
+		if err := copyForced(ctx, c.child, m, unit, workers); err != nil {
 			return err
 		}
 		done := kernel.Range{Start: from, End: unit[len(unit)-1].End}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -118,11 +119,13 @@ type stored struct {
 func newStored(r *image.PageReader) *stored {
 	s := &stored{r: r}
 	for _, run := range r.Runs() {
-		s.list = append(s.list, kernel.Range{Start: run.Addr, End: run.End()})
+		s.list = append(s.list, rangeOfRun(run))
 	}
 	s.list = kernel.Joined(s.list)
 	return s
 }
+
+func rangeOfRun(r image.Run) kernel.Range { return kernel.Range{Start: r.Addr, End: r.End()} }
 
 func (s *stored) ranges() []kernel.Range { return s.list }
 
@@ -302,7 +305,7 @@ func populate(ctx context.Context, mem []byte) error {
 		return nil // they come when they are copied to
 	}
 	const piece = 16 << 20
-	return spread(ctx, 4, (len(mem)+piece-1)/piece, func(i int) error {
+	return spread(ctx, max(leastWorkers, runtime.GOMAXPROCS(0)), (len(mem)+piece-1)/piece, func(i int) error {
 		part := mem[i*piece : min(len(mem), (i+1)*piece)]
 		if err := unix.Madvise(part, unix.MADV_POPULATE_WRITE); err != nil {
 			return fmt.Errorf("touch memory: %w", err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"runtime"
 	"sync"
 
 	"github.com/rs/zerolog"
@@ -84,8 +85,11 @@ func (g *Pool) Workers(n int) int {
 	if g.Options.Workers > 0 {
 		return g.Options.Workers
 	}
-	return max(1, 4/max(1, n))
+	return max(1, max(leastWorkers, runtime.GOMAXPROCS(0))/max(1, n))
 }
+
+// leastWorkers keep a disk busy, however few cores there are.
+const leastWorkers = 4
 
 // mayStand reports whether the processes may be kept frozen for as long as an image is written.
 func (c *Options) mayStand() bool { return c.Backing == backingDisk || c.MayLinger }
@@ -120,7 +124,7 @@ func (g *Pool) prefill(ctx context.Context, snap *Epoch) error {
 		}
 		second := newRAMCopy(m.runs, buf)
 		list := kernel.Pieces(m.runs, unitSize)
-		err = spread(ctx, 2, len(list), func(i int) error {
+		err = spread(ctx, g.Workers(2), len(list), func(i int) error {
 			if i%lookEvery == lookEvery-1 { // Relieve has to wait meanwhile
 				if crowds, _ := g.Pressure(0); crowds {
 					return fmt.Errorf("the ranks need the memory of the spare copy: %w", ErrBudget)

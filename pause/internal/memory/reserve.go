@@ -90,7 +90,7 @@ const mostWriters = 7
 
 // writeMemory is what the leanest checkpoint takes: read buffers, page tables, checksums and a manifest.
 func writeMemory(resident int64, procs int) int64 {
-	return min(resident, int64(min(procs, 2))*sourceBuffers*sourceBytes) + resident/256 + 4<<20
+	return min(resident, int64(min(procs, leastWriters))*sourceBuffers*sourceBytes) + resident/256 + 4<<20
 }
 
 // share has the bytes that concurrent checkpoints have claimed.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,10 +23,11 @@ import (
 // and must not change until then. It belongs to a forked copy or to a frozen process.
 type source struct {
 	taken
-	runs  []kernel.Range
-	apart *ramCopy     // parts that were copied all the same; nil for none
-	check func() error // checks before reading that everything is there; may be nil
-	held  bool         // the processes must not go on before it is read
+	runs    []kernel.Range
+	apart   *ramCopy     // parts that were copied all the same; nil for none
+	check   func() error // checks before reading that everything is there; may be nil
+	readers int          // goroutines that may call read at a time; 0: one
+	held    bool         // the processes must not go on before it is read
 
 	spent  atomic.Bool  // something was dropped
 	forked atomic.Int64 // bytes that a forked copy still has
@@ -40,11 +42,12 @@ type source struct {
 var errPassed = errors.New("what was to be written is not there any more")
 
 // sourceBytes is how much of a source is read at a time. sourceBuffers such buffers are in use for each
-// file of an image that is being written, and two files at a time: one is filled, one is hashed and written,
-// and one may still be on its way to the disk.
+// file of an image that is being written: one is filled, one is hashed and written, and one may still be on
+// its way to the disk. A checkpoint reserves them for leastWriters files.
 const (
 	sourceBytes   = 4 << 20
 	sourceBuffers = 3
+	leastWriters  = 2
 )
 
 func (s *source) ranges() []kernel.Range { return s.runs }
@@ -160,7 +163,7 @@ func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*ba
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
-			if err := s.fill(b); err != nil {
+			if err := s.fill(ctx, b); err != nil {
 				return err
 			}
 			select {
@@ -190,20 +193,37 @@ func (s *source) batches(ctx context.Context, within []kernel.Range, fn func(*ba
 	return eg.Wait()
 }
 
-func (s *source) fill(b *batch) error {
+// fill reads a batch, in parts at the same time where there are many cores.
+func (s *source) fill(ctx context.Context, b *batch) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.read == nil {
 		return errPassed
 	}
-	return b.each(func(addr uint64, dst []byte) error {
-		r := kernel.Range{Start: addr, End: addr + uint64(len(dst))}
-		if s.apart != nil && len(kernel.Intersect(s.apart.runs, []kernel.Range{r})) > 0 { // all of it: see batches
-			copy(dst, s.apart.view(r))
-			return nil
-		}
-		return gone(s.read(r, dst))
+	n := max(1, s.readers)
+	var parts []batch
+	rest := b.buf
+	for _, ranges := range cut(b.ranges, sourceBytes/uint64(n)&^(pageSize-1)) { //nolint:gosec // positive
+		parts, rest = append(parts, batch{ranges, rest}), rest[kernel.Total(ranges):]
+	}
+	return spread(ctx, n, len(parts), func(i int) error {
+		return parts[i].each(func(addr uint64, dst []byte) error {
+			r := kernel.Range{Start: addr, End: addr + uint64(len(dst))}
+			if s.apart != nil && len(kernel.Intersect(s.apart.runs, []kernel.Range{r})) > 0 { // all of it: see batches
+				copy(dst, s.apart.view(r))
+				return nil
+			}
+			return gone(s.read(r, dst))
+		})
 	})
+}
+
+// mostReaders bounds the goroutines that fill one batch.
+const mostReaders = 8
+
+// newSource returns the source for what a scan of q has found.
+func newSource(q *space, found *scanned) *source {
+	return &source{taken: q.lastScan(), runs: found.present, readers: min(runtime.GOMAXPROCS(0)/4, mostReaders)}
 }
 
 // leave keeps the memory of q in place: in a forked copy, so that the program can run on, or in the
@@ -212,7 +232,7 @@ func (s *Epoch) leave(ctx context.Context, q *space, c *Copy, found *scanned, ob
 	if s.leaveForked(ctx, q, c, found) {
 		return
 	}
-	src := &source{taken: q.lastScan(), runs: found.present}
+	src := newSource(q, found)
 	c.pages = src
 	if !s.pool.Options.mayStand() {
 		obs.Add(q.Process, "there is no room for a copy of its %d MB: %s", kernel.Total(found.present)>>20, c.choice.reason)
@@ -230,7 +250,7 @@ func (s *Epoch) leaveForked(ctx context.Context, q *space, c *Copy, found *scann
 	if c.choice = s.mayFork(q, kernel.Total(found.present)); !c.choice.fork {
 		return false
 	}
-	src := &source{taken: q.lastScan(), runs: found.present}
+	src := newSource(q, found)
 	if err := s.leaveFork(ctx, q, c, src); err != nil {
 		c.choice = choice{reason: fmt.Sprintf("no fork: %v", err)}
 		return false

@@ -18,6 +18,10 @@ type space struct {
 	*tree.Process
 	tracker tracker
 	flags   map[mapKey][]string // VmFlags that were read before
+	flagged struct {
+		from *procfs.Map  // the first of proc.KnownMaps, by which that list is recognised
+		list []procfs.Map // the result of maps for it
+	}
 	// orphaned lists private mappings of deleted files. Their contents exist nowhere else, so all their
 	// pages count as the process's own.
 	orphaned []kernel.Range
@@ -71,10 +75,21 @@ func keyOf(m *procfs.Map) mapKey { return mapKey{m.Range, m.Ino, m.Path, m.Prot,
 // milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
 // madvise(2) calls on a known mapping go unnoticed.
 func (q *space) maps() ([]procfs.Map, error) {
-	list, err := q.Frozen.Maps()
-	if err != nil {
+	list, err := proc.KnownMaps(q.Frozen)
+	if err != nil || len(list) == 0 {
 		return nil, err
 	}
+	if q.flagged.from == &list[0] && q.flags != nil {
+		return q.flagged.list, nil
+	}
+	q.flagged.from = &list[0]
+	if q.flagged.list, err = q.withFlags(list); err != nil {
+		q.flagged.from = nil
+	}
+	return q.flagged.list, err
+}
+
+func (q *space) withFlags(list []procfs.Map) (_ []procfs.Map, err error) {
 	if q.stale.Swap(false) || q.tracker.hashes != nil { // which read all memory anyway
 		q.flags = nil
 	}

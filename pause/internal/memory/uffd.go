@@ -31,7 +31,7 @@ func (q *space) track(ctx context.Context, maps []procfs.Map) {
 		if errors.Is(err, unix.EINVAL) {
 			err = nil // not tracked, hence always taken for written
 		} else if err == nil {
-			q.flags[keyOf(m)] = append(slices.Clone(m.Flags), "uw")
+			q.flags[keyOf(m)], q.flagged.from = append(slices.Clone(m.Flags), "uw"), nil
 		}
 	}
 	if err == nil {

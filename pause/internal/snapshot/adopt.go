@@ -143,7 +143,7 @@ func (s *Snapshot) adoptMaps(c *Process, built bool) error {
 	if !built {
 		return nil
 	}
-	return noteBirths(c.PID, c.Image.Maps)
+	return s.births.note(c.PID, c.Image.Maps)
 }
 
 // mapsObject reports whether m can be the mapping of o. A file with another name was mapped after the

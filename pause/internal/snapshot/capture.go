@@ -92,7 +92,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 
 // captureOne starts the copy of a process' memory and describes it meanwhile.
 func (s *Snapshot) captureOne(ctx context.Context, q *tree.Process, c *Process, files *fdtable.Table, obs *tree.Obstacles, times timing.Parts) (err error) {
-	describe := func(maps []procfs.Map) error { return captureMaps(q, c, maps, files, obs) }
+	describe := func(maps []procfs.Map) error { return captureMaps(q, c, maps, files, &s.births, obs) }
 	if c.Pages, err = s.Memory.Process(ctx, q, &c.Image, describe, obs, times); err != nil || c.Pages == nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *Snapshot) CaptureRecv(ctx context.Context, files *fdtable.Table) (err e
 // Check adds what prevents the capture of q, apart from its descriptors. It keeps nothing.
 func Check(ctx context.Context, q *tree.Process, maps []procfs.Map, files *fdtable.Table, obs *tree.Obstacles) error {
 	c := &Process{PID: q.PID, Rank: q.Rank}
-	if err := captureMaps(q, c, maps, files, obs); err != nil {
+	if err := captureMaps(q, c, maps, files, &births{}, obs); err != nil {
 		return err
 	}
 	return obs.Unsupported(q, captureProcess(ctx, q, c))

@@ -8,7 +8,6 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/process"
 )
@@ -40,23 +39,16 @@ func mapObjectKind(v *image.Mapping, shm bool) image.ObjectKind {
 	return image.ObjectDeleted
 }
 
-// openObject gets access to the contents of object id, to copy them. It opens nothing for writing,
-// because a watcher of the file would get a write event.
-func openObject(snap *Snapshot, t *fdtable.Table, id int) (*object.Access, error) {
-	o := snap.Objects[id-1]
-	for _, d := range t.Descs {
-		if d.File != nil && d.Holders[0].Key() == o.Key {
-			return o.Reopen(t.Sys, d)
-		}
-	}
-	return snap.OpenClosed(id, nil)
+// isOpenedByName reports whether the contents of o are read through its path, if no process has it open.
+func isOpenedByName(o *object.Object) bool {
+	return o.Kind == image.ObjectMapped || o.Kind == image.ObjectSpare || o.Kind == image.ObjectShm
 }
 
 // OpenClosed gets access to an object that no process has open. It uses the name, which alone gives access to
 // the whole file, or else the mappings of ranks that are not lost. If lost is nil, the access is for reading.
 func (s *Snapshot) OpenClosed(id int, lost func(job.Rank) bool) (*object.Access, error) {
 	o := s.Objects[id-1]
-	if o.Kind == image.ObjectMapped || o.Kind == image.ObjectSpare || o.Kind == image.ObjectShm {
+	if isOpenedByName(o) {
 		mode := unix.O_RDWR
 		if lost == nil { // to copy them
 			mode = unix.O_RDONLY

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -116,23 +120,48 @@ func (pc *podCapture) addMapped(v *image.Mapping) {
 	v.Kind, v.Object = image.MapObject, pc.add(fdkind.FileKey{Dev: v.File.Dev, Ino: v.File.Ino}, obj)
 }
 
-// keepObjects keeps the contents of all objects.
+// keepObjects keeps the contents of all objects, several at a time.
 func (pc *podCapture) keepObjects(ctx context.Context) error {
+	open := map[fdkind.FileKey]*fdkind.Description{}
+	for _, d := range slices.Backward(pc.files.Descs) {
+		if d.File != nil {
+			open[d.Holders[0].Key()] = d
+		}
+	}
+	var injecting sync.Mutex // a process takes one batch of calls at a time
+	eg, ctx := errgroup.WithContext(ctx)
+	eg.SetLimit(runtime.GOMAXPROCS(0))
 	for i, o := range pc.snap.Objects {
 		if o.Kind == image.ObjectAbsent {
 			o.Pages = memory.FromImage(nil)
 			continue
 		}
-		a, err := openObject(pc.snap, pc.files, i+1)
-		if err == nil {
-			err = o.Keep(ctx, pc.snap.Memory, a, pc.snap.Executable(i+1) != nil)
-		}
-		if errors.As(err, new(*tree.Refusal)) {
-			return err
-		}
-		if err != nil {
-			return fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
-		}
+		eg.Go(func() error {
+			if open[o.Key] == nil && !isOpenedByName(o) {
+				injecting.Lock()
+				defer injecting.Unlock()
+			}
+			return pc.keepObject(ctx, i+1, open[o.Key])
+		})
 	}
-	return nil
+	return eg.Wait()
+}
+
+// keepObject keeps the contents of object id, which d has open unless it is nil. It opens nothing for writing,
+// because a watcher of the file would get a write event.
+func (pc *podCapture) keepObject(ctx context.Context, id int, d *fdkind.Description) (err error) {
+	o := pc.snap.Objects[id-1]
+	var a *object.Access
+	if d != nil {
+		a, err = o.Reopen(pc.files.Sys, d)
+	} else {
+		a, err = pc.snap.OpenClosed(id, nil)
+	}
+	if err == nil {
+		err = o.Keep(ctx, pc.snap.Memory, a, pc.snap.Executable(id) != nil)
+	}
+	if err == nil || errors.As(err, new(*tree.Refusal)) {
+		return err
+	}
+	return fmt.Errorf("%s %s: %w", o.Kind, o.Name, err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -25,7 +26,7 @@ type Process struct {
 }
 
 // captureMaps describes the mappings of p, and finds those that cannot be captured.
-func captureMaps(p *tree.Process, c *Process, maps []procfs.Map, files *fdtable.Table, obs *tree.Obstacles) error {
+func captureMaps(p *tree.Process, c *Process, maps []procfs.Map, files *fdtable.Table, known *births, obs *tree.Obstacles) error {
 	c.Image.Maps = make([]image.Mapping, 0, len(maps))
 	for i := range maps {
 		m := &maps[i]
@@ -43,13 +44,18 @@ func captureMaps(p *tree.Process, c *Process, maps []procfs.Map, files *fdtable.
 		v.ReadOnly = (v.Kind == image.MapSharedFile || process.IsSegment(m.Path)) && !MayWrite(m)
 		c.Image.Maps = append(c.Image.Maps, v)
 	}
-	return errors.Join(obs.Unsupported(p, process.LookAIO(p.Frozen, c.Image.Maps)), noteBirths(p.PID, c.Image.Maps))
+	return errors.Join(obs.Unsupported(p, process.LookAIO(p.Frozen, c.Image.Maps)), known.note(p.PID, c.Image.Maps))
 }
 
-// noteBirths records when the mapped files were created, so that a later file with the name and inode
+// births has the results of image.Birth for the mapped files of one capture, whose processes share most of them.
+type births struct {
+	of sync.Map // by image.MappedFile, with path, device and inode number
+}
+
+// note records when the mapped files were created, so that a later file with the name and inode
 // number of an unmapped one is not mistaken for it. The mappings of a file are consecutive.
-func noteBirths(pid int, maps []image.Mapping) error {
-	last := &image.MappedFile{}
+func (b *births) note(pid int, maps []image.Mapping) error {
+	last, root := &image.MappedFile{}, procfs.Root(pid)
 	for i := range maps {
 		f := maps[i].File
 		if f == nil || maps[i].Object != 0 || maps[i].Kind != image.MapPrivate && maps[i].Kind != image.MapSharedFile {
@@ -57,7 +63,7 @@ func noteBirths(pid int, maps []image.Mapping) error {
 		}
 		if f.Path != last.Path || f.Ino != last.Ino {
 			last = f
-			birth, err := image.Birth(procfs.Root(pid) + f.Path)
+			birth, err := b.find(root, *f)
 			if err != nil && !errors.Is(err, unix.ENOENT) { // gone: writing the image reports it
 				return fmt.Errorf("mapped file %s: %w", f.Path, err)
 			}
@@ -66,6 +72,18 @@ func noteBirths(pid int, maps []image.Mapping) error {
 		f.Birth = last.Birth
 	}
 	return nil
+}
+
+func (b *births) find(root string, f image.MappedFile) (string, error) {
+	known, _ := b.of.Load(f)
+	if birth, ok := known.(string); ok {
+		return birth, nil
+	}
+	birth, err := image.Birth(root + f.Path)
+	if err == nil {
+		b.of.Store(f, birth)
+	}
+	return birth, err
 }
 
 // captureProcess describes everything of p except memory, mappings and

@@ -31,6 +31,7 @@ type Snapshot struct {
 	Record  *stream.Record // nil without TCP
 	paired  bool           // Record was completed by Pair
 	root    string         // the pod's file tree, if there are containers
+	births  births
 
 	mu     sync.Mutex    // guards inputs
 	inputs []image.Input // once it is written

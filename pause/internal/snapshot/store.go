@@ -47,7 +47,7 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 	defer task.End(&err)
 	w.Meter(ctx)
 	eg, ectx := errgroup.WithContext(ctx)
-	eg.SetLimit(2) // the ranks need the cores
+	eg.SetLimit(s.Memory.Writers())
 	eg.Go(func() error { return files.Record(ectx, s.liveRoot(), m, w) })
 	eg.Go(func() error { return s.Scratch.Store(ectx, s.liveRoot(), w) })
 	for _, c := range s.Procs {

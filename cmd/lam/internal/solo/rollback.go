@@ -65,6 +65,9 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 		return nil, errors.Join(err, img.Close())
 	}
 	defer func() { err = errors.Join(err, pod.Close()) }()
+	if err := pause.VerifyAdopted(ctx, pod); err != nil {
+		return nil, err
+	}
 	limit := opLimit
 	if way.Plays() {
 		limit = filesLimit
@@ -119,9 +122,6 @@ const filesLimit = 10 * opLimit
 
 // podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.
 func podOf(ctx context.Context, pid int, img *image.Reader, way *procFiles, extra Outsiders) (*pause.Pod, error) {
-	if err := img.Verify(ctx, Workers()); err != nil {
-		return nil, err
-	}
 	pod, err := newPodWith(kernel.New(nil), pid, string(way.policy), extra, way)
 	if err != nil {
 		return nil, err
