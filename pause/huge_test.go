@@ -20,8 +20,10 @@ func (p *program) hugeMB(t *testing.T) int64 {
 }
 
 // touch has the program huge write to its constant memory.
-func (p *program) touch(t *testing.T) {
-	formattest.Must(t, unix.Kill(p.pid(), unix.SIGUSR1))
+func (p *program) touch(t *testing.T) { p.ask(t, unix.SIGUSR1) }
+
+func (p *program) ask(t *testing.T, sig unix.Signal) {
+	formattest.Must(t, unix.Kill(p.pid(), sig))
 	_, err := p.out.ReadString('\n')
 	formattest.Must(t, err)
 }
@@ -43,6 +45,7 @@ func TestHugePagesStay(t *testing.T) {
 			p := startHuge(t)
 			pod, dir := newPodBacked(t, nil, backing, p)
 			wantHuge := func(when string, e job.Epoch) {
+				p.ask(t, unix.SIGUSR2)
 				pod.pool.AwaitHugePages()
 				if mb := p.hugeMB(t); mb < 32 {
 					t.Errorf("%s %d: %d MB of 32 are in huge pages", when, e, mb)
@@ -52,7 +55,7 @@ func TestHugePagesStay(t *testing.T) {
 				w := writeCheckpoint(t, pod, dir, e)
 				compareImage(t, pod.tentative, dir, e)
 				formattest.Must(t, pod.Commit(testCtx(t), e))
-				if (e > 2 || e == 2 && backing != BackingDisk) && w.NewBytes > 10<<20 {
+				if e > 1 && w.NewBytes > 10<<20 {
 					t.Errorf("epoch %d wrote %d bytes, although 8 MB changed", e, w.NewBytes)
 				}
 				wantHuge("epoch", e)

@@ -20,7 +20,9 @@ type collapse struct {
 	blocks  []kernel.Range
 	uffd    int // a duplicate of the tracker's; -1 without
 
-	resumed, unforked *signal
+	onTrial bool // see hugePages
+
+	resumed, unforked, hurry *signal
 }
 
 // signal is a channel that may be closed repeatedly.
@@ -37,12 +39,18 @@ func newSignal() *signal {
 // endedPoll is how often a collapse that waits checks whether its process has ended, whose memory it would keep in use.
 const endedPoll = 250 * time.Millisecond
 
+// trialLooks are the pauses after which a collapse looks again for newly protected blocks that the program has
+// written. One that is split later stays so until the next checkpoint.
+func trialLooks() []time.Duration {
+	return []time.Duration{2 * time.Second, 6 * time.Second, 20 * time.Second}
+}
+
 // collapseLater arranges for the huge pages of a frozen process to be restored when it has resumed, and its fork has
 // ended. The next scan cancels that. It is only for speed, so a failure leaves them to a later checkpoint.
 func (s *Epoch) collapseLater(ctx context.Context, c *Copy) {
 	q, g := c.of, s.pool
-	job := &collapse{q: q, blocks: q.huge.split, uffd: -1, resumed: s.resumed, unforked: c.unforked}
-	if c.unforked != nil {
+	job := &collapse{q: q, blocks: q.huge.split, uffd: -1, onTrial: q.huge.onTrial, resumed: s.resumed, unforked: c.unforked, hurry: g.hurry}
+	if c.unforked != nil || job.onTrial {
 		job.blocks = q.huge.all()
 	}
 	// A polled limit would count the memory of the adviser, although it is the program's.
@@ -71,7 +79,11 @@ func (s *Epoch) collapseLater(ctx context.Context, c *Copy) {
 }
 
 // AwaitHugePages returns when the huge pages that checkpoints have split are restored. All epochs must be released.
-func (g *Pool) AwaitHugePages() { g.collapses.Wait() }
+func (g *Pool) AwaitHugePages() {
+	g.hurry.send()
+	g.collapses.Wait()
+	g.hurry = newSignal()
+}
 
 // endCollapse cancels the collapse that is under way, if any. It need not wait: like khugepaged, a collapse changes
 // no contents, and can only make pages count as written.
@@ -82,7 +94,7 @@ func (q *space) endCollapse() {
 }
 
 func (c *collapse) run(ctx context.Context) error {
-	if !c.await(ctx, c.resumed) || c.unforked != nil && !c.await(ctx, c.unforked) {
+	if !c.await(ctx, c.resumed, nil) || c.unforked != nil && !c.await(ctx, c.unforked, nil) {
 		return nil
 	}
 	pm, err := c.q.pagemap()
@@ -90,21 +102,31 @@ func (c *collapse) run(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = pm.Close() }() // read only
-	return c.q.collapse(ctx, pm, c.uffd, c.blocks, func(r kernel.Range) error {
+	advise := func(r kernel.Range) error {
 		if proc.Ended(c.q.PID) {
 			return kernel.ErrGone
 		}
 		return c.adviser.Advise(ctx, r, unix.MADV_COLLAPSE)
-	})
+	}
+	err = c.q.collapse(ctx, pm, c.uffd, c.blocks, advise)
+	for _, pause := range trialLooks() {
+		if err != nil || !c.onTrial || !c.await(ctx, c.hurry, time.After(pause)) {
+			break
+		}
+		err = c.q.collapse(ctx, pm, c.uffd, c.blocks, advise)
+	}
+	return err
 }
 
-// await reports whether the signal came while the collapse was still wanted.
-func (c *collapse) await(ctx context.Context, s *signal) bool {
+// await reports whether the signal or the timeout came while the collapse was still wanted.
+func (c *collapse) await(ctx context.Context, s *signal, timeout <-chan time.Time) bool {
 	tick := time.NewTicker(endedPoll)
 	defer tick.Stop()
 	for !proc.Ended(c.q.PID) {
 		select {
 		case <-s.c:
+			return true
+		case <-timeout:
 			return true
 		case <-ctx.Done():
 			return false

@@ -9,9 +9,9 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// The kernel splits a huge page at the first write after a fork, or after a userfaultfd has protected it. So only
-// those that seem to be constant are protected; the others count as written. What was split is collapsed again
-// (collapse.go).
+// The kernel splits a huge page at the first write after a fork, or after a userfaultfd has protected it. What was
+// split is collapsed again (collapse.go). A huge page that was written is then left unprotected, and counts as written,
+// until it seems to be constant.
 
 // hugePages remembers where a process has had huge pages. The zero value is ready.
 type hugePages struct {
@@ -21,12 +21,13 @@ type hugePages struct {
 	seed        maphash.Seed
 	split       []kernel.Range // blocks that were in small pages at the last scan, as far as known
 	unprotected []kernel.Range // blocks that the last numbered scan has left so
+	onTrial     bool           // it has protected blocks that were not
 }
 
 // block is memory that is, or was, one huge page.
 type block struct {
 	protected   bool
-	sample      uint64 // hash of its first page at the last checkpoint
+	sample      uint64 // hash of its first page at the last checkpoint, once its rest is over
 	rest, spell int    // checkpoints until protection is considered again, and how many those were at first
 }
 
@@ -49,7 +50,7 @@ func wholeBlocks(list []kernel.Range) (addrs []uint64) {
 func (h *hugePages) note(s *scanned) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.blocks) == 0 && len(s.huge) == 0 {
+	if h.onTrial = false; len(h.blocks) == 0 && len(s.huge) == 0 {
 		h.split = nil
 		return
 	}
@@ -99,6 +100,10 @@ func (h *hugePages) chooseUnprotected(written []kernel.Range, read func(addr uin
 		if b.protected && !touches(written, blockAt(at)) {
 			continue
 		}
+		if b.spell == 0 && !b.protected { // it is new
+			b.protected, h.onTrial = true, true
+			continue
+		}
 		if b.protected {
 			b.spell = min(max(restCheckpoints, 2*b.spell), longestRest)
 			b.protected, b.rest = false, b.spell
@@ -106,6 +111,7 @@ func (h *hugePages) chooseUnprotected(written []kernel.Range, read func(addr uin
 		if b.rest = max(0, b.rest-1); b.rest == 0 && read(at, page) == nil {
 			sample := maphash.Bytes(h.seed, page)
 			b.protected, b.sample = sample == b.sample, sample
+			h.onTrial = h.onTrial || b.protected
 		}
 		if !b.protected {
 			list = append(list, blockAt(at))

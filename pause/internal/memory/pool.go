@@ -43,6 +43,7 @@ type Pool struct {
 	available func(pids ...int) int64
 	gauge     *gauge
 	collapses sync.WaitGroup
+	hurry     *signal // ends their pauses
 
 	mu      sync.Mutex // guards the fields below while ranks are worked on in parallel
 	spaces  map[*tree.Process]*space
@@ -56,7 +57,7 @@ type Pool struct {
 // NewPool returns an empty pool for the processes of t.
 func NewPool(t *tree.Tree, o Options) *Pool {
 	g := &Pool{Options: o, tree: t, available: o.Available, gauge: &gauge{FS: o.FS, polled: polled{PolledLimit: o.Polled}}, spaces: map[*tree.Process]*space{}}
-	if o.FS == nil {
+	if g.hurry = newSignal(); o.FS == nil {
 		g.gauge.FS = os.DirFS("/")
 	}
 	if o.Available == nil {

@@ -1,5 +1,5 @@
 // Has N megabytes in huge pages, and changes every page of the first M again and again.
-// SIGUSR1 changes one byte in each megabyte of the others, and is answered by a line.
+// SIGUSR1 changes one byte in each megabyte of the others, and is answered by a line, as SIGUSR2 is after a pass.
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 static volatile sig_atomic_t asked;
-static void on_usr1(int s) { (void)s; asked = 1; }
+static void on_signal(int s) { asked = s; }
 
 int main(int argc, char **argv) {
 	if (argc != 3) return 1;
@@ -16,14 +16,16 @@ int main(int argc, char **argv) {
 	char *p = aligned_alloc(2 << 20, all);
 	madvise(p, all, MADV_HUGEPAGE);
 	memset(p, 1, all);
-	signal(SIGUSR1, on_usr1);
+	signal(SIGUSR1, on_signal);
+	signal(SIGUSR2, on_signal);
 	printf("ready\n");
 	fflush(stdout);
 	for (unsigned long pass = 0;; pass++) {
+		int sig = asked;
 		for (size_t i = 0; i < hot; i += 4096) *(volatile unsigned long *)(p + i) = pass;
-		if (asked) {
+		if (sig) {
 			asked = 0;
-			for (size_t i = hot + 65536; i < all; i += 1 << 20) p[i]++;
+			for (size_t i = hot + 65536; sig == SIGUSR1 && i < all; i += 1 << 20) p[i]++;
 			printf("done\n");
 			fflush(stdout);
 		}
