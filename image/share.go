@@ -58,7 +58,11 @@ func (r *Receiver) shareAll(ctx context.Context, m *Manifest) error {
 			_ = p.close() // read only
 		}
 	}()
+	older := func(name string) bool { return m.partOf(name).Epoch != m.Epoch }
 	for _, o := range r.others {
+		if o.epoch < m.Epoch && !slices.ContainsFunc(r.Missing(), older) {
+			continue
+		}
 		data, err := readBeneath(o.dir, ManifestName, maxManifest)
 		if err != nil {
 			continue

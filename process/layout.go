@@ -72,7 +72,10 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 		if err := makeAIO(ctx, f, want); err != nil {
 			return err
 		}
-		return lookAgain(f, want.Maps)
+		if live, err = f.Maps(); err != nil {
+			return err
+		}
+		return compareMaps(want.Maps, live)
 	})
 }
 
@@ -121,12 +124,8 @@ func (b *Backing) reaches(m *image.Mapping) bool {
 	return m.File == nil || b.File(m.File) == nil
 }
 
-// lookAgain refuses mappings that are not those of want.
-func lookAgain(f *proc.Frozen, want []image.Mapping) error {
-	live, err := f.Maps()
-	if err != nil {
-		return err
-	}
+// compareMaps refuses live mappings that are not those of want.
+func compareMaps(want []image.Mapping, live []procfs.Map) error {
 	steps, err := diffMaps(want, live)
 	if err == nil && len(steps) > 0 {
 		err = fmt.Errorf("%v: it does not stay as it was mapped", &steps[0])
@@ -208,19 +207,15 @@ func finishLayout(ctx context.Context, f *proc.Frozen, want *image.Process) erro
 	if err := b.Run(ctx); err != nil {
 		return err
 	}
-	here, err := numbered(f, want.Maps)
+	live, err := f.Maps()
 	if err != nil {
 		return err
 	}
-	return lookAgain(f, here)
+	return compareMaps(numbered(want.Maps, live), live)
 }
 
 // numbered returns maps with the numbers that their files have on this machine.
-func numbered(f *proc.Frozen, maps []image.Mapping) ([]image.Mapping, error) {
-	live, err := f.Maps()
-	if err != nil {
-		return nil, err
-	}
+func numbered(maps []image.Mapping, live []procfs.Map) []image.Mapping {
 	maps = slices.Clone(maps)
 	k := 0
 	for i := range maps {
@@ -232,7 +227,7 @@ func numbered(f *proc.Frozen, maps []image.Mapping) ([]image.Mapping, error) {
 			v.File = &image.MappedFile{Path: live[k].Path, Ino: live[k].Ino}
 		}
 	}
-	return maps, nil
+	return maps
 }
 
 // ranges are the addresses that want has mapped.

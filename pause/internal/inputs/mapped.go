@@ -58,10 +58,24 @@ func (x *Cache) below(root, path string) (image.MappedFile, error) {
 	return f, nil
 }
 
+// Seen has the files that were identified for one image, whose processes share most of them. The key is the file as
+// a mapping has it.
+type Seen map[image.MappedFile]image.MappedFile
+
+func (s Seen) get(x *Cache, root string, mapped *image.MappedFile) (f image.MappedFile, err error) {
+	f, ok := s[*mapped]
+	if !ok {
+		if f, err = x.get(root, mapped.Path); err == nil {
+			s[*mapped] = f
+		}
+	}
+	return f, err
+}
+
 // Identify completes the files of the mappings with build-ids and sizes. It
 // reads the files, so it is not done during the stall. When a file was replaced
 // since then, there is no image: the next epoch takes its pages from memory.
-func (x *Cache) Identify(root string, p *image.Process) (exe image.MappedFile, maps []image.Mapping, err error) {
+func (x *Cache) Identify(root string, p *image.Process, seen Seen) (exe image.MappedFile, maps []image.Mapping, err error) {
 	exe = p.Exe
 	if p.ExeObject == 0 && !image.ContainerOnly(exe.Path) {
 		if exe, err = x.get(root, exe.Path); err != nil {
@@ -74,7 +88,7 @@ func (x *Cache) Identify(root string, p *image.Process) (exe image.MappedFile, m
 		if maps[i].File == nil || maps[i].Object != 0 || image.ContainerOnly(maps[i].File.Path) {
 			continue
 		}
-		f, err := x.get(root, maps[i].File.Path)
+		f, err := seen.get(x, root, maps[i].File)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return exe, nil, err
 		}

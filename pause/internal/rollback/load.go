@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -24,12 +27,20 @@ func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (L
 	if rb.checkProcesses(ctx); len(rb.lost.ranks) > 0 {
 		return loaded, rb.lost.err()
 	}
+	// Shared memory that one process must map again may survive only in a mapping that another must drop.
+	var remaps atomic.Bool
+	var eg errgroup.Group
 	for _, c := range snap.Procs {
-		// Shared memory that one process must map again may survive only in a mapping that another must drop.
-		list, err := process.Unmapped(c.PID, &c.Image)
-		if err != nil || slices.ContainsFunc(list, func(m image.Mapping) bool { return m.Object != 0 }) {
-			return loaded, err
-		}
+		eg.Go(func() error {
+			list, err := process.Unmapped(c.PID, &c.Image)
+			if slices.ContainsFunc(list, func(m image.Mapping) bool { return m.Object != 0 }) {
+				remaps.Store(true)
+			}
+			return err
+		})
+	}
+	if err := eg.Wait(); err != nil || remaps.Load() {
+		return loaded, err
 	}
 	if err := rb.stopDevices(ctx); err != nil {
 		return loaded, err

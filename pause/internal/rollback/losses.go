@@ -48,3 +48,16 @@ func (l *losses) err() error {
 	}
 	return errors.Join(append([]error{ErrLost}, l.errs...)...)
 }
+
+// each runs fn for all processes of snap at the same time, and adds the ranks for which it fails.
+func (l *losses) each(snap *snapshot.Snapshot, fn func(c *snapshot.Process) error) {
+	var wg sync.WaitGroup
+	for _, c := range snap.Procs {
+		wg.Go(func() {
+			if err := fn(c); err != nil {
+				l.add(c.Rank, err)
+			}
+		})
+	}
+	wg.Wait()
+}

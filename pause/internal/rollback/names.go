@@ -181,10 +181,6 @@ func finishNames(wanted map[string]bool, root string, pl *filePlan) error {
 
 // followNames brings the names of the snapshot up to date, once files are rolled back.
 func (rb *Rollback) followNames() {
-	for _, c := range rb.snap.Procs {
-		if err := rb.mapped.FollowCode(rb.group.Known(c.PID).Frozen, &c.Image); err != nil {
-			rb.lost.add(c.Rank, err)
-		}
-	}
+	rb.lost.each(rb.snap, func(c *snapshot.Process) error { return rb.mapped.FollowCode(rb.group.Known(c.PID).Frozen, &c.Image) })
 	rb.snap.FollowDirs()
 }

@@ -20,9 +20,9 @@ func checkUnmapped(snap *snapshot.Snapshot, lost *losses) {
 	nameless := func(v image.Mapping) bool {
 		return v.Object != 0 && !slices.Contains([]image.ObjectKind{image.ObjectSysV, image.ObjectMapped, image.ObjectShm}, snap.Objects[v.Object-1].Kind)
 	}
-	for _, c := range snap.Procs {
+	lost.each(snap, func(c *snapshot.Process) error {
 		if !slices.ContainsFunc(c.Image.Maps, nameless) {
-			continue
+			return nil
 		}
 		list, err := process.Unmapped(c.PID, &c.Image)
 		for _, v := range list {
@@ -31,9 +31,10 @@ func checkUnmapped(snap *snapshot.Snapshot, lost *losses) {
 			}
 		}
 		if err != nil {
-			lost.add(c.Rank, fmt.Errorf("process %d: %w", c.PID, err))
+			return fmt.Errorf("process %d: %w", c.PID, err)
 		}
-	}
+		return nil
+	})
 }
 
 // reaches returns an error if the memory of v cannot be opened.

@@ -81,11 +81,11 @@ func (s *Snapshot) Store(ctx context.Context, files *inputs.Cache, inc Increment
 
 // identifyMapped identifies the files that c maps. If it has ended since the epoch, those that only its pod has,
 // as in /dev/shm, are reached through a process that is left.
-func (s *Snapshot) identifyMapped(files *inputs.Cache, c *Process, im *image.Process) (exe image.MappedFile, maps []image.Mapping, err error) {
-	exe, maps, err = files.Identify(s.rootOf(c), im)
+func (s *Snapshot) identifyMapped(files *inputs.Cache, c *Process, im *image.Process, seen inputs.Seen) (exe image.MappedFile, maps []image.Mapping, err error) {
+	exe, maps, err = files.Identify(s.rootOf(c), im, seen)
 	if err != nil && procfs.Ending(c.PID) {
 		if i := slices.IndexFunc(s.Procs, func(o *Process) bool { return !procfs.Ending(o.PID) }); i >= 0 {
-			return files.Identify(s.rootOf(s.Procs[i]), im)
+			return files.Identify(s.rootOf(s.Procs[i]), im, seen)
 		}
 	}
 	return exe, maps, err
@@ -93,11 +93,11 @@ func (s *Snapshot) identifyMapped(files *inputs.Cache, c *Process, im *image.Pro
 
 // identify returns the image's manifest, without inputs and what Writer.Commit sets.
 func (s *Snapshot) identify(files *inputs.Cache) (_ *image.Manifest, err error) {
-	m := s.Manifest()
+	m, seen := s.Manifest(), inputs.Seen{}
 	m.Ranks, m.Descriptions, m.Inputs = map[job.Rank]int{}, slices.Clone(m.Descriptions), nil
 	for i, c := range s.Procs {
 		im := &m.Processes[i]
-		if im.Exe, im.Maps, err = s.identifyMapped(files, c, im); err != nil {
+		if im.Exe, im.Maps, err = s.identifyMapped(files, c, im, seen); err != nil {
 			return nil, fmt.Errorf("rank %d: %w", c.Rank, err)
 		}
 		if im.PPID == 0 {
