@@ -11,7 +11,10 @@ import (
 
 // Adviser calls madvise(2) on the memory of a process while that runs, for which process_madvise(2) needs privilege.
 // It is made like the copy of [Frozen.Fork], but shares the address space, and keeps it in use until Close.
-type Adviser struct{ f *Frozen }
+type Adviser struct {
+	f *Frozen
+	of int // pid
+}
 
 // NewAdviser returns an adviser for the memory of f.
 //
@@ -22,7 +25,7 @@ func NewAdviser(ctx context.Context, f *Frozen) (*Adviser, error) {
 		return nil, errorf(f.PID, "share the address space: %w", err)
 	}
 	child.stub = 0 // it goes when f is thawed
-	return &Adviser{child}, nil
+	return &Adviser{child, f.PID}, nil
 }
 
 // Advise calls madvise(2), on the thread of the process's tracer.
@@ -40,6 +43,12 @@ func (a *Adviser) Advise(ctx context.Context, r kernel.Range, how uint64) error 
 		}
 		return err
 	})
+}
+
+// Alone reports whether the process has left the address space: it has ended, or executed another program.
+func (a *Adviser) Alone() bool {
+	order, err := a.f.sys.Kcmp(a.of, a.f.PID, kernel.KcmpVM, 0, 0)
+	return order != 0 || err != nil
 }
 
 // Close ends the adviser, like Frozen.Discard.

@@ -36,7 +36,8 @@ func newSignal() *signal {
 	return &signal{c, sync.OnceFunc(func() { close(c) })}
 }
 
-// endedPoll is how often a collapse that waits checks whether its process has ended, whose memory it would keep in use.
+// endedPoll is how often a collapse that waits checks whether its process has ended or executed another program: it
+// would keep the memory in use.
 const endedPoll = 250 * time.Millisecond
 
 // trialLooks are the pauses after which a collapse looks again for newly protected blocks that the program has
@@ -103,7 +104,7 @@ func (c *collapse) run(ctx context.Context) error {
 	}
 	defer func() { _ = pm.Close() }() // read only
 	advise := func(r kernel.Range) error {
-		if proc.Ended(c.q.PID) {
+		if c.adviser.Alone() {
 			return kernel.ErrGone
 		}
 		return c.adviser.Advise(ctx, r, unix.MADV_COLLAPSE)
@@ -122,7 +123,7 @@ func (c *collapse) run(ctx context.Context) error {
 func (c *collapse) await(ctx context.Context, s *signal, timeout <-chan time.Time) bool {
 	tick := time.NewTicker(endedPoll)
 	defer tick.Stop()
-	for !proc.Ended(c.q.PID) {
+	for !c.adviser.Alone() {
 		select {
 		case <-s.c:
 			return true
