@@ -51,3 +51,6 @@ func Memory() (left, size int64, err error) {
 //
 // Expected errors: as Memory.
 func MemoryWithin(l job.PolledLimit) (left, size int64, err error) { return memory.ForProcesses(l) }
+
+// PollMemory returns MemoryWithin for frequent calls. It learns of a new limit within a second.
+func PollMemory(l job.PolledLimit) func() (left, size int64, err error) { return memory.Poll(l) }

@@ -93,3 +93,19 @@ func TestCollapseEndsWithProgram(t *testing.T) {
 		t.Errorf("want the fork alone, have %v", left)
 	}
 }
+
+// TestHugePagesWithoutScan: Linux 6.1 to 6.6 can collapse pages, but does not say which were huge.
+func TestHugePagesWithoutScan(t *testing.T) {
+	p := startHuge(t)
+	pod, dir := newPodBacked(t, kernel61(), BackingDisk, p)
+	_, err := capture(testCtx(t), pod, 1)
+	formattest.Must(t, err)
+	p.touch(t)
+	if mb := p.hugeMB(t); mb > 8 {
+		t.Fatalf("%d MB are in huge pages that were written after a fork", mb)
+	}
+	keepEpoch(t, pod, dir, 1)
+	if pod.pool.AwaitHugePages(); p.hugeMB(t) < 32 {
+		t.Errorf("%d MB of 32 are in huge pages", p.hugeMB(t))
+	}
+}

@@ -42,6 +42,12 @@ func anonymous(p *image.Process, mode string) (all, huge []kernel.Range) {
 	return kernel.Joined(all), kernel.Joined(huge)
 }
 
+// MayBeHuge returns the memory of p in which a write may allocate a huge page, ascending.
+func MayBeHuge(p *image.Process) []kernel.Range {
+	_, huge := anonymous(p, hugeMode())
+	return huge
+}
+
 // Zeroes returns the pages of zeroes that a restore of p writes: those that took memory, where it matters on which
 // node or in how large a page. Both lists ascend.
 func Zeroes(p *image.Process, data, zeroes []kernel.Range) []kernel.Range {

@@ -47,7 +47,7 @@ var errCalled = errors.New("the pod is no longer on standby")
 func newStandby(cfg *Config, images *image.JobDir) *Standby {
 	return &Standby{
 		images: images, pod: cfg.Pod.Placement.Pod, turn: make(chan struct{}, 1),
-		free:  func() (left, size int64, err error) { return pause.MemoryWithin(cfg.Pod.Polled) },
+		free:  pause.PollMemory(cfg.Pod.Polled),
 		procs: restart.Standby{Init: cfg.Processes, Log: cfg.Log}, called: !cfg.Pod.Standby, cancel: func() {},
 	}
 }

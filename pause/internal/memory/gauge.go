@@ -33,15 +33,20 @@ const gaugeKeeps = time.Second
 // the minimum of what the machine has left and what a polled limit and those of control groups leave to us and to pids, whose
 // groups are charged for their copy-on-write pages. It returns 0 if that cannot be determined.
 func (g *gauge) available(pids ...int) int64 {
+	limit, err := g.tightest(pids...)
+	if err != nil {
+		return 0
+	}
+	return g.share.Load().of(max(0, g.polled.within(limit).left))
+}
+
+func (g *gauge) tightest(pids ...int) (memoryLimit, error) {
 	limit, err := tightest(g, pids, false)
 	if err != nil {
 		g.forget() // a group may be gone
 		limit, err = tightest(g, pids, false)
 	}
-	if err != nil {
-		return 0
-	}
-	return g.share.Load().of(max(0, g.polled.within(limit).left))
+	return limit, err
 }
 
 // forget has the next look read all files.

@@ -20,10 +20,16 @@ import (
 func ForImages() (left, size int64, err error) { return ForProcesses(job.PolledLimit{}) }
 
 // ForProcesses is pause.MemoryWithin.
-func ForProcesses(l job.PolledLimit) (left, size int64, err error) {
-	limit, err := tightest(os.DirFS("/"), nil, false)
-	limit = (&polled{PolledLimit: l}).within(limit)
-	return max(0, limit.left-min(limit.size/8, headroom)), limit.size, err
+func ForProcesses(l job.PolledLimit) (left, size int64, err error) { return Poll(l)() }
+
+// Poll is pause.PollMemory.
+func Poll(l job.PolledLimit) func() (left, size int64, err error) {
+	g := &gauge{FS: os.DirFS("/")}
+	return func() (left, size int64, err error) {
+		limit, err := g.tightest()
+		limit = (&polled{PolledLimit: l}).within(limit)
+		return max(0, limit.left-min(limit.size/8, headroom)), limit.size, err
+	}
 }
 
 // noLimit is the room in a group without a limit. It is also what version 1 groups report when they

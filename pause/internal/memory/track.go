@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/internal/state/placement"
 )
 
 // tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
@@ -94,7 +95,7 @@ func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
 		return nil, err
 	}
 	defer func() { _ = pm.Close() }() // read only
-	s, err := q.findPages(pm, private, bulk.Ranges(im.Maps))
+	s, err := q.findPages(pm, private, im)
 	if err != nil {
 		return nil, err
 	}
@@ -117,10 +118,10 @@ func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
 }
 
 // findPages returns the pages that only the process has. All count as written unless a userfaultfd protects them.
-func (q *space) findPages(pm *os.File, private, anonymous []kernel.Range) (*scanned, error) {
-	found, err := q.scanPages(pm, anonymous)
+func (q *space) findPages(pm *os.File, private []kernel.Range, im *image.Process) (*scanned, error) {
+	found, err := q.scanPages(pm, bulk.Ranges(im.Maps))
 	if errors.Is(err, kernel.ErrNotSupported) {
-		return q.readPages(pm, private)
+		return q.readPages(pm, private, placement.MayBeHuge(im))
 	}
 	if err != nil {
 		return nil, err
@@ -216,8 +217,8 @@ func (q *space) markGuards(found []kernel.PageRegion) ([]kernel.PageRegion, erro
 	return out, nil
 }
 
-// readPages is the scan of kernels before 6.7.
-func (q *space) readPages(pm *os.File, private []kernel.Range) (*scanned, error) {
+// readPages is the scan of kernels before 6.7, which do not tell which pages are huge.
+func (q *space) readPages(pm *os.File, private, mayBeHuge []kernel.Range) (*scanned, error) {
 	if q.tracker.fd >= 0 {
 		q.closeTracker()
 	}
@@ -225,7 +226,7 @@ func (q *space) readPages(pm *os.File, private []kernel.Range) (*scanned, error)
 	own, err := q.Tracer.Sys().PagemapRead(pm, q.PID, private, func(e uint64) bool {
 		return e&(kernel.EntryPresent|kernel.EntrySwapped) != 0 && e&(kernel.EntryFile|kernel.EntryGuard) == 0
 	})
-	return &scanned{present: own, written: own}, err
+	return &scanned{present: own, written: own, huge: kernel.Intersect(own, mayBeHuge)}, err
 }
 
 // sharedPages returns the pages of list that the process may still share with its parent or a child since the
